@@ -1,2 +1,2 @@
 # Compiled with mypyc.
-"""What the exchange keeps: books, orders and accounts; and the command and the events of the moment."""
+"""The exchange's data structures: books, orders and accounts, and the current command with its events."""

@@ -27,9 +27,10 @@ if TYPE_CHECKING:
 
 @final
 class OrderGroup:
-    """The live orders of one account in one instrument that have the same side and session, linked by order id.
+    """A linked list of one account's live orders with the same instrument, side and session, sorted by order id.
 
-    A mass cancel takes whole groups, so it never looks at an order that stays. Only level5.py sets a `reason`.
+    A mass cancel takes whole groups, so it never looks at an order that stays. `reason` marks a group whose cancel is
+    still pending; only level5.py sets it.
     """
 
     __slots__ = ("count", "first", "in_book", "last", "reason", "session_id", "side")
@@ -84,7 +85,7 @@ class OrderGroup:
 
 @final
 class OrdersInBook:
-    """Counts the live orders of one account in one instrument. `groups` has those of its groups that have no reason."""
+    """One account's live orders in one instrument: their count and groups. `groups` omits those being canceled."""
 
     __slots__ = ("by_price", "count", "groups", "symbol", "trailing_count")
 
@@ -92,13 +93,13 @@ class OrdersInBook:
         self.symbol = symbol
         self.count: i64 = 0
         self.trailing_count: i64 = 0
-        """Those with a `trailing_percent`."""
+        """The number of those orders that have a `trailing_percent`."""
         self.groups: list[OrderGroup] = []
         self.by_price: dict[int, list[tuple[int, int]]] | None = None
         """A heap for each side, which self_trade.py keeps during an auction. It is not part of the state."""
 
     def group(self, side: i64, session_id: i64) -> OrderGroup:
-        """O(sessions of the account)."""
+        """Return the group for this side and session, creating it if needed. O(sessions of the account)."""
         for group in self.groups:
             if group.side == side and group.session_id == session_id:
                 return group
@@ -109,10 +110,12 @@ class OrdersInBook:
 
 @final
 class Account:
-    """One account's live orders by client order id, in order-id order, with the untriggered stops.
+    """One account's orders and balances.
 
-    `in_books` has them by symbol. One of these may be empty, `emptied`, since most accounts come back to the same book.
-    `balances` has what the account owns and holds, by asset. `order_count` and `later_tips` count for its limits.
+    `open_orders` has its live orders, including untriggered stops, by client order id and sorted by order id.
+    `in_books` groups them by symbol. The last entry that became empty is kept as `emptied`, since most accounts come
+    back to the same book. `balances` is by asset. `order_count` and `later_tips` (the peaks of its icebergs after their
+    first) count against its limits.
     """
 
     __slots__ = (
@@ -130,7 +133,7 @@ class Account:
     def __init__(self, name: str, closed_orders: SteadyDict[bytes, bytes]) -> None:
         self.name = name
         self.closed_orders = closed_orders
-        """Those that are remembered, by client order id (closed_orders.py)."""
+        """The closed orders that are still remembered, by client order id (closed_orders.py)."""
         self.open_orders: SteadyDict[bytes, Order] = SteadyDict()
         self.in_books: dict[str, OrdersInBook] = {}
         self.emptied: OrdersInBook | None = None
@@ -140,17 +143,17 @@ class Account:
         out = BytesWriter()
         write_text_bytes(out, name.encode())
         self.text = out.getvalue()
-        """The name as events have it."""
+        """The account's name, encoded for events."""
 
     def balance(self, asset: str) -> Balance:
-        """What it has of this asset. O(1)."""
+        """Return the account's balance of this asset, creating an empty one if needed. O(1)."""
         balance = self.balances.get(asset)
         if balance is None:
             balance = self.balances[asset] = Balance()
         return balance
 
     def expose(self, settlement: Settlement, before: Exposure | None, after: Exposure) -> None:
-        """One of its orders or lists has another exposure. O(1)."""
+        """Update the account's total exposure when that of one order or list changes from `before` to `after`. O(1)."""
         contract, exposures = settlement.contract, settlement.exposures
         if contract is not None:
             contract.expose(contract.position(self.name, self.balance(settlement.quote_asset)), before, after)

@@ -1,9 +1,9 @@
 # Compiled with mypyc.
 """The limits of accounts, and what each account has used (SEMANTICS.md, rules 58 to 60).
 
-A command runs to its end, so work is limited where it enters. One request pays for one order, and an account has only
-so many live ones. No request pays for the later tips of an iceberg, or for a search of the book. These two take the
-account's allowance, which comes back with log time.
+A command runs to its end, so work is limited where it enters. Each order costs its sender a request, and an account's
+live orders are limited. But iceberg refreshes (later tips) and searches of the book cause work without a request. They
+are charged to the account's *allowance*, a budget that refills with log time.
 """
 
 from __future__ import annotations
@@ -20,19 +20,21 @@ if TYPE_CHECKING:
     from raftbook.engine.state.account import Account
 
 LOOKS_OF_A_TIP: Final = 100
-"""So many looks at resting orders use as much of the allowance as the next tip of an iceberg."""
+"""The cost of one iceberg refresh, in looks. A look is one resting order that a search visits."""
 
 _RETURN_NS: Final = 10 * SECOND_NS
-"""A whole allowance comes back in this time."""
+"""The time in which a used-up allowance refills completely."""
 _SPARE_TIMES: Final = 1_000
 
 
 @final
 class AccountLimiter:
-    """`venue` has the limits of all accounts, and `own` those of single ones. `is_on` is False until one is set.
+    """Stores and enforces each account's limit on open orders, and its allowance.
 
-    `used_until` has, by account, the log time at which all of its allowance has come back. A time that has passed is
-    not part of the state.
+    `venue` has the default limits, and `own` the overrides by account. `is_on` is False until a limit is set.
+
+    `used_until` has, by account, the log time at which its allowance is full again. A time that has passed is not part
+    of the state.
     """
 
     __slots__ = ("_most_orders", "_most_times", "is_on", "own", "used_until", "venue")
@@ -43,11 +45,14 @@ class AccountLimiter:
         self.used_until: dict[str, int] = {}
         self.is_on = False
         self._most_orders: i64 = 0
-        """That of `venue`. Compiled, each order reads this faster."""
+        """A copy of the venue's `max_open_orders`, which compiled code reads faster."""
         self._most_times = _SPARE_TIMES
 
     def change(self, named: AccountLimits) -> None:
-        """Set the limits that are not None. An account for which none is named loses its own."""
+        """Set the limits that are not None, and reset the used allowance.
+
+        If both are None, drop the account's override.
+        """
         name, orders, allowance = named.account, named.max_open_orders, named.allowance
         before = self.venue if name is None else self.own.get(name, named)
         after = AccountLimits(
@@ -66,19 +71,19 @@ class AccountLimiter:
             del self.own[name]
 
     def most_orders(self, name: str | None) -> i64:
-        """The limit that applies to this account, or to the venue. 0 means none."""
+        """The account's limit on open orders, or the venue's if `name` is None. 0 means no limit."""
         own = self.own.get(name) if self.own and name is not None else None
         if own is None or own.max_open_orders is None:
             return self._most_orders
         return own.max_open_orders
 
     def allowance(self, name: str | None) -> int:
-        """As `most_orders`."""
+        """The account's allowance, or the venue's if `name` is None. 0 means no limit."""
         own = None if name is None else self.own.get(name)
         return self.venue.allowance or 0 if own is None or own.allowance is None else own.allowance
 
     def use(self, name: str, looks: int, time: int) -> None:
-        """Use some of the account's allowance, even if less is left. O(1), amortized."""
+        """Charge `looks` to the account's allowance, even if that overdraws it. O(1), amortized."""
         allowance = self.allowance(name) if self.is_on else 0
         if allowance == 0:
             return
@@ -93,7 +98,7 @@ class AccountLimiter:
         return {name: until for name, until in self.used_until.items() if until > time}
 
     def used(self, name: str, time: int) -> int:
-        """How much of the account's allowance has not come back yet, rounded up."""
+        """The part of the account's allowance that has not refilled by `time`, rounded up."""
         ahead = max(0, self.used_until.get(name, 0) - time)
         return -(-ahead * self.allowance(name) // _RETURN_NS)
 
@@ -109,7 +114,7 @@ class AccountLimiter:
         )
 
     def refusal_of_orders(self, name: str, account: Account | None, count: i64) -> Refusal | None:
-        """Why the account cannot have so many more live orders."""
+        """Return a refusal if `count` more live orders would exceed the account's limit."""
         most = self.most_orders(name)
         if account is not None:
             count += account.order_count
@@ -121,7 +126,7 @@ class AccountLimiter:
         )
 
     def refusal_of_tips(self, name: str, account: Account | None, more: int, time: int) -> Refusal | None:
-        """Why the account's icebergs cannot hold so much more. `more` may be below zero."""
+        """Return a refusal if `more` further iceberg peaks would exceed the allowance. `more` may be negative."""
         held: int = 0 if account is None else account.later_tips
         used, allowance = self.used(name, time), self.allowance(name)
         if not 0 < allowance < held + more + used:

@@ -7,10 +7,9 @@ A client whose answer got lost sends its order again, and must get the same answ
 A closed order never changes. So it is kept as the bytes that events have of it (OrderState), in a quarter of the memory
 of an Order.
 
-**How long.** At feature level 1, an order is forgotten when its account has closed CLOSED_ORDERS_KEPT more. So memory
+**Retention.** At feature level 1, an order is forgotten when its account has closed CLOSED_ORDERS_KEPT more. So memory
 grows with the number of accounts. From level 2 on, it is forgotten when all accounts together have closed KEPT_IN_ALL
-times as many. Even at 100,000 a second, that takes as long as a copy of an order is valid if its client does not say
-otherwise.
+times as many. Even at 100,000 orders a second, that covers the default time limit (`not_after`) of a duplicate.
 """
 
 from __future__ import annotations
@@ -34,21 +33,27 @@ if TYPE_CHECKING:
     from raftbook.vocabulary.snapshot_rows import PlainValue
 
 KEPT_IN_ALL: Final = 50
-"""From feature level 2 on, the exchange remembers CLOSED_ORDERS_KEPT times as many closed orders."""
+"""From feature level 2 on, the exchange remembers this many times CLOSED_ORDERS_KEPT closed orders in all."""
 
 _ENTERED: Final = OrderRow.__struct_fields__.index("entered")
 _AFTER_FEES: Final = OrderRow.__struct_fields__.index("taker_fee") + 1
 
 
 def former_name(client_order_id: bytes, order_id: int) -> bytes:
-    """No client order id has the byte 0xff, since UTF-8 has none."""
+    """The key for a closed order whose client order id a later generation has reused.
+
+    It cannot clash with a real id, since the byte 0xff never occurs in UTF-8.
+    """
     return client_order_id + b"\xff%d" % order_id
 
 
 def row_of_closed(fields: list[PlainValue], entered: Terms | None) -> list[PlainValue]:
-    """Changes the fields of an OrderState into those of an OrderRow. A closed order shows and hides nothing."""
+    """Convert a closed order's OrderState fields to those of an OrderRow, in place.
+
+    One has the displayed quantity where the other has the hidden quantity. Both are 0 in a closed order.
+    """
     if len(fields) > _ENTERED:
-        fields[_ENTERED:_ENTERED] = [None, None]  # The tail stands after the fees, which it does not have.
+        fields[_ENTERED:_ENTERED] = [None, None]  # Empty fee fields, which must come before the tail.
     fields.insert(_ENTERED, None if entered is None else entered.row())
     return fields
 
@@ -68,9 +73,9 @@ def _make_room(of_account: SteadyDict[bytes, bytes], client_order_id: bytes) -> 
 class ClosedOrders:
     """Closed orders by account and client order id. They are in the registry's `orders`, too.
 
-    An Account has its dictionary of `by_account` as `closed_orders`. `entered_terms` are the first terms of those that
-    a replace has changed, by order id. If a later generation of an order has closed too, the earlier one stays under
-    `former_name`.
+    Each Account shares its dictionary in `by_account` as `closed_orders`. `entered_terms` has, by order id, the
+    original terms of orders whose terms were changed. If a later generation of an order has closed too, the earlier one
+    stays under `former_name`.
     """
 
     __slots__ = (
@@ -99,16 +104,16 @@ class ClosedOrders:
 
     @property
     def queues(self) -> dict[str, deque[bytes]]:
-        """The orders of each account in the order in which they closed. Those of all under "" if they are shared."""
+        """The eviction queues by account, oldest closed order first. A shared queue has the empty key."""
         return {"": self._queue} if self.is_shared else self._queues
 
     @property
     def most(self) -> int:
-        """How many orders a queue may have."""
+        """The maximum length of a queue."""
         return KEPT_IN_ALL * self.kept if self.is_shared else self.kept
 
     def share(self) -> None:
-        """Begin with feature level 2. The orders so far count as closed in the order of their ids. O(orders)."""
+        """Merge all accounts' queues into one, sorted by order id, as feature level 2 requires. O(orders)."""
         if not self.is_shared:
             self.is_shared = True
             self._queue.extend([order for order in self._orders.values() if isinstance(order, bytes)])
@@ -119,12 +124,12 @@ class ClosedOrders:
         return self.by_account.get(account) or SteadyDict()
 
     def find(self, account: str, client_order_id: bytes) -> bytes | None:
-        """O(1)."""
+        """The bytes of the account's closed order with this client order id, or None. O(1)."""
         of_account = self.by_account.get(account)
         return None if of_account is None else of_account.get(client_order_id)
 
     def add(self, order: Order) -> None:
-        """The order has ended. Forgets the first in its queue if there are too many. O(1)."""
+        """Remember an order that has ended. If its queue is too long, forget the oldest. O(1)."""
         order.write(self._out)
         closed = order.closed = self._out.getvalue()
         self._out.truncate(0)
@@ -141,7 +146,7 @@ class ClosedOrders:
         queue = self._put(account.name, account.closed_orders, order.client_order_id, closed)
         if len(queue) > self.most:
             self._forget(queue.popleft())
-            if len(queue) > self.most:  # There may have been more when the accounts began to share a queue.
+            if len(queue) > self.most:  # The queue may have been too long since `share`.
                 self._forget(queue.popleft())
 
     def restore(self, closed: bytes, accounts: dict[str, Account]) -> None:
@@ -160,7 +165,7 @@ class ClosedOrders:
     def _put(
         self, account: str, of_account: SteadyDict[bytes, bytes], client_order_id: bytes, closed: bytes
     ) -> deque[bytes]:
-        """Returns the queue."""
+        """Store a closed order under its client order id, append it to its eviction queue, and return that queue."""
         if not of_account:
             self.by_account[account] = of_account
         of_account[client_order_id] = closed

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""Writes down what happens, as events.
+"""Encodes the engine's events, and collects them into the result of each entry.
 
 Every event gets the log index, the log time and, if it belongs to an instrument, the next number of that instrument's
 sequence. Nothing else in the engine writes events. They are written as bytes (vocabulary/event_bytes.py): the digest
@@ -62,7 +62,7 @@ if TYPE_CHECKING:
     from raftbook.vocabulary.events import Fill, FillCorrection, Indication
 
 TRADES_KEPT: Final = 1_000
-"""The latest trades of each symbol that a book keeps."""
+"""The number of recent trades that each book keeps."""
 _TRADE_HEAD: Final = array_head(layout_of(Trade).least) + bytes((TRADE,))
 _FEES: Final[i64] = place_of(Trade, "maker_fee")
 _FEE_ASSETS: Final[i64] = place_of(Trade, "maker_fee_asset")
@@ -73,7 +73,7 @@ _TRADE: Final = EventKind.TRADE
 _SIDES: Final = {side.value: side for side in Side}
 _REASONS: Final = {reason: encode_plain(reason) for reason in Reason}
 _NO_REASON: Final = bytes((NIL, FALSE, NIL))
-"""The end of most events about an order."""
+"""The last three fields of most order events: no reason, not a duplicate, no preventing order."""
 
 
 def _fee_decimals(settlement: Settlement, order: Order) -> i64:
@@ -83,14 +83,14 @@ def _fee_decimals(settlement: Settlement, order: Order) -> i64:
 
 
 def _fee_asset(settlement: Settlement | None, order: Order) -> str | None:
-    """None where all fees are in the quote asset."""
+    """The asset in which the order pays its fee. None if the instrument takes all fees in the quote asset."""
     if settlement is None or settlement.base_fee_balance is None:
         return None
     return settlement.base_asset if settlement.pays_in_base(order.side) else settlement.quote_asset
 
 
 def _write_number(out: BytesWriter, mantissa: i64, decimals: i64) -> None:
-    """A Number. It may be below zero."""
+    """Write a Number as [mantissa, decimals]. The mantissa may be negative."""
     out.append(SHORT_ARRAY | 2)
     if mantissa < 0:
         out.write(encode_plain(mantissa))
@@ -100,7 +100,7 @@ def _write_number(out: BytesWriter, mantissa: i64, decimals: i64) -> None:
 
 
 def write_fee_of(out: BytesWriter, order: Order, is_maker: bool) -> None:
-    """The order's fee in its last trade, and the asset, as a Fill has them."""
+    """Write the order's fee in the trade just settled, and the fee's asset, as the fields of a Fill."""
     settlement = order.listing.settlement
     if settlement is None:
         out.append(NIL)
@@ -118,7 +118,7 @@ def write_order(out: BytesWriter, order: Order | bytes) -> None:
 
 
 def _taken(out: BytesWriter) -> bytes:
-    """What was written. `out` is empty afterwards."""
+    """Return the bytes in `out`, and empty it."""
     if len(out) == 0:
         return b""
     written = out.getvalue()
@@ -129,7 +129,7 @@ def _taken(out: BytesWriter) -> bytes:
 @final
 @mypyc_attr(acyclic=True)
 class TradePlace:
-    """Where a trade of the entry at work stands among its events."""
+    """The byte range of one trade within the current entry's encoded events."""
 
     __slots__ = ("book", "end", "first")
 
@@ -140,7 +140,7 @@ class TradePlace:
 
 
 class Observer:
-    """Hears of events about orders, each right after it was written. The sessions make their reports in this way."""
+    """Gets a call right after each event about an order is written. FIX sessions build their reports from these."""
 
     __slots__ = ()
 
@@ -150,7 +150,7 @@ class Observer:
     def traded(
         self, writer: EventWriter, order: Order, price: i64, quantity: i64, is_maker: bool, auction: bool
     ) -> None:
-        """One side of the last trade."""
+        """Called once for each side of the trade that was just written."""
         raise NotImplementedError
 
     def repeated(self, writer: EventWriter, order: Order) -> None:
@@ -178,12 +178,13 @@ class Observer:
 
 @final
 class EventWriter:
-    """`log_index` and `time` (nanoseconds) are those of the entry at work. `last_trade_id` counts all trades.
+    """Writes the events of the current entry.
 
-    `auctions` contains the books in auction by symbol: their indications are due at the end of the entry. `touched`
-    has the books with an event in this entry.
-    `tape` gets the public part of the entry. A long command calls `on_long_work` now and then, which must not touch the
-    exchange.
+    `log_index` and `time` (ns) are those of that entry. `last_trade_id` counts all trades. `auctions` has the books in
+    auction by symbol; their indications are due at the end of the entry. `touched` has the books with an event in this
+    entry, and `tape` gets its public part.
+
+    A long command calls `on_long_work` now and then, which must not touch the exchange.
     """
 
     __slots__ = (
@@ -223,9 +224,9 @@ class EventWriter:
         self.tape = TapeWriter()
         self.observer: Observer | None = None
         self.event_count: i64 = 0
-        """The events of the entry at work so far."""
+        """The number of events in the current entry so far."""
         self._events_before: i64 = 0
-        """Those of them before the command at work."""
+        """The value of `event_count` when the current command began."""
         self.on_long_work: Callable[[], None] | None = None
         self._long_work_count: i64 = 0
         self._out = BytesWriter()
@@ -235,28 +236,31 @@ class EventWriter:
         self._marks = BytesWriter()
         self._runs: list[ExecutedRun] = []
         self._executed: i64 = 0
-        """The executions in `_runs`."""
+        """The number of executions in `_runs`."""
         self._place = b""
         self._trades: list[TradePlace] = []
         self.is_call = False
         self._call_trades: list[Trade] = []
         self.touched: list[OrderBook] = []
         self._order_told: Order | bytes | None = None
-        """The order at `_order_at` among the events of the command at work, if it has not changed since."""
+        """The order that the current command last wrote, at byte `_order_at`, if it has not changed since.
+
+        `end_command` can then point to those bytes instead of encoding the order again.
+        """
         self._order_at: i64 = 0
 
     @property
     def place(self) -> bytes:
-        """`log_index` and `time`, as events have them."""
+        """`log_index` and `time`, encoded for events."""
         return self._place
 
     @property
     def command_event_count(self) -> i64:
-        """The events of the command at work so far."""
+        """The number of events that the current command has written so far."""
         return self.event_count - self._events_before
 
     def note_long_work(self) -> None:
-        """Call this for each order of a loop whose length has no limit."""
+        """Count one step of an unbounded loop, such as one order. Every 1,000th step calls `on_long_work`."""
         self._long_work_count += 1
         if self._long_work_count % 1_000 == 0 and self.on_long_work is not None:
             self.on_long_work()
@@ -264,7 +268,7 @@ class EventWriter:
     # An entry, and the commands in it.
 
     def begin(self, log_index: i64, timestamp: i64) -> None:
-        """The next entry. Log time never runs backwards."""
+        """Begin the next entry. A `timestamp` before the current log time is ignored, so log time never goes back."""
         assert log_index > self.log_index, f"entry {log_index} after entry {self.log_index}"
         self.log_index = log_index
         self.time = max(self.time, timestamp)
@@ -275,19 +279,19 @@ class EventWriter:
         self.is_call = False
 
     def set_time(self, time: i64) -> None:
-        """For the steps of schedules, which happened between the last entry and this one."""
+        """Set the time of the following events. Scheduled steps need it, since they were due before this entry."""
         self.time = time
         self._place = encode_plain(self.log_index) + encode_plain(time)
 
     def begin_call(self, timestamp: i64) -> None:
-        """Instead of `begin`, for the entry of a plain call. What only a node needs of an entry is left out."""
+        """As `begin`, for a plain call of the engine as a library. It skips the data that only a node needs."""
         self.begin(self.log_index + 1, timestamp)
         self.is_call = True
 
     def end_command(self, order: Order | bytes | None) -> None:
-        """All events since the last call are one execution. `order` is the order that its command names.
+        """End a command: the events since the last call become its execution. `order` is the order that it names.
 
-        Here and below, a closed order is given by its bytes. So is the array of the orders of a list.
+        Here and below, a closed order is passed as its bytes. So is the array of a list's orders.
         """
         marks = self._marks
         write_i64_le(marks, len(self._out))
@@ -303,12 +307,12 @@ class EventWriter:
         self._order_told = None
 
     def end_run(self, origin: str, first_sequence: i64, count: i64) -> None:
-        """The last `count` executions are of this origin."""
+        """Record that the last `count` executions are consecutive submissions of `origin`."""
         self._runs.append(ExecutedRun(origin, first_sequence, count, self._executed))
         self._executed += count
 
     def end(self) -> EntryResult:
-        """End the entry."""
+        """End the entry: return its result, add its trades to their books, and reset the writer."""
         result = EntryResult(self.log_index, self.time)
         result.runs, self._runs = self._runs, result.runs
         result.events = _taken(self._out)
@@ -334,7 +338,7 @@ class EventWriter:
         return result
 
     def end_call(self, order: Order | bytes | None) -> Outcome:
-        """Instead of `end_command` and `end`, after `begin_call`."""
+        """End a plain call, and return its outcome. It replaces `end_command` and `end` after `begin_call`."""
         outcome = Outcome(_taken(self._out), self.event_count)
         if isinstance(order, Order) and outcome.accepted:
             outcome.set_order(order.order_id, order.status, order.filled_quantity, order.leaves_quantity)
@@ -351,7 +355,7 @@ class EventWriter:
         return outcome
 
     def _number(self, book: OrderBook) -> i64:
-        """The next number of the book's sequence."""
+        """Take the book's next sequence number, and mark the book as touched in this entry."""
         book.sequence += 1
         if book.first_sequence == NONE:
             book.first_sequence = book.sequence
@@ -370,13 +374,13 @@ class EventWriter:
     def order_event(
         self, kind: int, book: OrderBook, order: Order, reason: Reason | None, prevented_by_order_id: i64
     ) -> None:
-        """`order` is told as it stands now."""
+        """Write an event of this `kind` with the order's current state."""
         out = self._out
         self.event_count += 1
         out.write(book.listing.heads[kind])
         write_integer(out, self._number(book))
         out.write(self._place)
-        # An iceberg shows less once it is in the book, and no event tells that.
+        # Never reuse an iceberg's bytes: its displayed quantity drops when it rests, without another event.
         self._order_told = order if order.display_quantity == NONE else None
         self._order_at = len(out)
         order.write(out)
@@ -390,13 +394,13 @@ class EventWriter:
             self.observer.order_changed(self, kind, order, reason)
 
     def _tell_unchanged(self, order: Order | bytes) -> None:
-        """The order that a command names, and leaves as it is."""
+        """Write an order that the command leaves unchanged, and note its position for `end_command`."""
         self._order_told = order
         self._order_at = len(self._out)
         write_order(self._out, order)
 
     def repeated(self, order: Order) -> None:
-        """The answer to a repeated submission. It changes nothing, so it takes no sequence number either."""
+        """Write `order_accepted` for a duplicate submission. It changes nothing, so it gets no sequence number."""
         out = self._out
         self.event_count += 1
         out.write(order.listing.heads[ORDER_ACCEPTED])
@@ -467,7 +471,7 @@ class EventWriter:
     def _last_trade(
         self, book: OrderBook, maker: Order, taker: Order, price: i64, quantity: i64, in_auction: bool
     ) -> Trade:
-        """The trade that was just written. Decoding it would take much longer."""
+        """Build the Trade object for the trade just written. Decoding its bytes would take much longer."""
         settlement = book.listing.settlement
         return Trade(
             _TRADE,
@@ -495,7 +499,10 @@ class EventWriter:
         )
 
     def filled(self, order: Order) -> None:
-        """An order ended with the last trade. This is no event, since the trades tell it."""
+        """Record an order that the last trade filled, in the result's `filled`.
+
+        It is not an event: the trades imply it.
+        """
         if self.is_call:
             return
         out = self._filled
@@ -518,18 +525,18 @@ class EventWriter:
         book: OrderBook | None,
         order: Order | bytes | None,
     ) -> None:
-        """`book` is that of the symbol concerned, None if it is not known. `order` is the order concerned, as it is."""
+        """Write the refusal of a command. `book` and `order` are those that it concerns, or None if unknown."""
         sequence: i64 = NONE
         if book is not None:
             if book.indicated_sequence == book.sequence:
-                book.indicated_sequence += 1  # A refusal changes nothing, so what was told of an auction stays true.
+                book.indicated_sequence += 1  # A refusal leaves the auction's last indication valid.
             sequence = self._number(book)
         self._refusal(kind, request, reason, detail, book, sequence, order, FALSE)
 
     def refused_again(
         self, kind: int, request: Request, reason: Reason, detail: str | None, book: OrderBook | None
     ) -> None:
-        """The answer to a copy of a refused command. As with `repeated`, no sequence number: nothing changed."""
+        """Write the refusal for a duplicate of a refused command. As in `repeated`, it gets no sequence number."""
         self._refusal(kind, request, reason, detail, book, NONE, None, TRUE)
 
     def _refusal(
@@ -580,13 +587,13 @@ class EventWriter:
     def fill_corrected(
         self, event: FillCorrection, fill: Fill, command: CorrectTrade, order: Order | bytes | None
     ) -> None:
-        """`order` is the order that had the fill, if it is still known."""
+        """Write the correction of a fill. `order` is the order that had the fill, if it is still known."""
         self._write(tuple([getattr(event, name) for name in event.__struct_fields__]))  # Without msgspec.
         if self.observer is not None:
             self.observer.fill_corrected(self, event, fill, command, order)
 
     def status_changed(self, book: OrderBook, phase: i64, reason: Reason | None = None) -> None:
-        """Change the status and tell it: the one place where it changes."""
+        """Change a book's trading status, and write the event. Every command that changes a status does it here."""
         book.change_status(phase)
         book.volatile_since = NONE
         if reason is Reason.VOLATILITY and self.level.number >= VENUE_LEVEL:
@@ -605,21 +612,24 @@ class EventWriter:
         self.book_event(kind, book, *outcome)
 
     def fees_changed(self, book: OrderBook, fees: Fees, account: str | None) -> None:
-        """`account` is None if these are the fees of the instrument."""
+        """Write a change of fees: a private one for `account`, or a public one for the instrument if that is None."""
         self.book_event(FEES_CHANGED, book, fees.maker, fees.taker, account, is_public=account is None)
 
     def book_event(self, kind: int, book: OrderBook, *fields: object, is_public: bool = True) -> None:
-        """An event about an instrument. A public one is on the tape too."""
+        """Write an event about an instrument. A public one goes on the tape too."""
         event = self._write((kind, book.symbol, self._number(book), self.log_index, self.time, *fields))
         if is_public and self.tape.is_on:
             self.tape.event(event)
 
     def repeated_book_event(self, kind: int, book: OrderBook, *fields: object) -> None:
-        """The answer to a repeated command: it has no sequence number, and ends with `duplicate`."""
+        """As `book_event`, for a duplicate command: it has no sequence number, and its `duplicate` field is true."""
         self._write((kind, book.symbol, None, self.log_index, self.time, *fields, True))
 
     def position_settled(self, listing: Listing, price: i64, position: Position, amount: i64, profit: i64) -> None:
-        """`price` is as people see it, not from the floor. An entry can have a thousand of these events."""
+        """Write the payout of one position. `price` is the real price, not its distance from the floor.
+
+        It is encoded by hand, since an entry can have a thousand of these events.
+        """
         out, settlement = self._out, listing.settlement
         assert settlement is not None
         self.event_count += 1
@@ -637,7 +647,7 @@ class EventWriter:
         self.changed(TICKED)
 
     def changed(self, kind: int, *what: object) -> None:
-        """An event without a symbol. `what` are its own fields, such as the key or the node as it is now."""
+        """Write an event that belongs to no book. `what` are its own fields, such as the changed key or node."""
         self._write((kind, self.log_index, self.time, *what))
 
     def _write(self, fields: tuple[object, ...]) -> bytes:

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""Which orders end at which moment of log time."""
+"""An index of live orders by their expiry in log time."""
 
 from __future__ import annotations
 
@@ -23,8 +23,9 @@ _turn: Final = attrgetter("expire_time", "order_id")
 class Expiries:
     """The live orders that expire, by the time (ns) at which they do, and then by order id.
 
-    New orders come in the order of their ids. So those of one moment, such as all `day` orders, stand in a dictionary,
-    where adding and discarding one is O(1). An order that a replace has moved is sorted in by itself.
+    New orders arrive in the order of their ids. So those with the same expiry, such as all `day` orders, share an
+    insertion-ordered dictionary, where adding and removing is O(1). An order whose expiry a replace has changed would
+    break that order, so it goes into a separate sorted dictionary.
     """
 
     __slots__ = ("_by_time", "_moved")
@@ -45,7 +46,7 @@ class Expiries:
         return moved if time is None else min(time, moved)
 
     def add(self, order: Order) -> None:
-        """The order has a higher id than all that were added before."""
+        """Add a new order. Its id must be higher than all ids added before."""
         group: SteadyDict[int, Order] | None = self._by_time.get(order.expire_time)
         if group is None:
             group = self._by_time[order.expire_time] = SteadyDict()
@@ -82,5 +83,5 @@ class Expiries:
         return order.order_id in self._by_time.get(order.expire_time, ()) or _turn(order) in self._moved
 
     def __len__(self) -> int:
-        """How many orders expire. O(moments)."""
+        """The number of orders with an expiry. O(distinct expiry times)."""
         return sum(len(group) for group in self._by_time.values()) + len(self._moved)

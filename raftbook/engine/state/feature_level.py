@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 @final
 class FeatureLevel:
-    """The state has one, and only the state changes it. Its reader of requests and its writer of events share it."""
+    """A mutable holder of the feature level. State shares it with Request and EventWriter; only State changes it."""
 
     __slots__ = ("number",)
 

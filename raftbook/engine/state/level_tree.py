@@ -1,8 +1,8 @@
 # Compiled with mypyc.
 """The price levels of one side in a B+ tree. Each branch has the total quantity of the levels under it.
 
-So the tree finds the level that a quantity reaches, without a walk through the levels before it. Branches are split
-when they are full, and dropped when they are empty. They are never merged.
+So the tree finds the level at which the cumulative quantity reaches a given value, without walking the levels before
+it. Branches are split when they are full, and dropped when they are empty. They are never merged.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ class Node:
         self.parent: Branch | None = None
 
     def add_to_total(self, quantity: int) -> None:
-        """O(log levels)."""
+        """Add `quantity` to the total of this node and of all branches above it. O(log levels)."""
         self.total += quantity
         branch = self.parent
         while branch is not None:
@@ -37,7 +37,7 @@ class Node:
 
 @final
 class Branch(Node):
-    """No level under it has a lower `rank` than the branch, unless it is the first child of its parent."""
+    """An inner node. Its `rank` is a lower bound for the levels under it, unless it is its parent's first child."""
 
     __slots__ = ("children",)
 
@@ -51,7 +51,7 @@ class Branch(Node):
             self.total += child.total
 
     def place_after(self, rank: i64) -> i64:
-        """The place after the last child whose rank is at most this. It is at least 1."""
+        """The index after the last child whose rank is at most `rank`, but at least 1."""
         children = self.children
         low: i64 = 1
         high: i64 = len(children)
@@ -66,7 +66,10 @@ class Branch(Node):
 
 @final
 class LevelTree:
-    """Levels have distinct ranks. They come and go with a `total` of 0. Each method is O(log levels)."""
+    """A B+ tree of levels with distinct ranks. Each method is O(log levels).
+
+    A level's `total` must be 0 when it is added or removed.
+    """
 
     __slots__ = ("root",)
 
@@ -74,7 +77,7 @@ class LevelTree:
         self.root = Branch([])
 
     def add(self, level: Node) -> Node | None:
-        """Returns a neighbour of the level: the one before it or the one after it. None if it is the only one."""
+        """Insert a level. Returns the level just before or just after it, or None if it is the only one."""
         rank = level.rank
         branch = self.root
         if not branch.children:
@@ -116,9 +119,9 @@ class LevelTree:
             self.remove(branch)
 
     def reached_by(self, quantity: int) -> tuple[Node | None, int]:
-        """The level at which the levels from the best on have this quantity together, and the total of those before it.
+        """Return the level at which the cumulative quantity reaches `quantity`, and the total of the better levels.
 
-        None if all of them have less.
+        The level is None if all levels together have less.
         """
         node: Node = self.root
         if quantity > node.total:

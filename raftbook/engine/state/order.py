@@ -48,24 +48,27 @@ if TYPE_CHECKING:
 
 
 _AFTER_NIL: Final = (NIL - 0x100) << 8
-"""Two bytes as an integer with a sign: nil, and the byte that is added to this. Compiled, this is faster than bytes."""
+"""Add a byte to this to get a signed 16-bit integer that encodes nil and then that byte.
+
+Compiled code writes such an integer faster than bytes.
+"""
 _TWO_NILS: Final = _AFTER_NIL + NIL
 
 
 @final
 class Order:
-    """quantity = filled + leaves + canceled, always.
+    """An order in the engine. Its quantity is always filled + leaves (still open) + canceled.
 
     `client_order_id` is in UTF-8. `notional` is the sum of price times quantity over the order's trades.
-    `hidden_quantity` is the part of the leaves that an iceberg in the book does not show. `arrival` counts the stops of
-    a book in the order in which they came. `entered` holds the terms of the first submission once they have changed.
-    `text` has the fields up to `quantity`, as events have them; call `renew_text` when one of them has changed.
-    `closed` is what `write` writes, once the order has ended.
+    `hidden_quantity` is the part of the leaves that a resting iceberg does not display. `arrival` numbers a book's
+    stops in the order in which they were queued. `entered` holds the original terms once they have changed. `text`
+    caches the fields up to `quantity`, encoded for events; call `renew_text` after changing one. `closed` caches the
+    whole encoding once the order has ended.
 
-    If money backs the order, it has the `fees` that its account had when it was accepted or last replaced. `held` is
-    what it holds while it waits (settlement.py). In a contract, it has an `exposure` instead, and its position
-    holds. The orders of a list have neither, since their `order_list` does. Where an instrument limits positions, an
-    order has both.
+    If money backs the order, `fees` are its account's rates when it was accepted or last replaced. `held` is the amount
+    reserved for it while it waits (settlement.py). In a contract it has an `exposure` instead, and its position holds
+    the funds. In a spot instrument that limits positions, it has both. The orders of a list have neither, since their
+    `order_list` holds for all of them.
     """
 
     __slots__ = (
@@ -107,7 +110,7 @@ class Order:
     )
 
     def __init__(self, order_id: i64, account: Account, request: OrderRequest, listing: Listing, terms: Terms) -> None:
-        """The order that `request` enters."""
+        """Create a new order from a request and its validated terms."""
         self.order_id = order_id
         self.client_order_id = request.client_order_id
         self.account = account
@@ -142,15 +145,15 @@ class Order:
             self.status = UNTRIGGERED
         self.order_list: OrderList | None = None
         self.arrival: i64 = 0
-        # Its place in the book; None for all three while it has none.
+        # Its price level and its neighbours there. All three are None while it is in no queue.
         self.level: PriceLevel | None = None
         self.previous: Order | None = None
         self.next: Order | None = None
-        # The same for its group, while it is live.
+        # Its OrderGroup and its neighbours there, while it is live.
         self.group: OrderGroup | None = None
         self.earlier: Order | None = None
         self.later: Order | None = None
-        # Compiled, attributes that are set after the first call of a method would be checked at each use.
+        # Keep this call last. Compiled, an attribute that is first set after a method call is checked at each use.
         self.renew_text()
 
     @property
@@ -164,7 +167,7 @@ class Order:
 
     @property
     def trigger(self) -> i64:
-        """Of a stop: whether it waits for a last trade ABOVE or BELOW its stop price."""
+        """ABOVE or BELOW: the side of its stop price on which the last trade triggers this stop."""
         return trigger_of(self.order_type, self.side, self.tail)
 
     @property
@@ -177,7 +180,10 @@ class Order:
         self.renew_text()
 
     def resize(self, quantity: i64, display_quantity: i64) -> None:
-        """The only way in which these two terms of a live order change."""
+        """Change a live order's quantity and displayed quantity.
+
+        Always use this: it updates `later_tips` and `text`.
+        """
         before = later_tips(self.quantity, self.display_quantity)
         self.account.later_tips += later_tips(quantity, display_quantity) - before
         self.quantity = quantity
@@ -194,7 +200,7 @@ class Order:
         self.notional += price * quantity
 
     def hold(self) -> None:
-        """Let a waiting order hold what it needs now. O(1)."""
+        """Update the funds and the exposure that a waiting order holds, to match its open quantity. O(1)."""
         if self.order_list is not None:
             self.order_list.hold()
             return
@@ -215,7 +221,7 @@ class Order:
             self.exposure = exposure
 
     def release(self) -> None:
-        """The order waits no more. O(1)."""
+        """Release the funds and the exposure that the order holds. O(1)."""
         settlement = self.listing.settlement
         assert settlement is not None, "the order is not backed by money"
         if self.exposure is not None:
@@ -250,12 +256,12 @@ class Order:
         return self.terms() if self.entered is None else self.entered
 
     def keep_entered_terms(self) -> None:
-        """Call this before any of the terms changes."""
+        """Save the original terms, unless they are saved already. Call it before any term changes."""
         if self.entered is None:
             self.entered = self.terms()
 
     def renew_text(self) -> None:
-        """Write `text` from the fields."""
+        """Rebuild the cached encoding `text` from the fields."""
         out = self.listing.scratch
         words: int = (
             self.side << 24 | self.order_type << 16 | self.time_in_force << 8 | (TRUE if self.post_only else FALSE)
@@ -277,11 +283,11 @@ class Order:
 
     @property
     def names(self) -> bytes:
-        """Order id, client order id and account, as a trade has them."""
+        """Order id, client order id and account, encoded for a trade event."""
         return self.text[len(HEAD) : self.names_end]
 
     def write(self, out: BytesWriter) -> None:
-        """The fields of an OrderState, in its order."""
+        """Write the order to `out`, encoded as an OrderState."""
         if self.closed is not None:
             out.write(self.closed)
             return
@@ -312,7 +318,7 @@ class Order:
             out.write(self.tail.text)
 
     def row(self) -> list[PlainValue]:
-        """The order in a snapshot."""
+        """The fields of the order's OrderRow in a snapshot."""
         entered = self.entered
         values: list[PlainValue] = [
             self.order_id,
@@ -344,14 +350,14 @@ class Order:
         return values if tail is None else values + tail.plain
 
     def state(self) -> OrderState:
-        """The order as it stands, for whoever reads it."""
+        """A copy of the order's current state, as events show it."""
         out = BytesWriter()
         self.write(out)
         return decode_order(out.getvalue())
 
 
 def later_tips(quantity: i64, display_quantity: i64) -> i64:
-    """How many tips an order has after its first."""
+    """The number of peaks (tips) that an iceberg displays after its first. 0 for any other order."""
     if display_quantity == NONE:
         return 0
     return (quantity - 1) // display_quantity
@@ -369,7 +375,7 @@ def trigger_of(order_type: i64, side: i64, tail: Tail | None) -> i64:
 
 @final
 class OrderList:
-    """The live `orders` of a list, by order id, and what they hold together.
+    """A list of linked orders, such as an OCO pair: its live `orders`, sorted by id, and the funds they hold together.
 
     An order that has ended still knows its list, but the list forgets it. So no cycle of references remains.
     """
@@ -377,7 +383,7 @@ class OrderList:
     __slots__ = ("account", "entry_id", "exposure", "held_base", "held_quote", "list_id", "listing", "orders")
 
     def __init__(self, member: Order) -> None:
-        """The list of this order, still empty."""
+        """Create the empty list that `member` names. The order itself is not added."""
         self.account = member.account
         self.listing = member.listing
         self.list_id = number_in(member.tail, "list_id")
@@ -402,19 +408,19 @@ class OrderList:
         return None
 
     def needed(self, side: i64, changed: dict[int, Leg]) -> int:
-        """What it would hold of the asset of this side if some of its orders, by order id, had other terms."""
+        """The amount of this side's asset that the list would hold with the `changed` legs, by order id."""
         assert self.listing.settlement is not None, "the list is not backed by money"
         entry, others = self.legs(changed)
         return self.listing.settlement.needed_by_list(side, entry, others)
 
     def legs(self, changed: dict[int, Leg]) -> tuple[Leg | None, list[Leg]]:
-        """Its entry if that is live, and its other orders. `changed` replaces some of them, by order id."""
+        """The legs of the entry order, if it is live, and of the others. `changed` overrides legs by order id."""
         legs = {order.order_id: order.leg() for order in self.orders} | changed
         entry = legs.pop(self.entry_id, None)
         return entry, [*legs.values()]
 
     def hold(self) -> None:
-        """Hold what its orders need now. O(1)."""
+        """Update the funds and the exposure that the list holds, to match its live orders. O(1)."""
         settlement = self.listing.settlement
         if settlement is None:
             return
@@ -435,7 +441,7 @@ class OrderList:
 
 
 def order_of(row: OrderRow, request: OrderRequest, listing: Listing, account: Account) -> Order:
-    """An order from a snapshot: `request` enters it again. The invariants check its terms when all is restored."""
+    """Rebuild an order from its snapshot row, overwriting `request`. The invariants check its terms later."""
     request.client_order_id = row.client_order_id.encode()
     request.side = int(row.side)
     request.order_type = int(row.order_type)
@@ -457,7 +463,7 @@ def order_of(row: OrderRow, request: OrderRequest, listing: Listing, account: Ac
 
 
 def _fees_of(maker_fee: int, taker_fee: int, current: Fees | None) -> Fees:
-    """`current` are those of the account now. Most orders have them."""
+    """Return these rates as Fees. It reuses the account's `current` object if equal, as it is for most orders."""
     if current is not None and (current.maker, current.taker) == (maker_fee, taker_fee):
         return current
     return Fees(maker_fee, taker_fee)

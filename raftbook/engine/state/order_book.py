@@ -1,22 +1,22 @@
 # Compiled with mypyc.
-"""The order book of one instrument: who waits at which price, and in which order.
+"""The order book of one instrument: its resting orders and its stops.
 
     OrderBook ── bids, asks: BookSide ── levels by rank: PriceLevel ── head ⇄ … ⇄ tail: Order
               ├─ stops_above, stops_below: Ladder ── the same, by stop price
               └─ buy_trail, sell_trail: Trail ── the stops that trail (trail.py)
 
-It keeps orders in price-time priority and its sums right. matching.py decides when orders trade, and validation.py who
-may place them.
+It keeps orders in price-time priority, and maintains the quantity sums. matching.py decides when orders trade, and
+validation.py which orders are accepted.
 
-**Rank** makes the two sides one: it is the price on the ask side, and minus the price on the bid side. So on either
-side a lower rank is a better price, and an incoming order whose limit has rank r trades with the levels whose rank is
-at most r. Matching needs no code for buys and other code for sells.
+**Rank** lets both sides share one code path. It is the price on the ask side, and minus the price on the bid side. So
+on either side a lower rank is a better price, and an incoming order whose limit has rank r trades with the levels whose
+rank is at most r.
 
 | operation                           | cost                                                   |
 |-------------------------------------|--------------------------------------------------------|
 | best level, its first order         | O(1)                                                   |
 | add to, remove from a present level | O(1) in its linked list, and O(log levels) for the sums |
-| first order at a price, last to go  | O(log levels)                                          |
+| create or remove a level            | O(log levels)                                          |
 | the level that a quantity reaches   | O(log levels) (level_tree.py)                          |
 """
 
@@ -50,13 +50,13 @@ if TYPE_CHECKING:
     from raftbook.vocabulary.snapshot_rows import ArchivedRow
 
 _NOT_RECORDED: Final = ChangeRecorder()
-"""For the queues that the market does not see: those of stops, and of orders without a price."""
+"""A disabled recorder, for the queues that are not public: stops, and orders without a price."""
 
 
 class Ladder:
     """Price levels by rank = price * `sign`. `best` is the first level, None without any. `tree` sorts and sums them.
 
-    A level is looked up several times as often as one comes or goes, so the levels also stand in a dictionary.
+    Levels are looked up several times as often as they are added or removed, so they are also in a dictionary.
     `order_count` counts the orders of all levels.
     """
 
@@ -70,17 +70,17 @@ class Ladder:
         self.tree = LevelTree()
         self.best: PriceLevel | None = None
         self._found: PriceLevel | None = None
-        """What `level_at` found last. A new order is checked against its level, and then joins it."""
+        """Caches the last result of `level_at`. A new order looks its level up twice: to check it, and to join it."""
 
     def level_at(self, price: i64) -> PriceLevel | None:
-        """O(1)."""
+        """The level at this price, or None. O(1)."""
         level = self._found
         if level is None or level.price != price or level.head is None:
             level = self._found = self.levels.get(price * self.sign)
         return level
 
     def add_at(self, price: i64, order: Order) -> None:
-        """Let the order wait at this price, after those that are there. O(1), O(log levels) at a new price."""
+        """Append the order to the level at this price, creating the level if needed. O(log levels)."""
         level = self.level_at(price)
         if level is None:
             level = PriceLevel(price, self.sign, self.recorder)
@@ -89,7 +89,7 @@ class Ladder:
         self.order_count += 1
 
     def add_level(self, level: PriceLevel) -> None:
-        """A level at a price where there is none yet. O(log levels)."""
+        """Insert an empty level at a new price, and link it to its neighbours. O(log levels)."""
         self.levels.add(level.rank, level)
         neighbour = self.tree.add(level)
         if isinstance(neighbour, PriceLevel):
@@ -111,7 +111,7 @@ class Ladder:
             worse.better = better
 
     def remove(self, order: Order) -> None:
-        """Take the order out, and its level when nobody is left there. O(1), O(log levels) for the last one."""
+        """Remove the order, and its level if that becomes empty. O(log levels)."""
         level = order.level
         assert level is not None, "the order waits nowhere"
         level.remove(order)
@@ -139,7 +139,7 @@ class Ladder:
 
 @final
 class BookSide(Ladder):
-    """All bids, or all asks: the resting orders by price, and `unpriced`, those that gather without one."""
+    """All bids or all asks: the resting orders by price, and the market orders of an auction in `unpriced`."""
 
     __slots__ = ("side", "unpriced")
 
@@ -158,7 +158,7 @@ class BookSide(Ladder):
         return self.best is not None and self.best.rank <= price * self.sign
 
     def add(self, order: Order) -> None:
-        """Let the order wait at its price, an iceberg with a full tip. O(1), O(log levels) at a new price."""
+        """Rest the order at its price. An iceberg displays a full peak, and hides the rest. O(log levels)."""
         if order.display_quantity != NONE:
             order.hidden_quantity = max(0, order.leaves_quantity - order.display_quantity)
         if order.price == NONE:
@@ -185,20 +185,21 @@ class BookSide(Ladder):
 class OrderBook:
     """One instrument's bids and asks, its stops, its trading status, and `sequence`, the number of its latest event.
 
-    `last_trade` is the price of the last trade. `until_uncross` contains the orders with a price that wait only for
-    the uncross, by order id. `indication` is the last one that was reported, and `indicated_sequence` the
-    `sequence` up to which it is true. `last_arrival` counts the stops that came to wait. `trades` holds the latest
-    trades as events have them. `recorder` has the changes of bids and asks in the entry at work.
+    `last_trade` is the price of the last trade. `until_uncross` has the priced orders that are canceled after the
+    uncross, by order id. `indication` is the last published auction indication, and `indicated_sequence` the `sequence`
+    up to which it is valid. `last_arrival` counts the stops that were queued. `trades` holds the latest trades as
+    encoded events. `recorder` collects the changes of bids and asks in the current entry.
 
-    From feature level 7 on, the last trade is the last of those that are `standing`. After a correction, the stops that
-    were waiting are paused until the next trade. Meanwhile `new_stops` has those that have just come, by order id.
+    From feature level 7 on, the last trade is the newest one that was not busted (`standing`). After a bust, the
+    waiting stops are paused until the next trade. Meanwhile `new_stops` has the stops that have just arrived, by order
+    id; otherwise it is None.
 
-    `inactive` has the exits of lists that have not started, by order id. `due_lists` has those of their lists whose
-    entries are filled, by list id and in that sequence.
+    `inactive` has the exit orders of lists that are not activated yet, by order id. `due_lists` has the lists whose
+    entry order is filled, by list id, in the order of those fills.
 
-    `place` counts the instruments that were added before it. It has a `calendar` if it has a schedule. During a
-    volatility auction, `volatile_since` is the log time at which that began.
-    From feature level 5 on, a halted book has a `halt`.
+    `place` is the book's number in the order of listing, from 0. It has a `calendar` if it has a schedule. During a
+    volatility auction, `volatile_since` is the log time at which that began. From feature level 5 on, a halted book has
+    a `halt`.
 
     A book that `is_over` is not archived before the log time `kept_until`. `archived` is the row from which it was
     unpacked, if it was (catalog.py).
@@ -249,17 +250,17 @@ class OrderBook:
         self.halt: Halt | None = None
         self.symbol = instrument.symbol
         self.phase: i64 = TRADING
-        """The number of the trading status."""
+        """The TradingStatus, as an integer."""
         self.sequence: i64 = 0
         self.first_sequence: i64 = NONE
-        """That of the book's first event in the entry at work."""
+        """The sequence of the book's first event in the current entry, or NONE."""
         self.trades_before: i64 = 0
-        """How many of `trades` are older than that event."""
+        """The length of `trades` before that event."""
         self.last_trade: i64 = NONE
         self.standing = StandingTrades()
         self.has_broken_trades = False
         self.new_stops: dict[int, Order] | None = None
-        # The price band for the order at work.
+        # The price band for the order that is being matched.
         self.lowest_trade: i64 = 0
         self.highest_trade: i64 = MAX_INTEGER
         self.recorder = ChangeRecorder(tape, place)
@@ -288,12 +289,12 @@ class OrderBook:
 
     @property
     def last_price(self) -> int | None:
-        """The last trade's, None if no trade stands."""
+        """The last trade price. None if there was no trade, or busts have left none."""
         return or_none(self.last_trade)
 
     @property
     def has_traded(self) -> bool:
-        """Trades that were taken back count too."""
+        """Whether the book has ever traded, counting busted trades."""
         return self.last_trade != NONE or self.has_broken_trades
 
     @property
@@ -310,7 +311,7 @@ class OrderBook:
 
     @property
     def has_new_events(self) -> bool:
-        """Whether the entry at work has touched it."""
+        """Whether the current entry has written an event for this book."""
         return self.first_sequence != NONE
 
     @property
@@ -329,37 +330,40 @@ class OrderBook:
 
     @property
     def refuses_cancels(self) -> bool:
-        """With phases, it takes them while it is closed. Otherwise orders would hold their money over the weekend."""
+        """Whether cancels are refused: the book is closed, and has no scheduled phases.
+
+        A book with phases takes cancels while closed. Otherwise orders would hold their money over the weekend.
+        """
         return self.phase == CLOSED and (self.calendar is None or not self.calendar.has_phases)
 
     def live_orders(self) -> list[Order]:
-        """By order id. O(n log n)."""
+        """All live orders, including stops and inactive exits, sorted by order id. O(n log n)."""
         resting = [*self.bids.unpriced, *self.bids.orders(), *self.asks.unpriced, *self.asks.orders()]
         return sorted([*resting, *self.stops(), *self.inactive.values()], key=attrgetter("order_id"))
 
     def stops(self) -> list[Order]:
-        """Those that are untriggered, in the order in which they arrived. O(n log n)."""
+        """The untriggered stops, in the order of arrival. O(n log n)."""
         stops = [*self.stops_above.orders(), *self.stops_below.orders(), *self.buy_trail.queue, *self.sell_trail.queue]
         return sorted(stops, key=attrgetter("arrival"))
 
     def side_of(self, side: i64) -> BookSide:
-        """Where an order of this side rests."""
+        """The side of the book on which an order of this side rests."""
         return self.bids if side == BUY else self.asks
 
     def opposite_of(self, side: i64) -> BookSide:
-        """What an order of this side trades with."""
+        """The side of the book with which an order of this side trades."""
         return self.asks if side == BUY else self.bids
 
     def stops_of(self, stop: Order) -> Ladder:
-        """Where a stop waits for its stop price. Without one it waits above the price 0, so for any last trade."""
+        """The ladder in which a stop waits. One without a stop price waits above 0, so any last trade reaches it."""
         return self.stops_above if stop.stop_price == NONE or stop.trigger == ABOVE else self.stops_below
 
     def trail_of(self, stop: Order) -> Trail:
-        """Where a stop waits once it trails."""
+        """The Trail that holds this stop once it has started to trail."""
         return self.buy_trail if stop.side == BUY else self.sell_trail
 
     def untouched(self) -> Touched:
-        """The book as it is now, with no events and no changes."""
+        """A `Touched` record with the book's current status, and no events or changes."""
         instrument = self.listing.instrument
         touched = Touched(self.symbol, self.sequence + 1, self.sequence, instrument, self.phase, self.indication)
         if self.listing.is_contract:
@@ -368,12 +372,12 @@ class OrderBook:
 
     @property
     def settlement_price(self) -> int | None:
-        """None unless it is a contract that was settled."""
+        """The price at which this contract was settled. None if it is unsettled, or not a contract."""
         contract = self.listing.contract
         return None if contract is None else contract.settlement_price
 
     def touched(self) -> Touched:
-        """What the entry at work has done to this book."""
+        """A `Touched` record with the current entry's changes and trades in this book. It empties the recorder."""
         touched = self.untouched()
         touched.first_sequence = self.first_sequence
         touched.changes = self.recorder.take()
@@ -389,7 +393,10 @@ class OrderBook:
         self.phase = phase
 
     def withdraw(self, order: Order) -> None:
-        """Remove a live order from where it waits, if it does. An iceberg hides nothing then. O(log levels)."""
+        """Remove a live order from its queue, if any, without closing it.
+
+        Its hidden quantity is reset. O(log levels).
+        """
         if order.level is None:
             if order.status == INACTIVE:
                 assert order.order_list is not None, "only a list has inactive orders"

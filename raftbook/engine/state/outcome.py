@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""What a plain call of the exchange led to. Its events are bytes until somebody reads them."""
+"""The result of a plain call of the exchange. Its events are decoded only when they are read."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _NO_TRADES: Final[tuple[Trade, ...]] = ()
 @final
 @mypyc_attr(acyclic=True)
 class Outcome:
-    """`accepted` is False if the command was refused. Nothing has changed then, and `reason` says why.
+    """The result of one command. If it was refused, `accepted` is False, `reason` says why, and nothing has changed.
 
     `status`, `order_id`, `filled_quantity` and `open_quantity` are those of the command's order, right after the call.
     A refused command has the status REJECTED, and no order. `trades` has all trades of the call, also those of the
@@ -45,7 +45,7 @@ class Outcome:
     )
 
     def __init__(self, raw_events: bytes, event_count: i64) -> None:
-        # A command is refused before it does anything.
+        # A refusal is always a command's first event.
         accepted = event_count == 0 or not is_refusal(raw_events, 0)
         self.accepted = accepted
         self.filled_quantity: i64 = 0
@@ -65,7 +65,7 @@ class Outcome:
 
     @property
     def status(self) -> OrderStatus | None:
-        """None if the command was accepted, and is not about one order."""
+        """The status of the command's order. None if the command was accepted, and is not about one order."""
         return _STATUSES.get(self._status)
 
     @property
@@ -91,7 +91,7 @@ class Outcome:
 
     @property
     def detail(self) -> str | None:
-        """What to do about a refusal, if `reason` does not say it."""
+        """Advice on a refusal, if `reason` alone is not enough; else None."""
         first = None if self.accepted else self.events[0]
         return first.detail if isinstance(first, Rejection) else None
 
@@ -113,7 +113,7 @@ class Outcome:
         return f"<Outcome {', '.join(shown)}>"
 
     def __reduce__(self) -> tuple[object, ...]:
-        """For copies."""
+        """Support `copy`."""
         order = (self._order_id, self._status, self.filled_quantity, self.open_quantity)
         return Outcome, (self._raw_events, self._event_count), (order, self.trades)
 

@@ -20,12 +20,12 @@ if TYPE_CHECKING:
 class PriceLevel(Node):
     """The queue of the orders at one price, longest waiting first.
 
-    `quantity` is what the orders show together, and `total` includes what they hide. Both may be beyond 64 bits: of
-    stops, and of the orders without a price in an auction. While an order is in the queue, it holds the money that it
-    needs (settlement.py). `better` and `worse` are the neighbours of the level on its side.
+    `quantity` is the displayed quantity of all its orders, and `total` includes the hidden quantity. Both may exceed 64
+    bits in a queue of stops, or of an auction's market orders. An order holds its funds while it is in the queue
+    (settlement.py). `better` and `worse` are the neighbouring levels on its side.
 
     Only `append`, `remove`, `trade` and `reduce` change the queue, and each tells the `recorder`. The feeds and the
-    tape are made of these records, so they need no rule about any type of order. They name the queue by its `key`
+    tape are built from these records, so they need no rules for order types. A record names the queue by its `key`
     (vocabulary/execution.py). `sign` is -1 for bids.
     """
 
@@ -48,7 +48,7 @@ class PriceLevel(Node):
         self.tail: Order | None = None
 
     def append(self, order: Order) -> None:
-        """Join the back of the queue. O(1)."""
+        """Add an order at the back, and hold its funds. O(1), plus O(log levels) for the sums."""
         last = self.tail
         if last is None:
             self.head = order
@@ -57,7 +57,7 @@ class PriceLevel(Node):
         order.previous = last
         order.level = self
         self.tail = order
-        # As variables of type int, which has no bounds, also where this is compiled.
+        # Typed as `int`, so that the sum cannot overflow in compiled code.
         shown: int = order.leaves_quantity - order.hidden_quantity
         self.quantity += shown
         self.add_to_total(order.leaves_quantity)
@@ -68,7 +68,7 @@ class PriceLevel(Node):
             order.hold()
 
     def remove(self, order: Order) -> None:
-        """Leave the queue from any place in it. O(1)."""
+        """Remove an order from any position, and release its funds. O(1), plus O(log levels) for the sums."""
         before, after = order.previous, order.next
         if before is None:
             self.head = after
@@ -97,7 +97,7 @@ class PriceLevel(Node):
         return (self.total + quantity) >> 63 == 0
 
     def trade(self, order: Order, quantity: int) -> None:
-        """An order of the queue has traded so much of what it showed. Call this after `Order.fill`."""
+        """Subtract an order's traded `quantity` from the level's sums. Call it after `Order.fill`."""
         self.quantity -= quantity
         self.add_to_total(-quantity)
         if self.recorder.is_on:
@@ -105,9 +105,9 @@ class PriceLevel(Node):
             self.recorder.record_trade(order.order_id, self.key, shown, -quantity, self.quantity, self.order_count)
 
     def reduce(self, order: Order, quantity: i64) -> None:
-        """Take this quantity, which is less than its leaves, off an order of the queue, the hidden part first.
+        """Reduce an order's open quantity by `quantity`, hidden part first. Some of it must remain.
 
-        The order keeps its place, and something to show. O(1).
+        The order keeps its time priority, and still displays something. O(1), plus O(log levels) for the sums.
         """
         assert order.level is self, "the order waits at another level"
         assert 0 <= quantity < order.leaves_quantity, "an order in the queue must keep something"
@@ -124,7 +124,7 @@ class PriceLevel(Node):
             order.hold()
 
     def refresh(self, order: Order) -> None:
-        """The tip of this iceberg is gone: the next one joins the back of the queue. O(1)."""
+        """Display an iceberg's next peak, and move the order to the back of the queue."""
         self.remove(order)
         order.hidden_quantity = max(0, order.leaves_quantity - order.display_quantity)
         self.append(order)

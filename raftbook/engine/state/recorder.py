@@ -18,9 +18,9 @@ _ROOM_KEPT_BYTES: Final = 1 << 14
 
 @final
 class TapeWriter:
-    """Collects the records of the entry at work. raftbook/tape/records.py reads them.
+    """Encodes the tape records of the current entry. raftbook/tape/records.py decodes them.
 
-    `book` is the place of the book. Write only while the tape `is_on`.
+    The argument `book` is an `OrderBook.place`. Write only while the tape `is_on`.
     """
 
     __slots__ = ("_count", "_out", "is_on")
@@ -103,7 +103,7 @@ class TapeWriter:
 class ChangeRecorder:
     """Collects the changes of one book's queues during an entry, while it `is_on`.
 
-    `book` is the place of the book. Without a `tape`, it is for queues that the market does not see.
+    `book` is the `OrderBook.place`. Without a `tape`, the recorder is off, for queues that are not public.
     """
 
     __slots__ = ("_book", "_out", "_tape", "is_on")
@@ -115,7 +115,10 @@ class ChangeRecorder:
         self._out = BytesWriter()
 
     def record(self, order_id: i64, key: i64, shown: i64, change: i64, total: i64, order_count: i64) -> None:
-        """Add a change that is no trade. The tape omits an order that leaves with nothing shown: its trade says so."""
+        """Record a queue change other than a trade, for the feeds and the tape.
+
+        The tape omits the removal of an order that displays nothing any more, since its trade implies that.
+        """
         self.record_trade(order_id, key, shown, change, total, order_count)
         tape = self._tape
         if tape.is_on:
@@ -127,7 +130,7 @@ class ChangeRecorder:
                 tape.lowered(order_id, 0, total)
 
     def record_trade(self, order_id: i64, key: i64, shown: i64, change: i64, total: i64, order_count: i64) -> None:
-        """Add a QUEUE_CHANGE (vocabulary/execution.py). The EventWriter writes a trade to the tape."""
+        """Record a QUEUE_CHANGE (vocabulary/execution.py) for the feeds only. EventWriter puts trades on the tape."""
         out = self._out
         write_i64_le(out, order_id)
         write_i64_le(out, key)
@@ -144,6 +147,6 @@ class ChangeRecorder:
 
     def clear(self) -> None:
         if len(self._out) > _ROOM_KEPT_BYTES:
-            self._out = BytesWriter()  # A writer never shrinks, and each book has one.
+            self._out = BytesWriter()  # Free a large buffer: it never shrinks, and each book has one.
         else:
             self._out.truncate(0)

@@ -30,7 +30,7 @@ accepted when that one has ended. So this refusal is remembered.
 - A copy without `not_after` may come at any time. So an order without `not_after` is not remembered, and such a copy
   does not prolong the memory.
 - If an account has more refused orders than its limit, its oldest is forgotten first. From feature level 2 on, there is
-  also a limit for all accounts together. Then the refusal that would be forgotten next is forgotten at once.
+  also a limit for all accounts together. Above it, the refusal that expires first is forgotten early.
 - If an order with other content is accepted under the id, the refusals under this id are forgotten, except those of
   a higher `generation`. From then on, copies are refused with `duplicate_client_order_id`.
 
@@ -83,7 +83,7 @@ class RefusedOrdersOfAccount:
 
 
 class SortedByExpiry(Protocol):
-    """What is used here of sortedcontainers.SortedDict, which ships no type information."""
+    """The methods of sortedcontainers.SortedDict that are used here. That package ships no type information."""
 
     def __len__(self) -> int: ...
     def __setitem__(self, key: tuple[int, int], refused: RefusedOrder, /) -> None: ...
@@ -101,7 +101,7 @@ class RefusedOrders:
         self.accounts: dict[str, RefusedOrdersOfAccount] = {}
         # By (not_after, number). Clients choose `not_after`, so an older refusal may expire later.
         self.by_expiry: SortedByExpiry = SortedDict()
-        # By `_place`. An accepted order finds here what it makes needless, and passes over nothing else.
+        # By (account, client order id, generation, number). So `forget_id` visits only the refusals that it removes.
         self.by_generation = SortedDict()
         self.last_number = 0
 
@@ -136,14 +136,17 @@ class RefusedOrders:
             self.forget(self.by_expiry.peekitem(0)[1])
 
     def prolong(self, refused: RefusedOrder, not_after: int) -> None:
-        """A copy was answered: remember the refusal at least until the copy's `not_after`, if it has one."""
+        """Keep the refusal at least until `not_after`. Call it when a copy with that deadline was answered."""
         if not_after > refused.not_after:
             del self.by_expiry[refused.not_after, refused.number]
             refused.not_after = not_after
             self.by_expiry[not_after, refused.number] = refused
 
     def forget_id(self, account_name: str, client_order_id: str, generation: int) -> int:
-        """Forget the refusals under this id, since an order of this generation has taken it. Returns their number."""
+        """Forget this id's refusals up to `generation`, since an order has taken the id.
+
+        Returns how many there were.
+        """
         if self.under_id(account_name, client_order_id) is None:
             return 0
         first, last = (account_name, client_order_id), (account_name, client_order_id, generation, MAX_INTEGER)
@@ -189,7 +192,7 @@ def first_order(content: NewOrder | NewList) -> NewOrder:
 
 
 def content_of(command: NewOrder | NewList) -> NewOrder | NewList:
-    """What copies have in common: no `not_after`, numbers in lowest terms. O(1)."""
+    """Normalize a command, so that its copies compare equal: no `not_after`, and numbers in lowest terms. O(1)."""
     if isinstance(command, NewList):
         return command._replace(orders=tuple([_content_of(order) for order in command.orders]), not_after=None)
     return _content_of(command)

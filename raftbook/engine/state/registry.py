@@ -25,12 +25,12 @@ if TYPE_CHECKING:
 
 
 IDLE_ACCOUNTS: Final = 1_000
-"""So many accounts may stay without live orders, because accounts that only take come back with every order."""
+"""The number of idle accounts that may stay in memory. An account that only takes is idle after each order."""
 
 
 @final
 class MergedGroups:
-    """Gives the orders of some groups by order id. Orders may leave their groups meanwhile."""
+    """Merges the orders of several groups by order id. Orders may leave their groups between calls."""
 
     __slots__ = ("_heap",)
 
@@ -47,7 +47,7 @@ class MergedGroups:
         return any(group.count > 0 and group.in_book.symbol == symbol for _, group in self._heap)
 
     def first(self) -> Order | None:
-        """O(log groups), amortized."""
+        """The order with the lowest id that is still in a group, or None. O(log groups), amortized."""
         heap = self._heap
         while heap:
             order_id, group = heap[0]
@@ -62,20 +62,20 @@ class MergedGroups:
 
 
 class Level5Rules:
-    """Where feature level 5 differs from all others. trading/level5.py has the rules."""
+    """The hooks through which feature level 5 changes the engine's rules. trading/level5.py implements them."""
 
     __slots__ = ()
 
     def why_it_cannot_trade(self, taker: Order, makers: BookSide, limit_rank: i64, book: OrderBook) -> Reason | None:
-        """Call this before an arriving order meets the first maker."""
+        """The reason to cancel an arriving order before it trades, or None. It also resets the count of matches."""
         raise NotImplementedError
 
     def count_match(self) -> bool:
-        """False if the arriving order may meet no other maker."""
+        """Count one match of the arriving order. Returns False if that exceeds its limit."""
         raise NotImplementedError
 
     def is_ending(self, order: Order) -> bool:
-        """Whether a live order only waits for the event of its end."""
+        """Whether a live order has expired or was mass-canceled, and only its event is still to be written."""
         raise NotImplementedError
 
     def end_if_ending(self, order: Order) -> bool:
@@ -88,7 +88,7 @@ class Level5Rules:
         raise NotImplementedError
 
     def go_on(self) -> None:
-        """Do some of that work. Call this at the start of an entry."""
+        """Continue the unfinished work, within the limit on events. Call it at the start of an entry."""
         raise NotImplementedError
 
     # These replace the functions of the same names.
@@ -107,13 +107,15 @@ class Level5Rules:
 
 
 class OrderRegistry:
-    """`orders` has the live ones and those in `closed`, as bytes, in order-id order. `expiries` has those that expire.
+    """Indexes all known orders and their accounts.
 
-    `accounts` has every account with live orders or money, and some others. `in_books` has what they have in each
-    instrument, by symbol and account. New orders belong to the session `session_id`, or to none.
+    `orders` is sorted by order id. It has the live orders as objects, and those in `closed` as bytes. `expiries` has
+    the orders that expire. `accounts` has every account with live orders or money, and some idle ones. `in_books` has
+    the live orders by symbol and account. New orders belong to the session `session_id`, unless that is NONE.
 
-    `looks` counts the resting orders at which the entry at work has looked ahead. One search ends after `most_looks`,
-    which is a limit only for an order that is tried, and at feature level 5. Only that level has a `level5`.
+    `looks` counts the resting orders that searches have visited in the current entry. One search ends after
+    `most_looks`, which is limited only in the dry run of an order, and at feature level 5. `level5` is set only at that
+    level.
     """
 
     __slots__ = (
@@ -138,7 +140,7 @@ class OrderRegistry:
         self.closed = ClosedOrders(self.orders, closed_orders_kept)
         self.accounts: dict[str, Account] = {}
         self.most_accounts = IDLE_ACCOUNTS
-        """Drop idle accounts if there are more."""
+        """Idle accounts are dropped when there are more accounts than this."""
         self.expiries = Expiries()
         self.in_books: dict[str, dict[str, OrdersInBook]] = {}
         self.session_id: i64 = NONE
@@ -162,7 +164,7 @@ class OrderRegistry:
         return order if owner == account_name else None
 
     def open_orders(self, account_name: str) -> list[Order]:
-        """The account's live orders, in order-id order; a list of its own. O(their number)."""
+        """A new list of the account's live orders, sorted by order id. O(their number)."""
         account = self.accounts.get(account_name)
         return [] if account is None else list(account.open_orders.values())
 
@@ -174,14 +176,17 @@ class OrderRegistry:
         return account
 
     def drop_idle_accounts(self) -> None:
-        """Call this between two entries. O(accounts), but only after as many have come."""
+        """Drop the accounts without live orders and balances. Call it between entries.
+
+        O(accounts), but it is due again only after their number has doubled.
+        """
         idle = [name for name, account in self.accounts.items() if not account.open_orders and not account.balances]
         for name in idle:
             self._drop_emptied(self.accounts.pop(name))
         self.most_accounts = 2 * len(self.accounts) + IDLE_ACCOUNTS
 
     def add(self, order: Order) -> None:
-        """Take in a live order, and then call `add_to_group`. Orders come in order-id order."""
+        """Register a live order, whose id must be the highest so far. The caller must then call `add_to_group`."""
         self.orders.add(order.order_id, order)
         account = order.account
         account.open_orders.add(order.client_order_id, order)
@@ -200,7 +205,7 @@ class OrderRegistry:
         in_book.group(order.side, session_id).append(order)
 
     def close(self, order: Order, status: i64) -> None:
-        """The order has ended: what is left of it is canceled."""
+        """End an order with this `status`, and move it to the closed orders. It must already be out of the book."""
         order.status = status
         order.leaves_quantity = 0
         order.hidden_quantity = 0
@@ -224,12 +229,12 @@ class OrderRegistry:
     def _drop_emptied(self, account: Account) -> None:
         in_book = account.emptied
         if in_book is not None and in_book.count == 0:
-            in_book.groups.clear()  # Nothing that is dropped may be part of a cycle.
+            in_book.groups.clear()  # Break the reference cycle: the garbage collector skips old objects.
             del account.in_books[in_book.symbol]
             del self.in_books[in_book.symbol][account.name]
 
     def forget_symbol(self, symbol: str) -> None:
-        """The instrument has no live order, and gets no more. O(accounts whose last order was there)."""
+        """Drop the index entries of an ended instrument without live orders. O(accounts whose last order was there)."""
         for name in list(self.in_books.get(symbol, {})):
             account = self.accounts[name]
             self._drop_emptied(account)
@@ -242,7 +247,7 @@ class OrderRegistry:
         return (None if account is None else account.in_books.get(symbol)) or OrdersInBook(symbol)
 
     def groups_of(self, account_name: str | None, symbol: str | None) -> list[OrderGroup]:
-        """Those of an account, of an instrument, or of both. O(groups)."""
+        """The non-empty order groups of an account, of an instrument, or of an account in an instrument. O(groups)."""
         found: list[OrdersInBook]
         if account_name is None:
             found = list(self.in_books.get(symbol or "", {}).values())

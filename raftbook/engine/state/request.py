@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""The current command about an order. Its fields are read where they stand in the log entry, or set by a plain call.
+"""Parses new orders, cancels and replaces straight from a log entry's bytes. A plain call sets the fields instead.
 
     new order      8c 01 01  symbol account client_order_id side order_type time_in_force price quantity post_only
                              not_after
@@ -76,9 +76,9 @@ if TYPE_CHECKING:
     from raftbook.vocabulary.commands import Command
 
 OTHER: Final = 0
-"""The number of a command that is not about one order: it becomes an object (commands.py)."""
+"""Stands for any command that is not about one order. The general decoder makes an object of it (commands.py)."""
 
-# The first byte of each frozen form: an array of version, type and so many fields.
+# The first byte of each frozen form: the CBOR head of an array with the version, the type and the fields.
 _SHORT_ORDER: Final = ARRAY + 2 + 10
 _LONG_ORDER: Final = ARRAY + 2 + 14
 _SPENDING_ORDER: Final = ARRAY + 2 + 15
@@ -88,7 +88,7 @@ _LONG_REPLACE: Final = ARRAY + 2 + 9
 _SPEND_LEVEL: Final[i64] = FIELD_COUNTS[NewOrder][FROZEN_FIELDS]
 
 _MOST_NAMES: Final = 10_000
-"""So many combinations of names are remembered."""
+"""The size limit of the cache of (symbol, account) lookups."""
 _NUMBER: Final = ARRAY + 2
 _NO_QUANTITY: Final = b"\x82\x00\x00"
 _INTEGER_64: Final = 0x1B
@@ -97,7 +97,7 @@ _NO_WORD: Final = "a number that stands for no word"
 
 @final
 class _Names:
-    """What a command names before anything else. `symbol` is "" if it names none. What is unknown is None."""
+    """A command's symbol and account, with their objects, or None if those do not exist. `symbol` may be empty."""
 
     __slots__ = ("account", "book", "known_account", "symbol")
 
@@ -110,7 +110,7 @@ class _Names:
 
 @final
 class Request(OrderRequest):
-    """The command stands in `raw` from `begin` to `end`.
+    """The fields of the current command, whose bytes are `raw[begin:end]`. The object is reused for each command.
 
     A command with an `original` comes from a program that uses the engine as a library. It may have values that the log
     refuses, such as a quantity of zero, which the engine then refuses with an event.
@@ -160,18 +160,18 @@ class Request(OrderRequest):
         self._names: dict[bytes, _Names] = {}
         self.level = level
         self.least_price: i64 = 1
-        """The lowest mantissa of a price in the log, at that level. BELOW_ZERO allows any."""
+        """The lowest price mantissa that the log allows at the current feature level. BELOW_ZERO allows any."""
         self.raw = b""
         self.at: i64 = 0
-        """After the number that was read last."""
+        """The offset in `raw` just after the number that was read last."""
         self.begin: i64 = 0
         self.end: i64 = 0
         self.original: Command | None = None
-        """What the caller gave, if it came as an object. A Malformed stands for bytes that are not a command."""
+        """The command, if the caller passed it as an object. A Malformed stands for bytes that are not a command."""
         self.plain: i64 = OTHER
-        """The number of the command if a plain call has set its fields (plain_calls.py). It has no bytes then."""
+        """The command's type if a plain call set the fields (plain_calls.py), else OTHER. A plain call has no bytes."""
         self.book: OrderBook | None = None
-        """That of the symbol, None if there is none."""
+        """The book of the command's symbol, or None."""
         self.account = ""
         self.known_account: Account | None = None
         self.known_order: Order | bytes | None = None
@@ -182,36 +182,36 @@ class Request(OrderRequest):
         self.quantity: i64 = NONE
         self.quantity_decimals: i64 = 0
         self.has_later_terms = False
-        """Whether it has a stop price, a display quantity, an expire time, `spend` or a tail, or may have one."""
+        """Whether any rare field may be set: stop price, display quantity, expire time, `spend` or a tail."""
         self.stop_price: i64 = NONE
         self.stop_price_decimals: i64 = 0
         self.display_quantity: i64 = NONE
         self.display_quantity_decimals: i64 = 0
         self.expire_time: i64 = NONE
         self.spend: i64 = NONE
-        """Stands in place of `quantity`, which is NONE then."""
+        """The amount of money to spend. If it is set, `quantity` is NONE."""
         self.spend_decimals: i64 = 0
         self.not_after: i64 = NONE
         self.number_decimals: i64 = 0
-        """Of the number that was read last."""
+        """The decimals of the number that was read last."""
         self.terms = Terms(NONE, NONE, NONE, NONE, NONE)
-        """In the instrument's units. `validation.py` sets them."""
+        """The terms in the instrument's units. validation.py sets them."""
         # These are for the orders of a list. Each has a request of its own.
         self.place: i64 = NONE
-        """How many orders of its list come before it."""
+        """The order's position in its list, from 0. NONE if it is in no list."""
         self.is_exit = False
         self.implied_quantity: i64 = NONE
-        """What an exit gets if it names no quantity."""
+        """The quantity that an exit gets if it names none."""
 
     def of_order(self, order: NewOrder) -> Request:
-        """A request of its own for this order, whose fields have the right types."""
+        """Create a separate Request for `order`, whose fields must have the right types."""
         request = Request(self._catalog, self.registry, self.level)
         request.original = order
         request.take(order)
         return request
 
     def forget_names(self) -> None:
-        """Call this when accounts are dropped, or books are archived."""
+        """Clear the cache of symbols and accounts. Call it when accounts are dropped, or books are archived."""
         self._names.clear()
 
     def read(self, raw: bytes, begin: i64, end: i64, original: Command | None) -> i64:
@@ -247,7 +247,7 @@ class Request(OrderRequest):
         return number
 
     def begin_plain(self, number: i64) -> None:
-        """Instead of `read`. The caller then sets those fields that the shortest form of the command has."""
+        """Reset the request for a plain call of type `number`. The caller then sets the fields of its shortest form."""
         self.plain = number
         self.begin = 0
         self.original = None
@@ -256,7 +256,7 @@ class Request(OrderRequest):
             self._forget_later_terms()
 
     def _read_other_form(self) -> i64:
-        """Of the commands that have none of the frozen forms, only a new order with a tail is read here."""
+        """Handle a command in no frozen form: decode a new order with a tail, and return OTHER for all else."""
         raw, begin = self.raw, self.begin
         if raw[begin + HEAD_SIZES[raw[begin]] + 1] != NEW_ORDER:
             return OTHER
@@ -353,7 +353,7 @@ class Request(OrderRequest):
         return at
 
     def _read_order_name(self, raw: bytes, at: i64) -> i64:
-        """The account, and exactly one of order id and client order id. Finds the order."""
+        """Read the account and either an order id or a client order id, and look the order up as `known_order`."""
         at = self._read_names(raw, at, at)
         if raw[at] == NULL:
             self.order_id = NONE
@@ -388,7 +388,7 @@ class Request(OrderRequest):
         return self.stop_price == NONE and self.display_quantity == NONE and self.expire_time == NONE
 
     def _read_names(self, raw: bytes, at: i64, account_at: i64) -> i64:
-        """The symbol, if there is one before the account, and the account."""
+        """Read and look up the account at `account_at`, and the symbol before it if there is one."""
         end: i64 = account_at + SHORT_TEXT_SIZES[raw[account_at]]
         if end == account_at:
             end += size_of_string(raw, account_at, TEXT)
@@ -422,7 +422,7 @@ class Request(OrderRequest):
         return names
 
     def _read_client_order_id(self, raw: bytes, at: i64) -> i64:
-        """Finds the order too."""
+        """Read the client order id, and look its order up as `known_order`."""
         first: i64 = raw[at]
         end: i64 = at + SHORT_TEXT_SIZES[first]
         if end == at:
@@ -491,11 +491,11 @@ class Request(OrderRequest):
 
     @property
     def counts_from_floor(self) -> bool:
-        """Whether its price is that of a plain call. Like all integers of the engine, it counts from the floor."""
+        """Whether the price is already a distance from the contract's floor, as it is in a plain call."""
         return self.plain != OTHER
 
     def is_late(self, time: i64) -> bool:
-        """Whether the time has passed until which it may be executed."""
+        """Whether `time` is past the command's `not_after`."""
         return self.not_after != NONE and time > self.not_after
 
     def command(self) -> Command:
@@ -507,12 +507,13 @@ class Request(OrderRequest):
         return decode_command(self.raw[self.begin : self.end], self.level.number)
 
     def encoded(self) -> bytes:
-        """Bytes that have the command at `begin`."""
+        """Return bytes in which the encoded command starts at offset `begin`. A plain call is encoded here."""
         if self.plain == OTHER:
             return self.raw
         if self.plain != CANCEL_ORDER:
             return encode_command(self._plain_command())
-        # Many cancels are refused, since their orders have traded. Making the object would take longer than all else.
+        # Encode a cancel directly. Many are refused because their orders have traded, and building the command object
+        # would take longer than all the rest.
         name = self.client_order_id.decode() or None
         return encode_item((COMMAND_VERSION, CANCEL_ORDER, self.account, or_none(self.order_id), name, None))
 
@@ -536,13 +537,13 @@ class Request(OrderRequest):
 
 
 BELOW_ZERO: Final = -2
-"""The mantissa of every number below zero."""
+"""A marker that replaces any negative mantissa."""
 BEYOND_64_BITS: Final = -1
-"""The decimals of every number whose mantissa does not fit."""
+"""A marker that replaces the decimals of a number whose mantissa exceeds 64 bits."""
 
 
 def _parts(number: Number | None) -> tuple[int, int]:
-    """Mantissa and decimals, as a request has them."""
+    """Split a number into (mantissa, decimals), with the markers NONE, BELOW_ZERO and BEYOND_64_BITS."""
     if number is None:
         return NONE, 0
     if number.mantissa > MAX_INTEGER:

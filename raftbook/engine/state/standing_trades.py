@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""The latest trades of a book that were not taken back. A correction finds the last price in them.
+"""The latest trades of a book that were not busted. After a bust, they give the new last price.
 
 Unlike `OrderBook.trades`, they belong to the exchange's own snapshot, and plain calls keep them too.
 """
@@ -27,7 +27,7 @@ _KEPT_AFTER_END_BYTES: Final = 10 * _TRADE_BYTES
 
 @final
 class StandingTrades:
-    """Oldest first, and none is missing after the first. `last_id` is that of the last one, or 0."""
+    """The packed (id, price) of those trades, oldest first and without gaps. `last_id` is the newest id, or 0."""
 
     __slots__ = ("_out", "last_id")
 
@@ -36,7 +36,7 @@ class StandingTrades:
         self.last_id: i64 = 0
 
     def add(self, trade_id: i64, price: i64) -> None:
-        """O(1), amortized."""
+        """Append a trade, and drop old ones now and then. O(1), amortized."""
         out = self._out
         write_i64_le(out, trade_id)
         write_i64_le(out, price)
@@ -45,11 +45,14 @@ class StandingTrades:
             self.restore(out.getvalue()[-_KEPT_BYTES:])
 
     def packed(self, phase: i64) -> bytes:
-        """Those that a book of this status knows. An ended one knows only as many as its archived row keeps."""
+        """The bytes of the last 1,000 trades.
+
+        For an ended book, only the last 10, as its archived row keeps no more.
+        """
         return self._out.getvalue()[-(_KEPT_AFTER_END_BYTES if phase == ENDED else _KEPT_BYTES) :]
 
     def restore(self, packed: bytes) -> None:
-        """Raises ValueError."""
+        """Replace the trades with bytes from `packed`. Raises ValueError if they are truncated."""
         if len(packed) % _TRADE_BYTES:
             raise ValueError("snapshot: the standing trades of a book are cut off")
         self._out.truncate(0)
@@ -57,7 +60,7 @@ class StandingTrades:
         self.last_id = _TRADE.unpack(packed[-_TRADE_BYTES:])[0] if packed else 0
 
     def prices(self, phase: i64) -> dict[int, int]:
-        """By trade id."""
+        """The prices of the trades in `packed`, by trade id."""
         return dict(_TRADE.iter_unpack(self.packed(phase)))
 
     def remove(self, trade_id: int, phase: i64) -> None:

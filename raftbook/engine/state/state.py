@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""The replicated state, as everything in the engine shares it."""
+"""The replicated state, which all parts of the engine share."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ if TYPE_CHECKING:
 
 @final
 class ApiKeys:
-    """`records` by key id, as they were created. `most_keys` bounds them; only tests set it.
+    """The API keys. `records` has them by key id, oldest first. `most_keys` limits them; only tests change it.
 
     `changes` counts the changes since this object was made, so that others notice them. It is not part of the state.
     """
@@ -82,7 +82,7 @@ class ApiKeys:
         self.changes += 1
 
     def first_revoked(self) -> KeyRecord | None:
-        """Of the revoked keys the one that was revoked first, then the one created first. O(keys)."""
+        """The key that was revoked first, or None. A tie goes to the older key. O(keys)."""
         revoked = [record for record in self.records.values() if record.revoked_at is not None]
         return min(revoked, key=attrgetter("revoked_at"), default=None)
 
@@ -96,14 +96,17 @@ class ApiKeys:
 
 @final
 class Funds:
-    """`assets`, `came_in` and `credit` are by asset. `credit` is the sum of all its credit limits.
+    """The assets, their totals, and the remembered transfers.
 
-    `transfers` holds, for each account and by reference, what was answered, the oldest first. From feature level 4 on,
-    `queue` has those of all accounts, in the order in which they are forgotten. Before, it is None.
-    `transfer_counts` says for each asset how many of them were accepted.
+    `assets`, `came_in` (deposits minus withdrawals) and `credit` (the sum of all credit limits) are by asset.
 
-    A debt is what an account has free below zero, so it needs no state. Only an adjustment raises one. `_debtors` is
-    an index by asset and account, and `_most_owed` is at least the sum of its debts. Both may still count repaid ones.
+    `transfers` has the answered transfers by account and reference, oldest first. From feature level 4 on, `queue` has
+    those of all accounts, in the order in which they are forgotten; below that level it is None. `transfer_counts`
+    counts the accepted ones by asset.
+
+    A debt is a negative free balance, so it needs no state of its own. Only an adjustment can increase one. `_debtors`
+    indexes the debts by asset and account, and `_most_owed` is an upper bound on each asset's total debt. Both may
+    still include repaid debts.
     """
 
     __slots__ = ("_debtors", "_most_owed", "assets", "came_in", "credit", "queue", "transfer_counts", "transfers")
@@ -141,8 +144,8 @@ class Funds:
         return debts
 
     def balance(self, account: Account, asset: str) -> Balance:
-        """What the account has of this asset. O(1)."""
-        # With the same object as its name everywhere, a balance is found faster.
+        """The account's balance of this asset, created if needed. O(1)."""
+        # Use the asset's own string as the key: a dictionary finds an identical object faster.
         return account.balance(self.assets[asset].asset)
 
     def remember(self, answered: AnsweredTransfer) -> None:
@@ -170,20 +173,20 @@ class Funds:
             self.forget(oldest)
 
     def share(self, now: int, kept: int) -> None:
-        """Begin with feature level 4. The transfers so far are sorted by time, then by account. O(n log n)."""
+        """Put all accounts' transfers into one queue, by time and account, as feature level 4 requires. O(n log n)."""
         if self.queue is None:
             for account in self.transfers:
                 self.forget_old(account, now, kept)
             self.queue = deque(sorted(self.known_transfers(), key=attrgetter("time")))
 
     def known_transfers(self) -> list[AnsweredTransfer]:
-        """All of them, in the order of a snapshot."""
+        """All remembered transfers, in the order in which a snapshot stores them."""
         if self.queue is not None:
             return list(self.queue)
         return list(chain.from_iterable([self.transfers[account].values() for account in sorted(self.transfers)]))
 
     def balances(self, registry: OrderRegistry, account: str | None, asset: str | None) -> list[BalanceRecord]:
-        """Those that are not zero, sorted by account and asset."""
+        """The non-zero balances, sorted by account and asset. `account` and `asset` filter them, unless None."""
         found: list[BalanceRecord] = []
         for name in sorted(registry.accounts) if account is None else [account]:
             known = registry.accounts.get(name)
@@ -204,11 +207,11 @@ class Adjustments:
     def __init__(self) -> None:
         self.records: list[AdjustmentRecord] = []
         self.previous_trades: dict[int, tuple[int, int]] = {}
-        """By the id of a trade that was taken back: the id and price of its instrument's trade before it."""
+        """For each busted trade's id, the (id, price) of the trade before it in the same instrument."""
         self.dividends: dict[str, list[AdjustmentRecord]] = {}
-        """By the asset whose holders were paid."""
+        """The dividends, by the asset whose holders were paid."""
         self._of_orders: dict[int, list[tuple[int, int, int, int]]] = {}
-        """For each broken trade of an order: `made_index`, `made_event`, and the sums of `taken_back` so far."""
+        """By order id, a row for each bust: (`made_index`, `made_event`, cumulative quantity, cumulative notional)."""
         self._of_trades: dict[int, AdjustmentRecord] = {}
         self._latest: dict[tuple[str | None, ...], AdjustmentRecord] = {}
         self._correctable: deque[Contract] = deque()
@@ -231,18 +234,21 @@ class Adjustments:
                 self._of_orders.setdefault(order_id, []).append(sums)
 
     def taken_back(self, order_id: int, log_index: int = MAX_INTEGER, event_number: int = 0) -> tuple[int, int]:
-        """Quantity and notional of the order's trades that were taken back before this event. Prices count from 0."""
+        """The (quantity, notional) of the order's trades that were busted before this event.
+
+        The notional uses real prices, not distances from a contract's floor.
+        """
         sums = self._of_orders.get(order_id)
         if sums is None or (count := bisect_left(sums, (log_index, event_number))) == 0:
             return 0, 0
         return sums[count - 1][2], sums[count - 1][3]
 
     def of_trade(self, trade_id: int) -> AdjustmentRecord | None:
-        """The correction that took this trade back. O(1)."""
+        """The correction that busted this trade, or None. O(1)."""
         return self._of_trades.get(trade_id)
 
     def latest_like(self, record: AdjustmentRecord) -> AdjustmentRecord | None:
-        """The last correction of the same settlement or question, or what was paid with this reference. O(1)."""
+        """The latest adjustment with the same subject as `record`: a settlement, question or reference. O(1)."""
         return self._latest.get(_subject_of(record))
 
     def keep_correctable(self, contract: Contract, until: int, now: int) -> None:
@@ -265,16 +271,20 @@ def _subject_of(record: AdjustmentRecord) -> tuple[str | None, ...]:
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class State:
-    """Instruments, their books, every order and refusal still known, API keys, nodes, and how far each origin has come.
+    """The state of an exchange: instruments, books, orders, refusals, funds, API keys, nodes and watermarks.
 
     Iterate over `live_books`. `books` and `instruments` also have all that have ever ended, which can be hundreds of
     thousands. All three are by symbol, and belong to the `catalog`.
 
-    `watermarks` holds, per origin, the sequence of its last executed submission. `request` is the command at work.
-    `feature_level` says which rules apply. `nodes` has every node by its id, including removed ones; each change makes
-    a new dictionary, so whoever keeps the last one notices a change. `accounts` has those that are blocked, or have a
-    `cancel_at`. `cancel_times` has these times, each with its account, the earliest first. `old_invitations` has those
-    of nodes that are no longer in `nodes`, each with the log time since when, the oldest first.
+    `watermarks` has the last executed sequence of each origin. `request` is the current command. `feature_level` says
+    which rules apply.
+
+    `nodes` has the nodes by id, including removed ones. Each change makes a new dictionary, so a reader can detect it
+    by identity. `old_invitations` has the invitations of nodes that were dropped from `nodes`, each with the log time
+    of that, oldest first.
+
+    `accounts` has only the accounts that are blocked or have a `cancel_at`. `cancel_times` has (`cancel_at`, account),
+    earliest first.
 
     `work_limits` apply from WORK_LEVEL on. Only tests change them, before they set the feature level.
     """
@@ -326,7 +336,7 @@ class State:
         self.instruments: Mapping[str, Instrument] = BySymbol(symbols, catalog.instrument, catalog.count_walk)
         self.request = Request(catalog, self.registry, self._level)
         self.refusal: int = COMMAND_REJECTED
-        """The kind of the event if the command at work is refused. Only those about one order have more than one."""
+        """The event kind for a refusal of the current command. Only commands about one order have several kinds."""
         self.rechecks_auctions = False
         """Whether a new feature level may have changed the indications of books that have no event."""
         self.work_limits = WorkLimits()
@@ -357,7 +367,7 @@ class State:
         self._choose_rules()
 
     def _choose_rules(self) -> None:
-        """The feature level was set. The rules that the state does not know are for its subclass to choose."""
+        """A hook that runs after the feature level is set. A subclass uses it to select that level's rules."""
 
     def is_spent(self, invitation: str) -> bool:
         """Whether the invitation has added a node that was removed since. O(nodes)."""
@@ -365,7 +375,7 @@ class State:
         return invitation in removed or invitation in self.old_invitations
 
     def closed_order(self, closed: bytes) -> Order:
-        """A closed order as it was."""
+        """Rebuild a detached Order object from the bytes of a closed order."""
         row = read_row(OrderRow, self.registry.closed.row(closed), self.feature_level)
         listing = self.catalog.book(row.symbol).listing
         order = order_of(row, OrderRequest(), listing, Account(row.account, SteadyDict()))
@@ -373,7 +383,7 @@ class State:
         return order
 
     def open_book(self, instrument: Instrument, place: int | None = None) -> OrderBook:
-        """The book of an instrument that is new. Only a mirror, which lacks some books, names the `place`."""
+        """Create the book of a new instrument. Only a mirror, which lacks some books, passes the `place`."""
         return self.catalog.add(instrument, len(self.catalog.stored) if place is None else place)
 
     def set_instrument(self, book: OrderBook, instrument: Instrument) -> None:
@@ -384,7 +394,10 @@ class State:
         return self.accounts.get(name) or AccountRecord(name)
 
     def keep_account(self, record: AccountRecord) -> None:
-        """O(accounts with a `cancel_at`), but these are only moved."""
+        """Store an account's record, and update `cancel_times`.
+
+        O(accounts with a `cancel_at`), but only to shift a list.
+        """
         name = record.account
         before = self.account_record(name).cancel_at
         if before is not None:
@@ -402,9 +415,9 @@ class State:
         return record is not None and record.status == BLOCKED
 
     def refuse(self, reason: Reason, detail: str | None = None, book: OrderBook | None = None) -> None:
-        """Refuse the command at work, which is not about one order."""
+        """Write a refusal of the current command. Use it for commands that are not about one order."""
         self.writer.refused(self.refusal, self.request, reason, detail, book, None)
 
     def is_late(self, not_after: int | None) -> bool:
-        """Whether the time has passed until which a command may be executed."""
+        """Whether log time is past a command's `not_after`."""
         return not_after is not None and self.writer.time > not_after

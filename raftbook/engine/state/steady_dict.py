@@ -1,9 +1,9 @@
 # Compiled with mypyc.
 """A dictionary that never pauses for long, however large it is.
 
-A dict copies all its items when it grows, and also after many have come and gone. With a million orders, that stops a
-node for a tenth of a second. So this one begins another dict whenever its newest is full. Up to PART items, it is one
-dict. Beyond that, a lookup asks each part: at most two for every PART items that it has had at one time.
+A dict copies all its items when it grows, and also after many insertions and deletions. With a million orders, that
+stalls a node for a tenth of a second. So a SteadyDict consists of parts, and starts a new one whenever the newest has
+PART items. A lookup may try every part. There are at most two parts per PART items of its peak size.
 """
 
 from __future__ import annotations
@@ -18,19 +18,19 @@ _K = TypeVar("_K")
 _V = TypeVar("_V")
 
 PART: Final = 160_000
-"""The most items of one dict. Copying them takes about 10 ms."""
+"""The maximum number of items in one part. Copying them takes about 10 ms."""
 
 
 @final
 class SteadyDict(Generic[_K, _V]):
-    """Keeps its items in the order in which they came, like a dict. No value is None, and `==` compares no items."""
+    """An insertion-ordered mapping, like a dict. Values must not be None, and `==` compares only identity."""
 
     __slots__ = ("_newest", "_older")
 
     def __init__(self) -> None:
         self._newest: dict[_K, _V] = {}
         self._older: tuple[dict[_K, _V], ...] = ()
-        """The oldest first. None of them is empty, or gets new keys."""
+        """The earlier parts, oldest first. They are never empty, and get no new keys."""
 
     def get(self, key: _K) -> _V | None:
         value = self._newest.get(key)
@@ -45,7 +45,7 @@ class SteadyDict(Generic[_K, _V]):
             self._begin_part()
 
     def pop(self, key: _K) -> _V:
-        """Raises KeyError if the key is not there."""
+        """Removes a key, and returns its value. Raises KeyError if the key is not there."""
         part = self._part_of(key)
         value = part.pop(key)
         if not part and part is not self._newest:
@@ -67,7 +67,7 @@ class SteadyDict(Generic[_K, _V]):
         return self._newest
 
     def _begin_part(self) -> None:
-        """Also joins two neighbours that fit into one part, so that nearly empty parts do not pile up."""
+        """Starts a new part. It also merges two neighbours that fit into one, so that small parts do not pile up."""
         parts = [*self._older, self._newest]
         for place in range(len(parts) - 1):
             if len(parts[place]) + len(parts[place + 1]) <= PART:

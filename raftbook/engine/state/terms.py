@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""What a new order asks for.
+"""The terms of an order, such as price and quantity, and its optional later fields (its tail).
 
 Prices and quantities are integers in the instrument's units. NONE stands where there is no value.
 """
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 
 _FIELDS_BEFORE_TAIL: Final = 19
-"""The fields that every OrderState has."""
+"""The number of fields that every OrderState has."""
 HEAD: Final = array_head(_FIELDS_BEFORE_TAIL)
 _TAIL_NAMES: Final = [*SET_BY_ENGINE, *[field.name for field in TAIL]]
 _tail_of_row: Final = attrgetter(*_TAIL_NAMES)
@@ -40,12 +40,12 @@ _NO_TAIL: Final = tuple([None for _ in _TAIL_NAMES])
 
 @final
 class Tail:
-    """The later fields of an order: those that the engine sets, then commands.TAIL as entered, in lowest terms.
+    """An order's optional later fields: those that the engine sets, then commands.TAIL in lowest terms. Immutable.
 
-    `fields` has those that are set, by name. `plain` has all up to the last of those, and `text` their bytes in events.
-    `head` begins an order with this tail. It is as long as that of any other order. A tail never changes.
+    `fields` has those that are set, by name. `plain` lists all values up to the last one set, and `text` is their
+    encoding for events. `head` is the array header of an order with this tail; it has the same length for every order.
 
-    `trailing_percent` is in hundredths of a percent, 0 if it has more decimals, and NONE without one.
+    `trailing_percent` is in hundredths of a percent. It is NONE if unset, and 0 if it has too many decimals.
     """
 
     __slots__ = ("fields", "head", "plain", "text", "trailing_percent")
@@ -68,7 +68,7 @@ def tail_of(order: object) -> Tail | None:
 
 
 def has_tail(row: OrderRow) -> bool:
-    """Most orders have none, and `tail_of` takes longer to find that out."""
+    """Whether any tail field of the row is set. Most orders have none, and this is faster than `tail_of`."""
     is_empty: bool = _tail_of_row(row) == _NO_TAIL
     return not is_empty
 
@@ -78,24 +78,24 @@ def tail_with(tail: Tail | None, changes: dict[str, object]) -> Tail:
 
 
 def number_in(tail: Tail | None, name: str) -> int:
-    """A field that is an integer or a word, NONE if it is not set."""
+    """The value of an integer or enum field of the tail, or NONE if it is not set."""
     value = None if tail is None else tail.fields.get(name)
     return int(value) if isinstance(value, int) else NONE
 
 
 def entered_in(tail: Tail | None) -> list[PlainValue]:
-    """The part of `plain` that was entered."""
+    """The values of the tail that the client entered, without those that the engine sets."""
     return [] if tail is None else tail.plain[len(SET_BY_ENGINE) :]
 
 
 @final
 @mypyc_attr(acyclic=True)
 class Terms:
-    """What an order asks for. `expire_time` is log time, ns.
+    """An order's prices, quantities and expiry. `expire_time` is log time in ns.
 
-    If the order was entered with `spend` (in units of the quote asset), `quantity` follows from that. If the engine
-    has worked out a term of a new order, `entered` has the terms as they were entered. Those say in `cut_short` why an
-    order for an amount cannot use all of it.
+    If the order was entered with `spend` (in units of the quote asset), `quantity` is computed from that. If the engine
+    has computed any term of a new order, `entered` keeps the terms as the client sent them. `entered.cut_short` is the
+    reason why an order for an amount cannot use all of it.
     """
 
     __slots__ = ("cut_short", "display_quantity", "entered", "expire_time", "price", "quantity", "spend", "stop_price")
@@ -111,14 +111,14 @@ class Terms:
         self.cut_short: Reason | None = None
 
     def keep_as_entered(self) -> Terms:
-        """Call this before the engine sets a term."""
+        """Save a copy of these terms as `entered`, once, and return it. Call it before the engine sets a term."""
         if self.entered is None:
             self.entered = Terms(self.price, self.quantity, self.stop_price, self.display_quantity, self.expire_time)
             self.entered.spend = self.spend
         return self.entered
 
     def row(self) -> list[PlainValue]:
-        """The terms in a snapshot."""
+        """The fields of a TermsRow in a snapshot."""
         values: list[PlainValue] = [
             or_none(self.price),
             or_none(self.quantity),
@@ -139,7 +139,7 @@ class Terms:
 
 
 class OrderRequest:
-    """What a new order says besides its account and its terms. request.py reads it from the log."""
+    """The fields of a new order other than its account and its terms. request.py reads them from the log."""
 
     __slots__ = (
         "client_order_id",

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""What the exchange has to do without a command: the next step of each instrument, and paying settled contracts."""
+"""The work that is due without a command: each instrument's next scheduled step, and payouts of settled contracts."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from sortedcontainers import SortedList
 if TYPE_CHECKING:
     from raftbook.engine.state.order_book import OrderBook
 
-# The kinds of steps, in the order in which they run at the same time.
+# The kinds of steps. An instrument's steps that are due at the same time run in this order.
 PHASE: Final = 1
 BATCH: Final = 2
 CALM: Final = 3
@@ -20,7 +20,7 @@ END: Final = 4
 
 
 class ScheduleStep(NamedTuple):
-    """Steps run in the order of these fields. `place` counts the instruments that were added before this one."""
+    """An instrument's next scheduled action. Steps run sorted by these fields. `place` is its `OrderBook.place`."""
 
     time: int
     place: int
@@ -32,7 +32,7 @@ class ScheduleStep(NamedTuple):
 class Timetable:
     """`steps` has the next step of each instrument that has one, and `first` is the earliest.
 
-    `unpaid` has the settled contracts whose holders are not all paid, in their turn. Until `is_used`, there is nothing.
+    `unpaid` queues the settled contracts whose holders are not all paid. While `is_used` is False, both are empty.
     """
 
     __slots__ = ("_sorted", "first", "is_used", "steps", "unpaid")
@@ -45,7 +45,7 @@ class Timetable:
         self.is_used = False
 
     def set_step(self, symbol: str, step: ScheduleStep | None) -> None:
-        """O(log instruments)."""
+        """Replace the instrument's next step, or remove it with None. O(log instruments)."""
         before = self.steps.get(symbol)
         if before == step:
             return

@@ -1,11 +1,12 @@
 # Compiled with mypyc.
-"""The stops of one side that trail. A new best price moves all of them, and touches none.
+"""The trailing stops of one side of a book. A new best price moves them all without visiting each one.
 
-Stops with the same best price form a group. A better last trade merges the groups that it passes, the smaller ones into
-the largest. So a trade that moves nothing costs O(1), and one that does costs O(log groups) for each group that goes.
+A stop's *best price* is the most favourable trade price since it began to trail. Stops with the same best price form a
+group. A better trade merges the groups that it passes into the largest of them. So a trade that moves nothing costs
+O(1), and any other costs O(log groups) for each merged group.
 
-Prices have a sign here: they are negative for buys. So on both sides the best price is the highest, and a stop is
-triggered when the last trade falls to its limit.
+Prices are negated for buys. So on both sides the best price is the highest, and a stop is triggered when the last trade
+falls to its trigger price, here called its limit.
 """
 
 from __future__ import annotations
@@ -31,22 +32,26 @@ def _percent(stop: Order) -> int:
 
 @final
 class _Group:
-    """`nearest` is a heap of (percentage, arrival). It may have stops that have left, but not at its top."""
+    """The trailing stops that share a `best` price.
+
+    `nearest` is a heap of (percentage, arrival), whose top is triggered first. It may contain removed stops, but never
+    at the top.
+    """
 
     __slots__ = ("best", "limit", "nearest", "stops")
 
     def __init__(self, best: int) -> None:
         self.best = best
         self.limit = 0
-        """That of its nearest stop."""
+        """The signed trigger price of the stop that is triggered first."""
         self.stops: dict[int, Order] = {}
-        """By arrival."""
+        """The stops by their arrival number."""
         self.nearest: list[tuple[int, int]] = []
 
 
 @final
 class Trail:
-    """`queue` has all its stops. They hold their money there, like all orders that wait."""
+    """One side's trailing stops. All are also in `queue`, which holds their funds as for any waiting order."""
 
     __slots__ = (
         "_by_best",
@@ -65,7 +70,7 @@ class Trail:
         self._sign = 1 if side == SELL else -1
         self._tick_size = tick_size
         self._group_of: dict[int, _Group] = {}
-        """By order id."""
+        """Each stop's group, by order id."""
         self._first_ids: dict[int, int] = {}
         self._by_best = SortedDict()
         self._limits = SortedList()
@@ -77,11 +82,11 @@ class Trail:
         return self._group_of[stop.order_id].best * self._sign
 
     def trigger_price(self, stop: Order) -> int:
-        """It may be a price that no trade can have."""
+        """The price at which the stop is triggered now. It may lie outside the range of valid prices."""
         return self._limit(self._group_of[stop.order_id].best, _percent(stop)) * self._sign
 
     def first_trade_id(self, stop: Order) -> int:
-        """The trade from which it trails. 0 if that was before feature level 7."""
+        """The id of the trade from which the stop trails. 0 if that was before feature level 7."""
         return self._first_ids[stop.order_id]
 
     def stops_at(self, best_price: int) -> list[Order]:
@@ -89,7 +94,7 @@ class Trail:
         return [] if group is None else list(group.stops.values())
 
     def add(self, stop: Order, best_price: int, first_trade_id: int = 0) -> None:
-        """O(log stops)."""
+        """Let a stop trail from `best_price`. O(log stops)."""
         self._first_ids[stop.order_id] = first_trade_id
         best = best_price * self._sign
         group: _Group | None = self._by_best.get(best)
@@ -102,7 +107,7 @@ class Trail:
         self.queue.append(stop)
 
     def remove(self, stop: Order) -> None:
-        """O(log stops), amortized."""
+        """Remove a stop, and release its funds. O(log stops), amortized."""
         self.queue.remove(stop)
         del self._first_ids[stop.order_id]
         group = self._group_of.pop(stop.order_id)
@@ -138,7 +143,7 @@ class Trail:
         return group.stops[group.nearest[0][1]]
 
     def _limit(self, best: int, percent: int) -> int:
-        if best == 0:  # The floor of a contract. A percentage of it would be no distance.
+        if best == 0:  # At a contract's floor, any percentage is 0, so trail by one tick.
             return -self._tick_size
         return best * (HUNDRED_PERCENT - self._sign * percent) // (HUNDRED_PERCENT * self._tick_size) * self._tick_size
 
@@ -149,7 +154,7 @@ class Trail:
         self._group_of[stop.order_id] = group
 
     def _take_out(self, group: _Group) -> None:
-        """Call this before a group changes, and `_put_in` afterwards."""
+        """Remove a group from the sorted indexes. Call it before the group changes, and `_put_in` afterwards."""
         del self._by_best[group.best]
         self._limits.remove((group.limit, group.best))
 
