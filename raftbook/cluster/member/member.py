@@ -89,7 +89,7 @@ from raftbook.vocabulary.types import NEWEST_LEVEL
 
 REPORT_S: Final = 0.25
 DEFAULT_NOT_AFTER_S: Final = 5.0
-"""How long a submission may wait for its place in the log, unless the client says otherwise."""
+"""The time that a submission may wait for its place in the log, unless the client says otherwise."""
 
 READY_LAG_ENTRIES: Final = 64
 """A node still counts as caught up if it is at most this many entries behind the leader's reported commit index."""
