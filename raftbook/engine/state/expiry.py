@@ -16,7 +16,7 @@ from raftbook.vocabulary.codes import NONE
 if TYPE_CHECKING:
     from raftbook.engine.state.order import Order
 
-_turn: Final = attrgetter("expire_time", "order_id")
+_sort_key: Final = attrgetter("expire_time", "order_id")
 
 
 @final
@@ -56,12 +56,12 @@ class Expiries:
         """Give the order another expiry."""
         self.discard(order)
         order.expire_time = expire_time
-        self._moved[_turn(order)] = order
+        self._moved[_sort_key(order)] = order
 
     def discard(self, order: Order) -> None:
         group: SteadyDict[int, Order] | None = self._by_time.get(order.expire_time)
         if group is None or order.order_id not in group:
-            del self._moved[_turn(order)]
+            del self._moved[_sort_key(order)]
             return
         group.pop(order.order_id)
         if not group:
@@ -75,12 +75,12 @@ class Expiries:
                 break
             orders += islice(group.values(), most - len(orders))
         moved = [self._moved[key] for key in islice(self._moved.irange(maximum=(time + 1,)), most)]
-        return list(islice(merge(orders, moved, key=_turn), most)) if moved else orders
+        return list(islice(merge(orders, moved, key=_sort_key), most)) if moved else orders
 
     def __contains__(self, order: Order) -> bool:
         if order.expire_time == NONE:
             return False
-        return order.order_id in self._by_time.get(order.expire_time, ()) or _turn(order) in self._moved
+        return order.order_id in self._by_time.get(order.expire_time, ()) or _sort_key(order) in self._moved
 
     def __len__(self) -> int:
         """The number of orders with an expiry. O(distinct expiry times)."""

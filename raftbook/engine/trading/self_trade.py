@@ -95,7 +95,7 @@ def _prevent_self_trades_in_auction(
     others = _heap_of(in_book, SELL if order.side == BUY else BUY)
     while others and order.status == OPEN:
         own = registry.orders.get(others[0][1])
-        if not isinstance(own, Order) or not _is_in_book(own) or _turn(own) != others[0]:
+        if not isinstance(own, Order) or not _is_in_book(own) or _sort_key(own) != others[0]:
             heappop(others)
         elif cross(order, own):
             prevent_self_trade(order, own, book, registry, writer)
@@ -103,7 +103,7 @@ def _prevent_self_trades_in_auction(
         else:
             break
     if order.status == OPEN:
-        heappush(_heap_of(in_book, order.side), _turn(order))
+        heappush(_heap_of(in_book, order.side), _sort_key(order))
 
 
 def _heap_of(in_book: OrdersInBook, side: int) -> list[tuple[int, int]]:
@@ -112,7 +112,7 @@ def _heap_of(in_book: OrdersInBook, side: int) -> list[tuple[int, int]]:
         in_book.by_price = {}
     heap = in_book.by_price.get(side)
     if heap is None or len(heap) > 2 * in_book.count + _SPARE_PLACES:
-        heap = [_turn(own) for group in in_book.groups if group.side == side for own in group if _is_in_book(own)]
+        heap = [_sort_key(own) for group in in_book.groups if group.side == side for own in group if _is_in_book(own)]
         heapify(heap)
         in_book.by_price[side] = heap
     return heap
@@ -122,7 +122,7 @@ def _is_in_book(order: Order) -> bool:
     return order.status == OPEN and order.level is not None
 
 
-def _turn(order: Order) -> tuple[int, int]:
+def _sort_key(order: Order) -> tuple[int, int]:
     """The order's sort key: market orders first, then the best price, then the lowest order id."""
     price: int = order.price
     if price == NONE:

@@ -134,7 +134,7 @@ class DueOrders:
             if stop.tail is not None and stop.tail.trailing_percent != NONE:
                 starting.append(stop)
             else:
-                elected.append((_turn(stop, stop.stop_price, last_price), stop))
+                elected.append((_sort_key(stop, stop.stop_price, last_price), stop))
         if starting:
             for stop in sorted(starting, key=attrgetter("arrival")):
                 stop.set_trailing_since(writer.time)
@@ -146,7 +146,7 @@ class DueOrders:
                 break
             trail.follow(last_price)
             while (reached := trail.reached(last_price)) is not None and self.takes_another():
-                elected.append((_turn(reached, trail.trigger_price(reached), last_price), reached))
+                elected.append((_sort_key(reached, trail.trigger_price(reached), last_price), reached))
                 self.take_from(trail, reached)
         if len(elected) > 1:
             elected.sort(key=itemgetter(0))
@@ -168,6 +168,6 @@ class DueOrders:
         return reached
 
 
-def _turn(stop: Order, price: int, last_price: int) -> tuple[int, int]:
+def _sort_key(stop: Order, price: int, last_price: int) -> tuple[int, int]:
     """A triggered stop's sort key: first the one whose price was passed furthest, then the earliest."""
     return -abs(last_price - price), stop.arrival

@@ -114,7 +114,7 @@ def judge_new_order(request: Request, book: OrderBook, registry: OrderRegistry, 
             return refusal
     price, quantity = terms.price, terms.quantity
     if terms.display_quantity != NONE:
-        refusal = _tip_too_small(terms.display_quantity, quantity, named=True)
+        refusal = _refusal_of_peak(terms.display_quantity, quantity, named=True)
         if refusal is not None:
             return refusal
     meets_book_at_price = row.has_price and not (row.is_stop or request.is_exit)
@@ -356,7 +356,7 @@ def refusal_of_change(order: Order, terms: Terms, book: OrderBook, *, names_tip:
     """
     refusal = None
     if terms.display_quantity != NONE:
-        refusal = _tip_too_small(terms.display_quantity, terms.quantity, named=names_tip)
+        refusal = _refusal_of_peak(terms.display_quantity, terms.quantity, named=names_tip)
     if refusal is None and terms.price != NONE:
         refusal = _range_refusal_of_replace(terms, order, book)
     meets_book = book.phase == TRADING and order.status == OPEN
@@ -674,7 +674,7 @@ def _shape_of_replace(request: Request, order: Order) -> Refusal | None:
     return None
 
 
-def _tip_too_small(display_quantity: int, quantity: int, *, named: bool) -> Refusal | None:
+def _refusal_of_peak(display_quantity: int, quantity: int, *, named: bool) -> Refusal | None:
     """Check an iceberg's displayed quantity against its total quantity. Returns a refusal or None.
 
     It must be below the total only if the command `named` it. A replace may lower just the total below the displayed
