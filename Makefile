@@ -105,7 +105,8 @@ simulate: $(VENV)/ready
 remedies: $(VENV)/ready
 	$(BIN)/raftbook simulate --remedies --write raftbook/trials/simulation/DESIGN.md
 
-# CHAOS="--seeds 7 --nodes 5 --story" repeats one run, and shows what happens.
+# CHAOS="--seeds 7 --nodes 5 --story" repeats one run, and shows what happens. CHAOS="--door participants --seeds 1-20"
+# and CHAOS="--scenario main-job" run only participants; see docs/contributing.md.
 chaos: $(VENV)/ready
 	$(BIN)/python -m tests.system.chaos $(CHAOS)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
+from raftbook.cluster.config.cluster import SecurityConfig
 from raftbook.security.certificate_files import CertificateFolder
 from raftbook.security.certificates import AUTHORITY_DAYS, LEAF_DAYS, LOOPBACK_HOSTS
 from raftbook.security.tls import TlsFiles
@@ -26,6 +27,18 @@ def make_certificates(path: Path, node_ids: Iterable[str], *, clients: Iterable[
     for name in clients:
         folder.new_client(name, now=now, days=LEAF_DAYS)
     return folder
+
+
+def security_of(path: Path, node_ids: Iterable[str]) -> SecurityConfig:
+    """Makes certificates, and returns the settings of a venue with TLS and keys. A proxy on loopback is trusted."""
+    make_certificates(path, node_ids)
+    return SecurityConfig(
+        ca_file=f"{path}/ca.pem",
+        certificate_file=f"{path}/{{id}}.pem",
+        key_file=f"{path}/{{id}}.key",
+        require_keys=True,
+        trusted_proxies=("127.0.0.1",),
+    )
 
 
 def expire(folder: CertificateFolder, name: str) -> None:

@@ -22,6 +22,14 @@ if TYPE_CHECKING:
     from raftbook.security.certificate_files import CertificateFolder
 
 
+def require_haproxy() -> str:
+    """Returns the path of the program, or skips the test."""
+    program = shutil.which("haproxy", path=f"{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin")
+    if program is None:
+        pytest.skip("needs HAProxy (Debian: apt-get install haproxy)")
+    return program
+
+
 @contextlib.asynccontextmanager
 async def behind_haproxy(
     nodes: Sequence[str],
@@ -35,9 +43,7 @@ async def behind_haproxy(
 
     `ca_file` is that of the nodes, if they use TLS. The log is haproxy.log in `folder`.
     """
-    program = shutil.which("haproxy", path=f"{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin")
-    if program is None:
-        pytest.skip("needs HAProxy (Debian: apt-get install haproxy)")
+    program = require_haproxy()
     (port,) = free_ports(1, besides={int(node.rpartition(":")[2]) for node in nodes})
     public, settings, log = folder / "exchange.pem", folder / "haproxy.cfg", folder / "haproxy.log"
     public.write_text(certificates.certificate_file("proxy").read_text() + certificates.key_file("proxy").read_text())
@@ -52,7 +58,10 @@ async def behind_haproxy(
         text = text.replace(shipped, ours)
     settings.write_text(re.sub(r"\bn([123])\b", lambda found: node_ids[int(found[1]) - 1], text))
     with log.open("w") as output:
-        process = await asyncio.create_subprocess_exec(program, "-db", "-n", "200", "-f", str(settings), stderr=output)
+        # Linux shares the processors among sessions. Without its own, the checks time out on a busy machine.
+        process = await asyncio.create_subprocess_exec(
+            program, "-db", "-n", "200", "-f", str(settings), stderr=output, start_new_session=True
+        )
 
     def listens() -> bool:
         assert process.returncode is None
@@ -62,8 +71,10 @@ async def behind_haproxy(
     try:
         await until(listens)
         yield port
+    except Exception:
+        print(log.read_text())
+        raise
     finally:
         if process.returncode is None:
             process.terminate()
         await process.wait()
-        print(log.read_text())

@@ -19,6 +19,7 @@ from raftbook.vocabulary.types import Side
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from raftbook.trials.processes.doors import HttpDoor
     from tests.system.clients import Clients
     from tests.system.system_cluster import SystemCluster
 
@@ -84,7 +85,7 @@ async def stop_and_replay(cluster: SystemCluster) -> tuple[int, list[ReplayedLog
     return index, logs
 
 
-async def check_against_logs(cluster: SystemCluster, clients: Clients) -> list[ReplayedLog]:
+async def check_against_logs(cluster: SystemCluster, clients: Clients | HttpDoor) -> list[ReplayedLog]:
     """Stops the nodes, and compares their logs with what the clients were told. Returns what their folders gave."""
     await cluster.wait_for_rest()
     verification = await clients.at(cluster.node_ids[0]).verify()

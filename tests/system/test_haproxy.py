@@ -11,11 +11,10 @@ from msgspec.structs import replace
 
 from raftbook.client import RaftbookClient
 from raftbook.client.transport.stream_connection import open_connection
-from raftbook.cluster.config.cluster import SecurityConfig
 from raftbook.errors import RaftbookError
 from raftbook.security.signing import format_key
 from raftbook.trials.processes.local_cluster import free_ports
-from tests.support.certificates import make_certificates
+from tests.support.certificates import make_certificates, security_of
 from tests.support.haproxy import behind_haproxy
 from tests.support.waiting import until
 from tests.system.system_cluster import DEADLINE_S
@@ -68,16 +67,8 @@ async def eventually(condition):
 
 @asynccontextmanager
 async def venue_of(cluster, folder, *, at_leader):
-    own = folder / "own"
-    make_certificates(own, cluster.node_ids)
+    security = security_of(folder / "own", cluster.node_ids)
     public = make_certificates(folder / "public", ["proxy"])
-    security = SecurityConfig(
-        ca_file=f"{own}/ca.pem",
-        certificate_file=f"{own}/{{id}}.pem",
-        key_file=f"{own}/{{id}}.key",
-        require_keys=True,
-        trusted_proxies=("127.0.0.1",),
-    )
     cluster.config, cluster.read_key = (
         replace(cluster.config, security=security, keys=FOUNDING_KEYS),
         format_key(MONITOR),

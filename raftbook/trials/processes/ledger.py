@@ -66,6 +66,9 @@ class Ledger:
     that some nodes do not tell, because they run an earlier release.
     """
 
+    expects_answers = True
+    """Whether the traders repeat each command until it has a definite answer."""
+
     def __init__(self, keeps: Literal["answers", "reports"] = "answers", *, unknown_field: str | None = None) -> None:
         self._keeps = keeps
         self._unknown_field = unknown_field

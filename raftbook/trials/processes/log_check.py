@@ -227,7 +227,8 @@ class _Check:
     def _confirmed(self, record: Record) -> Iterator[tuple[Attempt, list[_Copy]]]:
         """Checks each definite answer, and yields it with the copies that it may tell of."""
         command = record.command
-        self._require(record.is_settled, "commands never got a definite answer", command)
+        if self._ledger.expects_answers:
+            self._require(record.is_settled, "commands never got a definite answer", command)
         for attempt in record.attempts:
             if (answer := attempt.answer) is None:
                 continue

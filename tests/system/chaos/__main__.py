@@ -5,6 +5,9 @@
     python -m tests.system.chaos --seeds 7 --door binance       through this door; by default the seed chooses one
     make chaos CHAOS="--seeds 1-200 --seconds 30"
 
+With `--door participants`, the venue has TLS and keys, and traders have instances and live books. Such a run has three
+nodes and a fixed number of faults, whatever `--nodes` and `--seconds` say. participants/plans.py has the scenarios.
+
 The exit code is 0 where nothing was violated. A seed that found something leaves its folder behind: the nodes' logs,
 their disks, and the story. The same seed draws the same faults again on every machine; what happens between the
 processes is theirs, so a rare find may need the seed more than once.
@@ -20,8 +23,9 @@ import sys
 import tempfile
 import time
 from collections import Counter
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
@@ -29,14 +33,17 @@ from raftbook.trials.processes.doors import DOORS
 from tests.system.chaos.capabilities import command_in_namespaces, is_in_namespaces, probe
 from tests.system.chaos.life import live
 from tests.system.chaos.packet_filter import begin_network
-from tests.system.chaos.schedule import draw_schedule
+from tests.system.chaos.participants.life import PARTICIPANTS, live_with_participants
+from tests.system.chaos.participants.plans import SCENARIOS, Plan, draw_plan
+from tests.system.chaos.schedule import Schedule, draw_schedule
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 
     from tests.system.chaos.outcome import Outcome
 
 DEFAULT_SECONDS: Final = 8.0
+ALL_DOORS: Final = (*DOORS, PARTICIPANTS)
 ADMINISTRATORS_PATH: Final = "/usr/sbin:/sbin"
 
 
@@ -55,7 +62,9 @@ def main(arguments: Sequence[str]) -> int:
 
 def _parse(arguments: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m tests.system.chaos", description=__doc__.split("\n", 1)[0])
-    parser.add_argument("--seeds", type=_seeds, default=[1], help="such as 7, or 1-20, or 3,5,9-12")
+    chosen = parser.add_mutually_exclusive_group()
+    chosen.add_argument("--scenario", choices=SCENARIOS, help="participants under fixed faults")
+    chosen.add_argument("--seeds", type=_seeds, default=[1], help="such as 7, or 1-20, or 3,5,9-12")
     parser.add_argument(
         "--nodes",
         type=_counts,
@@ -63,8 +72,9 @@ def _parse(arguments: Sequence[str]) -> argparse.Namespace:
         default=[(3,), (1, 3, 5, 3)],
         help="such as 3, or 1,3,5,3 for a cluster that grows and shrinks; of several, the seeds take turns",
     )
-    parser.add_argument("--door", choices=DOORS, help="that the traders use; by default, the seeds take turns")
+    parser.add_argument("--door", choices=ALL_DOORS, help="that the traders use; by default, the seeds take turns")
     parser.add_argument("--seconds", type=float, default=DEFAULT_SECONDS, help="in which faults begin, for each seed")
+    parser.add_argument("--strict", action="store_true", help="no participant may see an error while one node fails")
     parser.add_argument("--folder", type=Path, help="where the clusters' files go; made anew in the temporary folder")
     parser.add_argument("--story", action="store_true", help="print each schedule, and what became of it")
     parser.add_argument("--report", type=Path, help="write the outcomes into this file, as JSON")
@@ -94,12 +104,14 @@ def _run(options: argparse.Namespace) -> int:
     began = time.monotonic()
     outcomes: list[Outcome] = []
     print(_HEADING, flush=True)
-    for seed in options.seeds:
-        outcome = _live_one(seed, options, folder)
+    for run in _runs(options):
+        outcome = _live_one(run, options, folder)
         outcomes.append(outcome)
-        print(_row(f"{seed} {outcome.door}", [outcome]), flush=True)
+        print(_row(run.name, [outcome]), flush=True)
     print(_row("total", outcomes))
     _print_totals(outcomes, time.monotonic() - began)
+    if options.scenario:
+        print("", *(result for outcome in outcomes for result in outcome.results), sep="\n")
     if options.report is not None:
         options.report.write_bytes(msgspec.json.encode(outcomes))
     if not any(outcome.violations for outcome in outcomes) and options.folder is None:
@@ -107,20 +119,46 @@ def _run(options: argparse.Namespace) -> int:
     return 1 if any(outcome.violations for outcome in outcomes) else 0
 
 
-def _live_one(seed: int, options: argparse.Namespace, folder: Path) -> Outcome:
-    voters = _voters(seed, options)
-    node_ids = [f"n{number + 1}" for number in range(max(voters))]
-    schedule = draw_schedule(seed, node_ids, options.seconds)
+class _Run(NamedTuple):
+    """`live` takes a folder. `again` are the options that repeat the run."""
+
+    name: str
+    plan: Schedule | Plan
+    live: Callable[[Path], Coroutine[None, None, Outcome]]
+    again: str
+
+
+def _runs(options: argparse.Namespace) -> Iterator[_Run]:
+    def with_participants(name: str, plan: Plan, again: str) -> _Run:
+        life = partial(live_with_participants, plan, capabilities=probe(), is_strict=options.strict)
+        return _Run(name, plan, life, f"{again} --strict" if options.strict else again)
+
+    if options.scenario:
+        for number, plan in enumerate(SCENARIOS[options.scenario](), 1):
+            yield with_participants(f"{number} {options.scenario}", plan, f"--scenario {options.scenario}")
+        return
+    for seed in options.seeds:
+        voters, door = _voters(seed, options), _door(seed, options)
+        name, again = f"{seed} {door}", f"--seeds {seed} --door {door}"
+        if door == PARTICIPANTS:
+            yield with_participants(name, draw_plan(seed), again)
+        else:
+            schedule = draw_schedule(seed, [f"n{number + 1}" for number in range(max(voters))], options.seconds)
+            again += f" --nodes {','.join(map(str, voters))} --seconds {options.seconds:g}"
+            yield _Run(name, schedule, partial(live, schedule, capabilities=probe(), voters=voters, door=door), again)
+
+
+def _live_one(run: _Run, options: argparse.Namespace, folder: Path) -> Outcome:
     if options.story:
-        print(schedule, flush=True)
-    own_folder = folder / f"{'-'.join(map(str, voters))}-nodes-seed-{seed}"
-    outcome = asyncio.run(live(schedule, own_folder, probe(), voters=voters, door=_door(seed, options)))
+        print(run.plan, flush=True)
+    own_folder = folder / run.name.replace(" ", "-")
+    outcome = asyncio.run(run.live(own_folder))
     if options.story:
         print("what became of it:", *outcome.story, sep="\n")
     if outcome.violations:
-        lines = [str(schedule), "", *outcome.story, "", *outcome.violations]
+        lines = [str(run.plan), "", *outcome.story, "", *outcome.violations]
         (own_folder / "story.txt").write_text("\n".join(lines))
-        print(f"seed {seed} VIOLATES, see {own_folder}; again: {_again(seed, options)}")
+        print(f"{run.name} VIOLATES, see {own_folder}; again: python -m tests.system.chaos {run.again} --story")
         print(*outcome.violations, sep="\n", flush=True)
     else:
         shutil.rmtree(own_folder)
@@ -133,24 +171,18 @@ def _voters(seed: int, options: argparse.Namespace) -> tuple[int, ...]:
 
 def _door(seed: int, options: argparse.Namespace) -> str:
     """Each door meets each number of nodes."""
-    return options.door or list(DOORS)[seed // len(options.nodes) % len(DOORS)]
-
-
-def _again(seed: int, options: argparse.Namespace) -> str:
-    voters = ",".join(map(str, _voters(seed, options)))
-    chosen = f"--seeds {seed} --nodes {voters} --door {_door(seed, options)} --seconds {options.seconds:g}"
-    return f"python -m tests.system.chaos {chosen} --story"
+    return options.door or ALL_DOORS[seed // len(options.nodes) % len(ALL_DOORS)]
 
 
 _HEADING: Final = (
-    f"{'seed':>14} {'faults':>7} {'passed over':>11} {'not here':>8} {'orders':>8} {'failed':>6} {'longest gap':>11} "
+    f"{'seed':>18} {'faults':>7} {'passed over':>11} {'not here':>8} {'orders':>8} {'failed':>6} {'longest gap':>11} "
     f"{'to heal':>8} {'took':>7} {'violations':>10}"
 )
 
 
 def _row(name: str, outcomes: Sequence[Outcome]) -> str:
     return (
-        f"{name:>14} {sum(o.faults.total() for o in outcomes):>7,} {sum(o.passed_over.total() for o in outcomes):>11,} "
+        f"{name:>18} {sum(o.faults.total() for o in outcomes):>7,} {sum(o.passed_over.total() for o in outcomes):>11,} "
         f"{sum(o.lacking.total() for o in outcomes):>8,} {sum(o.submissions for o in outcomes):>8,} "
         f"{sum(o.failed_orders for o in outcomes):>6,} "
         f"{max((o.longest_gap_s for o in outcomes), default=0):>9.2f} s "

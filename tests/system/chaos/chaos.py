@@ -134,16 +134,20 @@ class Chaos:
                 return await self._cut(fault, [(targets[0], targets[1])], is_both=True)
             case FaultKind.SLOW_LINK:
                 with self._cluster.slow_link(*targets, delay_s=fault.amount):
-                    await asyncio.sleep(fault.duration_s)
+                    await self._endure(fault)
             case FaultKind.LOSE_PACKETS | FaultKind.DROP_PACKETS | FaultKind.RESET_BY_PACKETS:
                 is_reset = fault.kind is FaultKind.RESET_BY_PACKETS
                 with self._cluster.losing_packets(*targets, probability=fault.amount or 1.0, reset=is_reset):
-                    await asyncio.sleep(fault.duration_s)
+                    await self._endure(fault)
             case FaultKind.DELAY_PACKETS:
                 return await self._delay_packets(fault)
             case _:
                 return await self._actions[fault.kind](fault, targets[0])
         return True
+
+    async def _endure(self, fault: Fault) -> None:
+        """Returns when the fault is to end."""
+        await asyncio.sleep(fault.duration_s)
 
     def tell(self, text: str, *, at: float | None = None) -> None:
         """`at` is a moment on the monotonic clock, by default the present one."""
@@ -169,7 +173,7 @@ class Chaos:
         async with self._holding(node_id) as is_ours:
             if is_ours:
                 self._cluster.kill(node_id)
-                await asyncio.sleep(fault.duration_s)
+                await self._endure(fault)
                 self._start(node_id)
             return is_ours
 
@@ -190,7 +194,7 @@ class Chaos:
                 await held.enter_async_context(self._held[node_id])
             running = [node_id for node_id in self._cluster.node_ids if self._cluster.is_running(node_id)]
             self._cluster.kill(*running)
-            await asyncio.sleep(fault.duration_s)
+            await self._endure(fault)
             for node_id in running:
                 self._start(node_id)
             return bool(running)
@@ -199,7 +203,7 @@ class Chaos:
         async with self._holding(node_id) as is_ours:
             if is_ours:
                 self._cluster.pause(node_id)
-                await asyncio.sleep(fault.duration_s)
+                await self._endure(fault)
                 self._cluster.resume(node_id)
             return is_ours
 
@@ -207,7 +211,7 @@ class Chaos:
         async with self._holding(node_id) as is_ours:
             if is_ours:
                 await self._cluster.terminate(node_id)
-                await asyncio.sleep(fault.duration_s)
+                await self._endure(fault)
                 self._start(node_id)
             return is_ours
 
@@ -215,7 +219,7 @@ class Chaos:
         async with self._giving_up_disk(node_id) as is_ours:
             if is_ours:
                 self._cluster.wipe(node_id)
-                await asyncio.sleep(fault.duration_s)
+                await self._endure(fault)
             return is_ours
 
     async def _rebuild(self, _fault: Fault, node_id: str) -> bool:
@@ -244,7 +248,7 @@ class Chaos:
         if is_both:
             ways = ways + [(target, source) for source, target in ways]
         with self._cluster.cutting(*ways):
-            await asyncio.sleep(fault.duration_s)
+            await self._endure(fault)
         return True
 
     async def _isolate(self, fault: Fault, node_id: str) -> bool:
@@ -252,7 +256,7 @@ class Chaos:
 
     async def _break_connections(self, fault: Fault, node_id: str) -> bool:
         with self._cluster.refusing_connections(node_id):
-            await asyncio.sleep(fault.duration_s)
+            await self._endure(fault)
         return True
 
     async def _lose_client_packets(self, fault: Fault, node_id: str) -> bool:
@@ -261,12 +265,12 @@ class Chaos:
             for address in (config.node(node_id).api, config.fix_address(node_id)):
                 rules.enter_context(losing(address.port, "to", probability=fault.amount))
                 rules.enter_context(losing(address.port, "from", probability=fault.amount))
-            await asyncio.sleep(fault.duration_s)
+            await self._endure(fault)
         return True
 
     async def _delay_packets(self, fault: Fault) -> bool:
         with delaying(fault.amount):
-            await asyncio.sleep(fault.duration_s)
+            await self._endure(fault)
         return True
 
     # ---------------------------------------------------------------- disks and clocks
@@ -275,7 +279,7 @@ class Chaos:
         if self._cluster.is_disk_afflicted(node_id):
             return False
         with self._cluster.full_disk(node_id):
-            await asyncio.sleep(fault.duration_s)
+            await self._endure(fault)
         return True
 
     async def _fail_syncs(self, fault: Fault, node_id: str) -> bool:
@@ -288,7 +292,7 @@ class Chaos:
         """No reason for a node to end, so its disk does not count as afflicted."""
         faults = self._cluster.faults[node_id]
         faults.delay_syncs(fault.amount)
-        await asyncio.sleep(fault.duration_s)
+        await self._endure(fault)
         faults.delay_syncs(0.0)
         return True
 
@@ -298,7 +302,7 @@ class Chaos:
         with self._cluster.afflicting_disk(node_id):
             injure()
             try:
-                await asyncio.sleep(fault.duration_s)
+                await self._endure(fault)
             finally:
                 self._cluster.faults[node_id].heal_disk()
         return True

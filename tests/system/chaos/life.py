@@ -10,6 +10,7 @@ import asyncio
 import itertools
 import time
 import traceback
+from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from raftbook.trials.processes.doors import DOORS, HttpDoor
@@ -25,7 +26,7 @@ from tests.system.stopped_nodes import check_against_logs
 from tests.system.system_cluster import DEADLINE_S
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
+    from collections.abc import Awaitable, Callable, Iterator, Sequence
     from pathlib import Path
 
     from tests.system.chaos.capabilities import Capabilities
@@ -47,7 +48,6 @@ async def live(
     `sabotage` is called when all faults have healed, and does what no cluster survives: to see the checks fail.
     """
     outcome = Outcome(schedule.seed, door)
-    began = time.monotonic()
     cluster = ChaosCluster(
         folder,
         node_count=max(voters),
@@ -55,19 +55,26 @@ async def live(
         capabilities=capabilities,
         witness=schedule.witness,
     )
-    with cluster:
-        try:
-            await _live(schedule, cluster, capabilities, outcome, voters, sabotage)
-        except Exception as error:  # noqa: BLE001 (whatever it is, it is what the seed has found)
-            outcome.violations.append("".join(traceback.format_exception(error, limit=-4)))
-        for node_id in tuple(cluster.node_ids):
-            cluster.judge_if_ended(node_id)
-        outcome.violations += cluster.violations
-        if outcome.violations:
-            cluster.keep_disks()
-        outcome.ends = cluster.ends
-    outcome.duration_s = time.monotonic() - began
+    with cluster, judging(cluster, outcome):
+        await _live(schedule, cluster, capabilities, outcome, voters, sabotage)
     return outcome
+
+
+@contextmanager
+def judging(cluster: ChaosCluster, outcome: Outcome) -> Iterator[None]:
+    """Makes a violation of any exception, and of each process that has ended without a reason."""
+    began = time.monotonic()
+    try:
+        yield
+    except Exception as error:  # noqa: BLE001 (whatever it is, it is what the seed has found)
+        outcome.violations.append("".join(traceback.format_exception(error, limit=-4)))
+    for name in cluster.lives:
+        cluster.judge_if_ended(name)
+    outcome.violations += cluster.violations
+    if outcome.violations:
+        cluster.keep_disks()
+    outcome.ends = cluster.ends
+    outcome.duration_s = time.monotonic() - began
 
 
 async def _live(
@@ -86,7 +93,7 @@ async def _live(
             async with clients.trading():
                 await clients.progress(100)
                 began = time.monotonic()
-                async with chaos.minding_nodes(), watching(cluster, clients, observer):
+                async with chaos.minding_nodes(), watching(cluster, clients.ledger, observer):
                     async with asyncio.TaskGroup() as tasks:
                         tasks.create_task(change_voters(cluster, chaos, voters[1:], schedule))
                         await chaos.run(schedule)

@@ -29,7 +29,9 @@ class Outcome:
     longest_gap_s: float = 0.0
     """Without any definite answer to any client."""
     liveness_s: float = 0.0
-    """From the healing to an execution at every node."""
+    """From the healing to an execution at every node, or until each participant has done all its steps."""
     duration_s: float = 0.0
+    results: list[str] = field(default_factory=list)
+    """With participants: for each fault, how many traders saw no error."""
     violations: list[str] = field(default_factory=list)
     story: list[str] = field(default_factory=list)

@@ -62,6 +62,12 @@ class FaultKind(StrEnum):
     WRITE_ERROR = "write error"
     SLOW_SYNC = "slow sync"
     CLOCK_JUMP = "clock jump"
+    # Only the runs with participants have the following.
+    PAUSE_ALL = "pause all"
+    UNPLUG = "unplug"
+    """The node is cut off from its peers and from its clients."""
+    STRAND = "strand"
+    """The node is cut off from its peers, takes some commands, and is killed with them."""
 
 
 OF_LINK: Final = frozenset(
@@ -110,6 +116,7 @@ _MENU: Final = {
     FaultKind.SLOW_SYNC: _Draw(3, (0.5, 3.0), (0.05, 2.0)),
     FaultKind.CLOCK_JUMP: _Draw(3, (0.0, 0.0), (-600.0, 600.0)),
 }
+DRAWN_KINDS: Final = tuple(_MENU)
 
 
 class Fault(NamedTuple):
@@ -150,11 +157,13 @@ def draw_schedule(seed: int, node_ids: Sequence[str], duration_s: float) -> Sche
     """The faults that begin within `duration_s`, in their order. Pure: a function of its arguments."""
     randomness = random.Random(f"{seed}/{len(node_ids)}")
     witness = node_ids[0] if randomness.random() < COMPACTING_SHARE else None
-    kinds = [kind for kind in FaultKind if randomness.random() < 0.5]
+    kinds = [kind for kind in DRAWN_KINDS if randomness.random() < 0.5]
     if witness is not None:
         kinds = [kind for kind in kinds if kind not in OF_ALL]
     while len(kinds) < 3:
-        kinds += [kind for kind in FaultKind if kind not in kinds and kind not in OF_ALL and randomness.random() < 0.2]
+        kinds += [
+            kind for kind in DRAWN_KINDS if kind not in kinds and kind not in OF_ALL and randomness.random() < 0.2
+        ]
     weights = [_MENU[kind].weight for kind in kinds]
     nodes = [node_id for node_id in node_ids if node_id != witness]
     faults: list[Fault] = []
@@ -188,7 +197,11 @@ def lacking_for(kind: FaultKind, capabilities: Capabilities) -> str | None:
         case FaultKind.SYNC_ERROR | FaultKind.WRITE_ERROR | FaultKind.SLOW_SYNC | FaultKind.CLOCK_JUMP:
             return capabilities.lacking_compiler
         case (
-            FaultKind.LOSE_PACKETS | FaultKind.DROP_PACKETS | FaultKind.LOSE_CLIENT_PACKETS | FaultKind.RESET_BY_PACKETS
+            FaultKind.LOSE_PACKETS
+            | FaultKind.DROP_PACKETS
+            | FaultKind.LOSE_CLIENT_PACKETS
+            | FaultKind.RESET_BY_PACKETS
+            | FaultKind.UNPLUG
         ):
             return capabilities.lacking_packet_filter
         case FaultKind.DELAY_PACKETS:

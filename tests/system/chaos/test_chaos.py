@@ -16,19 +16,21 @@ import pytest
 
 from raftbook.trials.processes.doors import DOORS
 from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
+from tests.support.haproxy import require_haproxy
 from tests.support.waiting import until
 from tests.system.chaos.capabilities import probe
 from tests.system.chaos.chaos_cluster import ChaosCluster
 from tests.system.chaos.life import live, live_again
-from tests.system.chaos.schedule import FaultKind, Schedule, draw_schedule
+from tests.system.chaos.participants.plans import draw_plan
+from tests.system.chaos.schedule import DRAWN_KINDS, Schedule, draw_schedule
 from tests.system.clients import Clients
-from tests.system.raftbook_command import environment
 
 pytestmark = pytest.mark.campaign
 
 SECONDS = 4.5
 DEADLINE_S = 540.0
 """Against hanging. A busy machine takes minutes to grow a cluster to five nodes."""
+LONG_DEADLINE_S = 1_800.0
 FEWEST_FAULTS = 3
 FEWEST_SUBMISSIONS = 100
 
@@ -42,30 +44,32 @@ def schedule_of(seed, voters):
 
 def test_the_seeds_below_have_every_kind_of_fault():
     schedules = [schedule_of(seed, voters) for seed, voters, _ in SEEDS]
-    assert {fault.kind for schedule in schedules for fault in schedule.faults} == set(FaultKind)
+    assert {fault.kind for schedule in schedules for fault in schedule.faults} == set(DRAWN_KINDS)
     assert any(schedule.witness is not None for schedule in schedules)
     assert {door for *_, door in SEEDS} == set(DOORS)
 
 
-@pytest.mark.parametrize(("seed", "voters", "door"), SEEDS)
-def test_nothing_acknowledged_is_lost_and_nothing_runs_twice(tmp_path, seed, voters, door):
-    report = tmp_path / "report.json"
-    options = ["--seeds", str(seed), "--nodes", ",".join(map(str, voters)), "--seconds", f"{SECONDS:g}", "--story"]
-    options += ["--door", door]
-    command = [sys.executable, "-m", "tests.system.chaos", *options, "--folder", str(tmp_path), "--report", str(report)]
+def outcomes_of(folder, *options, deadline_s=DEADLINE_S):
+    """Runs the command, which must find nothing."""
+    report = folder / "report.json"
     ended = subprocess.run(
-        command,
+        [sys.executable, "-m", "tests.system.chaos", *options, "--story", "--folder", folder, "--report", report],
         cwd=PROJECT_FOLDER,
-        env=environment(),
         stdin=subprocess.DEVNULL,
         capture_output=True,
         text=True,
-        timeout=DEADLINE_S,
+        timeout=deadline_s,
         check=False,
     )
     print(ended.stdout, ended.stderr)
     assert ended.returncode == 0
-    (outcome,) = msgspec.json.decode(report.read_bytes())
+    return msgspec.json.decode(report.read_bytes())
+
+
+@pytest.mark.parametrize(("seed", "voters", "door"), SEEDS)
+def test_nothing_acknowledged_is_lost_and_nothing_runs_twice(tmp_path, seed, voters, door):
+    options = ["--seeds", str(seed), "--nodes", ",".join(map(str, voters)), "--seconds", f"{SECONDS:g}"]
+    (outcome,) = outcomes_of(tmp_path, *options, "--door", door)
     inflicted, *others = (sum(outcome[name].values()) for name in ("faults", "passed_over", "lacking"))
     leaders_killed = len(voters) - 1
     assert inflicted + sum(others) == len(schedule_of(seed, voters).faults) + leaders_killed
@@ -75,6 +79,43 @@ def test_nothing_acknowledged_is_lost_and_nothing_runs_twice(tmp_path, seed, vot
     assert outcome["failed_orders"] == 0
     assert outcome["observations"] > 0
     assert outcome["violations"] == []
+
+
+def test_participants_trade_on_when_the_leader_is_cut_off_and_an_instance_hangs_and_dies(tmp_path):
+    (outcome,) = outcomes_of(tmp_path, "--scenario", "short")
+    assert outcome["faults"] == {"isolate": 1, "pause": 1, "kill": 1}
+
+
+@pytest.mark.long
+def test_participants_trade_on_after_lost_pending_orders_and_a_long_outage(tmp_path):
+    (outcome,) = outcomes_of(tmp_path, "--scenario", "outages")
+    assert outcome["faults"] == {"strand": 1, "kill all": 1}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", [1, 2], ids=lambda seed: draw_plan(seed).network)
+def test_participants_trade_on_behind_a_proxy_and_from_afar(tmp_path, seed):
+    if draw_plan(seed).network == "HAProxy":
+        require_haproxy()
+    (outcome,) = outcomes_of(tmp_path, "--seeds", str(seed), "--door", "participants")
+    assert sum(outcome["faults"].values()) >= FEWEST_FAULTS
+
+
+@pytest.mark.long
+@pytest.mark.timeout(LONG_DEADLINE_S + 60)
+def test_our_client_succeeds_wherever_that_of_the_last_release_does(tmp_path):
+    outcomes = outcomes_of(tmp_path, "--scenario", "last-release", deadline_s=LONG_DEADLINE_S)
+    assert ["with the last release" in result for one in outcomes for result in one["results"]] == [True] * 6
+
+
+@pytest.mark.long
+@pytest.mark.timeout(LONG_DEADLINE_S + 60)
+@pytest.mark.usefixtures("order_flow_data")
+def test_three_participants_send_a_recorded_day_through_failing_leaders_and_all_books_agree(tmp_path):
+    require_haproxy()
+    (outcome,) = outcomes_of(tmp_path, "--scenario", "main-job", deadline_s=LONG_DEADLINE_S)
+    assert outcome["faults"] == {"kill": 1, "pause": 1, "isolate": 1}
+    assert outcome["submissions"] - outcome["failed_orders"] > 170_000
 
 
 @pytest.fixture

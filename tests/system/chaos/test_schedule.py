@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from tests.system.chaos.capabilities import Capabilities
-from tests.system.chaos.schedule import LEADER, OF_ALL, OF_LINK, FaultKind, draw_schedule, lacking_for
+from tests.system.chaos.schedule import DRAWN_KINDS, LEADER, OF_ALL, OF_LINK, FaultKind, draw_schedule, lacking_for
 from tests.system.raftbook_command import environment
 
 pytestmark = pytest.mark.campaign
@@ -39,7 +39,7 @@ def test_a_seed_draws_the_same_again_in_another_process_with_other_hashes():
 def test_seeds_differ_in_their_kinds_and_together_have_all(schedules):
     _, drawn = schedules
     assert len({schedule.kinds for schedule in drawn}) > len(drawn) / 2
-    assert {fault.kind for schedule in drawn for fault in schedule.faults} == set(FaultKind)
+    assert {fault.kind for schedule in drawn for fault in schedule.faults} == set(DRAWN_KINDS)
 
 
 def test_faults_come_in_order_within_the_time_and_are_of_the_seed_s_kinds(schedules):
@@ -78,7 +78,10 @@ def test_a_witness_is_spared(schedules):
     ("lacking", "kinds"),
     [
         ("lacking_compiler", {"sync error", "write error", "slow sync", "clock jump"}),
-        ("lacking_packet_filter", {"lose packets", "drop packets", "lose clients' packets", "reset by packets"}),
+        (
+            "lacking_packet_filter",
+            {"lose packets", "drop packets", "lose clients' packets", "reset by packets", "unplug"},
+        ),
         ("lacking_packet_delay", {"delay packets"}),
         ("lacking_mount", {"full disk"}),
     ],

@@ -11,20 +11,22 @@ import httpx
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
+    from raftbook.trials.processes.ledger import Ledger
     from tests.system.chaos.chaos_cluster import ChaosCluster
     from tests.system.chaos.observer import Observer
-    from tests.system.clients import Clients
 
 INTERVAL_S: Final = 0.2
 READING_S: Final = 1.0
 
 
 @contextlib.asynccontextmanager
-async def watching(cluster: ChaosCluster, clients: Clients, observer: Observer) -> AsyncIterator[None]:
+async def watching(
+    cluster: ChaosCluster, ledger: Ledger, observer: Observer, interval_s: float = INTERVAL_S
+) -> AsyncIterator[None]:
     """As long as this lasts, the observer is told what every node says."""
     async with asyncio.TaskGroup() as tasks:
-        readers = [_keep_reading(node.id, cluster, clients, observer) for node in cluster.config.nodes]
-        watchers = [tasks.create_task(work) for work in (_keep_asking(cluster, observer), *readers)]
+        readers = [_keep_reading(node.id, cluster, ledger, observer, interval_s) for node in cluster.config.nodes]
+        watchers = [tasks.create_task(work) for work in (_keep_asking(cluster, observer, interval_s), *readers)]
         try:
             yield
         finally:
@@ -32,25 +34,28 @@ async def watching(cluster: ChaosCluster, clients: Clients, observer: Observer) 
                 watcher.cancel()
 
 
-async def _keep_asking(cluster: ChaosCluster, observer: Observer) -> None:
-    async with httpx.AsyncClient(trust_env=False) as client:
+async def _keep_asking(cluster: ChaosCluster, observer: Observer, interval_s: float) -> None:
+    async with cluster.http_client() as client:
         while True:
             lives = {node_id: life.number for node_id, life in cluster.lives.items()}
             for node_id, status in (await cluster.statuses(client)).items():
                 if status is not None and cluster.lives[node_id].number == lives[node_id]:
                     observer.observe(node_id, lives[node_id], status)
-            await asyncio.sleep(INTERVAL_S)
+            await asyncio.sleep(interval_s)
 
 
-async def _keep_reading(node_id: str, cluster: ChaosCluster, clients: Clients, observer: Observer) -> None:
+async def _keep_reading(
+    node_id: str, cluster: ChaosCluster, ledger: Ledger, observer: Observer, interval_s: float
+) -> None:
     url = f"{cluster.url(node_id)}/v1/book/ACME"
-    async with httpx.AsyncClient(trust_env=False, timeout=2 * READING_S) as client:
+    async with cluster.http_client(timeout=2 * READING_S) as client:
         while True:
-            reported_index = clients.ledger.last_index
-            clients.ledger.barriers += 1
+            reported_index = ledger.last_index
+            if ledger.barriers is not None:
+                ledger.barriers += 1
             # A node that is down, cut off or paused gives no answer, or no good one.
             with contextlib.suppress(httpx.HTTPError):
                 answer = await client.get(url, params={"consistency": "linearizable", "wait_s": f"{READING_S:g}"})
                 if answer.status_code == httpx.codes.OK:
                     observer.read(node_id, int(answer.headers["Raftbook-Log-Index"]), reported_index)
-            await asyncio.sleep(INTERVAL_S)
+            await asyncio.sleep(interval_s)

@@ -1,0 +1,85 @@
+"""The promises to a participant. Each check takes what one trader saw, and returns the first violation or None."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from tests.system.chaos.participants.program import Call, Look, Trader
+
+HOLD_S: Final = 10.0
+"""A pending command that may be lost holds back later ones for at most this time."""
+STALE_S: Final = 5.0
+LEAVES_PENDING: Final = ("submit_once", "pipeline")
+
+
+def described(call: Call) -> str:
+    return f"{call.step} got {call.outcome} after {call.ended - call.began:.1f} s {call.detail}".rstrip()
+
+
+def due_calls(trader: Trader, calls: Sequence[Call], since: float) -> list[Call]:
+    """The calls that must be answered, if the trader can reach a working majority from `since` on.
+
+    These are all from the second one on, except those that the wait for a pending command has refused.
+    """
+    later = [call for call in calls if call.began >= since]
+    if not later:
+        return []
+    held = [call for call in later if call.error == "busy" and trader.way in LEAVES_PENDING]
+    return [call for call in later[1:] if not (call in held and call.began < held[0].began + HOLD_S)]
+
+
+def lack_of_progress(trader: Trader, calls: Sequence[Call], since: float) -> str | None:
+    return next((described(call) for call in due_calls(trader, calls, since) if not call.is_answered), None)
+
+
+def first_error(calls: Sequence[Call], *, may_expire: bool = False) -> str | None:
+    """A copy's report counts as an error too, since it lacks the trades."""
+    expected = ("accepted", "submission_expired") if may_expire else ("accepted",)
+    return next((described(call) for call in calls if call.outcome not in expected), None)
+
+
+def false_blame(calls: Sequence[Call]) -> str | None:
+    """All requests are valid, so no fault excuses an error such as `signature_invalid`. 408 is a timeout."""
+    blamed = (call for call in calls if call.http_status in range(400, 429) and call.http_status != 408)
+    return next(map(described, blamed), None)
+
+
+def false_freshness(
+    looks: Sequence[Look], changes: Sequence[tuple[float, int]], outages: Sequence[tuple[float, float]]
+) -> str | None:
+    """Finds a book that is not marked as stale, although it has heard nothing for STALE_S.
+
+    `changes` are the times by which the venue's book had changed, with the log indexes. In `outages`, no node ran.
+    """
+    first_seen: dict[int, float] = {}
+    for look in looks:
+        unchanged_since = first_seen.setdefault(look.log_index, look.at)
+        if look.is_stale or look.at - unchanged_since <= STALE_S:
+            continue
+        missed = [at for at, index in changes if index > look.log_index]
+        missed += [began for began, ended in outages if look.at < ended]
+        if (age_s := look.at - min(missed, default=look.at)) > STALE_S:
+            return f"its live book is {age_s:.1f} s old at entry {look.log_index}, and not marked as stale"
+    return None
+
+
+def needless_reconnection(looks: Sequence[Look]) -> str | None:
+    return "its live book has left its connection" if looks[0].resumptions != looks[-1].resumptions else None
+
+
+def false_alarm(looks: Sequence[Look]) -> str | None:
+    """Takes the looks at a quiet market without faults."""
+    return "its live book is stale" if any(look.is_stale for look in looks) else needless_reconnection(looks)
+
+
+def regression(ours: Sequence[Call], theirs: Sequence[Call]) -> str | None:
+    """Compares the attempts of two traders at the same step, which both began under the same fault."""
+    for number, (our, their) in enumerate(zip(ours, theirs, strict=False), 1):
+        if (their.is_answered and not our.is_answered) or their.outcome == "accepted" != our.outcome:
+            return f"in call {number}, the last release got {their.outcome}, but our {described(our)}"
+        if our.is_answered:
+            break
+    return None

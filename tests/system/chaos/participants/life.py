@@ -1,0 +1,254 @@
+"""One run with participants. Each fault is followed by the checks of checks.py, while it lasts and after it has healed.
+
+In the end the market is quiet, all books must agree, and the logs are compared with what the traders were told.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from typing import TYPE_CHECKING, Final
+
+from raftbook.formats.json import command_from_fields
+from raftbook.trials.processes.doors import HttpDoor
+from tests.support.earlier_release import LAST_RELEASE, install_earlier_release
+from tests.system.chaos.chaos import Chaos
+from tests.system.chaos.life import judging
+from tests.system.chaos.observer import Observer
+from tests.system.chaos.outcome import Outcome
+from tests.system.chaos.packet_filter import losing
+from tests.system.chaos.participants import checks
+from tests.system.chaos.participants.plans import BRIEF_S, FOLLOWER, OPERATOR, named, twin
+from tests.system.chaos.participants.program import OFFER
+from tests.system.chaos.participants.traders import Traders
+from tests.system.chaos.participants.venue import HOUSE, Venue
+from tests.system.chaos.schedule import LEADER, FaultKind, lacking_for
+from tests.system.chaos.watching import watching
+from tests.system.stopped_nodes import check_against_logs
+from tests.system.system_cluster import DEADLINE_S
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+    from pathlib import Path
+
+    from tests.system.chaos.capabilities import Capabilities
+    from tests.system.chaos.participants.plans import Plan
+    from tests.system.chaos.participants.program import Trader
+    from tests.system.chaos.schedule import Fault
+
+PARTICIPANTS: Final = "participants"
+STRANDING_S: Final = 1.0
+QUIET_S: Final = checks.STALE_S + 1
+KEPT_CONNECTION_S: Final = 7.0
+"""A live book marks a silence of this length, but its pings do not give up the connection yet."""
+MAX_ELECTIONS: Final = 5
+
+
+async def live_with_participants(plan: Plan, folder: Path, capabilities: Capabilities, *, is_strict: bool) -> Outcome:
+    """With `is_strict`, no trader may see an error while only one node fails."""
+    outcome = Outcome(plan.seed, PARTICIPANTS)
+    release = install_earlier_release(folder / "release", LAST_RELEASE) if plan.compares else None
+    with Venue(folder, plan, capabilities, release) as venue, judging(venue, outcome):
+        traders = Traders(venue)
+        async with venue.opened() as leader, HttpDoor(venue, traders.ledger, api_key=venue.keys[OPERATOR]) as operator:
+            if any("trade" in trader.steps for trader in plan.traders):
+                await _offer_shares(operator, leader)
+            chaos = ParticipantChaos(venue, Observer(leader), capabilities, outcome, traders, is_strict=is_strict)
+            try:
+                async with traders.running():
+                    await chaos.run_plan()
+                    await chaos.check_books(operator)
+            finally:
+                chaos.sum_up()
+            await venue.terminate(*plan.instances)
+            await check_against_logs(venue, operator)
+    return outcome
+
+
+async def _offer_shares(operator: HttpDoor, node_id: str) -> None:
+    order = {"symbol": "ACME", "account": HOUSE, "side": "sell", "price": OFFER, "quantity": "1000000"}
+    records = operator.ledger.add([command_from_fields("new", {**order, "client_order_id": "offer"})])
+    (attempt,) = await operator.send(node_id, records, wait_s=DEADLINE_S)
+    assert attempt.answer.is_accepted
+
+
+class ParticipantChaos(Chaos):
+    """Afflicts instances too, and keeps a fault up until it knows whether the traders can go on."""
+
+    def __init__(
+        self,
+        venue: Venue,
+        observer: Observer,
+        capabilities: Capabilities,
+        outcome: Outcome,
+        traders: Traders,
+        *,
+        is_strict: bool,
+    ) -> None:
+        super().__init__(venue, observer, capabilities, outcome)
+        self._venue, self._plan, self._traders, self._is_strict = venue, venue.plan, traders, is_strict
+        self._ours = [trader for trader in self._plan.traders if not trader.is_of_last_release]
+        self._outages: list[tuple[float, float]] = []
+        self._held |= {name: asyncio.Lock() for name in self._plan.instances}
+
+    async def run_plan(self) -> None:
+        async with watching(self._venue, self._traders.ledger, self._observer, interval_s=1.0):
+            for fault in self._plan.faults:
+                if lacking_for(fault.kind, self._capabilities) is not None:
+                    self._outcome.lacking[fault.kind] += 1
+                else:
+                    await self._go_through(fault)
+
+    async def _go_through(self, planned: Fault) -> None:
+        if self._plan.compares:
+            await self._traders.rest()  # Otherwise chance would decide which calls the fault hits.
+        leader = await self._venue.wait_for_leader(deadline_s=DEADLINE_S)
+        nodes = {LEADER: leader, FOLLOWER: self._venue.others(leader)[0]}
+        fault = planned._replace(targets=tuple(nodes.get(target, target) for target in planned.targets))
+        began = time.monotonic()
+        self.tell(f"{named(fault)}; {leader} leads")
+        assert await self._afflict(fault, fault.targets), f"{named(fault)}: it does not run"
+        self._outcome.faults[fault.kind] += 1
+        healed = time.monotonic()
+        self.tell(f"over: {named(fault)}")
+        await self._check_progress(f"after {named(fault)}", without=())
+        self._outcome.liveness_s = max(self._outcome.liveness_s, time.monotonic() - healed)
+        self._check_calls(planned, began)
+        if fault.kind is FaultKind.PAUSE and healed - began < KEPT_CONNECTION_S:
+            self._check(
+                f"truth, {named(fault)}",
+                lambda one: checks.needless_reconnection(self._traders.looks_since(one, began)),
+                [trader for trader in self._ours if trader.instance in fault.targets],
+            )
+
+    # ---------------------------------------------------------------- faults
+
+    async def _afflict(self, fault: Fault, targets: tuple[str, ...]) -> bool:
+        venue = self._venue
+        match fault.kind:
+            case FaultKind.ISOLATE if targets[0] in self._plan.instances:
+                with venue.cutting_off(*targets):
+                    await self._endure(fault)
+            case FaultKind.UNPLUG:
+                port = venue.config.node(*targets).api.port
+                with losing(port, "to"), losing(port, "from"):
+                    await self._isolate(fault, *targets)
+            case FaultKind.STRAND:
+                with venue.refusing_connections(*targets):
+                    await asyncio.sleep(STRANDING_S)
+                    return await self._kill(fault, *targets)
+            case FaultKind.PAUSE_ALL:
+                for node_id in venue.node_ids:
+                    venue.pause(node_id)
+                await self._endure(fault)
+                for node_id in venue.node_ids:
+                    venue.resume(node_id)
+            case _:
+                return await super()._afflict(fault, targets)
+        return True
+
+    async def _endure(self, fault: Fault) -> None:
+        began = time.monotonic()
+        if not fault.targets:
+            self._outages.append((began, began + fault.duration_s))
+            self._traders.trade()
+        elif fault.duration_s >= BRIEF_S and fault.targets[0] in self._venue.node_ids:
+            await self._check_progress(f"during {named(fault)}", without=fault.targets)
+        await asyncio.sleep(began + fault.duration_s - time.monotonic())
+
+    # ---------------------------------------------------------------- checks
+
+    def _check(self, name: str, check: Callable[[Trader], str | None], traders: Sequence[Trader]) -> None:
+        self._outcome.violations += [f"{name}: {one.account}: {found}" for one in traders if (found := check(one))]
+
+    async def _check_progress(self, when: str, *, without: Sequence[str]) -> None:
+        """Waits until each trader has done all its steps, or has failed. It counts anew after another election."""
+        calls, term = self._traders.calls, await self._venue.wait_for_service(without=without)
+        self._traders.trade()
+
+        def failure(trader):
+            return checks.lack_of_progress(trader, calls[trader.account], since)
+
+        def is_decided(trader):
+            return failure(trader) or len(checks.due_calls(trader, calls[trader.account], since)) >= len(trader.steps)
+
+        for _ in range(MAX_ELECTIONS):
+            since = time.monotonic()
+            self.tell(f"a majority works in term {term}")
+            await self._traders.wait_for(f"through all steps {when}", is_decided)
+            if not any(map(failure, self._ours)):
+                return
+            before, term = term, await self._venue.wait_for_service(without=without)
+            if term == before:
+                break
+        self._check(f"progress {when}", failure, self._ours)
+
+    def _check_calls(self, fault: Fault, began: float) -> None:
+        calls = {one.account: self._traders.calls_since(one, began) for one in self._plan.traders}
+
+        def count(accounts):
+            return f"{sum(not checks.first_error(calls[account]) for account in accounts)} of {len(accounts)}"
+
+        name, accounts = named(fault), [trader.account for trader in self._ours]
+        result = f"{name}: {count(accounts)} traders went on without an error"
+        if self._plan.compares:
+            result += f"; with the last release, {count([*map(twin, accounts)])}"
+            worse = f"worse than before, {name}"
+            self._check(worse, lambda one: checks.regression(calls[one.account], calls[twin(one.account)]), self._ours)
+        self._outcome.results.append(result)
+        if self._is_strict and {LEADER, FOLLOWER} & {*fault.targets}:
+            hangs = self._plan.network == "HAProxy" and fault.kind in (FaultKind.PAUSE, FaultKind.UNPLUG)
+            resending = [trader for trader in self._ours if trader.way != "submit_once"]
+            self._check(
+                f"error, {name}", lambda one: checks.first_error(calls[one.account], may_expire=hangs), resending
+            )
+
+    async def check_books(self, operator: HttpDoor) -> None:
+        """All nodes, instances and live books come to the same book, which does not go stale in a quiet market."""
+        traders, venue = self._traders, self._venue
+        await traders.rest()
+        await venue.wait_for_rest()
+        book = await operator.at(self.leader).book("ACME")
+        depth = [book["bids"], book["asks"]]
+        assert all(depth), "empty books would agree too easily"
+
+        def agrees(trader):
+            look = traders.looks[trader.account][-1]
+            return look.depth == depth and not look.is_stale
+
+        await traders.wait_for("the venue's book", agrees, self._ours)
+        orders = await operator.at(self.leader).book("ACME", level=3)
+        for name in self._plan.instances:
+            async with venue.client_of(name) as client:
+                own = await client.book("ACME", level=3, at_least=traders.ledger.last_index)
+            assert (own["bids"], own["asks"]) == (orders["bids"], orders["asks"]), f"{name} has another book"
+        self.tell(
+            f"all books agree: {len(orders['bids']) + len(orders['asks'])} orders, {traders.ledger.trades} trades"
+        )
+        since = time.monotonic()
+        await asyncio.sleep(QUIET_S)
+        self._check("truth, quiet market", lambda one: checks.false_alarm(traders.looks_since(one, since)), self._ours)
+
+    def sum_up(self) -> None:
+        """Checks what must hold throughout, and completes the outcome. It also serves a run that was cut short."""
+        traders, outcome, observer = self._traders, self._outcome, self._observer
+
+        def ended(trader):
+            return "; ".join(f"{end.what} ({end.reason})" for end in traders.ends if end.account == trader.account)
+
+        def falsely_fresh(trader):
+            return checks.false_freshness(traders.looks[trader.account], traders.changes, self._outages)
+
+        self._check("ended for good", ended, self._ours)
+        self._check("a valid request", lambda one: checks.false_blame(traders.calls[one.account]), self._ours)
+        self._check("truth", falsely_fresh, self._ours)
+        for calls in traders.calls.values():
+            for call in calls:
+                if not call.is_answered or (call.outcome != "accepted" and call.step != "flow"):
+                    self.tell(f"  {call.account}: {checks.described(call)}", at=call.ended)
+        outcome.story.sort(key=lambda line: float(line.split()[0]))
+        outcome.violations += observer.violations
+        outcome.observations, outcome.fresh_reads = observer.observations, observer.fresh_reads
+        outcome.submissions = len(traders.ledger.records)
+        outcome.failed_orders = sum(not record.is_settled for record in traders.ledger.records)
+        outcome.longest_gap_s = traders.ledger.longest_gap_s(self._began, time.monotonic())

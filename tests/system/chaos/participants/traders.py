@@ -1,0 +1,162 @@
+"""Runs the participants' program, once for each release, and collects what its traders see."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+import time
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from raftbook.errors import OutcomeUnknownError
+from raftbook.formats.json import command_from_fields
+from raftbook.trials.processes.ledger import Ledger
+from tests.support.waiting import until
+from tests.system.chaos.participants import program
+from tests.system.chaos.participants.program import Call, End, Look
+from tests.system.raftbook_command import environment
+from tests.system.system_cluster import DEADLINE_S
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Callable, Sequence
+
+    from raftbook.trials.processes.ledger import DefiniteAnswer, Report
+    from tests.system.chaos.participants.program import Trader
+    from tests.system.chaos.participants.venue import Venue
+
+MAX_LINE_BYTES: Final = 1 << 24
+
+
+class KeyedLedger(Ledger):
+    """A key hides the events of other accounts. So of a report's events, only the trades are compared with the log."""
+
+    expects_answers = False
+
+    def answer_of(self, report: Report) -> DefiniteAnswer:
+        trades = [
+            (one["trade_id"], one["price"], one["quantity"]) for one in report["events"] if one["event"] == "trade"
+        ]
+        return super().answer_of({**report, "events": trades})
+
+
+class Traders:
+    """`calls` and `looks` are by account. `changes` has the time and log index of answers that changed the book."""
+
+    def __init__(self, venue: Venue) -> None:
+        self._venue = venue
+        self._all = venue.plan.traders
+        self._processes: list[asyncio.subprocess.Process] = []
+        self.ledger = KeyedLedger()
+        self.calls: dict[str, list[Call]] = {trader.account: [] for trader in self._all}
+        self.looks: dict[str, list[Look]] = {trader.account: [] for trader in self._all}
+        self.ends: list[End] = []
+        self.changes: list[tuple[float, int]] = []
+
+    @asynccontextmanager
+    async def running(self) -> AsyncIterator[None]:
+        async with asyncio.TaskGroup() as tasks:
+            programs = [tasks.create_task(self._run(old)) for old in {one.is_of_last_release for one in self._all}]
+            await self.wait_for("a round of calls", lambda one: len(self.calls[one.account]) >= len(one.steps))
+            yield
+            for task in programs:
+                task.cancel()
+
+    async def _run(self, is_of_last_release: bool) -> None:
+        venue = self._venue
+        python, variables = venue.release if is_of_last_release else (sys.executable, environment())
+        file = venue.folder / ("old-traders.json" if is_of_last_release else "traders.json")
+        traders = [(one, venue.access_of(one)) for one in self._all if one.is_of_last_release == is_of_last_release]
+        file.write_bytes(msgspec.json.encode(traders))
+        with file.with_suffix(".log").open("wb") as log:
+            pipes = {"stdin": asyncio.subprocess.PIPE, "stdout": asyncio.subprocess.PIPE, "stderr": log}
+            process = await asyncio.create_subprocess_exec(
+                python,
+                program.__file__,
+                file,
+                env=variables | venue.routes_of_traders,
+                limit=MAX_LINE_BYTES,
+                start_new_session=True,  # Linux shares the processors among sessions, and each node has one.
+                **pipes,
+            )
+        self._processes.append(process)
+        decoder = msgspec.json.Decoder(Call | Look | End)
+        try:
+            async for line in process.stdout:
+                self._take(decoder.decode(line))
+        finally:
+            if process.returncode is None:
+                process.kill()
+            await process.communicate()
+        raise AssertionError(f"the traders' program has ended:\n{file.with_suffix('.log').read_text()[-3_000:]}")
+
+    def _take(self, message: Call | Look | End) -> None:
+        match message:
+            case Look():
+                self.looks[message.account].append(message)
+            case End():
+                self.ends.append(message)
+            case Call():
+                self.calls[message.account].append(message)
+                self._record(message)
+
+    def _record(self, call: Call) -> None:
+        records = self.ledger.add(command_from_fields(command["op"], command) for command in call.commands)
+        for record, report in zip(records, call.reports, strict=True):
+            attempt = self.ledger.attempt(record, None)
+            if report is not None:
+                self.ledger.reported(attempt, report)
+            elif call.error not in (None, OutcomeUnknownError.code):
+                attempt.outcome = "refused"
+            attempt.sent_at, attempt.answered_at = call.began, call.ended
+        entered = [
+            report["log_index"]
+            for command, report in zip(call.commands, call.reports, strict=True)
+            if command["op"] == "new" and command.get("time_in_force") != "ioc"
+            if program.outcome_of(report) == "accepted"
+        ]
+        if entered:
+            self.changes.append((call.ended, max(entered)))
+
+    def looks_since(self, trader: Trader, since: float) -> list[Look]:
+        return [look for look in self.looks[trader.account] if look.at >= since]
+
+    def calls_since(self, trader: Trader, since: float) -> list[Call]:
+        """Includes the call that was under way then."""
+        return [call for call in self.calls[trader.account] if call.ended >= since]
+
+    def trade(self) -> None:
+        for process in self._processes:
+            process.stdin.write(b"trade\n")
+
+    async def rest(self) -> None:
+        """Returns when no call is under way. A trader with a recorded flow sends all of it first."""
+        for process in self._processes:
+            process.stdin.write(b"rest\n")
+        while waiting := [one for one in self._intact(self._all) if self.looks[one.account][-1].depth is None]:
+            since = time.monotonic()
+
+            def has_gone_on(trader, since=since):
+                is_resting = self.looks[trader.account][-1].depth is not None
+                return is_resting or any(call.is_answered for call in self.calls_since(trader, since))
+
+            await self.wait_for("an answer", has_gone_on, waiting)
+            await asyncio.sleep(program.LOOK_S)
+
+    def _intact(self, traders: Sequence[Trader]) -> list[Trader]:
+        """Nobody waits for a trader with an `End`, which is a violation by itself."""
+        return [trader for trader in traders if all(end.account != trader.account for end in self.ends)]
+
+    async def wait_for(
+        self, awaited: str, condition: Callable[[Trader], object], traders: Sequence[Trader] | None = None
+    ) -> None:
+        """Waits for these traders, or for all."""
+
+        def missing():
+            return [one.account for one in self._intact(traders or self._all) if not condition(one)]
+
+        try:
+            await until(lambda: not missing(), deadline_s=DEADLINE_S, pause=lambda _: asyncio.sleep(0.1))
+        except AssertionError:
+            raise AssertionError(f"{', '.join(missing())} did not get {awaited} in {DEADLINE_S:g} s") from None

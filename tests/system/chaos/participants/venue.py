@@ -1,0 +1,165 @@
+"""Three nodes as the manual sets them up, with TLS, keys and money, and the instances of the participants."""
+
+from __future__ import annotations
+
+import subprocess
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
+from typing import TYPE_CHECKING, Final
+from urllib.parse import urlsplit
+
+from msgspec.structs import replace
+
+from raftbook.client import RaftbookClient
+from raftbook.errors import RaftbookError
+from raftbook.security.signing import format_key
+from raftbook.trials.processes.local_cluster import ACME, free_ports, funded_market
+from raftbook.vocabulary.types import Number, Role
+from tests.support import peer_routes
+from tests.support.api_keys import creation_of, key_of
+from tests.support.certificates import make_certificates, security_of
+from tests.support.haproxy import behind_haproxy
+from tests.support.tcp_proxy import TcpProxy
+from tests.support.waiting import until
+from tests.system.chaos.chaos_cluster import ChaosCluster
+from tests.system.chaos.participants.plans import OPERATOR
+from tests.system.chaos.participants.program import HALTED_SYMBOL, Access
+from tests.system.chaos.schedule import LEADER
+from tests.system.system_cluster import DEADLINE_S
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Collection, Iterator
+    from pathlib import Path
+
+    from tests.support.earlier_release import EarlierRelease
+    from tests.system.chaos.capabilities import Capabilities
+    from tests.system.chaos.participants.plans import Plan
+    from tests.system.chaos.participants.program import Trader
+
+HOUSE: Final = "house"
+FAR_DELAY_S: Final = 0.075
+"""Each way, between the nodes and also between them and the participants."""
+
+
+class Venue(ChaosCluster):
+    """An instance is started, stopped and cut off by its name, as a node is. Its traders share its key."""
+
+    def __init__(self, folder: Path, plan: Plan, capabilities: Capabilities, release: EarlierRelease | None) -> None:
+        plain_disks = capabilities._replace(lacking_compiler="not needed", lacking_mount="not needed")
+        super().__init__(folder, node_count=3, capabilities=plain_disks, witness=None)
+        self.plan, self.release = plan, release
+        self._delay_s = FAR_DELAY_S if plan.network == "150 ms" else 0.0
+        for proxy in self._proxies.values():
+            proxy.delay_s = self._delay_s
+        accounts: dict[str, list[str]] = {}
+        for trader in plan.traders:
+            accounts.setdefault(trader.instance or trader.account, []).append(trader.account)
+        accounts |= {OPERATOR: ["*"], "monitor": ["*"]}
+        roles = {OPERATOR: Role.ADMIN, "monitor": Role.READ}
+        keys = {name: key_of(roles.get(name, Role.TRADE), f"key{number:06}") for number, name in enumerate(accounts)}
+        self.keys = {name: format_key(key) for name, key in keys.items()}
+        self.read_key = self.keys["monitor"]
+        market = funded_market([HOUSE, *(trader.account for trader in plan.traders)])
+        self.config = replace(
+            self.config,
+            security=security_of(folder / "certs", self.node_ids),
+            keys=tuple(creation_of(key, *accounts[name]) for name, key in keys.items()),
+            instruments=(*market["instruments"], ACME._replace(symbol=HALTED_SYMBOL)),
+            deposits=tuple(deposit._replace(amount=Number(10**10, 0)) for deposit in market["deposits"]),
+        )
+        self.instance_urls = {name: f"http://127.0.0.1:{free_ports(1)[0]}" for name in plan.instances}
+
+    @asynccontextmanager
+    async def opened(self) -> AsyncIterator[str]:
+        """Starts the nodes, the proxy and the instances. Yields the leader."""
+        leader = await self.start_and_elect()
+        self.node_ids.sort(key=lambda node_id: (node_id == leader) != (self.plan.first == LEADER))
+        self._public_urls, self._ca_file = list(self.urls.values()), self.config.security.ca_file
+        async with AsyncExitStack() as stack:
+            if self.plan.network == "HAProxy":
+                # Participants trust only the proxy's CA, so they cannot go around it.
+                public = make_certificates(self.folder / "public", ["proxy"])
+                nodes = [self.config.node(node_id).api_address for node_id in self.node_ids]
+                proxy = behind_haproxy(nodes, self.folder, public, ca_file=self._ca_file, node_ids=self.node_ids)
+                self._public_urls = [f"https://127.0.0.1:{await stack.enter_async_context(proxy)}"]
+                self._ca_file = str(public.certificate_file("ca"))
+            self.routes_of_traders = self._routes("traders") if self._delay_s else {}
+            for name in self.instance_urls:
+                self.node_environments[name] = {"RAFTBOOK_API_KEY": self.keys[name], **self._routes(name)}
+                self.start(name)
+            await self.wait_for_service(without=())
+            yield leader
+
+    def _routes(self, name: str) -> dict[str, str]:
+        """Returns the variables that lead a process to the venue over links of its own."""
+        routes = {}
+        for url in self._public_urls:
+            proxy = self._proxies[name, url] = TcpProxy(0, urlsplit(url).port, delay_s=self._delay_s)
+            proxy.start()
+            routes[proxy.target_port] = proxy.listen_port
+        return peer_routes.environment_for(routes)
+
+    def access_of(self, trader: Trader) -> Access:
+        urls = [self.instance_urls[trader.instance]] if trader.instance else self._public_urls
+        return Access(urls, self.keys[trader.instance or trader.account], self._ca_file)
+
+    def client_of(self, instance: str) -> RaftbookClient:
+        return RaftbookClient(self.instance_urls[instance], api_key=self.keys[instance])
+
+    def start(self, *names: str) -> None:
+        for name in names or self.node_ids:
+            if name in self.node_ids:
+                super().start(name)
+                continue
+            self.judge_if_ended(name)
+            self._begin_life(name)
+            venue = ("--url", ",".join(self._public_urls), "--ca-file", self._ca_file)
+            listen = urlsplit(self.instance_urls[name]).netloc
+            self.run(name, "instance", "start", *venue, "--listen", listen, "--data-dir", name)
+
+    def _spawn(self, arguments: list[str], environment: dict[str, str], log_path: Path):
+        if not any(one.is_of_last_release and one.instance == log_path.stem for one in self.plan.traders):
+            return super()._spawn(arguments, environment, log_path)
+        command, environment = (
+            [self.release.python, "-m", self.module, *arguments],
+            environment | self.release.variables,
+        )
+        with log_path.open("ab") as log:
+            return subprocess.Popen(
+                command, cwd=self.folder, env=environment, stdout=log, stderr=log, start_new_session=True
+            )
+
+    @contextmanager
+    def cutting_off(self, instance: str) -> Iterator[None]:
+        links = [self._proxies[instance, url] for url in self._public_urls]
+        assert any(link.connections for link in links), f"{instance} does not use its links"
+        for link in links:
+            link.cut()
+        try:
+            yield
+        finally:
+            for link in links:
+                link.heal()
+
+    async def wait_for_service(self, *, without: Collection[str]) -> int:
+        """Returns the term, once the other nodes follow one of them, the proxy uses one, and the instances listen."""
+        working = self.others(*without)
+
+        def agreed_term(statuses):
+            views = {one and one["ready"] and (one["leader"], one["term"]) for one in map(statuses.get, working)}
+            view = views.pop()
+            return view[1] if view and not views and view[0] in working else None
+
+        async def is_reachable():
+            for name in self.instance_urls.keys() - without:
+                assert self.is_running(name), f"the instance {name} has ended"
+                async with self.client_of(name) as client:
+                    await client.get("/v1/instance")
+            if self.plan.network != "HAProxy":
+                return True
+            (url,) = self._public_urls
+            async with RaftbookClient(url, api_key=self.read_key, ca_file=self._ca_file, timeout_s=1) as client:
+                return (await client.at(url).node())["node_id"] in working
+
+        term = await self.wait_until(agreed_term, deadline_s=DEADLINE_S, awaited=f"a leader of {working}")
+        await until(is_reachable, "the proxy and the instances", deadline_s=DEADLINE_S, ignoring=RaftbookError)
+        return term
