@@ -7,6 +7,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from decimal import Decimal
+from math import inf
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
@@ -61,7 +62,7 @@ async def watch_book(client: RaftbookClient, symbol: str, depth: int) -> None:
     from rich.live import Live
 
     screen = console()
-    async with client.local_book(symbol) as book, client.feed("trades", symbol) as trades:
+    async with client.local_book(symbol) as book, client.feed("trades", symbol, reconnect_timeout_s=inf) as trades:
         view = LiveLadder(book, await node_names(client))
         following = asyncio.create_task(view.follow_trades(trades))
         drawn: object = None

@@ -6,6 +6,7 @@ import asyncio
 import time
 from collections.abc import Callable, Sequence
 from decimal import Decimal
+from math import inf
 from typing import TYPE_CHECKING, ClassVar, Final, TypeVar
 
 from rich.text import Text
@@ -90,7 +91,7 @@ class BookScreen(Screen[None]):
         try:
             async with (
                 self._client.local_book(self._symbol) as book,
-                self._client.feed("trades", self._symbol) as trades,
+                self._client.feed("trades", self._symbol, reconnect_timeout_s=inf) as trades,
                 asyncio.TaskGroup() as tasks,
             ):
                 ladder = LiveLadder(book, await node_names(self._client))

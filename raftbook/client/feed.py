@@ -9,7 +9,7 @@ from enum import Enum
 from typing import TYPE_CHECKING, Final, Self, cast
 
 from raftbook.client.plain_values import plain
-from raftbook.client.transport.nodes import another_may_serve, asked_pause_s, may_serve_later
+from raftbook.client.transport.nodes import another_may_serve, asked_pause_s, is_passing_fault, may_serve_later
 from raftbook.client.transport.silence import Moment, SilenceWatch
 from raftbook.client.transport.stream_connection import (
     FELL_BEHIND,
@@ -33,7 +33,6 @@ CONNECTION_PATIENCE_S: Final = 3.0
 """A feed is stale after this time without a node, counted from the last data that it received."""
 FRESH_NODE_PATIENCE_S: Final = 1.0
 """The time to find another node after one said `stale`. It is short, since the prices are seconds old already."""
-_SIGNATURE_CODES: Final = ("signature_invalid", "timestamp_outside_window", "replayed")
 _UPSTREAM_CODES: Final = ("unreachable", "shard_unreachable")
 """An instance or a shard gateway ends a subscription with these if it reaches no node."""
 
@@ -244,7 +243,7 @@ class Feed:
                 self._is_closed = True  # The client was closed.
                 break
             except (UnreachableError, ProblemError) as error:
-                if self._was_connected and _is_passing_fault(error):
+                if self._was_connected and is_passing_fault(error):
                     self._streams.nodes.move_on(self._streams.nodes.current)
                 elif not self._was_connected or not may_serve_later(error):
                     raise
@@ -307,16 +306,6 @@ class Feed:
             return
         if asyncio.get_running_loop().time() - self._lost_at > self._patience_s:
             raise error
-
-
-def _is_passing_fault(error: RaftbookError) -> bool:
-    """Whether a feed that has worked before should reconnect, although this error would end a first attempt.
-
-    A proxy answers 502 or 504 in an outage. A good key's signature fails if it is delayed, or if nodes keep changing.
-    """
-    if not isinstance(error, ProblemError) or may_serve_later(error):
-        return False
-    return error.status >= 500 or error.code in _SIGNATURE_CODES
 
 
 class Verdict(Enum):

@@ -35,7 +35,7 @@ from raftbook.client.submitting import (
 from raftbook.client.transport.binary import order_bytes
 from raftbook.client.transport.health import SUSPECT_S, another_ready_node
 from raftbook.client.transport.loops import Home
-from raftbook.client.transport.nodes import asked_pause_s, is_wrong_cluster, may_serve_later
+from raftbook.client.transport.nodes import asked_pause_s, is_passing_fault, is_wrong_cluster, may_serve_later
 from raftbook.client.transport.stream_connection import StreamConnection, StreamEndedError, Streams, pause
 from raftbook.errors import BusyError, OutcomeUnknownError, ProblemError, RaftbookError, UnreachableError
 
@@ -307,7 +307,7 @@ class Session:
             try:
                 return await self._streams.open()
             except (UnreachableError, ProblemError) as error:
-                if not may_serve_later(error):
+                if not (may_serve_later(error) or is_passing_fault(error)):
                     raise
                 self._problem = str(error)
                 asked_s = asked_pause_s(error, at_most_s=MAX_WAIT_S)

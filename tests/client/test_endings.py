@@ -165,9 +165,10 @@ async def test_a_fault_of_the_client_s_own_settles_all_commands_and_is_raised():
         await session.__aexit__(None, None, None)
 
 
-async def test_a_session_waits_where_it_is_told_that_it_asks_too_often():
+@pytest.mark.parametrize("refusal", [(429, "rate_limited"), (502, "unexpected_answer"), (401, "signature_invalid")])
+async def test_a_session_connects_again_after_a_refusal_that_may_pass(refusal):
     first, second = Connection(StreamEndedError("gone")), Connection(report(1))
-    limited = ProblemError(429, "rate_limited", "slower", retry_after_s=0.01)
+    limited = ProblemError(*refusal, "later", retry_after_s=0.01)
     async with Session(ScriptedStreams(first, limited, second)) as session:
         assert (await session.send({"op": "new", "client_order_id": "a"}))["status"] == "accepted"
 

@@ -103,6 +103,16 @@ def may_serve_later(error: RaftbookError) -> bool:
     return is_rate or (another_may_serve(error) and not is_wrong_cluster(error))
 
 
+def is_passing_fault(error: RaftbookError) -> bool:
+    """Whether a stream that has worked before should reconnect, although this error would end a first attempt.
+
+    A proxy answers 502 or 504 in an outage. A good key's signature fails if it is delayed, or if nodes keep changing.
+    """
+    if not isinstance(error, ProblemError) or may_serve_later(error):
+        return False
+    return error.status >= 500 or error.code in ("signature_invalid", "timestamp_outside_window", "replayed")
+
+
 def asked_pause_s(error: RaftbookError, *, at_most_s: float) -> float:
     asked_s = error.retry_after_s if isinstance(error, ProblemError) else None
     return min(asked_s or 0.0, at_most_s)
