@@ -1,12 +1,12 @@
 """Sends the feeds to their subscribers. Each message is encoded once for all of them.
 
-Subscribers of the same channel, encoding and interval are a group. Nearly always, all members of a group have the same
-position. So one bundle of frames is encoded for them, and each subscriber costs one write.
+A *position* in a channel is a symbol's sequence number or a log index. The channel's newest position is its *head*.
+Subscribers of the same channel, encoding and interval are a *group*. Nearly always, all members of a group have the
+same position. So one bundle of frames is encoded for them, and each subscriber costs one write.
 
-A delivery follows each turn of the node's loop in which entries were applied. After it, the node has REST times as long
-for its other work before the next one. A snapshot follows the rule for large reads (slices.py), and is written once for
-all members of a group that wait for it. A subscriber that is far behind catches up in steps,
-without the rest between deliveries.
+A *delivery* is one pass over all groups, after the node has applied entries. A pause follows it, which leaves time for
+the node's other work (REST). A subscriber that is far behind catches up in *steps* of limited size, without that pause.
+A snapshot is scheduled like any large read (slices.py), and is encoded once for all in a group who wait for it.
 """
 
 from __future__ import annotations
@@ -42,9 +42,9 @@ REST: Final = 2
 SLICE_S: Final = 0.005
 """After this time, a delivery goes on with its other groups in the next turn of the loop."""
 STEP_EVENTS: Final = 1_000
-"""A subscriber that is behind by more events catches up in steps of so many, or of one entry."""
+"""The number of events in one catch-up step. A step never splits a log entry, so it can have more."""
 MERGED_STEP_EVENTS: Final = 10_000
-"""The events per step if the updates of an interval are merged. With more events, an interval has several updates."""
+"""Replaces STEP_EVENTS if an interval's updates are merged. An interval with more events sends several updates."""
 STEP_TAPE_BYTES: Final = 1 << 17
 """The bytes per step of the tape. Its subscriber gets the next step only when it has read the earlier ones."""
 HISTORY_WAIT_S: Final = 5.0
@@ -57,7 +57,7 @@ OldTrades = Callable[[str, int, float], Awaitable[tuple[list[Trade], int]]]
 
 
 class MessageChannel(Protocol):
-    """A channel that makes its own messages: one of an account, or of another API than /v1.
+    """A channel that builds its own messages, such as an account's channel, or a channel of Binance's API or FIX.
 
     A message that is bytes is sent as it is.
     """
@@ -77,37 +77,43 @@ class MessageChannel(Protocol):
 
 @runtime_checkable
 class EntryChannel(Protocol):
-    """A channel whose positions are log indexes, and that can tell some entries without the later ones."""
+    """A channel that can catch up in steps of a few log entries. Its positions are log indexes."""
 
     def messages_of_entries(self, feed: Feed, position: int, entries: Sequence[FeedEntry], /) -> Sequence[object]:
-        """Returns the messages for `entries`, which directly follow `position`. There is at least one."""
+        """Returns the messages for `entries`: one or more entries that directly follow `position`."""
 
 
 @runtime_checkable
 class UpdateChannel(Protocol):
-    """A channel whose positions are sequences of a symbol, and that can tell some updates without the later ones."""
+    """A channel that can catch up in steps of a few updates. Its positions are a symbol's sequence numbers."""
 
     @property
     def symbol(self) -> str: ...
     def messages_of_updates(self, feed: Feed, position: int, updates: Sequence[FeedUpdate], /) -> Sequence[object]:
-        """Returns the messages for `updates`, which directly follow `position`. There is at least one."""
+        """Returns the messages for `updates`: one or more updates that directly follow `position`."""
 
 
 @runtime_checkable
 class DeferringChannel(Protocol):
-    """A channel whose positions are sequences of a symbol, and that tells a part of the updates with the last step."""
+    """Like UpdateChannel, but it holds a part of each step back, and sends that part with the last step."""
 
     @property
     def symbol(self) -> str: ...
     def messages_of_step(
         self, feed: Feed, updates: Sequence[FeedUpdate], untold: Any, /
     ) -> tuple[Sequence[object], object]:
-        """Returns the messages, and what it has not told yet. That is None before the first step and after the last."""
+        """Returns one step's messages, and the part that is held back. Pass that part to the next step as `untold`.
+
+        It is None before the first step and after the last.
+        """
 
 
 @dataclass(slots=True)
 class FeedFigures:
-    """The number of subscriptions now, and since the node started: connections closed with 4008, messages, bytes."""
+    """Metrics of the feeds. `subscriptions` is the current number; the others count since the node started.
+
+    `dropped` counts the connections that were closed because they read too slowly (4008).
+    """
 
     subscriptions: int = 0
     dropped: int = 0
@@ -130,9 +136,9 @@ class Subscription:
     group: Group
     position: int
     client: str
-    """The client whose share of the loop's time its work uses."""
+    """The client that is charged for the time of this subscription's snapshots and catch-up (slices.py)."""
     waiting: asyncio.TimerHandle | asyncio.Task[None] | None = None
-    """Set while it catches up, or while it is ahead of this node."""
+    """The catch-up task, or the timeout of a subscriber that is ahead of this node. Otherwise None."""
     untold: object = None
     """The part of the updates up to `position` that a DeferringChannel has not sent yet."""
 
@@ -172,7 +178,7 @@ class Group:
         return [subscription for subscription in self.joining if subscription.lacks_snapshot]
 
     def snapshot(self, feed: Feed) -> Iterator[bytes]:
-        """The pieces of the current snapshot, for `framed`. The feed may change after the first one."""
+        """Yields the encoded snapshot in pieces, for `framed`. The feed is read before the first piece only."""
         snapshot = self.channel.snapshot(feed)
         if isinstance(snapshot, Snapshot):
             whole = snapshot.message | {name: Items(*long_list) for name, long_list in snapshot.lists.items()}
@@ -183,7 +189,7 @@ class Group:
         return pieces if isinstance(self.channel, OwnFormat) else frame_in_pieces(self.encoding, pieces)
 
     def events_after(self, feed: Feed, position: int) -> int:
-        """Counts the events that a subscriber at `position` lacks. May stop counting beyond those of a step."""
+        """Counts the events that a subscriber at `position` lacks. A count above one step is not exact."""
         if isinstance(self.channel, TapeChannel):
             found = feed.tapes.after(position, STEP_TAPE_BYTES)
             return 0 if found is None else STEP_EVENTS + 1 if found[1] else len(found[0])
@@ -192,7 +198,10 @@ class Group:
         return 0 if self._of_entries is None else feed.events_after(position, self._step_events)
 
     def next_step(self, feed: Feed, position: int, untold: object) -> tuple[Bundle, int, object] | None:
-        """As `step_after`, for a subscriber that may be owed something. Also returns what it is owed afterwards."""
+        """Returns a subscriber's next frames, its new position and its new `untold`, or None if it needs a snapshot.
+
+        It adds the handling of a DeferringChannel to `step_after`.
+        """
         channel = self._deferring
         if channel is not None and (untold is not None or self.events_after(feed, position) > self._step_events):
             updates = self._updates_of_step(feed, channel.symbol, position)
@@ -203,7 +212,7 @@ class Group:
         return None if step is None else (*step, None)
 
     def step_after(self, feed: Feed, position: int) -> tuple[Bundle, int] | None:
-        """As `bundle_after`, for the events of one step. Also returns the position after them."""
+        """Returns the frames of one step after `position` and the new position, or None if a snapshot is needed."""
         if isinstance(self.channel, TapeChannel):
             told = self.channel.step_after(feed, position, STEP_TAPE_BYTES)
             return None if told is None else (self._encoded([told[0]]), told[1])
@@ -234,7 +243,7 @@ class Group:
         return self._encoded(self._of_entries.messages_of_entries(feed, position, entries)), entries[-1].index
 
     def make_updates(self, feed: Feed, head: int) -> None:
-        """Makes updates while their interval lasts. To make all at its end would hold up the loop."""
+        """Builds new updates ahead of sending. Building them all at the end of the interval would block the loop."""
         channel = self.channel
         if isinstance(channel, MarketChannel) and feed.make_updates_after(
             channel.symbol, max(self.head, self._made_up_to)
@@ -242,7 +251,7 @@ class Group:
             self._made_up_to = head
 
     def bundle_after(self, feed: Feed, position: int) -> Bundle | None:
-        """All updates after `position`, or None if the feed no longer has them and a snapshot is needed.
+        """Returns the frames of all updates after `position`, or None if the feed no longer has them.
 
         The latest bundle is kept: when a node dies, its subscribers resume at another one from the same position. Only
         one is kept, so that a client that resumes from many positions cannot fill the memory.
@@ -292,7 +301,7 @@ class Group:
             self.writing = None
 
     def forget_bundles(self) -> None:
-        """Frees the bundles that all members have."""
+        """Drops the cached bundle and the cached snapshot."""
         self._latest = self.latest_snapshot = None
 
 
@@ -301,7 +310,7 @@ def _last_sequence(held: FeedUpdate) -> int:
 
 
 class Delivery:
-    """All groups of a node, and the times of their messages. Use it only on the node's event loop."""
+    """Holds a node's subscriptions, and schedules their messages. Use it only on the node's event loop."""
 
     def __init__(self, feed: Callable[[], Feed], slices: Slices, old_trades: OldTrades | None = None) -> None:
         self._feed = feed
@@ -355,7 +364,7 @@ class Delivery:
         return subscription
 
     def _begin(self, subscription: Subscription, from_sequence: int | None) -> None:
-        """Sends the first messages of a subscription. If they are many, it continues later."""
+        """Starts a subscription with a snapshot, or with the updates that it missed. Large work runs in a task."""
         group = subscription.group
         group.joining[subscription] = None
         if from_sequence is None:
@@ -379,7 +388,10 @@ class Delivery:
             _end(subscription, error)
 
     def _step(self, subscription: Subscription) -> bool:
-        """Sends some of what the subscriber lacks. Returns False if more steps are needed."""
+        """Sends one catch-up step. Returns False if more steps are needed.
+
+        A subscriber that reaches the head becomes a member. If the feed no longer has its updates, it gets a snapshot.
+        """
         group, feed = subscription.group, self._feed()
         head = group.channel.head(feed)
         if subscription.position < head:
@@ -404,7 +416,7 @@ class Delivery:
         return True
 
     def _join(self, subscription: Subscription) -> None:
-        """Lets the subscriber wait for a snapshot: the one being written for its group, or a new one."""
+        """Sends the subscriber a snapshot, now or later. It shares one that is cached or in progress, if possible."""
         group, feed = subscription.group, self._feed()
         if subscription.waiting is not None:
             subscription.waiting.cancel()
@@ -441,7 +453,7 @@ class Delivery:
                 _end(subscription, error)
 
     async def _write_old_trades(self, group: Group, channel: MarketChannel, old_trades: OldTrades) -> None:
-        """Sends a snapshot of trades from the history, in the background. It says if the history lacks some."""
+        """Sends a snapshot of an archived book's trades from the history. The message says if trades are missing."""
         try:
             found = await old_trades(channel.symbol, TRADES_IN_SNAPSHOT, HISTORY_WAIT_S)
         except NotReadyError:
@@ -458,7 +470,8 @@ class Delivery:
             group.latest_snapshot = head, pieces
         waiting = group.lacking_snapshot
         for subscription in waiting:
-            del group.joining[subscription]  # One that needs another snapshot must not take the others with it.
+            # Remove all first: if `_begin` starts another snapshot for one, the others must not get it too.
+            del group.joining[subscription]
         for subscription in waiting:
             self.figures.messages_sent += 1
             self.figures.bytes_sent += size_bytes
@@ -466,7 +479,7 @@ class Delivery:
             self._begin(subscription, head)
 
     def start_again(self) -> None:
-        """Sends every subscriber a snapshot. Call this if what they have got may be false."""
+        """Sends every subscriber a snapshot. Call this if earlier messages may have been wrong."""
         for group in self._groups.values():
             group.head = -1
             group.forget_bundles()
@@ -514,7 +527,7 @@ class Delivery:
         return {group.channel.symbol for group in self._groups.values() if isinstance(group.channel, MarketChannel)}
 
     def changed(self) -> None:
-        """Called when the feed has new updates."""
+        """Starts a delivery of the feed's new updates: now, or after the current delivery and its pause."""
         if not self._groups:
             return
         if self._unserved:
@@ -531,7 +544,11 @@ class Delivery:
         self._deliver_slice(0.0, inf)
 
     def _deliver_slice(self, used_s: float, next_due_at: float) -> None:
-        """Serves groups for one slice. Earlier slices took `used_s`, and their first interval ends at `next_due_at`."""
+        """Sends updates to groups for SLICE_S. Then schedules the next slice, or the next delivery if one is needed.
+
+        `used_s` is the time that this delivery has taken so far. `next_due_at` is the earliest time at which a group
+        is due that was skipped because of its interval.
+        """
         loop, feed, unserved = asyncio.get_running_loop(), self._feed(), self._unserved
         began_at, until = loop.time(), time.perf_counter() + SLICE_S
         touched: list[Outlet] = []
@@ -593,14 +610,17 @@ class Delivery:
 
 
 def _accounts_after(feed: Feed, index: int) -> set[str] | None:
-    """The accounts with events after `index`. None if that is unknown, or more than one step would look at."""
+    """Returns the accounts with events after `index`, or None if these events are gone or exceed STEP_EVENTS."""
     entries = None if feed.events_after(index, STEP_EVENTS) > STEP_EVENTS else feed.entries_after(index)
     return None if entries is None else {account for entry in entries for account in entry.by_account}
 
 
 async def _has_read(outlet: Outlet) -> None:
-    """Waits until at most one step is unread. The server ends a connection that stops reading, and so this wait."""
-    while outlet.socket.buffered_bytes > STEP_TAPE_BYTES:  # noqa: ASYNC110 (no event tells it)
+    """Waits until the socket's send buffer holds at most one step of the tape.
+
+    It needs no timeout, since the server closes a connection that stops reading.
+    """
+    while outlet.socket.buffered_bytes > STEP_TAPE_BYTES:  # noqa: ASYNC110 (there is no event to wait for)
         await asyncio.sleep(SLICE_S)
 
 

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""The frames that wait to be written to one connection, and their limit."""
+"""Batches the outgoing frames of one connection, and closes it if the client reads too slowly."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class Outlet:
     def __init__(self, socket: Sink, max_backlog_bytes: int) -> None:
         self.socket = socket
         self.encoding = Encoding.JSON
-        """The encoding of the client's last frame. Messages that answer no frame use it."""
+        """The encoding of the client's last frame. It is the default for messages that are not replies."""
         self.has_fallen_behind = False
         self._max_backlog_bytes = max_backlog_bytes
         self._allowed_bytes = max_backlog_bytes
@@ -44,14 +44,17 @@ class Outlet:
         return len(self._queued) == 1
 
     def queue_answer(self, frame: bytes) -> None:
-        """As `queue`. A long report does not count towards the limit, or the next answer would end the connection."""
+        """Queues an answer until `flush`, or writes it at once if it is long.
+
+        A long answer is exempt from the backlog limit. Otherwise the next answer would close the connection.
+        """
         if len(frame) > _LONG_BYTES:
             self.write_long([frame])
         else:
             self._queued.append(frame)
 
     def write_long(self, pieces: Sequence[bytes]) -> None:
-        """Writes a snapshot or a long answer, after all queued frames. The limit then counts from its end."""
+        """Writes a snapshot or a long answer, after all queued frames. Only later bytes count as backlog."""
         self.flush()
         if self._has_room():
             self._allowed_bytes = self.socket.buffered_bytes + sum([len(piece) for piece in pieces])

@@ -1,4 +1,4 @@
-"""Tells the subscribers of a node that is cut off from the majority that its prices may be out of date.
+"""Warns subscribers when their node is *stale*: cut off from the majority, so that its prices may be out of date.
 
 Subscribers are told, and their connections are closed, so that they continue at another node. A client that connects to
 a stale node is told first and is then served, since perhaps no node is fresh. After a while its connection is closed
@@ -42,7 +42,7 @@ class StaleNotices:
     def __init__(self, stale_since: Callable[[], int | None]) -> None:
         self._stale_since = stale_since
         self._told: int | None = None
-        """The time since which the node is stale, as all subscribers know it."""
+        """The value of `stale_since` at the last check. None means that subscribers consider the node fresh."""
         self._subscribers: dict[Outlet, _Subscriber] = {}
         self._timer: asyncio.TimerHandle | None = None
 
