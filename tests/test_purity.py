@@ -6,6 +6,9 @@ The marks are read from where they stand, so there is no second list to forget:
 - "Pure" or "pure decision" in the docstring of a package, module, class or function.
 
 The check follows names through the source. It does not see what a caller passes in, such as a clock or a `Path`.
+
+Code in EXACT must also give the same result on every node. So it has no floats, and nothing that depends on addresses
+or on the hash seed. The engine has the strictest rules: few imports, no sets, no `global`, no coroutines and no `Any`.
 """
 
 from __future__ import annotations
@@ -17,7 +20,7 @@ from functools import cache
 
 import pytest
 
-from tests.test_architecture import MODULES, PACKAGES, TREE, nodes_of, within
+from tests.test_architecture import ENGINE, MODULES, PACKAGES, TREE, imports_of, nodes_of, within
 
 pytestmark = pytest.mark.xdist_group("sources")  # One worker parses them.
 
@@ -35,6 +38,14 @@ PURE_LIBRARIES = {
 
 IMPURE_PARTS = re.compile(r"^datetime\..*\.(now|utcnow|today)$|^(io|codecs)\.(open|FileIO)|^cryptography\..*\.generate")
 IMPURE_BUILTINS = {"open", "print", "input", "eval", "exec", "compile", "__import__", "breakpoint"}
+
+EXACT = (ENGINE, "raftbook.cluster.intake", "raftbook.market_data")
+INEXACT_BUILTINS = {"float", "set", "frozenset", "hash", "id"}
+ENGINE_IMPORTS = {
+    *(ENGINE, "raftbook.vocabulary", "raftbook.errors", "librt.strings", "mypy_extensions", "sortedcontainers"),
+    *("__future__", "bisect", "collections", "dataclasses", "enum", "functools", "hashlib", "heapq", "itertools"),
+    *("operator", "re", "struct", "types", "typing", "warnings"),
+}
 
 EXCEPTIONS = {
     # For users of the library. `Exchange.execute`, which nodes call, never warns.
@@ -138,6 +149,31 @@ def impurities(source: Source, node: ast.AST, seen: set[ast.AST]) -> Iterator[st
                 yield f"{way} uses {used}"
 
 
+def inexact_parts(source: Source) -> Iterator[str]:
+    """Yields a module's breaches of the rules for EXACT code. Unlike `impurities`, it does not follow names."""
+    is_engine = within(source.name, [ENGINE])
+    if is_engine:
+        yield from (f"{source.name} uses {one}" for one in imports_of(source.tree) if not within(one, ENGINE_IMPORTS))
+    membership_tests = set()
+    for node in nodes_of(source.tree):  # A parent comes before its children.
+        found = None
+        match node:
+            case ast.Compare(ops=[ast.In() | ast.NotIn()]) if not is_engine:
+                membership_tests.update(node.comparators)
+            case ast.Constant(value=float() | complex()) | ast.BinOp(op=ast.Div()) | ast.AugAssign(op=ast.Div()):
+                found = "float"
+            case ast.Set() | ast.SetComp() if node not in membership_tests:
+                found = "set"
+            case ast.Name(id=name) if name in INEXACT_BUILTINS or (is_engine and name == "Any"):
+                found = name
+            case ast.Call(func=ast.Name(id=name)) if is_engine and name in {*IMPURE_BUILTINS, "globals", "vars"}:
+                found = name
+            case ast.Global() | ast.Nonlocal() | ast.AsyncFunctionDef() if is_engine:
+                found = type(node).__name__
+        if found:
+            yield f"{source.name}, line {node.lineno}, uses {found}"
+
+
 @cache
 def marked_units() -> set[str]:
     """The packages and modules that are pure as a whole."""
@@ -159,13 +195,20 @@ def marked_code(source: Source) -> list[ast.AST]:
 
 def faults_of(*sources: Source) -> list[str]:
     seen: set[ast.AST] = set()
-    return sorted({fault for one in sources for node in marked_code(one) for fault in impurities(one, node, seen)})
+    impure = {fault for one in sources for node in marked_code(one) for fault in impurities(one, node, seen)}
+    inexact = {fault for one in sources if within(one.name, EXACT) for fault in inexact_parts(one)}
+    return sorted(impure | inexact)
+
+
+def refused_in(module: str, text: str) -> set[str]:
+    return {fault.rpartition(" uses ")[2] for fault in faults_of(Source(module, ast.parse(text)))}
 
 
 def test_all_code_that_is_marked_pure_is_pure():
     assert marked_units() - BY_NAME.keys() == set()
+    assert set(EXACT) <= marked_units()
     faults = faults_of(*map(source_of, BY_NAME))
-    assert not faults, "\n".join(["Pass these in as arguments, or remove the mark:", *faults])
+    assert not faults, "\n".join(["Pure code must do without these, or get them as arguments:", *faults])
 
 
 @pytest.mark.parametrize(
@@ -205,5 +248,44 @@ def test_only_the_marked_function_of_a_module_must_be_pure():
     ],
 )
 def test_the_check_finds_what_is_impure(text, found):
-    faults = faults_of(Source("raftbook.tape.mirror", ast.parse(text)))
-    assert {fault.rpartition(" uses ")[2] for fault in faults} == ({found} if found else set())
+    assert refused_in("raftbook.tape.mirror", text) == ({found} if found else set())
+
+
+@pytest.mark.parametrize(
+    ("text", "found"),
+    [
+        *((text, "float") for text in ("x = 0.5", "x = 1j", "x = a / b", "x /= 2", "float(x)", "x: float")),
+        *((text, "set") for text in ("for x in {1, 2}: pass", "{y for y in x}", "sorted(set(x))")),
+        ("frozenset(x)", "frozenset"),
+        ("hash(x)", "hash"),
+        ("sorted(x, key=id)", "id"),
+    ],
+)
+def test_exact_code_has_no_floats_and_no_order_that_could_differ(text, found):
+    for module in ("raftbook.engine.funds", "raftbook.cluster.intake", "raftbook.market_data.candles"):
+        assert refused_in(module, text) == {found}
+    assert refused_in("raftbook.formats.json", text) == set()
+
+
+@pytest.mark.parametrize(
+    ("text", "found"),
+    [
+        *((f"import {name}", name) for name in ("time", "os.path", "math", "datetime", "cbor2", "raftbook.basics")),
+        ("from random import Random\nRandom(7)", "random"),
+        ("x in {1, 2}", "set"),
+        ("x: Any = 1", "Any"),
+        ("globals()", "globals"),
+        ("vars(x)", "vars"),
+        ("def f():\n    global x", "Global"),
+        ("def f():\n    nonlocal x", "Nonlocal"),
+        ("async def f(): ...", "AsyncFunctionDef"),
+    ],
+)
+def test_the_engine_has_stricter_rules(text, found):
+    assert refused_in("raftbook.engine.funds", text) == {found}
+    assert refused_in("raftbook.cluster.intake", text) == set()
+
+
+def test_a_relative_import_cannot_hide_a_module():
+    with pytest.raises(AssertionError, match="imports name the whole module"):
+        refused_in("raftbook.engine.funds", "from . import types")
