@@ -29,6 +29,11 @@ class EarlierRelease(NamedTuple):
     variables: dict[str, str]
 
 
+def installed_release(folder: Path) -> EarlierRelease:
+    variables = {"PYTHONPATH": str(folder / "source"), "PATH": os.environ["PATH"]}
+    return EarlierRelease(folder / "environment" / "bin" / "python", variables)
+
+
 def install_earlier_release(folder: Path, commit: str) -> EarlierRelease:
     """Takes a few seconds."""
     source, environment = folder / "source", folder / "environment"
@@ -43,4 +48,4 @@ def install_earlier_release(folder: Path, commit: str) -> EarlierRelease:
     uv = subprocess.run([sys.executable, "-m", "uv", "pip", "install", "--python", python, *options], check=False)
     if uv.returncode != 0:
         subprocess.run([sys.executable, "-m", "pip", "--python", python, "install", *options], check=True)
-    return EarlierRelease(python, {"PYTHONPATH": str(source), "PATH": os.environ["PATH"]})
+    return installed_release(folder)

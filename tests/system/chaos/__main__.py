@@ -30,6 +30,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from raftbook.trials.processes.doors import DOORS
+from tests.support.earlier_release import LAST_RELEASE, install_earlier_release, installed_release
 from tests.system.chaos.capabilities import command_in_namespaces, is_in_namespaces, probe
 from tests.system.chaos.life import live
 from tests.system.chaos.packet_filter import begin_network
@@ -43,6 +44,7 @@ if TYPE_CHECKING:
     from tests.system.chaos.outcome import Outcome
 
 DEFAULT_SECONDS: Final = 8.0
+FOLDER_VARIABLE: Final = "CHAOS_FOLDER"
 ALL_DOORS: Final = (*DOORS, PARTICIPANTS)
 ADMINISTRATORS_PATH: Final = "/usr/sbin:/sbin"
 
@@ -51,6 +53,9 @@ def main(arguments: Sequence[str]) -> int:
     options = _parse(arguments)
     os.environ["PATH"] = f"{os.environ.get('PATH', os.defpath)}:{ADMINISTRATORS_PATH}"
     if not is_in_namespaces():
+        os.environ[FOLDER_VARIABLE] = str(options.folder or tempfile.mkdtemp(prefix="raftbook-chaos-"))
+        if options.scenario == "last-release":  # Our own network will reach no package index.
+            install_earlier_release(_folder() / "release", LAST_RELEASE)
         command = command_in_namespaces([sys.executable, "-m", "tests.system.chaos", *arguments])
         if command is not None:
             sys.stdout.flush()
@@ -58,6 +63,10 @@ def main(arguments: Sequence[str]) -> int:
     else:
         begin_network()
     return _run(options)
+
+
+def _folder() -> Path:
+    return Path(os.environ[FOLDER_VARIABLE]).absolute()
 
 
 def _parse(arguments: Sequence[str]) -> argparse.Namespace:
@@ -100,7 +109,7 @@ def _run(options: argparse.Namespace) -> int:
     capabilities = probe()
     for sentence in capabilities.lacking:
         print(f"this machine lacks {sentence}")
-    folder = options.folder or Path(tempfile.mkdtemp(prefix="raftbook-chaos-"))
+    folder = _folder()
     began = time.monotonic()
     outcomes: list[Outcome] = []
     print(_HEADING, flush=True)
@@ -130,7 +139,8 @@ class _Run(NamedTuple):
 
 def _runs(options: argparse.Namespace) -> Iterator[_Run]:
     def with_participants(name: str, plan: Plan, again: str) -> _Run:
-        life = partial(live_with_participants, plan, capabilities=probe(), is_strict=options.strict)
+        release = installed_release(_folder() / "release")
+        life = partial(live_with_participants, plan, capabilities=probe(), release=release, is_strict=options.strict)
         return _Run(name, plan, life, f"{again} --strict" if options.strict else again)
 
     if options.scenario:

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Final
 
 from raftbook.formats.json import command_from_fields
 from raftbook.trials.processes.doors import HttpDoor
-from tests.support.earlier_release import LAST_RELEASE, install_earlier_release
 from tests.system.chaos.chaos import Chaos
 from tests.system.chaos.life import judging
 from tests.system.chaos.observer import Observer
@@ -31,6 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from pathlib import Path
 
+    from tests.support.earlier_release import EarlierRelease
     from tests.system.chaos.capabilities import Capabilities
     from tests.system.chaos.participants.plans import Plan
     from tests.system.chaos.participants.program import Trader
@@ -44,10 +44,11 @@ KEPT_CONNECTION_S: Final = 7.0
 MAX_ELECTIONS: Final = 5
 
 
-async def live_with_participants(plan: Plan, folder: Path, capabilities: Capabilities, *, is_strict: bool) -> Outcome:
-    """With `is_strict`, no trader may see an error while only one node fails."""
+async def live_with_participants(
+    plan: Plan, folder: Path, capabilities: Capabilities, *, release: EarlierRelease, is_strict: bool
+) -> Outcome:
+    """With `is_strict`, no trader may see an error while only one node fails. Only twins need the `release`."""
     outcome = Outcome(plan.seed, PARTICIPANTS)
-    release = install_earlier_release(folder / "release", LAST_RELEASE) if plan.compares else None
     with Venue(folder, plan, capabilities, release) as venue, judging(venue, outcome):
         traders = Traders(venue)
         async with venue.opened() as leader, HttpDoor(venue, traders.ledger, api_key=venue.keys[OPERATOR]) as operator:
@@ -244,7 +245,7 @@ class ParticipantChaos(Chaos):
         self._check("truth", falsely_fresh, self._ours)
         for calls in traders.calls.values():
             for call in calls:
-                if not call.is_answered or (call.outcome != "accepted" and call.step != "flow"):
+                if call.outcome != "accepted":
                     self.tell(f"  {call.account}: {checks.described(call)}", at=call.ended)
         outcome.story.sort(key=lambda line: float(line.split()[0]))
         outcome.violations += observer.violations

@@ -75,7 +75,9 @@ class Call(msgspec.Struct, tag=True):
     @property
     def outcome(self) -> str:
         """Is `accepted`, or else the first thing that a trader would not expect."""
-        return self.error or next((one for one in map(outcome_of, self.reports) if one != "accepted"), "accepted")
+        # Several traders share a recorded flow, so an order may be filled before its cancel comes.
+        expected = ("accepted", "unknown_order") if self.step == "flow" else ("accepted",)
+        return self.error or next((one for one in map(outcome_of, self.reports) if one not in expected), "accepted")
 
     @property
     def is_answered(self) -> bool:

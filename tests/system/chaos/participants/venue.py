@@ -43,7 +43,7 @@ FAR_DELAY_S: Final = 0.075
 class Venue(ChaosCluster):
     """An instance is started, stopped and cut off by its name, as a node is. Its traders share its key."""
 
-    def __init__(self, folder: Path, plan: Plan, capabilities: Capabilities, release: EarlierRelease | None) -> None:
+    def __init__(self, folder: Path, plan: Plan, capabilities: Capabilities, release: EarlierRelease) -> None:
         plain_disks = capabilities._replace(lacking_compiler="not needed", lacking_mount="not needed")
         super().__init__(folder, node_count=3, capabilities=plain_disks, witness=None)
         self.plan, self.release = plan, release
