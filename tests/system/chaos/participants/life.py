@@ -94,6 +94,10 @@ class ParticipantChaos(Chaos):
 
     async def run_plan(self) -> None:
         async with watching(self._venue, self._traders.ledger, self._observer, interval_s=1.0):
+            if self._plan.compares:
+                await self._traders.rest()  # Otherwise chance would decide which calls the fault hits.
+            else:
+                await self._check_progress("before any fault", without=())
             for fault in self._plan.faults:
                 if lacking_for(fault.kind, self._capabilities) is not None:
                     self._outcome.lacking[fault.kind] += 1
@@ -101,8 +105,6 @@ class ParticipantChaos(Chaos):
                     await self._go_through(fault)
 
     async def _go_through(self, planned: Fault) -> None:
-        if self._plan.compares:
-            await self._traders.rest()  # Otherwise chance would decide which calls the fault hits.
         leader = await self._venue.wait_for_leader(deadline_s=DEADLINE_S)
         nodes = {LEADER: leader, FOLLOWER: self._venue.others(leader)[0]}
         fault = planned._replace(targets=tuple(nodes.get(target, target) for target in planned.targets))

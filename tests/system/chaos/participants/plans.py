@@ -102,11 +102,13 @@ def six_traders() -> list[Plan]:
 def last_release() -> list[Plan]:
     """Each trader has a twin that uses the last release, also for its instance. Each pair meets a fault at one step."""
     ours = [
-        Trader(f"{instance or 'direct'}-{way}-{STEPS[place]}", way, instance, rests_before=place, pause_s=0.5)
+        Trader(f"{instance or 'direct'}-{way}-{STEPS[place]}", way, instance, rests_before=place)
         for way in ("submit", "session", "pipeline")
         for instance in (None, _INSTANCE_OF[way])
         for place in map(STEPS.index, ("replace", "trade", "cancel", "cancel_all"))
     ]
+    # The search for the leader runs in the background, so chance would take twins to different nodes.
+    ours = [replace(one, prefer_leader=False, pause_s=1.0) for one in ours]
     twins = [
         replace(one, account=twin(one.account), instance=one.instance and twin(one.instance), is_of_last_release=True)
         for one in ours

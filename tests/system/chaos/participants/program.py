@@ -37,8 +37,8 @@ Document = dict[str, Any]
 class Trader(msgspec.Struct, frozen=True):
     """Goes through its `steps` again and again, and repeats each until it is answered.
 
-    The step `flow` sends the next commands of `flow`. When told to rest, the trader stops before step `rests_before`.
-    `patience_s` replaces the defaults of `valid_for_s` and `wait_s`.
+    The step `flow` sends the next commands of `flow`. At first, and when told to rest, the trader stops before step
+    `rests_before`. `patience_s` replaces the defaults of `valid_for_s` and `wait_s`.
     """
 
     account: str
@@ -49,6 +49,7 @@ class Trader(msgspec.Struct, frozen=True):
     pause_s: float = 0.2
     patience_s: float | None = None
     stall_timeout_s: float | None = 6.0
+    prefer_leader: bool = True
     is_of_last_release: bool = False
     flow: tuple[Document, ...] = ()
 
@@ -127,7 +128,7 @@ class Trading:
         self._flow = trader.flow
 
     async def run(self, access: Access) -> None:
-        options = {"api_key": access.api_key, "ca_file": access.ca_file}
+        options = {"api_key": access.api_key, "ca_file": access.ca_file, "prefer_leader": self._trader.prefer_leader}
         async with AsyncExitStack() as stack, asyncio.TaskGroup() as tasks:
             self._client = await stack.enter_async_context(RaftbookClient(access.urls, **options))
             self._book = await stack.enter_async_context(self._client.local_book("ACME"))
@@ -242,7 +243,6 @@ class Trading:
 
 async def main(traders: list[tuple[Trader, Access]]) -> None:
     may_trade, lines = asyncio.Event(), asyncio.StreamReader()
-    may_trade.set()
     await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(lines), sys.stdin)
     async with asyncio.TaskGroup() as tasks:
         running = [tasks.create_task(Trading(trader, may_trade).run(access)) for trader, access in traders]

@@ -58,7 +58,7 @@ class Traders:
     async def running(self) -> AsyncIterator[None]:
         async with asyncio.TaskGroup() as tasks:
             programs = [tasks.create_task(self._run(old)) for old in {one.is_of_last_release for one in self._all}]
-            await self.wait_for("a round of calls", lambda one: len(self.calls[one.account]) >= len(one.steps))
+            await self.wait_for("a live book", lambda one: self.looks[one.account])
             yield
             for task in programs:
                 task.cancel()
