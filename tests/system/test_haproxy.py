@@ -117,7 +117,8 @@ async def test_it_leaves_a_node_that_hangs_and_does_not_return(make_cluster, tmp
         await venue.moves_on()
         cluster.resume(venue.used)
         await until(lambda: f"nodes/{venue.used} is UP" in (tmp_path / "haproxy.log").read_text())
-        assert await venue.node() != venue.used
+        # The requests overlap, since each one in flight needs room in the proxy's stick table.
+        assert venue.used not in await asyncio.gather(*(venue.node() for _ in range(20)))
 
 
 async def test_it_leaves_a_node_that_is_cut_off_from_the_others(make_cluster, tmp_path):
