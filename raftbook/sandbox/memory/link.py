@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine, Iterator, Mapping, Sequence
+from collections.abc import Coroutine, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote
 
 import httpx
 import msgspec
+from websockets.frames import Frame
+from websockets.protocol import Protocol, Side
 
 from raftbook.client.client import RaftbookClient
 from raftbook.client.submitting import Delivery, encoded
@@ -29,9 +31,6 @@ if TYPE_CHECKING:
     from raftbook.client.documents import Report
 
 URL: Final = f"http://{NODE.api_address}"
-
-_LENGTH_BYTES: Final = {126: 2, 127: 8}
-"""By the second byte of a frame: how many bytes with its length follow."""
 
 
 class MemoryClient(RaftbookClient):
@@ -155,6 +154,7 @@ class _Connection(StreamConnection):
         self.url = url
         self._http = link
         self._messages: asyncio.Queue[bytes | None] = asyncio.Queue()
+        self._parser = Protocol(Side.CLIENT, max_size=None)
         self._ended_by: StreamEndedError | None = None
         self._tasks: list[asyncio.Task[None]] = []
         """What the door has to finish before it takes the next message."""
@@ -199,8 +199,11 @@ class _Connection(StreamConnection):
         return self._conversation.is_busy
 
     def write_frames(self, frames: bytes) -> None:
-        for payload in _payloads(frames) if self.is_open else ():
-            self._messages.put_nowait(payload)
+        if self.is_open:
+            self._parser.receive_data(frames)
+            for frame in self._parser.events_received():
+                assert isinstance(frame, Frame)
+                self._messages.put_nowait(bytes(frame.data))
 
     def write_pieces(self, pieces: Sequence[bytes], /) -> None:
         self.write_frames(b"".join(pieces))
@@ -214,13 +217,3 @@ class _Connection(StreamConnection):
             self._http.streams.discard(self)
             self._messages.put_nowait(None)
             self.hold(self._conversation.closed())
-
-
-def _payloads(frames: bytes) -> Iterator[bytes]:
-    """Of the whole, unmasked frames that a door writes (server/formats/frames.py)."""
-    end = 0
-    while end < len(frames):
-        size_bytes = frames[end + 1]
-        begin = end + 2 + _LENGTH_BYTES.get(size_bytes, 0)
-        end = begin + (int.from_bytes(frames[end + 2 : begin]) or size_bytes)
-        yield frames[begin:end]

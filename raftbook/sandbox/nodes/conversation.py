@@ -11,6 +11,8 @@ from itertools import takewhile
 from typing import Any, Final, NamedTuple, cast
 
 import msgspec
+from websockets.frames import Frame
+from websockets.protocol import Protocol, Side
 
 from raftbook.errors import RaftbookError
 from raftbook.sandbox.faults import Fault, Visitor
@@ -22,13 +24,12 @@ from raftbook.serving.doors.binance.common.errors import BinanceError
 from raftbook.serving.doors.binance.websocket import Message
 from raftbook.serving.doors.binance.ws_api import OWN_REQUESTS, ApiSession
 from raftbook.serving.doors.binance.ws_requests import REQUESTS_BY_NAME, method_of
-from raftbook.serving.server.client_frames import frame_bytes
 from raftbook.serving.server.conversation import TRY_AGAIN_LATER, Begin, Socket
 from raftbook.serving.server.formats.frames import text_frame
 
 _POSITION: Final = re.compile(rb'"from_sequence"\s*:\s*[0-9]+')
-_HEADER_BYTES: Final = {126: 4, 127: 10}
-"""Of a server's frame, by its second byte. All others have 2."""
+_PARSER: Final = Protocol(Side.CLIENT, max_size=None)
+"""Reads the frames that doors write. These are always whole, so all connections can share it."""
 
 Change = Callable[[dict[str, Any]], None]
 """Gets an answer, and sends what the client should get."""
@@ -182,15 +183,16 @@ class FaultySocket:
             self._socket.write_pieces(pieces)
 
     def write_frames(self, frames: bytes) -> None:
-        at = 0
-        while self._is_faulty and (size := frame_bytes(frames, at)) is not None:
-            self._write_frame(frames[at : at + size])
-            at += size
-        if at < len(frames):
-            self._socket.write_frames(frames[at:])
+        if not self._is_faulty:
+            self._socket.write_frames(frames)
+            return
+        _PARSER.receive_data(frames)
+        for frame in _PARSER.events_received():
+            assert isinstance(frame, Frame)
+            self._write_text(bytes(frame.data))
 
-    def _write_frame(self, frame: bytes) -> None:
-        message = msgspec.json.decode(frame[_HEADER_BYTES.get(frame[1], 2) :])
+    def _write_text(self, text: bytes) -> None:
+        message = msgspec.json.decode(text)
         if isinstance(message, dict) and "id" in message:
             for place, (message_id, change) in enumerate(self.changes):
                 if message_id == message["id"]:
@@ -202,7 +204,7 @@ class FaultySocket:
         elif self.events_to_lose:
             self.events_to_lose -= 1
             return
-        self._socket.write_frames(frame)
+        self._socket.write_frames(text_frame(text))
 
     def say(self, answer: dict[str, Any]) -> None:
         self._socket.write_frames(text_frame(msgspec.json.encode(answer)))
