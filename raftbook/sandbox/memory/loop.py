@@ -7,12 +7,10 @@ only for timeouts and pauses: the exchange has its own. The usual loop of asynci
 
 from __future__ import annotations
 
-import _signal  # type: ignore[import-not-found]  # `signal` wraps it in enums, which take as long as an order.
+import _signal  # type: ignore[import-not-found]  # `signal` wraps it in enums, which slow down every call.
 import asyncio
-import sys
 import threading
-from collections import deque
-from collections.abc import Callable, Coroutine
+from collections.abc import Coroutine
 from concurrent.futures import Future
 from typing import Any, Final, TypeVar
 
@@ -25,58 +23,44 @@ LONGEST_WAIT_S: Final = 120.0
 
 
 class _Loop(asyncio.BaseEventLoop):
-    """It is its own selector. `settle` replaces `run_forever`, whose turns take longer than most calls."""
-
-    _ready: deque[asyncio.Handle]
-    _scheduled: list[asyncio.TimerHandle]
-    _thread_id: int | None
-    _run_once: Callable[[], None]
-    _asyncgen_firstiter_hook: Callable[[object], None]
-    _asyncgen_finalizer_hook: Callable[[object], None]
+    """An event loop without sockets. It is its own selector, so asyncio calls `select` where it would wait."""
 
     def __init__(self) -> None:
         super().__init__()
         self._selector = self
         self._clock_resolution = 1e-4  # After years, a float no longer has nanoseconds.
-        self.now = 0.0
+        self.now = self._gives_up_at = 0.0
+        self._awaited: asyncio.Task[Any] | None = None
 
     def time(self) -> float:
         return self.now
 
     def settle(self, awaited: asyncio.Task[Any] | None) -> None:
         """Runs until nothing is ready or due, and `awaited` is done or would wait for ever."""
-        ready, gives_up_at = self._ready, self.now + LONGEST_WAIT_S
+        self._awaited, self._gives_up_at = awaited, self.now + LONGEST_WAIT_S
         # In a notebook, another loop runs in this thread. It stands still during the call, as during any other one.
-        outer, hooks = asyncio._get_running_loop(), sys.get_asyncgen_hooks()
+        outer = asyncio._get_running_loop()
         caller = None if outer is None else asyncio.current_task(outer)
         if outer is not None and caller is not None:  # From Python 3.14 on, a thread has only one current task.
             asyncio._leave_task(outer, caller)
         try:
-            self._thread_id = threading.get_ident()
-            sys.set_asyncgen_hooks(self._asyncgen_firstiter_hook, self._asyncgen_finalizer_hook)
-            asyncio._set_running_loop(self)
-            while True:
-                while ready:
-                    handle = ready.popleft()
-                    if not handle._cancelled:
-                        handle._run()
-                if not self._scheduled:
-                    return
-                timer = self._scheduled[0]
-                if not timer._cancelled and timer.when() >= self.now + self._clock_resolution:
-                    if awaited is None or awaited.done() or self.now > gives_up_at:
-                        return
-                    self.now = timer.when()
-                self._run_once()
+            asyncio._set_running_loop(None)
+            self.run_forever()
         finally:
-            self._thread_id = None
-            sys.set_asyncgen_hooks(*hooks)
+            self._awaited = None
             asyncio._set_running_loop(outer)
             if outer is not None and caller is not None:
                 asyncio._enter_task(outer, caller)
 
-    def select(self, _timeout: float | None) -> None:
-        """It never waits."""
+    def select(self, timeout_s: float | None) -> None:
+        """If nothing is ready or due, moves the clock to the next timer, or ends `settle`."""
+        if timeout_s == 0:
+            return
+        is_waiting = self._awaited is not None and not self._awaited.done() and self.now <= self._gives_up_at
+        if timeout_s is not None and (is_waiting or timeout_s < self._clock_resolution):
+            self.now += timeout_s
+        else:
+            self.stop()
 
     def _process_events(self, _events: None) -> None:
         """There are no sockets."""
