@@ -66,7 +66,7 @@ style: $(VENV)/ready
 
 types: $(VENV)/ready
 	$(BIN)/mypy
-	$(BIN)/mypy tools/generate.py tools/soak.py tools/figures tools/pages/declarations.py
+	$(BIN)/mypy tools/generate.py tools/libraries.py tools/soak.py tools/figures tools/pages/declarations.py
 
 # Lints the JavaScript of the pages, and checks its types. Needs Node.js and npm.
 PAGES_BIN := tools/pages/node_modules/.bin

@@ -1,0 +1,20 @@
+"""The command that ARCHITECTURE.md names for its ratios measures each of them."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+
+from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
+from tools import libraries
+
+pytestmark = pytest.mark.campaign
+
+
+def test_the_page_has_a_row_for_each_comparison(capsys):
+    libraries.main(turns=1)
+    measured = re.findall(r"^(.+?) +[\d.]+ µs", capsys.readouterr().out, re.MULTILINE)
+    page = (PROJECT_FOLDER / "raftbook/ARCHITECTURE.md").read_text()
+    assert measured
+    assert re.findall(r"^\| [^|]+ \| ([^|]+) \| [\d.]+ \|", page, re.MULTILINE) == measured
