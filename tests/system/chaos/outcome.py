@@ -33,5 +33,7 @@ class Outcome:
     duration_s: float = 0.0
     results: list[str] = field(default_factory=list)
     """With participants: for each fault, how many traders saw no error."""
+    regressions: dict[str, str] = field(default_factory=dict)
+    """By trader: a call that failed, although it succeeded with the last release."""
     violations: list[str] = field(default_factory=list)
     story: list[str] = field(default_factory=list)

@@ -105,7 +105,7 @@ def test_participants_trade_on_behind_a_proxy_and_from_afar(tmp_path, seed):
 @pytest.mark.timeout(LONG_DEADLINE_S + 60)
 def test_our_client_succeeds_wherever_that_of_the_last_release_does(tmp_path):
     outcomes = outcomes_of(tmp_path, "--scenario", "last-release", deadline_s=LONG_DEADLINE_S)
-    assert ["with the last release" in result for one in outcomes for result in one["results"]] == [True] * 6
+    assert ["with the last release" in one["results"][0] for one in outcomes] == [True] * 6
 
 
 @pytest.mark.long

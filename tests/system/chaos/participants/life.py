@@ -42,12 +42,31 @@ QUIET_S: Final = checks.STALE_S + 1
 KEPT_CONNECTION_S: Final = 7.0
 """A live book marks a silence of this length, but its pings do not give up the connection yet."""
 MAX_ELECTIONS: Final = 5
+REPETITIONS: Final = 2
 
 
 async def live_with_participants(
     plan: Plan, folder: Path, capabilities: Capabilities, *, release: EarlierRelease, is_strict: bool
 ) -> Outcome:
-    """With `is_strict`, no trader may see an error while only one node fails. Only twins need the `release`."""
+    """With `is_strict`, no trader may see an error while only one node fails. Only twins need the `release`.
+
+    Twins can differ by chance, as when the ping of one finds a frozen node just before its call. So after a difference,
+    the plan runs again. A trader is worse than before if it is so in each run.
+    """
+    outcome = await _live(plan, folder, capabilities, release, is_strict)
+    for number in range(REPETITIONS):
+        if outcome.regressions:
+            again = await _live(plan, folder / f"again-{number + 1}", capabilities, release, is_strict)
+            outcome.violations += again.violations
+            for account in sorted(outcome.regressions.keys() - again.regressions.keys()):
+                outcome.results.append(f"  not in every run: {outcome.regressions.pop(account)}")
+    outcome.violations += [f"worse than before, {found}" for found in outcome.regressions.values()]
+    return outcome
+
+
+async def _live(
+    plan: Plan, folder: Path, capabilities: Capabilities, release: EarlierRelease, is_strict: bool
+) -> Outcome:
     outcome = Outcome(plan.seed, PARTICIPANTS)
     with Venue(folder, plan, capabilities, release) as venue, judging(venue, outcome):
         traders = Traders(venue)
@@ -196,8 +215,9 @@ class ParticipantChaos(Chaos):
         result = f"{name}: {count(accounts)} traders went on without an error"
         if self._plan.compares:
             result += f"; with the last release, {count([*map(twin, accounts)])}"
-            worse = f"worse than before, {name}"
-            self._check(worse, lambda one: checks.regression(calls[one.account], calls[twin(one.account)]), self._ours)
+            for account in accounts:
+                if found := checks.regression(calls[account], calls[twin(account)]):
+                    self._outcome.regressions[account] = f"{name}: {account}: {found}"
         self._outcome.results.append(result)
         if self._is_strict and {LEADER, FOLLOWER} & {*fault.targets}:
             hangs = self._plan.network == "HAProxy" and fault.kind in (FaultKind.PAUSE, FaultKind.UNPLUG)

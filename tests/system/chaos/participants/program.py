@@ -28,6 +28,8 @@ OFFER: Final = "101"
 """The price at which the house sells."""
 HALTED_SYMBOL: Final = "OTHER"
 FLOW_BATCH: Final = 100
+CONNECTING_AT_ONCE: Final = 4
+"""Many handshakes at once could cause an election on a busy machine."""
 LOOK_S: Final = 0.2
 RETRY_PAUSE_S: Final = 0.2
 
@@ -122,6 +124,7 @@ class Trading:
     def __init__(self, trader: Trader, may_trade: asyncio.Event) -> None:
         self._trader = trader
         self._may_trade = may_trade
+        self.has_connected = asyncio.Event()
         self._is_resting = False
         self._ids = (f"o{number}" for number in itertools.count())
         self._open_ids: list[str] = []
@@ -140,6 +143,7 @@ class Trading:
             tasks.create_task(self._follow("feed of own orders", own_orders))
             tasks.create_task(self._follow("live book", self._book.changes()))
             tasks.create_task(self._keep_looking())
+            self.has_connected.set()
             await self._trade()
             self._is_resting = True
 
@@ -245,7 +249,12 @@ async def main(traders: list[tuple[Trader, Access]]) -> None:
     may_trade, lines = asyncio.Event(), asyncio.StreamReader()
     await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(lines), sys.stdin)
     async with asyncio.TaskGroup() as tasks:
-        running = [tasks.create_task(Trading(trader, may_trade).run(access)) for trader, access in traders]
+        running = []
+        for trader, access in traders:
+            trading = Trading(trader, may_trade)
+            running.append(tasks.create_task(trading.run(access)))
+            if len(running) % CONNECTING_AT_ONCE == 0:
+                await trading.has_connected.wait()
         async for line in lines:
             {b"trade\n": may_trade.set, b"rest\n": may_trade.clear}[line]()
         for task in running:
