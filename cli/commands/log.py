@@ -262,10 +262,11 @@ def entry_line(entry: LogEntry) -> str:
 
 def _what(decoded: DecodedEntry) -> str:
     from raftbook.cluster.offline.views import logged_to_json
+    from raftbook.vocabulary.command_bytes import without_stamp
 
     if not decoded.command_count:
         return ", ".join(decoded.voters)
-    commands = [command for run in decoded.runs for command in run.commands]
+    commands = [without_stamp(command) for run in decoded.runs for command in run.commands]
     samples = {type(command): command for command in commands}
     names = {kind: str(logged_to_json(command).get("op", "malformed")) for kind, command in samples.items()}
     operations = Counter(names[type(command)] for command in commands)

@@ -371,9 +371,10 @@ class Report(TypedDict):
     The report of a `new_list` that was executed has `orders` in place of `order`. Every other report has `order`.
     A `warning` says why the command may not be what was meant, for example since nobody has used its account.
     With `omitted`, the command had more than 50,000 events. The report has the first of them, and those that close it.
+    Only a copy of a stamped command can be `skipped`: it did nothing, and does not tell what became of the command.
     """
 
-    status: Literal["accepted", "rejected", "pending"]
+    status: Literal["accepted", "rejected", "pending", "skipped"]
     origin: str | None
     origin_sequence: int | None
     log_index: int | None

@@ -125,6 +125,8 @@ from raftbook.vocabulary.conversion import converted, converted_entry
 from raftbook.vocabulary.entry_bytes import RunPlaces, read_entry
 from raftbook.vocabulary.event_bytes import decode_order
 from raftbook.vocabulary.execution import EntryResult, Execution
+from raftbook.vocabulary.stamp_bytes import STAMP_BYTES, is_stamped
+from raftbook.vocabulary.stamps import Stamped
 from raftbook.vocabulary.types import (
     ARCHIVE_LEVEL,
     CLOSED_ORDERS_KEPT,
@@ -134,6 +136,7 @@ from raftbook.vocabulary.types import (
     NEWEST_LEVEL,
     NO_ORIGIN,
     SESSIONS_LEVEL,
+    STAMPS_LEVEL,
     VENUE_LEVEL,
     WORK_LEVEL,
     OrderStatus,
@@ -388,7 +391,7 @@ class Exchange(State):
                 for command in run.commands[first_new:]:
                     if self._must_cut():
                         break
-                    self.writer.end_command(self._execute_logged(command))
+                    self.writer.end_command(self._execute_logged(command, count))
                     count += 1
                 self._end_run(run.origin, executed, count)
         return self._conclude()
@@ -446,6 +449,7 @@ class Exchange(State):
     def _expire(self) -> bool:
         """Do what has become due, and say whether that had an event. O(log live orders) for each order that ends."""
         writer = self.writer
+        self.senders.advance_to(writer.time)
         if self.refused_orders.accounts:
             self.refused_orders.forget_expired(writer.time, MAX_INTEGER if writer.is_call else self.most_forgotten)
         next_expiry = self.next_expiry
@@ -469,7 +473,7 @@ class Exchange(State):
 
     def _end_run(self, origin: str, executed_before: i64, count: i64) -> None:
         if count > 0:
-            self.writer.end_run(origin, executed_before + 1, count)
+            self.senders.end_run(self.writer.end_run(origin, executed_before + 1, count))
             self.watermarks[origin] = executed_before + count
 
     def _end_without_command(self) -> None:
@@ -519,26 +523,35 @@ class Exchange(State):
     def _execute_commands(self, raw: bytes, run: RunPlaces, first: int) -> i64:
         """Carry out the commands of a run, from number `first` on. Returns how many it has carried out."""
         count: i64 = 0
-        request, writer = self.request, self.writer
+        writer = self.writer
         at: i64 = run.ends[first - 1] if first else run.begin
         for end in run.ends[first:]:
             if self._must_cut():
                 break
-            count += 1
             begin = at + HEAD_SIZES[raw[at]]
             at = end
-            try:
-                number = request.read(raw, begin, at, None)
-            except (ValueError, IndexError):
-                command = decode_command(raw[begin:at], self.feature_level)
-                assert isinstance(command, Malformed), f"a valid command was refused: {command}"
-                self._execute_malformed(command)
-                writer.end_command(None)
-            else:
-                writer.end_command(self._execute(number))
+            writer.end_command(self._execute_bytes(raw, begin, at, count))
+            count += 1
         return count
 
-    def _execute_logged(self, command: LoggedCommand) -> Order | bytes | None:
+    def _execute_bytes(self, raw: bytes, begin: i64, end: i64, position: i64) -> Order | bytes | None:
+        if is_stamped(raw, begin, end) and self.request.level.number >= STAMPS_LEVEL:
+            if not self.senders.admits(raw, begin, end, position):
+                return None
+            begin += STAMP_BYTES
+        try:
+            number = self.request.read(raw, begin, end, None)
+        except (ValueError, IndexError):
+            command = decode_command(raw[begin:end], self.feature_level)
+            assert isinstance(command, Malformed), f"a valid command was refused: {command}"
+            self._execute_malformed(command)
+            return None
+        return self._execute(number)
+
+    def _execute_logged(self, command: LoggedCommand, position: i64) -> Order | bytes | None:
+        if isinstance(command, Stamped):
+            raw = encode_logged(command)
+            return self._execute_bytes(raw, 0, len(raw), position)
         if not isinstance(command, SessionCommand):
             return self._execute_object(command)
         if self.feature_level < SESSIONS_LEVEL:

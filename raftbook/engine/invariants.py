@@ -50,6 +50,7 @@ from raftbook.vocabulary.commands import FIRST_LEVELS, TAIL_LEVELS, NewList
 from raftbook.vocabulary.event_bytes import decode_order, may_be_of_list, order_names
 from raftbook.vocabulary.events import NO_INDICATION, SET_BY_ENGINE
 from raftbook.vocabulary.records import AccountRecord
+from raftbook.vocabulary.stamp_bytes import minute_of
 from raftbook.vocabulary.turns import let_others_run
 from raftbook.vocabulary.types import (
     ALL_ACCOUNTS,
@@ -115,6 +116,7 @@ def check_state(state: State, *, trust_closed: bool = False) -> None:
     _check_schedules(state)
     _check_api_keys(state)
     _check_nodes(state)
+    _check_senders(state)
     _check_accounts(state)
     _check_transfers(state)
     check_money(state)
@@ -762,6 +764,12 @@ def _check_api_keys(state: State) -> None:
         require(rising, f"{name}: its accounts are in rising order")
         revoked_at = state.writer.time if record.revoked_at is None else record.revoked_at
         require(record.created_at <= revoked_at <= state.writer.time, f"{name}: was created, then revoked, in log time")
+
+
+def _check_senders(state: State) -> None:
+    minute = minute_of(state.writer.time)
+    for row in state.senders.rows.values():
+        require(row.last > 0 and row.until >= minute, "a sender is known from its first number to its highest until")
 
 
 def _check_nodes(state: State) -> None:

@@ -27,6 +27,7 @@ from raftbook.engine.sessions.rows import restore_sessions, rows_of_sessions
 from raftbook.engine.state.closed_orders import closed_of_row, row_of_closed
 from raftbook.engine.state.order import Order, OrderList, order_of
 from raftbook.engine.state.refused_orders import first_order
+from raftbook.engine.state.senders import SenderRow
 from raftbook.engine.state.terms import OrderRequest, number_in, terms_of
 from raftbook.engine.trading.level5 import level5_of
 from raftbook.engine.trading.limits import fault_of_range
@@ -151,6 +152,7 @@ def take_snapshot(state: State, sessions: Sessions) -> list[PlainValue]:
         [packed for packed in state.catalog.stored.values() if isinstance(packed, bytes)] or None,
         [[trade_id, *previous] for trade_id, previous in state.adjustments.previous_trades.items()] or None,
         plain([*state.catalog.wordings.values()], level) or None,
+        [[sender, row.last, row.until] for sender, row in sorted(state.senders.rows.items())] or None,
     ]
     return write_row(ExchangeRow, values, level)
 
@@ -327,16 +329,12 @@ def restore_into(state: State, sessions: Sessions, data: object, *, use_up: bool
     writer.last_trade_id = row.last_trade_id
     registry.closed.kept = row.closed_orders_kept
     _restore_watermarks(state, row.watermarks)
-    if (version > _VERSION_WITHOUT_KEYS) is (row.api_keys is None):
-        raise ValueError(f"snapshot: every version but {_VERSION_WITHOUT_KEYS} has API keys")
-    if row.api_keys is not None:
-        _restore_keys(state.api_keys, *row.api_keys)
-        if len(state.api_keys.records) == 0 and state.api_keys.most_keys == MOST_KEYS and state.feature_level == 1:
-            raise ValueError(f"snapshot: without API keys it has version {_VERSION_WITHOUT_KEYS}")
+    _restore_keys_of(state, row)
     _restore_nodes(state, row)
     _restore_limits(state, row.account_limits)
     _restore_adjustments(state, row.adjustments)
     _restore_level_7(state, row)
+    _restore_senders(state, row.senders or [])
 
     money = row.money
     own_fees = {} if money is None else _restore_accounts(state, money)
@@ -365,6 +363,23 @@ def restore_into(state: State, sessions: Sessions, data: object, *, use_up: bool
         check_sessions(state, sessions)
     except AssertionError as error:
         raise ValueError(f"snapshot: {error}") from error
+
+
+def _restore_keys_of(state: State, row: ExchangeRow) -> None:
+    if (row.version > _VERSION_WITHOUT_KEYS) is (row.api_keys is None):
+        raise ValueError(f"snapshot: every version but {_VERSION_WITHOUT_KEYS} has API keys")
+    if row.api_keys is not None:
+        _restore_keys(state.api_keys, *row.api_keys)
+        if len(state.api_keys.records) == 0 and state.api_keys.most_keys == MOST_KEYS and state.feature_level == 1:
+            raise ValueError(f"snapshot: without API keys it has version {_VERSION_WITHOUT_KEYS}")
+
+
+def _restore_senders(state: State, rows: list[tuple[int, int, int]]) -> None:
+    for sender, last, until in rows:
+        let_others_run()
+        state.senders.rows[sender] = SenderRow(sender, last, until)
+    if sorted(state.senders.rows) != [row[0] for row in rows]:
+        raise ValueError("snapshot: the senders are not sorted, or one occurs twice")
 
 
 def _restore_watermarks(state: State, watermarks: list[tuple[str, int]]) -> None:

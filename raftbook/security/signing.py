@@ -46,6 +46,8 @@ CLUSTER_ID_HEADER: Final = "Raftbook-Cluster-Id"
 """The id of the cluster, if the node knows one. A client repeats it, so that any other cluster refuses the request."""
 NODE_HEADER: Final = "Raftbook-Node"
 """Every answer has this header: the id of the node, which the signature of the next request names."""
+STAMPS_HEADER: Final = "Raftbook-Stamps"
+"""Every answer of a server that takes stamped commands has this header, with the value 1."""
 LOG_TIME_HEADER: Final = "Raftbook-Log-Time"
 """Every answer has this header too: the log time in nanoseconds, for clients whose own clock may be wrong."""
 

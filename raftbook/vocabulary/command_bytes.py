@@ -52,6 +52,15 @@ from raftbook.vocabulary.fields import (
     Word,
     fields_of,
 )
+from raftbook.vocabulary.stamp_bytes import (
+    REFUSED,
+    DoorRefusal,
+    decode_refusal,
+    decode_stamped,
+    encode_stamp,
+    is_stamped,
+)
+from raftbook.vocabulary.stamps import Stamped
 from raftbook.vocabulary.types import (
     ALL_ACCOUNTS,
     IDENTIFIER_PATTERN,
@@ -194,7 +203,9 @@ _ONE_BYTE_FOLLOWS: Final = 0x18
 
 
 def encode_logged(command: LoggedCommand) -> bytes:
-    """As `encode_command`, also for the commands of sessions. These always have all their fields."""
+    """As `encode_command`, also for stamped commands, and for those of sessions, which have all their fields."""
+    if isinstance(command, Stamped):
+        return encode_stamp(*command.stamp) + command.content
     fields: Any = command
     number = _SESSION_TYPES.get(type(command))
     return encode_command(fields) if number is None else encode_item([COMMAND_VERSION, number, *fields])
@@ -227,7 +238,18 @@ def is_of_session(raw: bytes, begin: i64, end: i64) -> bool:
 
 
 def decode_logged(raw: bytes) -> LoggedCommand:
-    """As `decode_command`, also for the commands of sessions. Use it for the log, and never for bytes of a client."""
+    """As `decode_command`, also for stamps and sessions. Use it for the log, and never for bytes of a client."""
+    return decode_stamped(raw) if is_stamped(raw, 0, len(raw)) else _decode_unstamped(raw)
+
+
+def without_stamp(command: LoggedCommand | DoorRefusal) -> Command | SessionCommand | DoorRefusal:
+    """Returns the content of a stamped command, and any other command as it is. Never raises."""
+    if not isinstance(command, Stamped):
+        return command
+    return decode_refusal(command.content) if command.content[0] == REFUSED else _decode_unstamped(command.content)
+
+
+def _decode_unstamped(raw: bytes) -> Command | SessionCommand:
     return decode_of_session(raw) if is_of_session(raw, 0, len(raw)) else decode_command(raw)
 
 

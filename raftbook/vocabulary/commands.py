@@ -64,6 +64,7 @@ from raftbook.vocabulary.fields import (
     Word,
     fields_of,
 )
+from raftbook.vocabulary.stamps import Stamped
 from raftbook.vocabulary.types import (
     NEWEST_LEVEL,
     SIGNING_LEVEL,
@@ -893,7 +894,7 @@ FIRST_SESSION_TYPE: Final = 101
 
 NOT_OF_SESSION: Final = Malformed("only a trading session takes requests, and only about orders of its own account")
 
-LoggedCommand = Command | SessionCommand
+LoggedCommand = Command | SessionCommand | Stamped
 
 SessionStep = tuple[SessionCommand, Command | None]
 """What a door gives to its node. The second becomes the `command` of a SessionRequest, when it has its time limit."""

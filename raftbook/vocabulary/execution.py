@@ -34,6 +34,7 @@ if TYPE_CHECKING:
 
     from raftbook.vocabulary.events import Event, Indication
     from raftbook.vocabulary.records import Instrument
+    from raftbook.vocabulary.stamp_bytes import DoorRefusal
 
 
 _FIELDS: Final = ("origin", "sequence", "log_index", "timestamp", "accepted", "order", "events")
@@ -101,13 +102,17 @@ class Touched:
 class ExecutedRun:
     """`count` executions of one origin with consecutive sequences. `place` executions of the entry came before them."""
 
-    __slots__ = ("count", "first_sequence", "origin", "place")
+    __slots__ = ("count", "first_sequence", "origin", "place", "skips", "stamps")
 
     def __init__(self, origin: str, first_sequence: i64, count: i64, place: i64) -> None:
         self.origin = origin
         self.first_sequence = first_sequence
         self.count = count
         self.place = place
+        self.stamps = b""
+        """For each command that has used a number: NAME_BYTES of its stamp, and its position in the run (4 bytes)."""
+        self.skips: dict[int, tuple[str, bytes]] | None = None
+        """By position, why a stamped command was not executed. PASSED comes with its name, a refusal with its bytes."""
 
 
 @final
@@ -180,7 +185,8 @@ class EntryResult:
             execution.first = read_i64_le(marks, at - _MARK_BYTES)
             execution.event_count -= read_i64_le(marks, at - _MARK_BYTES + 8)
         # A command is refused before it does anything.
-        execution.accepted = execution.event_count != 1 or not is_refusal(self.events, execution.first)
+        count = execution.event_count
+        execution.accepted = count > 1 or (count == 1 and not is_refusal(self.events, execution.first))
         return execution
 
 
@@ -191,6 +197,8 @@ class Execution:
 
     `order` is the order that the submission places, replaces, cancels or repeats, as it was after the command. It is
     None if there is no such order. A `new_list` has `orders` instead: all that it placed or repeats.
+
+    A stamped command that the log has skipped is not accepted, and has no events. All others have at least one.
 
     Compiled, the garbage collector does not look at executions. None is part of a cycle.
 
@@ -370,10 +378,13 @@ def execution_of_bytes(
 @final
 @mypyc_attr(acyclic=True)
 class Report:
-    """What became of one submission; `execution` is None while it is pending."""
+    """What became of one submission; `execution` is None while it is pending.
+
+    A later copy of a stamped command has its own `origin` and `sequence`, and all else from the first copy.
+    """
 
     # Compiled, a NamedTuple takes ten times as long to make.
-    __slots__ = ("execution", "origin", "sequence", "whole")
+    __slots__ = ("execution", "origin", "refusal", "sequence", "skipped", "whole")
 
     def __init__(self, origin: str, sequence: int, execution: Execution | None) -> None:
         self.origin = origin
@@ -381,3 +392,7 @@ class Report:
         self.execution = execution
         self.whole: Execution | None = None
         """Set only if `execution` lacks events (readers/long_reports.py). This one has all."""
+        self.skipped: str | None = None
+        """The reason why a stamped command was not executed (stamp_bytes.py). Its execution has no events then."""
+        self.refusal: DoorRefusal | None = None
+        """Set if that reason is REFUSED_AT_DOOR."""

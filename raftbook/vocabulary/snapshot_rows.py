@@ -443,6 +443,10 @@ class LimitsRow(_Row):
 WordingRow: Final = _tuple_row(Wording)
 
 
+_Sender = Annotated[int, Meta(ge=-MAX_INTEGER - 1, le=MAX_INTEGER)]
+_Int31 = Annotated[int, Meta(ge=0, lt=2**31)]
+
+
 class ExchangeRow(_Row):
     """The exchange. `watermarks` are sorted by origin, and books are in the order in which they were added.
 
@@ -456,6 +460,7 @@ class ExchangeRow(_Row):
     `archive` has the bytes of each ArchivedRow, by place, and is left out without any. `books` fill the other places.
     `previous_trades` has the ids of trades that were taken back, each with the id and price of the trade before it.
     `wordings` has a WordingRow for each question that has a Wording, and is left out without any.
+    `senders` has [sender, last number, until in minutes], sorted by sender, and is left out without any.
     """
 
     version: int
@@ -478,6 +483,7 @@ class ExchangeRow(_Row):
     archive: Annotated[list[Any], Added(7)] | None = None
     previous_trades: Annotated[list[tuple[Positive, Positive, Natural]], Added(7)] | None = None
     wordings: Annotated[list[Any], Added(7)] | None = None
+    senders: Annotated[list[tuple[_Sender, _Int31, _Int31]], Added(8)] | None = None
 
 
 class TradesRow(_Row):

@@ -91,8 +91,11 @@ MOST_NODES: Final = 100
 MOST_VOTERS: Final = 9
 """Each voter more is one more disk and link to wait for; nine survive the loss of any four."""
 
-NEWEST_LEVEL: Final = 7
+NEWEST_LEVEL: Final = 8
 """The newest feature level that this release knows. engine/SEMANTICS.md says what each level adds."""
+
+STAMPS_LEVEL: Final = 8
+"""From this feature level on, a command can have a stamp."""
 
 ARCHIVE_LEVEL: Final = 7
 """From this feature level on, ended instruments are archived."""

@@ -117,7 +117,7 @@ class SideBySide:
         return executions
 
     def _count(self, executions: Sequence[Execution]) -> None:
-        for *before, last in (execution.events for execution in executions):
+        for *before, last in (execution.events for execution in executions if execution.events):
             if last.kind is EventKind.LEVEL_RAISED:
                 self.reached.update(f"raise_level: {name}" for event in before for name in names_of(event))
         for event in _events(executions):

@@ -9,9 +9,10 @@ import msgspec
 from msgspec import Raw, Struct
 
 from raftbook.errors import InvalidCommandError
-from raftbook.formats.binary import ACCEPTED, ERROR, INSTRUMENT, LEVEL_HEADER, PENDING, REJECTED, SUBPROTOCOL
+from raftbook.formats.binary import ACCEPTED, ERROR, INSTRUMENT, LEVEL_HEADER, PENDING, REJECTED, SKIPPED, SUBPROTOCOL
 from raftbook.formats.json import command_from_json, report_to_json
 from raftbook.formats.json.decimals import Decimals
+from raftbook.formats.json.views import skipped_report
 from raftbook.vocabulary import command_bytes, encode_command
 from raftbook.vocabulary.event_bytes import NO_VALUE, without_array_head
 from raftbook.vocabulary.execution import execution_of_bytes
@@ -75,6 +76,11 @@ class _Pending(Struct, array_like=True, tag=PENDING):
     sequence: int
 
 
+class _Skipped(_Pending, tag=SKIPPED):
+    log_index: int
+    reason: str
+
+
 class _Error(Struct, array_like=True, tag=ERROR):
     request_id: int | None
     problem: dict[str, Any]
@@ -89,7 +95,9 @@ class _Instrument(Struct, array_like=True, tag=INSTRUMENT):
     floor_price: int | None = None
 
 
-_decode: Final = msgspec.msgpack.Decoder(list[_Accepted | _Rejected | _Pending | _Error | _Instrument]).decode
+_decode: Final = msgspec.msgpack.Decoder(
+    list[_Accepted | _Rejected | _Pending | _Skipped | _Error | _Instrument]
+).decode
 
 
 class AnswerReader:
@@ -117,6 +125,9 @@ class AnswerReader:
                 report["warning"] = answer.warning
             if answer.omitted is not None:
                 report["omitted"] = answer.omitted
+            return {"request_id": answer.request_id, "report": report}
+        if isinstance(answer, _Skipped):
+            report = skipped_report(answer.origin, answer.sequence, answer.log_index, answer.reason)
             return {"request_id": answer.request_id, "report": report}
         if isinstance(answer, _Pending):
             return {"request_id": answer.request_id, "report": report_to_json(answer.origin, answer.sequence, None, {})}

@@ -85,6 +85,7 @@ from raftbook.vocabulary.commands import (
     SessionStep,
 )
 from raftbook.vocabulary.readers.encoded_orders import EncodedOrder, Submission
+from raftbook.vocabulary.stamp_bytes import DoorRefusal, encode_refusal
 from raftbook.vocabulary.types import NEWEST_LEVEL
 
 REPORT_S: Final = 0.25
@@ -315,6 +316,9 @@ class Member:
                 if not is_newest:
                     self._check_enabled(command.decoded())
                 encoded.append((command.account, command.encoded(not_after_bytes)))
+                continue
+            if type(command) is DoorRefusal:
+                encoded.append((command.charged_account, encode_refusal(command)))
                 continue
             # Operators' commands do not count against any account's limit in the intake.
             account = command.account if isinstance(command, OF_TRADERS) else ""

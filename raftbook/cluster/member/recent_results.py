@@ -38,6 +38,22 @@ class _TouchedRow(NamedTuple):
     trades: list[bytes]
 
 
+class _RunRow(msgspec.Struct, array_like=True, omit_defaults=True):
+    """A run without stamps has four fields. So earlier releases can read the results of their feature levels."""
+
+    origin: str
+    first_sequence: int
+    count: int
+    place: int
+    stamps: bytes | None = None
+    skips: dict[int, tuple[str, bytes]] | None = None
+
+    def run(self) -> ExecutedRun:
+        run = ExecutedRun(self.origin, self.first_sequence, self.count, self.place)
+        run.stamps, run.skips = self.stamps or b"", self.skips
+        return run
+
+
 class _ResultRow(NamedTuple):
     log_index: int
     timestamp: int
@@ -49,7 +65,7 @@ class _ResultRow(NamedTuple):
     marks: bytes
     is_cut: bool
     tape: bytes
-    runs: list[tuple[str, int, int, int]]
+    runs: list[_RunRow]
     touched: list[_TouchedRow]
 
 
@@ -79,7 +95,10 @@ def encode_recent(state: StateMachine, past: FeedPast, reported: Iterable[EntryR
 
     def result_row(one: EntryResult) -> _ResultRow:
         plain = one.events, one.event_count, one.orders, one.filled, one.filled_count, one.marks, one.is_cut, one.tape
-        runs = [(run.origin, run.first_sequence, run.count, run.place) for run in one.runs]
+        runs = [
+            _RunRow(run.origin, run.first_sequence, run.count, run.place, run.stamps or None, run.skips)
+            for run in one.runs
+        ]
         return _ResultRow(one.log_index, one.timestamp, *plain, runs, [*map(touched_row, one.touched)])
 
     by_index = {result.log_index: result for result in (*reported, *past.results)}
@@ -115,7 +134,7 @@ def decode_recent(raw: bytes, state: StateMachine) -> FeedPast:
         one = EntryResult(row.log_index, row.timestamp)
         one.events, one.event_count, one.orders, one.marks = row.events, row.event_count, row.orders, row.marks
         one.filled, one.filled_count, one.is_cut, one.tape = row.filled, row.filled_count, row.is_cut, row.tape
-        one.runs, one.touched = [ExecutedRun(*run) for run in row.runs], [*map(touched_of, row.touched)]
+        one.runs, one.touched = [*map(_RunRow.run, row.runs)], [*map(touched_of, row.touched)]
         return one
 
     symbols = {

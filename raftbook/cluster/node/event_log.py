@@ -191,7 +191,7 @@ def log_answered(reports: Sequence[Report], took_s: float) -> None:
             execution = report.execution
             status = "pending" if execution is None else "accepted" if execution.accepted else "rejected"
             submission, took_ms = f"{report.origin}/{report.sequence}", round(1e3 * took_s, 3)
-            _log.debug("submission answered", submission=submission, status=status, took_ms=took_ms)
+            _log.debug("submission answered", submission=submission, status=report.skipped or status, took_ms=took_ms)
 
 
 def log_executed(result: EntryResult) -> None:

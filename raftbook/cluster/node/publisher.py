@@ -15,9 +15,11 @@ from typing import Final, final
 
 from mypy_extensions import i64
 
+from raftbook.cluster.node.first_copies import FirstCopies
 from raftbook.errors import NotHeldError, NotReadyError
 from raftbook.vocabulary.execution import EntryResult, ExecutedRun, Execution, Report
 from raftbook.vocabulary.readers.long_reports import MOST_EVENTS, LongReport
+from raftbook.vocabulary.stamp_bytes import PASSED, REFUSED_AT_DOOR, decode_refusal
 from raftbook.vocabulary.types import NO_ORIGIN
 
 
@@ -59,6 +61,7 @@ class Publisher:
         """For each origin, a heap of waiters, ordered by the sequence that they wait for."""
         self._listeners: dict[str, OrderedDict[int, _Listener]] = {}
         """The listeners by origin and first sequence, lowest first."""
+        self._first_copies = FirstCopies()
         self._tickets = 0
         self.most_events: int = MOST_EVENTS
         self._long: dict[ExecutedRun, dict[int, LongReport]] = {}
@@ -75,6 +78,7 @@ class Publisher:
                     self._runs[origin] = deque()
                 self._runs[origin].append((result, run))
                 self._origins.append(origin)
+                self._first_copies.add(result, run)
                 self._held_count += run.count
                 if origin in self._listeners:
                     self._tell_run(result, run)
@@ -114,6 +118,7 @@ class Publisher:
         runs = self._runs[origin]
         _, run = runs.popleft()
         self._held_count -= run.count
+        self._first_copies.forget(run)
         if self._long:
             self._long.pop(run, None)
         if not runs:
@@ -165,9 +170,25 @@ class Publisher:
 
     def _reports_of(self, result: EntryResult, run: ExecutedRun, first: i64, end: i64) -> list[Report]:
         """The reports of the run's executions at the positions in `range(first, end)`."""
+        if run.skips is not None:
+            return [self._judged(result, run, at) for at in range(first, end)]
         if result.event_count > self.most_events:
             return [self._bounded(run, result.execution(run, at)) for at in range(first, end)]
         return [Report(run.origin, run.first_sequence + at, result.execution(run, at)) for at in range(first, end)]
+
+    def _judged(self, result: EntryResult, run: ExecutedRun, position: i64) -> Report:
+        """Return the report of a command that may have been skipped. A later copy gets that of the first, if held."""
+        report = self._bounded(run, result.execution(run, position))
+        if run.skips is None or position not in run.skips:
+            return report
+        reason, about = run.skips[position]
+        if reason == PASSED and (first := self._first_copies.find(about)) is not None:
+            report = self._judged(first[0], first[1], first[2])
+            report.origin, report.sequence = run.origin, run.first_sequence + position
+        else:
+            report.skipped = reason
+            report.refusal = decode_refusal(about) if reason == REFUSED_AT_DOOR else None
+        return report
 
     def _bounded(self, run: ExecutedRun, execution: Execution) -> Report:
         """Return an execution's report, cut to about `most_events` events. No door ever gets a longer report."""

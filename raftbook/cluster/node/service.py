@@ -67,7 +67,7 @@ from raftbook.records.history.worker.messages import Settings as HistorySettings
 from raftbook.security.tls import NodeTls
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.execution import EntryResult
-from raftbook.vocabulary.types import TradingStatus
+from raftbook.vocabulary.types import STAMPS_LEVEL, TradingStatus
 
 _log = get_logger()
 
@@ -346,6 +346,10 @@ class NodeService:
     @property
     def storage_full(self) -> bool:
         return self._member.storage_full
+
+    @property
+    def takes_stamps(self) -> bool:
+        return self.state.exchange.feature_level >= STAMPS_LEVEL
 
     @property
     def has_joined(self) -> bool:

@@ -30,6 +30,10 @@ MAX_SETTLE_S: Final = 10.0
 """The longest wait of a node that stops, while its commands are being executed. Supervisors wait for 20 s."""
 
 
+def _with_stamps(encoded: list[tuple[str, bytes]], stamps: Sequence[bytes]) -> list[tuple[str, bytes]]:
+    return [(account, stamps[at] + raw) for at, (account, raw) in enumerate(encoded)] if stamps else encoded
+
+
 @mypyc_attr(allow_interpreted_subclasses=True)
 class Submissions:
     """Takes commands, and delivers and keeps their reports. It calls `on_taken` after adding to the intake."""
@@ -66,18 +70,27 @@ class Submissions:
         if exchange.watermarks:
             check_level(command, exchange.feature_level)
 
-    async def submit(self, commands: Sequence[Command], *, wait_s: float, batch_of: str | None = None) -> list[Report]:
+    async def submit(
+        self,
+        commands: Sequence[Submission],
+        *,
+        wait_s: float,
+        batch_of: str | None = None,
+        stamps: Sequence[bytes] = (),
+    ) -> list[Report]:
         """Take `commands` into the intake, and wait up to `wait_s` for their reports. Raises as `Member.submit`.
 
         `batch_of` marks a large batch, and names its client. The batch is then interleaved with the node's other
         commands, earlier or later. Use `wait_before_batch` and `wait_for_batch_of` where the order matters.
+
+        `stamps` has the bytes of each command's stamp (`encode_stamp`). They are empty for a command without one.
         """
         began_at = self._clock()
         encoded = self._member.encoded(commands[:ENCODED_AT_ONCE])
         for first in range(ENCODED_AT_ONCE, len(commands), ENCODED_AT_ONCE):
             await asyncio.sleep(0)
             encoded += self._member.encoded(commands[first : first + ENCODED_AT_ONCE])
-        first_sequence = self.take(commands, encoded, batch_of)
+        first_sequence = self.take(commands, _with_stamps(encoded, stamps), batch_of)
         reports = await self.submission(self._origin_of(batch_of), first_sequence, len(commands), wait_s=wait_s)
         took_s = self._clock() - began_at
         log_answered(reports, took_s)
@@ -130,13 +143,18 @@ class Submissions:
             return True
         return await self._publisher.wait_for_sequence(origin, last_sequence, timeout_s)
 
-    def enter(self, commands: Sequence[Submission], on_reports: Callable[[Sequence[Report]], None]) -> int:
+    def enter(
+        self,
+        commands: Sequence[Submission],
+        on_reports: Callable[[Sequence[Report]], None],
+        stamps: Sequence[bytes] = (),
+    ) -> int:
         """As `submit`, but with a callback, for clients with many open commands. Returns the first sequence.
 
         `on_reports` is called later with each group of reports that are executed together; see `Publisher.listen`.
         """
         began_at = self._clock()
-        first_sequence = self.take(commands, self._member.encoded(commands))
+        first_sequence = self.take(commands, _with_stamps(self._member.encoded(commands), stamps))
 
         def reported(reports: Sequence[Report]) -> None:
             took_s = self._clock() - began_at

@@ -7,7 +7,10 @@ from typing import TYPE_CHECKING
 
 from raftbook.formats.json import Json, command_to_json, event_to_json
 from raftbook.vocabulary import decode_command
+from raftbook.vocabulary.command_bytes import without_stamp
 from raftbook.vocabulary.commands import SESSION_COMMANDS, Command, LoggedCommand
+from raftbook.vocabulary.stamp_bytes import DoorRefusal
+from raftbook.vocabulary.stamps import Stamped
 from raftbook.vocabulary.types import NO_ORIGIN
 
 if TYPE_CHECKING:
@@ -20,7 +23,8 @@ if TYPE_CHECKING:
 def entry_to_json(entry: LogEntry) -> Json:
     """An entry with its commands as they were sent. Bytes that are not a valid command only have a `detail`.
 
-    `commands[].command` has the form that the command line accepts, unless it is one of a session.
+    `commands[].command` has the form that the command line accepts, unless it is one of a session or a door's
+    refusal. `commands[].stamp` is the stamp as the log has it, with a hashed sender.
     """
     decoded = entry.decode()
     json: Json = {"log_index": entry.log_index, "term": entry.term, "kind": decoded.kind.value}
@@ -33,14 +37,18 @@ def entry_to_json(entry: LogEntry) -> Json:
     json["size_bytes"] = len(entry.raw)
     json["commands"] = [
         {"origin": run.origin, "origin_sequence": sequence, "command": logged_to_json(command)}
+        | ({"stamp": command.stamp.text()} if isinstance(command, Stamped) else {})
         for run in decoded.runs
         for sequence, command in enumerate(run.commands, run.first_sequence)
     ]
     return json
 
 
-def logged_to_json(command: LoggedCommand) -> Json:
-    """Like `command_to_json`, but also for the commands of FIX sessions, whose JSON is only for display."""
+def logged_to_json(logged: LoggedCommand | DoorRefusal) -> Json:
+    """Like `command_to_json`, but also for FIX sessions and a door's refusals, whose JSON is only for display."""
+    command = without_stamp(logged)
+    if isinstance(command, DoorRefusal):
+        return {"op": "refused", "code": command.code, "detail": command.detail}
     if isinstance(command, Command):
         return command_to_json(command)
     json: Json = {"op": next(op for op, kind in SESSION_COMMANDS.items() if isinstance(command, kind))}

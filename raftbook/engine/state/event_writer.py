@@ -306,10 +306,12 @@ class EventWriter:
             write_order(self._orders, order)
         self._order_told = None
 
-    def end_run(self, origin: str, first_sequence: i64, count: i64) -> None:
+    def end_run(self, origin: str, first_sequence: i64, count: i64) -> ExecutedRun:
         """Record that the last `count` executions are consecutive submissions of `origin`."""
-        self._runs.append(ExecutedRun(origin, first_sequence, count, self._executed))
+        run = ExecutedRun(origin, first_sequence, count, self._executed)
+        self._runs.append(run)
         self._executed += count
+        return run
 
     def end(self) -> EntryResult:
         """End the entry: return its result, add its trades to their books, and reset the writer."""

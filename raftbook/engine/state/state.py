@@ -20,6 +20,7 @@ from raftbook.engine.state.order import order_of
 from raftbook.engine.state.refused_orders import RefusedOrders
 from raftbook.engine.state.registry import OrderRegistry
 from raftbook.engine.state.request import BELOW_ZERO, Request
+from raftbook.engine.state.senders import Senders
 from raftbook.engine.state.steady_dict import SteadyDict
 from raftbook.engine.state.terms import OrderRequest
 from raftbook.engine.state.timetable import Timetable
@@ -310,6 +311,7 @@ class State:
         "refused_orders",
         "registry",
         "request",
+        "senders",
         "timetable",
         "watermarks",
         "work_limits",
@@ -335,6 +337,7 @@ class State:
         self.books: Mapping[str, OrderBook] = BySymbol(symbols, catalog.find, catalog.count_walk)
         self.instruments: Mapping[str, Instrument] = BySymbol(symbols, catalog.instrument, catalog.count_walk)
         self.request = Request(catalog, self.registry, self._level)
+        self.senders = Senders()
         self.refusal: int = COMMAND_REJECTED
         """The event kind for a refusal of the current command. Only commands about one order have several kinds."""
         self.rechecks_auctions = False

@@ -1,9 +1,10 @@
 # Compiled with mypyc.
-"""The messages of a client: `[[id, wait_ms, h'command'], …]` in CBOR."""
+"""The messages of a client: `[[id, wait_ms, h'command'], …]` in CBOR. A stamp is a fourth item."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from struct import Struct
 from typing import Final, final
 
 from mypy_extensions import i64, mypyc_attr
@@ -12,9 +13,11 @@ from raftbook.errors import InvalidCommandError
 from raftbook.formats.binary import MAX_COMMANDS, MAX_WAIT_MS
 from raftbook.vocabulary.cbor import ARRAY, BYTES, NULL, UNSIGNED, CborReader, encode_item, head
 from raftbook.vocabulary.codes import NONE
+from raftbook.vocabulary.stamps import Stamp, checked_stamp
 
 _MAX_BYTES: Final = (64 << 10) - 3
 """Of the requests in one message. Nodes take messages of 64 KiB."""
+_STAMP: Final = Struct(">QIIQ")
 
 
 @final
@@ -22,15 +25,18 @@ _MAX_BYTES: Final = (64 << 10) - 3
 class RawRequest:
     """A request whose command is not checked yet. If the client has sent no `wait_ms`, it has the value NONE."""
 
-    __slots__ = ("command", "request_id", "wait_ms")
+    __slots__ = ("command", "request_id", "stamp", "wait_ms")
 
     def __init__(self, request_id: i64, wait_ms: i64, command: bytes) -> None:
         self.request_id = request_id
         self.wait_ms = wait_ms
         self.command = command
+        self.stamp: Stamp | None = None
 
 
-def encode_request(request_id: int, wait_ms: int | None, command: bytes) -> bytes:
+def encode_request(request_id: int, wait_ms: int | None, command: bytes, stamp: Stamp | None = None) -> bytes:
+    if stamp is not None:
+        return encode_item((request_id, wait_ms, command, _STAMP.pack(*stamp)))
     return encode_item((request_id, wait_ms, command))
 
 
@@ -74,8 +80,9 @@ def read_requests(message: bytes) -> list[RawRequest]:
 
 
 def _read_request(reader: CborReader) -> RawRequest:
-    if reader.head(ARRAY) != 3:
-        raise ValueError("it does not have three items")
+    count = reader.head(ARRAY)
+    if count not in (3, 4):
+        raise ValueError("it does not have three items, or four with a stamp")
     request_id = reader.head(UNSIGNED)
     wait_ms: i64 = NONE
     if reader.raw[reader.at] == NULL:
@@ -84,7 +91,13 @@ def _read_request(reader: CborReader) -> RawRequest:
         wait_ms = reader.head(UNSIGNED)
     if wait_ms > MAX_WAIT_MS:
         raise ValueError(f"wait_ms is above {MAX_WAIT_MS}")
-    return RawRequest(request_id, wait_ms, reader.take(reader.head(BYTES)))
+    request = RawRequest(request_id, wait_ms, reader.take(reader.head(BYTES)))
+    if count == 4:
+        stamp = reader.take(reader.head(BYTES))
+        if len(stamp) != _STAMP.size:
+            raise ValueError(f"its stamp does not have {_STAMP.size} bytes")
+        request.stamp = checked_stamp(*_STAMP.unpack(stamp))
+    return request
 
 
 def _not_a_message(fault: str) -> InvalidCommandError:

@@ -51,6 +51,7 @@ from raftbook.vocabulary.records import (
 )
 from raftbook.vocabulary.records import Instrument as Instrument_
 from raftbook.vocabulary.records import Schedule as Schedule_
+from raftbook.vocabulary.stamp_bytes import PASSED, TOO_EARLY, TOO_LATE
 from raftbook.vocabulary.types import NEWEST_LEVEL, EventKind, Number, Reason, SelfTradePrevention, Side, TradingStatus
 
 DecimalText = Annotated[str, Meta(pattern=r"^(?:0|[1-9][0-9]*)(?:\.[0-9]+)?$", examples=["100.25"])]
@@ -58,7 +59,10 @@ SignedDecimalText = Annotated[str, Meta(pattern=r"^-?(?:0|[1-9][0-9]*)(?:\.[0-9]
 Digest = Annotated[str, Meta(pattern=r"^[0-9a-f]{64}$")]
 Origin = Annotated[str, Meta(pattern=r"^[A-Za-z0-9._:\-]{1,64}$", examples=["n1.3"])]
 ReasonWord = Annotated[str, Meta(extra_json_schema={"enum": [reason.value for reason in Reason]})]
-ReportReasonWord = Annotated[str, Meta(extra_json_schema={"enum": [*(reason.value for reason in Reason), "forbidden"]})]
+ReportReasonWord = Annotated[
+    str,
+    Meta(extra_json_schema={"enum": [*(reason.value for reason in Reason), "forbidden", TOO_EARLY, TOO_LATE, PASSED]}),
+]
 SideWord = Annotated[str, schema(Word(Side))]
 StatusWord = Annotated[str, schema(Word(TradingStatus))]
 Level = Annotated[
@@ -320,9 +324,10 @@ class Report(Struct, kw_only=True, forbid_unknown_fields=True):
     The report of a `new_list` that was executed has `orders` in place of `order`. Every other report has `order`.
     A `warning` says why the command may not be what was meant, for example since nobody has used its account.
     With `omitted`, the command had more than 50,000 events. The report has the first of them, and those that close it.
+    Only a copy of a stamped command can be `skipped`: it did nothing, and does not tell what became of the command.
     """
 
-    status: Literal["accepted", "rejected", "pending"]
+    status: Literal["accepted", "rejected", "pending", "skipped"]
     origin: Origin | None
     origin_sequence: OrderId | None
     log_index: Index | None

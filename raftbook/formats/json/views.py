@@ -168,6 +168,12 @@ def report_to_json(
     return _decode(report_bytes(origin, origin_sequence, execution, instruments))
 
 
+def skipped_report(origin: str, origin_sequence: int, log_index: int, reason: str) -> Json:
+    """The report of a copy of a stamped command that did nothing."""
+    place = {"origin": origin, "origin_sequence": origin_sequence, "log_index": log_index}
+    return {"status": "skipped", **place, "order": None, "events": [], "reason": reason}
+
+
 def omitted_to_json(execution: Execution) -> Json:
     """For a report that lacks events: the paths at which the history has the trades and ended orders of its entry."""
     time: int = execution.timestamp

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from types import MappingProxyType
-from typing import Final
+from typing import Final, cast
 
 from msgspec.structs import replace
 from prometheus_client.core import Metric
@@ -64,7 +64,7 @@ class MemoryService:
     different_settings: Mapping[str, Mapping[str, str]] = MappingProxyType({})
     next_vote = ""
     stale_since = tls = None
-    draining = storage_full = awaits_handover = False
+    draining = storage_full = awaits_handover = takes_stamps = False
     has_joined = ready = reaches_majority = True
 
     def __init__(self, config: Config, now_ns: int, log: Sequence[bytes] = ()) -> None:
@@ -173,13 +173,26 @@ class MemoryService:
     async def wait_for_batch_of(self, _client: str, /, *, timeout_s: float) -> None:
         """Each batch is executed at once."""
 
-    async def submit(self, commands: Sequence[Command], *, wait_s: float, batch_of: str | None = None) -> list[Report]:  # noqa: ARG002
+    async def submit(
+        self,
+        commands: Sequence[Submission],
+        *,
+        wait_s: float,  # noqa: ARG002
+        batch_of: str | None = None,  # noqa: ARG002
+        stamps: Sequence[bytes] = (),
+    ) -> list[Report]:
         reports: list[Report] = []
-        self.enter(commands, reports.extend)
+        self.enter(commands, reports.extend, stamps)
         return reports
 
-    def enter(self, commands: Sequence[Submission], on_reports: Callable[[Sequence[Report]], None]) -> int:
-        decoded = [command.decoded() if isinstance(command, EncodedOrder) else command for command in commands]
+    def enter(
+        self,
+        commands: Sequence[Submission],
+        on_reports: Callable[[Sequence[Report]], None],
+        stamps: Sequence[bytes] = (),
+    ) -> int:
+        assert not stamps, "the desk refuses stamps"
+        decoded = [one.decoded() if isinstance(one, EncodedOrder) else cast("Command", one) for one in commands]
         for command in decoded:
             self.check_level(command)
         first_sequence = self._last_sequence(self.origin) + 1

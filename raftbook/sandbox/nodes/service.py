@@ -61,19 +61,31 @@ class SandboxSubmissions(Submissions):
             for deposit in deposits_for(account, exchange.assets, self._values)
         ]
 
-    async def submit(self, commands: Sequence[Command], *, wait_s: float, batch_of: str | None = None) -> list[Report]:
+    async def submit(
+        self,
+        commands: Sequence[Submission],
+        *,
+        wait_s: float,
+        batch_of: str | None = None,
+        stamps: Sequence[bytes] = (),
+    ) -> list[Report]:
         self._open_accounts(commands, batch_of)
-        reports = await super().submit(commands, wait_s=wait_s, batch_of=batch_of)
+        reports = await super().submit(commands, wait_s=wait_s, batch_of=batch_of, stamps=stamps)
         self._note_refusals(reports)
         return reports
 
-    def enter(self, commands: Sequence[Submission], on_reports: Callable[[Sequence[Report]], None]) -> int:
+    def enter(
+        self,
+        commands: Sequence[Submission],
+        on_reports: Callable[[Sequence[Report]], None],
+        stamps: Sequence[bytes] = (),
+    ) -> int:
         def reported(reports: Sequence[Report]) -> None:
             self._note_refusals(reports)
             on_reports(reports)
 
         self._open_accounts(commands)
-        return super().enter(commands, reported)
+        return super().enter(commands, reported, stamps)
 
     def enter_for_session(self, account: str, steps: Sequence[SessionStep], /) -> int:
         self._open_accounts([step for step, _ in steps])
@@ -98,6 +110,8 @@ class SandboxSubmissions(Submissions):
             if (
                 execution is not None
                 and not execution.accepted
+                and report.skipped is None
+                and (execution.origin, execution.sequence) == (report.origin, report.sequence)  # Not a later copy.
                 and isinstance(event := execution.events[-1], Rejection)
             ):
                 names = (getattr(event.command, name, None) for name in ("account", "symbol", "client_order_id"))

@@ -12,6 +12,7 @@ from raftbook.security.rate_limits import RequestLimit
 from raftbook.vocabulary.commands import OF_TRADERS, AddNode, NewList
 from raftbook.vocabulary.readers.encoded_orders import EncodedOrder, Submission
 from raftbook.vocabulary.records import KeyRecord, NodeRecord
+from raftbook.vocabulary.stamp_bytes import DoorRefusal
 from raftbook.vocabulary.types import ALL_ACCOUNTS, Role
 
 NO_KEY: Final = "this server requires an API key; send `authenticate` first"
@@ -52,6 +53,11 @@ class Caller:
     def name(self) -> str:
         """The id of the caller's key, or its address if it has not signed in."""
         return self.address if self.record is None else self.record.key_id
+
+    @property
+    def key_id(self) -> str:
+        """The id of the caller's key, or the empty string."""
+        return "" if self.record is None else self.record.key_id
 
     # Authentication.
 
@@ -122,6 +128,14 @@ class Caller:
         """Whether the caller may see the orders of all accounts."""
         return not self.lacks_key if self.record is None else ALL_ACCOUNTS in self.record.accounts
 
+    @property
+    def may_submit(self) -> bool:
+        """Whether the caller is an administrator, or may trade for some account."""
+        record = self.record
+        if record is None:
+            return not self.lacks_key
+        return record.role is Role.ADMIN or (record.role is Role.TRADE and len(record.accounts) > 0)
+
     def is_for(self, account: str) -> bool:
         return not self.lacks_key if self.record is None else self.record.is_for(account)
 
@@ -172,7 +186,7 @@ class Caller:
             self.check_role(Role.TRADE)
             self.check_account(command.account)
         else:
-            self.check_role(Role.ADMIN)
+            self.check_role(Role.TRADE if isinstance(command, DoorRefusal) else Role.ADMIN)
 
     def check_certificate(self, _: NodeRecord, /) -> None:
         """Checks that the caller may get a certificate for this node."""

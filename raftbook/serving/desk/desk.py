@@ -21,6 +21,7 @@ from raftbook.serving.desk.disclosure import ReportWriter
 from raftbook.serving.desk.feeds.outlet import Outlet
 from raftbook.serving.desk.keys import Keys
 from raftbook.serving.desk.request import Answer, Request, refused
+from raftbook.serving.desk.stamping import door_refusal
 from raftbook.serving.server.formats.frames import Encoding
 from raftbook.serving.server.formats.slices import Slices
 from raftbook.vocabulary.commands import CancelAll
@@ -163,7 +164,12 @@ class Visit(ABC):
                 if request.caller is None:
                     caller.count_request()
                 if self.TAKES_COMMANDS:
-                    caller.check_command(request.command)
+                    try:
+                        caller.check_command(request.command)
+                    except ProblemError as forbidden:
+                        if request.stamp is None:
+                            raise
+                        request.command = door_refusal(caller, forbidden)
                 caller.count_orders(request.command)
             except RaftbookError as error:
                 others += refused([request], error)

@@ -15,9 +15,10 @@ from msgspec import Raw
 
 from raftbook.formats.json import Json, dumps, event_to_json, report_to_json
 from raftbook.formats.json.report_text import write_report
-from raftbook.formats.json.views import omitted_to_json
+from raftbook.formats.json.views import omitted_to_json, refused_report, skipped_report
 from raftbook.records.feed.accounts import accounts_of, is_public, without_others
 from raftbook.serving.desk.caller import Caller
+from raftbook.serving.desk.stamping import final_problem
 from raftbook.serving.server.formats.slices import Items
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.events import Event
@@ -56,7 +57,7 @@ class ReportWriter:
 
     def write(self, out: BytesWriter, report: Report | Json) -> None:
         """Appends the report to `out` as JSON text."""
-        if not isinstance(report, Report) or report.execution is None:
+        if not isinstance(report, Report) or report.execution is None or report.skipped is not None:
             out.write(dumps(self.json(report)))
             return
         write_report(out, self.shown(report.execution), self.instruments)
@@ -67,11 +68,16 @@ class ReportWriter:
     def json(self, report: Report | Json) -> Json:
         if not isinstance(report, Report):
             return report
-        execution = None if report.execution is None else self.shown(report.execution)
-        return self._json(report, execution)
+        if report.execution is None:
+            return report_to_json(report.origin, report.sequence, None, self.instruments)
+        if report.refusal is not None:
+            return {**refused_report(final_problem(report.refusal)), "field": report.refusal.field}
+        if report.skipped is not None:
+            return skipped_report(report.origin, report.sequence, report.execution.log_index, report.skipped)
+        return self._json(report, self.shown(report.execution))
 
-    def _json(self, report: Report, execution: Execution | None) -> Json:
-        json = report_to_json(report.origin, report.sequence, execution, self.instruments)
+    def _json(self, report: Report, execution: Execution) -> Json:
+        json = report_to_json(execution.origin, execution.sequence, execution, self.instruments)
         if report.whole is not None:
             json["omitted"] = omitted_to_json(report.whole)
         return json
@@ -97,6 +103,13 @@ class ReportWriter:
 
     def _event_json(self, event: Event) -> Json:
         return event_to_json(without_others(event, self._caller.is_for), self.instruments)
+
+
+def may_read(report: Report, caller: Caller) -> bool:
+    """Whether the caller may fetch a report. One that is pending or skipped tells nothing about its command."""
+    if report.refusal is not None:
+        return caller.sees_all or report.refusal.key_id == caller.key_id
+    return report.execution is None or report.skipped is not None or is_own(report.execution, caller)
 
 
 def is_own(execution: Execution, caller: Caller) -> bool:

@@ -36,11 +36,14 @@ from raftbook.serving.desk.reception import Reception, RequestReception, check_n
 from raftbook.serving.desk.report_warnings import ReportWarnings
 from raftbook.serving.desk.request import Request, random_client_order_id
 from raftbook.serving.desk.service import Service
+from raftbook.serving.desk.stamping import Stamping
 from raftbook.serving.desk.trade_terms import with_trade_terms
 from raftbook.time_zones import with_offsets
 from raftbook.vocabulary.commands import CancelAll, Command, CorrectTrade, SessionControl, SessionStep, SetSchedule
 from raftbook.vocabulary.events import SessionRejection
 from raftbook.vocabulary.execution import Report
+from raftbook.vocabulary.readers.encoded_orders import Submission
+from raftbook.vocabulary.stamps import Stamp
 from raftbook.vocabulary.types import NEWEST_LEVEL, TAPE_LEVEL, Reason, Role, SessionAction
 
 _PAUSES_S: Final = (0.0, 0.1, 0.3, 1.0, 3.0)
@@ -57,7 +60,8 @@ class NodeDesk(Desk):
         rules = Rules(config.address_requests_per_s, config.key_requests_per_s, current, service.clock)
         super().__init__(config.limits, rules, keys, service.jobs)
         self._service = service
-        self._reception = RequestReception(service, Caller(rules, ""))
+        self.stamping = Stamping(service)
+        self._reception = RequestReception(service, self.stamping, Caller(rules, ""))
         self.clock = service.clock
         self.origin = service.origin
         self.listen_to_entries = service.listen_to_feed
@@ -173,10 +177,15 @@ class NodeDesk(Desk):
         return allowed, errors
 
     def submit(
-        self, caller: Caller, commands: Sequence[Command], wait_s: float, when_joined: Callable[[], None] = lambda: None
+        self,
+        caller: Caller,
+        commands: Sequence[Submission],
+        wait_s: float,
+        when_joined: Callable[[], None] = lambda: None,
+        stamp: Stamp | None = None,
     ) -> Coroutine[None, None, Sequence[Report]]:
         """See `RequestReception.submit`."""
-        return self._reception.submit(caller, commands, wait_s, when_joined)
+        return self._reception.submit(caller, commands, wait_s, when_joined, stamp)
 
     def writer(self, caller: Caller) -> ReportWriter:
         exchange = self._service.state.exchange
@@ -214,7 +223,7 @@ class NodeVisit(Visit):
         super().__init__(desk, caller, client)
         self._desk = desk
         self._service = service
-        self._reception = Reception(service, caller, client.answer)
+        self._reception = Reception(service, desk.stamping, caller, client.answer)
         self._subscriptions: dict[Place, Subscription] = {}
 
     # Commands.

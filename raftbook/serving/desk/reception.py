@@ -24,10 +24,13 @@ from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.feeds.alarm import Alarm
 from raftbook.serving.desk.request import SUBMISSION_WAIT_S, Answer, Request, refused
 from raftbook.serving.desk.service import Service
+from raftbook.serving.desk.stamping import Stamping, door_refusal
 from raftbook.serving.desk.trade_terms import with_trade_terms
 from raftbook.serving.server.formats.problems import draining_problem
-from raftbook.vocabulary.commands import Command, CorrectTrade
+from raftbook.vocabulary.commands import CorrectTrade
 from raftbook.vocabulary.execution import Report
+from raftbook.vocabulary.readers.encoded_orders import Submission
+from raftbook.vocabulary.stamps import Stamp
 
 PART: Final = 1_000
 """The number of commands of one request that are entered at a time. A longer batch counts as large."""
@@ -78,7 +81,13 @@ async def _batch_of(service: Service, caller: Caller, *, is_rest: bool) -> str |
 
 
 async def _submit_together(
-    service: Service, caller: Caller, commands: Sequence[Command], wait_s: float, when_joined: Callable[[], None]
+    service: Service,
+    stamping: Stamping,
+    caller: Caller,
+    commands: Sequence[Submission],
+    wait_s: float,
+    when_joined: Callable[[], None],
+    stamp: Stamp | None,
 ) -> Sequence[Report]:
     """Submits the commands of one request, and returns their reports.
 
@@ -89,6 +98,7 @@ async def _submit_together(
     check_not_draining(service)
     is_whole = wait_s == 0 and len(commands) > PART  # Batches have one origin, which keeps them in order.
     until = await _wait_for_turn(service, caller, wait_s, follows_batches=not is_whole)
+    stamps = [] if stamp is None else stamping.logged_batch(caller, stamp, len(commands))
     when_joined()
     clock = asyncio.get_running_loop().time
     reports: list[Report] = []
@@ -96,9 +106,10 @@ async def _submit_together(
         left_s = max(0.0, until - clock())
         size = PART if left_s and not service.draining else len(commands)
         part = commands[len(reports) : len(reports) + size]
+        of_part = stamps[len(reports) : len(reports) + size]
         try:
             batch_of = await _batch_of(service, caller, is_rest=bool(reports)) if len(part) > PART else None
-            reports += await service.submissions.submit(part, wait_s=left_s, batch_of=batch_of)
+            reports += await service.submissions.submit(part, wait_s=left_s, batch_of=batch_of, stamps=of_part)
         except RaftbookError as error:
             # NotHeldError means that this part was taken too, but a snapshot has replaced its reports.
             if not reports or isinstance(error, NotHeldError):
@@ -135,7 +146,8 @@ class Reception:
     together.
     """
 
-    def __init__(self, service: Service, caller: Caller, answer: Answer) -> None:
+    def __init__(self, service: Service, stamping: Stamping, caller: Caller, answer: Answer) -> None:
+        self._stamping = stamping
         self._service = service
         self._caller = caller
         self._answer = answer
@@ -205,12 +217,20 @@ class Reception:
         request = self._without_terms.pop(0)
         try:
             check_not_draining(self._service)
-            request.command = await with_trade_terms(self._service, request.command)
+            request.command = await self._with_terms(request)
         except Exception as error:  # noqa: BLE001 (it is the answer)
             self._arrived.remove(request)
             self._answer(refused([request], error))
         self._holding = None
         self.hand_over()
+
+    async def _with_terms(self, request: Request) -> Submission:
+        try:
+            return await with_trade_terms(self._service, request.command)
+        except RaftbookError as error:
+            if request.stamp is None:
+                raise
+            return door_refusal(request.caller or self._caller, error)
 
     async def _enter_in_turn(self, requests: list[Request], callers: list[Caller]) -> None:
         clock = asyncio.get_running_loop().time
@@ -236,7 +256,8 @@ class Reception:
             for request in requests:
                 if request.caller is not None:
                     request.caller.check_current()
-            entered.first_sequence = self._service.submissions.enter(commands, partial(self._take_reports, entered))
+            on_reports = partial(self._take_reports, entered)
+            entered.first_sequence = self._service.submissions.enter(commands, on_reports, self._stamps(requests))
         except Exception as error:  # noqa: BLE001 (it is the answer)
             if len(requests) > 1 and isinstance(error, RaftbookError):
                 for request in requests:  # Retry one by one: the node may accept some of them.
@@ -247,6 +268,15 @@ class Reception:
         self._entered[entered.first_sequence] = entered
         self._waiting_count += len(requests)
         self._give_up_overdue(entered, entered.since)
+
+    def _stamps(self, requests: list[Request]) -> list[bytes]:
+        if all(request.stamp is None for request in requests):
+            return []
+        now = self._stamping.now()
+        return [
+            b"" if one.stamp is None else self._stamping.logged(one.caller or self._caller, one.stamp, now)
+            for one in requests
+        ]
 
     def _stop_waiting(self, entered: _Entered, sequence: int) -> Request | None:
         """Removes a request so that it can be answered. Returns None if it has been answered before."""
@@ -314,12 +344,16 @@ class Reception:
 
 
 async def awaited(
-    enter: Callable[[Sequence[Request]], None], caller: Caller, command: Command, wait_s: float
+    enter: Callable[[Sequence[Request]], None],
+    caller: Caller,
+    command: Submission,
+    wait_s: float,
+    stamp: Stamp | None = None,
 ) -> Report:
     """Enters one command, and returns its report. `enter` must deliver its answers to `wake`. Raises RaftbookError."""
     caller.has_submitted = True
     answered = asyncio.get_running_loop().create_future()
-    request = Request(command, wait_s, answered)
+    request = Request(command, wait_s, answered, stamp)
     request.caller = caller
     enter([request])
     await answered
@@ -343,16 +377,23 @@ class RequestReception:
     `nobody` is a placeholder without a key for the shared `Reception`. Each request brings its own caller.
     """
 
-    def __init__(self, service: Service, nobody: Caller) -> None:
+    def __init__(self, service: Service, stamping: Stamping, nobody: Caller) -> None:
+        self._stamping = stamping
         self._service = service
-        self._shared = Reception(service, nobody, wake)
+        self._shared = Reception(service, stamping, nobody, wake)
 
     async def submit(
-        self, caller: Caller, commands: Sequence[Command], wait_s: float, when_joined: Callable[[], None]
+        self,
+        caller: Caller,
+        commands: Sequence[Submission],
+        wait_s: float,
+        when_joined: Callable[[], None],
+        stamp: Stamp | None,
     ) -> Sequence[Report]:
         """Enters the commands, and waits up to `wait_s` for their reports. Raises RaftbookError.
 
         `when_joined` is called before the first command is entered, when the node has the state of the cluster.
+        `stamp` is that of the first command.
         """
         for command in commands:
             caller.check_command(command)
@@ -360,6 +401,6 @@ class RequestReception:
         caller.has_submitted = True
         if len(commands) != 1 or _must_wait(self._service, caller):
             self._shared.hand_over()  # Earlier requests go first.
-            return await _submit_together(self._service, caller, commands, wait_s, when_joined)
+            return await _submit_together(self._service, self._stamping, caller, commands, wait_s, when_joined, stamp)
         when_joined()
-        return [await awaited(self._shared.enter, caller, commands[0], wait_s)]
+        return [await awaited(self._shared.enter, caller, commands[0], wait_s, stamp)]

@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import cached_property
 from itertools import chain, islice
 from string import ascii_letters, digits
-from typing import Final
+from typing import Final, cast
 
 from raftbook.basics.near_names import MOST_COMPARED, nearest
 from raftbook.formats.json.asset_units import warning_of_asset, warning_of_fees
@@ -61,7 +61,7 @@ REASONS_WITH_WARNINGS: Final = frozenset(reason.encode() for reason in (*_OF_EMP
 
 def later_warning(reads: Reads, execution: Execution | None) -> str | None:
     """The warning for a report that is read later, when its command is no longer at hand."""
-    if execution is None:
+    if execution is None or execution.event_count == 0:
         return None
     if execution.is_about_list:
         return warning_of_orders(reads.state.exchange, execution)
@@ -155,7 +155,7 @@ class _Spellings:
 class ReportWarnings:
     """The warnings for the commands of one request."""
 
-    def __init__(self, reads: Reads, caller: Caller, commands: Sequence[Command]) -> None:
+    def __init__(self, reads: Reads, caller: Caller, commands: Sequence[Submission]) -> None:
         self._reads = reads
         self._caller = caller
         self._commands = commands
@@ -179,10 +179,12 @@ class ReportWarnings:
         found = {}
         for place, (command, report) in enumerate(zip(self._commands, reports, strict=True)):
             execution, warning = report.execution, None
-            if execution is None:
+            if execution is None or report.skipped is not None:
                 continue
             if execution.accepted:
-                warning = self._of_accepted(command, accounts) if type(command) in _WITH_WARNINGS else None
+                warning = (
+                    self._of_accepted(cast("Command", command), accounts) if type(command) in _WITH_WARNINGS else None
+                )
             elif (name := getattr(command, "account", None)) is not None and accounts.is_unseen(name):
                 refusal = execution.events[-1]
                 if isinstance(refusal, Rejection) and refusal.reason in _OF_EMPTY_ACCOUNTS:

@@ -14,6 +14,7 @@ from raftbook.formats.json import Json
 from raftbook.serving.desk.caller import Caller
 from raftbook.serving.server.formats.problems import unexpected
 from raftbook.vocabulary.execution import Report
+from raftbook.vocabulary.stamps import Stamp
 
 SUBMISSION_WAIT_S: Final = 6.0
 """The default time to wait for a command's report. It is a little longer than a command's default time limit, so that
@@ -30,12 +31,14 @@ class Request:
     `report` or `problem`. If the command is not executed within `wait_s`, the report says `pending`.
     """
 
-    __slots__ = ("caller", "command", "label", "problem", "report", "wait_s")
+    __slots__ = ("caller", "command", "label", "problem", "report", "stamp", "wait_s")
 
-    def __init__(self, command: Any, wait_s: float, label: object) -> None:
+    def __init__(self, command: Any, wait_s: float, label: object, stamp: Stamp | None = None) -> None:
         self.command = command
         self.wait_s = wait_s
         self.label = label
+        self.stamp = stamp
+        """The stamp as the client sent it. With one, `command` may be a DoorRefusal."""
         self.caller: Caller | None = None
         """The caller of a command that came with its own key, and was already counted against the rate limits. None
         means the caller of the visit.

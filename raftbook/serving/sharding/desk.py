@@ -28,7 +28,7 @@ from raftbook.serving.desk.desk import Client, Desk, Place, SubscriptionOptions,
 from raftbook.serving.desk.disclosure import ReportWriter
 from raftbook.serving.desk.keys import Keys
 from raftbook.serving.desk.request import SUBMISSION_WAIT_S, Request, refused
-from raftbook.serving.server.formats.problems import malformed, unexpected
+from raftbook.serving.server.formats.problems import malformed, stamp_refused, unexpected
 from raftbook.serving.sharding.shard_map import VENUE, OrderName, Outcome, Routed, join
 from raftbook.serving.sharding.shards import Shards, problem_from
 from raftbook.vocabulary.commands import CancelAll
@@ -116,6 +116,8 @@ class ShardVisit(Visit):
             self._unsent.popleft()
 
     async def _send(self, request: Request, came_ns: int) -> None:
+        if request.stamp is not None:
+            raise stamp_refused()
         _check_wait(came_ns, VENUE in self._shards.upstreams)
         routed = await self._shards.placed(request.command, self._new_orders)
         log_times = [await self._shards.upstreams[shard].log_time_at(came_ns) for shard in routed.shards]

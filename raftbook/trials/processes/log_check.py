@@ -23,6 +23,7 @@ from raftbook.serving.doors.fix.protocol.reports import messages_of
 from raftbook.state_machine import StateMachine
 from raftbook.trials.processes.ledger import Attempt, DefiniteAnswer, Ledger, Record
 from raftbook.vocabulary import decode_command
+from raftbook.vocabulary.command_bytes import without_stamp
 from raftbook.vocabulary.commands import (
     AddInstrument,
     AddNode,
@@ -75,7 +76,8 @@ def read_log(folder: Path) -> list[LogEntry]:
 def with_commands(entry: LogEntry, executions: Iterable[Execution]) -> Iterator[tuple[Command, Execution]]:
     """The executions of an entry that somebody has submitted, each with its command.
 
-    An executed request of a session stands for the command in it. The other commands of sessions are left out.
+    An executed request of a session stands for the command in it. The other commands of sessions are left out, and so
+    are the stamped commands that the log has skipped.
     """
     decoded = entry.decode()
     if decoded.kind is EntryKind.UNREADABLE:
@@ -83,10 +85,10 @@ def with_commands(entry: LogEntry, executions: Iterable[Execution]) -> Iterator[
     commands = {
         (run.origin, sequence): decode_command(command.command) if isinstance(command, SessionRequest) else command
         for run in decoded.runs
-        for sequence, command in enumerate(run.commands, run.first_sequence)
+        for sequence, command in enumerate(map(without_stamp, run.commands), run.first_sequence)
     }
     for one in executions:
-        found = None if one.origin == NO_ORIGIN else commands[one.origin, one.sequence]
+        found = None if one.origin == NO_ORIGIN or one.event_count == 0 else commands[one.origin, one.sequence]
         if isinstance(found, Command) and (one.accepted or not isinstance(one.events[0], SessionRejection)):
             yield found, one
 

@@ -34,6 +34,7 @@ from raftbook.vocabulary.commands import (
     field_counts,
 )
 from raftbook.vocabulary.fields import Amount, Field, Flag, Text, Whole, Word
+from raftbook.vocabulary.stamp_bytes import DoorRefusal
 from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, TextCheck
 
 ORDER_COMMANDS: Final = (NewOrder, CancelOrder, ReplaceOrder)
@@ -69,7 +70,7 @@ class EncodedOrder:
         return raw if raw[at] != NULL else raw[:at] + default_not_after + raw[at + 1 :]
 
 
-Submission = Command | EncodedOrder
+Submission = Command | EncodedOrder | DoorRefusal
 """What a node takes."""
 
 
@@ -138,7 +139,7 @@ _FORMS: Final = {
 """By their first three bytes. Orders with `spend` or a tail have rules between their fields, and are left out."""
 
 
-def read_submission(raw: bytes) -> Submission:
+def read_submission(raw: bytes) -> Command | EncodedOrder:
     """Like `decode_command`, but the usual orders stay encoded. Never raises. O(size)."""
     try:
         return _read_order(raw, _FORMS[raw[0] << 16 | raw[1] << 8 | raw[2]])

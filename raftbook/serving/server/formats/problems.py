@@ -99,6 +99,11 @@ def draining_problem() -> ProblemError:
     return ProblemError(503, "draining", detail, retry_after_s=1.0)
 
 
+def stamp_refused(cause: str = "this server takes no stamps") -> ProblemError:
+    detail = f"{cause}; nothing was taken. Send the command without a stamp, unless an earlier copy may have been taken"
+    return ProblemError(409, "stamp_refused", detail)
+
+
 def malformed(field: str, detail: str, **members: object) -> NoReturn:
     """Raises the 400 problem that names `field`."""
     raise ProblemError(400, "malformed", f"{field}: {detail}", members={"field": field, **members})

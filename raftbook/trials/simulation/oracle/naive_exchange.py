@@ -67,6 +67,7 @@ from raftbook.trials.simulation.oracle.naive_terms import (
     refuse_without_funds,
 )
 from raftbook.vocabulary import commands, decode_command
+from raftbook.vocabulary.command_bytes import encode_logged, without_stamp
 from raftbook.vocabulary.commands import Command, Entry, LoggedCommand, NewList, NewOrder
 from raftbook.vocabulary.events import (
     AccountEvent,
@@ -84,6 +85,8 @@ from raftbook.vocabulary.events import (
 )
 from raftbook.vocabulary.execution import Execution
 from raftbook.vocabulary.records import AccountRecord, Instrument, UsageRecord
+from raftbook.vocabulary.stamp_bytes import DoorRefusal
+from raftbook.vocabulary.stamps import Stamp, Stamped
 from raftbook.vocabulary.types import (
     CLOSED_ORDERS_KEPT,
     MOST_KEYS,
@@ -108,6 +111,7 @@ class NaiveExchange(FundedRecords):
         self.keys = NaiveKeys(self, most_keys)
         self.nodes = NaiveNodes(self)
         self.sessions = NaiveSessions(self)
+        self._stamps: dict[int, list[Stamp]] = {}  # By sender, those that have used a number.
         self.steps_taken: Counter[StepKind] = Counter()
         self._executed: set[tuple[str, int]] = set()  # Every (origin, sequence) there was.
         self._refusals: list[tuple[NewOrder | NewList, Reason, int]] = []
@@ -208,7 +212,22 @@ class NaiveExchange(FundedRecords):
                 book.told = auction
                 self.tell_of(symbol, AuctionEvent, EventKind.INDICATIVE_CHANGED, *auction)
 
-    def _execute(self, origin: str, sequence: int, command: LoggedCommand) -> Execution:
+    def _uses_number(self, stamp: Stamp) -> bool:
+        used = self._stamps.setdefault(stamp.sender, [])
+        if all(earlier.until < self.time for earlier in used):
+            used.clear()
+        last = used[-1].number if used else 0
+        if self.time > stamp.until or not stamp.after <= last < stamp.number:
+            return False
+        used.append(stamp)
+        return True
+
+    def _execute(self, origin: str, sequence: int, logged: LoggedCommand) -> Execution:
+        if isinstance(logged, Stamped) and self.feature_level < 8:
+            logged = decode_command(encode_logged(logged), self.feature_level)
+        command = without_stamp(logged)
+        if (isinstance(logged, Stamped) and not self._uses_number(logged.stamp)) or isinstance(command, DoorRefusal):
+            return Execution(origin, sequence, self.log_index, self.time, False, None, ())
         if not isinstance(command, commands.SessionCommand):
             order = self._answer(self._of_this_level(command))
         elif self.feature_level < 4:

@@ -26,6 +26,7 @@ from raftbook.trials.simulation.world.invariants import Invariants
 from raftbook.trials.simulation.world.machine import Machine
 from raftbook.trials.simulation.world.network import SimulatedNetwork
 from raftbook.vocabulary import decode_entry
+from raftbook.vocabulary.command_bytes import without_stamp
 from raftbook.vocabulary.commands import RaiseLevel
 from raftbook.vocabulary.execution import EntryResult
 from raftbook.vocabulary.types import NEWEST_LEVEL
@@ -151,7 +152,7 @@ class WatchedReplica:
 
 def _raises_level(entry: bytes) -> bool:
     _, runs = decode_entry(entry) or (0, ())
-    return any(isinstance(command, RaiseLevel) for run in runs for command in run.commands)
+    return any(isinstance(without_stamp(command), RaiseLevel) for run in runs for command in run.commands)
 
 
 def check_level(node: Machine, state: StateMachine) -> None:

@@ -23,6 +23,7 @@ from raftbook.tape.records import encode_books
 from raftbook.trials.simulation.oracle.naive_exchange import NaiveExchange
 from raftbook.trials.simulation.world.settings import ClusterSettings
 from raftbook.vocabulary import decode_command, decode_entry
+from raftbook.vocabulary.command_bytes import without_stamp
 from raftbook.vocabulary.commands import COMMANDS, SESSION_COMMANDS, Entry, LoggedCommand, Run, SessionRequest
 from raftbook.vocabulary.events import LevelEvent, TradeBroken
 from raftbook.vocabulary.execution import EntryResult
@@ -117,7 +118,8 @@ def _executed_part(entry: Entry, result: EntryResult) -> Entry:
     return Entry(entry.timestamp, tuple(runs))
 
 
-def _ops_of(command: LoggedCommand) -> list[str]:
+def _ops_of(logged: LoggedCommand) -> list[str]:
+    command = without_stamp(logged)
     inner = _ops_of(decode_command(command.command)) if isinstance(command, SessionRequest) else []
     return [_OPS.get(type(command), "malformed"), *inner]
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
 
@@ -15,6 +15,7 @@ from raftbook.formats.json.views import refused_report
 from raftbook.serving.desk.disclosure import ReportWriter
 from raftbook.serving.desk.node_desk import NodeDesk
 from raftbook.serving.desk.report_warnings import ReportWarnings
+from raftbook.serving.desk.stamping import with_refusals
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http import problem_codes
 from raftbook.serving.doors.v1.http.endpoint import MANY, Endpoint, EndpointRoute, HttpAnswer
@@ -25,15 +26,18 @@ from raftbook.serving.doors.v1.reading.query import (
     BY_CLIENT_ID,
     BY_ID,
     SIDE,
+    STAMP,
     SUBMIT_PARAMETERS,
     SYMBOL,
     VALID_FOR,
     Parameter,
     Query,
+    read_stamp,
 )
 from raftbook.serving.server.formats.slices import Items
 from raftbook.vocabulary import execution
 from raftbook.vocabulary.commands import COMMANDS, OF_TRADERS
+from raftbook.vocabulary.readers.encoded_orders import Submission
 from raftbook.vocabulary.types import Role
 
 _Route = tuple[str, str, *tuple[Parameter, ...]]
@@ -56,7 +60,11 @@ def _endpoints(command: str, tag: str, description: str, *routes: _Route, exampl
             query=(*query, *SUBMIT_PARAMETERS),
             command=command,
             example=example,
-            problems=(problem_codes.SUBMITTING, problem_codes.ONE_COMMAND if is_one else {}, problem_codes.WITH_BODY),
+            problems=(
+                problem_codes.SUBMITTING,
+                problem_codes.ONE_COMMAND if is_one else problem_codes.STAMPED,
+                problem_codes.WITH_BODY,
+            ),
             role=Role.ADMIN if is_one and COMMANDS[command] not in OF_TRADERS else Role.TRADE,
             is_for_joining=not is_one,  # The client uses only /v1/commands.
             has_log_index=True,
@@ -136,7 +144,7 @@ COMMAND_ENDPOINTS: Final = (
 
         A body that cannot be read is refused as a whole. CBOR cannot be read if it has a tag (such as that of an
         integer beyond 64 bits), or a key that is not text.""",
-        ("POST", "/v1/commands"),
+        ("POST", "/v1/commands", STAMP),
         example=[
             {"op": "new", **_NEW, "quantity": "5"},
             {"op": "cancel", "account": "alice", "client_order_id": "a1"},
@@ -450,9 +458,13 @@ async def _submit(desk: NodeDesk, op: str, request: Request, query: Query) -> Ht
 
 async def _submit_many(desk: NodeDesk, request: Request, query: Query) -> HttpAnswer:
     caller, wait_s = caller_of(request.scope), query.submission_wait_s()
+    stamp = read_stamp(query["stamp"])
+    allowed: Sequence[Submission]
     allowed, errors = await desk.sort_out(caller, await read_array(request, desk.limits, command_reader(desk, caller)))
+    if stamp is not None:
+        allowed, errors = with_refusals(caller, allowed, errors), {}
     warnings = ReportWarnings(desk.reads, caller, allowed)
-    reports = await desk.submit(caller, allowed, wait_s, warnings.look_at_receivers) if allowed else ()
+    reports = await desk.submit(caller, allowed, wait_s, warnings.look_at_receivers, stamp) if allowed else ()
     writer = desk.writer(caller)
     told: list[execution.Report | Json | Callable[[], Json]] = [*reports]
     for place, warning in warnings.of(reports).items():

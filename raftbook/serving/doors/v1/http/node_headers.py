@@ -8,7 +8,7 @@ from urllib.parse import quote
 from starlette.types import ASGIApp, Scope
 
 from raftbook.errors import NotReadyError, ProblemError
-from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER, LOG_TIME_HEADER, NODE_HEADER
+from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER, LOG_TIME_HEADER, NODE_HEADER, STAMPS_HEADER
 from raftbook.serving.server.formats.headers import header_of
 from raftbook.serving.server.formats.problems import STALE_HEADER, problem_of
 from raftbook.serving.server.middleware import AnswerHeaders, Checked
@@ -17,6 +17,7 @@ _NODE: Final = NODE_HEADER.lower().encode()
 _CLUSTER: Final = CLUSTER_HEADER.lower().encode()
 _CLUSTER_ID: Final = CLUSTER_ID_HEADER.lower().encode()
 _LOG_TIME: Final = LOG_TIME_HEADER.lower().encode()
+_STAMPS: Final = STAMPS_HEADER.lower().encode()
 _STALE: Final = STALE_HEADER.lower().encode()
 _IS_FOR_THIS_CLUSTER: Final = "raftbook.is_for_this_cluster"
 """A key in the scope of a request."""
@@ -55,6 +56,8 @@ class Node(Protocol):
     def log_time_now(self) -> int: ...
     @property
     def stale_since(self) -> int | None: ...
+    @property
+    def takes_stamps(self) -> bool: ...
 
 
 def with_node_headers(service: Node, cluster_name: str, app: ASGIApp) -> ASGIApp:
@@ -71,6 +74,8 @@ def with_node_headers(service: Node, cluster_name: str, app: ASGIApp) -> ASGIApp
         headers += (_NODE, service.origin.encode()), (_CLUSTER, cluster.encode())
         if (cluster_id := service.cluster_id) is not None:
             headers.append((_CLUSTER_ID, cluster_id.encode()))
+        if service.takes_stamps:
+            headers.append((_STAMPS, b"1"))
         return headers
 
     def check_cluster(scope: Scope) -> None:

@@ -20,7 +20,7 @@ from raftbook.queries import State
 from raftbook.queries.order_search import Conditions, found_orders, search_size
 from raftbook.queries.orders import latest_client_order_ids, remembered_order, trigger_price_of
 from raftbook.queries.venue import instruments_of
-from raftbook.serving.desk.disclosure import is_own
+from raftbook.serving.desk.disclosure import may_read
 from raftbook.serving.desk.report_warnings import later_warning
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http import problem_codes
@@ -122,7 +122,7 @@ class OrderReadHandlers(Handlers):
         )
         caller = caller_of(request.scope)
         for report in reports:
-            if report.execution is not None and not is_own(report.execution, caller):
+            if not may_read(report, caller):
                 name = f"{report.origin}/{report.sequence}"
                 raise NotHeldError(f"submission {name} does not belong to an account of this key")
         writer = self._desk.writer(caller)

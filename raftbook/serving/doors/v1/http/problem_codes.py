@@ -76,6 +76,7 @@ SUBMITTING: Final[Codes] = {
     507: ("storage_full",),
 }
 ONE_COMMAND: Final[Codes] = {409: REFUSALS, 503: ("outcome_unknown",)}
+STAMPED: Final[Codes] = {409: ("stamp_refused",)}
 WITH_BODY: Final[Codes] = {413: ("body_too_large",), 415: ("unsupported_media_type",)}
 UNKNOWN_SYMBOL: Final[Codes] = {404: ("unknown_symbol",)}
 UNKNOWN_ASSET: Final[Codes] = {404: ("unknown_asset",)}

@@ -17,6 +17,7 @@ from raftbook.serving.desk.node_desk import NodeDesk
 from raftbook.serving.desk.request import SUBMISSION_WAIT_S
 from raftbook.serving.server.formats.problems import malformed
 from raftbook.vocabulary.fields import alternatives, pattern_of
+from raftbook.vocabulary.stamps import STAMP_FORM, STAMP_PATTERN, Stamp, parse_stamp
 from raftbook.vocabulary.types import (
     CLIENT_ORDER_ID_PATTERN,
     IDENTIFIER_PATTERN,
@@ -139,6 +140,23 @@ VALID_FOR: Final = Parameter(
     {"type": "number", "exclusiveMinimum": 0, "maximum": MAX_VALID_FOR_S},
     "How many seconds the command may wait for execution, counted from when the node receives it.",
 )
+
+STAMP: Final = Parameter(
+    "stamp",
+    {"type": "string", "pattern": pattern_of(STAMP_PATTERN.pattern)},
+    "The stamp of the first command, as `SENDER.NUMBER.AFTER.UNTIL`. The others get the next numbers. A stamped "
+    "command can be sent again to any node: it runs once, and each copy gets the first report.",
+    expectation=STAMP_FORM,
+)
+
+
+def read_stamp(value: object) -> Stamp | None:
+    """Reads the stamp of a query or a frame, if it has one. Raises a 400 problem."""
+    try:
+        return None if value is None else parse_stamp(value)
+    except ValueError:
+        malformed("stamp", f"{_shown(value)} is not valid; expected {STAMP_FORM}")
+
 
 READ_PARAMETERS: Final = (
     choice_parameter(

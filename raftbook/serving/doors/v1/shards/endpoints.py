@@ -52,7 +52,7 @@ from raftbook.serving.doors.v1.venue.holdings import HoldingHandlers
 from raftbook.serving.doors.v1.venue.instruments import InstrumentHandlers
 from raftbook.serving.doors.v1.venue.needs import NeedHandlers
 from raftbook.serving.doors.v1.venue.pages import joined_pages
-from raftbook.serving.server.formats.problems import STALE_HEADER, malformed
+from raftbook.serving.server.formats.problems import STALE_HEADER, malformed, stamp_refused
 from raftbook.serving.sharding.shard_map import (
     ASK_A_NODE,
     NAMING_AN_ORDER,
@@ -105,6 +105,8 @@ class ForwardingHandlers:
         return answer_to_unaccepted(report, log_index, wait_s)
 
     async def _commands(self, request: Request, query: Query) -> HttpAnswer:
+        if "stamp" in query:
+            raise stamp_refused()
         wait_s = query.submission_wait_s()
         commands = await read_array(request, self._limits, lambda element: fields_from_json(bytes(element)))
         return answer_with(await self._shards.submit(commands, wait_s), None)

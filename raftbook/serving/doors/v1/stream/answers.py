@@ -13,6 +13,7 @@ from raftbook.serving.desk.desk import Visit
 from raftbook.serving.desk.disclosure import ReportWriter
 from raftbook.serving.desk.feeds.outlet import Outlet
 from raftbook.serving.desk.request import Request
+from raftbook.serving.desk.stamping import final_problem
 from raftbook.serving.server.formats.frames import Encoding, begin_text_frame, end_text_frame
 from raftbook.serving.server.formats.problems import problem_json, unexpected
 from raftbook.vocabulary.commands import CorrectTrade
@@ -57,6 +58,8 @@ def _frame(request: Request, writer: ReportWriter, out: BytesWriter, warning: st
     if report is None:
         assert request.problem is not None, "an answer is a report or a problem"
         return _frame_with(label, "error", problem_json(request.problem))
+    if isinstance(report, Report) and report.refusal is not None:
+        return _frame_with(label, "error", problem_json(final_problem(report.refusal)))
     if warning is not None:
         return _frame_with(label, "report", {**writer.json(report), "warning": warning})
     if not isinstance(label, bytes):

@@ -7,17 +7,19 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, final
 
 from raftbook.errors import InvalidCommandError, RaftbookError
-from raftbook.formats.binary import ERROR, INSTRUMENT, PENDING
+from raftbook.formats.binary import ERROR, INSTRUMENT, PENDING, SKIPPED
 from raftbook.formats.binary.answers import AnswerWriter
 from raftbook.formats.binary.requests import read_requests
 from raftbook.formats.json import command_to_json
 from raftbook.formats.json.decimals import Decimals
 from raftbook.formats.json.views import omitted_to_json
+from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.desk import Visit
 from raftbook.serving.desk.disclosure import ReportWriter
 from raftbook.serving.desk.feeds.outlet import Outlet
 from raftbook.serving.desk.report_warnings import REASONS_WITH_WARNINGS
 from raftbook.serving.desk.request import SUBMISSION_WAIT_S, Request
+from raftbook.serving.desk.stamping import door_refusal, final_problem
 from raftbook.serving.server.formats.frames import binary_frame
 from raftbook.serving.server.formats.problems import problem_json, unexpected
 from raftbook.vocabulary.codes import NONE
@@ -53,7 +55,7 @@ class BinaryOrderEntry:
     def take(self, message: bytes, visit: Visit) -> bool:
         """Enters the valid commands of the message, and refuses the rest. Returns whether there was a valid one."""
         try:
-            requests, invalid = _read(message, self._decimals)
+            requests, invalid = _read(message, self._decimals, visit.caller)
         except InvalidCommandError as error:
             self._refuse(None, error)
             self._flush()
@@ -74,7 +76,7 @@ class BinaryOrderEntry:
             if isinstance(request.label, int):
                 own.append(request)
                 report = request.report
-                execution = report.execution if isinstance(report, Report) else None
+                execution = report.execution if isinstance(report, Report) and report.skipped is None else None
                 if execution is not None and _may_have_warning(execution):
                     doubtful.append(request)
             else:
@@ -98,6 +100,11 @@ class BinaryOrderEntry:
             self._refuse(request_id, request.problem)
         elif report.execution is None:
             self._answers.other(PENDING, request_id, report.origin, report.sequence)
+        elif report.refusal is not None:
+            self._refuse(request_id, final_problem(report.refusal))
+        elif report.skipped is not None:
+            place = report.origin, report.sequence, report.execution.log_index
+            self._answers.other(SKIPPED, request_id, *place, report.skipped)
         else:
             if listed_count != self._listed_count:
                 self._listed_count = listed_count
@@ -149,16 +156,21 @@ def _may_have_warning(execution: Execution) -> bool:
     return execution.order_at == NONE if reason == _UNKNOWN_ORDER else reason in REASONS_WITH_WARNINGS
 
 
-def _read(message: bytes, decimals: Callable[[], Decimals]) -> tuple[list[Request], list[tuple[object, RaftbookError]]]:
+def _read(
+    message: bytes, decimals: Callable[[], Decimals], caller: Caller
+) -> tuple[list[Request], list[tuple[object, RaftbookError]]]:
     """The valid commands, and the ids of the others with their errors. Raises InvalidCommandError for the whole."""
     requests: list[Request] = []
     invalid: list[tuple[object, RaftbookError]] = []
     for raw in read_requests(message):
         command: Any = read_submission(raw.command)
         fault = None if isinstance(command, EncodedOrder) else _fault_of(command, decimals)
+        if fault is not None and raw.stamp is not None and caller.may_submit:
+            command, fault = door_refusal(caller, fault), None
         if fault is None:
             wait_ms: int = raw.wait_ms
-            requests.append(Request(command, SUBMISSION_WAIT_S if wait_ms == NONE else wait_ms / 1000, raw.request_id))
+            wait_s = SUBMISSION_WAIT_S if wait_ms == NONE else wait_ms / 1000
+            requests.append(Request(command, wait_s, raw.request_id, raw.stamp))
         elif len(invalid) < MAX_INVALID:
             invalid.append((raw.request_id, fault))
         else:

@@ -35,6 +35,7 @@ from raftbook.serving.doors.v1.reading.query import (
     by_name,
     choice_parameter,
     integer_parameter,
+    read_stamp,
     read_values,
     submission_wait_s,
 )
@@ -42,6 +43,7 @@ from raftbook.serving.doors.v1.stream.answers import CborId
 from raftbook.serving.server.formats.frames import Encoding
 from raftbook.serving.server.formats.problems import malformed
 from raftbook.vocabulary.fields import alternatives
+from raftbook.vocabulary.stamps import Stamp
 
 MAX_REQUEST_ID_BYTES: Final = 256
 
@@ -85,7 +87,12 @@ class Frame(NamedTuple):
 
 _ENVELOPE: Final[Any] = msgspec.defstruct(
     "Envelope",
-    [("request_id", msgspec.Raw, NO_REQUEST_ID), ("wait", str | None, None), ("wait_s", float | None, None)],
+    [
+        ("request_id", msgspec.Raw, NO_REQUEST_ID),
+        ("wait", str | None, None),
+        ("wait_s", float | None, None),
+        ("stamp", str | None, None),
+    ],
     bases=(Form,),
     kw_only=True,
 )
@@ -122,9 +129,10 @@ def read_plain_command(data: bytes) -> Request | None:
         wait, wait_s = given[_ID_AT + 1], given[_ID_AT + 2]
         wait_s = _USUAL_WAIT_S if wait is None and wait_s is None else _known_wait_s(wait, wait_s)
         request_id = _id_text(given[_ID_AT])
+        stamp = None if given[_ID_AT + 3] is None else read_stamp(given[_ID_AT + 3])
     except (msgspec.DecodeError, UnicodeError, RecursionError, InvalidCommandError, ProblemError):
         return None
-    return Request(command, wait_s, request_id) if len(request_id) <= MAX_REQUEST_ID_BYTES else None
+    return Request(command, wait_s, request_id, stamp) if len(request_id) <= MAX_REQUEST_ID_BYTES else None
 
 
 def _id_text(request_id: Any) -> bytes:
@@ -164,12 +172,17 @@ def read_frame(data: bytes, encoding: Encoding) -> Frame:
     return Frame(op if isinstance(op, str) else "", fields, request_id, encoding)
 
 
-def read_fields(frame: Frame) -> dict[str, Any]:
-    """The fields of a request that is not a command. Raises a 400 problem, like the functions below."""
-    if frame.op not in _PARAMETERS:
+def check_op(frame: Frame) -> None:
+    """Raises a 400 problem if the operation is unknown."""
+    if frame.op not in _ALL_OPERATIONS:
         near = nearest(frame.op, _ALL_OPERATIONS)
         hint = f"did you mean {' or '.join(near)}?" if near else f"expected {alternatives(_ALL_OPERATIONS)}"
         malformed("op", f"{'unknown operation' if frame.op else 'missing'}; {hint}")
+
+
+def read_fields(frame: Frame) -> dict[str, Any]:
+    """The fields of a request that is not a command. Raises a 400 problem, like the functions below."""
+    check_op(frame)
     return read_values({name: value_of_field(value) for name, value in frame.fields.items()}, _PARAMETERS[frame.op])
 
 
@@ -209,7 +222,13 @@ def shown_request_id(request_id: object) -> object:
     return None if request_id is NO_REQUEST_ID else request_id
 
 
-def command_fields(frame: Frame) -> tuple[dict[str, object], float]:
-    """The fields of the command, and how long to wait for its report."""
+def is_command(frame: Frame) -> bool:
+    """A stamped frame with an unknown `op` counts as a command, since it must use up its number."""
+    return frame.op in OPERATIONS or ("stamp" in frame.fields and frame.op not in _PARAMETERS)
+
+
+def command_fields(frame: Frame) -> tuple[dict[str, object], float, Stamp | None]:
+    """The fields of the command, how long to wait for its report, and its stamp."""
     fields = dict(frame.fields)
-    return fields, _wait_s(value_of_field(fields.pop("wait", None)), value_of_field(fields.pop("wait_s", None)))
+    wait, wait_s, stamp = [value_of_field(fields.pop(name, None)) for name in ("wait", "wait_s", "stamp")]
+    return fields, _wait_s(wait, wait_s), read_stamp(stamp)

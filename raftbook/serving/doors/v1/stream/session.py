@@ -13,12 +13,13 @@ from starlette.routing import Route
 
 from raftbook.errors import InvalidCommandError, ProblemError, RaftbookError
 from raftbook.formats.binary import LEVEL_HEADER, SUBPROTOCOL
-from raftbook.formats.json import OPERATIONS, Json
+from raftbook.formats.json import Json
 from raftbook.formats.json.decimals import Decimals
 from raftbook.serving.desk.caller import NO_KEY, Caller
 from raftbook.serving.desk.desk import NOT_AUTHENTICATED, Client, Desk, SubscriptionOptions
 from raftbook.serving.desk.node_desk import NodeDesk
 from raftbook.serving.desk.request import Request
+from raftbook.serving.desk.stamping import door_refusal
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.session import Session
 from raftbook.serving.doors.v1.reading.proofs import key_in_fields, key_in_headers
@@ -29,7 +30,9 @@ from raftbook.serving.doors.v1.stream.requests import (
     NO_REQUEST_ID,
     Frame,
     channel_in,
+    check_op,
     command_fields,
+    is_command,
     label_of,
     read_fields,
     read_frame,
@@ -128,12 +131,23 @@ class _Session(Session):
                 return
         self._malformed_in_a_row = 0
 
+    def _enter(self, frame: Frame) -> None:
+        visit = self._visit
+        visit.caller.check_has_key()  # An error about a field can tell something about the state.
+        given, wait_s, stamp = command_fields(frame)
+        try:
+            check_op(frame)
+            command = visit.command_of(frame.op, given)
+        except RaftbookError as error:
+            if stamp is None or not visit.TAKES_COMMANDS:
+                raise
+            command = door_refusal(visit.caller, error)
+        visit.enter([Request(command, wait_s, label_of(frame), stamp)])
+
     def _carry_out(self, frame: Frame) -> None:
         visit = self._visit
-        if frame.op in OPERATIONS:
-            visit.caller.check_has_key()  # An error about a field can tell something about the state.
-            given, wait_s = command_fields(frame)
-            visit.enter([Request(visit.command_of(frame.op, given), wait_s, label_of(frame))])
+        if is_command(frame):
+            self._enter(frame)
             return
         fields = read_fields(frame)
         if frame.op not in ("authenticate", "ping"):
@@ -199,7 +213,7 @@ class _Session(Session):
     def _refuse(self, frame: Frame, error: Exception) -> ProblemError:
         """Sends the problem to the client, and returns it."""
         problem = problem_of(error) if isinstance(error, RaftbookError) else unexpected(error)
-        if frame.op in OPERATIONS:
+        if is_command(frame):
             answer = {"request_id": shown_request_id(frame.request_id), "error": problem_json(problem)}
             self._outlet.say(answer, frame.encoding)
         else:

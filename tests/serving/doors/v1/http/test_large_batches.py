@@ -31,10 +31,10 @@ class Market(MemoryNode):
         self.before = lambda: None
         submit = self.submissions.submit
 
-        async def noted(commands, *, wait_s, batch_of=None):
+        async def noted(commands, **options):
             self.before()
             self.sizes.append(len(commands))
-            return await submit(commands, wait_s=wait_s, batch_of=batch_of)
+            return await submit(commands, **options)
 
         self.submissions.submit = noted
 

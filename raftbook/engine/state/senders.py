@@ -1,0 +1,106 @@
+# Compiled with mypyc.
+"""The table of senders. It lets each stamped command run once, in the order of its sender (SEMANTICS.md, "Stamps")."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, final
+
+from librt.strings import BytesWriter, read_i32_le, read_i64_le, write_i32_le, write_i64_le
+from mypy_extensions import i32, i64, mypyc_attr
+
+from raftbook.vocabulary.stamp_bytes import (
+    MINUTE,
+    NAME_BYTES,
+    PASSED,
+    REFUSED,
+    REFUSED_AT_DOOR,
+    STAMP_BYTES,
+    TOO_EARLY,
+    TOO_LATE,
+    minute_of,
+)
+
+if TYPE_CHECKING:
+    from raftbook.vocabulary.execution import ExecutedRun
+
+# The places of the fields in a stamp.
+_SENDER: Final = 1
+_NUMBER: Final = 9
+_AFTER: Final = 13
+_UNTIL: Final = 17
+
+
+@final
+@mypyc_attr(acyclic=True)
+class SenderRow:
+    """The last number that a sender has used, and its highest `until`, in minutes."""
+
+    __slots__ = ("last", "sender", "until")
+
+    def __init__(self, sender: i64, last: i64, until: i64) -> None:
+        self.sender = sender
+        self.last = last
+        self.until = until
+
+
+@final
+class Senders:
+    """Only `rows` is state. A row is never evicted, so the doors limit new senders (serving/desk/stamping.py)."""
+
+    __slots__ = ("_latest", "_minute", "_minute_ends_at", "_skips", "_used", "rows")
+
+    def __init__(self) -> None:
+        self.rows: dict[int, SenderRow] = {}
+        self._latest: SenderRow | None = None
+        self._minute: i64 = 0
+        self._minute_ends_at = 0
+        self._used = BytesWriter()
+        self._skips: dict[int, tuple[str, bytes]] | None = None
+
+    def advance_to(self, time: int) -> None:
+        """Forgets the senders whose `until` has passed. O(rows) once a minute."""
+        if time > self._minute_ends_at:
+            minute = minute_of(time)
+            self._minute, self._minute_ends_at, self._latest = minute, minute * MINUTE, None
+            self.rows = {sender: row for sender, row in self.rows.items() if row.until >= self._minute}
+
+    def admits(self, raw: bytes, begin: i64, end: i64, position: i64) -> bool:
+        """Judges the stamped command at `position` of a run. Returns whether it is to be executed. O(1)."""
+        sender = read_i64_le(raw, begin + _SENDER)
+        number, until = i64(read_i32_le(raw, begin + _NUMBER)), i64(read_i32_le(raw, begin + _UNTIL))
+        row = self._latest
+        if row is None or row.sender != sender:
+            row = self._latest = self.rows.get(sender)
+        last: i64 = 0
+        if row is not None:
+            last = row.last
+        if until < self._minute:
+            return self._skip(position, TOO_LATE, b"")
+        if number <= last:
+            return self._skip(position, PASSED, raw[begin + _SENDER : begin + _SENDER + NAME_BYTES])
+        if i64(read_i32_le(raw, begin + _AFTER)) > last:
+            return self._skip(position, TOO_EARLY, b"")
+        if row is None:
+            self.rows[sender] = SenderRow(sender, number, until)
+        else:
+            row.last, row.until = number, max(row.until, until)
+        used = self._used
+        write_i64_le(used, sender)
+        write_i32_le(used, i32(number))
+        write_i32_le(used, i32(position))
+        if raw[begin + STAMP_BYTES] == REFUSED:
+            return self._skip(position, REFUSED_AT_DOOR, raw[begin + STAMP_BYTES : end])
+        return True
+
+    def _skip(self, position: i64, reason: str, about: bytes) -> bool:
+        if self._skips is None:
+            self._skips = {}
+        self._skips[position] = reason, about
+        return False
+
+    def end_run(self, run: ExecutedRun) -> None:
+        """Notes in the run what was judged since the last call."""
+        run.skips, self._skips = self._skips, None
+        if len(self._used) > 0:
+            run.stamps = self._used.getvalue()
+            self._used.truncate(0)
