@@ -25,8 +25,9 @@ from raftbook.serving.server.formats.long_lists import has_parts, pieces_in_turn
 from raftbook.serving.server.formats.media_types import JSON
 from raftbook.serving.server.formats.problems import problem_of, problem_response, unexpected
 from raftbook.serving.server.formats.slices import pieces_of
-from raftbook.vocabulary.commands import Command
 from raftbook.vocabulary.execution import Report
+from raftbook.vocabulary.readers.encoded_orders import Submission
+from raftbook.vocabulary.stamps import Stamp
 
 Parameters = tuple[tuple[str, str], ...]
 Reply = tuple[int, int | None, Mapping[str, str], bytes]
@@ -40,10 +41,15 @@ class _Desk(NodeDesk):
     """A node holds a single command for a turn of its loop, to enter it with those of others. Here are no others."""
 
     def submit(
-        self, caller: Caller, commands: Sequence[Command], wait_s: float, when_joined: Callable[[], None] = lambda: None
+        self,
+        caller: Caller,
+        commands: Sequence[Submission],
+        wait_s: float,
+        when_joined: Callable[[], None] = lambda: None,
+        stamp: Stamp | None = None,
     ) -> Coroutine[None, None, Sequence[Report]]:
-        if len(commands) > 1 or not wait_s:
-            return super().submit(caller, commands, wait_s, when_joined)
+        if len(commands) > 1 or not wait_s or stamp is not None:
+            return super().submit(caller, commands, wait_s, when_joined, stamp)
         when_joined()
         return self._service.submissions.submit(commands, wait_s=wait_s)  # The caller has no key to check.
 
