@@ -159,6 +159,7 @@ nav:
       - reference/http.md
       - reference/websocket.md
       - reference/binary.md
+      - reference/stamps.md
       - reference/configuration.md
       - reference/python-client.md
       - reference/errors.md

@@ -28,7 +28,7 @@ what the first one wrote. Decoding trusts nothing:
   are fixed here, because the words of a library can change with its next release.
 
 The commands of sessions have the same form. Only `decode_logged` knows them, so a door that decodes the bytes of a
-client cannot let one in.
+client cannot let one in. The same holds for stamps (stamp_bytes.py).
 
 The numbers of types and the order of fields are stored. They never change.
 """

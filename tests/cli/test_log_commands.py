@@ -16,10 +16,14 @@ from cli.commands.log import ENTRY_HEADER, entry_line
 from cli.display.render import event_line
 from raftbook.cluster.offline import Audit, StoredNode, entry_to_json, events_to_json
 from raftbook.formats.json import book_to_json
+from raftbook.trials.processes.log_check import with_commands
+from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import AddAsset, Deposit, RaiseLevel, Tick
+from raftbook.vocabulary.stamps import Stamp, Stamped
 from raftbook.vocabulary.types import Number, Side
 from tests.cli.command_line import PROJECT_ROOT, environment
 from tests.cluster.offline.written_node import ACME, NO_OP, ORIGIN, START_TIME, STEP_NS, WrittenNode, fingerprint, order
+from tests.engine.stamp_flow import REFUSAL
 from tests.support.sample_sessions import ONE_OF_EACH
 
 pytestmark = pytest.mark.system
@@ -74,6 +78,20 @@ def book_at_end(node):
     exchange = node.state.exchange
     bids, asks = exchange.depth("ACME")
     return json.loads(json.dumps(book_to_json("ACME", node.state.index, bids, asks, exchange.instruments["ACME"])))
+
+
+def test_a_log_with_stamps_is_dumped_and_its_skipped_copies_are_not_counted(tmp_path):
+    node = WrittenNode(tmp_path / "n1")
+    first = Stamped(Stamp(7, 1, 0, 6 * 10**18), encode_command(ACME))
+    node.enter(RaiseLevel(8), first, first, Stamped(first.stamp._replace(number=2), REFUSAL))
+    node.close()
+    with StoredNode.open(node.folder) as stored:
+        [(entry, executions)] = stored.replay()
+    _, listed, _, refused = entry_to_json(entry)["commands"]
+    assert (listed["stamp"], listed["command"]["op"]) == (first.stamp.text(), "add_instrument")
+    assert refused["command"] == {"op": "refused", "code": "forbidden", "detail": "not for bob"}
+    assert "2 add_instrument, 1 refused" in entry_line(entry)
+    assert [command for command, _ in with_commands(entry, executions)] == [RaiseLevel(8), ACME]
 
 
 def test_a_log_with_sessions_is_dumped_replayed_and_audited(tmp_path):

@@ -16,6 +16,7 @@ from tests.engine.list_flow import ListFlow, ListMoneyFlow
 from tests.engine.node_flow import NodeFlow
 from tests.engine.script_commands import parse_command
 from tests.engine.session_flow import SessionFlow
+from tests.engine.stamp_flow import StampFlow
 from tests.engine.venue_flow import VenueFlow
 
 if TYPE_CHECKING:
@@ -155,5 +156,17 @@ def upgrade_log() -> Log:
     return writer.log("upgrade")
 
 
+def stamps_log() -> Log:
+    """Stamped commands and their copies."""
+    flow, stamps = ListFlow(Random(1)), StampFlow(Random(1))
+    now = flow.first_moment
+    writer = Writer(flow.closed_orders_kept, now)
+    writer.write(now, flow.instruments())
+    while writer.count < COMMANDS:
+        now += stamps.elapsed(now)
+        writer.write(now, stamps.around(now, flow.commands(now, writer.exchange.orders(), writer.exchange.statuses)))
+    return writer.log("stamps")
+
+
 def drawn_logs() -> list[Log]:
-    return [sessions_log(), venue_log(), work_log(), limits_log(), adjustments_log(), upgrade_log()]
+    return [sessions_log(), venue_log(), work_log(), limits_log(), adjustments_log(), upgrade_log(), stamps_log()]

@@ -25,6 +25,7 @@ PAGES = {
         "docs/python-client.md",
         "docs/reference/websocket.md",
         "docs/reference/binary.md",
+        "docs/reference/stamps.md",
         "docs/order-files.md",
         "docs/check-the-venue.md",
     ): NODES_READY,

@@ -15,12 +15,13 @@ from raftbook.vocabulary.commands import AddInstrument, NewOrder, RaiseLevel
 from raftbook.vocabulary.execution import EntryResult, ExecutedRun, Touched
 from raftbook.vocabulary.types import NEWEST_LEVEL, Number, OrderType, Side, TimeInForce
 from tests.engine.dense_flow import DenseFlow
+from tests.engine.stamp_flow import StampFlow
 
 pytestmark = pytest.mark.quick
 
 FIELDS = {
     EntryResult: "log_index timestamp events event_count orders filled filled_count marks runs touched is_cut tape",
-    ExecutedRun: "origin first_sequence count place",
+    ExecutedRun: "origin first_sequence count place stamps skips",
     Touched: "symbol first_sequence last_sequence instrument phase indication settlement_price changes trades",
 }
 
@@ -48,7 +49,7 @@ def served(feed: Feed):
 
 @pytest.mark.parametrize("events_kept", [1, 40, 1_000_000])
 def test_the_next_feed_serves_the_same_and_goes_on_alike(events_kept):
-    flow = DenseFlow(Random(events_kept))
+    flow, stamps = DenseFlow(Random(events_kept)), StampFlow(Random(events_kept))
     first = second = StateMachine()
     feeds = {first: Feed(first.exchange, 0, events_kept=events_kept)}
     now, submitted, commands = flow.first_moment, 0, [RaiseLevel(NEWEST_LEVEL), *flow.instruments()]
@@ -64,7 +65,10 @@ def test_the_next_feed_serves_the_same_and_goes_on_alike(events_kept):
             assert served(feeds[second]) == served(feeds[first])
         submitted += len(commands)
         now += flow.elapsed(now)
-        commands = flow.commands(now, first.exchange.orders(), first.exchange.statuses) or flow.instruments()
+        commands = (
+            stamps.around(now, flow.commands(now, first.exchange.orders(), first.exchange.statuses))
+            or flow.instruments()
+        )
     assert served(feeds[second]) == served(feeds[first])
 
 

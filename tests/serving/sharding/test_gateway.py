@@ -48,6 +48,11 @@ class TestCommands:
         assert market.services["south"].taken == before["south"] + 1
         assert market.services["south"].state.exchange.order_by_client_id("alice", "b1") is not None
 
+    async def test_a_stamped_batch_is_refused(self, market):
+        stamp = f"7.1.0.{market.services['south'].log_time_now + 10**10}"
+        response = await market.http.post("/v1/commands", json=[{"op": "new", **beta()}], params={"stamp": stamp})
+        assert (response.status_code, response.json()["code"]) == (409, "stamp_refused")
+
     async def test_a_batch_is_split_and_answered_in_its_own_order(self, market):
         batch = [
             command("new", order("a1")),

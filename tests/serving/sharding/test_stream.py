@@ -59,6 +59,13 @@ async def streams():
         yield Streams(services, first_nodes, await opened.enter_async_context(serve(app)), all_listeners)
 
 
+async def test_a_gateway_refuses_stamps_since_its_shards_would_split_their_numbers(streams):
+    stamp = f"7.1.0.{streams.services['north'].log_time_now + 10**10}"
+    async with open_stream(streams.url) as client:
+        assert "Raftbook-Stamps" not in client.connection.response.headers
+        assert (await client.ask("new", **order(), stamp=stamp))["error"]["code"] == "stamp_refused"
+
+
 async def test_orders_in_all_shards_are_canceled_when_the_connection_ends(streams):
     async with open_stream(streams.url) as client:
         assert (await client.ask("subscribe", channel="balances", account="alice"))["code"] == "not_across_shards"

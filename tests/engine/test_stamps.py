@@ -1,0 +1,99 @@
+"""Rule 70: a stamped command runs once, and in the order of its sender."""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+
+from raftbook.engine import Exchange, RaiseLevel, Tick
+from raftbook.vocabulary import RawRun, decode_snapshot, encode_command, encode_entry, encode_snapshot
+from raftbook.vocabulary.command_bytes import decode_logged, encode_logged, without_stamp
+from raftbook.vocabulary.stamp_bytes import MINUTE
+from raftbook.vocabulary.stamps import Stamp, Stamped
+from tests.engine.determinism import ORIGIN, raw_entry
+from tests.engine.list_flow import ListFlow
+from tests.engine.side_by_side import SideBySide
+from tests.engine.stamp_flow import REFUSAL, StampFlow
+
+TICK = encode_command(Tick())
+
+
+def copy(number, after=0, *, sender=7, until=MINUTE, content=TICK) -> Stamped:
+    return Stamped(Stamp(sender, number, after, until), content)
+
+
+def outcomes(exchange, *copies, now=1) -> list[str]:
+    result = exchange.execute(exchange.log_index + 1, raw_entry(now, exchange.watermarks.get(ORIGIN, 0) + 1, copies))
+    exchange.check()
+    return [
+        "ran" if one.accepted else one.events[0].reason.value if one.events else result.runs[0].skips[at][0]
+        for at, one in enumerate(result)
+    ]
+
+
+@pytest.fixture
+def exchange():
+    return Exchange(feature_level=8)
+
+
+def test_each_number_runs_once_and_after_the_one_that_it_names(exchange):
+    assert outcomes(exchange, copy(2, 1), copy(1), copy(1), copy(2, 1)) == ["too_early", "ran", "not_held", "ran"]
+    assert outcomes(exchange, copy(4), copy(3), copy(3, sender=8)) == ["ran", "not_held", "ran"]
+
+
+@pytest.mark.parametrize(
+    ("content", "reason"), [(REFUSAL, "refused"), (b"?", "malformed"), (encode_command(Tick(0)), "submission_expired")]
+)
+def test_a_refusal_uses_up_the_number(exchange, content, reason):
+    refused = copy(1, content=content)
+    assert outcomes(exchange, refused, refused, copy(1), copy(2, 1)) == [reason, "not_held", "not_held", "ran"]
+
+
+def test_a_sender_is_known_exactly_as_long_as_one_of_its_copies_is_in_time(exchange):
+    first = copy(1, until=MINUTE + 1)
+    outcomes(exchange, first, copy(2))
+    assert outcomes(exchange, first, copy(2), now=2 * MINUTE) == ["not_held", "too_late"]
+    assert outcomes(exchange, first, now=2 * MINUTE + 1) == ["too_late"]
+    assert not exchange.senders.rows
+
+
+def test_below_level_8_a_stamped_command_is_malformed():
+    assert outcomes(Exchange(feature_level=7), copy(1), RaiseLevel(8), copy(1)) == ["malformed", "ran", "ran"]
+
+
+@pytest.mark.parametrize("rows", [[[7, 0, 1]], [[7, 1, 0]], [[7, 1, 1]] * 2, [[8, 1, 1], [7, 1, 1]], [[2**63, 1, 1]]])
+def test_a_snapshot_with_impossible_senders_is_refused(exchange, rows):
+    outcomes(exchange, copy(1))
+    *others, senders = exchange.to_snapshot()
+    assert senders == [[7, 1, 1]]
+    with pytest.raises(ValueError, match="snapshot"):
+        Exchange.from_snapshot([*others, rows])
+
+
+def test_no_bytes_in_a_stamp_stop_the_engine_or_its_snapshot(exchange):
+    random = Random(1)
+    contents = (b"", TICK, REFUSAL[:9], encode_logged(copy(1)))
+    raws = [b"\xc6" + random.randbytes(random.randint(18, 21)) + random.choice(contents) for _ in range(2_000)]
+    assert len(exchange.execute(1, encode_entry(1, [RawRun(ORIGIN, 1, raws)]))) == len(raws)
+    assert all(without_stamp(decode_logged(raw)) for raw in raws)
+    assert min(exchange.senders.rows) < 0
+    snapshot = exchange.to_snapshot()
+    assert Exchange.from_snapshot(decode_snapshot(encode_snapshot(snapshot))).to_snapshot() == snapshot
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_the_engine_agrees_with_the_oracle_also_across_snapshots(seed):
+    flow, stamps = ListFlow(Random(seed)), StampFlow(Random(seed))
+    both = SideBySide(flow.closed_orders_kept, through_bytes=seed % 2 == 0)
+    now = flow.first_moment
+    both.apply(now, (RaiseLevel(7), copy(1), RaiseLevel(8), *flow.instruments()))
+    skipped = 0
+    for step in range(100):
+        now += stamps.elapsed(now)
+        commands = stamps.around(now, flow.commands(now, both.live_orders, both.exchange.statuses))
+        skipped += sum(not execution.events for execution in both.apply(now, commands))
+        if step % 10 == 0:
+            both.restore()
+    both.assert_equal_state()
+    assert skipped > 10
