@@ -59,6 +59,7 @@ Each file imports only files that stand below it, but for two types that order.p
     state/closed_orders.py      orders that have ended, and how long they are known
     state/refused_orders.py     refused new orders, so that no copy of one is accepted later
     state/timetable.py          the next step of each instrument, and the contracts that are to be paid
+    state/senders.py            the last number of each sender of stamped commands
     state/expiry.py             which orders end at which moment of log time
     state/order_book.py         sides of price levels: O(1) to add, cancel and find the best
     state/standing_trades.py    the ids and prices of a book's latest trades that were not taken back

@@ -6,6 +6,7 @@
     conversion.py                                      makes commands by the names of their fields
     codes.py                                           the numbers that stand for words
     command_bytes.py, entry_bytes.py                   the log: canonical CBOR with a version
+    stamps.py, stamp_bytes.py                          the numbers with which a client can send a command again
     snapshot_rows.py, snapshot_bytes.py                snapshots
     event_bytes.py                                     events, as the digest chain covers them
     readers/                                           reads single fields where they stand, without making objects

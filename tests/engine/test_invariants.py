@@ -86,6 +86,10 @@ class TestCheck:
             ("exchange.books['ACME'].kept_until = 1", "no live book waits to be archived"),
             ("exchange.catalog.waiting.append((0, 0, 'ACME'))", "each ended book waits to be archived"),
             ("exchange.watermarks['n1.1'] = 0", "an origin is known from its first"),
+            (
+                "from raftbook.engine.state.senders import SenderRow; exchange.senders.rows[7] = SenderRow(7, 0, 0)",
+                "a sender is known from its first number",
+            ),
             ("exchange.writer.ticked()", "no event is left over"),
             ("book.sequence = 0", "the first event is the instrument's own"),
             ("refused.accounts['alice'].oldest_first.popitem()", "found under its client order id"),

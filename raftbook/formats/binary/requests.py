@@ -82,7 +82,7 @@ def read_requests(message: bytes) -> list[RawRequest]:
 def _read_request(reader: CborReader) -> RawRequest:
     count = reader.head(ARRAY)
     if count not in (3, 4):
-        raise ValueError("it does not have three items, or four with a stamp")
+        raise ValueError("it does not have three or four items")
     request_id = reader.head(UNSIGNED)
     wait_ms: i64 = NONE
     if reader.raw[reader.at] == NULL:

@@ -41,7 +41,7 @@ def order(name):
 async def test_the_requests_of_one_turn_are_entered_together_and_each_gets_its_report(service, submit, monkeypatch):
     sizes, enter = [], service.submissions.enter
     monkeypatch.setattr(
-        service.submissions, "enter", lambda commands, tell: sizes.append(len(commands)) or enter(commands, tell)
+        service.submissions, "enter", lambda commands, *rest: sizes.append(len(commands)) or enter(commands, *rest)
     )
     reports = await asyncio.gather(*[submit(order(name)) for name in "abc"])
     assert ([report.execution.order.client_order_id for report in reports], sizes) == ([*"abc"], [3])

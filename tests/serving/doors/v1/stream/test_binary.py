@@ -179,7 +179,7 @@ GOOD = [0, None, order()]
         (cbor2.dumps({"op": "ping"}), "it is not a CBOR array"),
         (cbor2.dumps([]), "it has 0 elements"),
         (cbor2.dumps([GOOD] * 1001), "it has 1001 elements"),
-        (cbor2.dumps([GOOD, [1, order()]]), "element 2 is not valid (it does not have three items)"),
+        (cbor2.dumps([GOOD, [1, order()]]), "element 2 is not valid (it does not have three or four items)"),
         (cbor2.dumps([GOOD, [1, 60_001, order()]]), "element 2 is not valid (wait_ms is above 60000)"),
         (cbor2.dumps([GOOD, [2**63, None, order()]]), "element 2 is not valid"),
         (cbor2.dumps([GOOD])[:-1], "element 1 is not valid (it is cut short)"),

@@ -22,7 +22,7 @@ def carefully(data: bytes):
     """What the long way makes of it; the error in words where it is none."""
     try:
         frame = read_frame(data, Encoding.JSON)
-        fields, wait_s = command_fields(frame)
+        fields, wait_s, _ = command_fields(frame)
         command = command_from_fields(frame.op, fields, generate_client_order_id=random_client_order_id)
         return Request(command, wait_s, label_of(frame))
     except (InvalidCommandError, ProblemError) as error:
