@@ -18,8 +18,10 @@ WITH_LEVEL_5: Final = "bd89c4095b8bab8e750e7e109fbbcf219d13ab63"
 """Release 0.4.0, which calls itself 0.3.0. It spreads a cascade of stops over several entries."""
 WITH_LEVEL_6: Final = "f5830802c2bb4f42dfa1500bfa8f5e617f241ae4"
 """Release 0.5.0. It keeps the whole book of every instrument that has ended."""
-LAST_RELEASE: Final = "3f1162947abab3e8e41e00451d3f3e1b77388f28"
-"""Release 0.6.0. The chaos compares our client with its client, so update this after each release."""
+WITH_LEVEL_7: Final = "3f1162947abab3e8e41e00451d3f3e1b77388f28"
+"""Release 0.6.0, the last one without stamps."""
+LAST_RELEASE: Final = WITH_LEVEL_7
+"""The chaos compares our client with its client, so update this after each release."""
 
 
 class EarlierRelease(NamedTuple):
