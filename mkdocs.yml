@@ -137,6 +137,7 @@ nav:
       - sandbox.md
       - in-memory.md
       - python-client.md
+      - retries.md
       - linked-orders.md
       - history.md
       - fix.md

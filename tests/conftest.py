@@ -155,3 +155,9 @@ def order_flow_data() -> Path:
     if not (folder / "AMZN_flow_5.csv.gz").is_file():
         pytest.fail(f"{folder} lacks AMZN_flow_5.csv.gz: put it there, or name its folder in RAFTBOOK_TEST_DATA")
     return folder
+
+
+@pytest.fixture
+def without_stamps(monkeypatch):
+    """The nodes of this process take no stamps, as below feature level 8."""
+    monkeypatch.setattr("raftbook.cluster.node.service.NodeService.takes_stamps", False)

@@ -180,7 +180,7 @@ async def _report(client: RaftbookClient, command: Json, wait_s: float) -> Json:
     """The report of `command`. It is pending if `wait_s` was too short."""
     import asyncio
 
-    from raftbook.client.transport.http import GIVE_UP, is_cancellation
+    from raftbook.client.transport.failures import GIVE_UP, is_cancellation
 
     try:
         if wait_s == 0:
@@ -204,7 +204,7 @@ async def _report(client: RaftbookClient, command: Json, wait_s: float) -> Json:
 
 def _submit_again(command: Json) -> str:
     """What to do if the outcome is unknown. Names the id of the command, since the user may not have chosen it."""
-    from raftbook.client.submitting import may_be_repeated
+    from raftbook.client.outgoing import may_be_repeated
 
     if command["op"] == "add_question":
         return "run the same command again; it is refused if the question was added"

@@ -46,6 +46,8 @@ RANGES_NAMED: Final = 20
 """How many ranges of repeated lines are named."""
 MEMORY_BYTES: Final = 1 << 24
 """Up to this size, the commands of a file wait in memory until they are sent; above it, in a temporary file."""
+ROW_VALID_FOR_S: Final = 60
+"""The default time limit of a regular file's rows, which outlasts a short outage. A pipe may carry live quotes."""
 _DONE_ONCE: Final = ("correct_trade", "correct_payment", "pay_dividend")
 
 
@@ -65,7 +67,7 @@ def submit_file(
     """
     lost_answers = LostAnswers(default_path())
     with commands_of(file, NodeDecimals(access), lost_answers, batch, from_line, sheet, columns) as (commands, count):
-        bulk = BulkSubmission(commands, _writer(output), lost_answers)
+        bulk = BulkSubmission(commands, _writer(output), lost_answers, is_pipe=count is None)
         try:
             with progress_bar("submitting", count) as advance:
                 talk(access, lambda client: bulk.run(client, advance))
@@ -139,7 +141,12 @@ class BulkSubmission:
     """
 
     def __init__(
-        self, commands: AsyncIterator[FileCommand | Json], write: Callable[[Json], None], lost_answers: LostAnswers
+        self,
+        commands: AsyncIterator[FileCommand | Json],
+        write: Callable[[Json], None],
+        lost_answers: LostAnswers,
+        *,
+        is_pipe: bool,
     ) -> None:
         self.counts: Counter[str] = Counter()
         """Reports by status."""
@@ -152,6 +159,11 @@ class BulkSubmission:
         """Whether one of them has an id made from the file. Another --batch would change that id."""
         self._unknown_symbols: dict[str, str | None] = {}
         """Symbol -> a sentence that explains it, if there is one."""
+        self._refused_again = 0
+        """New orders that got the remembered refusal of an earlier try."""
+        self._own_copies = 0
+        """Duplicates that this run may have entered itself."""
+        self._is_pipe = is_pipe
         self._commands = commands
         self._write = write
         self._lost_answers = lost_answers
@@ -204,6 +216,13 @@ class BulkSubmission:
             if not self._has_entered:
                 remedy = "add --batch NAME with a new name" if self._batch_helps else "give them new client order ids"
                 summary += f"; to enter them again on purpose, {remedy}"
+        if self._own_copies:
+            summary += f"; {self._own_copies:,} had to be sent again, and count once; their reports lack trades"
+        if self._refused_again:
+            summary += (
+                f"; {self._refused_again:,} got the refusal of an earlier try, which holds until the time limit of "
+                f"the latest try (by default {ROW_VALID_FOR_S} s for a file); wait that long, or give them new ids"
+            )
         return "; ".join([summary, *filter(None, self._unknown_symbols.values())])
 
     def warning_of_repeats(self) -> str:
@@ -228,13 +247,17 @@ class BulkSubmission:
 
     def broken_off(self, sent: int) -> OutcomeUnknownError:
         """Notes the first `sent` unanswered commands as lost. Returns the error that says how to continue."""
-        from raftbook.client.submitting import may_be_repeated
+        from raftbook.client.outgoing import LIFETIME_S, may_be_repeated
 
         lost = self.under_way[:sent]
         for command in lost:
             if command.order_key is not None:
                 self._lost_answers.lose(command.order_key, command.client_id)
         sentence = f"{len(lost):,} command{'s were' if len(lost) != 1 else ' was'} sent and not answered"
+        sentence += f"; up to line {lost[-1].line}, commands can still run"
+        if any(map(_has_time_limit, lost)):
+            sentence += " until their own time limits, or else"
+        sentence += f" for up to {LIFETIME_S if self._is_pipe else ROW_VALID_FOR_S:g} s"
         doubtful = [command for command in lost if not may_be_repeated(command.document)]
         if doubtful and all(command.document["op"] in _DONE_ONCE for command in doubtful):
             sentence += "; a correction or dividend that is sent again happens only once; see `raftbook correct list`"
@@ -242,7 +265,7 @@ class BulkSubmission:
             first = doubtful[0]
             sentence += (
                 f"; {len(doubtful):,} of them could be executed twice if sent again, the first on line {first.line} "
-                f"({first.document['op']}), so check `raftbook orders` first"
+                f"({first.document['op']}), so wait that long, and check `raftbook orders` first"
             )
         sentence += f"; when `raftbook cluster status` shows a leader, {self.how_to_go_on}"
         if not doubtful:
@@ -255,7 +278,8 @@ class BulkSubmission:
             self._unanswered.append(command)
             if isinstance(command, FileCommand):
                 self._line = command.line
-                yield command.document
+                keeps_limit = self._is_pipe or _has_time_limit(command)
+                yield command.document if keeps_limit else {**command.document, "valid_for_s": ROW_VALID_FOR_S}
             else:
                 self._line = command["line"]
                 if len(self._unanswered) == 1:
@@ -268,7 +292,12 @@ class BulkSubmission:
             self._answer(entry)
 
     def _note(self, command: FileCommand, report: Json) -> None:
-        if is_repeat(command, report):
+        if "warning" in report and _may_be_own_copy(report):
+            self._own_copies += 1
+            self._has_entered = True
+        elif report["status"] == "rejected" and is_repeat(command, report):
+            self._refused_again += 1
+        elif is_repeat(command, report):
             self._repeated += 1
             self._batch_helps |= command.client_id.startswith(MADE_ID_PREFIX)
             follows = self._repeated_lines and self._repeated_lines[-1].stop >= command.line
@@ -286,6 +315,16 @@ class BulkSubmission:
     def _answer(self, report: Json) -> None:
         self.counts[report["status"]] += 1
         self._write(report)
+
+
+def _may_be_own_copy(report: Json) -> bool:
+    from raftbook.client.pipelining import MAY_BE_OWN_COPY
+
+    return bool(report["warning"] == MAY_BE_OWN_COPY)
+
+
+def _has_time_limit(command: FileCommand) -> bool:
+    return any(command.document.get(name) is not None for name in ("valid_for_s", "not_after"))
 
 
 def is_repeat(command: FileCommand, report: Json) -> bool:

@@ -14,7 +14,11 @@ types of documents.py. A report with `status` "rejected" is a normal answer. An 
     paging.py           reads lists up to a limit, or to their end
     arguments.py        commands and arguments as users give them
     plain_values.py     PURE: the numbers, times and data frames of numpy and pandas
-    submitting.py       submits commands to one node after another, until each has a definite answer
+    outgoing.py         PURE: a command on its way, with its time limit and its stamp
+    sender.py           PURE: decides which commands are sent again, and to which node (SENDING.md)
+    batch_sender.py     PURE: a sender that plans HTTP requests
+    submitting.py       sends batches of commands over HTTP
+    pending.py          keeps the order between the calls of a client
     pipelining.py       submits any number of commands in order, without waiting for each answer
     session.py          order entry over a WebSocket
     order_lines.py      sends commands over a WebSocket, for sessions and single orders

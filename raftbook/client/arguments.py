@@ -18,6 +18,7 @@ from raftbook.formats.json.forms import FORMS
 from raftbook.formats.json.typed.iso_times import parse_bound
 from raftbook.formats.json.typed.spellings import field_named
 from raftbook.vocabulary.commands import Command
+from raftbook.vocabulary.stamps import Stamp
 
 CommandLike: TypeAlias = "Command | Mapping[str, object]"
 """A command as a mapping of its JSON fields, or as a value of `raftbook.vocabulary.commands`."""
@@ -48,12 +49,22 @@ _EXAMPLES: Final = {
 }
 
 
+class Forwarded(dict[str, object]):
+    """A command that an instance or a gateway passes on. It keeps its caller's stamp, and gets no other."""
+
+    def __init__(self, fields: Mapping[str, object], stamp: Stamp | None) -> None:
+        super().__init__(fields)
+        self.stamp = stamp
+
+
 def as_document(command: CommandLike, new_id: Callable[[], str] = random_id) -> Mapping[str, object]:
     """The JSON fields of a command, under raftbook's own names.
 
     A new order or list without an id gets one from `new_id`, so that it can be submitted again safely. Raises TypeError
     if `command` is not a command, and InvalidCommandError for NaN or a time without a zone.
     """
+    if type(command) is Forwarded:
+        return Forwarded(as_document(dict(command), new_id), command.stamp)
     if isinstance(command, (dict, Mapping)):  # The first check is much quicker.
         command = command if isinstance(command, dict) else dict(command)
         command = plain_fields(command)

@@ -33,8 +33,8 @@ from raftbook.client.feed import Feed
 from raftbook.client.local_book import Level, LiveBook, Top, same_as
 from raftbook.client.session import DEFAULT_WAIT_S, Session
 from raftbook.client.tables import MOST_SHOWN, book_html
-from raftbook.client.transport.http import GIVE_UP
-from raftbook.client.transport.loops import CANNOT_COPY, UnusableError
+from raftbook.client.transport.failures import GIVE_UP, UnusableError
+from raftbook.client.transport.loops import CANNOT_COPY
 from raftbook.errors import OutcomeUnknownError
 
 if TYPE_CHECKING:
@@ -381,6 +381,8 @@ class SyncClient(Blocking[RaftbookClient]):
     """The time, in ns since the epoch, from which the last read may be out of date; None if it was up to date."""
     log_time_now: int = same_as("_original")
     """The cluster's time, in ns since the epoch. The cluster compares `not_after` with it."""
+    has_stamps: bool = same_as("_original")
+    """Whether the node in use takes stamps, as it last said. Every command can then be sent again safely."""
 
     @with_arguments_of(RaftbookClient)
     def __init__(self, *urls: Any, **settings: Any) -> None:

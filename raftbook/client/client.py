@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterable, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import aclosing, asynccontextmanager
 from copy import copy
 from functools import partial
 from pathlib import Path
@@ -26,20 +27,23 @@ from raftbook.client.arguments import (
     texts,
     times,
 )
+from raftbook.client.batch_sender import Mode, Terms
 from raftbook.client.feed import RECONNECT_TIMEOUT_S, Feed
 from raftbook.client.local_book import LiveBook
 from raftbook.client.order_lines import OrderLines
+from raftbook.client.outgoing import is_definite
 from raftbook.client.paging import Limit
 from raftbook.client.pending import PendingCommands
 from raftbook.client.pipelining import Pipeline
 from raftbook.client.plain_values import plain
 from raftbook.client.session import DEFAULT_WAIT_S, MAX_OUTSTANDING, Session
-from raftbook.client.submitting import Submitting, is_definite
+from raftbook.client.submitting import Submitting
 from raftbook.client.tables import BookTable, Table, documents_of
 from raftbook.client.transport import binary
 from raftbook.client.transport.answers import Answer, document_of
 from raftbook.client.transport.authentication import Authenticator
-from raftbook.client.transport.health import leaving_if_failed
+from raftbook.client.transport.failures import LostAnswerError
+from raftbook.client.transport.health import NodeWatch
 from raftbook.client.transport.http import HttpExchange, read_anywhere, send_once
 from raftbook.client.transport.leader import LeaderPreference
 from raftbook.client.transport.loops import PerLoop
@@ -50,9 +54,7 @@ from raftbook.client.verification import Verification, verify
 from raftbook.errors import (
     ConfigError,
     NoQuorumError,
-    OutcomeUnknownError,
     ProblemError,
-    RaftbookError,
     UnreachableError,
 )
 from raftbook.notary.handovers import handovers_in
@@ -209,6 +211,11 @@ class RaftbookClient:
         """
         return self._http.clock.now_ns()
 
+    @property
+    def has_stamps(self) -> bool:
+        """Whether the node in use takes stamps, as it last said. Every command can then be sent again safely."""
+        return self._http.takes_stamps(self._nodes.current)
+
     def at(self, url: str) -> Self:
         """Returns a client for the node at `url` alone. It shares the connections of this client.
 
@@ -304,7 +311,8 @@ class RaftbookClient:
         given. `submit_list`, `submit_once` and `pipeline` take one too.
 
         One node takes all of them and executes them in order. If it fails, or does not execute them in time, the client
-        submits them to the next node, for up to `wait_s` in total. It repeats only commands that are safe to repeat:
+        submits them to the next node, for up to `wait_s` in total. Each runs once, and gets its first report.
+        Below feature level 8 and at a shard gateway, it repeats only the commands that are safe without a stamp:
         `new`, `new_list`, `cancel`, `add_instrument`, `add_asset`, `settle`, `settle_question` and transfers.
         A command is valid for 5 seconds unless it has a `valid_for_s` or a `not_after`. If a node is busy, the client
         tries again for up to `timeout_s`.
@@ -321,9 +329,10 @@ class RaftbookClient:
 
     async def _deliver(self, documents: Sequence[Mapping[str, object]], wait_s: float) -> list[Report]:
         await self._choose_node()
-        submitting = Submitting(self._http, self._nodes, self._pending, self._timeout_s, self._lines)
+        submitting = Submitting(self._http, self._nodes, self._pending, self._lines)
+        terms = Terms(Mode.CALL, len(documents), wait_s, self._timeout_s, self._timeout_s)
         with self._leader.sending() as reported:
-            reports = await submitting.deliver(documents, wait_s=wait_s)
+            reports = await submitting.deliver(documents, terms)
             reported(reports[-1])
         return reports
 
@@ -350,9 +359,9 @@ class RaftbookClient:
         documents = self._documents(commands)
         await self._choose_node()
         patience_s = self._timeout_s if busy_timeout_s is None else busy_timeout_s
-        submitting = Submitting(self._http, self._nodes, self._pending, self._timeout_s)
+        terms = Terms(Mode.ONCE, len(documents), float(wait_s), patience_s, self._timeout_s)
         with self._leader.sending() as reported:
-            reports = await submitting.send_once(documents, wait_s=wait_s, busy_timeout_s=patience_s)
+            reports = await Submitting(self._http, self._nodes, self._pending).deliver(documents, terms)
             if not all(map(is_definite, reports)):
                 self._leader.doubt()
             elif reports:
@@ -379,28 +388,20 @@ class RaftbookClient:
     ) -> AsyncIterator[tuple[int, Report]]:
         """Submits any number of commands in order, and yields (position in the input, report) in the same order.
 
-        Up to `window` commands are in flight at once, in requests of up to `batch`. All go to the same node, which
-        keeps their order.
+        Up to `window` commands are in flight at once, in requests of up to `batch`. If their node fails, the client
+        sends them to another one, as `submit_many` does. A command's time limit counts from its first sending.
 
-        Raises OutcomeUnknownError if the connection breaks, or if no command is executed for `stall_timeout_s`. The
-        error lists the positions without an answer. No command after the last of them was sent.
+        Raises OutcomeUnknownError if no command is executed for `stall_timeout_s`, or if one in doubt cannot be
+        repeated. The error lists the positions without an answer. No command after the last of them was taken.
         """
         await self._choose_node()
-        node = self.at(self._nodes.current)
-        node._pending = self._pending  # noqa: SLF001 (of this class)
-        reports = Pipeline(node, window=window, batch=batch, stall_timeout_s=stall_timeout_s).run(commands)
-        try:
-            with self._leader.sending() as reported:
+        submitting = Submitting(self._http, self._nodes, self._pending)
+        terms = Terms(Mode.PIPELINE, batch, stall_timeout_s, stall_timeout_s, self._timeout_s)
+        with submitting.sender(terms) as sender, self._leader.sending() as reported:
+            async with aclosing(Pipeline(submitting, sender, window).run(commands)) as reports:
                 async for position, report in reports:
                     reported(report)
-                    self._nodes.heard(report["log_index"] or 0)
                     yield position, report
-        except RaftbookError as error:
-            if isinstance(error, OutcomeUnknownError) or another_may_serve(error):
-                self._nodes.move_on(node.url)
-            raise
-        finally:
-            await reports.aclose()
 
     async def cancel(
         self,
@@ -1332,10 +1333,18 @@ class RaftbookClient:
         `wait_s` is the time that the request itself asks the node to wait.
         """
         await self._learn_cluster()
-        if not wait_s:
-            return await self._ask(path, dict(parameters or {}))
-        async with leaving_if_failed(self._http, self._nodes):
-            return await self._ask(path, dict(parameters or {}), wait_s)
+        asked = dict(parameters or {})
+        if not wait_s or not path.startswith("/v1/submissions/"):
+            return await self._ask(path, asked, wait_s)
+        # A node that is cut off would call commands pending for ever. Another node gets the rest of the wait.
+        clock = asyncio.get_running_loop().time
+        deadline = clock() + wait_s
+        try:
+            async with NodeWatch(self._http, self._nodes, self.url, interrupts=True):
+                return await self._ask(path, asked, wait_s)
+        except LostAnswerError:
+            left_s = max(0.0, deadline - clock())
+            return await self._ask(path, {**asked, "wait_s": f"{left_s:.3f}"}, left_s)
 
     async def _read(self, path: str, read: ReadOptions, /, **parameters: str | None) -> Answer:
         freshness, asked = _freshness(read), given(**parameters)

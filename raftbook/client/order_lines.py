@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from itertools import count
 from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple, TypeVar, cast
 
+from raftbook.client.outgoing import Outgoing
 from raftbook.client.transport.binary import order_bytes
-from raftbook.client.transport.http import HttpExchange, LostAnswerError, lost_if_taken
+from raftbook.client.transport.failures import LostAnswerError, lost_if_taken
+from raftbook.client.transport.http import HttpExchange
 from raftbook.client.transport.nodes import another_may_serve
 from raftbook.client.transport.stream_connection import (
     StreamConnection,
@@ -19,6 +21,7 @@ from raftbook.client.transport.stream_connection import (
 )
 from raftbook.errors import ProblemError, RaftbookError
 from raftbook.formats.binary.requests import encode_request
+from raftbook.vocabulary.stamps import Stamp
 
 if TYPE_CHECKING:
     from raftbook.client.documents import Report
@@ -43,20 +46,24 @@ class Line(Generic[_T]):
         """Done, with the reason, when no more commands should be sent."""
         self._answered = answered
 
-    async def send(self, commands: Iterable[tuple[int, _T, float, bytes | Mapping[str, object]]]) -> None:
-        """Sends them in order. Each has a request id, a tag, and how long the node waits for it."""
+    async def send(self, commands: Sequence[tuple[int, _T, float, bytes | Mapping[str, object], Stamp | None]]) -> None:
+        """Sends them in order. Each has a request id, a tag, the time that the node waits for it, and its stamp."""
         connection = self.connection
         orders: list[bytes] = []
+        for request in commands:  # All of them, so that each gets an answer if the connection breaks.
+            self.waiting[request[0]] = request[1]
         try:
-            for request_id, tag, wait_s, command in commands:
-                self.waiting[request_id] = tag
+            for request_id, _, wait_s, command, stamp in commands:
                 if isinstance(command, bytes):
-                    orders.append(encode_request(request_id, round(1000 * wait_s), command))
+                    orders.append(encode_request(request_id, round(1000 * wait_s), command, stamp))
                     continue
                 if orders:
                     await connection.send_orders(orders)
                     orders = []
-                await connection.send({**command, "request_id": request_id, "wait_s": round(wait_s, 3)})
+                message = {**command, "request_id": request_id, "wait_s": round(wait_s, 3)}
+                if stamp is not None:
+                    message["stamp"] = stamp.text()
+                await connection.send(message)
             if orders:
                 await connection.send_orders(orders)
         except StreamEndedError as ended:
@@ -110,18 +117,18 @@ class OrderLines:
         if tasks := [keeper.task for keeper in self._lines.values() if keeper.task.cancel()]:
             await asyncio.wait(tasks)
 
-    async def submit(self, url: str, document: Mapping[str, object], wait_s: float, timeout_s: float) -> Report | None:
+    async def submit(self, url: str, outgoing: Outgoing, wait_s: float, timeout_s: float) -> Report | None:
         """The report, or None if nothing was taken and the command must go over HTTP.
 
         Raises ProblemError if another node may take it, and LostAnswerError if it may have been taken.
         """
-        command = order_bytes(document)
+        command = order_bytes(outgoing.document)
         if command is None or (line := await self._line_to(url)) is None:
             return None
         loop, sent_at_ns = asyncio.get_running_loop(), self._http.clock.now_ns()
         # The timer stays if the caller gives up first. Else one with a short timeout would never leave a dead line.
         order = _Order(loop.create_future(), loop.call_later(timeout_s, _give_up, line))
-        await line.send([(next(self._ids), order, wait_s, command)])
+        await line.send([(next(self._ids), order, wait_s, command, outgoing.stamp)])
         outcome = await order.outcome
         if isinstance(outcome, ProblemError) and not another_may_serve(outcome):
             return None  # HTTP gives the error in its own form, or waits for a busy node.

@@ -1,5 +1,8 @@
-"""Keeps a client from overtaking its own pending commands when it moves to another node.
+"""Keeps the order between the calls of a client.
 
+With stamps, a call continues the numbers of the call before it, and so fences what that call has given up.
+
+Commands of `submit_once` have no stamps.
 A node executes the commands of a client in order, but two nodes know no order between theirs. So before the client
 sends a command to another node, it waits there until its pending commands are executed. They may have been lost with
 their node. So the wait ends at their time limit, or after LONGEST_HOLD_S in which the new node had a majority.
@@ -9,12 +12,21 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import secrets
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from typing import Final, NamedTuple
 
+from raftbook.client.outgoing import Outgoing, submission_of, with_not_after
+from raftbook.client.sender import Numbering
 from raftbook.client.tables import documents_of
+from raftbook.client.transport.failures import LostAnswerError
 from raftbook.client.transport.health import is_ready
-from raftbook.client.transport.http import FAILOVER_TIMEOUT_S, HttpExchange, LostAnswerError
-from raftbook.errors import BusyError, NotHeldError, ProblemError, UnreachableError
+from raftbook.client.transport.http import FAILOVER_TIMEOUT_S, HttpExchange
+from raftbook.client.transport.loops import process_id
+from raftbook.errors import NotHeldError, ProblemError, UnreachableError
+from raftbook.formats.json import value_of_field
+from raftbook.formats.json.fields import MAX_VALID_FOR_S
 
 LONGEST_HOLD_S: Final = 10.0
 """A trader must be able to cancel, even if a lost command is valid for a day."""
@@ -51,13 +63,41 @@ class PendingCommands:
         """Each with the seconds for which it has held up others. Threads may share it, so read it through copies."""
         self._ready_at: float | None = None
         """The time of the last check, if the node had a majority then."""
+        self._idle: dict[int, list[Numbering]] = {}
+        """The numberings that no call uses, by process. A forked child must not repeat its parent's numbers."""
+
+    @contextmanager
+    def numbering(self) -> Iterator[Numbering]:
+        """Lends the numbering that was returned last, or a new one. So no call waits for a concurrent call."""
+        idle = self._idle.setdefault(process_id(), [])
+        try:
+            numbering = idle.pop()
+        except IndexError:
+            numbering = Numbering(secrets.randbits(62))
+        try:
+            yield numbering
+        finally:
+            idle.append(numbering)
+
+    def note(self, url: str, commands: Sequence[Outgoing]) -> None:
+        """Remembers those of the commands that are pending at `url` without a stamp."""
+        last_sequences: dict[str, int] = {}
+        latest = now_ns = self._http.clock.now_ns()
+        for command in commands:
+            if command.pending is not None and command.stamp is None:
+                origin, sequence = submission_of(command.pending)
+                last_sequences[origin] = sequence
+                not_after = value_of_field(with_not_after(command.document, now_ns).get("not_after"))
+                latest = max(latest, not_after if isinstance(not_after, int) else now_ns + int(MAX_VALID_FOR_S * 1e9))
+        for origin, sequence in last_sequences.items():
+            self._add(Pending(url, origin, sequence, latest))
 
     @property
     def has_majority(self) -> bool:
         """Whether the node of the last wait had a majority. The client then has no reason to leave it."""
         return self._ready_at is not None
 
-    def add(self, pending: Pending) -> None:
+    def _add(self, pending: Pending) -> None:
         if self._is_enabled:
             now_ns = self._http.clock.now_ns()
             earlier = list(self._items)
@@ -113,12 +153,3 @@ class PendingCommands:
                 return True
             raise
         return all(report.get("status") != "pending" for report in documents_of(answer))
-
-
-def would_overtake() -> ProblemError:
-    return ProblemError(
-        429,
-        BusyError.code,
-        "earlier commands of this client are still pending at another node, so nothing was sent; try again, or use "
-        "`client.at(url)` for commands that may overtake them",
-    )

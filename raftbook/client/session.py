@@ -6,34 +6,26 @@
         reports = await asyncio.gather(*answers)
 
 If the connection is lost, the session connects to another node and sends the unanswered commands again, in the same
-order. submitting.py says which commands are not repeated.
+order. A Sender decides that (SENDING.md).
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections import deque
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, nullcontext
-from dataclasses import dataclass
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, nullcontext, suppress
 from math import inf
-from typing import TYPE_CHECKING, Final, Self
+from typing import TYPE_CHECKING, Final, Self, cast
 
 from raftbook.client.arguments import CommandLike, as_document
 from raftbook.client.order_lines import Line
+from raftbook.client.outgoing import Outgoing, failure_of, is_definite, may_be_repeated, with_not_after
 from raftbook.client.pending import PendingCommands
-from raftbook.client.submitting import (
-    ANSWER_S,
-    ATTEMPT_WAIT_S,
-    MAX_WAIT_S,
-    Delivery,
-    fetch_earlier_copies,
-    is_definite,
-    may_be_repeated,
-    with_not_after,
-)
+from raftbook.client.sender import ANSWER_S, ATTEMPT_WAIT_S, MAX_WAIT_S, Sender
+from raftbook.client.submitting import Submitting, context_of
 from raftbook.client.transport.binary import order_bytes
-from raftbook.client.transport.health import SUSPECT_S, another_ready_node
+from raftbook.client.transport.failures import LostAnswerError
+from raftbook.client.transport.health import SUSPECT_S, NodeWatch, another_ready_node, is_ready
 from raftbook.client.transport.loops import Home
 from raftbook.client.transport.nodes import asked_pause_s, is_passing_fault, is_wrong_cluster, may_serve_later
 from raftbook.client.transport.stream_connection import StreamConnection, StreamEndedError, Streams, pause
@@ -53,22 +45,12 @@ _EXPIRY_STEP_S: Final = 0.01
 """Each search for overdue commands looks at all commands. So two searches are at least this far apart."""
 
 
-@dataclass(slots=True, eq=False)
-class _Command:
-    """One command, until its future is done."""
+class _Command(Outgoing):
+    """A command of the session, with its request id, its caller's future, and the end of that caller's wait."""
 
-    number: int
-    document: Mapping[str, object]
+    request_id: int
     future: asyncio.Future[Report]
     deadline: float
-    attempts: Delivery | None = None
-    """Most commands get a definite report at once, and never need it."""
-
-    @property
-    def delivery(self) -> Delivery:
-        if self.attempts is None:
-            self.attempts = Delivery([self.document])
-        return self.attempts
 
 
 class _Search:
@@ -122,8 +104,8 @@ class Session:
         self._max_outstanding = max_outstanding
         self._cancel_on_disconnect = cancel_on_disconnect
         self._unanswered: dict[asyncio.Future[Report], _Command] = {}
-        self._unsent: deque[_Command] = deque()
-        self._last_number = 0
+        self._sender: Sender
+        self._last_request_id = 0
         self._timer: asyncio.TimerHandle | None = None
         self._expires_at = inf
         """No command has an earlier deadline. One timer serves all."""
@@ -132,8 +114,6 @@ class Session:
         self._has_room.set()
         self._line: Line[_Command]
         """The current line, or the last one."""
-        self._is_owed = False
-        """Whether the node has given no definite answer since a command was sent."""
         self._answer_count = 0
         self._stalled_at: int | None = None
         """The `_answer_count` at which the node executed nothing, while another node was ready."""
@@ -151,7 +131,9 @@ class Session:
                 connection = await self._streams.open()
             except StreamEndedError as error:
                 raise UnreachableError(str(error)) from error
+            numbering = staying.enter_context(self._pending.numbering())
             self._staying = staying.pop_all()
+        self._sender = Sender(context_of(self._streams.http, self._streams.nodes), numbering, self._done)
         self.url, self._home, self._is_closed = connection.url, connection.home, False
         self._line = Line(connection, self._answered)
         self._task = asyncio.create_task(self._run(), name="order entry")
@@ -179,7 +161,7 @@ class Session:
         await asyncio.wait(tasks)
         self._set_timer(inf)
         for command in list(self._unanswered.values()):
-            may_be_taken = self._is_in_doubt(command) or not command.delivery.undecided
+            may_be_taken = command.is_in_doubt or command.report is not None
             if may_be_taken and isinstance(kind, type) and issubclass(kind, Exception):
                 self._give_up(command, UnreachableError(f"the session was left with {kind.__name__}"))
             command.future.cancel()  # It also keeps asyncio from logging an error that nobody asks for.
@@ -225,7 +207,7 @@ class Session:
     def send(self, command: CommandLike, *, wait_s: float = DEFAULT_WAIT_S) -> asyncio.Future[Report]:
         """Sends one command after all others, without waiting. The future returns or raises what `submit` would.
 
-        If the node is busy, the command is sent again later, after newer ones.
+        If the node is busy, the command is sent again later. Below feature level 8, newer ones may then overtake it.
 
         Raises:
             BusyError: `max_outstanding` commands have no answer yet. The command was not sent.
@@ -243,16 +225,18 @@ class Session:
                 f"{len(self._unanswered)} commands of this session have no answer yet; wait for some of them"
             )
         http = self._streams.http
-        document = with_not_after(as_document(command, http.new_id), http.clock.now_ns())
-        self._streams.check_command(document)
-        loop = self._task.get_loop()
-        self._last_number += 1
-        entry = _Command(self._last_number, document, loop.create_future(), loop.time() + max(0.0, float(wait_s)))
+        entry = _Command(as_document(command, http.new_id))
+        entry.document = with_not_after(entry.given, http.clock.now_ns())
+        self._streams.check_command(entry.document)
+        loop, wait_s = self._task.get_loop(), max(0.0, float(wait_s))
+        self._last_request_id += 1
+        entry.request_id, entry.future = self._last_request_id, loop.create_future()
+        entry.deadline = loop.time() + wait_s
         if entry.deadline < self._expires_at:
             self._set_timer(entry.deadline)
         entry.future.add_done_callback(self._forget)
         self._unanswered[entry.future] = entry
-        self._unsent.append(entry)
+        self._sender.add(entry, wait_s)
         self._has_work.set()
         return entry.future
 
@@ -271,9 +255,8 @@ class Session:
                 finally:
                     self.url = None
                     await connection.close()
-                self._streams.nodes.move_on(connection.url)
+                self._sender.leave(UnreachableError(self._problem))
                 self._line.end(self._problem)
-                self._unsent = deque(command for command in self._unanswered.values() if command.delivery.to_send)
                 self._streams.http.streams.add(search := _Search(self._end))
                 try:
                     self._line = Line(await self._reconnect(), self._answered)
@@ -316,7 +299,8 @@ class Session:
 
     async def _converse(self, line: Line[_Command]) -> None:
         """Sends and receives until the connection breaks or the session leaves the node."""
-        self.url, self._is_owed, self._stalled_at = line.connection.url, False, None
+        self._sender.arrive(line.connection.url)
+        self.url, self._stalled_at = line.connection.url, None
         sending, receiving = asyncio.create_task(self._send(line)), asyncio.create_task(line.read())
         tasks = sending, receiving, asyncio.create_task(self._watch(line))
         try:
@@ -337,29 +321,39 @@ class Session:
     async def _watch(self, line: Line[_Command]) -> None:
         """Leaves a node that hangs, while its commands are still valid. Pings would notice it too late.
 
-        It stays while no other node is ready, or if leaving would cancel orders or put a command in doubt. It counts
-        its own steps, since the program may have blocked the loop.
+        It stays if leaving would cancel orders or put a command in doubt. Without stamps, leaving also costs the trades
+        in reports. So it then stays while no other node is ready, and gives this node more time. It counts its own
+        steps, since the program may have blocked the loop.
         """
-        while True:
-            count = self._answer_count
-            if await self._is_silent_for(SUSPECT_S, count):
-                await another_ready_node(self._streams.http, self._streams.nodes, line.connection.url)
-                self._stalled_at = count
+        http, nodes, url = self._streams.http, self._streams.nodes, line.connection.url
+        may_leave = self._cancel_on_disconnect is None
+        while not nodes.is_instance:
+            count, is_late = self._answer_count, False
+            if not await self._is_silent_for(_WATCH_STEP_S, count):
+                continue
+            if may_leave and line.waiting and all(command.stamp for command in line.waiting.values()):
+                try:
+                    async with NodeWatch(http, nodes, url, interrupts=True):
+                        is_late = await self._is_silent_for(ATTEMPT_WAIT_S + ANSWER_S, count)
+                except LostAnswerError:
+                    is_late = True
+            elif len(nodes) > 1 and await self._is_silent_for(SUSPECT_S - _WATCH_STEP_S, count):
+                await another_ready_node(http, nodes, url)
+                self._stalled_at = count if may_leave or not await is_ready(http, url) else None
                 is_late = await self._is_silent_for(ATTEMPT_WAIT_S + ANSWER_S - SUSPECT_S, count)
-                is_safe = all(may_be_repeated(command.document) for command in line.waiting.values())
-                if is_late and is_safe and line.waiting and self._cancel_on_disconnect is None:
-                    self._abort()
+            if is_late and may_leave and all(one.is_done or one.is_repeatable for one in line.waiting.values()):
+                self._abort()
 
     async def _is_silent_for(self, seconds: float, count: int) -> bool:
         for _ in range(round(seconds / _WATCH_STEP_S)):
             await asyncio.sleep(_WATCH_STEP_S)
-            if count != self._answer_count or not (self._is_owed or self._line.waiting):
+            if count != self._answer_count or not self._line.waiting:
                 return False
         return True
 
     def _abort(self) -> None:
-        self._streams.nodes.move_on(self._line.connection.url)
-        self._line.leave(f"{self.url} did not execute a command in time")
+        self._sender.leave(UnreachableError(f"{self.url} did not execute a command in time"))
+        self._line.leave(str(self._sender.leaving))
         self._line.connection.abort()
 
     async def _send(self, line: Line[_Command]) -> None:
@@ -370,8 +364,8 @@ class Session:
             while not line.left.done():
                 if await self._pending.wait_at(line.connection.url, ATTEMPT_WAIT_S):
                     self._has_work.clear()
-                    await line.send(self._take_unsent(line))
-                    await self._has_work.wait()
+                    await self._send_queued(line)
+                    await self._wait_for_work()
                 else:
                     self._problem = "earlier commands of this client are still pending at another node"
         except (UnreachableError, ProblemError) as error:
@@ -379,73 +373,82 @@ class Session:
                 raise
             line.leave(str(error))
 
-    def _take_unsent(self, line: Line[_Command]) -> Iterator[tuple[int, _Command, float, bytes | Mapping[str, object]]]:
-        """The node gets less time for a command that may be sent to another one."""
-        clock, is_binary = asyncio.get_running_loop().time, line.connection.is_binary
-        while self._unsent and not line.left.done():
-            if self._stalled_at == self._answer_count:  # No more commands are put in doubt at this node.
-                if not line.waiting:
-                    self._abort()
-                return
-            command = self._unsent.popleft()
-            if not command.future.done():
-                document = command.document
-                may_move = may_be_repeated(document) and not self._streams.nodes.is_instance
-                self._is_owed = True
-                wait_s = min(ATTEMPT_WAIT_S if may_move else MAX_WAIT_S, command.deadline - clock())
-                yield command.number, command, max(0.0, wait_s), (is_binary and order_bytes(document)) or document
+    async def _send_queued(self, line: Line[_Command]) -> None:
+        if self._stalled_at == self._answer_count and self._sender.has_backlog:
+            if not line.waiting:  # Either way, no more commands are put in doubt at this node.
+                self._abort()
+        elif not line.left.done() and (commands := cast("list[_Command]", self._sender.take())):
+            now, is_binary = asyncio.get_running_loop().time(), line.connection.is_binary
+            requests = []
+            for one in commands:
+                if one.future.done():  # It was canceled in this turn of the loop.
+                    self._sender.answered(one, asyncio.CancelledError())
+                    continue
+                wait_s = max(0.0, min(self._attempt_s(one), one.deadline - now))
+                form = (is_binary and order_bytes(one.document)) or one.document
+                requests.append((one.request_id, one, wait_s, form, one.stamp))
+            await line.send(requests)
+
+    def _attempt_s(self, command: _Command) -> float:
+        """Returns the time that the node gets. It is short if the session would then go to another node."""
+        may_move = command.is_repeatable if self._cancel_on_disconnect is None else may_be_repeated(command.document)
+        return ATTEMPT_WAIT_S if may_move and not self._streams.nodes.is_instance else MAX_WAIT_S
+
+    async def _wait_for_work(self) -> None:
+        if (pause_s := self._sender.pause_s) is None:
+            await self._has_work.wait()
+        else:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(max(pause_s, _EXPIRY_STEP_S)):
+                    await self._has_work.wait()
 
     # ---------------------------------------------------------------- answers
 
-    def _answered(self, command: _Command, outcome: Report | RaftbookError) -> None:
-        if not isinstance(outcome, dict) or is_definite(outcome):
-            self._is_owed = False
+    def _answered(self, command: _Command, answer: Report | RaftbookError) -> None:
+        sender = self._sender
+        if not isinstance(answer, dict) or is_definite(answer):
             self._answer_count += 1
-            if self._unsent:
-                self._has_work.set()
-        if not isinstance(outcome, dict):
-            command.delivery.in_flight = (0,)
-            may_go_on = command.delivery.failed(outcome) and not is_wrong_cluster(outcome)
-            if isinstance(outcome, ProblemError) and outcome.status == 429:
-                asyncio.get_running_loop().call_later(outcome.retry_after_s or 0.1, self._retry, command, self._line)
-            elif may_go_on and command.delivery.to_send:
-                self._line.leave(str(outcome))
-            else:
-                self._give_up(command, outcome)
-            return
-        # The report is kept first, so that no later failure makes the command look unsent.
+        sender.answered(command, answer)  # First, so that no later failure makes the command look unsent.
+        if isinstance(answer, dict):
+            self._streams.http.clock.has_passed(answer.get("timestamp", 0))
+            self._streams.nodes.heard(answer.get("log_index") or 0)
+            if self._on_report is not None and command.error is None:
+                self._on_report(answer)
+        elif is_wrong_cluster(answer):
+            sender.give_up(command, answer)
+        if sender.leaving is not None:
+            self._line.leave(str(sender.leaving))
+        elif sender.has_backlog:
+            self._has_work.set()
+
+    def _done(self, done: Outgoing) -> None:
+        """Gives the caller the report or the error with which the sender has ended a command."""
+        command = cast("_Command", done)
         future = command.future
-        if command.attempts is None and is_definite(outcome) and not future.done():
-            future.remove_done_callback(self._forget)  # A call through the loop costs much more.
-            future.set_result(outcome)
-            self._forget(future)
-        else:
-            command.delivery.answered([0], [outcome])
-        self._streams.http.clock.has_passed(outcome.get("timestamp", 0))
-        self._streams.nodes.heard(outcome.get("log_index") or 0)
-        if self._on_report is not None:
-            self._on_report(outcome)
-        if future.done():
-            return  # Answered, canceled or timed out in this turn of the loop.
-        if command.delivery.earlier_copies():
+        if command.error is not None:
+            self._has_work.set()
+            if command.is_in_doubt:
+                self._doubt()
+            if not future.done():
+                future.set_exception(failure_of([command], command.error))
+                if command.is_in_doubt and self._stalled_at == self._answer_count and not self._line.left.done():
+                    self._abort()  # The next command must not meet this node again.
+        elif command.copies and command.earlier_copies:
             self._fetching.add(task := asyncio.create_task(self._answer_with_first_copy(command)))
             task.add_done_callback(self._fetching.discard)
-        elif is_definite(outcome):
-            future.set_result(outcome)
-        elif command.delivery.to_send:  # The node may be cut off from the others.
-            self._line.leave(f"{self.url} did not execute a command in {ATTEMPT_WAIT_S:g} s")
         else:
-            self._give_up(command, UnreachableError("it was not executed in time"))
+            self._report(command)
 
     async def _answer_with_first_copy(self, command: _Command) -> None:
-        await fetch_earlier_copies(self._streams.http, self.url or self._streams.nodes.current, command.delivery)
-        if not command.future.done():
-            command.future.set_result(command.delivery.reports()[0])
+        await Submitting(self._streams.http, self._streams.nodes, self._pending).fetch_earlier_copies([command])
+        self._report(command)
 
-    def _retry(self, command: _Command, line: Line[_Command]) -> None:
-        if not line.left.done():  # Otherwise the next line sends it.
-            self._unsent.append(command)
-            self._has_work.set()
+    def _report(self, command: _Command) -> None:
+        future = command.future
+        if command.report is not None and not future.done():
+            future.remove_done_callback(self._forget)  # A call through the loop costs much more.
+            future.set_result(command.report)
+            self._forget(future)
 
     def _set_timer(self, deadline: float) -> None:
         if self._timer is not None:
@@ -454,35 +457,23 @@ class Session:
         self._timer = None if deadline == inf else asyncio.get_running_loop().call_at(deadline, self._expire)
 
     def _expire(self) -> None:
-        now, commands = max(self._expires_at, asyncio.get_running_loop().time()), self._unanswered.values()
+        now, commands = max(self._expires_at, asyncio.get_running_loop().time()), list(self._unanswered.values())
         for command in commands:
             if command.deadline <= now:
-                was_sent = command.number in self._line.waiting
+                was_sent = command.is_in_doubt
                 late = "no answer in time" if was_sent else f"it could not be sent in time: {self._problem}"
                 self._give_up(command, UnreachableError(late))
         following = min((command.deadline for command in commands if command.deadline > now), default=inf)
         self._set_timer(max(following, now + _EXPIRY_STEP_S))
 
-    def _is_in_doubt(self, command: _Command) -> bool:
-        return command.number in self._line.waiting or command.delivery.is_in_doubt
-
     def _give_up(self, command: _Command, error: Exception) -> None:
-        if command.future.done():
-            return
-        if self._is_in_doubt(command):
-            self._doubt()
-            command.delivery.lost([0])
-            if self._stalled_at == self._answer_count and not self._line.left.done():
-                self._abort()  # The next command must not meet this node again.
-        if (failure := command.delivery.failure(error)) is None:
-            command.future.set_result(command.delivery.reports()[0])
-        else:
-            command.future.set_exception(failure)
+        """Ends the caller's wait. A command that waits only for its first copy's report keeps the one that it has."""
+        self._sender.give_up(command, error)
+        self._report(command)
 
     def _forget(self, future: asyncio.Future[Report]) -> None:
-        if (command := self._unanswered.pop(future, None)) is not None:
-            if future.cancelled() and self._is_in_doubt(command):
-                self._doubt()
-            self._line.waiting.pop(command.number, None)
+        """The line keeps waiting for an abandoned command, since its answer shows that the node works."""
+        if (command := self._unanswered.pop(future, None)) is not None and not command.is_done:
+            self._sender.give_up(command, asyncio.CancelledError())
         if not self._has_room.is_set():
             future.get_loop().call_soon(self._has_room.set)  # After the owners of the answers have had their turn.

@@ -12,7 +12,7 @@ from typer.testing import CliRunner
 
 from cli.main import app
 from raftbook.client.submitting import Submitting
-from raftbook.client.transport.http import LostAnswerError
+from raftbook.client.transport.failures import LostAnswerError
 from tests.cli.served_node import served_node
 from tests.client.commands import new
 from tests.support.certificates import make_certificates
@@ -71,11 +71,12 @@ def test_an_order_that_the_account_does_not_have_names_the_account(run):
 
 
 def test_the_copy_that_the_client_sends_after_a_lost_answer_is_no_duplicate(run, monkeypatch):
+    monkeypatch.setattr("raftbook.client.transport.http.HttpExchange.takes_stamps", lambda *_: False)
     post, lost = Submitting._post, set()
 
-    async def loses_the_first_answer(self, url, documents, *more):
-        reports = await post(self, url, documents, *more)
-        if (sent := str(documents)) not in lost:
+    async def loses_the_first_answer(self, request):
+        reports = await post(self, request)
+        if (sent := str(request.commands[0].document)) not in lost:
             lost.add(sent)
             raise LostAnswerError("the connection broke")
         return reports

@@ -6,7 +6,7 @@ import pytest
 
 from raftbook.client import RaftbookClient
 from raftbook.client.arguments import as_document
-from raftbook.client.submitting import may_be_repeated
+from raftbook.client.outgoing import may_be_repeated
 from raftbook.errors import InvalidCommandError
 from raftbook.vocabulary.commands import CancelAll
 from tests.client.commands import new

@@ -7,17 +7,12 @@ import pytest
 
 from raftbook.client import DEFAULT_URL
 from raftbook.client.feed import Continuity, Verdict
-from raftbook.client.submitting import LIFETIME_S, Delivery, may_be_repeated, with_not_after
+from raftbook.client.outgoing import LIFETIME_S, may_be_repeated, with_not_after
 from raftbook.client.transport.nodes import Nodes, another_may_serve, failure_of_all, may_have_been_taken, unreachable
 from raftbook.errors import ProblemError, UnreachableError
 
 NEW = {"op": "new", "client_order_id": "a1"}
-CANCEL = {"op": "cancel", "client_order_id": "a1"}
 REPLACE = {"op": "replace", "client_order_id": "a1", "not_after": 77}
-
-
-def report(status, number=1):
-    return {"status": status, "origin": "n1.1", "origin_sequence": number, "order": None, "events": []}
 
 
 class TestNodes:
@@ -76,7 +71,7 @@ class TestNodes:
         assert f" with {start}, or " in str(unreachable(dict.fromkeys(urls, "refused")))
 
 
-class TestDelivery:
+class TestCopies:
     def test_all_copies_of_a_command_carry_one_time_and_its_own_where_it_has_one(self):
         assert with_not_after(NEW, 10) == {**NEW, "not_after": 10 + int(LIFETIME_S * 1e9)}
         assert with_not_after(REPLACE, 10) is REPLACE
@@ -101,55 +96,6 @@ class TestDelivery:
 
     def test_an_order_without_a_name_would_be_two_orders(self):
         assert not may_be_repeated({"op": "new"})
-
-    def test_what_is_definite_is_not_sent_again(self):
-        delivery = Delivery([NEW, CANCEL, NEW])
-        delivery.answered([0, 1, 2], [report("accepted"), report("pending", 2), report("rejected", 3)])
-        assert (delivery.undecided, delivery.to_send, delivery.is_in_doubt) == ([1], [1], True)
-
-        delivery.answered([1], [report("accepted", 9)])
-
-        assert [one["origin_sequence"] for one in delivery.reports()] == [1, 9, 3]
-        assert not delivery.is_in_doubt
-
-    def test_behind_what_may_be_under_way_and_is_not_repeated_nothing_is_sent(self):
-        delivery = Delivery([NEW, REPLACE, NEW])
-        assert delivery.to_send == [0, 1, 2], "nothing was sent yet"
-
-        delivery.lost([0, 1, 2])
-
-        assert delivery.to_send == [0]
-        delivery.answered([0], [report("accepted")])
-        assert delivery.to_send == []
-        error = delivery.outcome_unknown("n1 died")
-        assert error.positions == (1, 2)
-        assert error.reports == (report("accepted"), None, None)
-        assert "check what they have changed" in str(error)
-        assert "passed 77 (ns)" in str(error)
-
-    def test_a_pending_command_that_is_not_repeated_is_followed_to_its_end(self):
-        delivery = Delivery([REPLACE])
-        delivery.answered([0], [report("pending")])
-        assert delivery.to_send == []
-        assert delivery.to_follow(with_repeatable=False) == [report("pending")]
-
-        delivery.followed(report("pending"))
-        delivery.followed(report("accepted", 2))
-        assert delivery.undecided == [0], "that was another submission"
-        delivery.followed(report("accepted"))
-
-        assert delivery.reports() == [report("accepted")]
-
-    def test_of_what_nobody_can_tell_the_repeatable_is_sent_again(self):
-        delivery = Delivery([NEW, REPLACE])
-        delivery.answered([0, 1], [report("pending"), report("pending", 2)])
-        assert len(delivery.to_follow(with_repeatable=True)) == 2
-        assert delivery.to_follow(with_repeatable=False) == [report("pending", 2)]
-
-        delivery.lost_sight()
-
-        assert delivery.to_follow(with_repeatable=True) == [report("pending", 2)]
-        assert delivery.to_send == [0]
 
 
 def message(kind, sequence, **fields):
@@ -200,9 +146,3 @@ class TestContinuity:
     def test_a_message_without_its_number_is_no_node_s(self):
         with pytest.raises(ProblemError, match="no sequence"):
             Continuity("book").judge({"type": "snapshot", "sequence": "7"})
-
-
-def test_a_question_is_not_added_again_since_the_copy_would_be_refused():
-    delivery = Delivery([{"op": "add_question", "question": "RACE"}])
-    delivery.lost([0])
-    assert delivery.to_send == []

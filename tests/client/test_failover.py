@@ -7,7 +7,10 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from raftbook.client import RaftbookClient, submitting
+from raftbook.client import RaftbookClient
+from raftbook.client.pipelining import MAY_BE_OWN_COPY
+from raftbook.client.submitting import Submitting
+from raftbook.client.transport.failures import LostAnswerError
 from raftbook.cluster.config.cluster import ClusterConfig
 from raftbook.errors import NoQuorumError, NotReadyError, OutcomeUnknownError, ProblemError, UnreachableError
 from raftbook.serving.process.node_app import NodeApp
@@ -149,6 +152,7 @@ async def test_an_order_whose_node_does_not_execute_it_is_executed_once_by_anoth
     assert (first.taken, second.state.exchange.order_by_client_id("alice", "a1").order_id) == (1, 1)
 
 
+@pytest.mark.usefixtures("without_stamps")
 async def test_an_order_whose_node_dies_over_it_is_sent_again_and_executed_once(client, nodes):
     await client.book("ACME")  # So the client knows both.
     nodes.service.stall()
@@ -165,6 +169,7 @@ async def test_an_order_whose_node_dies_over_it_is_sent_again_and_executed_once(
 
 
 @pytest.mark.parametrize("way", ["request", "session"])
+@pytest.mark.usefixtures("without_stamps")
 async def test_after_its_own_copy_of_a_pending_command_the_client_returns_the_first_report(client, nodes, way):
     await client.submit_many([new("old"), new("gone"), new("ask", side="sell", price="101")])
     cancel = {"op": "cancel", "account": "alice", "client_order_id": "gone"}
@@ -211,6 +216,7 @@ async def test_both_copies_carry_the_same_time(client, nodes):
     assert before + 4 * 10**9 < entered[0].not_after < before + PATIENCE_S * 10**9, "by the time of the cluster"
 
 
+@pytest.mark.usefixtures("without_stamps")
 async def test_a_replace_whose_answer_is_lost_is_not_sent_again(client, nodes):
     await client.submit(new("a1"))
     nodes.service.stall()
@@ -226,6 +232,7 @@ async def test_a_replace_whose_answer_is_lost_is_not_sent_again(client, nodes):
     assert caught.value.client_order_ids == ("a1",)
 
 
+@pytest.mark.usefixtures("without_stamps")
 async def test_a_cancel_that_was_done_already_is_answered_with_the_order_as_it_stands(client, nodes):
     await client.submit(new("a1"))
     nodes.service.stall()
@@ -251,27 +258,7 @@ async def test_where_nobody_executes_anything_the_outcome_is_unknown_in_time(cli
     assert caught.value.client_order_ids == ("a1",)
 
 
-@pytest.mark.parametrize("refusal_s", [0, 6], ids=["the live node is asked last", "the dead node is asked last"])
-async def test_while_one_node_answers_the_error_does_not_blame_another_that_is_down(
-    client, nodes, monkeypatch, refusal_s
-):
-    attempt, asked = submitting.Submitting._attempt, []
-
-    async def slow_the_second_time(self, url, *arguments):
-        asked.append(url)
-        if asked == [nodes.first, nodes.second, nodes.first]:
-            await asyncio.sleep(refusal_s)
-        return await attempt(self, url, *arguments)
-
-    monkeypatch.setattr(submitting.Submitting, "_attempt", slow_the_second_time)
-    await client.cluster()
-    nodes.service.stall()
-    nodes.kill_first()
-
-    with pytest.raises(OutcomeUnknownError, match="is there a leader"):
-        await client.submit(new("a1"), wait_s=2.5 * submitting.ATTEMPT_WAIT_S)
-
-
+@pytest.mark.usefixtures("without_stamps")
 async def test_the_only_node_is_asked_for_what_is_pending_rather_than_sent_a_copy(nodes, client, monkeypatch):
     asked = asyncio.Event()
     submission = nodes.service.submissions.submission
@@ -295,6 +282,7 @@ async def test_the_only_node_is_asked_for_what_is_pending_rather_than_sent_a_cop
     assert nodes.service.taken == 2
 
 
+@pytest.mark.usefixtures("without_stamps")
 async def test_an_order_that_was_refused_at_the_first_copy_stays_refused(client, nodes):
     await client.book("ACME")
     nodes.service.stall()
@@ -321,3 +309,26 @@ async def test_a_node_of_another_cluster_gets_no_orders(client, nodes):
         assert (caught.value.status, caught.value.code) == (421, "wrong_cluster")
         async with RaftbookClient(url) as newcomer:
             assert await newcomer.instruments() == []
+
+
+async def test_a_consumer_that_blocks_the_loop_lets_no_command_expire(client, nodes):
+    async for _, report in client.pipeline(numbered(40), window=10, batch=5):
+        assert report["status"] == "accepted"
+        nodes.service.pass_time(2 * 10**9)
+        client._http.clock.has_passed(nodes.service.log_time_now)
+
+
+@pytest.mark.usefixtures("without_stamps")
+async def test_a_pipeline_says_when_a_duplicate_may_be_its_own_copy(client, nodes, monkeypatch):
+    post = Submitting._post
+
+    async def loses_answers_of_the_first_node(self, request):
+        reports = await post(self, request)
+        if request.url == nodes.first:
+            raise LostAnswerError("it broke")
+        return reports
+
+    monkeypatch.setattr(Submitting, "_post", loses_answers_of_the_first_node)
+    for warning in (MAY_BE_OWN_COPY, None):
+        ((_, report),) = [one async for one in client.pipeline([new("a1")])]
+        assert (report["duplicate"], report.get("warning")) == (True, warning)

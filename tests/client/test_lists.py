@@ -2,29 +2,23 @@
 
 from __future__ import annotations
 
+import asyncio
 from datetime import UTC, datetime
 
 import pytest
 
 from raftbook.client.arguments import as_document
-from raftbook.client.submitting import Delivery, Submitting, may_be_repeated
+from raftbook.client.outgoing import Outgoing, may_be_repeated, outcome_unknown
+from raftbook.client.submitting import Submitting
 from raftbook.client.transport.binary import order_bytes
-from raftbook.client.transport.http import LostAnswerError
+from raftbook.client.transport.failures import LostAnswerError
 from raftbook.errors import OutcomeUnknownError
 from tests.support.sample_orders import bracket
 
 
-async def test_a_list_that_is_sent_to_both_nodes_is_entered_once(client, nodes, monkeypatch):
-    monkeypatch.setattr("raftbook.client.submitting.ATTEMPT_WAIT_S", 0.01)
-    answered, pending = Delivery.answered, []
-
-    def resume_after_two(delivery, positions, reports):
-        pending.extend(report for report in reports if report["status"] == "pending")
-        if len(pending) == 2:
-            nodes.service.resume()
-        answered(delivery, positions, reports)
-
-    monkeypatch.setattr(Delivery, "answered", resume_after_two)
+@pytest.mark.usefixtures("without_stamps")
+async def test_a_list_that_is_sent_to_both_nodes_is_entered_once(client, nodes):
+    asyncio.get_running_loop().call_later(5, nodes.service.resume)
     nodes.service.stall()
     report = await client.submit_list("otoco", bracket()["orders"], symbol="ACME", account="alice")
     assert "duplicate" not in report
@@ -43,7 +37,7 @@ def test_its_document_is_complete_and_does_not_follow_the_orders_of_the_caller()
 
     name = document["client_list_id"]
     with pytest.raises(OutcomeUnknownError, match=f"the same client_list_id, here {name}") as raised:
-        raise Delivery([document]).outcome_unknown("lost")
+        raise outcome_unknown([Outgoing(document)], "lost")
     assert list(raised.value.client_order_ids) == [f"{name}-1", f"{name}-2", f"{name}-3"]
 
 

@@ -56,6 +56,7 @@ async def test_orders_cancels_and_replaces_go_in_binary(trader, ways, nodes):
     assert reports == await trader.collect(reports[0]["origin"], reports[0]["origin_sequence"], 3)
 
 
+@pytest.mark.usefixtures("without_stamps")
 async def test_what_only_a_node_can_read_goes_over_http(trader, ways):
     assert (await trader.submit(new("a1", price="abc")))["field"] == "price"
     assert (await trader.submit(new("a1", price="1,500")))["order"]["price"] == "1500.00"
@@ -110,6 +111,7 @@ async def test_a_session_sends_orders_in_binary_and_the_rest_in_json_in_their_or
     assert reports[2]["events"][-1]["canceled_count"] == 2
 
 
+@pytest.mark.usefixtures("without_stamps")
 async def test_an_order_whose_node_dies_over_it_is_executed_once_and_a_replace_is_not_repeated(trader, ways, nodes):
     taken = nodes.service.taken
     nodes.service.stall()
@@ -127,7 +129,7 @@ async def test_an_order_whose_node_dies_over_it_is_executed_once_and_a_replace_i
 
 async def test_a_node_that_falls_silent_is_left(trader, nodes):
     trader._lines.get()._lines[nodes.first].opened.result().connection._websocket.transport.pause_reading()
-    assert (await trader.submit(new("a1")))["duplicate"] is True
+    assert "duplicate" not in await trader.submit(new("a1"))
     assert trader.url == nodes.second
 
 

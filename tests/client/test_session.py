@@ -38,6 +38,7 @@ async def test_refusals_are_answers_and_what_is_no_command_is_an_error(client, n
         assert (await entry.submit(new("a1")))["status"] == "accepted"
 
 
+@pytest.mark.usefixtures("without_stamps")
 async def test_a_command_that_is_none_disturbs_no_other(client, nodes):
     """Nor does one that no frame can hold, or one whose owner has given up when its answer comes."""
     async with client.session() as entry:
@@ -55,6 +56,7 @@ async def test_a_command_that_is_none_disturbs_no_other(client, nodes):
         assert (await entry.submit(new("last")))["status"] == "accepted"
 
 
+@pytest.mark.usefixtures("without_stamps")
 async def test_what_a_dead_node_left_unanswered_is_executed_once_in_its_order_at_another(client, nodes):
     async with client.session() as entry:
         await entry.submit(new("first"))
@@ -73,6 +75,7 @@ async def test_what_a_dead_node_left_unanswered_is_executed_once_in_its_order_at
     assert (await client.book("ACME"))["bids"] == [["100.25", "105"]]
 
 
+@pytest.mark.usefixtures("without_stamps")
 async def test_what_must_not_run_twice_is_in_doubt_and_the_rest_is_not(client, nodes):
     async with client.session() as entry:
         await entry.submit(new("a0"))
@@ -191,3 +194,15 @@ async def test_where_no_node_answers_a_session_does_not_open(client, nodes):
     with pytest.raises(UnreachableError):
         async with client.at(nodes.first).session():
             pass
+
+
+@pytest.mark.parametrize("account", [None, "alice"])
+async def test_a_call_that_was_given_up_costs_no_connection(client, nodes, account):
+    async with client.session(cancel_on_disconnect=account) as entry:
+        nodes.service.stall()
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(entry.submit(new("a1")), 0.1)
+        nodes.service.resume()
+        await asyncio.sleep(8)
+        await entry.submit(new("a2"))
+        assert (entry.reconnections, len(await client.orders())) == (0, 2)

@@ -169,6 +169,7 @@ async def test_any_failure_after_the_send_is_an_unknown_outcome(nodes, method, s
         assert len(await client.orders(consistency="linearizable")) == 2
 
 
+@pytest.mark.usefixtures("without_stamps")
 async def test_a_pipeline_that_breaks_gives_the_reports_that_it_has(nodes):
     nodes.service.stall()
     async with spoiled(nodes, "/v1/submissions", fault) as client:

@@ -147,7 +147,7 @@ class ClusterClock:
     """The cluster's time ("log time") on a machine whose own clock may be wrong.
 
     A command may be executed until log time has passed its `not_after`. All copies of a command have the same
-    `not_after` (submitting.py), so the client sets it before it sends the first copy. A laptop's clock may be seconds
+    `not_after` (outgoing.py), so the client sets it before it sends the first copy. A laptop's clock may be seconds
     slow. With that clock, every command could expire before it arrives.
 
     So each answer of a node includes the log time in a header. The client continues from there with a clock that nobody

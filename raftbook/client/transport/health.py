@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from typing import Final
 
+from raftbook.client.transport.failures import LostAnswerError
 from raftbook.client.transport.http import HttpExchange
 from raftbook.client.transport.nodes import Nodes
 from raftbook.errors import RaftbookError
@@ -14,42 +13,62 @@ from raftbook.errors import RaftbookError
 SUSPECT_S: Final = 1.0
 """The client asks the other nodes once a command has waited this long."""
 READY_TIMEOUT_S: Final = 1.0
+"""A suspected node has failed if its answer takes this much longer than that of a ready node."""
 ASK_AGAIN_S: Final = 0.25
 
 
-async def is_ready(http: HttpExchange, url: str) -> bool:
-    """Whether the node answers promptly, belongs to the client's cluster, and works with a majority."""
+async def is_ready(http: HttpExchange, url: str, timeout_s: float | None = None) -> bool:
+    """Whether the node answers in time, belongs to the client's cluster, and works with a majority."""
     try:
-        async with asyncio.timeout(READY_TIMEOUT_S):
+        async with asyncio.timeout(timeout_s):
             return http.is_own_cluster((await http.ask_ready(url)).headers)
     except (RaftbookError, TimeoutError):
         return False
 
 
-async def another_ready_node(http: HttpExchange, nodes: Nodes, url: str) -> str:
-    """Waits until a node other than `url` is ready, and returns its URL."""
+async def another_ready_node(http: HttpExchange, nodes: Nodes, url: str) -> tuple[str, float]:
+    """Waits until a node other than `url` is ready. Returns its URL, and the seconds that its answer took."""
+    clock = asyncio.get_running_loop().time
     while True:
         for other in nodes.round():
+            began_at = clock()
             if other != url and await is_ready(http, other):
-                return other
+                return other, clock() - began_at
         await asyncio.sleep(ASK_AGAIN_S)
 
 
-@asynccontextmanager
-async def leaving_if_failed(http: HttpExchange, nodes: Nodes) -> AsyncIterator[None]:
-    """Moves the client to a ready node if the block waits long at one that is not ready. The block itself goes on."""
+class NodeWatch:
+    """Moves the client to a ready node if its block waits long at `url`, and that node is not ready.
 
-    async def watch(url: str) -> None:
-        await asyncio.sleep(SUSPECT_S)
-        while nodes.current == url:
-            other = await another_ready_node(http, nodes, url)
-            if not await is_ready(http, url):
-                nodes.move_on(url, to=other)
+    With `interrupts`, the block then ends with LostAnswerError.
+    """
+
+    def __init__(self, http: HttpExchange, nodes: Nodes, url: str, *, interrupts: bool = False) -> None:
+        self._http, self._nodes, self._url, self._interrupts = http, nodes, url, interrupts
+        self._limit = asyncio.timeout(None)
+        self._watching: asyncio.TimerHandle | asyncio.Task[None]
+
+    async def __aenter__(self) -> None:
+        await self._limit.__aenter__()
+        self._watching = asyncio.get_running_loop().call_later(SUSPECT_S, self._start)  # A task costs much more.
+
+    async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, _: object) -> None:
+        self._watching.cancel()
+        try:
+            await self._limit.__aexit__(kind, error, None)
+        except TimeoutError:
+            raise LostAnswerError(f"{self._url} did not answer, and is not ready") from None
+
+    def _start(self) -> None:
+        if len(self._nodes) > 1:
+            self._watching = asyncio.create_task(self._watch(), name="watch the node")
+
+    async def _watch(self) -> None:
+        while True:
+            other, took_s = await another_ready_node(self._http, self._nodes, self._url)
+            if not await is_ready(self._http, self._url, took_s + READY_TIMEOUT_S):
+                break
             await asyncio.sleep(ASK_AGAIN_S)
-
-    task = asyncio.create_task(watch(nodes.current), name="watch the node") if len(nodes) > 1 else None
-    try:
-        yield
-    finally:
-        if task is not None:
-            task.cancel()
+        self._nodes.move_on(self._url, to=other)
+        if self._interrupts:
+            self._limit.reschedule(0)

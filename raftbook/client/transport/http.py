@@ -11,26 +11,24 @@ import httpx
 from raftbook.basics.dialling import LOOKUP_TIMEOUT_S, Dialler
 from raftbook.client.transport.answers import Answer, answer_of
 from raftbook.client.transport.authentication import SIGNING_RETRIES
+from raftbook.client.transport.failures import LostAnswerError, UnusableError, cause_of, leaves_doubt
 from raftbook.client.transport.ids import random_id
-from raftbook.client.transport.loops import CANNOT_COPY, Home, UnusableError
+from raftbook.client.transport.loops import CANNOT_COPY, Home
 from raftbook.client.transport.nodes import (
     Nodes,
     another_may_serve,
     failure_of_all,
     is_https,
-    may_have_been_taken,
     unreachable,
 )
 from raftbook.client.transport.reasons import reason_of
 from raftbook.errors import (
-    ConfigError,
-    InvalidCommandError,
     OutcomeUnknownError,
     ProblemError,
     RaftbookError,
     UnreachableError,
 )
-from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER, NODE_HEADER
+from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER, NODE_HEADER, STAMPS_HEADER
 
 if TYPE_CHECKING:
     import ssl
@@ -42,41 +40,6 @@ class _Stream(Protocol):
     @property
     def home(self) -> Home | None: ...
     async def close(self) -> None: ...
-
-
-class LostAnswerError(RaftbookError):
-    """A request was sent, at least in part, but not answered. Internal: callers turn it into another error."""
-
-    code = "answer_lost"
-
-
-GIVE_UP: Final = "the client has stopped waiting"
-"""A submission that is canceled with this message returns its reports, or raises OutcomeUnknownError."""
-
-
-def is_cancellation(error: BaseException) -> bool:
-    """Whether the caller has ended the call, as with Ctrl-C. Such an exception stays as it is."""
-    return not isinstance(error, Exception) and error.args != (GIVE_UP,)
-
-
-def lost_if_taken(url: str, problem: ProblemError) -> ProblemError | LostAnswerError:
-    """An error that leaves open whether commands were taken counts as a lost answer."""
-    return LostAnswerError(f"{url} answered {problem.code}: {problem}") if may_have_been_taken(problem) else problem
-
-
-def leaves_doubt(error: BaseException) -> bool:
-    """Whether a request that has ended with this exception may have been taken."""
-    if isinstance(error, ProblemError):
-        return error.status < 300 or may_have_been_taken(error)  # Below 300, the answer could not be read.
-    return not (
-        isinstance(error, UnreachableError | InvalidCommandError | ConfigError | UnusableError)
-        or is_cancellation(error)
-    )
-
-
-def cause_of(error: BaseException) -> str:
-    is_worded = isinstance(error, RaftbookError | UnusableError) or error.args == (GIVE_UP,)
-    return str(error) if is_worded else f"{type(error).__name__}: {error}"
 
 
 class HttpExchange:
@@ -104,6 +67,7 @@ class HttpExchange:
         """Headers with the name and id of the first cluster that answered. Any other cluster refuses them."""
         self._logins: dict[str, dict[str, str]] = {}
         """URL -> the header with the login for the proxy before the node, if there is one."""
+        self._takes_stamps: dict[str, bool] = {}
         self.dialler = Dialler(lookup_timeout_s)
         if transport is None:
             from raftbook.client.transport.dialled_http import DialledTransport  # noqa: PLC0415 (slow to import)
@@ -217,7 +181,7 @@ class HttpExchange:
             raise unreachable({url: reason_of(error, tls)}) from error
         except httpx.TransportError as error:
             raise LostAnswerError(f"{url} did not answer ({reason_of(error, tls)})") from error
-        self.pin_cluster(response.headers)
+        self.heard(url, response.headers)
         return response
 
     @property
@@ -228,6 +192,17 @@ class HttpExchange:
     def is_own_cluster(self, headers: Mapping[str, str]) -> bool:
         """Whether an answer is from the cluster that this client talks to."""
         return bool(self._cluster) and all(headers.get(name) == value for name, value in self._cluster.items())
+
+    def takes_stamps(self, url: str) -> bool:
+        """Whether the last answer from `url` said so. A node that has not answered yet counts as the others do."""
+        known = self._takes_stamps.get(url)
+        return True in list(self._takes_stamps.values()) if known is None else known
+
+    def heard(self, url: str, headers: Mapping[str, str]) -> None:
+        """Notes whether a node takes stamps, and pins its cluster."""
+        if CLUSTER_HEADER in headers:  # A proxy's own answer says nothing about the node.
+            self._takes_stamps[url] = STAMPS_HEADER in headers
+        self.pin_cluster(headers)
 
     def pin_cluster(self, headers: Mapping[str, str]) -> None:
         """Keeps the cluster's name and id from the headers of an answer, unless they are known already."""

@@ -9,6 +9,8 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final, Generic, NamedTuple, TypeVar
 
+from raftbook.client.transport.failures import UnusableError
+
 _T = TypeVar("_T")
 
 MOST_LOOPS: Final = 32
@@ -16,10 +18,6 @@ MOST_LOOPS: Final = 32
 CANNOT_COPY: Final = (
     "a client cannot be pickled or deep-copied, since it has connections; pass its `urls`, and create a client there"
 )
-
-
-class UnusableError(RuntimeError):
-    """The client is closed, or cannot work in this thread or process. Nothing was sent."""
 
 
 def elsewhere(what: str) -> UnusableError:
@@ -37,6 +35,10 @@ class _Process:
 
 if hasattr(os, "register_at_fork"):  # Windows has no fork.
     os.register_at_fork(after_in_child=lambda: setattr(_Process, "id", os.getpid()))
+
+
+def process_id() -> int:
+    return _Process.id
 
 
 class Home(NamedTuple):

@@ -124,7 +124,8 @@ def may_have_been_taken(problem: ProblemError) -> bool:
     With `not_held`, they were taken, but the node no longer has their reports. An internal error of the node, or of a
     proxy before it, can occur before or after it took them.
     """
-    return problem.code == "not_held" or (problem.status >= 500 and not another_may_serve(problem))
+    is_taken = problem.code in ("not_held", "outcome_unknown")
+    return is_taken or (problem.status >= 500 and not another_may_serve(problem))
 
 
 def failure_of_all(failures: Sequence[RaftbookError]) -> RaftbookError:

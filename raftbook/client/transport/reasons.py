@@ -38,6 +38,8 @@ def reason_of(error: BaseException, tls: ssl.SSLContext | None = None) -> str:
 def _words(error: BaseException, tls: ssl.SSLContext | None) -> str | None:
     if isinstance(error, ssl.SSLCertVerificationError):
         return _distrust(error, tls)
+    if isinstance(error, ssl.SSLWantReadError | ssl.SSLWantWriteError):
+        return None  # It only means that TLS was waiting when something else happened.
     if isinstance(error, ssl.SSLError):
         reason = error.reason or ""
         if reason in _PLAIN_HTTP:

@@ -16,7 +16,8 @@ from raftbook.basics.dialling import closed_on_error
 from raftbook.client.transport.answers import problem_from, refusal, unexpected_answer
 from raftbook.client.transport.authentication import SIGNING_RETRIES
 from raftbook.client.transport.binary import AnswerReader, speaks_binary
-from raftbook.client.transport.http import HttpExchange, LostAnswerError
+from raftbook.client.transport.failures import LostAnswerError
+from raftbook.client.transport.http import HttpExchange
 from raftbook.client.transport.loops import Home
 from raftbook.client.transport.nodes import Nodes, another_may_serve, failure_of_all, is_https, unreachable
 from raftbook.client.transport.reasons import reason_of
@@ -240,7 +241,7 @@ async def open_connection(
         await websocket.close()
     _check_open(http)
     if websocket.response is not None:
-        http.pin_cluster(websocket.response.headers)
+        http.heard(url, websocket.response.headers)
     return StreamConnection(url, websocket, encoding, http)
 
 

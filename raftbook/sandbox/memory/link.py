@@ -13,7 +13,8 @@ from websockets.frames import Frame
 from websockets.protocol import Protocol, Side
 
 from raftbook.client.client import RaftbookClient
-from raftbook.client.submitting import Delivery, encoded
+from raftbook.client.outgoing import Outgoing, outcome_unknown
+from raftbook.client.submitting import encoded
 from raftbook.client.transport.answers import Answer, answer_of, refusal
 from raftbook.client.transport.authentication import Authenticator, ClusterClock
 from raftbook.client.transport.http import HttpExchange
@@ -51,7 +52,9 @@ class MemoryClient(RaftbookClient):
         status, log_index, _, body = await calls.call("POST", "/v1/commands", (), encoded(documents))
         if status != 200:
             problem = refusal(URL, status, body)
-            raise Delivery(documents).outcome_unknown(str(problem)) if may_have_been_taken(problem) else problem
+            if may_have_been_taken(problem):
+                raise outcome_unknown([*map(Outgoing, documents)], str(problem))
+            raise problem
         self._nodes.heard(log_index or 0)
         reports: list[Report] = msgspec.json.decode(body)
         return reports

@@ -65,8 +65,6 @@ def _only(key: KeyRecord, key_id: str) -> KeyRecord:
 class InstanceDesk(ShardDesk):
     """`key` is the instance's own, or None if it has none. `origin` names it and its start, for signatures."""
 
-    takes_stamps = False
-
     def __init__(self, venue: Upstream, auditor: Auditor, key: KeyRecord | None, origin: str) -> None:
         keys = None if key is None else Keys(origin, partial(_only, key))
         rules = Rules(current=None if keys is None else keys.current)
@@ -84,6 +82,10 @@ class InstanceDesk(ShardDesk):
     @property
     def log_time_now(self) -> int:
         return self.venue.client.log_time_now
+
+    @property
+    def takes_stamps(self) -> bool:
+        return self.venue.client.has_stamps
 
     @property
     def stale_since(self) -> int | None:

@@ -16,7 +16,8 @@ from typing import Any, Literal, cast
 
 from raftbook.basics.jobs import Jobs
 from raftbook.client import Feed, Session
-from raftbook.client.submitting import LIFETIME_S, with_not_after
+from raftbook.client.arguments import Forwarded
+from raftbook.client.outgoing import LIFETIME_S, with_not_after
 from raftbook.client.transport.authentication import steady_ns
 from raftbook.cluster.config.cluster import LimitsConfig
 from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError, UnreachableError
@@ -28,7 +29,7 @@ from raftbook.serving.desk.desk import Client, Desk, Place, SubscriptionOptions,
 from raftbook.serving.desk.disclosure import ReportWriter
 from raftbook.serving.desk.keys import Keys
 from raftbook.serving.desk.request import SUBMISSION_WAIT_S, Request, refused
-from raftbook.serving.server.formats.problems import malformed, stamp_refused, unexpected
+from raftbook.serving.server.formats.problems import malformed, unexpected
 from raftbook.serving.sharding.shard_map import VENUE, OrderName, Outcome, Routed, join
 from raftbook.serving.sharding.shards import Shards, problem_from
 from raftbook.vocabulary.commands import CancelAll
@@ -116,8 +117,7 @@ class ShardVisit(Visit):
             self._unsent.popleft()
 
     async def _send(self, request: Request, came_ns: int) -> None:
-        if request.stamp is not None:
-            raise stamp_refused()
+        self._shards.check_stamp(request.stamp)
         _check_wait(came_ns, VENUE in self._shards.upstreams)
         routed = await self._shards.placed(request.command, self._new_orders)
         log_times = [await self._shards.upstreams[shard].log_time_at(came_ns) for shard in routed.shards]
@@ -125,7 +125,10 @@ class ShardVisit(Visit):
         _check_wait(came_ns, VENUE in self._shards.upstreams)
         # A client that asks for "pending" gets its answer as soon as there is one, at the latest when others do.
         answers = [
-            session.send(with_not_after(routed.document, log_time), wait_s=request.wait_s or SUBMISSION_WAIT_S)
+            session.send(
+                Forwarded(with_not_after(routed.document, log_time), request.stamp),
+                wait_s=request.wait_s or SUBMISSION_WAIT_S,
+            )
             for session, log_time in zip(sessions, log_times, strict=True)
         ]
         self._new_orders |= dict.fromkeys(routed.new_orders, routed.shards[0])

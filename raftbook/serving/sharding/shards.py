@@ -11,19 +11,21 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from itertools import zip_longest
 from typing import Any, Final, cast
 
 import httpx
 
 from raftbook.client import RaftbookClient
-from raftbook.client.arguments import path_of_order
-from raftbook.client.submitting import with_not_after
+from raftbook.client.arguments import Forwarded, path_of_order
+from raftbook.client.outgoing import with_not_after
 from raftbook.client.transport.answers import Answer as ShardAnswer
 from raftbook.client.transport.authentication import steady_ns
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemError, RaftbookError, UnreachableError
-from raftbook.formats.json import Json
-from raftbook.serving.server.formats.problems import problem_of
+from raftbook.formats.json import Json, value_of_field
+from raftbook.serving.server.formats.problems import problem_of, stamp_refused
 from raftbook.serving.sharding.shard_map import VENUE, Element, OrderName, Outcome, Routed, Shard, ShardMap, join, split
+from raftbook.vocabulary.stamps import Stamp
 
 TIMEOUT_S: Final = 5.0
 """How long to wait for an answer, besides what the request says, and how long to ask a busy shard again."""
@@ -68,13 +70,18 @@ class Upstream:
             self._asked_time_ns = steady_ns()
         return self.client.log_time_now - (steady_ns() - came_ns)
 
-    async def submit(self, documents: Sequence[Mapping[str, object]], wait_s: float, came_ns: int) -> Outcome:
-        """Sends commands that arrived at `came_ns`, and returns their reports or the error."""
+    async def submit(
+        self, documents: Sequence[Mapping[str, object]], wait_s: float, came_ns: int, stamps: Sequence[Stamp] = ()
+    ) -> Outcome:
+        """Sends commands that arrived at `came_ns`, and returns their reports or the error.
+
+        They get no stamps but their caller's, so that no command of another caller can fence one that is pending.
+        """
         try:
             log_time = await self.log_time_at(came_ns)
         except ProblemError as problem:
             return problem
-        documents = [with_not_after(document, log_time) for document in documents]
+        documents = [Forwarded(with_not_after(one, log_time), stamp) for one, stamp in zip_longest(documents, stamps)]
         try:
             if wait_s == 0:
                 return await self.client.submit_once(documents)
@@ -120,8 +127,20 @@ class Shards:
         self.map = shard_map
         self.upstreams = upstreams
 
-    async def submit(self, commands: Sequence[Mapping[str, object] | InvalidCommandError], wait_s: float) -> list[Json]:
+    def check_stamp(self, stamp: Stamp | None) -> None:
+        """An instance passes stamps on. A gateway raises a 409 problem, since each shard would miss numbers."""
+        if stamp is not None and VENUE not in self.upstreams:
+            raise stamp_refused()
+
+    async def submit(
+        self, commands: Sequence[Mapping[str, object] | InvalidCommandError], wait_s: float, stamp: Stamp | None = None
+    ) -> list[Json]:
         """The reports of `commands`, in order. A command that belongs to no shard has a report that says so."""
+        if stamp is not None:
+            self.check_stamp(stamp)
+            later = range(stamp.number + 1, stamp.number + len(commands))
+            stamps = [stamp, *(Stamp(stamp.sender, number, number - 1, stamp.until) for number in later)]
+            return await self._reports([*map(self._for_venue, commands)], wait_s, steady_ns(), stamps)
         came_ns = steady_ns()
         elements: list[Element] = []
         new_orders: dict[OrderName, str] = {}
@@ -135,6 +154,15 @@ class Shards:
             except (InvalidCommandError, ProblemError) as error:
                 elements.append(error)
         return await self._reports(elements, wait_s, came_ns)
+
+    def _for_venue(self, fields: Mapping[str, object] | InvalidCommandError) -> Routed:
+        """Only the log can refuse one stamped command. An element that cannot be passed on fails the whole request."""
+        if isinstance(fields, InvalidCommandError):
+            raise fields
+        try:
+            return self.map.route(fields)
+        except InvalidCommandError:
+            return Routed({**fields, "op": str(value_of_field(fields.get("op")))}, (VENUE,))
 
     async def submit_one(self, fields: Mapping[str, object], wait_s: float) -> Json:
         """The report of one command. Raises InvalidCommandError or ProblemError if it belongs to no shard."""
@@ -162,10 +190,14 @@ class Shards:
             raise ProblemError(404, "unknown_order", detail, members={"near": []})
         return next(iter(having))
 
-    async def _reports(self, elements: Sequence[Element], wait_s: float, came_ns: int) -> list[Json]:
+    async def _reports(
+        self, elements: Sequence[Element], wait_s: float, came_ns: int, stamps: Sequence[Stamp] = ()
+    ) -> list[Json]:
         """Raises the errors of `join`, with a problem for an unknown outcome."""
         documents = split(elements)
-        submitting = (self.upstreams[shard].submit(given, wait_s, came_ns) for shard, given in documents.items())
+        submitting = (
+            self.upstreams[shard].submit(given, wait_s, came_ns, stamps) for shard, given in documents.items()
+        )
         outcomes = await asyncio.gather(*submitting)
         try:
             return join(elements, dict(zip(documents, outcomes, strict=True)))

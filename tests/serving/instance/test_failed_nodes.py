@@ -8,7 +8,7 @@ from contextlib import suppress
 import pytest
 
 from raftbook.errors import OutcomeUnknownError, UnreachableError
-from tests.client.commands import new
+from tests.client.commands import new, numbered
 
 CANCEL_ALL = {"op": "cancel_all", "account": "alice"}
 FAULTS = {
@@ -54,7 +54,8 @@ async def sending(way, client, stack):
 
 @pytest.mark.parametrize("fault", FAULTS)
 @pytest.mark.parametrize("way", ["submit", "session", "pipeline", "submit_once"])
-async def test_the_second_call_at_the_latest_is_answered(venue, follower, client, stack, way, fault):
+@pytest.mark.usefixtures("without_stamps")
+async def test_without_stamps_the_second_call_at_the_latest_is_answered(venue, follower, client, stack, way, fault):
     send = await sending(way, client, stack)
     await send(new("a1"))
     FAULTS[fault](venue, follower)
@@ -67,7 +68,8 @@ async def test_the_second_call_at_the_latest_is_answered(venue, follower, client
 
 @pytest.mark.parametrize("fault", FAULTS)
 @pytest.mark.parametrize("way", ["submit", "session"])
-async def test_an_order_is_accepted_at_the_first_call(venue, follower, client, stack, way, fault):
+@pytest.mark.usefixtures("without_stamps")
+async def test_without_stamps_an_order_is_accepted_at_the_first_call(venue, follower, client, stack, way, fault):
     send = await sending(way, client, stack)
     await send(new("a1"))
     FAULTS[fault](venue, follower)
@@ -77,6 +79,7 @@ async def test_an_order_is_accepted_at_the_first_call(venue, follower, client, s
     assert (report["status"], "duplicate" in report) == ("accepted", False)
 
 
+@pytest.mark.usefixtures("without_stamps")
 async def test_a_session_keeps_its_reports_while_the_whole_venue_pauses(venue, client):
     venue.enter("bob sell 5 ACME @ 100 id=ask")
     async with client.session() as session:
@@ -90,3 +93,54 @@ async def test_a_session_keeps_its_reports_while_the_whole_venue_pauses(venue, c
 
     assert "trade" in [event["event"] for event in bought["events"]]
     assert canceled["status"] == "accepted"
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+@pytest.mark.parametrize("way", ["submit", "session", "pipeline"])
+async def test_with_stamps_the_trader_notices_nothing(venue, follower, client, stack, way, fault):
+    """The follower passes the command on, and fails before it can answer."""
+    venue.enter("bob sell 9 ACME @ 101 id=ask")
+    send = await sending(way, client, stack)
+    await send(new("a1"))
+    venue.leader.cluster_nodes.delay_s = 0.1
+    asyncio.get_running_loop().call_later(0.05, FAULTS[fault], venue, follower)
+
+    report = await send({"op": "replace", "account": "alice", "client_order_id": "a1", "price": "101"})
+
+    assert [event["quantity"] for event in report["events"] if event["event"] == "trade"] == ["5"]
+    assert (await send(CANCEL_ALL))["status"] == "accepted"
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+async def test_a_pipeline_goes_through_whole_and_in_order(venue, follower, client, fault):
+    commands = [one for order in numbered(20) for one in (order, {"op": "nwe"}, new("b", account="bob"), CANCEL_ALL)]
+    reports = []
+
+    async for position, report in client.pipeline(commands, window=30, batch=7):
+        reports.append(report)
+        if position == 10:
+            FAULTS[fault](venue, follower)
+
+    assert [report.get("reason") for report in reports] == [None, "malformed", "forbidden", None] * 20
+    assert [report["events"][-1]["canceled_count"] for report in reports[3::4]] == [1] * 20
+
+
+async def test_an_invalid_command_in_a_session_is_an_error_and_holds_up_no_other(client):
+    async with client.session() as session:
+        commands = new("a1", price="abc"), {"op": "nwe"}, new("a2")
+        *errors, report = await asyncio.gather(*map(session.send, commands), return_exceptions=True)
+
+    assert ([error.code for error in errors], report["status"]) == (["malformed"] * 2, "accepted")
+
+
+async def test_no_stamp_drops_a_pending_order(venue, follower, client):
+    venue.nodes[follower].lose_majority()
+    (pending,) = await client.submit_once([new("late", valid_for_s=60)], wait_s=2)
+    await client.submit(new("next", valid_for_s=60), wait_s=20)
+
+    venue.nodes[follower].connect()
+    venue.leader.wait(0.1)
+    await asyncio.sleep(2)
+
+    assert pending["status"] == "pending"
+    assert [order.client_order_id for order in venue.leader.state.exchange.orders()] == ["next", "late"]

@@ -46,13 +46,13 @@ from raftbook.serving.doors.v1.http.market import MarketHandlers
 from raftbook.serving.doors.v1.http.order_reads import NEXT_HEADER, OrderReadHandlers, is_about_ended
 from raftbook.serving.doors.v1.http.reports import answer_to_unaccepted
 from raftbook.serving.doors.v1.reading.body import read_array, read_fields
-from raftbook.serving.doors.v1.reading.query import SYMBOL, Parameter, Query, by_name
+from raftbook.serving.doors.v1.reading.query import SYMBOL, Parameter, Query, by_name, read_stamp
 from raftbook.serving.doors.v1.venue.adjustments import AdjustmentHandlers
 from raftbook.serving.doors.v1.venue.holdings import HoldingHandlers
 from raftbook.serving.doors.v1.venue.instruments import InstrumentHandlers
 from raftbook.serving.doors.v1.venue.needs import NeedHandlers
 from raftbook.serving.doors.v1.venue.pages import joined_pages
-from raftbook.serving.server.formats.problems import STALE_HEADER, malformed, stamp_refused
+from raftbook.serving.server.formats.problems import STALE_HEADER, malformed
 from raftbook.serving.sharding.shard_map import (
     ASK_A_NODE,
     NAMING_AN_ORDER,
@@ -105,11 +105,9 @@ class ForwardingHandlers:
         return answer_to_unaccepted(report, log_index, wait_s)
 
     async def _commands(self, request: Request, query: Query) -> HttpAnswer:
-        if "stamp" in query:
-            raise stamp_refused()
         wait_s = query.submission_wait_s()
         commands = await read_array(request, self._limits, lambda element: fields_from_json(bytes(element)))
-        return answer_with(await self._shards.submit(commands, wait_s), None)
+        return answer_with(await self._shards.submit(commands, wait_s, read_stamp(query["stamp"])), None)
 
 
 class ShardHandlers(ForwardingHandlers):

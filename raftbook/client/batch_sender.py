@@ -1,0 +1,345 @@
+"""A Sender for HTTP. It packs commands into requests, and asks for the reports of pending ones. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from enum import Enum, auto
+from itertools import islice
+from math import inf
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from raftbook.client.outgoing import Outgoing, runs_of, submission_of, with_not_after
+from raftbook.client.sender import (
+    ANSWER_S,
+    ATTEMPT_WAIT_S,
+    BUSY_PAUSE_S,
+    MAX_WAIT_S,
+    Context,
+    Numbering,
+    Sender,
+)
+from raftbook.client.transport.failures import LostAnswerError, would_overtake
+from raftbook.client.transport.nodes import another_may_serve, failure_of_all, is_wrong_cluster
+from raftbook.errors import ProblemError, RaftbookError, UnreachableError
+
+if TYPE_CHECKING:
+    from raftbook.client.documents import Report
+
+ROUND_PAUSE_S: Final = 0.05
+"""The pause before each attempt, once all nodes have failed."""
+PROBE_SIZE: Final = 250
+"""The most copies in a request while nothing is executed. More would displace the first reports at the nodes."""
+
+
+class Mode(Enum):
+    CALL = auto()
+    """One batch, whose caller waits for definite reports."""
+    ONCE = auto()
+    """One batch, whose caller also takes pending reports. A command in doubt is repeated only with a stamp."""
+    PIPELINE = auto()
+    """Many batches. Each is sent while earlier ones are pending, and each report starts the caller's wait again."""
+
+
+class Terms(NamedTuple):
+    """The caller waits `wait_s` for reports, `busy_s` for a busy node, and at most `timeout_s` for the network."""
+
+    mode: Mode
+    batch: int
+    wait_s: float
+    busy_s: float
+    timeout_s: float
+
+
+class Request(NamedTuple):
+    """Commands to send to `url`, or to ask about. The node waits `wait_s`, and the answer is lost after `timeout_s`."""
+
+    url: str
+    commands: list[Outgoing]
+    wait_s: float
+    timeout_s: float
+    follows: tuple[str, int] | None
+    """The origin and the first sequence of the pending copies to ask about. None if the commands are to be sent."""
+    round: int
+
+    @property
+    def may_be_dropped(self) -> bool:
+        """Whether losing its answer costs nothing."""
+        return self.follows is not None or self.commands[0].stamp is not None
+
+
+class BatchSender(Sender):
+    """A shell has at most one request of `next_post` and one of `next_follow` under way, and tells `heard` of each.
+
+    A command that is given up takes all later ones with it, since they must not run without it.
+    """
+
+    def __init__(self, context: Context, numbering: Numbering | None, terms: Terms) -> None:
+        super().__init__(context, numbering, lambda _: None)
+        self.terms = terms
+        self.failure: BaseException | None = None
+        """Set when a command was given up. No more may be added."""
+        self._deadline = context.clock() + terms.wait_s if terms.mode is Mode.CALL else inf
+        """A pipeline's wait begins with a request that brings nothing, since its program may hold up the shell."""
+        self._busy_since: float | None = None
+        self._round = 0
+        """The number of rewinds. It tells which answers are about copies that no longer count."""
+        self._failures: list[RaftbookError] = []
+        """The errors since the last answer with reports."""
+        self._is_patient = terms.mode is Mode.PIPELINE
+        """Whether to go on when all nodes have refused commands that are not in doubt."""
+        self._drops_pending = False
+        """Whether the next rewind also repeats pending commands. Otherwise it waits for their reports."""
+        self._is_probing = False
+        """Whether only the oldest batch is sent, since no report has come after a failure."""
+        self._renews = False
+        """Whether the commands have waited for a cause that must not use up their time limits."""
+
+    @property
+    def is_idle(self) -> bool:
+        return not self._sent and not self._unsent
+
+    @property
+    def unsent_count(self) -> int:
+        return len(self._unsent)
+
+    def extend(self, commands: Sequence[Outgoing]) -> None:
+        assert self.failure is None, "the new commands would run without an earlier one"
+        for command in commands:
+            self.add(command, self.terms.wait_s)
+
+    # Requests.
+
+    def choose_node(self) -> str:
+        """Returns the node of the next request. The sender follows the client's moves only between its commands."""
+        if self.leaving is not None or not self._sent:
+            self.arrive(self._context.nodes.current)
+        return self.url
+
+    @property
+    def attempt_s(self) -> float:
+        """The time that the node gets. An instance gets all that is left, since it changes nodes itself."""
+        if self.terms.mode is Mode.ONCE:
+            return self.terms.wait_s
+        longest_s = MAX_WAIT_S if self._context.nodes.is_instance else ATTEMPT_WAIT_S
+        return max(0.0, min(longest_s, self.terms.wait_s, self._deadline - self._context.clock()))
+
+    @property
+    def hold_s(self) -> float:
+        """The time to wait at this node for the client's pending commands at other nodes."""
+        return self.terms.busy_s if self.terms.mode is Mode.ONCE else self.attempt_s
+
+    def next_post(self) -> Request | None:
+        self.choose_node()
+        is_ahead = self.terms.mode is Mode.PIPELINE and not self._is_probing
+        if (self._sent and self._rewind_at is None and not is_ahead) or not (commands := self.take(self.terms.batch)):
+            return None
+        return self._request(commands, 0.0 if is_ahead else self.attempt_s, None)
+
+    def next_follow(self) -> Request | None:
+        if not self._sent or not self._awaits_answers():
+            return None
+        self.choose_node()
+        copies = ((submission_of(one.pending), one) for one in self._sent if one.is_followed and one.pending)
+        for first, commands in runs_of(islice(copies, self.terms.batch)).items():
+            return self._request(commands, min(ATTEMPT_WAIT_S, self.attempt_s), first)
+        return None
+
+    def _request(self, commands: list[Outgoing], wait_s: float, follows: tuple[str, int] | None) -> Request:
+        answer_s = self.terms.timeout_s
+        if self.terms.mode is Mode.CALL or (wait_s and commands[0].stamp is not None):
+            answer_s = min(answer_s, ANSWER_S)
+        return Request(self.url, commands, wait_s, wait_s + answer_s, follows, self._round)
+
+    def _may_follow(self, command: Outgoing, previous: Outgoing | None, taken: list[Outgoing], /) -> bool:
+        """A request has one stamp. So its commands need consecutive numbers and the same `until`."""
+        stamp, before = command.stamp, taken[-1].stamp if taken else None
+        if stamp and before and (stamp.number != before.number + 1 or stamp.until != before.until):
+            return False
+        if (
+            len(taken) >= PROBE_SIZE
+            and self._is_probing
+            and stamp
+            and command.may_be_taken
+            and not command.is_forwarded
+        ):
+            return False
+        return super()._may_follow(command, previous, taken)
+
+    def _prepare(self, command: Outgoing, previous: Outgoing | None, numbering: Numbering | None, now_ns: int) -> None:
+        """Also sets the time limit. A call's first command raises `until` for all, so that they fit one request."""
+        if self.terms.mode is not Mode.ONCE:
+            command.document = with_not_after(command.given, now_ns)
+        if previous is None and numbering is not None and self.terms.mode is Mode.CALL and len(self._unsent) > 1:
+            ends = [end for one in self._unsent if type(end := one.given.get("not_after")) is int]
+            self._wait_at_least(min(max(ends, default=0) - now_ns, 2**63) / 1e9)
+        super()._prepare(command, previous, numbering, now_ns)
+
+    def _awaits_answers(self) -> bool:
+        """Whether a rewind must wait. A pending command that cannot be repeated is followed to its end."""
+        return any(
+            one.is_in_flight or (one.is_followed and not (self._drops_pending and one.is_repeatable))
+            for one in self._sent
+        )
+
+    def _rewind(self) -> bool:
+        if self.pause_s != 0:
+            return False
+        commands = self.open_commands
+        renews = self._renews and not any(command.may_be_taken for command in commands)
+        for command in commands:
+            command.is_followed = False
+            command.is_new |= renews
+        self._round += 1
+        self._drops_pending = self._renews = False
+        return super()._rewind()
+
+    # Answers.
+
+    def heard(self, request: Request, answer: Sequence[Report] | BaseException) -> None:
+        """Takes the reports of a request, or its error."""
+        if request.round != self._round:
+            return
+        if request.url != self.url:  # The other request has left that node, and the next one is not to blame.
+            self.leaving = self.leaving or LostAnswerError(f"{request.url} has failed")
+        if request.wait_s or isinstance(answer, BaseException):
+            self._begin_wait(0.0 if isinstance(answer, BaseException) else request.wait_s)
+        if isinstance(answer, BaseException):
+            self._heard_error(request, answer)
+        else:
+            self._heard_reports(request, answer)
+        if self._busy_since is None and not self.is_idle and self._context.clock() >= self._deadline:
+            self.give_up_all(self._cause_of_delay())
+
+    def _begin_wait(self, waited_s: float) -> None:
+        if self.terms.mode is Mode.PIPELINE and self._deadline == inf:
+            self._deadline = self._context.clock() + self.terms.wait_s - waited_s
+
+    def _heard_reports(self, request: Request, reports: Sequence[Report]) -> None:
+        self._failures.clear()
+        if self._busy_since is not None and self.terms.mode is Mode.PIPELINE and request.follows is None:
+            self._deadline = inf
+        self._busy_since = None
+        # From the last to the first, since one that is given up ends the later ones.
+        for command, report in zip(reversed(request.commands), reversed(reports), strict=True):
+            self.answered(command, report)
+        if any(one.report is not None and (one.stamp or one.report.get("log_index")) for one in request.commands):
+            self._is_probing = False
+            if self.terms.mode is Mode.PIPELINE:
+                self._deadline = inf
+        elif request.wait_s and any(command.is_followed for command in request.commands):
+            self._is_stalled(request)
+
+    def _is_stalled(self, request: Request) -> None:
+        """The node has executed nothing while the request waited. Without stamps, a copy costs its report's trades."""
+        first = request.commands[0]
+        is_first_wait = self.terms.mode is Mode.CALL and request.follows is None and len(self._context.nodes) > 1
+        if self._rewind_at is None and (first.stamp is not None or is_first_wait):
+            self.leave(self._cause_of_delay())
+        self._drops_pending = self._rewind_at is not None
+        not_after = first.document.get("not_after")
+        is_lost = self._is_probing and isinstance(not_after, int) and not_after < self._context.log_time_ns()
+        if is_lost and self.terms.mode is Mode.PIPELINE and first.stamp is None and self._awaits_answers():
+            self.give_up_all(LostAnswerError("their node has failed"))
+
+    def _heard_error(self, request: Request, error: BaseException) -> None:
+        if request.follows is None and isinstance(error, ProblemError) and error.status == 429:
+            self._wait_for_room(request, error)
+            return
+        self._busy_since = None
+        if request.follows is None:
+            for command in reversed(request.commands):  # As above.
+                self.answered(command, error)
+        elif isinstance(error, RaftbookError):
+            self._drops_pending = True
+            self.leave(error)
+        else:
+            self.give_up_all(error)
+        if self.leaving is not None and isinstance(error, RaftbookError):
+            self._count_failure(error)
+
+    def _wait_for_room(self, request: Request, problem: ProblemError) -> None:
+        now, pause_s = self._context.clock(), problem.retry_after_s or BUSY_PAUSE_S
+        self._busy_since = now if self._busy_since is None else self._busy_since
+        for command in request.commands:
+            self.answered(command, problem)
+        self._deadline = max(self._deadline, now + pause_s + min(ATTEMPT_WAIT_S, self.terms.wait_s))
+        self._renews = self.terms.mode is Mode.PIPELINE
+        if now + pause_s > self._busy_since + self.terms.busy_s:
+            self.give_up(request.commands[0], problem)
+
+    def _count_failure(self, error: RaftbookError) -> None:
+        """Pauses or gives up once all nodes have failed."""
+        self._failures.append(error)
+        count, commands = len(self._context.nodes), self.open_commands
+        # A proxy takes seconds to leave a node that stops or hangs.
+        is_passing = isinstance(error, ProblemError) and error.status == 503 and error.code != UnreachableError.code
+        self._is_patient |= is_passing and any(command.stamp is not None for command in commands)
+        if len(self._failures) >= count:
+            del self._failures[:-count]
+            failure = failure_of_all(self._failures)
+            goes_on = self._is_patient or any(command.is_in_doubt for command in commands)
+            if goes_on and self.terms.mode is not Mode.ONCE and not is_wrong_cluster(failure):
+                self._rewind_after(ROUND_PAUSE_S)
+            else:
+                self.give_up_all(failure)
+
+    def _cause_of_delay(self) -> RaftbookError:
+        """If one node has taken the commands, the error does not blame another that is down."""
+        is_taken = any(command.pending for command in self._sent) and len(self._failures) < len(self._context.nodes)
+        if self._failures and (not is_taken or isinstance(self._failures[-1], LostAnswerError)):
+            return failure_of_all(self._failures)
+        return UnreachableError(f"no command was executed in {self.terms.wait_s:g} s; is there a leader?")
+
+    def was_held(self, outcome: bool | RaftbookError, *, has_majority: bool) -> None:
+        """Takes the outcome of a wait for the client's pending commands at other nodes: whether they are done."""
+        self._renews = True
+        self._begin_wait(0.0)
+        self._rewind_after(0.0)
+        if isinstance(outcome, RaftbookError):
+            if not another_may_serve(outcome):
+                self.give_up_all(outcome)
+                return
+            self.leave(outcome)
+            self._count_failure(outcome)
+        elif outcome:
+            return
+        elif self.terms.mode is Mode.ONCE:
+            self.give_up_all(would_overtake())
+        elif not has_majority:
+            self.leave(would_overtake())
+        if self._context.clock() >= self._deadline:
+            self.give_up_all(outcome or would_overtake())
+
+    def leave(self, reason: BaseException) -> None:
+        """A node that refuses new commands still executes those that it has, so these are followed first."""
+        self._is_probing = True
+        self._drops_pending |= not isinstance(reason, ProblemError)
+        super().leave(reason)
+
+    def _is_pending(self, command: Outgoing, report: Report, /) -> None:
+        if self.terms.mode is Mode.ONCE:
+            self._finish(command, report, None)
+        elif report["origin"] is None:  # A gateway has sent it to several shards, so there is no copy to ask about.
+            super()._is_pending(command, report)
+        else:
+            command.is_followed = True
+
+    def _skipped(self, command: Outgoing, report: Report) -> None:
+        super()._skipped(command, report)
+        self._drops_pending = self._rewind_at is not None
+
+    def _try_elsewhere(self, command: Outgoing, error: BaseException, /) -> None:
+        self.leave(error)
+        is_repeatable = command.stamp is not None if self.terms.mode is Mode.ONCE else command.is_repeatable
+        if command.may_be_taken and not is_repeatable:
+            self.give_up(command, error)
+
+    def give_up(self, command: Outgoing, error: BaseException) -> None:
+        if not command.is_done:
+            self.failure = error
+        while not command.is_done:
+            super().give_up(self._unsent.pop() if self._unsent else self._sent.popitem()[0], error)
+
+    def give_up_all(self, error: BaseException) -> None:
+        for command in self.open_commands[:1]:
+            self.give_up(command, error)

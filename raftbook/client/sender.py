@@ -1,0 +1,284 @@
+"""The queue of a caller's commands. It stamps them, and decides which are sent again, and to which node. Pure."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from math import inf
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from raftbook.client.outgoing import Outgoing, submission_of
+from raftbook.client.transport.failures import LostAnswerError, leaves_doubt
+from raftbook.client.transport.nodes import Nodes, another_may_serve
+from raftbook.errors import ProblemError, RaftbookError, UnreachableError
+from raftbook.formats.json.fields import MAX_VALID_FOR_S
+from raftbook.vocabulary.stamps import MAX_NUMBER, Stamp
+
+if TYPE_CHECKING:
+    from raftbook.client.documents import Report
+
+ATTEMPT_WAIT_S: Final = 2.0
+"""The time that a node gets to execute a command before the client tries another. Electing a leader takes less."""
+ANSWER_S: Final = 1.5
+"""An answer counts as lost if it takes this much longer than the node was asked to wait."""
+MAX_WAIT_S: Final = 60.0
+"""The longest wait that a request may ask for."""
+BUSY_PAUSE_S: Final = 0.1
+"""The pause after status 429, unless the node asks for another."""
+UNSTAMPED_S: Final = 10.0
+"""Commands get no stamps for this long after a node has refused one."""
+MARGIN_NS: Final = 60 * 10**9
+"""A stamp outlasts its caller's wait by at least this much."""
+_MAX_AHEAD_NS: Final = int(MAX_VALID_FOR_S * 1e9)
+
+
+class Context(NamedTuple):
+    """The sender's view of the world. `clock` counts seconds, and `takes_stamps` gets a URL."""
+
+    nodes: Nodes
+    clock: Callable[[], float]
+    log_time_ns: Callable[[], int]
+    takes_stamps: Callable[[str], bool]
+
+
+class Numbering:
+    """A sender's random name and its last number. Calls that follow each other share it, but only one at a time."""
+
+    def __init__(self, name: int) -> None:
+        self.name = name
+        self.number = self.until = 0
+        self.unstamped_until = -inf
+
+    def next_stamp(self, needed_until: int, after: int) -> Stamp:
+        """`until` rises in large steps, so that the commands of a batch can share one stamp."""
+        if self.number == MAX_NUMBER:
+            self.start_again()
+        if needed_until + MARGIN_NS > self.until:
+            self.until = needed_until + 2 * MARGIN_NS
+        self.number += 1
+        return Stamp(self.name, self.number, after, self.until)
+
+    def start_again(self) -> None:
+        self.name += 1
+        self.number = self.until = 0
+
+
+class Sender:
+    """A shell sends what `take` returns to `url`, and calls `answered` once for each command that it took.
+
+    `on_done` gets each command when it has its report or its error. Without a `numbering`, commands get no stamps.
+    """
+
+    def __init__(self, context: Context, numbering: Numbering | None, on_done: Callable[[Outgoing], None]) -> None:
+        self.url = context.nodes.current
+        self.leaving: BaseException | None = None
+        """The reason why the sender leaves the node at `url`. The shell calls `arrive` at the next one."""
+        self._rewind_at: float | None = None
+        """The earliest time of the rewind that is due."""
+        self._context = context
+        self._numbering = numbering
+        self._on_done = on_done
+        self._sent: dict[Outgoing, None] = {}
+        """An ordered set of the open commands that come before `_unsent`."""
+        self._unsent: deque[Outgoing] = deque()
+        self._longest_wait_s = 0.0
+
+    def add(self, command: Outgoing, wait_s: float) -> None:
+        """Queues a command for which the caller waits about `wait_s`."""
+        if wait_s > self._longest_wait_s:
+            self._wait_at_least(wait_s)
+        self._unsent.append(command)
+
+    def _wait_at_least(self, wait_s: float) -> None:
+        self._longest_wait_s = max(self._longest_wait_s, min(wait_s, MAX_VALID_FOR_S))
+
+    @property
+    def open_commands(self) -> list[Outgoing]:
+        return [command for command in (*self._sent, *self._unsent) if not command.is_done]
+
+    @property
+    def has_backlog(self) -> bool:
+        """Whether an answer may let `take` return more."""
+        return self._rewind_at is not None or bool(self._unsent)
+
+    @property
+    def pause_s(self) -> float | None:
+        """The time until the next rewind. None if none is due, or if it waits for answers."""
+        if self._rewind_at is None or self._awaits_answers():
+            return None
+        return max(0.0, self._rewind_at - self._context.clock())
+
+    def _awaits_answers(self) -> bool:
+        return any(command.is_in_flight and command.stamp is not None for command in self._sent)
+
+    def arrive(self, url: str) -> None:
+        self.url, self.leaving = url, None
+
+    # Sending.
+
+    def take(self, limit: float = inf) -> list[Outgoing]:
+        """Returns the commands to send now, in order. They are in flight until they are answered."""
+        now, taken = self._context.clock(), list[Outgoing]()
+        if self.leaving is not None or (self._rewind_at is not None and not self._rewind()) or not self._unsent:
+            return taken
+        numbering = self._numbering
+        is_refused = numbering is not None and now < numbering.unstamped_until
+        if is_refused or not self._context.takes_stamps(self.url):
+            numbering = None
+        log_time, previous = self._context.log_time_ns(), next(reversed(self._sent), None)
+        while self._unsent and len(taken) < limit:
+            command = self._unsent[0]
+            if not command.is_done:
+                if command.is_new:
+                    self._prepare(command, previous, numbering, log_time)
+                elif is_refused and not (command.may_be_taken or command.is_forwarded):
+                    command.stamp = None
+                if not self._may_follow(command, previous, taken):
+                    break
+                command.is_in_flight = True
+                command.times_sent += 1
+                self._sent[command] = None
+                taken.append(previous := command)
+            self._unsent.popleft()
+        return taken
+
+    def _prepare(self, command: Outgoing, previous: Outgoing | None, numbering: Numbering | None, now_ns: int) -> None:
+        """Gives a command its stamp, before its first copy is sent."""
+        command.is_new = False
+        if command.is_forwarded:
+            return
+        command.stamp = None
+        if numbering is not None:
+            needed_until, not_after = now_ns + int(self._longest_wait_s * 1e9), command.document.get("not_after")
+            if type(not_after) is int and not_after > needed_until:
+                needed_until = min(not_after, now_ns + _MAX_AHEAD_NS)
+            command.stamp = numbering.next_stamp(needed_until, 0 if previous is None else numbering.number)
+
+    def _may_follow(self, command: Outgoing, previous: Outgoing | None, _taken: list[Outgoing], /) -> bool:
+        """Whether the command may go out while `previous` is open. If so, its stamp names that command in `after`."""
+        stamp, after = command.stamp, 0
+        if command.is_forwarded:
+            return True
+        if previous is not None:
+            if stamp is None or previous.stamp is None:
+                return stamp is previous.stamp
+            if stamp.sender != previous.stamp.sender:
+                return False
+            after = previous.stamp.number
+        if stamp is not None and stamp.after != after:
+            command.stamp = stamp._replace(after=after)
+        return True
+
+    def _rewind(self) -> bool:
+        """Moves the sent commands that wait for nothing back into the queue, if it is time. Returns whether to send.
+
+        Commands without stamps may overtake one that a busy node has refused.
+        """
+        if self.pause_s != 0:
+            return all(command.stamp is None for command in self._sent)
+        for command in [command for command in reversed(self._sent) if not command.is_in_flight]:
+            del self._sent[command]
+            self._unsent.appendleft(command)
+        self._rewind_at = None
+        return True
+
+    def _rewind_after(self, pause_s: float) -> None:
+        self._rewind_at = max(self._context.clock() + pause_s, self._rewind_at or -inf)
+
+    def leave(self, reason: BaseException) -> None:
+        """Moves the whole client on to another node. The open commands are sent again there."""
+        if self.leaving is None:
+            self.leaving, self._rewind_at = reason, self._context.clock()
+            self._context.nodes.move_on(self.url)
+
+    # Answers. SENDING.md has them as a table.
+
+    def answered(self, command: Outgoing, answer: Report | BaseException) -> None:
+        """Takes the answer to a copy, or the error that ended the wait for it."""
+        if command.is_done:
+            return
+        command.is_in_flight = command.is_followed = False
+        if not isinstance(answer, dict):
+            self._failed(command, answer)
+        elif answer["status"] == "pending":
+            command.pending, command.may_be_taken = answer, True
+            if command.stamp is None and submission_of(answer) not in command.copies:
+                command.copies += (submission_of(answer),)
+            self._is_pending(command, answer)
+        elif answer["status"] == "skipped":
+            self._skipped(command, answer)
+        elif command.may_be_taken and command.stamp is None and not (answer.get("log_index") or answer["events"]):
+            # A door has refused this copy, which says nothing about the earlier one.
+            self.give_up(command, LostAnswerError(f"{self.url} refused a copy: {answer.get('detail')}"))
+        else:
+            self._finish(command, answer, None)
+
+    def _is_pending(self, command: Outgoing, _report: Report, /) -> None:
+        """The node has not executed the command in the time that it got, so it may be cut off from the others."""
+        self._try_elsewhere(command, UnreachableError(f"{self.url} did not execute a command in time"))
+
+    def _skipped(self, command: Outgoing, report: Report) -> None:
+        reason = report.get("reason")
+        error = LostAnswerError(f"{self.url} answered {reason} to a copy")
+        command.pending = None
+        command.misses += reason == "not_held"
+        command.may_be_taken |= reason != "too_early"
+        if reason == "not_held" and command.misses < len(self._context.nodes):
+            self._try_elsewhere(command, error)
+        elif reason == "too_early" and not command.is_forwarded:
+            self._rewind_after(0.0)
+        elif command.is_forwarded and not (reason == "too_early" and command.may_be_taken):
+            self._finish(command, report, None)  # Its own sender decides. A bare `too_early` must not hide a doubt.
+        else:
+            self.give_up(command, error)
+
+    def _failed(self, command: Outgoing, error: BaseException) -> None:
+        command.may_be_taken |= leaves_doubt(error)
+        if isinstance(error, ProblemError) and error.members.get("is_final"):
+            command.may_be_taken = False
+            self._finish(command, None, error)
+        elif isinstance(error, ProblemError) and error.status == 429:
+            self._is_busy(command, error)
+        elif command.stamp is not None and _refuses_stamp(error):
+            self._stamp_refused(command, error)
+        elif isinstance(error, LostAnswerError) or (isinstance(error, RaftbookError) and another_may_serve(error)):
+            self._try_elsewhere(command, error)
+        else:
+            self.give_up(command, error)
+
+    def _is_busy(self, _command: Outgoing, problem: ProblemError, /) -> None:
+        if self._rewind_at is None:  # Further refusals must not put the rewind off for ever.
+            self._rewind_after(problem.retry_after_s or BUSY_PAUSE_S)
+
+    def _stamp_refused(self, command: Outgoing, error: BaseException) -> None:
+        if command.may_be_taken:
+            self._try_elsewhere(command, error)
+        elif command.is_forwarded or self._numbering is None:
+            self.give_up(command, error)
+        else:
+            self._numbering.start_again()  # Its `until` may be the cause, and cannot fall.
+            self._numbering.unstamped_until = self._context.clock() + UNSTAMPED_S
+            self._rewind_after(0.0)
+
+    def _try_elsewhere(self, command: Outgoing, error: BaseException, /) -> None:
+        if command.may_be_taken and not command.is_repeatable:
+            self.give_up(command, error)
+        else:
+            self.leave(error)
+
+    def give_up(self, command: Outgoing, error: BaseException) -> None:
+        """Ends a command with an error. If it is in doubt, it may still run until a later one of this sender has."""
+        if not command.is_done:
+            self._finish(command, None, error)
+
+    def _finish(self, command: Outgoing, report: Report | None, error: BaseException | None) -> None:
+        command.is_done, command.report, command.error = True, report, error
+        self._sent.pop(command, None)
+        while self._unsent and self._unsent[0].is_done:
+            self._unsent.popleft()
+        self._on_done(command)
+
+
+def _refuses_stamp(error: BaseException) -> bool:
+    """Releases before 0.7.0 refuse a stamp as an unknown field."""
+    return isinstance(error, ProblemError) and (error.code == "stamp_refused" or error.members.get("field") == "stamp")

@@ -1,0 +1,56 @@
+"""The client's internal errors, and what an error says about a request. Pure."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftbook.client.transport.nodes import may_have_been_taken
+from raftbook.errors import BusyError, ConfigError, InvalidCommandError, ProblemError, RaftbookError, UnreachableError
+
+
+class UnusableError(RuntimeError):
+    """The client is closed, or cannot work in this thread or process. Nothing was sent."""
+
+
+class LostAnswerError(RaftbookError):
+    """A request was sent, at least in part, but not answered. Internal: callers turn it into another error."""
+
+    code = "answer_lost"
+
+
+GIVE_UP: Final = "the client has stopped waiting"
+"""A submission that is canceled with this message returns its reports, or raises OutcomeUnknownError."""
+
+
+def is_cancellation(error: BaseException) -> bool:
+    """Whether the caller has ended the call, as with Ctrl-C. Such an exception stays as it is."""
+    return not isinstance(error, Exception) and error.args != (GIVE_UP,)
+
+
+def lost_if_taken(url: str, problem: ProblemError) -> ProblemError | LostAnswerError:
+    """An error that leaves open whether commands were taken counts as a lost answer."""
+    return LostAnswerError(f"{url} answered {problem.code}: {problem}") if may_have_been_taken(problem) else problem
+
+
+def leaves_doubt(error: BaseException) -> bool:
+    """Whether a request that has ended with this exception may have been taken."""
+    if isinstance(error, ProblemError):
+        return error.status < 300 or may_have_been_taken(error)  # Below 300, the answer could not be read.
+    return not (
+        isinstance(error, UnreachableError | InvalidCommandError | ConfigError | UnusableError)
+        or is_cancellation(error)
+    )
+
+
+def cause_of(error: BaseException) -> str:
+    is_worded = isinstance(error, RaftbookError | UnusableError) or error.args == (GIVE_UP,)
+    return str(error) if is_worded else f"{type(error).__name__}: {error}"
+
+
+def would_overtake() -> ProblemError:
+    return ProblemError(
+        429,
+        BusyError.code,
+        "earlier commands of this client are still pending at another node, so nothing was sent; try again, or use "
+        "`client.at(url)` for commands that may overtake them",
+    )

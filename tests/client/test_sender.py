@@ -1,0 +1,196 @@
+"""The sender's decisions, without a network. The simulator runs it against whole clusters."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftbook.client.arguments import Forwarded
+from raftbook.client.batch_sender import BatchSender, Mode, Terms
+from raftbook.client.outgoing import Outgoing, failure_of
+from raftbook.client.sender import MARGIN_NS, UNSTAMPED_S, Context, Numbering, Sender
+from raftbook.client.transport.failures import LostAnswerError
+from raftbook.client.transport.nodes import Nodes
+from raftbook.errors import OutcomeUnknownError, ProblemError, UnreachableError
+from raftbook.vocabulary.stamps import MAX_NUMBER, Stamp
+
+NEW = {"op": "new", "client_order_id": "a1"}
+REPLACE = {"op": "replace", "client_order_id": "a1"}
+LOST = LostAnswerError("it broke")
+DOWN = UnreachableError("it is down")
+BUSY = ProblemError(429, "busy", "later", retry_after_s=1)
+NO_STAMP = ProblemError(409, "stamp_refused", "too many senders")
+
+
+def report(word, sequence=1):
+    status = word if word in ("accepted", "pending") else "skipped"
+    place = {"origin": "n1.1", "origin_sequence": sequence, "log_index": None if word == "pending" else 7}
+    return {"status": status, "reason": word, "events": [], **place}
+
+
+def stamps(commands):
+    """The number and `after` of each."""
+    return [command.stamp and command.stamp[1:3] for command in commands]
+
+
+class World:
+    def __init__(self):
+        self.now, self.has_stamps, self.numbering, self.nodes = 0.0, True, Numbering(1), Nodes(["a", "b", "c"])
+        self.context = Context(self.nodes, lambda: self.now, lambda: int(self.now * 1e9), lambda _: self.has_stamps)
+
+    def session(self, *documents):
+        sender = Sender(self.context, self.numbering, lambda _: None)
+        for document in documents:
+            sender.add(Outgoing(document), 6)
+        return sender
+
+    def call(self, *documents, mode=Mode.CALL, batch=100):
+        self.sender = BatchSender(self.context, self.numbering, Terms(mode, batch, 6, 10, 10))
+        self.sender.extend(commands := [*map(Outgoing, documents)])
+        return commands
+
+    def step(self, answer):
+        """Answers the next request with an error, or with one report for each word. Returns what was asked."""
+        self.now += self.sender.pause_s or 0
+        request = self.sender.next_post() or self.sender.next_follow()
+        asked = request.url, "follow" if request.follows else stamps(request.commands)
+        if isinstance(answer, str):
+            self.now += request.wait_s * ("pending" in answer)
+            answer = [report(word, sequence) for sequence, word in enumerate(answer.split(), 1)]
+        self.sender.heard(request, answer)
+        return asked
+
+
+@pytest.fixture
+def world():
+    return World()
+
+
+def test_copies_differ_only_in_the_number_that_they_wait_for(world):
+    commands = world.call(NEW, REPLACE, REPLACE)
+    assert world.step(LOST) == ("a", [(1, 0), (2, 1), (3, 2)])
+    limits = [(one.document["not_after"], one.stamp.until) for one in commands]
+    assert world.step("accepted pending pending") == ("b", [(1, 0), (2, 1), (3, 2)])
+    assert world.step("pending pending") == ("b", "follow"), "a node that makes progress is not left"
+    assert world.step("accepted accepted") == ("c", [(2, 0), (3, 2)])
+    assert limits == [(one.document["not_after"], one.stamp.until) for one in commands]
+
+
+def test_the_next_call_fences_what_was_given_up_and_until_never_falls(world):
+    (first,) = world.call({**REPLACE, "valid_for_s": 3600})
+    assert [world.step("pending")[0] for _ in range(3)] == ["a", "b", "c"]
+    assert "is there a leader" in str(failure_of([first], first.error))
+    (second,) = world.call(NEW)
+    assert world.step("accepted")[1] == [(2, 0)]
+    assert second.stamp.until >= first.stamp.until >= first.document["not_after"] + MARGIN_NS
+
+
+def test_commands_with_different_time_limits_share_a_request(world):
+    world.call(NEW, {**NEW, "not_after": 3600 * 10**9})
+    assert world.step("accepted accepted")[1] == [(1, 0), (2, 1)]
+
+
+def test_without_stamps_a_batch_ends_before_a_command_that_cannot_be_repeated(world):
+    world.has_stamps = False
+    commands = world.call(NEW, REPLACE, NEW)
+    world.step(LOST)
+    assert world.step("accepted") == ("b", [None])
+    error = failure_of(commands, world.sender.failure)
+    assert (error.positions, error.reports) == ((1, 2), (report("accepted"), None, None))
+    assert "check what they have changed" in str(error)
+
+
+@pytest.mark.parametrize("document", [REPLACE, {"op": "add_question"}, {"op": "new"}])
+def test_without_stamps_such_a_command_is_followed_and_the_next_node_is_not_blamed(world, document):
+    world.has_stamps = False
+    world.call(document)
+    assert [world.step("pending") for _ in range(3)] == [("a", [None]), ("b", "follow"), ("b", "follow")]
+    assert (world.sender.is_idle, world.nodes.current) == (True, "b")
+
+
+def test_while_one_node_answers_the_error_does_not_blame_another_that_is_down(world):
+    world.call(NEW)
+    world.step("pending")
+    world.now = 7
+    world.step(DOWN)
+    assert "is there a leader" in str(world.sender.failure)
+
+
+def test_a_refused_stamp_is_dropped_for_a_while(world):
+    world.call(REPLACE)
+    assert [world.step(NO_STAMP), world.step("accepted")] == [("a", [(1, 0)]), ("a", [None])]
+    world.now += UNSTAMPED_S
+    (later,) = world.call(REPLACE)
+    world.step("accepted")
+    assert later.stamp[:2] == (2, 1)
+
+
+def test_a_command_in_doubt_keeps_its_stamp(world):
+    world.call(REPLACE)
+    assert [world.step(one)[1] for one in (LOST, NO_STAMP, "accepted")] == [[(1, 0)]] * 3
+
+
+@pytest.mark.parametrize("answers", [["not_held"] * 3, ["too_late"], [LOST, ProblemError(401, "key_revoked", "")]])
+def test_the_outcome_is_unknown_after(world, answers):
+    commands = world.call(REPLACE)
+    assert [world.step(answer)[0] for answer in answers] == ["a", "b", "c"][: len(answers)]
+    assert isinstance(failure_of(commands, world.sender.failure), OutcomeUnknownError)
+
+
+def test_in_an_outage_a_pipeline_repeats_only_its_oldest_batch(world):
+    world.call(NEW, NEW, NEW, mode=Mode.PIPELINE, batch=1)
+    answers = "pending", "pending", LOST, "pending", "accepted", "pending", "pending"
+    assert [world.step(answer)[1][0] for answer in answers] == [(1, 0), (2, 1), (3, 2), (1, 0), (1, 0), (2, 0), (3, 2)]
+
+
+def test_a_busy_node_does_not_use_up_the_time_limits_of_a_pipeline(world):
+    (command,) = world.call(NEW, mode=Mode.PIPELINE)
+    for answer in (*[BUSY] * 8, "accepted"):
+        world.step(answer)
+    assert command.document["not_after"] == 13 * 10**9
+
+
+def test_a_session_keeps_its_order_at_a_busy_node(world):
+    sender = world.session(NEW, REPLACE)
+    first, second = sender.take()
+    sender.answered(first, BUSY)
+    sender.answered(second, report("too_early"))
+    sender.add(Outgoing(NEW), 6)
+    assert sender.take() == []
+    world.now += sender.pause_s
+    assert stamps(sender.take()) == [(1, 0), (2, 1), (3, 2)]
+
+
+def test_the_first_command_of_a_new_name_waits_for_the_last_of_the_old_one(world):
+    world.numbering.number = MAX_NUMBER - 1
+    sender = world.session(NEW, NEW)
+    (last,) = sender.take()
+    sender.answered(last, report("accepted"))
+    assert [one.stamp[:3] for one in sender.take()] == [(2, 1, 0)]
+
+
+@pytest.mark.parametrize(("answers", "is_passed_on"), [(["too_early"], True), ([LOST, "too_early"], False)])
+def test_an_instance_keeps_the_stamp_and_hides_no_doubt(world, answers, is_passed_on):
+    (command,) = world.call(Forwarded(REPLACE, Stamp(9, 5, 3, 0)))
+    assert {world.step(answer)[1][0] for answer in answers} == {(5, 3)}
+    assert (command.report is not None, command.is_in_doubt) == (is_passed_on, not is_passed_on)
+
+
+def test_a_program_that_holds_up_its_pipeline_does_not_end_it(world):
+    world.call(NEW, mode=Mode.PIPELINE)
+    for answer in ("pending", "pending", "accepted"):
+        world.now += 100
+        world.step(answer)
+    assert (world.sender.is_idle, world.sender.failure) == (True, None)
+
+
+def test_in_an_outage_a_large_call_repeats_only_its_first_commands(world):
+    world.call(*[NEW] * 1000, batch=1000)
+    assert [len(world.step(answer)[1]) for answer in (LOST, "accepted " * 250, "accepted " * 750)] == [1000, 250, 750]
+
+
+def test_without_stamps_a_refusal_at_the_door_settles_no_doubt(world):
+    world.has_stamps = False
+    commands = world.call(NEW)
+    world.step(ProblemError(503, "outcome_unknown", "a part was taken"))
+    world.step([{"status": "rejected", "reason": "not_enabled", "log_index": None, "events": []}])
+    assert isinstance(failure_of(commands, world.sender.failure), OutcomeUnknownError)
