@@ -117,7 +117,7 @@ async def test_it_leaves_a_node_that_hangs_and_does_not_return(make_cluster, tmp
         await venue.moves_on()
         cluster.resume(venue.used)
         await until(lambda: f"nodes/{venue.used} is UP" in (tmp_path / "haproxy.log").read_text())
-        # The requests overlap, since each one in flight needs room in the proxy's stick table.
+        # The requests overlap, since requests in flight must not change the proxy's choice.
         assert venue.used not in await asyncio.gather(*(venue.node() for _ in range(20)))
 
 
