@@ -7,6 +7,7 @@ import contextlib
 import os
 import signal
 import socket
+import ssl
 import sys
 from collections.abc import Callable
 from functools import partial
@@ -125,9 +126,13 @@ def halt(error: BaseException) -> None:
 
 def halt_on_unhandled(_loop: asyncio.AbstractEventLoop, context: dict[str, object]) -> None:
     error = context.get("exception")
-    # A listener that could not accept (out of descriptors) goes on later; everything else is a bug of the node.
+    # A listener that could not accept (out of descriptors) goes on later.
     is_of_socket = isinstance(error, OSError) and "socket" in context
-    if isinstance(error, Exception) and not is_of_socket:
+    # If a call to a peer is canceled as its TLS handshake fails, nobody reads the error. All else is a bug.
+    is_of_handshake = (
+        isinstance(error, ConnectionError | ssl.SSLError) and type(context.get("future")) is asyncio.Future
+    )
+    if isinstance(error, Exception) and not (is_of_socket or is_of_handshake):
         halt(error)
     _log.error("event loop", **{key: str(value) for key, value in context.items()})
 

@@ -50,6 +50,14 @@ async def test_a_listener_that_is_out_of_descriptors_does_not(halted):
     assert halted == []
 
 
+async def test_nor_does_a_failed_handshake_that_nobody_waits_for(halted):
+    loop = asyncio.get_running_loop()
+    loop.set_exception_handler(runner.halt_on_unhandled)
+    loop.create_future().set_exception(ConnectionResetError())
+    loop.create_future().set_exception(of_disk := OSError(errno.EIO, "disk"))
+    assert halted == [of_disk]
+
+
 async def test_idle_clients_cannot_use_up_the_descriptors(monkeypatch):
     monkeypatch.setattr(http_server, "_max_client_connections", lambda: 2)
     listener = free_listener()
