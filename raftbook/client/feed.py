@@ -172,7 +172,7 @@ class Feed:
                 if self._is_endless and self._has_begun and problem.code in _UPSTREAM_CODES:
                     self.start_again()
                     self._awaits_snapshot = True
-                elif not may_serve_later(problem):
+                elif not (may_serve_later(problem) or (self._has_begun and _may_pass(problem))):
                     await self.aclose()
                     raise
                 self._asked_pause_s = asked_pause_s(problem, at_most_s=self._patience_s)
@@ -306,6 +306,11 @@ class Feed:
             return
         if asyncio.get_running_loop().time() - self._lost_at > self._patience_s:
             raise error
+
+
+def _may_pass(problem: ProblemError) -> bool:
+    """Whether an instance has ended a subscription only because it has no node at the moment."""
+    return problem.code == UnreachableError.code or is_passing_fault(problem)
 
 
 class Verdict(Enum):

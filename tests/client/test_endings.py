@@ -221,6 +221,11 @@ async def test_a_feed_that_has_worked_outlasts_a_passing_fault(status, code):
         await anext(book_feed(ProblemError(status, code, "not now")))
 
 
+async def test_a_feed_outlasts_an_instance_that_reaches_no_node():
+    feed = book_feed(Connection(SNAPSHOT, {"type": "error", "code": "unreachable"}), Connection(UPDATE))
+    assert [(await anext(feed))["sequence"] for _ in range(2)] == [5, 6]
+
+
 async def test_a_feed_of_a_connection_that_has_too_many_ends():
     with pytest.raises(ProblemError, match="unsubscribe some"):
         await anext(
