@@ -83,7 +83,9 @@ def _parse(arguments: Sequence[str]) -> argparse.Namespace:
     )
     parser.add_argument("--door", choices=ALL_DOORS, help="that the traders use; by default, the seeds take turns")
     parser.add_argument("--seconds", type=float, default=DEFAULT_SECONDS, help="in which faults begin, for each seed")
-    parser.add_argument("--strict", action="store_true", help="no participant may see an error while one node fails")
+    parser.add_argument(
+        "--lenient", action="store_true", help="for a busy machine: a first call after a fault may fail"
+    )
     parser.add_argument("--folder", type=Path, help="where the clusters' files go; made anew in the temporary folder")
     parser.add_argument("--story", action="store_true", help="print each schedule, and what became of it")
     parser.add_argument("--report", type=Path, help="write the outcomes into this file, as JSON")
@@ -140,8 +142,10 @@ class _Run(NamedTuple):
 def _runs(options: argparse.Namespace) -> Iterator[_Run]:
     def with_participants(name: str, plan: Plan, again: str) -> _Run:
         release = installed_release(_folder() / "release")
-        life = partial(live_with_participants, plan, capabilities=probe(), release=release, is_strict=options.strict)
-        return _Run(name, plan, life, f"{again} --strict" if options.strict else again)
+        life = partial(
+            live_with_participants, plan, capabilities=probe(), release=release, is_strict=not options.lenient
+        )
+        return _Run(name, plan, life, f"{again} --lenient" if options.lenient else again)
 
     if options.scenario:
         for number, plan in enumerate(SCENARIOS[options.scenario](), 1):

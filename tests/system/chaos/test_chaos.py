@@ -82,8 +82,14 @@ def test_nothing_acknowledged_is_lost_and_nothing_runs_twice(tmp_path, seed, vot
 
 
 def test_participants_trade_on_when_the_leader_is_cut_off_and_an_instance_hangs_and_dies(tmp_path):
-    (outcome,) = outcomes_of(tmp_path, "--scenario", "short")
+    (outcome,) = outcomes_of(tmp_path, "--scenario", "short", "--lenient")
     assert outcome["faults"] == {"isolate": 1, "pause": 1, "kill": 1}
+
+
+@pytest.mark.long
+def test_six_traders_see_no_error_when_the_leader_stops_is_killed_or_hangs(tmp_path):
+    outcomes = outcomes_of(tmp_path, "--scenario", "six-traders")
+    assert ["6 of 6" in one["results"][0] for one in outcomes] == [True] * 3
 
 
 @pytest.mark.long
