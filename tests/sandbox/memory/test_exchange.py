@@ -123,7 +123,7 @@ async def test_random_calls_get_the_answers_and_the_errors_of_a_node(seed):
                 assert await outcome(call, exchange) == await outcome(call, client), call
             own, of_node = exchange.get("/v1/fills", {"limit": "1"}), await client.get("/v1/fills", {"limit": "1"})
             assert own.document
-            assert {*own.headers} == {*of_node.headers} - {"vary", "content-length", "x-request-id"}
+            assert {*own.headers} == {*of_node.headers} - {"vary", "content-length", "x-request-id", "raftbook-stamps"}
             assert own.log_index == int(own.headers["Raftbook-Log-Index"]) == exchange.node()["applied_index"]
 
 
