@@ -69,7 +69,7 @@ STRATEGY = (
 
 def timeless(answer):
     if isinstance(answer, dict):
-        own = ("timestamp", "log_index", "origin", "accepted_at", "ended_at")
+        own = ("timestamp", "log_index", "origin", "origin_sequence", "accepted_at", "ended_at")
         return {name: timeless(value) for name, value in answer.items() if name not in own}
     return [*map(timeless, answer)] if isinstance(answer, list) else answer
 
