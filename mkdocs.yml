@@ -169,6 +169,7 @@ nav:
       - architecture.md
       - cluster.md
       - serving.md
+      - sending.md
       - pysyncobj.md
       - simulator.md
       - benchmarks.md

@@ -29,6 +29,7 @@ PAGE_OF_FILE: Final[Mapping[str, str]] = {
     "raftbook/ARCHITECTURE.md": "architecture.md",
     "raftbook/cluster/README.md": "cluster.md",
     "raftbook/serving/README.md": "serving.md",
+    "raftbook/client/SENDING.md": "sending.md",
     "raftbook/engine/SEMANTICS.md": "order-semantics.md",
     "raftbook/cluster/replication/PYSYNCOBJ.md": "pysyncobj.md",
     "raftbook/trials/simulation/DESIGN.md": "simulator.md",

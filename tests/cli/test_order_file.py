@@ -315,12 +315,23 @@ async def test_what_would_be_executed_twice_is_named(document, is_doubtful, tmp_
         for command in order_file(text_of(document)).commands():
             yield command
 
-    bulk = BulkSubmission(commands(), lambda _report: None, LostAnswers(tmp_path / "lost.json"))
+    bulk = BulkSubmission(commands(), lambda _report: None, LostAnswers(tmp_path / "lost.json"), is_pipe=False)
     await bulk.run(LostNode(), lambda _count: None)
     sentence = str(bulk.broken_off(1))
-    assert sentence.startswith("1 command was sent and not answered")
+    assert sentence.startswith("1 command was sent and not answered; up to line 1, commands can still run")
     assert "--from-line 1" in sentence
     assert ("`raftbook orders` first" in sentence) == is_doubtful
+
+
+@pytest.mark.parametrize(("is_pipe", "limits"), [(False, [60, 2, None]), (True, [None, 2, None])])
+async def test_only_a_regular_file_gives_its_rows_a_minute(tmp_path, is_pipe, limits):
+    async def commands():
+        rows = [{"op": "cancel_all", "account": "a", **own} for own in ({}, {"valid_for_s": 2}, {"not_after": 2**61})]
+        for command in order_file(text_of(*rows)).commands():
+            yield command
+
+    bulk = BulkSubmission(commands(), print, LostAnswers(tmp_path / "lost.json"), is_pipe=is_pipe)
+    assert [document.get("valid_for_s") async for document in bulk._documents()] == limits
 
 
 @pytest.mark.parametrize(

@@ -77,7 +77,7 @@ class ScriptedStreams(Streams):
 
 
 def report(number):
-    return {"request_id": number, "report": {"status": "accepted"}}
+    return {"request_id": number, "report": {"status": "accepted", "log_index": 1}}
 
 
 async def test_an_answer_in_the_turn_in_which_its_owner_gives_up_ends_nothing():

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from raftbook.client import RaftbookClient
 from tests.client.commands import new
 from tests.support.money import MONEY, balances_of
@@ -36,6 +38,7 @@ async def test_every_method_about_money(client):
     assert (account["status"], account["fees"][0]["taker_fee"]) == ("blocked", "0.0000")
 
 
+@pytest.mark.usefixtures("without_stamps")
 async def test_a_deposit_whose_answer_was_lost_counts_once(client, nodes):
     await fund(client)
     nodes.service.stall()

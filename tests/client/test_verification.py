@@ -26,11 +26,12 @@ from tests.support.server import free_listener, serve, url_of
 
 
 @pytest.fixture
-async def three_nodes():
+async def three_nodes(without_stamps):
     """Three servers of one cluster; (clients' URL, services)."""
     listeners = [free_listener() for _ in range(3)]
     addresses = [url_of(listener).removeprefix("http://") for listener in listeners]
     # Each is in a cluster of its own with the same beginning, since nodes of one cluster would notice a difference.
+    # Stamps would give each of them other senders.
     services = [MemoryNode(make_config(*addresses)).cluster_nodes[node_id] for node_id in ("n1", "n2", "n3")]
     async with (
         serve(NodeApp(services[0]), listeners[0]) as url,

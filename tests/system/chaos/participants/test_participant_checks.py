@@ -8,6 +8,8 @@ from tests.system.chaos.participants import checks
 from tests.system.chaos.participants.plans import NETWORKS, draw_plan, named
 from tests.system.chaos.participants.program import Call, Look, Trader
 
+pytestmark = pytest.mark.campaign
+
 REPORTS = {
     "accepted": {"status": "accepted"},
     "duplicate": {"status": "accepted", "duplicate": True},
