@@ -32,6 +32,7 @@ from cli.display.spreadsheet import report_writer
 from cli.files.order_file import MADE_ID_PREFIX, FileCommand, OrderFile, lines_of_file, lines_of_pipe, read_command
 from raftbook.client.arguments import ID_FIELDS, named_order_ids
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, RaftbookError
+from raftbook.formats.json import value_of_field
 from raftbook.formats.order_files import Line
 from raftbook.vocabulary.types import Reason
 
@@ -324,7 +325,7 @@ def _may_be_own_copy(report: Json) -> bool:
 
 
 def _has_time_limit(command: FileCommand) -> bool:
-    return any(command.document.get(name) is not None for name in ("valid_for_s", "not_after"))
+    return any(value_of_field(command.document.get(name)) is not None for name in ("valid_for_s", "not_after"))
 
 
 def is_repeat(command: FileCommand, report: Json) -> bool:

@@ -27,8 +27,9 @@ def with_not_after(document: Mapping[str, object], now_ns: int) -> Mapping[str, 
     So no copy is accepted after one was refused (engine/state/refused_orders.py), and none runs after that time.
     An invalid `valid_for_s` stays as it is, so that the node's answer says what is wrong.
     """
-    if value_of_field(document.get("not_after")) is not None:
-        return document
+    if (own := value_of_field(document.get("not_after"))) is not None:
+        is_raw = type(own) is int and own is not document["not_after"]  # As it comes from a file or an instance.
+        return {**document, "not_after": own} if is_raw else document
     given = value_of_field(document.get("valid_for_s"))
     life_s = LIFETIME_S if given is None else given
     if isinstance(life_s, bool) or not isinstance(life_s, int | float) or not 0 < life_s <= MAX_VALID_FOR_S:

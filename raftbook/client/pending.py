@@ -25,7 +25,6 @@ from raftbook.client.transport.health import is_ready
 from raftbook.client.transport.http import FAILOVER_TIMEOUT_S, HttpExchange
 from raftbook.client.transport.loops import process_id
 from raftbook.errors import NotHeldError, ProblemError, UnreachableError
-from raftbook.formats.json import value_of_field
 from raftbook.formats.json.fields import MAX_VALID_FOR_S
 
 LONGEST_HOLD_S: Final = 10.0
@@ -87,7 +86,7 @@ class PendingCommands:
             if command.pending is not None and command.stamp is None:
                 origin, sequence = submission_of(command.pending)
                 last_sequences[origin] = sequence
-                not_after = value_of_field(with_not_after(command.document, now_ns).get("not_after"))
+                not_after = with_not_after(command.document, now_ns).get("not_after")
                 latest = max(latest, not_after if isinstance(not_after, int) else now_ns + int(MAX_VALID_FOR_S * 1e9))
         for origin, sequence in last_sequences.items():
             self._add(Pending(url, origin, sequence, latest))

@@ -19,6 +19,7 @@ from cli.files.bulk_submission import BulkSubmission, LostAnswers
 from cli.files.order_file import OrderFile
 from cli.main import app
 from raftbook.client import connect
+from raftbook.formats.json import value_of_field
 from raftbook.formats.order_files import OrderFileReader
 from raftbook.vocabulary.types import IDENTIFIER_PATTERN
 from tests.cli.command_line import PROJECT_ROOT, SMALL_RESERVE, environment
@@ -326,12 +327,13 @@ async def test_what_would_be_executed_twice_is_named(document, is_doubtful, tmp_
 @pytest.mark.parametrize(("is_pipe", "limits"), [(False, [60, 2, None]), (True, [None, 2, None])])
 async def test_only_a_regular_file_gives_its_rows_a_minute(tmp_path, is_pipe, limits):
     async def commands():
-        rows = [{"op": "cancel_all", "account": "a", **own} for own in ({}, {"valid_for_s": 2}, {"not_after": 2**61})]
+        owns = {"valid_for_s": None}, {"valid_for_s": 2}, {"not_after": 2**61}
+        rows = [{"op": "cancel_all", "account": "a", **own} for own in owns]
         for command in order_file(text_of(*rows)).commands():
             yield command
 
     bulk = BulkSubmission(commands(), print, LostAnswers(tmp_path / "lost.json"), is_pipe=is_pipe)
-    assert [document.get("valid_for_s") async for document in bulk._documents()] == limits
+    assert [value_of_field(document.get("valid_for_s")) async for document in bulk._documents()] == limits
 
 
 @pytest.mark.parametrize(
