@@ -1,27 +1,31 @@
 """Clients of a simulated cluster: they trade, and write down what they sent and what they were told.
 
-A client has an account or two of its own, sends a few commands at a time to one node, and waits for all the answers.
-If an answer does not come in time, the client sends the same command, with the same client order id, to another node.
-It does so until it has a definite answer or loses patience.
+A client has an account or two of its own. It sends a few commands as a call, a pipeline or a session, and waits for
+their outcomes. The senders of raftbook.client decide what is sent again, and to which node.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
 from functools import partial
 from itertools import count, islice
 from random import Random
 from typing import Final, NamedTuple
 
+from raftbook.client.batch_sender import Mode, Terms
+from raftbook.client.sender import Numbering
 from raftbook.errors import BusyError, MajorityNeededError, NotEnabledError, StorageFullError
 from raftbook.trials.simulation.adjustment_workload import AdjustmentFlow
+from raftbook.trials.simulation.client_link import ClientLink
+from raftbook.trials.simulation.client_shells import BatchShell, SessionShell
 from raftbook.trials.simulation.mistakes import mistake
 from raftbook.trials.simulation.mix import Feature, Mix, random_of
+from raftbook.trials.simulation.sending_checks import Call, Traced, check_calls
 from raftbook.trials.simulation.venue_workload import VenueFlow
 from raftbook.trials.simulation.workload import OrderFlow
 from raftbook.trials.simulation.world.cluster import SimulatedCluster
 from raftbook.trials.simulation.world.node import SimulatedNode
+from raftbook.trials.simulation.world.replay import require
 from raftbook.vocabulary.commands import (
     FIRST_LEVELS,
     AddAsset,
@@ -35,7 +39,6 @@ from raftbook.vocabulary.commands import (
     SetAccountLimits,
     Tick,
 )
-from raftbook.vocabulary.execution import Execution
 from raftbook.vocabulary.types import ADJUSTMENTS_LEVEL, VENUE_LEVEL, Number
 
 BACKED: Final = ("COIN",)
@@ -58,10 +61,15 @@ _USES: Final = {
     Feature.MONEY: _Use(FIRST_LEVELS[AddAsset], 1.0),
 }
 
-ANSWER_DELAY_S: Final = (0.0001, 0.001)
-PATIENCE_S: Final = 1.5
-MAX_ATTEMPTS: Final = 6
-LIFETIME_NS: Final = 5_000_000_000
+WAIT_S: Final = 6.0
+TIMEOUT_S: Final = 1.5
+MODES: Final = (*(Mode.CALL, Mode.PIPELINE, None) * 3, Mode.ONCE)
+"""None stands for a session."""
+FAULT_SHARES: Final = (0.0, 0.02, 0.1)
+UNSTAMPED_SHARE: Final = 0.2
+"""The share of clients that use no stamps at any level."""
+MOMENTS_S: Final = (0.0, 0.002, 0.03, 0.3)
+"""After one of these times, a caller adds the rest of its commands, or cancels."""
 BATCH_SIZES: Final = (1, 1, 2, 5, 20)
 CARELESS_SHARE: Final = 0.03
 """The share of orders, cancels and replaces that a client sends without a look at the market."""
@@ -69,24 +77,14 @@ ODD_SHARE: Final = 0.03
 """Of commands other than an order flow's: new instruments, mass cancels, ticks."""
 
 
-@dataclass(slots=True, eq=False)
-class _Request:
-    """Commands that were sent together. The answers to `current` are waited for, and to no earlier sending."""
-
-    unanswered: list[Command]
-    current: list[Command] | None = None
-    times_sent: int = 0
-
-
 class SimulatedClient:
     """`name` is its account's too. It starts to trade when `start` is called, and stops after `stop`."""
 
-    def __init__(self, cluster: SimulatedCluster, name: str, pause_s: float, mix: Mix, *, sets_not_after: bool) -> None:
+    def __init__(self, cluster: SimulatedCluster, name: str, pause_s: float, mix: Mix) -> None:
         """`pause_s` is the mean time between an answer and the next request."""
         self.name = name
         self._cluster = cluster
         self._pause_s = pause_s
-        self._sets_not_after = sets_not_after
         self._random = random_of(cluster.seed, name)
         self._mix = mix
         self._mistakes = count(1)
@@ -98,42 +96,89 @@ class SimulatedClient:
         self._venue = VenueFlow(seed + 1, (name, f"{name}-2"), f"{name}-venue-", exotic_share, clock)
         self._adjustments = AdjustmentFlow(self._random, name)
         self._is_stopped = False
-        self._node = self._random.choice(list(cluster.nodes.values()))
-        self._open: list[_Request] = []
+        self._link = ClientLink(cluster, name)
+        self._fault_share = self._random.choice(FAULT_SHARES)
+        self._valid_for_s = self._random.choice((None, 60.0))
+        # All clients choose the same name, so only their keys keep them apart.
+        self._numbering = None if self._random.random() < UNSTAMPED_SHARE else Numbering(1)
+        self._numbers = count(1)
+        self._calls: list[Call] = []
+        self._open: Call | None = None
 
     def start(self) -> None:
-        self._is_stopped = False
-        self._later(self._random.uniform(0.0, self._pause_s), self._send_next)
+        self._is_stopped, self._link.fault_share = False, self._fault_share
+        self._link.after(self._random.uniform(0.0, self._pause_s), self._send_next)
 
     def stop(self) -> None:
-        """Sends nothing new, but still waits for open requests, and repeats them."""
-        self._is_stopped = True
+        """Begins no new call, and ends the faults of its link. An open call goes on."""
+        self._is_stopped, self._link.fault_share = True, 0.0
 
     @property
     def is_idle(self) -> bool:
-        return not self._open
+        return self._open is None
 
-    def _later(self, delay_s: float, action: Callable[[], None]) -> None:
-        self._cluster.scheduler.after(delay_s, action)
+    def check(self) -> None:
+        check_calls(self._cluster.checks, self._calls)
+
+    def check_progress(self) -> None:
+        """In a healthy cluster, a call gets its reports, whatever was given up before. A lost answer does no harm."""
+        for loses_reports in (False, True):
+            self._link.loses_next_reports = loses_reports
+            call = self._call(self._random.choice((Mode.CALL, Mode.PIPELINE, None)), [Tick(), Tick()])
+            self._cluster.wait(lambda: self.is_idle)
+            for one in call.commands:
+                require(one.report, f"{one.name} gets no report from a healthy cluster: {one.error!r}")
+
+    @property
+    def _node(self) -> SimulatedNode:
+        return self._cluster.nodes[self._link.context.nodes.current]
 
     def _send_next(self) -> None:
-        if self._is_stopped:
-            return
-        size = self._random.choice(BATCH_SIZES)
-        commands = careful(iter(self._draw_command, None), self._node, self._random)
-        request = _Request([self._next_command(commands) for _ in range(size)])
-        self._open.append(request)
-        self._send(request)
+        if self.is_idle and not self._is_stopped:
+            size = self._random.choice(BATCH_SIZES)
+            commands = careful(iter(self._draw_command, None), self._node, self._random)
+            self._call(self._random.choice(MODES), [self._next_command(commands) for _ in range(size)])
+
+    def _call(self, mode: Mode | None, commands: list[Command]) -> Call:
+        link, draw = self._link, self._random
+        link.context.nodes.learn(list(self._cluster.nodes))
+        traced = [Traced(f"{self.name}/{next(self._numbers)}", one, self._valid_for_s) for one in commands]
+        call = self._open = Call(mode, traced)
+        self._calls.append(call)
+        self._cluster.note(f"{mode or 'a session'} begins with {traced[0].name}")
+        at_once = draw.randint(1, len(traced)) if mode in (Mode.PIPELINE, None) else len(traced)
+        rest = traced[at_once:]
+
+        def on_idle() -> None:
+            if self._open is call and not rest:
+                self._open = None
+                link.after(draw.expovariate(1 / self._pause_s), self._send_next)
+
+        def add_rest() -> None:
+            rest.clear()
+            shell.add(traced[at_once:])
+
+        shell = self._shell(mode, len(traced), on_idle)
+        shell.add(traced[:at_once])
+        if rest:
+            link.after(draw.choice(MOMENTS_S), add_rest)
+        if link.has_fault(2.0):
+            link.after(draw.choice(MOMENTS_S), shell.cancel)
+        return call
+
+    def _shell(self, mode: Mode | None, size: int, on_idle: Callable[[], None]) -> BatchShell | SessionShell:
+        if mode is None:
+            return SessionShell(self._link, self._numbering, WAIT_S, on_idle)
+        batch = 1 + size // 3 if mode is Mode.PIPELINE else size
+        numbering, wait_s = (None, self._random.choice((0.0, 1.0))) if mode is Mode.ONCE else (self._numbering, WAIT_S)
+        return BatchShell(self._link, numbering, Terms(mode, batch, wait_s, TIMEOUT_S, TIMEOUT_S), on_idle)
 
     def _next_command(self, commands: Iterator[Command]) -> Command:
         if self._wants(Feature.MISTAKES):
             return mistake(self._random, self.name, f"mistake-{next(self._mistakes)}")
         if self._wants(Feature.ADJUSTMENTS):
             return self._adjustments.command(self._node.state.exchange)
-        command = next(commands)
-        if self._sets_not_after and isinstance(command, NewOrder | NewList):
-            return command._replace(not_after=self._cluster.scheduler.time_ns + LIFETIME_NS)
-        return command
+        return next(commands)
 
     def _draw_command(self) -> Command:
         if self._random.random() < ODD_SHARE:
@@ -154,60 +199,6 @@ class SimulatedClient:
         """Limits for the venue or for this client. Most are so small that orders are refused."""
         choice = self._random.choice
         return SetAccountLimits(choice((None, self.name)), choice((None, 0, 5, 20)), choice((None, 0, 1, 1, 10)))
-
-    def _send(self, request: _Request) -> None:
-        """Sends the commands without a definite answer to the current node."""
-        request.times_sent += 1
-        node = self._node
-        commands = request.current = list(request.unanswered)
-        self._later(self._random.uniform(*ANSWER_DELAY_S), lambda: self._arrive(node, request, commands))
-        self._later(PATIENCE_S, lambda: self._try_elsewhere(request, commands))
-
-    def _arrive(self, node: SimulatedNode, request: _Request, commands: list[Command]) -> None:
-        if node.is_running:
-            node.run(lambda: self._enter(node, request, commands))
-        else:
-            self._later(self._random.uniform(*ANSWER_DELAY_S), lambda: self._try_elsewhere(request, commands))
-
-    def _enter(self, node: SimulatedNode, request: _Request, commands: list[Command]) -> None:
-        """In the node's process."""
-        first_sequence = hand_in(node, commands)
-        if first_sequence is None:
-            self._later(self._random.uniform(*ANSWER_DELAY_S), lambda: self._try_elsewhere(request, commands))
-            return
-        for sequence, command in enumerate(commands, first_sequence):
-
-            def answer(execution: Execution, command: Command = command) -> None:
-                # The report leaves the node here; that it arrives is not certain.
-                node.later(
-                    self._random.uniform(*ANSWER_DELAY_S), lambda: self._answered(request, commands, command, execution)
-                )
-
-            node.waiting[node.member.origin, sequence] = answer
-
-    def _answered(self, request: _Request, commands: list[Command], command: Command, execution: Execution) -> None:
-        if request.current is not commands:
-            # The client has hung up.
-            return
-        self._cluster.checks.answers.append(execution)
-        request.unanswered.remove(command)
-        if not request.unanswered:
-            self._done(request)
-
-    def _try_elsewhere(self, request: _Request, commands: list[Command]) -> None:
-        if request.current is not commands:
-            return
-        request.current = None
-        self._node = self._random.choice(self._cluster.others(self._node) or [self._node])
-        if request.times_sent < MAX_ATTEMPTS:
-            self._later(self._random.uniform(0.01, 0.2), lambda: self._send(request))
-        else:
-            self._done(request)
-
-    def _done(self, request: _Request) -> None:
-        request.current = None
-        self._open.remove(request)
-        self._later(self._random.expovariate(1 / self._pause_s), self._send_next)
 
 
 def careful(commands: Iterable[Command], node: SimulatedNode, draw: Random) -> Iterator[Command]:

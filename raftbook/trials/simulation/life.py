@@ -95,9 +95,8 @@ def live(seed: int, *, steps: int = DEFAULT_STEPS, focus: Focus = NO_FOCUS, stor
         nemesis = Nemesis(cluster, mix)
         checks.wrong_clocks, checks.is_unscripted = nemesis.wrong_clocks, True
         pause_s = nemesis.pace_s * random_source.choice((1, 4, 12))
-        sets_not_after = random_source.random() < 0.5
         clients = [
-            SimulatedClient(cluster, f"client-{number}", pause_s, mix, sets_not_after=sets_not_after)
+            SimulatedClient(cluster, f"client-{number}", pause_s, mix)
             for number in range(1, 1 + random_source.randint(1, 4))
         ]
         heavy = [HeavyTrader(cluster)] if Feature.HEAVY_TRADER in mix.features else []
@@ -118,12 +117,17 @@ def live(seed: int, *, steps: int = DEFAULT_STEPS, focus: Focus = NO_FOCUS, stor
         honest_wait = max((trader.contest() for trader in heavy), default=0)
         if Feature.MONTHS in mix.features:
             _live_for_months(cluster, nemesis, clients, steps // 10)
+        for client in clients:
+            come_to_rest(cluster)
+            client.check_progress()
         for check in (check_idle, check_clean_stop, check_histories):
             come_to_rest(cluster)
             check(cluster)
         come_to_rest(cluster)
         for instance in instances:
             instance.finish()
+        for client in clients:
+            client.check()
         checks.finished()
         require(not cluster.protocol_errors or nemesis.counts["flip a bit"], "nodes broke their own protocol")
         return Outcome(

@@ -8,6 +8,7 @@ from typing import Final
 from raftbook.trials.simulation.life import Figures
 from raftbook.trials.simulation.world.replay import PAUSED_STOPS
 from raftbook.vocabulary.commands import COMMANDS, SESSION_COMMANDS
+from raftbook.vocabulary.stamp_bytes import PASSED, REFUSED_AT_DOOR, TOO_EARLY, TOO_LATE
 from raftbook.vocabulary.types import EventKind, Reason
 
 RECOVERIES: Final = (
@@ -19,6 +20,8 @@ RECOVERIES: Final = (
     "another leader is elected",
     "an entry is cut",
     "a client gets the answer to a copy",
+    "a copy gets the first report",
+    *(f"a copy is answered with {reason}" for reason in (TOO_EARLY, TOO_LATE, PASSED, REFUSED_AT_DOOR)),
     "an instrument is archived",
     "an instance takes books",
     "an instance follows the tape",

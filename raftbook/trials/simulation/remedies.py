@@ -13,11 +13,13 @@ from types import SimpleNamespace
 from typing import Any, Final, NamedTuple
 
 from raftbook.basics.child_processes import spawning
+from raftbook.client.sender import Sender
 from raftbook.cluster.member import cluster_identity, proposer, storage_folder
 from raftbook.cluster.member.clocks import Clocks
 from raftbook.cluster.member.gossip import Gossip
 from raftbook.cluster.member.member import Member
 from raftbook.cluster.member.storage_folder import StorageFolder
+from raftbook.cluster.node.first_copies import FirstCopies
 from raftbook.cluster.node.log_replay import LogReplay
 from raftbook.cluster.node.log_writer import LogWriter
 from raftbook.cluster.node.loop import NodeLoop
@@ -44,13 +46,16 @@ from raftbook.cluster.replication.voter_side import VoterSide
 from raftbook.engine import order_commands
 from raftbook.engine.exchange import Exchange
 from raftbook.engine.state.request import Request
+from raftbook.engine.state.senders import Senders
 from raftbook.engine.state.state import Funds
 from raftbook.errors import StorageError
+from raftbook.serving.desk.caller import Caller
 from raftbook.trials.simulation.accidents import live_with_accidents
 from raftbook.trials.simulation.life import Life, live
 from raftbook.trials.simulation.mix import Feature, Focus
 from raftbook.trials.simulation.world import network
 from raftbook.vocabulary import split_entry
+from raftbook.vocabulary.stamp_bytes import PASSED
 
 REMEDY_STEPS: Final = 150
 MAX_SEEDS: Final = 300
@@ -385,6 +390,25 @@ _remedy("the own log fills gaps of the history", OWN, LogReplay, "may_have")(lam
 _remedy("the life of a command counts from now", OWN, Member, "log_time_now")(
     lambda _, member: member.state.exchange.time
 )
+
+_remedy("a number is used once", OWN, Senders, "_skip")(
+    lambda skip, senders, position, reason, about: reason == PASSED or skip(senders, position, reason, about)
+)
+_remedy("a copy gets the first report", OWN, FirstCopies, "find")(lambda *_: None)
+_remedy("each key has its own senders", OWN, Caller, "key_id")(lambda *_: "")
+
+
+@_remedy("a command waits for the one before it", OWN, Sender, "_may_follow")
+def _after_none(may_follow: Any, sender: Sender, command: Any, _previous: Any, taken: Any) -> Any:
+    return may_follow(sender, command, None, taken)
+
+
+@_remedy("no command waits for one that was given up", OWN, Sender, "take")
+def _after_last_number(take: Any, *arguments: Any) -> Any:
+    for command in (commands := take(*arguments)):
+        command.stamp = command.stamp and command.stamp._replace(after=command.stamp.number - 1)
+    return commands
+
 
 _ids_ignored = _remedy("", ACCIDENT, cluster_identity, "why_apart")(lambda *_: None)
 _remedy("nodes of two clusters keep apart", ACCIDENT, network, "why_apart", _ids_ignored)(lambda *_: None)

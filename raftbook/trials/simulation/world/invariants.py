@@ -83,7 +83,7 @@ class _Seen:
 
 
 class Invariants:
-    def __init__(self, cluster: Surroundings[Machine]) -> None:
+    def __init__(self, cluster: Surroundings[Machine]) -> None:  # noqa: PLR0915 (it counts docstrings)
         self._cluster = cluster
         self._seen: dict[str, _Seen] = {}
         self._taken: dict[tuple[str, int], bytes] = {}
@@ -115,6 +115,8 @@ class Invariants:
         self.executed: dict[tuple[str, int], int] = {}
         """By (origin, sequence), the index at which the submission was executed."""
         self.refused: set[tuple[str, int]] = set()
+        self.skipped: dict[tuple[str, int], str] = {}
+        """The stamped copies in `executed` that did nothing, each with the reason."""
         self.answers: list[Execution] = []
         """What clients were told."""
         self.events: Counter[str] = Counter()
@@ -333,6 +335,9 @@ class Invariants:
             told = result.events, result.event_count, result.filled, result.filled_count
             self.history[index] = items_of(*told, has_changes=node.state.exchange.feature_level >= CHANGES_LEVEL)
             self.refused.update((one.origin, one.sequence) for one in result if not one.accepted)
+            for run in result.runs:
+                for position, (reason, _) in (run.skips or {}).items():
+                    self.skipped[run.origin, run.first_sequence + position] = reason
         for execution in result:
             if execution.origin != NO_ORIGIN:
                 dot = (execution.origin, execution.sequence)

@@ -22,6 +22,7 @@ from raftbook.cluster.replication.network.messages import Hello, Message, Releas
 from raftbook.cluster.replication.snapshot_transfer import Installation
 from raftbook.engine.exchange import Exchange
 from raftbook.errors import BusyError, ProtocolError, RaftbookError, StorageError
+from raftbook.serving.desk.stamping import Stamping
 from raftbook.trials.simulation.world.disk import PowerLossError
 from raftbook.trials.simulation.world.event_loop import ProcessLoop
 from raftbook.trials.simulation.world.history import SimulatedHistory, SimulatedReplay, StoredMachine
@@ -42,6 +43,7 @@ from raftbook.trials.simulation.world.settings import add_node
 from raftbook.trials.simulation.world.surroundings import Surroundings
 from raftbook.vocabulary import decode_command, encode_command
 from raftbook.vocabulary.commands import Command, SessionStep
+from raftbook.vocabulary.stamp_bytes import DoorRefusal
 from raftbook.vocabulary.types import MAX_INTEGER, NEWEST_LEVEL
 
 FEED_EVENTS: Final = 2_000
@@ -95,7 +97,7 @@ class SimulatedNode(Machine):
             settings=self._member_settings(),
             wrap_replica=WatchedReplica(self, self.checks, lambda: self.service.last_result).around,
         )
-        self.member = self.service.member
+        self.member, self.stamping = self.service.member, Stamping(self.service)
         self.raft, self.intake = self.member.raft, self.member.intake
         self.raft.electorate.observers = cluster.nodes.keys()
         self._is_open, self._noted_sequence = True, 0
@@ -305,15 +307,20 @@ class SimulatedNode(Machine):
 
     # What a client, a test or the network does to it.
 
-    def enter(self, commands: Sequence[Command], origin: str | None = None) -> int:
+    def enter(
+        self, commands: Sequence[Command | DoorRefusal], origin: str | None = None, stamps: Sequence[bytes] = ()
+    ) -> int:
         """A client's commands; returns the sequence of the first. `origin` may be that of batches."""
         if not self.has_open_doors:
             raise BusyError("the node stops")
         encoded = self.member.encoded(commands)
         # The log must have what the client sent. The member may only add a `not_after`.
         sent = [
-            encode_command(one, decode_command(raw).not_after) for one, (_, raw) in zip(commands, encoded, strict=True)
+            raw if isinstance(one, DoorRefusal) else encode_command(one, decode_command(raw).not_after)
+            for one, (_, raw) in zip(commands, encoded, strict=True)
         ]
+        for at, stamp in enumerate(stamps):
+            sent[at], encoded[at] = stamp + sent[at], (encoded[at][0], stamp + encoded[at][1])
         return self._taken(self.service.submissions.take(commands, encoded, batch_of=origin), sent, origin)
 
     def enter_for_session(self, account: str, steps: Sequence[SessionStep]) -> int:

@@ -1,0 +1,87 @@
+"""Compares what a client's sender has told its caller with what the log did to each copy of its commands."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from itertools import combinations, pairwise
+from typing import NamedTuple
+
+from raftbook.client.batch_sender import Mode
+from raftbook.client.outgoing import Outgoing, is_definite, may_be_repeated, submission_of
+from raftbook.formats.json.views import command_to_json
+from raftbook.trials.simulation.world.invariants import Invariants
+from raftbook.trials.simulation.world.replay import require
+from raftbook.vocabulary.commands import Command
+from raftbook.vocabulary.stamp_bytes import REFUSED_AT_DOOR
+from raftbook.vocabulary.stamps import Stamp
+
+
+class Traced(Outgoing):
+    """A command, with the facts that its sender cannot know."""
+
+    def __init__(self, name: str, command: Command, valid_for_s: float | None = None) -> None:
+        is_timed = valid_for_s is not None and command.not_after is None
+        super().__init__(command_to_json(command) | ({"valid_for_s": valid_for_s} if is_timed else {}))
+        self.name, self.command = name, command
+        self.taken: dict[tuple[str, int], Stamp | None] = {}
+        """The stamp of each copy that a node took, by origin and sequence."""
+        self.was_left_out = False
+        """Whether a door has refused a copy without a stamp, and gone on with the rest of its request."""
+
+
+class Call(NamedTuple):
+    """The commands of one sender, in the caller's order. A session has no `mode`."""
+
+    mode: Mode | None
+    commands: Sequence[Traced]
+
+
+class _Run(NamedTuple):
+    """A copy that was executed, and its place among all commands of the log."""
+
+    place: int
+    dot: tuple[str, int]
+    stamp: Stamp | None
+
+
+def check_calls(checks: Invariants, calls: Sequence[Call]) -> None:
+    """Checks the calls of one client, which followed each other. Raises InvariantError."""
+    places = {dot: place for place, dot in enumerate(checks.executed) if dot not in checks.skipped}
+    last_places: dict[int, int] = {}
+    for call in calls:
+        firsts: dict[Traced, _Run] = {}
+        for one in call.commands:
+            runs = sorted(_Run(places[dot], dot, stamp) for dot, stamp in one.taken.items() if dot in places)
+            may_repeat = may_be_repeated(one.document) and not any(run.stamp for run in runs)
+            require(len(runs) <= 1 or may_repeat, f"{one.name} ran more than once: {runs}")
+            _check_answer(one, [run.dot for run in runs])
+            if runs:
+                place, _, stamp = firsts[one] = runs[0]
+                if stamp is not None:
+                    is_in_order = place > last_places.get(stamp.sender, -1)
+                    require(is_in_order, f"{one.name} ran before an earlier command of its sender")
+                    last_places[stamp.sender] = place
+        _check_order(checks, call, firsts)
+
+
+def _check_answer(one: Traced, dots: list[tuple[str, int]]) -> None:
+    report = one.report
+    if report is None:
+        require(one.is_in_doubt or not dots, f"{one.name} ran as {dots}, though nothing was taken: {one.error!r}")
+    elif report["origin"] is None:
+        require(not dots, f"{one.name} ran as {dots}, though its caller was told that a door has refused it")
+    else:
+        is_own = submission_of(report) in (dots if is_definite(report) else one.taken)
+        require(is_own, f"{one.name} ran as {dots}, but got the report of {submission_of(report)}")
+
+
+def _check_order(checks: Invariants, call: Call, firsts: Mapping[Traced, _Run]) -> None:
+    """Nothing overtakes a command that its caller waits for. A stamped batch also has no holes."""
+    for earlier, later in combinations(firsts, 2):
+        is_promised = firsts[earlier].stamp or firsts[later].stamp or (call.mode and not earlier.was_left_out)
+        if is_promised and earlier.report is not None:
+            require(firsts[earlier].place < firsts[later].place, f"{later.name} has overtaken {earlier.name}")
+    for earlier, later in pairwise(call.commands if call.mode else ()):
+        if later in firsts and firsts[later].stamp and earlier not in firsts:
+            is_refused = earlier.was_left_out or REFUSED_AT_DOOR in map(checks.skipped.get, earlier.taken)
+            require(is_refused, f"{later.name} ran without {earlier.name}")
