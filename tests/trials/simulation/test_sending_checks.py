@@ -1,0 +1,56 @@
+"""The checks of senders pass a true account of a call, and notice each false one."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftbook.client.batch_sender import Mode, Terms
+from raftbook.client.sender import Numbering
+from raftbook.trials.simulation.client_link import ClientLink
+from raftbook.trials.simulation.client_shells import BatchShell
+from raftbook.trials.simulation.sending_checks import Call, Traced, check_calls
+from raftbook.trials.simulation.world.cluster import SimulatedCluster
+from raftbook.trials.simulation.world.replay import InvariantError
+from raftbook.trials.simulation.world.settings import ClusterSettings, founders_of
+from raftbook.vocabulary.commands import CancelAll
+
+
+@pytest.fixture
+def cluster():
+    with SimulatedCluster(seed=1, settings=ClusterSettings(founders=founders_of(3))) as cluster:
+        cluster.wait(lambda: all(node.service.takes_stamps for node in cluster.running))
+        yield cluster
+
+
+@pytest.fixture
+def commands(cluster):
+    """Two commands whose first answer was lost. A call before them has learned that the nodes take stamps."""
+    link, numbering = ClientLink(cluster, "alice"), Numbering(1)
+    for loses_reports in (False, True):
+        link.loses_next_reports = loses_reports
+        commands = [Traced(name, CancelAll("alice")) for name in ("first", "second")]
+        BatchShell(link, numbering, Terms(Mode.CALL, 2, 6.0, 1.0, 1.0), lambda: None).add(commands)
+        cluster.run_for(0.5)
+    return commands
+
+
+def test_after_a_lost_answer_the_second_copies_get_the_first_reports(cluster, commands):
+    assert [(len(one.taken), one.report["status"]) for one in commands] == [(2, "accepted")] * 2
+    check_calls(cluster.checks, [Call(Mode.CALL, commands)])
+
+
+FALSE_ACCOUNTS = {
+    "ran more than once": lambda both: both[0].taken.update(both[1].taken),
+    "ran before an earlier command": lambda both: both.reverse(),
+    "second ran without third": lambda both: both.insert(1, Traced("third", CancelAll("alice"))),
+    "got the report of": lambda both: both[0].report.update(both[1].report),
+    "a door has refused it": lambda both: both[0].report.update(origin=None),
+    "nothing was taken": lambda both: vars(both[0]).update(report=None, may_be_taken=False),
+}
+
+
+@pytest.mark.parametrize("words", FALSE_ACCOUNTS)
+def test_a_false_account_is_noticed(cluster, commands, words):
+    FALSE_ACCOUNTS[words](commands)
+    with pytest.raises(InvariantError, match=words):
+        check_calls(cluster.checks, [Call(Mode.CALL, commands)])
