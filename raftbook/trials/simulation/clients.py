@@ -80,7 +80,9 @@ ODD_SHARE: Final = 0.03
 class SimulatedClient:
     """`name` is its account's too. It starts to trade when `start` is called, and stops after `stop`."""
 
-    def __init__(self, cluster: SimulatedCluster, name: str, pause_s: float, mix: Mix) -> None:
+    def __init__(
+        self, cluster: SimulatedCluster, name: str, pause_s: float, mix: Mix, valid_for_s: float | None
+    ) -> None:
         """`pause_s` is the mean time between an answer and the next request."""
         self.name = name
         self._cluster = cluster
@@ -98,7 +100,7 @@ class SimulatedClient:
         self._is_stopped = False
         self._link = ClientLink(cluster, name)
         self._fault_share = self._random.choice(FAULT_SHARES)
-        self._valid_for_s = self._random.choice((None, 60.0))
+        self._valid_for_s = valid_for_s
         # All clients choose the same name, so only their keys keep them apart.
         self._numbering = None if self._random.random() < UNSTAMPED_SHARE else Numbering(1)
         self._numbers = count(1)

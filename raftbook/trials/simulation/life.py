@@ -95,8 +95,9 @@ def live(seed: int, *, steps: int = DEFAULT_STEPS, focus: Focus = NO_FOCUS, stor
         nemesis = Nemesis(cluster, mix)
         checks.wrong_clocks, checks.is_unscripted = nemesis.wrong_clocks, True
         pause_s = nemesis.pace_s * random_source.choice((1, 4, 12))
+        valid_for_s = 60.0 if random_source.random() < 0.5 else None
         clients = [
-            SimulatedClient(cluster, f"client-{number}", pause_s, mix)
+            SimulatedClient(cluster, f"client-{number}", pause_s, mix, valid_for_s)
             for number in range(1, 1 + random_source.randint(1, 4))
         ]
         heavy = [HeavyTrader(cluster)] if Feature.HEAVY_TRADER in mix.features else []
