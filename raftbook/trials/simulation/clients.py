@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 
 from raftbook.client.batch_sender import Mode, Terms
 from raftbook.client.sender import Numbering
+from raftbook.client.transport.nodes import Nodes
 from raftbook.errors import BusyError, MajorityNeededError, NotEnabledError, StorageFullError
 from raftbook.trials.simulation.adjustment_workload import AdjustmentFlow
 from raftbook.trials.simulation.client_link import ClientLink
@@ -124,12 +125,17 @@ class SimulatedClient:
 
     def check_progress(self) -> None:
         """In a healthy cluster, a call gets its reports, whatever was given up before. A lost answer does no harm."""
+        self._link.context = self._link.context._replace(nodes=Nodes(self._urls))
         for loses_reports in (False, True):
             self._link.loses_next_reports = loses_reports
             call = self._call(self._random.choice((Mode.CALL, Mode.PIPELINE, None)), [Tick(), Tick()])
             self._cluster.wait(lambda: self.is_idle)
             for one in call.commands:
                 require(one.report, f"{one.name} gets no report from a healthy cluster: {one.error!r}")
+
+    @property
+    def _urls(self) -> list[str]:
+        return [node.machine for node in self._cluster.members]
 
     @property
     def _node(self) -> SimulatedNode:
@@ -143,7 +149,7 @@ class SimulatedClient:
 
     def _call(self, mode: Mode | None, commands: list[Command]) -> Call:
         link, draw = self._link, self._random
-        link.context.nodes.learn(list(self._cluster.nodes))
+        link.context.nodes.learn(self._urls)
         traced = [Traced(f"{self.name}/{next(self._numbers)}", one, self._valid_for_s) for one in commands]
         call = self._open = Call(mode, traced)
         self._calls.append(call)

@@ -21,6 +21,7 @@ from raftbook.vocabulary.types import CLOSED_ORDERS_KEPT, NEWEST_LEVEL
 
 NEVER: Final = 10**9
 CROWDED_ORDERS_KEPT: Final = 20
+FEW_REPORTS_KEPT: Final = 30
 
 
 class Feature(StrEnum):
@@ -92,6 +93,8 @@ def draw_mix(seed: int, focus: Focus = NO_FOCUS) -> Mix:
     if Feature.HEAVY_TRADER in features:
         settings = settings._replace(intake=IntakeLimits())
     settings = _draw_speeds(random_of(seed, "speeds"), draw_writing(draw, settings))
+    if random_of(seed, "reports").random() < 0.25:
+        settings = settings._replace(reports_kept=FEW_REPORTS_KEPT)
     return Mix(settings, features, exotic_share, focus.faults)
 
 

@@ -126,7 +126,9 @@ class SimulatedNode(Machine):
             for name, peer, api, *_ in map(add_node, dict.fromkeys((*founders, self.node_id)))
         )
         cluster = ClusterConfig(name=CLUSTER_NAME, durability=Durability.OS)  # Only the history's real file obeys it.
-        return Config(cluster=cluster, nodes=nodes, limits=LimitsConfig(feed_events_kept=FEED_EVENTS))
+        kept = self._cluster.settings.reports_kept  # A node would keep more if a request could be larger.
+        limits = LimitsConfig(feed_events_kept=FEED_EVENTS, reports_kept=kept, max_commands_per_request=1)
+        return Config(cluster=cluster, nodes=nodes, limits=limits)
 
     def _timer_delay_s(self, delay_s: float) -> float:
         return delay_s / self.clock_rate + self.random.random() * self._cluster.settings.timers_late_s

@@ -51,6 +51,7 @@ class ClusterSettings(NamedTuple):
     """The limits on the reports of FIX sessions are multiples of it."""
     clock_drift: float = 0.0
     """Monotonic clocks run too fast or too slow by up to this share."""
+    reports_kept: int = 50_000
     history_pause_s: float = 60.0
     """The process of a history rests so long between its turns, unless the node waits for it."""
 
