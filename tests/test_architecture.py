@@ -40,6 +40,7 @@ KEPT_APART = (
         "raftbook.client",
         ("raftbook.cluster.replication", "raftbook.cluster.member", "raftbook.cluster.node", "raftbook.cluster.config"),
     ),
+    ("raftbook.trials.simulation.workload", ("raftbook.serving.server", "raftbook.serving.desk")),
     ("raftbook.serving.doors.v1", ("raftbook.serving.doors.binance", "raftbook.serving.doors.fix")),
     ("raftbook.serving.doors.binance", ("raftbook.serving.doors.v1", "raftbook.serving.doors.fix")),
     ("raftbook.serving.doors.fix", ("raftbook.serving.doors.v1", "raftbook.serving.doors.binance")),
