@@ -135,7 +135,7 @@ __all__ = [
 ]
 
 _MODULES: Final = ("client", "documents", "tables", "transport.nodes", "local_book", "verification", "blocking")
-"""Where these names can be found. `client` comes first, since most programs need it and no other."""
+"""The modules that `__getattr__` searches for a name. `client` is first, since most programs need no other."""
 
 
 def __getattr__(name: str) -> object:

@@ -1,4 +1,4 @@
-"""What users pass to the client: commands, and the arguments of its methods."""
+"""Checks the commands and arguments that users pass to the client, and converts them for requests."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ TimeLike: TypeAlias = int | str | datetime | date
 """Nanoseconds since the epoch, a `datetime` with a time zone, a `date` (its start in UTC), or ISO 8601 text."""
 
 ID_FIELDS: Final = {"new": "client_order_id", "new_list": "client_list_id"}
-"""By `op`: the field by which the exchange recognizes a copy of a new order or list."""
+"""Maps an `op` to the id field by which the exchange recognizes a resent order or list."""
 
 _FIELDS: Final = {"op"}.union(*(form.__struct_fields__ for form in FORMS.values()))
 _ORDER_FIELDS: Final = frozenset(FORMS["new"].__struct_fields__) - {"side"}
@@ -58,14 +58,14 @@ class Forwarded(dict[str, object]):
 
 
 def as_document(command: CommandLike, new_id: Callable[[], str] = random_id) -> Mapping[str, object]:
-    """The JSON fields of a command, under raftbook's own names.
+    """Returns the JSON fields of a command, with aliases such as `cl_ord_id` changed to raftbook's names.
 
     A new order or list without an id gets one from `new_id`, so that it can be submitted again safely. Raises TypeError
     if `command` is not a command, and InvalidCommandError for NaN or a time without a zone.
     """
     if type(command) is Forwarded:
         return Forwarded(as_document(dict(command), new_id), command.stamp)
-    if isinstance(command, (dict, Mapping)):  # The first check is much quicker.
+    if isinstance(command, (dict, Mapping)):  # The check for dict is much faster.
         command = command if isinstance(command, dict) else dict(command)
         command = plain_fields(command)
         if "orders" in command and isinstance(orders := _rows_if_frame(command["orders"]), list | tuple):
@@ -81,7 +81,10 @@ def as_document(command: CommandLike, new_id: Callable[[], str] = random_id) -> 
 
 
 def new_order(side: str, symbol: str, fields: Mapping[str, object]) -> dict[str, object]:
-    """The command of `buy` or `sell`. Without an `order_type`, its prices decide the type. Raises TypeError."""
+    """Builds the new order of `buy` or `sell`. Without an `order_type`, the given prices decide the type.
+
+    Raises TypeError for an unknown field.
+    """
     # A misspelled price must not make a market order.
     if unknown := sorted(fields.keys() - _ORDER_FIELDS):
         near = nearest(field_named(unknown[0]) or unknown[0], _ORDER_FIELDS)
@@ -97,14 +100,17 @@ def new_order(side: str, symbol: str, fields: Mapping[str, object]) -> dict[str,
 
 
 def missing_id(document: Mapping[str, object]) -> str | None:
-    """The name of the id that a new order or list lacks. None for every other command."""
+    """Returns the name of the id field if a new order or list has no id yet. Otherwise returns None."""
     op = document.get("op")
     field = ID_FIELDS.get(op) if isinstance(op, str) else None
     return field if field is not None and document.get(field) is None else None
 
 
 def times(**parameters: TimeLike | None) -> dict[str, str]:
-    """Those that are not None, in nanoseconds, which nodes of every release take. Raises ValueError."""
+    """Converts the times that are not None to nanoseconds, as text. Nodes of every release accept that form.
+
+    Raises ValueError for an invalid time.
+    """
     found = {}
     for name, value in parameters.items():
         if value is not None:
@@ -116,7 +122,10 @@ def times(**parameters: TimeLike | None) -> dict[str, str]:
 
 
 def checked_commands(commands: _Commands) -> _Commands:
-    """The commands, or the rows of a data frame. Raises TypeError for what is not iterable, or a single command."""
+    """Returns `commands` unchanged, or its rows if it is a data frame.
+
+    Raises TypeError if it is a single command, or is not iterable.
+    """
     if type(commands) is list:
         return commands
     is_one = isinstance(commands, str | bytes | Mapping | Command)
@@ -154,7 +163,7 @@ def _in_own_names(command: Mapping[str, object]) -> Mapping[str, object]:
 
 
 def named_order_ids(commands: Iterable[Mapping[str, object]]) -> list[str]:
-    """The client order ids in these commands, with those that the orders of a list get from it."""
+    """Returns the client order ids in these commands, including those that are derived from the id of a list."""
     return [str(name) for command in commands for name in _order_ids(command) if name is not None]
 
 
@@ -175,16 +184,19 @@ def texts(**parameters: object) -> dict[str, str]:
 
 
 def given(**parameters: str | None) -> dict[str, str]:
-    """Those that are not None. Raises TypeError if one is not text."""
+    """Returns the parameters that are not None. Raises TypeError if one is not text."""
     return texts(**{name: value for name, value in parameters.items() if value is not None})
 
 
 def quoted(**parameter: object) -> str:
-    """The one parameter, as part of a path. Raises TypeError if it is not text, and ValueError if it is empty."""
+    """Returns the single keyword argument, percent-encoded for the path of a URL.
+
+    Raises TypeError if it is not text, and ValueError if it is empty.
+    """
     ((name, value),) = texts(**parameter).items()
     if not value:
         raise ValueError(f"{name}: expected text{_EXAMPLES.get(name, '')}; got ''")
-    # As they are, `.` and `..` would mean another path.
+    # Encode `.` and `..` too, or they would be resolved as relative paths.
     return quote(value, safe="") if value.strip(".") else value.replace(".", "%2E")
 
 

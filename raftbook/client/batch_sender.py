@@ -28,20 +28,26 @@ if TYPE_CHECKING:
 ROUND_PAUSE_S: Final = 0.05
 """The pause before each attempt, once all nodes have failed."""
 PROBE_SIZE: Final = 250
-"""The most copies in a request while nothing is executed. More would displace the first reports at the nodes."""
+"""The maximum number of resent commands in a request, from a failure until a command is executed again.
+
+Nodes keep a limited number of reports, so more duplicates would evict the reports of the first copies.
+"""
 
 
 class Mode(Enum):
     CALL = auto()
     """One batch, whose caller waits for definite reports."""
     ONCE = auto()
-    """One batch, whose caller also takes pending reports. A command in doubt is repeated only with a stamp."""
+    """One batch, whose caller accepts pending reports. A command in doubt is resent only if it has a stamp."""
     PIPELINE = auto()
-    """Many batches. Each is sent while earlier ones are pending, and each report starts the caller's wait again."""
+    """Many batches. Each is sent while earlier ones are pending, and each final report restarts the timeout."""
 
 
 class Terms(NamedTuple):
-    """The caller waits `wait_s` for reports, `busy_s` for a busy node, and at most `timeout_s` for the network."""
+    """The settings of one call: its mode, the maximum commands in a request (`batch`), and its timeouts.
+
+    The caller waits `wait_s` for reports, `busy_s` for a busy node, and at most `timeout_s` for the network.
+    """
 
     mode: Mode
     batch: int
@@ -51,7 +57,10 @@ class Terms(NamedTuple):
 
 
 class Request(NamedTuple):
-    """Commands to send to `url`, or to ask about. The node waits `wait_s`, and the answer is lost after `timeout_s`."""
+    """A planned HTTP request to `url`. It submits the commands, or asks for their reports.
+
+    The node may wait `wait_s` for their execution. The answer counts as lost after `timeout_s`.
+    """
 
     url: str
     commands: list[Outgoing]
@@ -63,36 +72,43 @@ class Request(NamedTuple):
 
     @property
     def may_be_dropped(self) -> bool:
-        """Whether losing its answer costs nothing."""
+        """Whether it is safe to abandon the request: it only asks for reports, or its commands have stamps."""
         return self.follows is not None or self.commands[0].stamp is not None
 
 
 class BatchSender(Sender):
-    """A shell has at most one request of `next_post` and one of `next_follow` under way, and tells `heard` of each.
+    """Plans the HTTP requests of one call. The caller does the I/O.
 
-    A command that is given up takes all later ones with it, since they must not run without it.
+    The caller runs at most one request of `next_post` and one of `next_follow` at a time, and passes each outcome to
+    `heard`. If a command is given up, so are all later ones, since they must not run without it.
     """
 
     def __init__(self, context: Context, numbering: Numbering | None, terms: Terms) -> None:
         super().__init__(context, numbering, lambda _: None)
         self.terms = terms
         self.failure: BaseException | None = None
-        """Set when a command was given up. No more may be added."""
+        """The error with which a command was given up. Once it is set, no more commands may be added."""
         self._deadline = context.clock() + terms.wait_s if terms.mode is Mode.CALL else inf
-        """A pipeline's wait begins with a request that brings nothing, since its program may hold up the shell."""
+        """The time at which the open commands are given up.
+
+        A pipeline sets it only after a request without a result, since the user's program may block the event loop.
+        """
         self._busy_since: float | None = None
         self._round = 0
-        """The number of rewinds. It tells which answers are about copies that no longer count."""
+        """Counts the rewinds, which queue sent commands again. Answers to requests of an earlier round are ignored."""
         self._failures: list[RaftbookError] = []
         """The errors since the last answer with reports."""
         self._is_patient = terms.mode is Mode.PIPELINE
-        """Whether to go on when all nodes have refused commands that are not in doubt."""
+        """Whether to keep retrying after all nodes have failed, even if no node can have taken a command."""
         self._drops_pending = False
         """Whether the next rewind also repeats pending commands. Otherwise it waits for their reports."""
         self._is_probing = False
         """Whether only the oldest batch is sent, since no report has come after a failure."""
         self._renews = False
-        """Whether the commands have waited for a cause that must not use up their time limits."""
+        """Whether the next rewind gives the commands new time limits and stamps, provided that none was taken.
+
+        It is set after a wait for a busy node or for earlier commands, which must not use up the time limits.
+        """
 
     @property
     def is_idle(self) -> bool:
@@ -110,14 +126,20 @@ class BatchSender(Sender):
     # Requests.
 
     def choose_node(self) -> str:
-        """Returns the node of the next request. The sender follows the client's moves only between its commands."""
+        """Returns the URL for the next request.
+
+        It changes to the client's current node only if this sender leaves its node, or no sent command is open.
+        """
         if self.leaving is not None or not self._sent:
             self.arrive(self._context.nodes.current)
         return self.url
 
     @property
     def attempt_s(self) -> float:
-        """The time that the node gets. An instance gets all that is left, since it changes nodes itself."""
+        """The seconds that the next request lets the node wait for the execution.
+
+        An instance gets all the remaining time, up to MAX_WAIT_S, since it does the failover itself.
+        """
         if self.terms.mode is Mode.ONCE:
             return self.terms.wait_s
         longest_s = MAX_WAIT_S if self._context.nodes.is_instance else ATTEMPT_WAIT_S
@@ -151,7 +173,10 @@ class BatchSender(Sender):
         return Request(self.url, commands, wait_s, wait_s + answer_s, follows, self._round)
 
     def _may_follow(self, command: Outgoing, previous: Outgoing | None, taken: list[Outgoing], /) -> bool:
-        """A request has one stamp. So its commands need consecutive numbers and the same `until`."""
+        """Returns whether `command` may join the request that holds `taken`.
+
+        A request has one stamp. So its commands need consecutive numbers and the same `until`.
+        """
         stamp, before = command.stamp, taken[-1].stamp if taken else None
         if stamp and before and (stamp.number != before.number + 1 or stamp.until != before.until):
             return False
@@ -166,7 +191,10 @@ class BatchSender(Sender):
         return super()._may_follow(command, previous, taken)
 
     def _prepare(self, command: Outgoing, previous: Outgoing | None, numbering: Numbering | None, now_ns: int) -> None:
-        """Also sets the time limit. A call's first command raises `until` for all, so that they fit one request."""
+        """Gives a command its stamp and, except in Mode.ONCE, its time limit.
+
+        The `until` of a call's first command covers the time limits of all its commands, so that they fit one request.
+        """
         if self.terms.mode is not Mode.ONCE:
             command.document = with_not_after(command.given, now_ns)
         if previous is None and numbering is not None and self.terms.mode is Mode.CALL and len(self._unsent) > 1:
@@ -175,7 +203,10 @@ class BatchSender(Sender):
         super()._prepare(command, previous, numbering, now_ns)
 
     def _awaits_answers(self) -> bool:
-        """Whether a rewind must wait. A pending command that cannot be repeated is followed to its end."""
+        """Whether resending must wait, because a command is in flight or the sender still polls for its report.
+
+        The sender never drops a pending command for a rewind if it is unsafe to resend.
+        """
         return any(
             one.is_in_flight or (one.is_followed and not (self._drops_pending and one.is_repeatable))
             for one in self._sent
@@ -196,10 +227,10 @@ class BatchSender(Sender):
     # Answers.
 
     def heard(self, request: Request, answer: Sequence[Report] | BaseException) -> None:
-        """Takes the reports of a request, or its error."""
+        """Handles the reports or the error of a request. Gives up all open commands if the deadline has passed."""
         if request.round != self._round:
             return
-        if request.url != self.url:  # The other request has left that node, and the next one is not to blame.
+        if request.url != self.url:  # The sender has left that node already. Do not blame the new one.
             self.leaving = self.leaving or LostAnswerError(f"{request.url} has failed")
         if request.wait_s or isinstance(answer, BaseException):
             self._begin_wait(0.0 if isinstance(answer, BaseException) else request.wait_s)
@@ -219,7 +250,7 @@ class BatchSender(Sender):
         if self._busy_since is not None and self.terms.mode is Mode.PIPELINE and request.follows is None:
             self._deadline = inf
         self._busy_since = None
-        # From the last to the first, since one that is given up ends the later ones.
+        # Go in reverse order, since giving up a command also gives up the later ones.
         for command, report in zip(reversed(request.commands), reversed(reports), strict=True):
             self.answered(command, report)
         if any(one.report is not None and (one.stamp or one.report.get("log_index")) for one in request.commands):
@@ -230,7 +261,10 @@ class BatchSender(Sender):
             self._is_stalled(request)
 
     def _is_stalled(self, request: Request) -> None:
-        """The node has executed nothing while the request waited. Without stamps, a copy costs its report's trades."""
+        """Handles a request during whose wait the node executed nothing: leaves the node, waits on, or gives up.
+
+        Without stamps, it leaves only after the wait of a call's POST, since a duplicate's report lacks the trades.
+        """
         first = request.commands[0]
         is_first_wait = self.terms.mode is Mode.CALL and request.follows is None and len(self._context.nodes) > 1
         if self._rewind_at is None and (first.stamp is not None or is_first_wait):
@@ -247,7 +281,7 @@ class BatchSender(Sender):
             return
         self._busy_since = None
         if request.follows is None:
-            for command in reversed(request.commands):  # As above.
+            for command in reversed(request.commands):  # In reverse, as in `_heard_reports`.
                 self.answered(command, error)
         elif isinstance(error, RaftbookError):
             self._drops_pending = True
@@ -268,10 +302,10 @@ class BatchSender(Sender):
             self.give_up(request.commands[0], problem)
 
     def _count_failure(self, error: RaftbookError) -> None:
-        """Pauses or gives up once all nodes have failed."""
+        """Records the failure of a node. Once all nodes have failed, it retries after a pause, or gives up."""
         self._failures.append(error)
         count, commands = len(self._context.nodes), self.open_commands
-        # A proxy takes seconds to leave a node that stops or hangs.
+        # A 503 may be temporary: a proxy needs seconds to switch away from a node that stops or hangs.
         is_passing = isinstance(error, ProblemError) and error.status == 503 and error.code != UnreachableError.code
         self._is_patient |= is_passing and any(command.stamp is not None for command in commands)
         if len(self._failures) >= count:
@@ -284,14 +318,21 @@ class BatchSender(Sender):
                 self.give_up_all(failure)
 
     def _cause_of_delay(self) -> RaftbookError:
-        """If one node has taken the commands, the error does not blame another that is down."""
+        """Returns the error that explains why the commands have no reports yet.
+
+        If one node has taken the commands, the error does not blame another that is down.
+        """
         is_taken = any(command.pending for command in self._sent) and len(self._failures) < len(self._context.nodes)
         if self._failures and (not is_taken or isinstance(self._failures[-1], LostAnswerError)):
             return failure_of_all(self._failures)
         return UnreachableError(f"no command was executed in {self.terms.wait_s:g} s; is there a leader?")
 
     def was_held(self, outcome: bool | RaftbookError, *, has_majority: bool) -> None:
-        """Takes the outcome of a wait for the client's pending commands at other nodes: whether they are done."""
+        """Handles the end of a wait for the client's earlier commands, which were pending at other nodes.
+
+        `outcome` is True if sending may begin, False after a timeout, or the error of the wait. Unless it is True, the
+        sender waits again, leaves the node or gives up.
+        """
         self._renews = True
         self._begin_wait(0.0)
         self._rewind_after(0.0)
@@ -311,7 +352,11 @@ class BatchSender(Sender):
             self.give_up_all(outcome or would_overtake())
 
     def leave(self, reason: BaseException) -> None:
-        """A node that refuses new commands still executes those that it has, so these are followed first."""
+        """Moves to another node, and sends one batch at a time until a command is executed.
+
+        A node that refuses new commands still executes those that it has. So after a refusal, the sender first waits
+        for their reports.
+        """
         self._is_probing = True
         self._drops_pending |= not isinstance(reason, ProblemError)
         super().leave(reason)

@@ -46,7 +46,7 @@ _Returned = TypeVar("_Returned")
 _Original = TypeVar("_Original", bound=AbstractAsyncContextManager[Any])
 
 _CLOSE_S: Final = 1.0
-"""How long calls in other threads may take to end by themselves when the client is closed."""
+"""The time that running calls get to finish when the client is closed. Then they are canceled."""
 
 
 class Runner(ABC):
@@ -63,7 +63,7 @@ class Runner(ABC):
 
     @abstractmethod
     def start(self, work: Coroutine[Any, Any, _T]) -> Future[_T]:
-        """Runs `work` on the loop, and need not wait for it."""
+        """Starts `work` on the loop and returns its future. It may return before the work is done."""
 
     @abstractmethod
     def stop(self) -> None:
@@ -101,7 +101,7 @@ class LoopThread(Runner):
         self._process_id = os.getpid()
         self._is_stopped = False
         self._lock = threading.RLock()
-        """Keeps work from being started after the stop, when its caller would wait for ever."""
+        """Prevents `start` from racing with `stop`. Work that started after the stop would never finish."""
 
     def __reduce__(self) -> NoReturn:
         raise TypeError(CANNOT_COPY)
@@ -158,7 +158,10 @@ async def _end_tasks() -> None:
 
 
 class Blocking(Generic[_Original]):
-    """Stands for `original`, which is on the loop of `thread`. Released programs may use this name."""
+    """The base of the blocking wrappers. It wraps the asynchronous `original`, which runs on the loop of `thread`.
+
+    Keep the name of this class: programs for earlier releases may use it.
+    """
 
     def __init__(self, thread: Runner, original: _Original) -> None:
         self._runner = thread
@@ -176,7 +179,10 @@ class Blocking(Generic[_Original]):
 def made_from(
     method: Callable[Concatenate[_Original, _P], _Returned], end: Callable[[Runner, _Returned], _T]
 ) -> Callable[Concatenate[Blocking[_Original], _P], _T]:
-    """A method that calls `method` of the original. `end` turns what it returns into something without `await`."""
+    """Builds a blocking method that calls `method` of the wrapped object, with the same parameters and docstring.
+
+    `end` converts the asynchronous result, such as a coroutine or a feed, into its blocking form.
+    """
 
     @wraps(method)
     def call(self: Blocking[_Original], /, *arguments: _P.args, **named: _P.kwargs) -> _T:
@@ -192,12 +198,12 @@ def made_from(
 def blocking(
     method: Callable[Concatenate[_Original, _P], Coroutine[Any, Any, _T]],
 ) -> Callable[Concatenate[Blocking[_Original], _P], _T]:
-    """The method without `await`."""
+    """Returns a blocking version of an asynchronous method."""
     return made_from(method, lambda runner, work: runner.run(work))
 
 
 def with_arguments_of(model: Callable[_P, object]) -> Callable[[Callable[..., _T]], Callable[_P, _T]]:
-    """For a function that passes all its arguments on to `model`."""
+    """Returns a decorator that gives a function the signature of `model`, to which it passes all its arguments."""
 
     def declare(function: Callable[..., _T]) -> Callable[_P, _T]:
         function.__signature__ = inspect.signature(model)  # type: ignore[attr-defined]
@@ -215,9 +221,9 @@ class SyncFeed(Blocking[Feed]):
     url: str | None = same_as("_original")
     """The URL of the node that sends the feed; None while the client looks for one."""
     problem: str | None = same_as("_original")
-    """Why no node sends the feed."""
+    """The reason why the feed has no connection to a node."""
     resumptions: int = same_as("_original")
-    """How often the feed resumed on another connection."""
+    """The number of times that the feed has resumed on another connection."""
     position: int | None = same_as("_original")
     """The sequence of the last message. Pass it as `from_sequence` to continue after it."""
     stale_since: int | None = same_as("_original")
@@ -263,9 +269,9 @@ class SyncBook(Blocking[LiveBook]):
     url: str | None = same_as("_original")
     """The URL of the node that updates the book; None while the client looks for one."""
     problem: str | None = same_as("_original")
-    """Why no node updates the book."""
+    """The reason why the book gets no updates from a node."""
     resumptions: int = same_as("_original")
-    """How often the book's feed resumed on another connection."""
+    """The number of times that the book's feed has resumed on another connection."""
     stale_since: int | None = same_as("_original")
     """The time, in ns since the epoch, from which the book may be out of date; None while it is up to date."""
 
@@ -318,7 +324,7 @@ class SyncSession(Blocking[Session]):
     url: str | None = same_as("_original")
     """The URL of the node that the session is connected to; None while there is no connection."""
     reconnections: int = same_as("_original")
-    """How often the session connected again."""
+    """The number of times that the session has reconnected."""
     has_ended: bool = same_as("_original")
     """True if the session has failed for good. New commands are then refused with the reason."""
     outstanding: int = same_as("_original")
@@ -382,7 +388,7 @@ class SyncClient(Blocking[RaftbookClient]):
     log_time_now: int = same_as("_original")
     """The cluster's time, in ns since the epoch. The cluster compares `not_after` with it."""
     has_stamps: bool = same_as("_original")
-    """Whether the node in use takes stamps, as it last said. Every command can then be sent again safely."""
+    """Whether the current node last said that it accepts stamps: numbers that make any command safe to resend."""
 
     @with_arguments_of(RaftbookClient)
     def __init__(self, *urls: Any, **settings: Any) -> None:

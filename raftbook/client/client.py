@@ -106,11 +106,11 @@ if TYPE_CHECKING:
     )
 
 READ_WAIT_S: Final = 5.0
-"""How long a node waits until it has applied the log up to the index that a read asks for."""
+"""The longest time that a read waits for its node to reach the requested log index."""
 DIGEST_WAIT_S: Final = 60.0
-"""How long a node works on the digest of its state."""
+"""The extra time that the client allows a node to compute the digest of its state."""
 COMPARE_TIMEOUT_S: Final = 600.0
-"""An instance reads its whole record to compare a checkpoint."""
+"""The timeout of `compare_checkpoint`. It is long, since the instance reads its whole record."""
 ORDERS_PER_PAGE: Final = 10_000
 DEFAULT_DEPTHS: Final = {2: 5_000, 3: 25_000}
 """By level: the most rows that a node returns for each side of a book."""
@@ -213,7 +213,7 @@ class RaftbookClient:
 
     @property
     def has_stamps(self) -> bool:
-        """Whether the node in use takes stamps, as it last said. Every command can then be sent again safely."""
+        """Whether the current node last said that it accepts stamps: numbers that make any command safe to resend."""
         return self._http.takes_stamps(self._nodes.current)
 
     def at(self, url: str) -> Self:
@@ -516,16 +516,16 @@ class RaftbookClient:
     async def settle_question(
         self, question: str, *, winner: str | None = None, winners: Sequence[str] | None = None, void: bool = False
     ) -> Report:
-        """Ends the trading in all answers, and settles them. The `winner` gets 1.
+        """Ends the trading in all answers of a question, and settles them. The `winner` settles at 1.
 
-        Several `winners` share it equally, and with `void` all answers.
+        Several `winners` split the 1 equally. With `void`, all answers that were not ruled out split it.
         """
         return await self.submit({"op": "settle_question", **_result(question, winner, winners, void)})
 
     async def correct_trade(
         self, trade_id: int, *, explanation: str, symbol: str | None = None, allow_debt: bool = False
     ) -> Report:
-        """Takes a trade back, with its fees. Both sides can read the `explanation`. A trade is taken back only once.
+        """Busts a trade: reverses it with its fees, at most once. Both sides can read the `explanation`.
 
         With a `symbol`, a trade of another instrument is refused.
         With `allow_debt`, an account may fall below its credit. Every correction has this option.
@@ -586,7 +586,7 @@ class RaftbookClient:
         return await self._adjust("pay_dividend", allow_debt, **names, amount=amount)
 
     async def _adjust(self, op: str, allow_debt: bool, /, **fields: object) -> Report:
-        """Sends `allow_debt` only if it is set, since a node of an earlier release refuses the field."""
+        """Submits a correction or a dividend. It omits a false `allow_debt`, since older nodes refuse the field."""
         return await self.submit({"op": op, **fields, **({"allow_debt": allow_debt} if allow_debt else {})})
 
     async def set_limits(
@@ -678,7 +678,7 @@ class RaftbookClient:
         return await self.submit({"op": "set_account_limits", **fields})
 
     async def cancel_after(self, account: str, timeout_s: int) -> Report:
-        """Cancels all orders of an account after `timeout_s` seconds, unless this is repeated before. 0 stops it."""
+        """Sets a timer that cancels all orders of an account after `timeout_s`. A new call resets it; 0 stops it."""
         return await self.submit({"op": "cancel_after", **texts(account=account), "timeout_s": timeout_s})
 
     # ---------------------------------------------------------------- reads
@@ -758,7 +758,11 @@ class RaftbookClient:
         return cast("Book", book) if level == 2 else cast("OrderBook", book)
 
     async def _whole_book(self, symbol: str, level: int, path: str, answer: Answer) -> BookTable:
-        """Only the snapshot of a feed has all rows. At the node of an answer, it is at least as recent."""
+        """Returns the book at full depth. It reads the snapshot of a feed, since only that has all rows.
+
+        It subscribes at the node that gave `answer`, so the snapshot is at least as recent. If that node fails, it
+        tries the others.
+        """
         others = len(self._nodes) - 1
         while True:
             try:
@@ -821,7 +825,7 @@ class RaftbookClient:
         limit: Limit = None,
         **read: Unpack[ReadOptions],
     ) -> Table[Fill]:
-        """Returns what orders traded, newest first. `limit` is a number up to 10,000, or "all". The default is 100.
+        """Returns fills, newest first. `limit` is a number up to 10,000, or "all". The default is 100.
 
         `from_time` and `to_time` limit the time. Each is a `datetime` with a time zone, a `date` (its start in UTC),
         ISO 8601 text, or nanoseconds since the epoch. With `order_id`, the oldest fill comes first.
@@ -908,7 +912,11 @@ class RaftbookClient:
     async def _read_some(
         self, path: str, read: ReadOptions, symbol: str | None, ended: int | None, member: str = ""
     ) -> Answer:
-        """Reads a list with filters. If the node is too old for them, this filters the document, or its `member`."""
+        """Reads a list, filtered to one `symbol`, or to the live markets and the last `ended` ones.
+
+        If the node is too old for these filters, the client filters the list. `member` names the field of the answer
+        that holds the list, unless the answer is the list itself.
+        """
         if symbol is None and ended is None:
             return await self._read_all(path, read)
         if ended is not None and (symbol is not None or not 0 <= ended <= MAX_ENDED):
@@ -1015,7 +1023,10 @@ class RaftbookClient:
     async def positions(
         self, *, account: str | None = None, symbol: str | None = None, **read: Unpack[ReadOptions]
     ) -> Table[Position]:
-        """Returns positions in contracts, sorted by account and symbol. Very many may be of different log indexes."""
+        """Returns positions in contracts, sorted by account and symbol.
+
+        A long list is read in pages, which may show the state at different log indexes.
+        """
         return await self._all_pages("/v1/positions", read, account=account, symbol=symbol)
 
     async def accounts(self, **read: Unpack[ReadOptions]) -> Table[AccountSummary]:
@@ -1035,11 +1046,11 @@ class RaftbookClient:
         return cast("AccountValue", document_of(answer))
 
     async def attention(self, **read: Unpack[ReadOptions]) -> Table[Need]:
-        """Returns the instruments that wait for an operator. `needs` also has all that the nodes need."""
+        """Returns the instruments that need an operator's action. `needs` also includes the alerts about nodes."""
         return documents_of(await self._read("/v1/attention", read))
 
     async def needs(self, **read: Unpack[ReadOptions]) -> Table[OperatorNeed]:
-        """Returns all that needs an operator: in the cluster, at each node, and in the markets.
+        """Returns all alerts for the operator: about the cluster, each node, and the markets.
 
         It is empty if all is well. Without `read` options, it waits for no leader, and works without a majority.
         """
@@ -1047,7 +1058,7 @@ class RaftbookClient:
         return documents_of(await self._ask("/v1/needs", parameters, READ_WAIT_S + 1))
 
     async def money(self, **read: Unpack[ReadOptions]) -> Table[AssetTotals]:
-        """Returns for each asset what has come in, and where it is. Requires an admin key."""
+        """Returns the totals of each asset: the money that came in, and where it is held. Requires an admin key."""
         return documents_of(await self._read("/v1/money", read))
 
     async def _all_pages(self, path: str, read: ReadOptions, **parameters: str | None) -> Table[Any]:
@@ -1156,7 +1167,7 @@ class RaftbookClient:
     async def balance_receipt(self, account: str | None = None, *, before: TimeLike | None = None) -> str:
         """Returns the receipt of what an account had before a time. The default is now. Times are as in `fills`."""
         names = {**given(account=account), **times(before=await self.log_time() if before is None else before)}
-        # The list comes second, since a list is valid for no time after its end.
+        # Fetch the list of voters after the time. A list that was fetched earlier might have ended before that time.
         return await self.signed("/v1/receipts/balance", names, await self.voters())
 
     async def log_time(self) -> int:
@@ -1183,11 +1194,11 @@ class RaftbookClient:
             raise
 
     def _fetcher_url(self) -> str | None:
-        """The node that fetches the signatures, while the others cannot be reached from here."""
+        """Returns the URL of the node that relays the signatures of unreachable voters, or None."""
         return self._fetcher.among(self.urls)
 
     def _doubt_fetcher(self) -> None:
-        """Call this if that node may have misled the caller. The client then asks all nodes again."""
+        """Stops relying on one node to relay signatures, and asks all again. Call it if that node may have lied."""
         self._fetcher.doubt()
 
     def _collector(self) -> Collector:
@@ -1317,7 +1328,7 @@ class RaftbookClient:
 
     @asynccontextmanager
     async def _stay(self) -> AsyncIterator[Callable[[Report], None]]:
-        if not self._http.is_closed:  # Otherwise the session says so.
+        if not self._http.is_closed:  # If the client is closed, the session raises the error.
             await self._choose_node()
         with self._leader.sending() as reported:
             yield reported
@@ -1349,7 +1360,7 @@ class RaftbookClient:
     async def _read(self, path: str, read: ReadOptions, /, **parameters: str | None) -> Answer:
         freshness, asked = _freshness(read), given(**parameters)
         await self._choose_node()
-        seen_index = None if freshness else self._leader.at_least  # Nodes refuse both together.
+        seen_index = None if freshness else self._leader.at_least  # Nodes refuse `at_least` with `consistency`.
         freshness |= given(at_least=_text(seen_index))
         answer = await self.get(path, {**asked, **freshness}, wait_s=READ_WAIT_S if freshness else 0.0)
         self._leader.has_read(seen_index or 0)
@@ -1378,7 +1389,10 @@ class RaftbookClient:
 
 
 def _book_of_snapshot(snapshot: Mapping[str, Any], least_index: int) -> BookTable:
-    """The snapshot has the log index of the book's last change, which may be before `least_index`."""
+    """Converts the snapshot of a feed into a book whose log index is at least `least_index`.
+
+    The snapshot's own index is that of the book's last change, which may be lower.
+    """
     names = ("bids", "asks") if snapshot.get("status") == "trading" else ("status", "indication", "bids", "asks")
     fields = {name: snapshot[name] for name in names if snapshot.get(name) is not None}
     return BookTable(book=snapshot["symbol"], log_index=max(snapshot["log_index"], least_index), **fields)

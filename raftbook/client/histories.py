@@ -22,13 +22,13 @@ _NOT_FOUND: Final = 404
 
 
 class Reader(Protocol):
-    """What this file uses of a RaftbookClient."""
+    """The part of RaftbookClient that this module needs."""
 
     async def get(self, path: str, parameters: Mapping[str, str], *, wait_s: float) -> Answer: ...
 
 
 class NodeHistory(NamedTuple):
-    """What the history of one node covers.
+    """The part of the log that the history of one node covers.
 
     If `state` is `ready`, it has everything from log index `kept_from` on, except for its `gaps`. Each gap has its
     first and its last log index. Limits have removed what came before `kept_from`.
@@ -77,7 +77,9 @@ def unfinished(histories: Sequence[NodeHistory]) -> tuple[str, ...]:
 
 
 def lost_with(leaving: NodeHistory, others: Sequence[NodeHistory]) -> list[Indexes]:
-    """The ranges that only the history of `leaving` has. If it does not answer, those that no other one has. Pure.
+    """Returns the ranges of the history that would be lost if the node `leaving` were removed. Pure.
+
+    If its history does not answer, these are all the ranges that no other node has.
 
     Each node removes old entries at its own pace. So what the limits of another node have removed does not count as
     lost, unless `leaving` has the whole history.
@@ -118,7 +120,7 @@ class _History(msgspec.Struct):
 
 
 async def ask_histories(nodes: Mapping[str, Reader], *, at_least: int, wait_s: float) -> list[NodeHistory]:
-    """Asks each node through its own client. Its history has `wait_s` to reach log index `at_least`."""
+    """Asks each node which log indexes its history covers. Each gets `wait_s` to reach log index `at_least`."""
     parameters = {"at_least": str(at_least), "wait_s": str(wait_s)}
 
     async def ask(node_id: str, node: Reader) -> NodeHistory:
@@ -145,7 +147,9 @@ async def ask_histories(nodes: Mapping[str, Reader], *, at_least: int, wait_s: f
 
 
 async def ask_checksums(nodes: Mapping[str, Reader], part: Indexes) -> list[dict[str, Checksum]]:
-    """For each piece of `part`, the checksums by node. Each node reads the whole part from its disk.
+    """Fetches the checksums of a range of the history, in pieces. Returns the checksums of each piece by node id.
+
+    Each node reads the whole range from its disk.
 
     Raises the errors of a read.
     """
@@ -166,7 +170,7 @@ async def ask_checksums(nodes: Mapping[str, Reader], part: Indexes) -> list[dict
                 checksums[node_id] = checksum
         ends = {checksum.last for checksum in checksums.values()}
         if len(checksums) < len(nodes):
-            # A limit has removed the beginning meanwhile, and goes on removing.
+            # A node's retention limit has removed the start of the range, and keeps removing. Skip ahead.
             first, up_to = first + 1 + (last - first) // 16, last
         elif len(ends) > 1:
             up_to = min(ends)

@@ -1,4 +1,4 @@
-"""Sends commands over a WebSocket: all of a session, and the single orders of `submit`. It never repeats one."""
+"""Sends commands over a WebSocket (a "line"), for sessions and for single orders of `submit`. It never resends."""
 
 from __future__ import annotations
 
@@ -29,15 +29,21 @@ if TYPE_CHECKING:
 IDLE_S: Final = 10.0
 """A line without orders is closed after this time. A node gets a new line at most once in this time."""
 OPENING_S: Final = 0.25
-"""How long orders wait for a line to open. Later ones go over HTTP until it is open."""
+"""The longest time that orders wait for a WebSocket to open. After that, they use HTTP until it is open."""
 _BLOCKED_S: Final = 0.05
-"""After a longer pause between orders, the program may have kept the loop from seeing that the node has gone."""
+"""After a longer pause between orders, the loop gets to read its sockets before the next order is sent.
+
+The program may have blocked the loop, which then has not noticed that the node closed the connection.
+"""
 _NEVER: Final = float("inf")
 _T = TypeVar("_T")
 
 
 class Line(Generic[_T]):
-    """The commands on one connection. `answered` gets the tag of each once, with its report or its error."""
+    """Sends commands over one WebSocket, and matches the answers to them.
+
+    The caller gives each command a tag. `answered` is called once for each, with the tag and the report or error.
+    """
 
     def __init__(self, connection: StreamConnection, answered: Callable[[_T, Report | RaftbookError], None]) -> None:
         self.connection = connection
@@ -47,10 +53,10 @@ class Line(Generic[_T]):
         self._answered = answered
 
     async def send(self, commands: Sequence[tuple[int, _T, float, bytes | Mapping[str, object], Stamp | None]]) -> None:
-        """Sends them in order. Each has a request id, a tag, the time that the node waits for it, and its stamp."""
+        """Sends commands in order. Each is (request id, tag, seconds that the node may wait, command, stamp)."""
         connection = self.connection
         orders: list[bytes] = []
-        for request in commands:  # All of them, so that each gets an answer if the connection breaks.
+        for request in commands:  # Register all first, so that each gets an error if the connection breaks.
             self.waiting[request[0]] = request[1]
         try:
             for request_id, _, wait_s, command, stamp in commands:
@@ -70,7 +76,7 @@ class Line(Generic[_T]):
             self.leave(str(ended))
 
     async def read(self) -> None:
-        """Reads until the line is left and has all answers. Raises StreamEndedError or ProblemError if it fails."""
+        """Reads answers until `leave` was called and no command waits. Raises StreamEndedError or ProblemError."""
         while self.waiting or not self.left.done():
             message: dict[str, Any] = await self.connection.receive()
             request_id = message.get("request_id")
@@ -93,7 +99,7 @@ class Line(Generic[_T]):
             self.left.set_result(reason)
 
     def end(self, reason: str) -> None:
-        """Gives up the answers that have not come."""
+        """Stops using the line, and fails each unanswered command with LostAnswerError."""
         self.leave(reason)
         waiting, self.waiting = self.waiting, {}
         for tag in waiting.values():
@@ -101,7 +107,7 @@ class Line(Generic[_T]):
 
 
 class OrderLines:
-    """At most one binary line to each node. Close them after `http`, so that no new one opens.
+    """Keeps at most one binary WebSocket ("line") to each node. Close `http` first, so that no new line opens.
 
     An order on a line costs much less than an HTTP request. The first order for a node goes over HTTP, and a second one
     within IDLE_S opens the line. There is none to a node of an older release, a gateway, or a proxy without WebSockets.
@@ -118,7 +124,9 @@ class OrderLines:
             await asyncio.wait(tasks)
 
     async def submit(self, url: str, outgoing: Outgoing, wait_s: float, timeout_s: float) -> Report | None:
-        """The report, or None if nothing was taken and the command must go over HTTP.
+        """Submits one command over the WebSocket to `url`, and returns its report.
+
+        Returns None if the node has not taken the command, and it must go over HTTP instead.
 
         Raises ProblemError if another node may take it, and LostAnswerError if it may have been taken.
         """
@@ -126,7 +134,7 @@ class OrderLines:
         if command is None or (line := await self._line_to(url)) is None:
             return None
         loop, sent_at_ns = asyncio.get_running_loop(), self._http.clock.now_ns()
-        # The timer stays if the caller gives up first. Else one with a short timeout would never leave a dead line.
+        # The timer outlives a canceled call. Otherwise a caller with short timeouts would keep using a dead line.
         order = _Order(loop.create_future(), loop.call_later(timeout_s, _give_up, line))
         await line.send([(next(self._ids), order, wait_s, command, outgoing.stamp)])
         outcome = await order.outcome

@@ -22,13 +22,13 @@ _MAY_BE_REPEATED: Final = frozenset(row.op for row in TABLE if row.may_repeat)
 
 
 def with_not_after(document: Mapping[str, object], now_ns: int) -> Mapping[str, object]:
-    """Returns the command with the `not_after` that all its copies have. `now_ns` is log time. O(fields).
+    """Returns the command with an absolute `not_after` in place of `valid_for_s`. `now_ns` is log time. O(fields).
 
-    So no copy is accepted after one was refused (engine/state/refused_orders.py), and none runs after that time.
-    An invalid `valid_for_s` stays as it is, so that the node's answer says what is wrong.
+    All copies then share one time limit. So none is accepted after one was refused (engine/state/refused_orders.py),
+    and none runs after that time. An invalid `valid_for_s` stays, so that the node's answer says what is wrong.
     """
     if (own := value_of_field(document.get("not_after"))) is not None:
-        is_raw = type(own) is int and own is not document["not_after"]  # As it comes from a file or an instance.
+        is_raw = type(own) is int and own is not document["not_after"]  # Raw JSON, from a file or an instance.
         return {**document, "not_after": own} if is_raw else document
     given = value_of_field(document.get("valid_for_s"))
     life_s = LIFETIME_S if given is None else given
@@ -40,7 +40,7 @@ def with_not_after(document: Mapping[str, object], now_ns: int) -> Mapping[str, 
 
 
 def may_be_repeated(document: Mapping[str, object]) -> bool:
-    """Whether a copy without a stamp may be sent while another may still run.
+    """Returns whether the command is safe to resend without a stamp, while an earlier copy may still run.
 
     That holds if the exchange knows the copy by its id, or if twice has the same effect as once. A delayed copy of any
     other command could run after the next command, and undo it.
@@ -78,7 +78,7 @@ class Outgoing:
     times_sent = 0
     is_in_flight = False
     is_followed = False
-    """Whether the sender waits for the copy that is `pending`."""
+    """Whether the sender polls for the final report of the copy that a node has reported as `pending`."""
     may_be_taken = False
     is_done = False
     report: Report | None = None
@@ -105,14 +105,17 @@ class Outgoing:
 
     @property
     def earlier_copies(self) -> list[tuple[str, int]]:
-        """The pending copies that may be why its report is a duplicate or a refusal."""
+        """The (origin, sequence) of the earlier pending copies, if the report is a duplicate or a rejection.
+
+        One of those copies may have been executed first, and then has the true outcome.
+        """
         last = self.report
         if last is None or not self.copies or not (last["status"] == "rejected" or is_duplicate(last)):
             return []
         return [copy for copy in self.copies if copy != submission_of(last)]
 
     def heard_of_copy(self, report: Report) -> None:
-        """Takes the report of an earlier copy if that copy has decided the command."""
+        """Replaces the command's report with that of an earlier copy, if that copy has decided the outcome."""
         last = self.report
         assert last is not None
         # A copy that came too late is refused, and that says nothing about the command.

@@ -66,7 +66,10 @@ async def trades(ask: Ask, read: ReadOptions, limit: Limit, first_id: str | None
 
 
 async def candles(ask: Ask, read: ReadOptions, limit: Limit, ask_trades: Ask) -> Table[Candle]:
-    """`ask_trades` tells whether the history is complete. An answer with candles does not."""
+    """Returns the latest candles up to `limit`, or all of them, oldest first.
+
+    For "all", it also calls `ask_trades`, since an answer with candles does not say whether the history is complete.
+    """
     if limit != "all":
         size = _Size(limit, DEFAULT_CANDLES, CANDLES_PER_PAGE)
         return size.cut(_candles_of(await ask(read, limit=size.asked)), keeps_last=True)
@@ -112,7 +115,10 @@ def _marked(rows: Table[Any], limit: Limit, *, is_cut: bool) -> Table[Any]:
 
 
 def _after(answer: Answer, read: ReadOptions) -> ReadOptions:
-    """A node that lags would end the list too early. An answer of several shards has no log index."""
+    """Returns the read options for the next page, which must be at least as recent as `answer`.
+
+    A lagging node would end the list too early. An answer of several shards has no log index, so `read` then stays.
+    """
     return {"at_least": answer.log_index} if answer.log_index else read
 
 

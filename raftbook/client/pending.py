@@ -1,11 +1,11 @@
-"""Keeps the order between the calls of a client.
+"""Keeps the commands of a client's later calls from overtaking those of its earlier calls.
 
-With stamps, a call continues the numbers of the call before it, and so fences what that call has given up.
+With stamps, a call continues the numbers of the previous call. Once a higher number has run, a command that the
+previous call gave up can no longer run. Commands of `submit_once` have no stamps.
 
-Commands of `submit_once` have no stamps.
-A node executes the commands of a client in order, but two nodes know no order between theirs. So before the client
-sends a command to another node, it waits there until its pending commands are executed. They may have been lost with
-their node. So the wait ends at their time limit, or after LONGEST_HOLD_S in which the new node had a majority.
+One node executes a client's commands in order, but commands at different nodes have no order. So before the client
+sends to another node, it waits there until its pending commands are executed. They may have been lost with their node.
+So the wait ends at their time limit, or after LONGEST_HOLD_S in which the new node had a majority.
 """
 
 from __future__ import annotations
@@ -28,7 +28,10 @@ from raftbook.errors import NotHeldError, ProblemError, UnreachableError
 from raftbook.formats.json.fields import MAX_VALID_FOR_S
 
 LONGEST_HOLD_S: Final = 10.0
-"""A trader must be able to cancel, even if a lost command is valid for a day."""
+"""The longest time that pending commands at another node delay new ones, while the new node has a majority.
+
+A trader must be able to cancel, even if a lost command is valid for a day.
+"""
 _STEP_S: Final = 1.0
 """The interval at which a waiting client checks that its node has a majority."""
 _GOES_ON: Final = (
@@ -53,13 +56,17 @@ class Pending(NamedTuple):
 
 
 class PendingCommands:
-    """It holds about one item for each origin and each length of time limit. Unless `is_enabled`, it holds none."""
+    """Tracks a client's pending commands without stamps, so that commands for another node can wait for them.
+
+    It holds about one item for each origin and each length of time limit, and none unless `is_enabled`. It also lends
+    each call a Numbering for its stamps.
+    """
 
     def __init__(self, http: HttpExchange, *, is_enabled: bool = True) -> None:
         self._http = http
         self._is_enabled = is_enabled
         self._items: dict[Pending, float] = {}
-        """Each with the seconds for which it has held up others. Threads may share it, so read it through copies."""
+        """Maps each item to the seconds that it has delayed new commands. Threads share it: iterate over a copy."""
         self._ready_at: float | None = None
         """The time of the last check, if the node had a majority then."""
         self._idle: dict[int, list[Numbering]] = {}
@@ -67,7 +74,10 @@ class PendingCommands:
 
     @contextmanager
     def numbering(self) -> Iterator[Numbering]:
-        """Lends the numbering that was returned last, or a new one. So no call waits for a concurrent call."""
+        """Lends a Numbering for the stamps of one call: the most recently returned one, or a new one if none is idle.
+
+        So concurrent calls have separate numbers, and do not wait for each other.
+        """
         idle = self._idle.setdefault(process_id(), [])
         try:
             numbering = idle.pop()
@@ -106,7 +116,7 @@ class PendingCommands:
                     self._items.pop(one, None)
 
     def hold_up(self, url: str) -> bool:
-        """Whether commands for `url` must wait."""
+        """Returns whether commands for `url` must wait, because earlier ones are pending at another node."""
         return any(one.url != url for one in list(self._items))
 
     async def wait_at(self, url: str, wait_s: float) -> bool:
@@ -129,7 +139,7 @@ class PendingCommands:
         return True
 
     def _count_hold(self, holding: list[Pending], ready_at: float | None) -> None:
-        """Adds the time between two checks that both found a majority."""
+        """Adds the time since the last check to the delay of each item, if both checks found a majority."""
         before, self._ready_at = self._ready_at, ready_at
         if before is not None and ready_at is not None:
             for one in holding:

@@ -32,7 +32,7 @@ def check_window(window: int, batch: int) -> None:
 
 
 class Pipeline:
-    """Has up to `window` commands under way. See RaftbookClient.pipeline."""
+    """Runs one call of RaftbookClient.pipeline, with up to `window` commands outstanding."""
 
     def __init__(self, submitting: Submitting, sender: BatchSender, window: int) -> None:
         check_window(window, sender.terms.batch)
@@ -42,7 +42,10 @@ class Pipeline:
         self._unanswered: deque[Outgoing] = deque()
         self._changed = asyncio.Event()
         self._is_posting = False
-        """The program's code must wait meanwhile: if it blocked the loop, the batch would expire before it has left."""
+        """True while a batch is being posted.
+
+        The user's code must wait meanwhile: if it blocked the loop, the batch could expire before it is sent.
+        """
 
     async def run(
         self, commands: Iterable[CommandLike] | AsyncIterable[CommandLike]
@@ -90,7 +93,7 @@ class Pipeline:
                     await self._changed.wait()
 
     async def _add(self, given: CommandLike) -> None:
-        """Queues a command. It reads at most two batches ahead, since the input may be live quotes."""
+        """Queues a command once there is room. At most two batches wait unsent, since live quotes would go stale."""
         command, sender = Outgoing(as_document(given)), self._sender
         while len(self._unanswered) >= self._window or sender.unsent_count >= 2 * sender.terms.batch or sender.failure:
             await self._changed.wait()
@@ -111,7 +114,7 @@ class Pipeline:
             while True:
                 if await step(self._sender):
                     self._wake()
-                    await asyncio.sleep(0)  # The feeder fills the next batch.
+                    await asyncio.sleep(0)  # Let `_feed` fill the next batch.
                 else:
                     with suppress(TimeoutError):
                         async with asyncio.timeout(self._sender.pause_s if step == self._post else None):
@@ -129,7 +132,10 @@ def _report_of(command: Outgoing) -> Report:
 
 
 def _failure(first: int, commands: list[Outgoing], error: BaseException) -> BaseException:
-    """Returns `error` if none of the commands was taken. Otherwise it names them, up to the last that may have been."""
+    """Returns the error that ends a pipeline. That is `error` itself if no node can have taken any of the commands.
+
+    Otherwise it is an OutcomeUnknownError that lists them, up to the last one that may have been taken.
+    """
     while commands and commands[-1].report is None and not commands[-1].is_in_doubt:
         commands.pop()
     if not commands:

@@ -16,11 +16,14 @@ from raftbook.formats.json.typed.iso_times import parse_time
 
 _READY: Final = frozenset({str, int, bool, type(None)})
 _EXACT_UP_TO: Final = 2**53
-"""A larger float may have lost the last digits of an integer."""
+"""The limit below which a whole float is converted to an integer.
+
+A larger float may have lost the last digits of an integer.
+"""
 
 
 def plain(value: Any) -> Any:
-    """A number, text or time of numpy as one of Python. Any other value stays as it is.
+    """Converts a number, boolean or string of numpy to Python's own type. Any other value stays as it is.
 
     A float keeps the digits that numpy shows, so a float32 of 0.1 is 0.1. A whole one becomes an integer, since pandas
     stores integers as floats if a column has gaps.
@@ -48,7 +51,7 @@ def _plain_field(name: str, given: object) -> object:
             return parse_time(value.isoformat() if isinstance(value, date) else str(value))
         except ValueError as error:
             raise InvalidCommandError(f"{name}: {error}", name) from error
-    # JSON would have null in its place, which means that the field is not given.
+    # Refuse NaN, infinity and NA. JSON would have null in their place, which means that the field is not given.
     if (isinstance(value, float) and not isfinite(value)) or type(value).__name__ == "NAType":
         raise InvalidCommandError(f"{name}: {value} is not a number; give a number, or leave the field out", name)
     return value
@@ -59,7 +62,7 @@ def is_frame(value: object) -> bool:
 
 
 def rows_of(frame: Any, fields: Collection[str]) -> list[dict[str, object]]:
-    """The rows of a data frame, without their empty cells. An index counts if it has the name of one of `fields`."""
+    """Returns the rows of a data frame as dicts, without empty cells. An index named in `fields` counts as a column."""
     if indexes := [name for name in frame.index.names if name in fields and name not in frame.columns]:
         frame = frame.reset_index(indexes)
     if not frame.columns.is_unique:
@@ -67,7 +70,7 @@ def rows_of(frame: Any, fields: Collection[str]) -> list[dict[str, object]]:
         raise InvalidCommandError(f"{name}: the data frame has several columns of this name; keep one of them", name)
     rows: list[dict[str, object]] = [{} for _ in range(len(frame))]
     for name, column in frame.items():
-        # Iterating over a column would make a float32 longer, with digits that nobody has written.
+        # Iterating over the column itself would widen a float32 to a float64, which adds spurious digits.
         values = column.to_numpy() if column.dtype.kind == "f" else column
         for row, value, is_given in zip(rows, values, column.notna(), strict=True):
             if is_given:

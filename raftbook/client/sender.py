@@ -28,12 +28,15 @@ BUSY_PAUSE_S: Final = 0.1
 UNSTAMPED_S: Final = 10.0
 """Commands get no stamps for this long after a node has refused one."""
 MARGIN_NS: Final = 60 * 10**9
-"""A stamp outlasts its caller's wait by at least this much."""
+"""The minimum time for which a stamp stays valid after its caller has stopped waiting."""
 _MAX_AHEAD_NS: Final = int(MAX_VALID_FOR_S * 1e9)
 
 
 class Context(NamedTuple):
-    """The sender's view of the world. `clock` counts seconds, and `takes_stamps` gets a URL."""
+    """The inputs that a Sender needs from outside, so that it does no I/O itself.
+
+    `clock` returns seconds. `takes_stamps(url)` says whether that node accepts stamps.
+    """
 
     nodes: Nodes
     clock: Callable[[], float]
@@ -42,7 +45,7 @@ class Context(NamedTuple):
 
 
 class Numbering:
-    """A sender's random name and its last number. Calls that follow each other share it, but only one at a time."""
+    """The source of stamps: a random sender name and a counter. Successive calls reuse it, one at a time."""
 
     def __init__(self, name: int) -> None:
         self.name = name
@@ -50,7 +53,10 @@ class Numbering:
         self.unstamped_until = -inf
 
     def next_stamp(self, needed_until: int, after: int) -> Stamp:
-        """`until` rises in large steps, so that the commands of a batch can share one stamp."""
+        """Returns a stamp with the next number, valid for at least MARGIN_NS beyond `needed_until`.
+
+        `until` rises in large steps, so that the commands of a batch can share one stamp.
+        """
         if self.number == MAX_NUMBER:
             self.start_again()
         if needed_until + MARGIN_NS > self.until:
@@ -64,7 +70,9 @@ class Numbering:
 
 
 class Sender:
-    """A shell sends what `take` returns to `url`, and calls `answered` once for each command that it took.
+    """Queues commands, and decides when they are sent or resent, and to which node. The caller does the I/O.
+
+    The caller sends the commands from `take` to `url`, and calls `answered` once for each of them.
 
     `on_done` gets each command when it has its report or its error. Without a `numbering`, commands get no stamps.
     """
@@ -72,14 +80,14 @@ class Sender:
     def __init__(self, context: Context, numbering: Numbering | None, on_done: Callable[[Outgoing], None]) -> None:
         self.url = context.nodes.current
         self.leaving: BaseException | None = None
-        """The reason why the sender leaves the node at `url`. The shell calls `arrive` at the next one."""
+        """The error for which the sender leaves the node at `url`, or None. Call `arrive` at the next node."""
         self._rewind_at: float | None = None
-        """The earliest time of the rewind that is due."""
+        """The earliest time of the next rewind, which queues the sent commands again. None if none is planned."""
         self._context = context
         self._numbering = numbering
         self._on_done = on_done
         self._sent: dict[Outgoing, None] = {}
-        """An ordered set of the open commands that come before `_unsent`."""
+        """The commands that were sent and have no outcome yet, as an ordered set. They precede `_unsent`."""
         self._unsent: deque[Outgoing] = deque()
         self._longest_wait_s = 0.0
 
@@ -98,12 +106,12 @@ class Sender:
 
     @property
     def has_backlog(self) -> bool:
-        """Whether an answer may let `take` return more."""
+        """Whether commands wait to be sent or resent. If so, call `take` again after an answer."""
         return self._rewind_at is not None or bool(self._unsent)
 
     @property
     def pause_s(self) -> float | None:
-        """The time until the next rewind. None if none is due, or if it waits for answers."""
+        """The seconds until the open commands are resent. None if that is not planned, or must wait for answers."""
         if self._rewind_at is None or self._awaits_answers():
             return None
         return max(0.0, self._rewind_at - self._context.clock())
@@ -155,7 +163,11 @@ class Sender:
             command.stamp = numbering.next_stamp(needed_until, 0 if previous is None else numbering.number)
 
     def _may_follow(self, command: Outgoing, previous: Outgoing | None, _taken: list[Outgoing], /) -> bool:
-        """Whether the command may go out while `previous` is open. If so, its stamp names that command in `after`."""
+        """Returns whether `command` may be sent while `previous` has no outcome yet.
+
+        Both need stamps of the same sender, or no stamps. It sets `after` in the stamp to the number of `previous`. A
+        forwarded command may always be sent, and keeps its stamp.
+        """
         stamp, after = command.stamp, 0
         if command.is_forwarded:
             return True
@@ -170,7 +182,7 @@ class Sender:
         return True
 
     def _rewind(self) -> bool:
-        """Moves the sent commands that wait for nothing back into the queue, if it is time. Returns whether to send.
+        """Queues the sent commands that are not in flight again, if the pause is over. Returns whether to send now.
 
         Commands without stamps may overtake one that a busy node has refused.
         """
@@ -194,7 +206,7 @@ class Sender:
     # Answers. SENDING.md has them as a table.
 
     def answered(self, command: Outgoing, answer: Report | BaseException) -> None:
-        """Takes the answer to a copy, or the error that ended the wait for it."""
+        """Handles the report or the error of a sent command: ends the command, keeps waiting, or plans to resend it."""
         if command.is_done:
             return
         command.is_in_flight = command.is_followed = False
@@ -208,13 +220,16 @@ class Sender:
         elif answer["status"] == "skipped":
             self._skipped(command, answer)
         elif command.may_be_taken and command.stamp is None and not (answer.get("log_index") or answer["events"]):
-            # A door has refused this copy, which says nothing about the earlier one.
+            # The node refused this copy before it reached the log. An earlier copy may still have been executed.
             self.give_up(command, LostAnswerError(f"{self.url} refused a copy: {answer.get('detail')}"))
         else:
             self._finish(command, answer, None)
 
     def _is_pending(self, command: Outgoing, _report: Report, /) -> None:
-        """The node has not executed the command in the time that it got, so it may be cut off from the others."""
+        """Handles a pending report: tries another node, or gives the command up if it is unsafe to resend.
+
+        This node has not executed the command in time, so it may be cut off from the others.
+        """
         self._try_elsewhere(command, UnreachableError(f"{self.url} did not execute a command in time"))
 
     def _skipped(self, command: Outgoing, report: Report) -> None:
@@ -228,7 +243,7 @@ class Sender:
         elif reason == "too_early" and not command.is_forwarded:
             self._rewind_after(0.0)
         elif command.is_forwarded and not (reason == "too_early" and command.may_be_taken):
-            self._finish(command, report, None)  # Its own sender decides. A bare `too_early` must not hide a doubt.
+            self._finish(command, report, None)  # The original sender decides, unless `too_early` would hide a doubt.
         else:
             self.give_up(command, error)
 
@@ -256,7 +271,7 @@ class Sender:
         elif command.is_forwarded or self._numbering is None:
             self.give_up(command, error)
         else:
-            self._numbering.start_again()  # Its `until` may be the cause, and cannot fall.
+            self._numbering.start_again()  # `until` may be too high, and only a new sender name can lower it.
             self._numbering.unstamped_until = self._context.clock() + UNSTAMPED_S
             self._rewind_after(0.0)
 
@@ -267,7 +282,7 @@ class Sender:
             self.leave(error)
 
     def give_up(self, command: Outgoing, error: BaseException) -> None:
-        """Ends a command with an error. If it is in doubt, it may still run until a later one of this sender has."""
+        """Ends a command with an error. If a node has taken it, it may still run until a later stamp has run."""
         if not command.is_done:
             self._finish(command, None, error)
 
@@ -280,5 +295,5 @@ class Sender:
 
 
 def _refuses_stamp(error: BaseException) -> bool:
-    """Releases before 0.7.0 refuse a stamp as an unknown field."""
+    """Returns whether the error refuses the stamp. Releases before 0.7.0 refuse it as an unknown field."""
     return isinstance(error, ProblemError) and (error.code == "stamp_refused" or error.members.get("field") == "stamp")

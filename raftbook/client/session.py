@@ -35,14 +35,14 @@ if TYPE_CHECKING:
     from raftbook.client.documents import Report
 
 DEFAULT_WAIT_S: Final = 6.0
-"""How long to wait for a definite answer: slightly longer than a command is valid by default."""
+"""The default wait for a definite answer. It is slightly longer than a command's default time limit."""
 MAX_OUTSTANDING: Final = 500
-"""The number of commands without an answer. Nodes accept up to 1,000 for each connection."""
+"""The default limit of a session's unanswered commands. Nodes accept up to 1,000 for each connection."""
 LEAVE_S: Final = 1.0
-"""How long to wait for the last answers of a node that is shutting down."""
+"""The wait for the last answers of a node that the session leaves, such as one that is shutting down."""
 _WATCH_STEP_S: Final = 0.25
 _EXPIRY_STEP_S: Final = 0.01
-"""Each search for overdue commands looks at all commands. So two searches are at least this far apart."""
+"""The minimum interval between two scans for overdue commands, since each scan visits all commands."""
 
 
 class _Command(Outgoing):
@@ -54,7 +54,7 @@ class _Command(Outgoing):
 
 
 class _Search:
-    """Stands for a session among the client's streams while it has no connection, so that it ends with the client."""
+    """A placeholder in the client's open streams while a session reconnects. So closing the client ends the session."""
 
     def __init__(self, end: Callable[[Exception], None]) -> None:
         self.home = Home.here()
@@ -77,7 +77,7 @@ class Session:
     url: str | None
     """The URL of the node, None while there is no connection."""
     reconnections: int
-    """How often the session connected again."""
+    """The number of times that the session has reconnected."""
 
     def __init__(
         self,
@@ -89,7 +89,9 @@ class Session:
         doubt: Callable[[], None] = lambda: None,
         pending: PendingCommands | None = None,
     ) -> None:
-        """`stay` chooses the client's node, and keeps the client from leaving it while the session is open.
+        """Creates a session that connects when its `async with` block begins.
+
+        `stay` chooses the client's node, and keeps the client from leaving it while the session is open.
 
         The session passes each report to the function that `stay` yields. It calls `doubt` if it stops waiting for a
         command that may still be executed. It does not overtake the client's `pending` commands.
@@ -108,15 +110,18 @@ class Session:
         self._last_request_id = 0
         self._timer: asyncio.TimerHandle | None = None
         self._expires_at = inf
-        """No command has an earlier deadline. One timer serves all."""
+        """The time at which the session's one timer fires, to end the commands whose deadline has passed."""
         self._has_work = asyncio.Event()
         self._has_room = asyncio.Event()
         self._has_room.set()
         self._line: Line[_Command]
-        """The current line, or the last one."""
+        """The current WebSocket with its unanswered commands, or the previous one while the session reconnects."""
         self._answer_count = 0
         self._stalled_at: int | None = None
-        """The `_answer_count` at which the node executed nothing, while another node was ready."""
+        """The value of `_answer_count` when the node was found to execute nothing, while another node was ready.
+
+        The node counts as stalled as long as the two are equal.
+        """
         self._problem = "it is not open"
         self._failure: Exception | None = None
         self._task: asyncio.Task[None] | None = None
@@ -319,11 +324,12 @@ class Session:
                 raise result
 
     async def _watch(self, line: Line[_Command]) -> None:
-        """Leaves a node that hangs, while its commands are still valid. Pings would notice it too late.
+        """Aborts the connection to a hanging node, in time to resend the commands. Pings would notice it too late.
 
-        It stays if leaving would cancel orders or put a command in doubt. Without stamps, leaving also costs the trades
-        in reports. So it then stays while no other node is ready, and gives this node more time. It counts its own
-        steps, since the program may have blocked the loop.
+        It stays connected if leaving would cancel orders, or if a command in flight is unsafe to resend. Without
+        stamps, the report of a resent order lacks its trades. So it then gives the node more time, and leaves only if
+        another node is ready. It counts its sleeps and not the elapsed time, since the program may have blocked the
+        loop.
         """
         http, nodes, url = self._streams.http, self._streams.nodes, line.connection.url
         may_leave = self._cancel_on_disconnect is None
@@ -357,7 +363,11 @@ class Session:
         self._line.connection.abort()
 
     async def _send(self, line: Line[_Command]) -> None:
-        """It first waits for the commands that the client has left at other nodes, and leaves one that cannot tell."""
+        """Sends queued commands until the session leaves the line.
+
+        It first waits for the client's commands that are pending at other nodes. If this node cannot say whether those
+        were executed, the session leaves it.
+        """
         if self._cancel_on_disconnect is not None:
             await line.connection.send({"op": "cancel_on_disconnect", "account": self._cancel_on_disconnect})
         try:
@@ -375,7 +385,7 @@ class Session:
 
     async def _send_queued(self, line: Line[_Command]) -> None:
         if self._stalled_at == self._answer_count and self._sender.has_backlog:
-            if not line.waiting:  # Either way, no more commands are put in doubt at this node.
+            if not line.waiting:  # Send nothing more to a stalled node. Leave it once nothing is in flight.
                 self._abort()
         elif not line.left.done() and (commands := cast("list[_Command]", self._sender.take())):
             now, is_binary = asyncio.get_running_loop().time(), line.connection.is_binary
@@ -390,7 +400,10 @@ class Session:
             await line.send(requests)
 
     def _attempt_s(self, command: _Command) -> float:
-        """Returns the time that the node gets. It is short if the session would then go to another node."""
+        """Returns the seconds that the node may wait for the execution.
+
+        It is short if the session could try another node instead.
+        """
         may_move = command.is_repeatable if self._cancel_on_disconnect is None else may_be_repeated(command.document)
         return ATTEMPT_WAIT_S if may_move and not self._streams.nodes.is_instance else MAX_WAIT_S
 
@@ -432,7 +445,7 @@ class Session:
             if not future.done():
                 future.set_exception(failure_of([command], command.error))
                 if command.is_in_doubt and self._stalled_at == self._answer_count and not self._line.left.done():
-                    self._abort()  # The next command must not meet this node again.
+                    self._abort()  # Keep the next command away from this stalled node.
         elif command.copies and command.earlier_copies:
             self._fetching.add(task := asyncio.create_task(self._answer_with_first_copy(command)))
             task.add_done_callback(self._fetching.discard)
@@ -446,7 +459,7 @@ class Session:
     def _report(self, command: _Command) -> None:
         future = command.future
         if command.report is not None and not future.done():
-            future.remove_done_callback(self._forget)  # A call through the loop costs much more.
+            future.remove_done_callback(self._forget)  # A direct call is much cheaper than a callback.
             future.set_result(command.report)
             self._forget(future)
 
@@ -467,13 +480,19 @@ class Session:
         self._set_timer(max(following, now + _EXPIRY_STEP_S))
 
     def _give_up(self, command: _Command, error: Exception) -> None:
-        """Ends the caller's wait. A command that waits only for its first copy's report keeps the one that it has."""
+        """Ends the caller's wait with `error`, or with the command's report if it has one.
+
+        It has one while the session only fetches the report of an earlier copy.
+        """
         self._sender.give_up(command, error)
         self._report(command)
 
     def _forget(self, future: asyncio.Future[Report]) -> None:
-        """The line keeps waiting for an abandoned command, since its answer shows that the node works."""
+        """Removes a finished or canceled future from the unanswered commands, and wakes callers that wait for room.
+
+        The line keeps waiting for an abandoned command, since its answer shows that the node works.
+        """
         if (command := self._unanswered.pop(future, None)) is not None and not command.is_done:
             self._sender.give_up(command, asyncio.CancelledError())
         if not self._has_room.is_set():
-            future.get_loop().call_soon(self._has_room.set)  # After the owners of the answers have had their turn.
+            future.get_loop().call_soon(self._has_room.set)  # Callers that got an answer run first.

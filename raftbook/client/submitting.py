@@ -56,7 +56,10 @@ class Submitting:
 
     @contextmanager
     def sender(self, terms: Terms) -> Iterator[BatchSender]:
-        """Yields the sender of one call. `submit_once` gets no stamps, so no later command fences its pending ones."""
+        """Yields the BatchSender of one call.
+
+        `submit_once` gets no stamps. Otherwise a later command could keep its pending commands from ever running.
+        """
         with nullcontext() if terms.mode is Mode.ONCE else self._pending.numbering() as numbering:
             yield BatchSender(context_of(self._http, self._nodes), numbering, terms)
 
@@ -65,7 +68,7 @@ class Submitting:
         commands = [Outgoing(document) for document in documents]
         now_ns = self._http.clock.now_ns()
         for command in commands:
-            if terms.mode is Mode.CALL and "valid_for_s" in command.given:  # It counts from the call.
+            if terms.mode is Mode.CALL and "valid_for_s" in command.given:  # The limit starts at the call.
                 command.given = with_not_after(command.given, now_ns)
         with self.sender(terms) as sender:
             sender.extend(commands)
@@ -120,7 +123,10 @@ class Submitting:
         return True
 
     async def _post(self, request: Request) -> list[Report]:
-        """Raises LostAnswerError also for an answer that leaves open whether the commands were taken."""
+        """Submits the commands of a request, and returns their reports. A single order uses a WebSocket if possible.
+
+        Raises LostAnswerError also for an answer that leaves open whether the commands were taken.
+        """
         url, commands, wait_s, timeout_s, *_ = request
         try:
             if self._lines is not None and len(commands) == 1:
@@ -147,9 +153,12 @@ class Submitting:
         return self._reports(answer, len(request.commands))
 
     async def fetch_earlier_copies(self, commands: Sequence[Outgoing]) -> None:
-        """Gives the commands the reports of their `earlier_copies`, as far as the current node has them."""
+        """Replaces the report of each resent command with that of an earlier copy, if that copy decided the outcome.
+
+        It asks the current node, for at most FIRST_COPIES_S.
+        """
         if runs := runs_of((copy, one) for one in commands if one.copies for copy in one.earlier_copies):
-            with suppress(Exception):  # No failure may cost the definite reports that the commands have.
+            with suppress(Exception):  # After any failure, the commands keep the reports that they have.
                 async with asyncio.timeout(FIRST_COPIES_S):
                     for first, run in runs.items():
                         with suppress(UnreachableError, LostAnswerError, ProblemError):

@@ -13,7 +13,7 @@ from raftbook.client.transport.answers import COMPLETE_HEADER, Answer, unexpecte
 _T = TypeVar("_T")
 
 MOST_SHOWN: Final = 50
-"""Rows of a table in a notebook."""
+"""The maximum number of rows that a table shows in a notebook."""
 TIMES: Final = (
     *("timestamp", "expire_time", "accepted_at", "ended_at", "created_at", "revoked_at", "cancel_at", "start"),
     *("trailing_since", "forget_at", "volatility_auction_since"),
@@ -21,7 +21,7 @@ TIMES: Final = (
 _TEXTS: Final = re.compile(
     r"(.*_)?(account|symbol|asset|reference|id|name|key|label|sender|target|node|title|explanation)"
 )
-"""Fields that may look like numbers."""
+"""Matches the names of text fields. They are never converted to numbers, even if they look like numbers."""
 _DECIMAL: Final = re.compile(r"-?[0-9]+(\.[0-9]+)?")
 
 
@@ -38,7 +38,7 @@ class Table(list[_T], Generic[_T]):
 
     complete_from: int | None = None
     known_from: int | None = None
-    """Of candles: those that begin before this time may lack trades."""
+    """In a table of candles, the time before which candles may lack trades."""
     is_cut: bool = False
     """Whether a limit has left out rows. With the highest limit of trades or candles, a full table counts as cut."""
     warning: str | None = None
@@ -107,7 +107,7 @@ class BookTable(dict[str, Any]):
 
 
 def book_html(symbol: str, bids: Sequence[Sequence[object]], asks: Sequence[Sequence[object]]) -> str:
-    """The best levels of both sides, (price, quantity) each, the highest price first."""
+    """Returns an HTML table of the best asks and bids, highest price first. Each level is (price, quantity)."""
     half = MOST_SHOWN // 2
     rows = [
         *(("sell", *level[:2]) for level in reversed(asks[:half])),
@@ -127,7 +127,7 @@ def _shown(value: object) -> str:
 
 
 def documents_of(answer: Answer) -> Table[Any]:
-    """The document of an answer, which is a list of objects. Raises ProblemError if it is not."""
+    """Returns the body of an answer as a Table. Raises ProblemError if it is not a list of objects."""
     if not isinstance(answer.document, list) or not all(isinstance(one, dict) for one in answer.document):
         raise unexpected_answer(answer.url, 200)
     documents = Table(answer.document)

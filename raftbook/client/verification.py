@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from raftbook.client.documents import Cluster, Node
 
 HISTORY_WAIT_S: Final = 10.0
-"""How long `verify` waits for histories that are catching up."""
+"""The time that `verify` waits for histories that are catching up."""
 _LOOK_AGAIN_S: Final = 0.2
 
 
@@ -32,12 +32,12 @@ class NodeDigests(NamedTuple):
     url: str
     applied_index: int | None = None
     chain_digest: str | None = None
-    """At the compared index."""
+    """The digest of all events up to the log index at which the nodes are compared."""
     state_index: int | None = None
     state_digest: str | None = None
     problem: str | None = None
     problem_code: str | None = None
-    """Such as `unreachable`, `wrong_cluster` if the node belongs to another cluster, or `forbidden` for the key."""
+    """The error code of `problem`, such as `unreachable`, `wrong_cluster`, or `forbidden` for a refused key."""
     kept_out: tuple[str, ...] = ()
     """A sentence for each node that this one refuses, such as a node of another cluster or with weaker security."""
     different_settings: dict[str, dict[str, str]] | None = None
@@ -103,7 +103,7 @@ class _Node(msgspec.Struct):
 
 
 class Client(Reader, Protocol):
-    """What this file uses of a RaftbookClient."""
+    """The part of RaftbookClient that this module needs."""
 
     @property
     def url(self) -> str: ...

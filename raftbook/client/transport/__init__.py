@@ -1,4 +1,4 @@
-"""How the client reaches the nodes. It knows no commands.
+"""The client's connections to the nodes. This package knows no commands.
 
 answers.py              PURE: the answer of a node, and the error that a refusal describes
 nodes.py                PURE: the URLs of the known nodes, and the one in use
@@ -7,7 +7,7 @@ reasons.py              explains why a connection failed
 loops.py                keeps the connections of each event loop and process apart
 http.py                 requests to one node, and reads from any that answers
 leader.py               finds the leader among the user's URLs, and moves there
-websocket.py            cuts the messages out of what a WebSocket reads
+websocket.py            parses incoming WebSocket frames
 silence.py              tells a silent node from a quiet market
 stream_connection.py    one WebSocket to one node
 """

@@ -36,7 +36,10 @@ class Answer(NamedTuple):
 
 
 def answer_of(url: str, status: int, headers: httpx.Headers, content: bytes) -> Answer:
-    """Raises ProblemError if the node refused, or if the server is not a raftbook node."""
+    """Decodes a successful HTTP response into an Answer.
+
+    Raises ProblemError if the node refused, or if the server is not a raftbook node.
+    """
     if 200 <= status < 300:
         if headers.get("Content-Type", "").startswith("text/plain") and _END_OF_NOTE_TEXT in content:
             return Answer(url, content.decode(errors="replace"), headers)
@@ -48,7 +51,7 @@ def answer_of(url: str, status: int, headers: httpx.Headers, content: bytes) -> 
 
 
 def refusal(url: str, status: int, content: bytes) -> ProblemError:
-    """The error that an answer describes, if it is from a raftbook node."""
+    """Returns the error in the body of a response, or `unexpected_answer` if the body is no problem document."""
     try:
         problem = problem_from(msgspec.json.decode(content))
     except msgspec.DecodeError:
@@ -57,7 +60,7 @@ def refusal(url: str, status: int, content: bytes) -> ProblemError:
 
 
 def document_of(answer: Answer) -> object:
-    """The document, which is an object. Raises ProblemError if it is not."""
+    """Returns the body of an answer. Raises ProblemError if it is not a JSON object."""
     if not isinstance(answer.document, dict):
         raise unexpected_answer(answer.url, 200)
     return answer.document

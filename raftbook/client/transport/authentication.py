@@ -21,7 +21,7 @@ from raftbook.vocabulary.types import Role
 SIGNING_RETRIES: Final = 2
 """A refused request is signed again at most this often: once for another node, and once for another clock."""
 _CLOCK_DIFFERENCE_NS: Final = 1_000_000_000
-"""A smaller difference between two clocks does not invalidate a signature."""
+"""The smallest difference between the local clock and the cluster's that can explain a refused signature."""
 
 
 class Signing(NamedTuple):
@@ -53,7 +53,7 @@ class Authenticator:
         self._node_ids: dict[str, str] = {}
         self.clock = ClusterClock()
         self._by_cluster_clock: set[str] = set()
-        """The URLs whose requests are signed with the cluster's time. One node's refusal must not spoil the others."""
+        """The URLs whose requests are signed with the cluster's time. So one node's refusal affects no other node."""
 
     def heard(self, url: str, headers: Mapping[str, str]) -> None:
         """Records the node's id and the log time from the headers of an answer from `url`."""
@@ -135,7 +135,7 @@ def _is_loopback(host: str) -> bool:
 
 _MOST_DIGITS: Final = 19
 _STEADY: Final[int | None] = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None))
-"""Unlike the monotonic clock of Linux, this clock continues while the machine sleeps. None on Windows."""
+"""The id of the clock for `steady_ns`, or None on Windows. On Linux, it keeps running while the machine sleeps."""
 
 
 def steady_ns() -> int:

@@ -1,4 +1,4 @@
-"""Turns orders into binary messages, and binary answers into the messages that JSON would have brought. Pure."""
+"""Encodes orders in binary, and decodes binary answers into the same dicts as JSON answers. Pure."""
 
 from __future__ import annotations
 
@@ -20,18 +20,18 @@ from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import NEWEST_LEVEL
 
 IS_COMPILED: Final = not command_bytes.__file__.endswith(".py")
-"""As plain Python, binary costs a client more than JSON on the same WebSocket."""
+"""Whether the encoder is compiled. If it is not, binary costs a client more than JSON on the same WebSocket."""
 _ORDER_OPERATIONS: Final = ("new", "new_list", "cancel", "replace")
 _KNOWN_LEVELS: Final = [str(level) for level in range(1, NEWEST_LEVEL + 1)]
 
 
 def speaks_binary(headers: Mapping[str, str]) -> bool:
-    """Whether the node has agreed in its handshake, and sends only events that this release can read."""
+    """Returns whether the handshake agreed on the binary protocol, at a feature level that this release can read."""
     return headers.get("Sec-WebSocket-Protocol") == SUBPROTOCOL and headers.get(LEVEL_HEADER) in _KNOWN_LEVELS
 
 
 class _Undecided(Decimals):
-    """Only a node can check a currency sign, or read a number such as 1,500."""
+    """Leaves numbers such as 1,500, or with a currency sign, unresolved. Only a node can interpret them."""
 
     def decided(self, _command: Mapping[str, object], /) -> dict[str, str]:
         return {}
@@ -41,7 +41,7 @@ _UNDECIDED: Final = _Undecided()
 
 
 def order_bytes(document: Mapping[str, object]) -> bytes | None:
-    """A new order, list, cancel or replace in the bytes of the log.
+    """Encodes a new order, list, cancel or replace in the binary format of the log.
 
     Returns None for other commands, and for those that only a node can read or explain. They are sent as JSON.
     That includes a price of zero or less, since only the node knows whether it is for a contract.
@@ -107,7 +107,7 @@ class AnswerReader:
         self._instruments: dict[str, Instrument] = {}
 
     def read(self, message: bytes) -> list[dict[str, object]]:
-        """Raises ValueError if the message is not from a raftbook node."""
+        """Decodes a binary message into answers in their JSON form. Raises ValueError if it is malformed."""
         try:
             return [found for answer in _decode(message) if (found := self._as_json(answer)) is not None]
         except (msgspec.DecodeError, LookupError, OverflowError, AssertionError) as error:

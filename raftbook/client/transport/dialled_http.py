@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class DialledTransport(httpx.AsyncBaseTransport):
-    """Has a pool of connections for each event loop. Without `tls`, the caller must refuse https URLs."""
+    """An httpx transport with a connection pool for each event loop. Without `tls`, the caller must refuse https."""
 
     def __init__(self, dialler: Dialler, tls: ssl.SSLContext | None) -> None:
         self._transports = PerLoop(partial(_LoopTransport, dialler, tls))
@@ -60,7 +60,10 @@ class _Pool(httpcore.AsyncConnectionPool):
             await self.aclose()
 
     def _assign_requests_to_connections(self) -> list[httpcore.AsyncConnectionInterface]:
-        """Returns the connections to close. httpcore would keep a new one for ever if its request was canceled."""
+        """Assigns requests as httpcore does, and returns the connections to close, including abandoned ones.
+
+        httpcore alone would keep a new connection for ever if its request was canceled.
+        """
         used = [request.connection for request in self._requests]
         abandoned = [one for one in self._connections if one not in used and not (one.is_idle() or one.is_closed())]
         for connection in abandoned:

@@ -19,16 +19,19 @@ class LostAnswerError(RaftbookError):
 
 
 GIVE_UP: Final = "the client has stopped waiting"
-"""A submission that is canceled with this message returns its reports, or raises OutcomeUnknownError."""
+"""The message with which the client cancels its own tasks, as when it is closed.
+
+A submission that is canceled with this message returns its reports, or raises OutcomeUnknownError.
+"""
 
 
 def is_cancellation(error: BaseException) -> bool:
-    """Whether the caller has ended the call, as with Ctrl-C. Such an exception stays as it is."""
+    """Returns whether the caller has canceled the call, as with Ctrl-C. Such an exception is passed on unchanged."""
     return not isinstance(error, Exception) and error.args != (GIVE_UP,)
 
 
 def lost_if_taken(url: str, problem: ProblemError) -> ProblemError | LostAnswerError:
-    """An error that leaves open whether commands were taken counts as a lost answer."""
+    """Returns a LostAnswerError if the node may have taken the commands despite `problem`, or else `problem`."""
     return LostAnswerError(f"{url} answered {problem.code}: {problem}") if may_have_been_taken(problem) else problem
 
 

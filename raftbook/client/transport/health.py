@@ -1,4 +1,4 @@
-"""Tells a node that has failed from a venue that pauses, by asking the other nodes whether they are ready."""
+"""Distinguishes a failed node from a pause of the whole cluster, by asking whether the other nodes are ready."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from raftbook.client.transport.nodes import Nodes
 from raftbook.errors import RaftbookError
 
 SUSPECT_S: Final = 1.0
-"""The client asks the other nodes once a command has waited this long."""
+"""The wait for an answer after which the client suspects its node, and checks whether other nodes are ready."""
 READY_TIMEOUT_S: Final = 1.0
 """A suspected node has failed if its answer takes this much longer than that of a ready node."""
 ASK_AGAIN_S: Final = 0.25
@@ -38,7 +38,9 @@ async def another_ready_node(http: HttpExchange, nodes: Nodes, url: str) -> tupl
 
 
 class NodeWatch:
-    """Moves the client to a ready node if its block waits long at `url`, and that node is not ready.
+    """A context manager that watches the node at `url` while its block waits for that node.
+
+    After SUSPECT_S, it moves the client to another node if that one is ready and this one is not.
 
     With `interrupts`, the block then ends with LostAnswerError.
     """
@@ -50,7 +52,7 @@ class NodeWatch:
 
     async def __aenter__(self) -> None:
         await self._limit.__aenter__()
-        self._watching = asyncio.get_running_loop().call_later(SUSPECT_S, self._start)  # A task costs much more.
+        self._watching = asyncio.get_running_loop().call_later(SUSPECT_S, self._start)  # Cheaper than a task.
 
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, _: object) -> None:
         self._watching.cancel()

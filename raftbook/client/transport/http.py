@@ -79,11 +79,11 @@ class HttpExchange:
         raise TypeError(CANNOT_COPY)
 
     def know(self, urls: Mapping[str, str | None]) -> None:
-        """Takes the logins of `urls`, the result of `checked_urls_of`."""
+        """Stores the proxy login of each URL, for later requests. `urls` is the result of `checked_urls_of`."""
         self._logins |= {url: {"Authorization": login} for url, login in urls.items() if login is not None}
 
     async def aclose(self) -> None:
-        """After this, no connection can be opened."""
+        """Closes all WebSockets and HTTP connections. No new ones can be opened afterwards."""
         self.is_closed = True
         for stream in list(self.streams):
             await stream.close()
@@ -194,7 +194,10 @@ class HttpExchange:
         return bool(self._cluster) and all(headers.get(name) == value for name, value in self._cluster.items())
 
     def takes_stamps(self, url: str) -> bool:
-        """Whether the last answer from `url` said so. A node that has not answered yet counts as the others do."""
+        """Returns whether the node at `url` accepts stamps, according to its last answer.
+
+        A node that has not answered yet is assumed to accept them if any other node does.
+        """
         known = self._takes_stamps.get(url)
         return True in list(self._takes_stamps.values()) if known is None else known
 
@@ -212,9 +215,9 @@ class HttpExchange:
 
 
 FAILOVER_TIMEOUT_S: Final = 3.0
-"""How long to wait for an answer while there are other nodes to ask."""
+"""The timeout for a node's answer while there are other nodes to ask."""
 FRESHER_TIMEOUT_S: Final = 1.0
-"""The same, if a node that is cut off from the majority has already answered."""
+"""The timeout for each further node, once a read has a stale answer from a node without a majority."""
 LOOK_AGAIN_S: Final = 5.0
 """If no node is in contact with the majority, the client uses one of them for this long, then asks all again."""
 
@@ -275,7 +278,7 @@ async def read_anywhere(
 async def send_once(
     http: HttpExchange, nodes: Nodes, method: str, path: str, parameters: dict[str, str], *, timeout_s: float
 ) -> Answer:
-    """For a request that must not be repeated. It goes to the next node only if the last one has done nothing."""
+    """Sends a request that must not run twice. It tries the next node only if the last one surely did nothing."""
     failures: list[RaftbookError] = []
     for url in nodes.round():
         try:
@@ -283,7 +286,7 @@ async def send_once(
         except BaseException as error:
             if isinstance(error, ProblemError) and error.code == OutcomeUnknownError.code:
                 raise OutcomeUnknownError(str(error)) from error
-            if leaves_doubt(error) and getattr(error, "code", "") != "not_held":  # Here, that is a refusal.
+            if leaves_doubt(error) and getattr(error, "code", "") != "not_held":  # Here it means: not done.
                 raise OutcomeUnknownError(
                     f"{cause_of(error)}; check whether it was done before you try again"
                 ) from error

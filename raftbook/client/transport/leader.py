@@ -22,14 +22,14 @@ from raftbook.errors import RaftbookError
 from raftbook.security.signing import NODE_HEADER
 
 LOOK_EVERY_S: Final = 5.0
-"""How often a client that is in use checks who leads."""
+"""The interval at which an active client checks which node is the leader."""
 AVOID_S: Final = 30.0
-"""How long the client keeps away from a leader that has failed it."""
+"""The time for which the client does not return to a leader that it had to leave."""
 LEAST_WAIT_S: Final = 0.02
 MOST_WAIT_S: Final = 0.1
 """The first request waits for the leader's answer half as long as the first node took, within these limits."""
 MOST_ASKED: Final = 8
-"""Further URLs are not asked, so that connections are left for the user's requests."""
+"""The maximum number of URLs that a search for the leader asks. This leaves connections for the user's requests."""
 
 
 class _Look:
@@ -45,7 +45,7 @@ class _Look:
 
 
 class LeaderPreference:
-    """`urls` are those that the client may move to. With fewer than two, it asks nobody and never moves."""
+    """Finds the leader among `urls`, and moves the client there. With fewer than two URLs, it does nothing."""
 
     def __init__(self, http: HttpExchange, nodes: Nodes, urls: Sequence[str] = ()) -> None:
         self._http = http
@@ -56,7 +56,7 @@ class LeaderPreference:
         """The answer of the node that said that it leads."""
         self._looked_at = self._wait_until = float("-inf")
         self._may_leave = False
-        """A client does not leave a participant's instance."""
+        """Whether the client may move away from its node. False at a participant's instance."""
         self._is_at_leader = False
         self._moved_to: str | None = None
         self._avoided_until: dict[str, float] = {}
@@ -70,12 +70,12 @@ class LeaderPreference:
     # ---------------------------------------------------------------- looking
 
     def begin_contact(self) -> None:
-        """Call it before the client asks for the cluster's nodes. The other URLs are asked at the same time."""
+        """Starts to search the other URLs for the leader. Call it before GET /v1/cluster, so that both run at once."""
         self._found = None
         self._begin_look(asks_current=False)
 
     def heard_cluster(self, answer: Answer) -> None:
-        """Takes an answer to GET /v1/cluster."""
+        """Notes from an answer to GET /v1/cluster whether the node is the leader, and whether it may be left."""
         self._may_leave = bool(urls_of_members(answer))
         self._is_at_leader = _is_from_leader(answer)
         if not self._nodes.are_known:
@@ -163,14 +163,17 @@ class LeaderPreference:
             self._senders -= 1
 
     def doubt(self) -> None:
-        """Notes that a command may still wait at the current node."""
+        """Notes that a command may still be pending at the current node. This holds back the move to the leader."""
         self._doubts += 1
 
     # ---------------------------------------------------------------- reading your own writes
 
     @property
     def at_least(self) -> int | None:
-        """The log index that the client had seen when it moved, until a read has shown that the new node has it."""
+        """The minimum log index for reads after a move to the leader, so that the client reads its own writes.
+
+        It is the highest index seen before the move, and None once a read has shown that the new node has reached it.
+        """
         return self._seen_index or None
 
     def has_read(self, log_index: int) -> None:
@@ -179,6 +182,9 @@ class LeaderPreference:
 
 
 def _is_from_leader(answer: Answer) -> bool:
-    """For an answer with a `leader`. The header has the node's id, a dot, and the number of its start."""
+    """Returns whether the node that sent the answer names itself as `leader`.
+
+    The node header holds the node's id, a dot, and the number of its start.
+    """
     node_id = answer.headers.get(NODE_HEADER, "").rpartition(".")[0]
     return isinstance(answer.document, dict) and answer.document.get("leader") == node_id

@@ -28,7 +28,7 @@ def elsewhere(what: str) -> UnusableError:
 
 
 class _Process:
-    """Saves a system call for each message."""
+    """Caches the process id, which saves a system call for each message."""
 
     id = os.getpid()
 
@@ -42,7 +42,7 @@ def process_id() -> int:
 
 
 class Home(NamedTuple):
-    """An event loop, and the process that has used it."""
+    """The process and the event loop that own a connection."""
 
     process_id: int
     loop: asyncio.AbstractEventLoop
@@ -56,12 +56,15 @@ class Home(NamedTuple):
         return self.process_id != _Process.id or self.loop.is_closed()
 
     def check(self, what: str) -> None:
-        """Raises UnusableError unless the caller runs here."""
+        """Raises UnusableError unless the caller runs in this process and on this loop."""
         if self.loop is not asyncio.get_running_loop() or self.process_id != _Process.id:
             raise elsewhere(what)
 
     async def run(self, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        """Runs `work` on this loop, unless it is gone. A caller on another loop does not wait, since it may not run."""
+        """Runs `work` on this loop. Does nothing if the loop is closed or belongs to another process.
+
+        A caller on another loop only schedules the work, since this loop may not be running.
+        """
         if self == Home.here():
             await work()
         elif not self.is_gone:
@@ -93,7 +96,7 @@ class PerLoop(Generic[_T]):
 
 
 async def at_end_of_loop(work: Callable[[], Awaitable[None]]) -> AsyncGenerator[None]:
-    """Start this generator and keep it. `asyncio.run` closes it at its end, which runs `work`."""
+    """Runs `work` when `asyncio.run` ends, which closes this generator. Start it, and keep a reference to it."""
     try:
         yield
     finally:

@@ -25,7 +25,7 @@ class Nodes:
     """URLs in the order in which the client learned them, and what their answers said. `current` is the one in use."""
 
     def __init__(self, urls: Sequence[str], *, are_all: bool = False) -> None:
-        """With `are_all`, the client uses no others."""
+        """Starts at the first of `urls`. With `are_all`, the client never learns further nodes."""
         assert urls, "a client needs at least one node"
         self._given = tuple(urls)
         self._urls = list(dict.fromkeys(urls))
@@ -35,7 +35,7 @@ class Nodes:
         self.is_instance = False
         """Whether the only URL leads to a participant's instance, which changes nodes in the client's place."""
         self.log_index = 0
-        """The highest in any answer."""
+        """The highest log index in any answer so far."""
         self.stale_since: int | None = None
         """The time, in ns since the epoch, from which the last read may be out of date."""
         self.look_again_at = float("-inf")
@@ -56,7 +56,7 @@ class Nodes:
         return self._urls[self._current :] + self._urls[: self._current]
 
     def learn(self, urls: Sequence[str]) -> None:
-        """Takes the nodes that the cluster has now. The URLs of the user stay, since they may lead to a proxy."""
+        """Updates the URLs to the cluster's current nodes. The user's URLs stay, since they may lead to a proxy."""
         self.is_instance = not urls and len(self._urls) == 1
         if not self._is_fixed:
             current = self.current
@@ -78,7 +78,7 @@ class Nodes:
 
 
 def another_may_serve(error: RaftbookError) -> bool:
-    """Whether another node may do what this one refused. This node took nothing.
+    """Returns whether the error means that this node took nothing, and that another node may succeed.
 
     Status 503 means draining, not caught up, no quorum or too many connections. Status 507 means that its disk is full,
     421 that it belongs to another cluster, and 408 that the request came too slowly.
@@ -89,7 +89,10 @@ def another_may_serve(error: RaftbookError) -> bool:
 
 
 def is_wrong_cluster(error: RaftbookError) -> bool:
-    """Whether a node of another cluster has answered. From `failure_of_all`, it means that no other node has."""
+    """Returns whether the error is from a node of another cluster.
+
+    For a result of `failure_of_all`, this also means that no node of the client's own cluster has answered.
+    """
     return isinstance(error, ProblemError) and error.status == 421
 
 
@@ -186,7 +189,7 @@ def _checked_url(text: str) -> tuple[str, str | None]:
     is_url = parsed.scheme in ("http", "https") and parsed.host and not (parsed.query or parsed.fragment)
     if not is_url or "@" in parsed.path:  # A login with a slash, which must be written as %2F.
         raise ConfigError(f"{_shown(text)!r} is not the URL of a node; expected one such as {DEFAULT_URL}")
-    # People copy the URL of an endpoint, such as http://127.0.0.1:8101/v1/orders.
+    # Strip the path from /v1 on, since users paste URLs such as http://127.0.0.1:8101/v1/orders.
     scheme, _, rest = re.sub(r"/v1(/.*)?\Z", "", text).rstrip("/").partition("://")
     login, _, address = rest.rpartition("@")
     encoded = b64encode(f"{parsed.username}:{parsed.password}".encode()).decode()
@@ -194,7 +197,7 @@ def _checked_url(text: str) -> tuple[str, str | None]:
 
 
 def _shown(text: str) -> str:
-    """Redacts the text also without a scheme, as after a split at a comma."""
+    """Returns a URL with its secrets redacted, even if it lacks a scheme, as it may after a split at a comma."""
     return redacted(text) if "//" in text else redacted(f"//{text}").removeprefix("//")
 
 

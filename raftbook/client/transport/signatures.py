@@ -22,27 +22,30 @@ from raftbook.notary.notes import Note, lines_by_name
 from raftbook.notary.voters import Voters
 
 LATE_S: Final = 0.1
-"""How long to wait for the other nodes once a majority has signed. A canceled request costs its connection."""
+"""The wait for the remaining nodes once a majority has signed. Canceling their requests would close the connections."""
 NEW_LIST_S: Final = 2.0
-"""The same for a list of voters that is new to the client. A slower node may show that another list has followed."""
+"""Replaces LATE_S if the list of voters is new to the client. A slower node may know an even newer list."""
 SILENT_S: Final = 0.5
-"""How long to wait for a majority after the first answer. Then the nodes that have answered fetch the signatures."""
+"""The wait for a majority after the first answer. Then the nodes that answered are asked to relay the signatures."""
 DOUBTED_S: Final = 2.0
-"""The same after such a node has misled the client. So it cannot take over again just by being the fastest."""
+"""Replaces SILENT_S after a relaying node has misled the client, so that speed alone does not get it chosen again."""
 FETCHER_S: Final = 60.0
-"""How long the client asks only such a node, before it tries the other addresses again."""
+"""The time for which the client asks only the relaying node, before it tries the other addresses again."""
 _VOTERS: Final = "/v1/voters"
 _CANNOT_RELAY: Final = "this server does not fetch signatures, since it is an instance or runs an older release"
 _ATTEMPTS: Final = 3
-"""The answers differ while the list of voters changes, and while a block of the tape is sealed."""
+"""The maximum number of attempts to get the same text from a majority.
+
+The answers differ while the list of voters changes, and while a block of the tape is sealed.
+"""
 _PAUSE_S: Final = 0.3
 _NOT_DEFINITE: Final = (408, 421, 429)
 _REPEATED: Final = ("account", "trade_id", "before", "size", "nonce", "hashes_from")
-"""A note repeats these parameters of its request."""
+"""The parameters of a request that the signed note must repeat, to show that it answers this request."""
 
 
 class Answers:
-    """What each URL has answered: a note whose signatures are not checked yet, or an error. Pure.
+    """Collects the answer of each URL: a note whose signatures are not checked yet, or an error. Pure.
 
     A text counts only if `least_urls` have answered with it. Otherwise one node could replay an old note of a majority.
     The answer of a voter through a node counts as that of a URL. Where that matters, the request needs a nonce.
@@ -112,7 +115,7 @@ class Answers:
         return None
 
     def failure(self, majority: int, node_at: Callable[[str], str]) -> RaftbookError:
-        """Returns the `refusal`. Otherwise the matter is undecided."""
+        """Returns the error to raise if no majority has signed: the nodes' `refusal`, or else NoQuorumError."""
         if (refusal := self.refusal(majority, node_at)) is not None:
             return refusal
         texts = list(dict.fromkeys(note.text for note in self.notes.values()))
@@ -132,12 +135,12 @@ class Fetcher:
     """The node that fetches the signatures for a client, since the others have not answered."""
 
     silent_s: float = SILENT_S
-    """How long the others may take."""
+    """The wait for direct answers of the other nodes, before a node is asked to relay their signatures."""
     _url: str | None = None
     _until: float = 0.0
 
     def among(self, urls: Sequence[str]) -> str | None:
-        """Returns the node's URL, as long as only that node is asked."""
+        """Returns the URL of the relaying node, or None if there is none among `urls` or its time is up."""
         return self._url if self._url in urls and asyncio.get_running_loop().time() < self._until else None
 
     def choose(self, url: str) -> None:
@@ -147,13 +150,16 @@ class Fetcher:
         self._url = None
 
     def doubt(self) -> None:
-        """Asks all nodes again, and waits longer for them."""
+        """Drops the relaying node as suspect. The next request asks all nodes, and waits longer for them."""
         if self._url is not None:
             self._url, self.silent_s = None, DOUBTED_S
 
 
 class _Question(NamedTuple):
-    """`voters_of` gives the lists that must sign a text. `voters` is the list that the client trusts so far."""
+    """A request for a signed note, with the rule for who must sign it.
+
+    `voters_of` gives the lists that must sign a text. `voters` is the list that the client trusts so far.
+    """
 
     path: str
     parameters: Mapping[str, str]
@@ -166,14 +172,14 @@ class _Question(NamedTuple):
 
 
 class Collector:
-    """Asks the nodes at `urls`. It waits for each of them for `timeout_s`, and keeps `fetcher` up to date."""
+    """Collects signatures from the nodes at `urls`. It gives each `timeout_s`, and keeps `fetcher` up to date."""
 
     def __init__(self, http: HttpExchange, urls: Iterable[str], timeout_s: float, fetcher: Fetcher) -> None:
         self._http, self._urls, self._timeout_s = http, tuple(urls), timeout_s
         self._fetcher = fetcher
 
     async def signed(self, path: str, parameters: Mapping[str, str], voters: Voters) -> Note:
-        """See `RaftbookClient.signed`."""
+        """Returns the note at `path`, signed by a majority of `voters`. See `RaftbookClient.signed`."""
         question = _Question(path, parameters, lambda *_: [voters], voters, min(voters.majority, len(self._urls)))
         for _ in range(_ATTEMPTS):
             answers, note = await self._collect(question)
@@ -186,7 +192,10 @@ class Collector:
         return note
 
     async def voters(self, trusted: Voters | None, known: Sequence[Handover] = ()) -> Note:
-        """See `RaftbookClient.voters`. `known` are the handovers that lead to `trusted`."""
+        """Returns the current list of voters, signed by a majority of them.
+
+        See `RaftbookClient.voters`. `known` are the handovers that lead to `trusted`.
+        """
 
         def vouching(answers: Answers) -> list[Voters]:
             return [] if trusted is None else [newest_after(trusted, answers.handovers)]
@@ -227,13 +236,13 @@ class Collector:
         return answers, note
 
     async def _round(self, question: _Question, relay: str | None) -> Answers:
-        """Asks all nodes, or only `relay`. If too few answer, it has those that do ask the voters."""
+        """Asks all nodes for the note once, or only `relay`. If too few answer, those relay the voters' notes."""
         answers = Answers(question.least_urls)
         asking: set[asyncio.Task[None]] = set()
         fetching: set[asyncio.Task[None]] = set()
 
         async def wait(is_enough: Callable[[], object], timeout_s: float | None = None) -> None:
-            """Also ends when all have answered."""
+            """Waits until `is_enough()` is true, all requests have ended, or `timeout_s` has passed."""
             with suppress(TimeoutError):
                 async with asyncio.timeout(timeout_s):
                     while (waiting := {task for task in asking | fetching if not task.done()}) and not is_enough():
@@ -243,7 +252,10 @@ class Collector:
             return question.signed(answers) is not None
 
         def is_fetched() -> bool:
-            """Voters that have signed different texts are asked again, without waiting for silent addresses."""
+            """Returns whether a majority has signed, or all relayed requests have ended and the texts differ.
+
+            In the second case, the voters are asked again without a wait for silent addresses.
+            """
             return is_signed() or (answers.differ and all(task.done() for task in fetching))
 
         try:
@@ -299,7 +311,7 @@ class Collector:
 
 
 def _voters_to_ask(question: _Question, own_answer: Note | None) -> tuple[str, ...]:
-    """The voters that must sign. For the list itself, they are those that the node has named."""
+    """Returns the voters whose notes a node should relay. For the list of voters, its `own_answer` names them."""
     if question.path == _VOTERS and own_answer is not None:
         with suppress(InvalidNoteError):
             return Voters.of_text(own_answer.text).names
@@ -307,7 +319,10 @@ def _voters_to_ask(question: _Question, own_answer: Note | None) -> tuple[str, .
 
 
 def _checked(note: Note, parameters: Mapping[str, str]) -> Note:
-    """Raises InvalidNoteError if the note answers another request. A node could have kept it for this purpose."""
+    """Returns the note if it repeats the request's parameters.
+
+    Otherwise raises InvalidNoteError: it may be a replay.
+    """
     said = {"size": note.text.partition("\n")[2].partition("\n")[0], **lines_by_name(note.text)}
     for name in _REPEATED:
         asked = parameters.get(name)
@@ -318,7 +333,7 @@ def _checked(note: Note, parameters: Mapping[str, str]) -> Note:
 
 
 def _cannot_follow(trusted: Voters, note: Note, answers: Answers) -> bool:
-    """Whether waiting cannot help: the list is of another cluster, or lacks most of the trusted keys.
+    """Returns whether the offered list can never succeed `trusted`: it is of another cluster, or keeps too few keys.
 
     Any node can make up a list. So the matter stays open while another node still shows the trusted one.
     """

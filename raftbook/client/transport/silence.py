@@ -39,7 +39,7 @@ class SilenceWatch:
 
     def __init__(self, websocket: WebSocket, on_silence: Callable[[Moment], None]) -> None:
         self.heard = Moment.ago(0)
-        """The last check that found new data."""
+        """The time of the last check that found new data."""
         self._websocket = websocket
         self._on_silence = on_silence
         self._quiet_checks = 0

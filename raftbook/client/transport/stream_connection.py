@@ -39,7 +39,7 @@ Encoding: TypeAlias = Literal["json", "cbor"]
 FELL_BEHIND: Final = 4008
 OPEN_TIMEOUT_S: Final = 3.0
 PING_INTERVAL_S: Final = 5.0
-"""A dead connection is detected after at most twice this time."""
+"""The interval and the timeout of pings. So a dead connection is detected after at most twice this time."""
 CLOSE_TIMEOUT_S: Final = 1.0
 
 
@@ -292,7 +292,7 @@ _STATUS_OF_CODE: Final = {
     "wrong_cluster": 421,
     "internal_error": 503,
 }
-"""The status for errors of subscriptions, which have none. With 503, another node may succeed."""
+"""The HTTP status for each error code of subscriptions, which carry no status. With 503, another node may succeed."""
 
 
 async def pause(attempts: int, *, at_least_s: float = 0.0) -> None:

@@ -17,7 +17,7 @@ from websockets.frames import CloseCode
 MAX_MESSAGE_BYTES: Final = 64 << 20
 """The size limit of a message. It is far more than a book of a million orders needs."""
 MAX_UNREAD: Final = 16
-"""If more messages wait when new data comes, the socket is not read until fewer wait."""
+"""The limit of queued messages. Above it, new data pauses the reading of the socket until the queue has shrunk."""
 _FINAL: Final = 0x80
 _TEXT: Final = 0x01
 _FIRST_FRAMES: Final = frozenset({0x81, 0x82, 0x01, 0x02})

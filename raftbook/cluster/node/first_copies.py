@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""Finds the copy of a stamped command that has used its number, among the runs that a node keeps."""
+"""Finds the first copy of a stamped command in a node's recent results, so that a duplicate gets the same report."""
 
 from __future__ import annotations
 
@@ -14,7 +14,10 @@ from raftbook.vocabulary.stamp_bytes import NAME_BYTES
 
 @final
 class FirstCopies:
-    """Later copies are rare, so runs are indexed only when one comes. Amortized O(1) a command."""
+    """An index from a stamp's sender and number to the result of the command that used this number.
+
+    Duplicates are rare, so runs are indexed only when `find` is called. Amortized O(1) for each command.
+    """
 
     def __init__(self) -> None:
         self._unindexed: deque[tuple[EntryResult, ExecutedRun]] = deque()
@@ -34,7 +37,10 @@ class FirstCopies:
                 self._index.pop(name, None)
 
     def find(self, name: bytes) -> tuple[EntryResult, ExecutedRun, int] | None:
-        """Returns the entry, the run and the position in it, or None if they are not kept."""
+        """Returns the entry, the run and the position of the first copy, or None if the node does not have them.
+
+        `name` holds the sender and the number of the stamp.
+        """
         while self._unindexed:
             result, run = self._unindexed.popleft()
             for used, position in _names_in(run):

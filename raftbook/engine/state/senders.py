@@ -23,7 +23,7 @@ from raftbook.vocabulary.stamp_bytes import (
 if TYPE_CHECKING:
     from raftbook.vocabulary.execution import ExecutedRun
 
-# The places of the fields in a stamp.
+# The byte offsets of the fields in an encoded stamp.
 _SENDER: Final = 1
 _NUMBER: Final = 9
 _AFTER: Final = 13
@@ -33,7 +33,7 @@ _UNTIL: Final = 17
 @final
 @mypyc_attr(acyclic=True)
 class SenderRow:
-    """The last number that a sender has used, and its highest `until`, in minutes."""
+    """The state of one sender: the last stamp number that it used, and its expiry (`until`) in minutes of log time."""
 
     __slots__ = ("last", "sender", "until")
 
@@ -45,7 +45,11 @@ class SenderRow:
 
 @final
 class Senders:
-    """Only `rows` is state. A row is never evicted, so the doors limit new senders (serving/desk/stamping.py)."""
+    """Keeps the last stamp number of each sender, to skip commands that are duplicates or out of order.
+
+    Only `rows` is replicated state. A row is never evicted before it expires, so the doors limit new senders
+    (serving/desk/stamping.py).
+    """
 
     __slots__ = ("_latest", "_minute", "_minute_ends_at", "_skips", "_used", "rows")
 
@@ -65,7 +69,11 @@ class Senders:
             self.rows = {sender: row for sender, row in self.rows.items() if row.until >= self._minute}
 
     def admits(self, raw: bytes, begin: i64, end: i64, position: i64) -> bool:
-        """Judges the stamped command at `position` of a run. Returns whether it is to be executed. O(1)."""
+        """Returns whether to execute the stamped command in `raw[begin:end]`, at `position` of its run. O(1).
+
+        It is skipped if its stamp has expired, its number is not above the sender's last, or its predecessor is
+        missing. Otherwise its number is used up. A door's refusal uses up its number too, but is not executed.
+        """
         sender = read_i64_le(raw, begin + _SENDER)
         number, until = i64(read_i32_le(raw, begin + _NUMBER)), i64(read_i32_le(raw, begin + _UNTIL))
         row = self._latest
@@ -99,7 +107,7 @@ class Senders:
         return False
 
     def end_run(self, run: ExecutedRun) -> None:
-        """Notes in the run what was judged since the last call."""
+        """Moves the skipped commands and used stamps that `admits` has recorded since the last call into `run`."""
         run.skips, self._skips = self._skips, None
         if len(self._used) > 0:
             run.stamps = self._used.getvalue()

@@ -1,8 +1,9 @@
 # Compiled with mypyc.
 """Checks the stamps of clients, limits their senders, and turns the refusals of stamped commands into submissions.
 
-A door's refusal of one copy is no answer, since another node may have taken the command. So the refusal goes through
-the log, and counts only if it is the first outcome of its number.
+A stamp gives a command a sender and a number, so that it runs once even if it is sent to several nodes. One node's
+refusal is therefore not final: another node may have taken the command. So the refusal goes through the log, and counts
+only if no other copy has used the number before.
 """
 
 from __future__ import annotations
@@ -24,16 +25,22 @@ from raftbook.vocabulary.types import ALL_ACCOUNTS, STAMPS_LEVEL
 
 MAX_SENDERS: Final = 250_000
 MAX_SENDERS_OF_CALLER: Final = 2_000
-"""At one node. So a key cannot fill the table, even through all 100 nodes that a cluster can have."""
+"""The maximum number of senders that one caller may have at one node.
+
+So one key cannot reach MAX_SENDERS, even through all 100 nodes that a cluster can have.
+"""
 MAX_AHEAD_S: Final = MAX_VALID_FOR_S + 600
 MAX_DETAIL_BYTES: Final = 640
 _MAX_FIELD_BYTES: Final = 96
-"""With these two limits, a refusal is shorter than the longest command of a trader."""
+"""The size limit of the field name in a logged refusal.
+
+Together with MAX_DETAIL_BYTES, it keeps a refusal shorter than the longest command of a trader.
+"""
 _ABOUT_THE_COMMAND: Final = (400, 403, 409)
 
 
 def door_refusal(caller: Caller, error: RaftbookError) -> DoorRefusal:
-    """Returns what enters the log in place of a stamped command that has this error.
+    """Returns the refusal that is written to the log in place of a stamped command that has this error.
 
     Raises the error if it is about the request or the node, or if the caller may not write to the log at all.
     """
@@ -83,7 +90,10 @@ class _Sender:
 
 @final
 class Stamping:
-    """Admits stamps at one node. A sender counts for its caller as long as it has a row, or can still get one."""
+    """Checks the stamps that arrive at one node, encodes them for the log, and limits the number of senders.
+
+    A sender counts against its caller's limit while it has a row in the engine's table, or can still get one.
+    """
 
     def __init__(self, service: Service) -> None:
         self._service = service
@@ -92,7 +102,10 @@ class Stamping:
         self._review_at = 0
 
     def now(self) -> int:
-        """Returns the log time for `logged`. Raises a 409 problem if the node takes no stamps."""
+        """Returns the current log time, to pass to `logged`. Once a minute, it also forgets expired senders.
+
+        Raises a 409 problem if the node accepts no stamps.
+        """
         if not self._service.takes_stamps:
             raise stamp_refused(f"stamps need a cluster of feature level {STAMPS_LEVEL} (`raftbook cluster upgrade`)")
         now = self._service.log_time_now
@@ -103,17 +116,26 @@ class Stamping:
         return now
 
     def _is_live(self, sender: _Sender, now: int) -> bool:
-        """Another node may have prolonged its row. One more minute covers the copies that are on their way."""
+        """Returns whether the sender has not expired yet, and so still counts against its caller's limit.
+
+        It also checks the engine's row, which another node may have extended. An extra minute covers copies in flight.
+        """
         row = self._service.state.exchange.senders.rows.get(sender.logged)
         return max(minute_of(sender.until), 0 if row is None else int(row.until)) + 1 >= minute_of(now)
 
     def logged(self, caller: Caller, stamp: Stamp, now: int) -> bytes:
-        """Returns a client's stamp in the bytes of the log. Raises a 409 problem."""
+        """Checks a client's stamp, and returns it encoded for the log.
+
+        Raises a 409 problem if its `until` is out of range, or if there are too many senders.
+        """
         sender, number, after, until = stamp
         return encode_stamp(self._admit(caller, sender, until, now), number, after, until)
 
     def logged_batch(self, caller: Caller, stamp: Stamp, count: int) -> list[bytes]:
-        """As `logged`, for `count` commands with consecutive numbers. Each later one waits for its predecessor."""
+        """Checks the stamp of a batch, and returns an encoded stamp for each of its `count` commands.
+
+        The numbers are consecutive, and each command may run only after the previous one.
+        """
         sender, first, after, until = stamp
         if first + count - 1 > MAX_NUMBER:
             malformed("stamp", f"the last command would have a number above {MAX_NUMBER}; use a new sender")
@@ -130,7 +152,8 @@ class Stamping:
         return known.logged
 
     def _add(self, caller: Caller, sender: int) -> _Sender:
-        # The hash has no address, since each node may see another one. Compiled code is fastest with 62 bits.
+        # Hash the key and the sender into the sender's name in the log. Leave out the client's address, since each node
+        # may see a different one. Keep 62 bits, with which compiled code is fastest.
         logged = int.from_bytes(blake2b(f"{caller.key_id} {sender}".encode(), digest_size=8).digest()) >> 2
         rows = self._service.state.exchange.senders.rows
         if logged not in rows:

@@ -1,4 +1,6 @@
-"""The desk of an instance: a shard gateway's, with the venue as its one upstream. Books and trades are local.
+"""The desk of an instance. It serves books and trades from its own copy, and forwards the rest to the venue.
+
+It reuses the desk of a shard gateway, with the venue as the only shard.
 
 The instance lacks most books that have ended. It forwards reads and subscriptions of these.
 
@@ -33,13 +35,17 @@ from raftbook.vocabulary.records import KeyRecord
 from raftbook.vocabulary.types import ALL_ACCOUNTS, IDENTIFIER_PATTERN, TradingStatus
 
 REVIEW_S: Final = 0.25
-"""How often subscribers are told whether the books are stale."""
+"""The interval of `InstanceDesk.review`, which tells subscribers when the books become stale or current."""
 FIND_S: Final = 5.0
-"""How long a subscription waits for a node or the tape, if the instance lacks its symbol."""
+"""The time that a subscription waits for a node or the tape, if the instance lacks its symbol."""
 
 
 class _NoMap(ShardMap):
-    """Everything goes to the venue. With a key for all accounts, those that trade here get their fills checked."""
+    """A shard map that routes every command to the venue.
+
+    Without a key, or with one for all accounts, it also tells the auditor to check the fills of each account that
+    places an order here.
+    """
 
     def __init__(self, auditor: Auditor, key: KeyRecord | None) -> None:
         super().__init__(VENUE, ())
@@ -63,7 +69,10 @@ def _only(key: KeyRecord, key_id: str) -> KeyRecord:
 
 
 class InstanceDesk(ShardDesk):
-    """`key` is the instance's own, or None if it has none. `origin` names it and its start, for signatures."""
+    """Serves the clients of an instance: market data from the local books, and all else through the venue.
+
+    `key` is the instance's own API key, or None. `origin` names the instance and its start, for request signatures.
+    """
 
     def __init__(self, venue: Upstream, auditor: Auditor, key: KeyRecord | None, origin: str) -> None:
         keys = None if key is None else Keys(origin, partial(_only, key))
@@ -103,7 +112,9 @@ class InstanceDesk(ShardDesk):
             raise NotReadyError(f"the books of this instance have not reached log index {log_index}; try again")
 
     async def ended_book(self, symbol: str, wait_s: float) -> Answer | None:
-        """A node's answer to GET /v1/book, or None if the instance has the book. Raises a 404 problem without either.
+        """Fetches an ended book from a node (GET /v1/book). Returns None if the instance has the book itself.
+
+        Raises a 404 problem if the symbol is unknown.
 
         A book that has not ended is never taken from a node. It was just listed, so this waits for the tape.
         """
@@ -138,7 +149,7 @@ class _InstanceVisit(ShardVisit):
         self._delivery = desk.auditor.tape_reader.delivery
         self._ended_book = desk.ended_book
         self._markets: dict[Place, tuple[MarketChannel, SubscriptionOptions]] = {}
-        """Each of these subscriptions is local, waits to learn whether its book has ended, or is forwarded."""
+        """All subscriptions to market data. Each is local, forwarded, or waits to learn whether its book has ended."""
         self._local: dict[Place, Subscription] = {}
         self._finding: dict[Place, asyncio.Task[None]] = {}
         self._was_told_stale = False
@@ -202,7 +213,10 @@ class _InstanceVisit(ShardVisit):
             self._fail(place, options, error)
 
     def leave_lost_books(self) -> None:
-        """New books lack those that have ended. Their subscribers continue at a node, with a snapshot."""
+        """Moves the subscriptions whose local book is gone to a node, where they restart with a snapshot.
+
+        This happens when the instance loads its books anew, since that leaves out ended ones.
+        """
         for place in [*self._local]:
             channel, options = self._markets[place]
             if not self._auditor.tape_reader.has_book(channel.symbol):
@@ -210,7 +224,10 @@ class _InstanceVisit(ShardVisit):
                 self._find_soon(place, channel, options._replace(after=None))
 
     def join_local_books(self) -> None:
-        """No node may stand in for a book that the tape has listed meanwhile, whatever it has said of that book."""
+        """Moves forwarded subscriptions to the local book, if the tape has listed that book meanwhile.
+
+        A node's unchecked feed must not replace a checked book, even if the node has said that the book has ended.
+        """
         for place in self._markets.keys() & self._feeds.keys():
             channel, options = self._markets[place]
             if self._auditor.tape_reader.has_book(channel.symbol):
