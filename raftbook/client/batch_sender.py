@@ -258,9 +258,9 @@ class BatchSender(Sender):
             if self.terms.mode is Mode.PIPELINE:
                 self._deadline = inf
         elif request.wait_s and any(command.is_followed for command in request.commands):
-            self._is_stalled(request)
+            self._on_stall(request)
 
-    def _is_stalled(self, request: Request) -> None:
+    def _on_stall(self, request: Request) -> None:
         """Handles a request during whose wait the node executed nothing: leaves the node, waits on, or gives up.
 
         Without stamps, it leaves only after the wait of a call's POST, since a duplicate's report lacks the trades.
@@ -361,11 +361,11 @@ class BatchSender(Sender):
         self._drops_pending |= not isinstance(reason, ProblemError)
         super().leave(reason)
 
-    def _is_pending(self, command: Outgoing, report: Report, /) -> None:
+    def _on_pending(self, command: Outgoing, report: Report, /) -> None:
         if self.terms.mode is Mode.ONCE:
             self._finish(command, report, None)
         elif report["origin"] is None:  # A gateway has sent it to several shards, so there is no copy to ask about.
-            super()._is_pending(command, report)
+            super()._on_pending(command, report)
         else:
             command.is_followed = True
 

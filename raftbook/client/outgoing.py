@@ -45,7 +45,7 @@ def may_be_repeated(document: Mapping[str, object]) -> bool:
     That holds if the exchange knows the copy by its id, or if twice has the same effect as once. A delayed copy of any
     other command could run after the next command, and undo it.
     """
-    return missing_id(document) is None and document.get("op") in _MAY_BE_REPEATED
+    return missing_id(document) is None and str(document.get("op")) in _MAY_BE_REPEATED
 
 
 def advice_for(commands: Sequence[Mapping[str, object]]) -> str:

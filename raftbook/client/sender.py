@@ -216,7 +216,7 @@ class Sender:
             command.pending, command.may_be_taken = answer, True
             if command.stamp is None and submission_of(answer) not in command.copies:
                 command.copies += (submission_of(answer),)
-            self._is_pending(command, answer)
+            self._on_pending(command, answer)
         elif answer["status"] == "skipped":
             self._skipped(command, answer)
         elif command.may_be_taken and command.stamp is None and not (answer.get("log_index") or answer["events"]):
@@ -225,7 +225,7 @@ class Sender:
         else:
             self._finish(command, answer, None)
 
-    def _is_pending(self, command: Outgoing, _report: Report, /) -> None:
+    def _on_pending(self, command: Outgoing, _report: Report, /) -> None:
         """Handles a pending report: tries another node, or gives the command up if it is unsafe to resend.
 
         This node has not executed the command in time, so it may be cut off from the others.
@@ -253,7 +253,7 @@ class Sender:
             command.may_be_taken = False
             self._finish(command, None, error)
         elif isinstance(error, ProblemError) and error.status == 429:
-            self._is_busy(command, error)
+            self._on_busy(command, error)
         elif command.stamp is not None and _refuses_stamp(error):
             self._stamp_refused(command, error)
         elif isinstance(error, LostAnswerError) or (isinstance(error, RaftbookError) and another_may_serve(error)):
@@ -261,7 +261,7 @@ class Sender:
         else:
             self.give_up(command, error)
 
-    def _is_busy(self, _command: Outgoing, problem: ProblemError, /) -> None:
+    def _on_busy(self, _command: Outgoing, problem: ProblemError, /) -> None:
         if self._rewind_at is None:  # Further refusals must not put the rewind off for ever.
             self._rewind_after(problem.retry_after_s or BUSY_PAUSE_S)
 

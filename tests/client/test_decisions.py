@@ -8,7 +8,14 @@ import pytest
 from raftbook.client import DEFAULT_URL
 from raftbook.client.feed import Continuity, Verdict
 from raftbook.client.outgoing import LIFETIME_S, may_be_repeated, with_not_after
-from raftbook.client.transport.nodes import Nodes, another_may_serve, failure_of_all, may_have_been_taken, unreachable
+from raftbook.client.transport.nodes import (
+    Nodes,
+    another_may_serve,
+    checked_urls_of,
+    failure_of_all,
+    may_have_been_taken,
+    unreachable,
+)
 from raftbook.errors import ProblemError, UnreachableError
 
 NEW = {"op": "new", "client_order_id": "a1"}
@@ -25,6 +32,9 @@ class TestNodes:
         nodes.move_on("a")  # A second conversation with it ends later.
 
         assert (nodes.current, nodes.round()) == ("b", ["b", "c", "a"])
+
+    def test_a_scheme_in_capitals_meets_the_same_guards(self):
+        assert list(checked_urls_of(["HTTP://a,HTTPS://b"])) == ["http://a", "https://b"]
 
     def test_from_the_last_it_goes_to_the_first(self):
         nodes = Nodes(["a", "b"])

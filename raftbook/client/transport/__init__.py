@@ -4,6 +4,12 @@ answers.py              PURE: the answer of a node, and the error that a refusal
 nodes.py                PURE: the URLs of the known nodes, and the one in use
 authentication.py       API keys: a bearer token, or a signature on each request; the cluster's time
 reasons.py              explains why a connection failed
+failures.py             PURE: whether an error leaves a request in doubt
+health.py               tells a failed node from a venue that pauses
+dialled_http.py         connects httpx through our dialler
+binary.py               PURE: orders and their answers in binary
+ids.py                  random ids of orders
+signatures.py           collects the signatures of the voters
 loops.py                keeps the connections of each event loop and process apart
 http.py                 requests to one node, and reads from any that answers
 leader.py               finds the leader among the user's URLs, and moves there

@@ -190,10 +190,10 @@ def _checked_url(text: str) -> tuple[str, str | None]:
     if not is_url or "@" in parsed.path:  # A login with a slash, which must be written as %2F.
         raise ConfigError(f"{_shown(text)!r} is not the URL of a node; expected one such as {DEFAULT_URL}")
     # Strip the path from /v1 on, since users paste URLs such as http://127.0.0.1:8101/v1/orders.
-    scheme, _, rest = re.sub(r"/v1(/.*)?\Z", "", text).rstrip("/").partition("://")
+    _, _, rest = re.sub(r"/v1(/.*)?\Z", "", text).rstrip("/").partition("://")
     login, _, address = rest.rpartition("@")
     encoded = b64encode(f"{parsed.username}:{parsed.password}".encode()).decode()
-    return f"{scheme}://{address}", f"Basic {encoded}" if login else None
+    return f"{parsed.scheme}://{address}", f"Basic {encoded}" if login else None
 
 
 def _shown(text: str) -> str:
