@@ -92,7 +92,7 @@ class Sender:
         self._longest_wait_s = 0.0
 
     def add(self, command: Outgoing, wait_s: float) -> None:
-        """Queues a command for which the caller waits about `wait_s`."""
+        """Queues a command. Its stamp outlasts the caller's `wait_s`, but the sender sets no deadline."""
         if wait_s > self._longest_wait_s:
             self._wait_at_least(wait_s)
         self._unsent.append(command)

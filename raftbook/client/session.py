@@ -459,7 +459,7 @@ class Session:
     def _report(self, command: _Command) -> None:
         future = command.future
         if command.report is not None and not future.done():
-            future.remove_done_callback(self._forget)  # A direct call is much cheaper than a callback.
+            future.remove_done_callback(self._forget)  # Calling it below is much cheaper than through the loop.
             future.set_result(command.report)
             self._forget(future)
 

@@ -214,7 +214,7 @@ class Collector:
             return with_chain(note, [*known, *answers.handovers])
         if answers.differ:
             self._fetcher.doubt()
-        # Without a list, the majority is unknown. One refusal decides, unless a node has signed.
+        # Choose the error. Without a list of voters, one refusal is raised, unless a node has signed.
         majority = trusted.majority if trusted is not None else len(self._urls) if answers.notes else 1
         error = answers.failure(majority, self._http.authenticator.node_at)
         if error.code == "no_such_endpoint":

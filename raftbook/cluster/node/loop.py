@@ -117,7 +117,7 @@ class NodeLoop:
         self.run_guarded(action)
         self.schedule_step()
 
-    # A step.
+    # One step of the loop: advance the member, send its messages, write the log.
 
     def step(self) -> None:
         """Step the member, send its messages, and start the next log write. Any exception halts the node.

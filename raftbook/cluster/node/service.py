@@ -495,7 +495,7 @@ class NodeService:
             )
         self.loop.on_received(message)
 
-    # Regular work.
+    # Jobs that run after each step of the loop, or on a timer.
 
     def _on_step(self) -> None:
         self._leadership_log.observe(self._member.raft)

@@ -83,7 +83,7 @@ class AccountLimiter:
         return self.venue.allowance or 0 if own is None or own.allowance is None else own.allowance
 
     def use(self, name: str, looks: int, time: int) -> None:
-        """Charge `looks` to the account's allowance, even if that overdraws it. O(1), amortized."""
+        """Charge work, in visits of resting orders, to the account's allowance. It may overdraw. O(1), amortized."""
         allowance = self.allowance(name) if self.is_on else 0
         if allowance == 0:
             return

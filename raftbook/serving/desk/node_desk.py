@@ -1,4 +1,4 @@
-"""The desk of a node."""
+"""The Desk of a node: checks and submits the commands of clients, and serves their reports and subscriptions."""
 
 from __future__ import annotations
 

@@ -36,7 +36,7 @@ SLICE_BYTES: Final = 1 << 17
 FIRST_SLICE_BYTES: Final = 1 << 13
 """The first slice is smaller, because many answers may begin in one turn of the loop."""
 SMALL_READING: Final = 500
-"""Readings of up to this many orders do not wait for large ones."""
+"""A read request that looks at up to this many orders does not queue behind larger ones."""
 LARGEST_COPY: Final = 5_000
 """The most orders that the loop itself copies for one read. It takes up to 15 ms, about as long as a fork."""
 SMALL_IN_A_TURN: Final = 2_000
