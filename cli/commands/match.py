@@ -62,6 +62,7 @@ def match(
     reader = OrderFileReader(
         {"symbol": symbols[0]} if len(symbols) == 1 else {},
         is_live=not _is_file(sys.stdin),
+        is_replay=True,
         sheet=sheet,
         columns=named or (),
     )

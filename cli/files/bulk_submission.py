@@ -29,7 +29,15 @@ from cli.display.errors import ExitCode, WrongUsageError, tell, tell_warning
 from cli.display.output import OutputFormat, print_json, progress_bar, wants_table
 from cli.display.render import report_line
 from cli.display.spreadsheet import report_writer
-from cli.files.order_file import MADE_ID_PREFIX, FileCommand, OrderFile, lines_of_file, lines_of_pipe, read_command
+from cli.files.order_file import (
+    MADE_ID_PREFIX,
+    FileCommand,
+    OrderFile,
+    lines_of_file,
+    lines_of_pipe,
+    read_command,
+    share_id,
+)
 from raftbook.client.arguments import ID_FIELDS, named_order_ids
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, RaftbookError
 from raftbook.formats.json import value_of_field
@@ -342,16 +350,18 @@ async def _from_pipe(
     lines: AsyncIterator[Line], from_line: int, lost_answers: LostAnswers, decimals: NodeDecimals
 ) -> AsyncIterator[FileCommand | Json]:
     """The commands from a pipe or terminal, as their lines arrive."""
+    ids: dict[int, str] = {}
     async for line in lines:
         if line.number < from_line:
             continue
         try:
             command = read_command(line, decimals)
+            if command.order_key is not None:
+                command.document[command.id_field] = lost_answers.take(command.order_key) or new_client_order_id()
+            share_id(command, line.order_line, ids)
         except InvalidCommandError as error:
             yield refusal(line.number, error)
             continue
-        if command.order_key is not None:
-            command.document[command.id_field] = lost_answers.take(command.order_key) or new_client_order_id()
         yield command
 
 

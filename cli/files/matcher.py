@@ -24,7 +24,7 @@ from raftbook.formats.json import (
 from raftbook.formats.json.decimals import ExchangeDecimals
 from raftbook.formats.json.typed.iso_times import parse_time
 from raftbook.formats.order_files import Line
-from raftbook.formats.order_files.lines import with_checked_assets
+from raftbook.formats.order_files.lines import id_of_line, with_checked_assets
 from raftbook.time_zones import with_offsets
 from raftbook.vocabulary.commands import AddInstrument, Command, Entry, Run
 from raftbook.vocabulary.types import MAX_INTEGER, NEWEST_LEVEL, Reason
@@ -61,6 +61,8 @@ class Matcher:
         self.exchange = Exchange(feature_level=NEWEST_LEVEL)
         self.refused: list[int] = []
         """The numbers of the lines that could not be read."""
+        self._order_ids: dict[int, object] = {}
+        """The exchange's ids of the orders that a table has numbered, by line."""
         self.instrument_events = [event for command in instruments for event in self.execute(command)]
 
     def answer(self, line: Line) -> list[Json]:
@@ -100,13 +102,20 @@ class Matcher:
         if isinstance(op := value_of_field(fields.get("op")), str) and op in _READS:
             del fields["op"]
             return self._answer_read(line, op, fields, log_time)
+        if line.order_line in self._order_ids:
+            del fields["client_order_id"]
+            fields["order_id"] = self._order_ids[line.order_line]
         command = command_from_json(
             dumps(fields),
-            generate_client_order_id=lambda: f"line-{line.number}",
+            generate_client_order_id=lambda: id_of_line(line.number),
             admit=lambda command, conditions: admitted(command, conditions, self.exchange, log_time),
             decimals=ExchangeDecimals(self.exchange),
         )
-        return self.execute(with_offsets(command, log_time), log_time)
+        events = self.execute(with_offsets(command, log_time), log_time)
+        for event in events if line.order_line == line.number else ():
+            if event["event"] == "order_accepted":
+                self._order_ids[line.number] = event["order_id"]
+        return events
 
     def _answer_read(self, line: Line, op: str, fields: dict[str, msgspec.Raw], log_time: int) -> list[Json]:
         """If the line moves the clock, the events up to then come first."""

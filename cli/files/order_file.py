@@ -148,6 +148,20 @@ def read_command(line: Line, decimals: Decimals | None = None) -> FileCommand:
     return FileCommand(line.number, document, key)
 
 
+def share_id(command: FileCommand, order_line: int, ids: dict[int, str]) -> None:
+    """Keeps the id of a numbered order in `ids`, or gives it to a later line about that order. See `Line.order_line`.
+
+    Raises InvalidCommandError if the order has got no id.
+    """
+    if order_line == command.line:
+        ids[order_line] = command.client_id
+    elif order_line in ids:
+        command.document["client_order_id"] = ids[order_line]
+    elif order_line:
+        detail = f"this run has not sent the order of line {order_line}; look for it with `raftbook orders`"
+        raise InvalidCommandError(detail, "order_id")
+
+
 def _document_of(text: bytes | msgspec.Raw) -> Json:
     """The fields of a JSON object. Values that we do not use stay as written, so that numbers are exact."""
     values = respelled(_document_decoder.decode(text))
@@ -203,6 +217,7 @@ class OrderFile:
         self.count = 0
         self._batch = batch
         self._rows = rows
+        self._order_lines: dict[int, int] = {}
         keys = array("Q")
         faults: list[tuple[int, InvalidCommandError]] = []
         for line in lines:
@@ -212,6 +227,8 @@ class OrderFile:
                 faults.append((line.number, error))
                 continue
             self.count += 1
+            if line.order_line:
+                self._order_lines[line.number] = line.order_line
             if command.order_key is not None:
                 keys.append(command.order_key)
             row = _encoder.encode((command.line, command.order_key, command.document))
@@ -223,6 +240,7 @@ class OrderFile:
     def commands(self, first_line: int = 1) -> Iterator[FileCommand]:
         """The commands from `first_line` on."""
         self._rows.seek(0)
+        ids: dict[int, str] = {}
         for row in self._rows:
             line, key, text = _row_decoder.decode(row)
             document = _document_of(text)
@@ -233,8 +251,10 @@ class OrderFile:
                 place = f"{equal_after} {self._batch}\n".encode(errors="surrogateescape")
                 name = blake2b(place + bytes(text), digest_size=12).hexdigest()
                 document[_id_field(document)] = f"{MADE_ID_PREFIX}{name}"
+            command = FileCommand(line, document, key)
+            share_id(command, self._order_lines.get(line, 0), ids)
             if line >= first_line:
-                yield FileCommand(line, document, key)
+                yield command
 
 
 def _explained(name: str, faults: list[tuple[int, InvalidCommandError]]) -> str:

@@ -16,11 +16,11 @@ from raftbook.formats.price_files import read_recording
 from raftbook.serving.group.roster import read_roster
 from tests.formats.order_files.made_workbooks import workbook
 
-SELL = {"op": "new", "side": "sell", "quantity": "300", "price": "60"}
+SELL = {"op": "new", "symbol": "ACME", "side": "sell", "quantity": "300", "price": "60"}
 
 
 def orders(data, columns=()):
-    reader = OrderFileReader(is_live=True, columns=columns)
+    reader = OrderFileReader({"symbol": "ACME"}, is_live=True, columns=columns)
     lines = reader.feed(data.encode() if isinstance(data, str) else data) + reader.finish()
     return [json.loads(line.text) if line.text else line.fault for line in lines]
 
@@ -177,7 +177,7 @@ def test_the_user_hears_of_another_column_that_may_have_the_price(prices, tmp_pa
     with pytest.raises(RaftbookError, match=r"price=Many.*may as well be in column 'Worth'"):
         prices("When,Many,Worth\n2024-01-01,0.5,42000\n")
     assert prices(text := "1704067200,2,42000\n") == [2]
-    (note,) = read_recording(tmp_path / "a.csv", tmp_path / "spool").notes
+    note, _ = read_recording(tmp_path / "a.csv", tmp_path / "spool").notes
     assert prices(text, shlex.split(note.split("`")[1])[1::2]) == [42000]
 
 

@@ -14,6 +14,7 @@ from raftbook.errors import InvalidCommandError
 from raftbook.formats.json.typed.units import split_name
 
 SKIP: Final = "skip"
+NOT_ENOUGH: Final = "a try with --column also failed"
 Named = Sequence[tuple[str, str]]
 """Fields, each with the name or the number of its column. An empty name means no column."""
 _LONGEST_NAME: Final = 60
@@ -115,6 +116,11 @@ def proposal(names: Sequence[str], fields: Mapping[int, str], values: Mapping[in
     """The options, and what they make of a value in each column. Only the user can tell if that is right."""
     means = (f"{values[at][:40]!r} is {'not needed' if to == SKIP else 'the ' + to}" for at, to in fields.items())
     return f"if {' and '.join(means)}, add {options(names, fields)}"
+
+
+def left_out(names: Sequence[str | int]) -> list[str]:
+    """The note about the columns that are not read, if there are any."""
+    return [f"column{'s' * (len(names) > 1)} left out: {', '.join(map(repr, names))}"] if names else []
 
 
 def read_as(names: Sequence[str], fields: Mapping[int, str]) -> list[str]:

@@ -24,6 +24,7 @@ from raftbook.errors import InvalidCommandError
 from raftbook.formats.order_files.lines import Fields, price_text, whole_number
 
 COLUMNS: Final = frozenset({"ts_event", "action", "side", "price", "size", "order_id"})
+READ: Final = (COLUMNS - {"ts_event"}) | {"symbol", "instrument_id", "publisher_id", "flags"}
 _NANO_DECIMALS: Final = 9
 """Of raw prices."""
 _SIDES: Final = {"B": "buy", "A": "sell"}

@@ -29,12 +29,20 @@ class Line(NamedTuple):
 
     `text` is None if the line cannot be read; `fault` then says why. `fix_fields` are the fields of a FIX message, if
     it must be compared with the assets of its instrument.
+
+    `order_line` is set if a table gives an order a number of its own. It is the line that enters the order. Later
+    lines name the order by its client order id, by default `id_of_line`. A sender that makes ids must replace it.
     """
 
     number: int
     text: bytes | None
     fault: str = ""
     fix_fields: tuple[tuple[str, str], ...] = ()
+    order_line: int = 0
+
+
+def id_of_line(number: int) -> str:
+    return f"line-{number}"
 
 
 def command_line(number: int, fields: Fields, defaults: Mapping[str, str]) -> Line:

@@ -3,12 +3,21 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Final
 
 from raftbook.formats.json.typed.spellings import NUMBERS, column_named, is_word_of
 from raftbook.formats.json.typed.typed_numbers import is_number
-from raftbook.formats.order_files.columns import SKIP, Named, Words, given_names, options, plain_name, proposal
+from raftbook.formats.order_files.columns import (
+    NOT_ENOUGH,
+    SKIP,
+    Named,
+    Words,
+    given_names,
+    options,
+    plain_name,
+    proposal,
+)
 
 WORDS: Final = Words(
     "order ord",
@@ -29,6 +38,8 @@ _TRUTHS: Final = {"true": True, "yes": True, "1": True, "false": False, "no": Fa
 _FEWEST_NAMES: Final = 2
 _SUM: Final = re.compile("budget|notional|cash|money|cost|value|worth|total(price|amount|$)")
 """A column with such a word may hold the money for the whole order."""
+Obstacle = Callable[[Mapping[int, str]], str]
+"""Reads a table with these fields by place, and returns its first fault or nothing."""
 
 
 def usual_names(cells: Sequence[str]) -> int:
@@ -66,7 +77,9 @@ def holds(field: str, name: str, cells: Collection[str]) -> bool:
     return field not in _OF_WORDS or any(is_word_of(field, cell) for cell in cells)
 
 
-def advice(names: Sequence[str], unknown: Mapping[int, Sequence[str]], taken: Collection[str]) -> str:
+def advice(
+    names: Sequence[str], unknown: Mapping[int, Sequence[str]], taken: Collection[str], obstacle: Obstacle
+) -> str:
     """The options for the `unknown` columns, by their values. Values cannot tell a price from a quantity."""
     fields: dict[int, str] = {}
     sums = [at for at in unknown if _SUM.search(plain_name(names[at]))]
@@ -96,9 +109,16 @@ def advice(names: Sequence[str], unknown: Mapping[int, Sequence[str]], taken: Co
         if {*taken, *fields.values()}.isdisjoint(needed):
             return f"no column holds the {needed[0]}; add one" + " with buy or sell in each row" * ("side" in needed)
     if sums and {*taken, *fields.values()}.isdisjoint(("price", "spend")):  # To skip it would leave no limit.
-        how = options(names, {sums[0]: "price"})
+        priced = {at: fields.get(at, SKIP) for at in unknown} | {sums[0]: "price"}
+        if fault := obstacle(priced):
+            return f"{NOT_ENOUGH}: {fault}"
+        how = options(names, priced)
         return f"if {names[sums[0]]!r} is the price of one unit, add {how}; if it is a sum, add a column with the price"
     choices = [{at: fields.get(at, SKIP) for at in sorted(unknown)}]
     if (swapped := {"price": "quantity", "quantity": "price"}).keys() <= {*fields.values()}:
         choices.append({at: swapped.get(field, field) for at, field in choices[0].items()})
-    return "; ".join(proposal(names, one, {at: unknown[at][0] for at in one}) for one in choices)
+    faults = list(map(obstacle, choices))
+    if all(faults):
+        return f"{NOT_ENOUGH}: {faults[0]}"
+    working = (one for one, fault in zip(choices, faults, strict=True) if not fault)
+    return "; ".join(proposal(names, one, {at: unknown[at][0] for at in one}) for one in working)

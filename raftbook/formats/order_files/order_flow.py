@@ -19,6 +19,7 @@ from typing import Final
 
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.order_files import databento
+from raftbook.formats.order_files.columns import left_out
 from raftbook.formats.order_files.lines import Fields, Line, LineFormat, price_text, whole_number
 
 OWN_COLUMNS: Final = ("row", "op", "id", "side", "price", "qty", "maker", "kind")
@@ -40,6 +41,7 @@ def flow_of(first: bytes, notes: list[str], defaults: Mapping[str, str]) -> Orde
     if names == OWN_COLUMNS:
         return OrderFlow(OWN_COLUMNS, partial(_own_row, _Orders()), notes, defaults)
     if set(names) >= databento.COLUMNS:
+        notes += left_out([name for name in names if name not in databento.READ])
         return OrderFlow(names, databento.Databento().commands, notes, defaults)
     if _LOBSTER_ROW.fullmatch(",".join(names)):
         return OrderFlow(_LOBSTER_COLUMNS, partial(_lobster_row, _Orders()), notes, defaults)

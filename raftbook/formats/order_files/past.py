@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from datetime import UTC, date, datetime, timedelta
 from functools import lru_cache
 from typing import Final
+
+from raftbook.formats.json.typed.iso_times import parse_time
 
 COLUMNS_OF_RECORDS: Final = re.compile(
     r"timestamp|ts|(accepted|ended|created|updated|closed|executed|filled)(at|time)"
@@ -22,6 +25,16 @@ WAITING: Final = re.compile(r"|open|new|untriggered|working|active|live|pending|
 _YEAR_FIRST: Final = re.compile(r"([0-9]{4})[-/.]?([0-9]{2})[-/.]?([0-9]{2})(?![0-9])")
 _YEAR_LAST: Final = re.compile(r"([0-9]{1,2})[-/.]([0-9]{1,2})[-/.]([0-9]{4})(?![0-9])")
 _EPOCH_TIME: Final = re.compile(r"(1[0-9]{9})([0-9]{3}){0,3}(\.[0-9]+)?")
+
+
+def nanoseconds(text: str) -> int:
+    """Reads a time since 1970 in any unit, or in ISO 8601, where no zone means UTC. Returns 0 for other text."""
+    if _EPOCH_TIME.fullmatch(text):
+        return int(text.replace(".", "").ljust(19, "0")[:19])
+    for zone in ("", "Z") if ":" in text else ():
+        with suppress(ValueError):
+            return parse_time(text + zone)
+    return 0
 
 
 @lru_cache(4096)

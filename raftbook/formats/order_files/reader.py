@@ -5,13 +5,15 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from datetime import date
+from functools import partial
 from itertools import islice
 from typing import Final
 
 import msgspec
 
 from raftbook.errors import InvalidCommandError
-from raftbook.formats.json.typed.spellings import field_named, is_word_of
+from raftbook.formats.json import KeptConditions, command_from_json
+from raftbook.formats.json.typed.spellings import NUMBERS, field_named, is_word_of
 from raftbook.formats.json.typed.typed_numbers import is_number
 from raftbook.formats.order_files.columns import named_columns
 from raftbook.formats.order_files.fix_log import FixLog, is_fix
@@ -44,6 +46,7 @@ class OrderFileReader:
         defaults: Mapping[str, str] | None = None,
         *,
         is_live: bool = False,
+        is_replay: bool = False,
         sheet: str | None = None,
         today: date | None = None,
         columns: Sequence[str] = (),
@@ -53,6 +56,8 @@ class OrderFileReader:
         `is_live`: somebody may wait for the answer to each line. So input of no known format counts as lines of wrong
         JSON unless it looks like a table, and empty input is no error.
 
+        `is_replay`: the commands reach no venue, so a table may record past orders, each with its `timestamp`.
+
         `sheet`: the name of the sheet to read in a workbook. `today`: if given, old dates in a table get a warning.
         `columns`: texts such as quantity=Lots, which name the columns of a table.
         """
@@ -60,6 +65,7 @@ class OrderFileReader:
         """Sentences about what was skipped or is in doubt; complete after `finish`."""
         self._defaults = defaults or {}
         self._is_live = is_live
+        self._is_replay = is_replay
         self._sheet = sheet
         self._today = today
         self._named = named_columns(columns, field_named, "those of an order, such as symbol, side, quantity and price")
@@ -174,7 +180,30 @@ class OrderFileReader:
             sheet = sheet_of_workbook(text, notes, self._sheet, self._named)
         else:
             sheet = sheet_of_text(text, lambda cells: fit(cells, self._named), " ")
-        return Table(sheet, notes, self._defaults, self._today, self._named)
+        table = partial(Table, sheet, defaults=self._defaults, today=self._today, is_replay=self._is_replay)
+
+        def obstacle(fields: Mapping[int, str]) -> str:
+            named = [*self._named, *((field, str(at + 1)) for at, field in fields.items())]
+            try:
+                return next(filter(None, map(_fault_of, table([], named=named).lines())), "")
+            except InvalidCommandError as error:
+                return str(error)
+
+        return table(notes, named=self._named, obstacle=obstacle)
+
+
+def _fault_of(line: Line) -> str:
+    """Empty if the line is a command. Any number passes, since only its instrument can judge it."""
+    if line.text is None:
+        return f"line {line.number}: {line.fault}"
+    fields = msgspec.json.decode(line.text)
+    fields.pop("timestamp", None)
+    fields |= {name: "1" for name in NUMBERS & fields.keys() if is_number(fields[name])}
+    try:
+        command_from_json(msgspec.json.encode(fields), generate_client_order_id=lambda: "x", admit=KeptConditions())
+    except InvalidCommandError as error:
+        return f"line {line.number}: {error}"
+    return ""
 
 
 def _refuse_market_data(first_object: bytes) -> None:

@@ -21,8 +21,9 @@ from raftbook.formats.json.typed.units import are_alike, is_currency, is_measure
 from raftbook.formats.order_files.columns import SKIP, Named, places_named, plain_name, read_as
 from raftbook.formats.order_files.lines import Line, command_line
 from raftbook.formats.order_files.market_data import advice_on_prices, refuse_by_cells, refuse_by_names
-from raftbook.formats.order_files.order_columns import AT_MARKET, WORDS, advice, holds, side_in
-from raftbook.formats.order_files.past import COLUMNS_OF_RECORDS, ENDED, WAITING, is_old
+from raftbook.formats.order_files.order_columns import AT_MARKET, WORDS, Obstacle, advice, holds, side_in
+from raftbook.formats.order_files.own_orders import CHANGES, IDS, OwnOrders
+from raftbook.formats.order_files.past import COLUMNS_OF_RECORDS, ENDED, WAITING, is_old, nanoseconds
 from raftbook.formats.order_files.rows import (
     ERROR_TEXT,
     Row,
@@ -56,21 +57,36 @@ class Table:
     """
 
     def __init__(
-        self, sheet: Sheet, notes: list[str], defaults: Mapping[str, str], today: date | None = None, named: Named = ()
+        self,
+        sheet: Sheet,
+        notes: list[str],
+        defaults: Mapping[str, str],
+        today: date | None = None,
+        named: Named = (),
+        *,
+        is_replay: bool = False,
+        obstacle: Obstacle = lambda _: "",
     ) -> None:
         """`defaults` are fields that no column gives. `notes` gets a sentence for what is skipped or in doubt.
 
+        `is_replay` is that of OrderFileReader. `obstacle` tries options before a refusal advises them.
         Raises InvalidCommandError if the table as a whole has no orders.
         """
         self._sheet = sheet
         self._notes = notes
         self._defaults = defaults
         self._today = today
+        self._obstacle = obstacle
+        self._own = OwnOrders(self._warn, is_replay=is_replay)
         self._warnings: dict[str, tuple[str, list[int]]] = {}
         """A kind of doubt -> the sentence about its first line, and all its lines."""
         self._names_at, self._names = self._find_names(named)
         self._given = places_named(self._names, named)
+        if is_replay:
+            self._find_ops(dict(named))
         self._columns = self._usual_columns(dict(named))
+        self._has_ops = "op" in self._columns.values()
+        self._clock = self._find_clock() if is_replay else None
         self._is_list_of_orders = _STATE_OF_ORDER.issubset(map(plain_name, self._names))
         self._statuses = self._places("status")
         self._times = self._places(*_TIMES)
@@ -87,17 +103,70 @@ class Table:
     def lines(self) -> Iterator[Line]:
         for row in self._orders():
             try:
-                fields = self._fields(row)
+                yield self._line(row)
             except InvalidCommandError as error:
+                # A later cancel of this row must not hit the exchange's order with the same number.
+                if (ids := self._ids(row)).get("op") not in CHANGES:
+                    self._own.add(row, ids)
                 yield Line(row.number, None, str(error))
-            else:
-                if fields["op"] == "new":
-                    self._warn_of_order(row, str(fields.get("account", "")))
-                    fields.pop("order_id", None)  # The exchange gives each order a number of its own.
-                    if self._is_list_of_orders:
-                        self._drop_results(row, fields)
-                yield command_line(row.number, fields, self._defaults)
         self._notes += [f"{lines_named(numbers)}: warning: {text}" for text, numbers in self._warnings.values()]
+
+    def _line(self, row: Row) -> Line:
+        fields, order_line = self._fields(row), 0
+        if fields["op"] in CHANGES:
+            order_line = self._own.link(row, fields)
+        elif self._has_ops:
+            order_line = self._own.add(row, fields)
+        if fields["op"] == "new":
+            self._warn_of_order(row, str(fields.get("account", "")))
+            fields.pop("order_id", None)  # The exchange gives each order a number of its own.
+            if self._is_list_of_orders:
+                self._drop_results(row, fields)
+        if self._clock is not None:
+            fields["timestamp"] = nanoseconds(row.cell(self._clock))
+        line = command_line(row.number, fields, self._defaults)
+        return line._replace(order_line=order_line) if order_line else line
+
+    def _ids(self, row: Row) -> dict[str, object]:
+        """The fields that tell which order a row is about."""
+        cells = {field: row.cell(at) for at, field in self._columns.items()}
+        wanted = ("op", "order_id", "account", "symbol")
+        return {field: _typed(field, value_of(field, cells[field])) for field in wanted if cells.get(field)}
+
+    def _find_ops(self, closed: Collection[str]) -> None:
+        """`Action` or `Type` may say new and cancel. Beside such a column, `id` is that of an order, not of a trade."""
+        fields = {at: column_named(name)[0] for at, name in enumerate(self._names) if at not in self._given}
+        taken, found = {*closed, *fields.values()}, {}
+        for at, field in fields.items():
+            if field in ("side", "order_type") and "op" not in taken:
+                cells = (row.cell(at) for row in self._sheet.rows() if row.number > self._names_at)
+                if value_of("op", next(cells, "")) == "new":
+                    found[at] = "op"
+                    taken.add("op")
+        if "op" in taken and taken.isdisjoint(IDS):
+            found |= dict.fromkeys(self._places("id"), "order_id")
+        self._given |= found
+        self._notes += read_as(self._names, found)
+
+    def _find_clock(self) -> int | None:
+        """The place of the timestamps. Without ops or ids of orders, the table may be a list of trades."""
+        places = self._places("timestamp", "ts")
+        if not places or {"op", *IDS}.isdisjoint(self._columns.values()):
+            return None
+        if not any(row.cell(places[0]) for row in self._orders()):
+            return None
+        for at in (at for at, field in self._columns.items() if field in IDS and not self._has_ops):
+            ids = Counter(filter(None, (row.cell(at) for row in self._orders())))
+            if len(ids) < ids.total():
+                raise InvalidCommandError(
+                    f"column {self._names[at]!r} has {ids.most_common(1)[0][0]!r} in several rows; add a column op "
+                    "with new, cancel or replace"
+                )
+        self._given[place := places[0]] = SKIP
+        if odd := next((row for row in self._orders() if not nanoseconds(row.cell(place))), None):
+            self._notes.append(f"column {self._names[place]!r} skipped: line {odd.number} has no date and time there")
+            return None
+        return place
 
     def _drop_results(self, row: Row, fields: dict[str, object]) -> None:
         """`raftbook orders -o csv` also shows values that the exchange has worked out. They cannot be entered."""
@@ -241,10 +310,10 @@ class Table:
             called = ", ".join(repr(names[at]) if names[at] else f"{at + 1} (without a name)" for at in unknown)
             cause = f"unknown column{'s' * (len(unknown) > 1)} {called}" if any(names) else _NO_NAMES
             causes = [f"two columns hold the {field}" for field in sorted(repeated - {*closed})] or [cause]
-            how = advice(names, unknown, {*columns.values(), *closed})
+            how = advice(names, unknown, {*columns.values(), *closed}, self._obstacle)
             raise InvalidCommandError("; ".join([*causes, *read_as(names, found), how]))
         if not self._sides and any(self._orders()):
-            raise InvalidCommandError(advice(names, {}, ()))
+            raise InvalidCommandError(advice(names, {}, (), self._obstacle))
 
     def _find_units(self) -> dict[int, str]:
         """The units in the names of the columns. Each number gets that of its column, and the instrument checks it."""

@@ -35,6 +35,12 @@ class FaultError(Exception):
     def __init__(self, sentence: str, place: str = "") -> None:
         super().__init__(sentence)
         self.place = place
+        self.advice = ""
+
+    def advising(self, advice: str) -> FaultError:
+        """Adds a sentence with options in backticks. The user sees it only if these options read the file."""
+        self.advice = advice
+        return self
 
 
 def unknown_form() -> FaultError:

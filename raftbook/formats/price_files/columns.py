@@ -49,7 +49,9 @@ _WORDS: Final = Words(
     close="close closing + price px bid ask 24h [1-4]",
     time="time date day ts start + stamp open begin period bar candle window event trade trading unix utc ms",
 )
-FIELDS: Final = ("time", "date", "price", *CANDLE, "symbol")
+ONLY: Final = "only"
+"""As in only=coin:bitcoin, which chooses rows."""
+FIELDS: Final = ("time", "date", "price", *CANDLE, "symbol", ONLY)
 _OF_CANDLES: Final = {name: (name, f"{name}price", f"price{name}", name[0]) for name in CANDLE}
 _RIVALS: Final[Mapping[str, Collection[str]]] = {
     "time": {*TIME_NAMES} - {"date"},
@@ -64,7 +66,7 @@ _AS_KRAKEN: Final = (
     "the columns have no names, so column 2 is read as the price, as in Kraken's trades; "
     "if column 3 has the price, add `--column time=1 --column price=3`"
 )
-_BOOLEANS: Final = frozenset({"true", "false", "wahr", "falsch", "vrai", "faux", "verdadero", "falso"})
+BOOLEANS: Final = frozenset({"true", "false", "wahr", "falsch", "vrai", "faux", "verdadero", "falso"})
 
 
 class Columns(NamedTuple):
@@ -84,14 +86,14 @@ class Columns(NamedTuple):
     @property
     def takes_serials(self) -> bool:
         """Whether a number such as 45292 is a date."""
-        return len(self.prices) > 1 or len(self.time) > 1 or "date" in _usual_name(self._name(self.time[0]))
+        return len(self.prices) > 1 or len(self.time) > 1 or "date" in _usual_name(self.name(self.time[0]))
 
     @property
     def units(self) -> list[str]:
         """What the names say about the prices, such as USD."""
-        return [split_name(self._name(place))[1] for place in self.prices]
+        return [split_name(self.name(place))[1] for place in self.prices]
 
-    def _name(self, place: int) -> str:
+    def name(self, place: int) -> str:
         return self.names[place] if self.names else ""
 
 
@@ -197,10 +199,10 @@ def _by_words(head: Batch, rows: list[tuple[int, list[str]]], named: Named) -> t
         kept = [name for place, name in enumerate(names) if fields.get(place) != SKIP]
         if names[at] in ("date", *_SYMBOL_NAMES) and kept.count(names[at]) > 1:
             fields.setdefault(at, SKIP)
-    how = f"; {proposal(cells, fields, values)}" if fields and (times or named) else ""
+    how = proposal(cells, fields, values) if fields and (times or named) else ""
     if how and "price" in fields.values() and (others := [at for at in numbers if at not in fields]):
         how += f"; the price may as well be in column {' or '.join(repr(cells[at] or at + 1) for at in others[:10])}"
-    raise head.fault(index - any(cells), f"{cause}; {listed(cells)}{how}")
+    raise head.fault(index - any(cells), f"{cause}; {listed(cells)}").advising(how)
 
 
 def _usual_name(cell: str) -> str:
@@ -268,7 +270,7 @@ def _by_shape(cells: list[str]) -> Columns | None:
     numbers = next((place for place, cell in enumerate(cells[1:width]) if not is_number(cell)), width - 1)
     """How many follow the first cell."""
     after = cells[numbers + 1].casefold() if numbers + 1 < width else ""
-    if numbers in (4, 5) and after in _BOOLEANS:  # Binance's trades and aggTrades begin with an id.
+    if numbers in (4, 5) and after in BOOLEANS:  # Binance's trades and aggTrades begin with an id.
         return Columns((numbers,), (1,))
     is_serial = bool(serial_number(cells[0]))
     if not (looks_like_time(cells[0]) or is_serial):

@@ -35,7 +35,9 @@ def exact(price: float) -> Decimal:
 class PriceReader:
     """Reads the prices of one file. `decimals` is the most that one of them needs."""
 
-    def __init__(self, columns: Columns) -> None:
+    def __init__(self, columns: Columns, scale: int) -> None:
+        self.scale = scale
+        """The divisor of the file's numbers."""
         self.decimals = 0
         self.currencies = {unit for name in columns.units if is_currency(unit := name.partition("/")[0])}
         """The signs and codes with which the file writes its prices."""
@@ -58,6 +60,8 @@ class PriceReader:
                     prices.append(self._price(cell, name))
             except ValueError as error:
                 raise batch.fault(len(prices), str(error)) from error
+        if self.scale != 1:
+            prices = [price / self.scale for price in prices]
         cleaned = {}
         for price in set(prices):
             if round(price, self.decimals) != price:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 from contextlib import closing, suppress
 from decimal import Decimal
@@ -9,7 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from raftbook.errors import InvalidCommandError, PriceFileError
-from raftbook.formats.order_files.columns import Named, named_columns
+from raftbook.formats.order_files.columns import NOT_ENOUGH, Named, named_columns
 from raftbook.formats.order_files.market_data import has_sides, refuse_by_names
 from raftbook.formats.price_files.batches import FaultError, unknown_form
 from raftbook.formats.price_files.columns import FIELDS
@@ -47,12 +48,12 @@ def read_recording(path: Path, spool: Path, columns: Sequence[str] = ()) -> Reco
     and last of each second. `columns` are texts such as price=Bid.
     """
     try:
-        named = named_columns(columns, lambda name: name.lower() * (name.lower() in FIELDS), ", ".join(FIELDS))
-        table = _spooled(_table_of(path, named), spool)
+        table = _spooled(path, spool, columns)
     except InvalidCommandError as error:
         raise PriceFileError(str(error)) from error
     except FaultError as error:
-        raise PriceFileError(f"{path}{', ' if error.place else ''}{error.place}: {error}") from error
+        advice = _tried(error.advice, path, spool, columns)
+        raise PriceFileError(f"{path}{', ' if error.place else ''}{error.place}: {error}{advice}") from error
     except OSError as error:
         raise PriceFileError(f"{error.filename or path}: {(error.strerror or str(error)).lower()}") from error
     inner = symbol_in_name(table.source.name)
@@ -70,14 +71,33 @@ def read_recording(path: Path, spool: Path, columns: Sequence[str] = ()) -> Reco
     )
 
 
-def _spooled(table: Table, spool: Path) -> Table:
+def _tried(advice: str, path: Path, spool: Path, columns: Sequence[str]) -> str:
+    """The end of a refusal: all advice that it takes to read the file, or else the fault that remains."""
+    sentences = ""
+    while (more := re.search("`(--column .*?)`", advice)) and more[1] not in columns:
+        sentences, columns = f"{sentences}; {advice}", [*columns, more[1]]
+        try:
+            _spooled(path, spool, columns)
+        except FaultError as error:
+            if not (advice := error.advice):
+                return f"; {NOT_ENOUGH}: {error.place}{': ' * bool(error.place)}{error}"
+        except (InvalidCommandError, OSError):
+            break
+        else:
+            return sentences
+    return ""
+
+
+def _spooled(path: Path, spool: Path, columns: Sequence[str]) -> Table:
     """The table that was read. A spreadsheet rounds the column `unix` of CryptoDataDownload, but keeps its `date`."""
+    named = named_columns(columns, lambda name: name.lower() * (name.lower() in FIELDS), ", ".join(FIELDS))
+    table = _table_of(path, named)
     try:
         write_spool(table, spool)
     except FaultError:
         if table.columns.spare_time is not None:
             with suppress(FaultError):
-                spare = Table(table.source, takes_spare_time=True)
+                spare = Table(table.source, named, takes_spare_time=True)
                 write_spool(spare, spool)
                 return spare
         raise

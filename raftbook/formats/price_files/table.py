@@ -11,12 +11,14 @@ from math import inf
 from operator import sub
 from typing import Any, Final
 
-from raftbook.formats.order_files.columns import Named
+from raftbook.formats.order_files.columns import SKIP, Named, left_out, place_named, places_named
 from raftbook.formats.order_files.rows import MOST_ROWS_BEFORE_NAMES
 from raftbook.formats.price_files.batches import Batch, FaultError, shown, text_of
 from raftbook.formats.price_files.blemishes import Blemish, Blemishes
 from raftbook.formats.price_files.candles import OUT_OF_ORDER, Candles
-from raftbook.formats.price_files.columns import CANDLE, find_columns
+from raftbook.formats.price_files.columns import CANDLE, ONLY, find_columns
+from raftbook.formats.price_files.fixed_point import scale_of
+from raftbook.formats.price_files.left_out import check_left_out, several_markets
 from raftbook.formats.price_files.prices import PriceReader
 from raftbook.formats.price_files.sources import Source
 from raftbook.formats.price_files.symbols import plain_symbol
@@ -42,14 +44,22 @@ class Table:
         self.source = source
         with closing(source.batches()) as batches:
             head = _head(batches)
+        column, _, self._only = dict(named).get(ONLY, "").partition(":")
+        named = [one for one in named if one[0] != ONLY]
         self.columns, self._first = find_columns(head, named)
+        head = head.part(self._first)
         if takes_spare_time and self.columns.spare_time is not None:
             self.columns = self.columns._replace(time=(self.columns.spare_time,))
+        names = self.columns.names or [""] * max(map(len, head.rows), default=0)
+        self._only_at = place_named(names, ONLY, column) if column else None
+        used = {*self.columns.time, *self.columns.prices, self.columns.symbol, self._only_at}
+        used.update(places_named(names, [one for one in named if one[0] == SKIP]))
+        self._left_out = {at: name or at + 1 for at, name in enumerate(names) if at not in used}
         self.notes: list[str] = []
         """What was skipped or mended."""
         self.symbol = ""
         """As its column writes it."""
-        self.prices = PriceReader(self.columns)
+        self.prices = PriceReader(self.columns, scale_of(head, self.columns, named))
         self.direction = 0
         """1 if the oldest row is first, -1 if the newest is, and 0 while all have the same time."""
         self.candle_s = 0.0
@@ -77,6 +87,7 @@ class Table:
             if not batch.rows:
                 continue
             self._check_symbols(batch)
+            check_left_out(batch, self.columns, list(self._left_out), columns[0], columns[-1])
             self._check_end(batch, columns[-1])
             if self._is_candles:
                 columns = self._candles.sound(batch, columns, self.direction, partial(self._time_at, batch))
@@ -87,13 +98,17 @@ class Table:
             yield columns
             count, last = count + len(columns[0]), batch
         self._blemishes.check(count, self.candle_s)
+        if last is None and self._only_at is not None:
+            raise FaultError(f"no row has {self._only!r} in column {self._only_at + 1}; write {ONLY}=COLUMN:VALUE")
         if last is None:
             raise FaultError("the file has column names, but no prices")
         if is_round and len(seen) < count and plain_times(self._time_cells(last)):
             raise last.fault(-1, f"the time {shown(self._time_cells(last)[-1])} is too round, so {ROUNDED}")
         if self._is_candles and count == 1:
             self.candle_s = self._length_of_only_candle(last)
-        self.notes = [*self.columns.notes, *self._blemishes.notes()]
+        self.notes = [*self.columns.notes, *self._blemishes.notes(), *left_out(list(self._left_out.values()))]
+        if self.prices.scale != 1:
+            self.notes.append(f"the prices are divided by {self.prices.scale:,}, as Databento's layout requires")
         if self._times.has_serials:
             self.notes.append("times such as 45292 are read as the dates of a spreadsheet, which counts days")
 
@@ -107,11 +122,16 @@ class Table:
                     continue
                 if not most:
                     most = len(self.columns.names or batch.rows[0])
-                    used = (*self.columns.time, *self.columns.prices, self.columns.symbol or 0)
+                    used = (*self.columns.time, *self.columns.prices, self.columns.symbol or 0, self._only_at or 0)
                     least = max(min(_filled_width(batch.rows[0]), most), max(used) + 1)
                 if not all(least <= width <= most for width in set(map(len, batch.rows))):
                     _check_widths(batch, least, most)
-                yield batch
+                if (at := self._only_at) is not None:
+                    batch = batch.only(
+                        [index for index, row in enumerate(batch.rows) if text_of(row[at]) == self._only]
+                    )
+                if batch.rows:
+                    yield batch
 
     def _without_gaps(self, batch: Batch, blemishes: Blemishes) -> Batch:
         """Leaves out empty rows, comments, the column names where files were joined, totals and remarks."""
@@ -209,11 +229,9 @@ class Table:
             if symbol := plain_symbol(cell):
                 self.symbol = self.symbol or cell
                 if symbol != plain_symbol(self.symbol):
-                    raise batch.fault(
-                        cells.index(cell),
-                        f"the symbol is {shown(cell)}, but earlier rows have {shown(self.symbol)}; use a file for "
-                        "each symbol",
-                    )
+                    sentence = f"the symbol is {shown(cell)}, but earlier rows have {shown(self.symbol)}"
+                    fault = batch.fault(cells.index(cell), sentence)
+                    raise several_markets(fault, self.columns.symbol, text_of(self.symbol))
 
     def _check_end(self, batch: Batch, prices: list[float]) -> None:
         """A download may break off in the last cell of a line."""

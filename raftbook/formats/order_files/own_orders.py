@@ -1,0 +1,74 @@
+"""Finds the order that a row cancels or replaces, among the earlier rows of its table."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Final
+
+from raftbook.errors import InvalidCommandError
+from raftbook.formats.order_files.lines import id_of_line
+from raftbook.formats.order_files.rows import Row, lines_named
+
+IDS: Final = ("order_id", "client_order_id")
+CHANGES: Final = ("cancel", "replace")
+_SCOPES: Final = ("account", "symbol")
+"""Each account or instrument may count its orders by itself."""
+_FIXED: Final = ("side", "order_type", "time_in_force")
+
+
+class OwnOrders:
+    """The new orders of one table. In a replay, a cancel or a replace may repeat the terms of its order."""
+
+    def __init__(self, warn: Callable[[Row, str, str], None], *, is_replay: bool) -> None:
+        self._warn = warn
+        self._is_replay = is_replay
+        self._orders: dict[str, dict[object, dict[tuple[object, ...], tuple[int, dict[str, object]]]]] = {}
+        """The latest line and its fields, by kind of id, id and scope."""
+
+    def add(self, row: Row, fields: Mapping[str, object]) -> int:
+        """Remembers a new order. Returns its `Line.order_line`."""
+        order = row.number, dict(fields)
+        for name in fields.keys() & IDS:
+            self._orders.setdefault(name, {}).setdefault(fields[name], {})[tuple(map(fields.get, _SCOPES))] = order
+        return row.number if "order_id" in fields else 0
+
+    def link(self, row: Row, fields: dict[str, object]) -> int:
+        """Makes a cancel or a replace name its order by client order id. Returns its `Line.order_line`.
+
+        Raises InvalidCommandError if the row contradicts that order, or fits several.
+        """
+        name = "order_id" if "order_id" in fields else "client_order_id"
+        named = self._orders.get(name, {}).get(fields.get(name), {}).values()
+        fitting = [
+            (line, order)
+            for line, order in named
+            if all(fields[one] == order[one] for one in (*_SCOPES, *IDS) if one in fields and one in order)
+        ]
+        if len(fitting) == 1 and self._is_replay:
+            self._drop_repeats(row, fields, *fitting[0])
+        if name != "order_id" or name not in self._orders:
+            return 0
+        if not named:
+            self._warn(row, name, f"no earlier row has the order_id {fields[name]}, so it is taken as the exchange's")
+            return 0
+        if len(fitting) != 1:
+            lines = lines_named([line for line, _ in named])
+            raise InvalidCommandError(
+                f"order_id {fields[name]} is given in {lines}; repeat the account and the symbol of one order", name
+            )
+        ((line, order),) = fitting
+        del fields[name]
+        fields["client_order_id"] = order.get("client_order_id", id_of_line(line))
+        if "account" in order:
+            fields["account"] = order["account"]
+        return line
+
+    def _drop_repeats(self, row: Row, fields: dict[str, object], line: int, order: dict[str, object]) -> None:
+        for name in _FIXED:
+            if name in order and fields.pop(name, order[name]) != order[name]:
+                raise InvalidCommandError(f"the order of line {line} has the {name} {order[name]}; repeat that", name)
+        for name in ("price", "quantity"):
+            if name in fields and fields["op"] == "replace":
+                order[name] = fields[name]
+            elif (value := str(fields.pop(name, ""))).strip("0.") and value != order.get(name):
+                self._warn(row, "cancel", f"the {name} is not that of the order, but the whole order is canceled")

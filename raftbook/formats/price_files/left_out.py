@@ -1,0 +1,90 @@
+"""Checks the columns that are not read. One of them may separate several markets, or hold the time of day."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import pairwise
+from math import log
+from typing import Final
+
+from raftbook.formats.json.typed.spellings import is_word_of
+from raftbook.formats.json.typed.typed_numbers import is_number
+from raftbook.formats.order_files.columns import options
+from raftbook.formats.order_files.order_columns import WORDS
+from raftbook.formats.price_files.batches import Batch, FaultError, shown, text_of
+from raftbook.formats.price_files.columns import BOOLEANS, ONLY, Columns
+from raftbook.formats.price_files.times import is_time_of_day, looks_like_time, plain_times
+
+_DAY_S: Final = 86_400
+_MOST_HOURS: Final = 25
+_LEAST_JUMP: Final = 0.05
+"""A smaller jump may be the spread of one market."""
+_JUMP_RATIO: Final = 5
+"""Prices jump at least this many times further between markets than within one."""
+_FEWEST_RETURNS: Final = 2
+_FEWEST_RETURNS_OF_NUMBERS: Final = 8
+"""A number, such as a size, may come again by chance."""
+
+
+def check_left_out(
+    batch: Batch, columns: Columns, places: Sequence[int], times: list[float], prices: list[float]
+) -> None:
+    """Raises FaultError if the rows would be misread without the column at one of the `places`."""
+    lacks_clock = not any(time % _DAY_S for time in times) and 3 * len({*times}) <= 2 * len(times)
+    has_jumps = max(prices) > min(prices) * (1 + _LEAST_JUMP)
+    for place in places:
+        name = columns.name(place)
+        is_symbol = WORDS.field_of(name) == "symbol"
+        if not (lacks_clock or has_jumps or is_symbol):
+            continue
+        cells = [text_of(row[place]) if place < len(row) else "" for row in batch.rows]
+        called = f"column {name or place + 1!r}"
+        is_side = WORDS.field_of(name) == "side" and max(map(len, cells)) == 1  # Databento writes A, B and N.
+        if not is_side and _separates(cells, prices, is_symbol=is_symbol):
+            first, second, *_ = dict.fromkeys(filter(None, cells))
+            sentence = f"{called} separates several markets, such as {shown(first)} and {shown(second)}"
+            raise several_markets(batch.fault(cells.index(second), sentence), place, first)
+        if lacks_clock and len(columns.time) == 1 and (fields := _time_fields(columns, place, cells, times)):
+            fault = batch.fault(0, f"several rows have one date, and {called} seems to hold their time of day")
+            raise fault.advising(f"add {options(columns.names or [''] * len(batch.rows[0]), fields)}")
+
+
+def several_markets(fault: FaultError, place: int, first: str) -> FaultError:
+    fault = FaultError(f"{fault}; use a file for each symbol", fault.place)
+    return fault.advising(f'to follow {shown(first)} alone, add `--column "{ONLY}={place + 1}:{first}"`')
+
+
+def _separates(labels: list[str], prices: list[float], *, is_symbol: bool) -> bool:
+    """Whether the price jumps back to where it was each time that a label returns. Bids and asks are one market."""
+    kinds = {*labels} - {""}
+    if not 1 < len(kinds) < len(labels) or all(one.casefold() in BOOLEANS or is_word_of("side", one) for one in kinds):
+        return False
+    latest: dict[str, float] = {}
+    returns, across, within, total = 0, 0.0, 0.0, 0.0
+    for (before, old), (label, new) in pairwise(zip(labels, map(log, prices), strict=True)):
+        latest[before] = old
+        total += abs(new - old)
+        if label != before and label in latest:
+            returns, across, within = returns + 1, across + abs(new - old), within + abs(new - latest[label])
+    is_apart = across > max(_JUMP_RATIO * within, _LEAST_JUMP * returns, total / 3)
+    if returns < _FEWEST_RETURNS or not (is_apart or is_symbol):
+        return False
+    if not all(map(is_number, kinds)):
+        return True
+    # A number that fixes the price is another form of that price.
+    return is_apart and within > 0 and returns >= _FEWEST_RETURNS_OF_NUMBERS and all(map(str.isdecimal, kinds))
+
+
+def _time_fields(columns: Columns, place: int, cells: list[str], days: list[float]) -> dict[int, str]:
+    """The fields that read the time of day from this column. Empty if it holds none."""
+    steps = [(one, other) for (day, one), (then, other) in pairwise(zip(days, cells, strict=True)) if day == then]
+    if all(one == other for one, other in steps):
+        return {}
+    first = next(filter(None, cells))
+    seconds = plain_times([first])
+    if (seconds and abs(seconds[0] - days[0]) < 2 * _DAY_S) or (":" in first and looks_like_time(first)):
+        return {place: "time"}
+    hours = {f"{hour:0{width}}": hour for hour in range(_MOST_HOURS + 1) for width in (1, 2)}
+    counts_hours = len({*cells}) < len(cells) and all(hours.get(one, -1) + 1 == hours.get(to) for one, to in steps)
+    is_clock = is_time_of_day(first) if ":" in first else is_number(first) and "time" in columns.name(place).casefold()
+    return {columns.time[0]: "date", place: "time"} if is_clock or counts_hours else {}

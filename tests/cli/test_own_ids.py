@@ -1,0 +1,93 @@
+"""Tables that number their own orders, in `match` and in `submit`."""
+
+from __future__ import annotations
+
+import json
+from io import BytesIO
+
+import pytest
+from typer.testing import CliRunner
+
+from cli.files.bulk_submission import LostAnswers, _from_pipe
+from cli.files.order_file import OrderFile
+from cli.main import app
+from raftbook.formats.order_files import OrderFileReader
+
+NAMES = "op,order_id,side,quantity,price,account\n"
+TWO = "new,2,buy,1,50,ann\nnew,1,buy,1,51,ann\n"
+
+
+def match(text):
+    """The prices of the bids that are left, and all output."""
+    command = ["match", "--instrument", "A,price_decimals=0,quantity_decimals=0", "--book", "-o", "json"]
+    result = CliRunner().invoke(app, command, text)
+    bids = json.loads(result.stdout.splitlines()[-1]).get("bids", ())
+    return [int(price) for price, _ in bids], result.output
+
+
+def lines(text):
+    reader = OrderFileReader({"symbol": "A"})
+    return reader.feed(text.encode()) + reader.finish()
+
+
+@pytest.mark.parametrize(
+    ("rows", "left", "words"),
+    [
+        (TWO + "cancel,1,,,,ann", [50], ""),
+        (TWO + "cancel,1,,,,ann\n" * 2, [50], '"order_id":2,"status":"rejected"'),
+        (TWO + "cancel,1,buy,1,51,", [50], ""),
+        (TWO + "replace,1,buy,1,52,ann", [52, 50], ""),
+        (TWO + "cancel,1,buy,7,51,ann", [50], "the whole order is canceled"),
+        (TWO + "cancel,1,sell,,,ann", [51, 50], "has the side buy"),
+        (TWO + "cancel,1,,,,bob", [51, 50], "is given in line 3"),
+        (TWO + "new,1,buy,1,52,bob\ncancel,1,,,,ann", [52, 50], ""),
+        (TWO + "new,1,buy,1,52,bob\ncancel,1,,,,", [52, 51, 50], "is given in lines 3, 4"),
+        ("new,2,buy,1,50,ann\nnew,1,buy,#N/A,51,ann\ncancel,1,,,,ann", [50], "unknown_order"),
+        ("new,x,buy,1,50,ann\nnew,y,buy,1,51,ann\ncancel,x,,,,ann", [51], ""),
+        ("new,9,buy,1,50,ann\nnew,8,buy,1,51,ann\ncancel,1,,,,ann", [51], "taken as the exchange's"),
+    ],
+)
+def test_a_row_means_the_order_of_its_own_table(rows, left, words):
+    bids, output = match(NAMES + rows)
+    assert bids == left
+    assert words in output
+
+
+def test_submit_cancels_by_the_id_that_it_gave_even_in_an_earlier_run():
+    text = NAMES + TWO + "cancel,1,,,,ann"
+    _, order, _ = OrderFile("a", lines(text), BytesIO()).commands()
+    (cancel,) = OrderFile("a", lines(text), BytesIO()).commands(4)
+    assert (cancel.client_id, cancel.document.get("order_id")) == (order.client_id, None)
+
+
+async def test_a_pipe_cancels_only_an_order_that_it_has_sent(tmp_path):
+    async def pipe():
+        for line in lines(NAMES + TWO + "cancel,1,,,,ann"):
+            yield line
+
+    lost = LostAnswers(tmp_path / "lost")
+    _, order, cancel = [one async for one in _from_pipe(pipe(), 1, lost, None)]
+    assert cancel.client_id == order.client_id
+    (refusal,) = [one async for one in _from_pipe(pipe(), 4, lost, None)]
+    assert "has not sent the order of line 3" in refusal["detail"]
+
+
+@pytest.mark.parametrize("time", ["1700000000", "1700000000000", "2023-11-14 22:13:20", "2023-11-14T23:13:20+01:00"])
+def test_match_reads_the_file_of_a_course(time):
+    rows = ["7,BUY,LIMIT,5,60,NEW", "7,BUY,LIMIT,5,61,MODIFY", "1,BUY,LIMIT,5,59,NEW", "1,BUY,LIMIT,5,59,CANCEL"]
+    bids, output = match("timestamp,id,side,type,qty,price,action\n" + "".join(f"{time},{row}\n" for row in rows))
+    assert bids == [61]
+    assert "1700000000000000000" in output
+
+
+@pytest.mark.parametrize(
+    ("text", "words"),
+    [
+        ("timestamp,order_id,side,qty,price\n5,1,B,5,60\n6,1,B,0,60", "has '1' in several rows"),
+        ("op,side,Lots,price\nnew,buy,5,60\nInsert,buy,5,60", "also failed: line 3: op"),
+    ],
+)
+def test_no_option_is_advised_that_does_not_read_the_file(text, words):
+    _, output = match(text)
+    assert words in output
+    assert "`--column" not in output

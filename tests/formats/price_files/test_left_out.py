@@ -1,0 +1,69 @@
+"""Columns that are not read, and prices in fixed point. The layouts are real, and the values are made up."""
+
+from __future__ import annotations
+
+import re
+import shlex
+
+import pytest
+
+from raftbook.errors import PriceFileError
+from raftbook.formats.price_files import read_recording
+
+
+@pytest.fixture
+def read(tmp_path):
+    def read(names, rows, columns=()):
+        """The rows stand six times, with 1 to 6 in place of #."""
+        (tmp_path / "a.csv").write_text("\n".join([names, *(rows.replace("#", digit) for digit in "123456"), ""]))
+        return read_recording(tmp_path / "a.csv", tmp_path / "spool", columns)
+
+    return read
+
+
+@pytest.mark.parametrize(
+    ("names", "rows", "cause"),
+    [
+        ("time,coin,price", "2024-03-13 12:0#,bit coin,60#\n2024-03-13 12:0#,ether,3#", "'coin' separates"),
+        ("time,permno,price", "2024-03-13 12:0#,17,60#\n2024-03-13 12:0#,18,3#", "'permno' separates"),
+        ("time,sym,price", "2024-03-13 12:0#,A,60#\n2024-03-13 12:0#,C,60#.5", "'sym' separates"),
+        ("time,symbol,price", "2024-03-13 12:0#,A,60#\n2024-03-13 12:0#,C,3#", "the symbol is 'C'"),
+        ("DATE,TIME_M,PRICE", "2024-03-13,12:0#:00.100200300,60#", "'TIME_M' seems"),
+        ("date,seen,price", "2024-03-13,2024-03-13 12:0#,60#", "'seen' seems"),
+        ("date,at,root,price", "20240313,12:0#,A,60#\n20240313,12:0#,C,3#", "'at' seems"),
+    ],
+)
+def test_a_column_that_matters_is_refused_with_options_that_work(read, names, rows, cause):
+    with pytest.raises(PriceFileError, match=cause) as refusal:
+        read(names, rows)
+    columns = shlex.split(" ".join(re.findall("`(.*?)`", str(refusal.value))))[1::2]
+    assert list(read(names, rows, columns).points()) == [(60 * step, 601 + step) for step in range(6)]
+
+
+def test_other_columns_are_named_and_a_wide_spread_is_one_market(read):
+    (note,) = read("time,side,cents,price", "2024-03-13 12:0#,buy,60,0.6\n2024-03-13 12:0#,sell,40,0.4").notes
+    assert note.endswith("columns left out: 'side', 'cents'")
+
+
+def test_an_option_that_fails_is_not_advised_and_the_user_can_skip_the_column(read):
+    table = "date,hour,price", "2024-03-0#,1,50\n2024-03-0#,2,50"
+    with pytest.raises(PriceFileError, match=r"'hour' seems[^`]*also failed: line 2[^`]*$"):
+        read(*table)
+    assert not read(*table, ["skip=hour"]).notes
+
+
+@pytest.mark.parametrize("price", ["5012000000000", "5012.000000000", "5012"])
+def test_the_prices_of_databento_are_scaled(read, price):
+    assert read("ts_event,open,high,low,close", "17000000#0000000000" + f",{price}" * 4).first_price == 5012
+
+
+@pytest.mark.parametrize(
+    ("names", "rows"),
+    [
+        ("", "2024010# 00:00,136300,162500,135000,162500,900"),
+        ("time,type,order_id,size,price,direction", "2024-03-13 12:0#,4,#,5,136300,1"),
+    ],
+)
+def test_other_fixed_point_layouts_are_refused(read, names, rows):
+    with pytest.raises(PriceFileError, match=r"units of 1/10,000.*if 136300 is the true price"):
+        read(names, rows)
