@@ -398,11 +398,6 @@ _remedy("a copy gets the first report", OWN, FirstCopies, "find")(lambda *_: Non
 _remedy("each key has its own senders", OWN, Caller, "key_id")(lambda *_: "")
 
 
-@_remedy("a command waits for the one before it", OWN, Sender, "_may_follow")
-def _after_none(may_follow: Any, sender: Sender, command: Any, _previous: Any, taken: Any) -> Any:
-    return may_follow(sender, command, None, taken)
-
-
 @_remedy("no command waits for one that was given up", OWN, Sender, "take")
 def _after_last_number(take: Any, *arguments: Any) -> Any:
     for command in (commands := take(*arguments)):
