@@ -200,6 +200,9 @@ def exchange_of(view: MarketView, now: int = 0) -> Exchange:
     execute(exchange, *(SetStatus(one["symbol"], TradingStatus[one["status"].upper()]) for one in others))
     settled = [one for one in view.instruments if "settlement_price" in one]
     execute(exchange, *(Settle(one["symbol"], _number(one["settlement_price"])) for one in settled))
+    for balance in view.balances:  # The node's holds count: before 0.7.0, it does not show the fees that orders kept.
+        held = _units(balance["held"], exchange.assets[balance["asset"]].decimals)
+        exchange.registry.account(balance["account"]).balance(balance["asset"]).held = held
     return exchange
 
 
@@ -340,6 +343,8 @@ def _order(json: Mapping[str, Any], exchange: Exchange, *, is_unsized: bool = Fa
     for name, value in row.items():
         if name in _WORDS:
             row[name] = _WORDS[name][value.upper()]
+        elif name in ("maker_fee", "taker_fee"):
+            row[name] = _units(value, FEE_DECIMALS)
         elif name in _NUMBERS:
             row[name] = _number(value)
         elif value is not None and name in ("price", "stop_price"):

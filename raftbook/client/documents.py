@@ -166,6 +166,7 @@ class Order(TypedDict):
     """An order in its current state. `average_price` is that of its trades, rounded.
 
     If you read a stop that trails, `trigger_price` is the last trade at which it would be triggered now.
+    If you read an open order that has kept earlier fees, `maker_fee` and `taker_fee` are its rates in percent.
     """
 
     order_id: int
@@ -201,6 +202,8 @@ class Order(TypedDict):
     generation: NotRequired[int]
     label: NotRequired[str]
     trigger_price: NotRequired[str]
+    maker_fee: NotRequired[str]
+    taker_fee: NotRequired[str]
 
 
 class RefusedListOrder(TypedDict):

@@ -67,6 +67,20 @@ def trigger_price_of(state: State, order_id: int) -> int | None:
     return state.exchange.trigger_price(order_id)
 
 
+def earlier_fees_of(state: State, order_id: int) -> tuple[int, int] | None:
+    """The maker's and the taker's rate that a live order has kept. None if a new order would get the same."""
+    order = state.exchange.registry.orders.get(order_id)
+    if not isinstance(order, Order) or not order.is_live:
+        return None
+    kept, settlement = order.fees, order.listing.settlement
+    if kept is None or settlement is None:
+        return None
+    current = settlement.fees_of(order.account.name)
+    if kept.maker == current.maker and kept.taker == current.taker:
+        return None
+    return int(kept.maker), int(kept.taker)
+
+
 def refusal_of(state: State, command: NewOrder) -> tuple[Reason, str | None] | None:
     """The reason and the detail with which the order would be refused now, if its client order id were new."""
     refusal = state.exchange.refusal_of(command, _LOOKS_OF_A_TRY)

@@ -316,3 +316,29 @@ class TestWithMoney:
         await market.set_account_status("alice", "blocked")
         (outcome,) = await try_out(market, new("alice", "a", "buy", "1", "100.30", symbol="SPOT"))
         assert in_words(outcome).startswith("would be refused, account_blocked")
+
+
+@pytest.mark.parametrize("whose", [{}, {"account": "alice"}])
+@pytest.mark.parametrize(("old", "new_fee"), [("0", "1"), ("1", "0")])
+async def test_open_orders_keep_their_fees_and_holds_after_a_change_of_fees(client, old, new_fee, whose):
+    def fees(rate):
+        return {"op": "set_fees", "symbol": "SPOT", "maker_fee": rate, "taker_fee": rate, **whose}
+
+    def buy(name, quantity, price):
+        return new("alice", name, "buy", quantity, price, symbol="SPOT")
+
+    def essence(told):
+        return told["status"], told.get("detail"), [event.get("maker_fee") for event in told["events"]]
+
+    await submit(client, *MONEY, fees(old), buy("rests", "9", "100"))
+    assert "maker_fee" not in (await client.orders(account="alice"))[0]
+    await submit(client, fees(new_fee))
+    assert Decimal((await client.orders(account="alice"))[0]["maker_fee"]) == Decimal(old)
+    commands = [
+        buy("barely", "1", "95"),
+        new("bob", "fills", "sell", "2", "100", symbol="SPOT"),
+        {"op": "cancel", "account": "alice", "client_order_id": "rests"},
+        buy("too-much", "20", "100"),  # Its refusal names the free money.
+    ]
+    tried = await try_out(client, *commands)
+    assert [essence(one) for one in tried] == [essence(await client.submit(one)) for one in commands]

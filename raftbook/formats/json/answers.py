@@ -169,10 +169,16 @@ else:
     )
     Order = struct_of(
         "Order",
-        {**_fields(OrderState), "trigger_price": (SignedDecimalText, True)},
+        {
+            **_fields(OrderState),
+            "trigger_price": (SignedDecimalText, True),
+            "maker_fee": (SignedDecimalText, True),
+            "taker_fee": (DecimalText, True),
+        },
         """An order in its current state. `average_price` is that of its trades, rounded.
 
         If you read a stop that trails, `trigger_price` is the last trade at which it would be triggered now.
+        If you read an open order that has kept earlier fees, `maker_fee` and `taker_fee` are its rates in percent.
         """,
     )
     EndedOrder = struct_of(

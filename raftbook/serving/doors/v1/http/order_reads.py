@@ -12,13 +12,13 @@ from starlette.requests import Request
 
 from raftbook.basics.near_names import MOST_COMPARED, nearest
 from raftbook.errors import NotHeldError, ProblemError
-from raftbook.formats.json import Json
+from raftbook.formats.json import Json, decimal_text
 from raftbook.formats.json import answers as documents
 from raftbook.formats.json.numbers import price_text
 from raftbook.formats.json.report_text import order_text
 from raftbook.queries import State
 from raftbook.queries.order_search import Conditions, found_orders, search_size
-from raftbook.queries.orders import latest_client_order_ids, remembered_order, trigger_price_of
+from raftbook.queries.orders import earlier_fees_of, latest_client_order_ids, remembered_order, trigger_price_of
 from raftbook.queries.venue import instruments_of
 from raftbook.serving.desk.disclosure import may_read
 from raftbook.serving.desk.report_warnings import later_warning
@@ -55,7 +55,7 @@ from raftbook.vocabulary.event_bytes import decode_order, encode_plain
 from raftbook.vocabulary.events import OrderState
 from raftbook.vocabulary.execution import Report
 from raftbook.vocabulary.records import Instrument
-from raftbook.vocabulary.types import LIVE_STATUSES, OrderStatus
+from raftbook.vocabulary.types import FEE_DECIMALS, LIVE_STATUSES, OrderStatus
 
 MAX_ORDERS_PER_ANSWER: Final = 10_000
 NEXT_HEADER: Final = "Raftbook-Next-Order-Id"
@@ -221,16 +221,22 @@ def _unknown_order(state: State, account: str | None, name: int | str) -> Proble
 
 
 def _listed(order: OrderState, state: State) -> bytes:
-    """The order with its trigger price, which may have moved when the answer is written."""
-    return msgpack.encode((encode_plain(order), trigger_price_of(state, order.order_id)))
+    """The order with its trigger price and earlier fees, which may have changed when the answer is written."""
+    order_id = order.order_id
+    return msgpack.encode((encode_plain(order), trigger_price_of(state, order_id), earlier_fees_of(state, order_id)))
 
 
-_unlisted: Final = msgpack.Decoder(tuple[bytes, int | None]).decode
+_unlisted: Final = msgpack.Decoder(tuple[bytes, int | None, tuple[int, int] | None]).decode
 
 
-def _text(order: bytes, trigger_price: int | None, instruments: Mapping[str, Instrument]) -> Raw:
+def _text(
+    order: bytes, trigger_price: int | None, fees: tuple[int, int] | None, instruments: Mapping[str, Instrument]
+) -> Raw:
     text = order_text(order, instruments)
-    if trigger_price is None:
-        return Raw(text)
-    price = price_text(trigger_price, instruments[decode_order(order).symbol])
-    return Raw(b'%s,"trigger_price":"%s"}' % (text[:-1], price.encode()))
+    if trigger_price is not None:
+        price = price_text(trigger_price, instruments[decode_order(order).symbol])
+        text = b'%s,"trigger_price":"%s"}' % (text[:-1], price.encode())
+    if fees is not None:
+        maker, taker = (decimal_text(rate, FEE_DECIMALS).encode() for rate in fees)
+        text = b'%s,"maker_fee":"%s","taker_fee":"%s"}' % (text[:-1], maker, taker)
+    return Raw(text)
