@@ -29,7 +29,7 @@ PURE_LIBRARIES = {
     *("decimal", "difflib", "enum", "fractions", "functools", "hashlib", "heapq", "io", "itertools", "json", "math"),
     *("operator", "re", "struct", "types", "typing", "urllib.parse", "xml", "zlib"),
     *("cbor2", "cryptography", "google_crc32c", "librt", "msgspec", "mypy_extensions", "sortedcontainers"),
-    *("httpx.InvalidURL", "httpx.URL", "rich.cells", "rich.console.Group", "rich.table", "rich.text"),
+    *("httpx.InvalidURL", "httpx.URL", "rich.cells", "rich.console.Group", "rich.segment", "rich.table", "rich.text"),
     "websockets.frames",
     *("python_calamine", "xlrd", "zipfile"),  # Only on bytes in memory.
     "random.Random",  # Only with a seed.

@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
+from itertools import chain, zip_longest
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
 if TYPE_CHECKING:
     from rich.console import Console, ConsoleOptions, RenderResult
+    from rich.segment import Segment
+    from rich.style import Style
     from rich.table import Table
     from rich.text import Text
 
 Json: TypeAlias = Mapping[str, Any]
 Cell: TypeAlias = "str | tuple[str, str] | Text"
 """Plain text, or text and its style."""
+_Content: TypeAlias = "tuple[str, str] | Text"
 
 BID_STYLE: Final = "#3fb27f"
 ASK_STYLE: Final = "#e5645a"
@@ -82,9 +87,9 @@ class FittingTable:
         """Called by rich, which knows how wide the terminal is."""
         from rich.table import Table
 
-        del console
-        rows = [[cell(column, row, self._row_style(row)) for column in self._columns] for row in self._rows]
-        texts = [[row[place].plain for row in rows] for place in range(len(self._columns))]
+        styles = [self._row_style(row) for row in self._rows]
+        cells = [list(map(partial(_content, column), self._rows, styles)) for column in self._columns]
+        texts = [list({one[0] if isinstance(one, tuple) else one.plain for one in column}) for column in cells]
         least = [_least_width(column, texts[place]) for place, column in enumerate(self._columns)]
         frames = [width + _FRAME_OF_COLUMN for width in least]
         shown = places_that_fit(self._columns, frames, options.max_width - 1)
@@ -100,9 +105,61 @@ class FittingTable:
             room -= growth
             justify = "right" if column.right else "left"
             table.add_column(column.header, justify=justify, width=least[place] + growth, overflow="fold")  # type: ignore[arg-type]
-        for row in rows:
-            table.add_row(*(row[place] for place in shown))
-        yield table
+        yield from _with_rows(table, zip(*(cells[place] for place in shown), strict=True), console, options)
+
+
+def _with_rows(
+    table: Table, rows: Iterable[Sequence[_Content]], console: Console, options: ConsoleOptions
+) -> RenderResult:
+    """Draws an empty table of fixed widths with these rows. rich draws only the frame, since it is slow for cells."""
+    from rich.segment import Segments
+
+    table.add_row()  # This blank row shows the place of the rows, the widths, and the terminal's vertical line.
+    frame = console.render_lines(table, options.update(height=None), pad=False, new_lines=True)
+    lines = ["".join(part.text for part in line).strip() for line in frame]
+    at = max((at for at, line in enumerate(lines) if line and not line.strip("│| ")), default=None)
+    if at is None:  # There is no room for any column.
+        return
+    bar = lines[at][0]
+    layout = [
+        options.update(width=max(0, len(blank) - 2), justify=column.justify, overflow="fold", height=None)
+        for blank, column in zip(lines[at].split(bar)[1:], table.columns, strict=False)
+    ]
+    yield Segments(chain.from_iterable(frame[:at]))
+    yield Segments(_drawn_rows(rows, layout, bar, console))
+    yield Segments(chain.from_iterable(frame[at + 1 :]))
+
+
+def _drawn_rows(
+    rows: Iterable[Sequence[_Content]], layout: Sequence[ConsoleOptions], bar: str, console: Console
+) -> Iterator[Segment]:
+    """Yields the rows in few segments: text without a style is joined."""
+    from rich.cells import cell_len
+    from rich.segment import Segment
+    from rich.text import Text
+
+    def lines_of(content: _Content, options: ConsoleOptions) -> Sequence[Sequence[tuple[str, Style | None, object]]]:
+        if isinstance(content, tuple):
+            text, style = content
+            if text.isprintable() and (spare := options.max_width - cell_len(text)) >= 0:
+                padded = " " * spare + text if options.justify == "right" else text + " " * spare
+                return [[(padded, console.get_style(style) if style else None, None)]]
+            content = Text(text, style)
+        return console.render_lines(content, options)
+
+    for row in rows:
+        for line in zip_longest(*map(lines_of, row, layout)):
+            plain = bar
+            for parts, options in zip(line, layout, strict=True):
+                plain += " "
+                for text, style, _ in parts or [Segment(" " * options.max_width)]:
+                    if style:
+                        yield from (Segment(plain), Segment(text, style))
+                        plain = ""
+                    else:
+                        plain += text
+                plain += f" {bar}"
+            yield Segment(f"{plain}\n")
 
 
 def _has_value(column: Column, row: Json) -> bool:
@@ -112,11 +169,13 @@ def _has_value(column: Column, row: Json) -> bool:
 def cell(column: Column, row: Json, style: str = "") -> Text:
     from rich.text import Text
 
+    content = _content(column, row, style)
+    return Text(*content, justify="right" if column.right else "left") if isinstance(content, tuple) else content
+
+
+def _content(column: Column, row: Json, style: str) -> _Content:
     content = column.content(row) if callable(column.content) else _shown(column.content, row.get(column.content))
-    if isinstance(content, Text):
-        return content
-    text, own_style = (content, style) if isinstance(content, str) else content
-    return Text(text, own_style, justify="right" if column.right else "left")
+    return (content, style) if isinstance(content, str) else content
 
 
 def _shown(field: str, value: Any) -> Cell:
