@@ -17,6 +17,7 @@ import structlog
 from structlog.typing import Processor
 
 from raftbook.basics.journal import is_journal, with_priority
+from raftbook.basics.standard_error import queue_standard_error
 from raftbook.errors import ConfigError, RaftbookError
 from raftbook.security.redaction import redacted
 
@@ -58,7 +59,7 @@ def configure_logs(node_id: str, environ: Mapping[str, str], stream: TextIO | No
     """Sends all logs of this process to `stream`, or to standard error, each with a UTC time, its level and the node.
 
     What strangers provoke is limited (LogLimit). The least level shown is RAFTBOOK_LOG_LEVEL, `info` without it.
-    May be called again; the last call counts.
+    Standard error then never waits for its reader. May be called again; the last call counts.
     ConfigError if the level is not valid.
     """
     level = environ.get(LEVEL_VARIABLE, "info").lower()
@@ -66,6 +67,7 @@ def configure_logs(node_id: str, environ: Mapping[str, str], stream: TextIO | No
         raise ConfigError(
             f"variable {LEVEL_VARIABLE}: {level!r} is not a log level; set it to one of {', '.join(LEVELS)}"
         )
+    is_standard_error = stream is None
     stream = stream or sys.stderr
 
     def add_node(_logger: object, _method: str, event: structlog.typing.EventDict) -> structlog.typing.EventDict:
@@ -90,6 +92,9 @@ def configure_logs(node_id: str, environ: Mapping[str, str], stream: TextIO | No
             processors=[structlog.stdlib.ProcessorFormatter.remove_processors_meta, *rendering],
         )
     )
+    if is_standard_error:
+        queue_standard_error(lambda count: handler.format(_record_of_dropped(count)))
+        handler.setStream(sys.stderr)
     root = logging.getLogger()
     root.handlers = [handler]
     root.setLevel(level.upper())
@@ -111,6 +116,13 @@ def configure_logs(node_id: str, environ: Mapping[str, str], stream: TextIO | No
         # Cached loggers would keep the configuration of their first use.
         cache_logger_on_first_use=False,
     )
+
+
+def _record_of_dropped(count: int) -> logging.LogRecord:
+    event = "log lines were dropped, since nobody read them in time"
+    record = logging.LogRecord(__name__, logging.WARNING, "", 0, event, (), None)
+    record.dropped = count
+    return record
 
 
 INTERVAL_S: Final = 1.0

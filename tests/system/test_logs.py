@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 import json
+import os
+import subprocess
+import sys
 
 import httpx
 import pytest
 from msgspec.structs import replace
 
+from raftbook.basics import standard_error
 from raftbook.vocabulary.commands import SetAccountLimits, SetSchedule
+from tests.support.waiting import until
 from tests.system.clients import new_order
 from tests.system.system_cluster import DEADLINE_S
 
@@ -84,3 +89,62 @@ async def test_a_restart_says_which_tables_of_the_configuration_it_does_not_appl
     line, of_limits = await cluster.wait_until(told, deadline_s=DEADLINE_S, awaited="the lines about the configuration")
     assert (line["level"], line["instruments"], line["schedules"]) == ("info", ["NEW"], ["ACME"])
     assert of_limits["limits_of"] == ["the venue"]
+
+
+async def test_a_node_names_the_folder_in_which_it_founds_a_cluster_and_the_data_that_it_does_not_use(make_cluster):
+    home, elsewhere = make_cluster(node_count=1), make_cluster(node_count=1)
+    home.config = elsewhere.config = replace(home.config, cluster=replace(home.config.cluster, data_dir="data"))
+
+    def told(cluster, words, field):
+        lines = [json.loads(line) for line in cluster.log_path("n1").read_text().splitlines()]
+        return [line[field] for line in lines if words in line["event"]]
+
+    for _ in range(2):
+        await home.start_and_elect()
+        await until(lambda: told(home, "founds", "folder"))
+        await home.terminate()
+    assert told(home, "founds", "folder") == [str(home.folder / "data/n1")]
+    assert told(home, "beside", "unused_folder") == []
+
+    elsewhere.folder.mkdir(exist_ok=True)
+    elsewhere.run("n1", "node", "start", "--config", str(home.config_path("n1")))
+    await elsewhere.wait_for_role("n1", "leader")
+    await until(lambda: told(elsewhere, "founds", "folder") == [str(elsewhere.folder / "data/n1")])
+    assert told(elsewhere, "beside", "unused_folder") == [str(home.folder / "data/n1")]
+
+
+FLOOD = """
+import logging, sys
+from raftbook.errors import StorageError
+from raftbook.security.logs import configure_logs
+from raftbook.serving.process.node import halt
+configure_logs("n1", {})
+for _ in range(500):
+    logging.warning("long " * 1000)
+print(flush=True)
+"""
+
+
+@pytest.mark.parametrize(("end", "code"), [("halt(StorageError('broken'))", 70), ("sys.exit('refused')", 1)])
+def test_a_process_ends_although_nobody_reads_its_log(end, code):
+    with subprocess.Popen([sys.executable, "-c", FLOOD + end], stderr=subprocess.PIPE) as process:
+        assert process.wait(DEADLINE_S) == code
+
+
+def test_a_late_reader_gets_the_count_of_dropped_lines_and_the_last_line_of_a_halting_node():
+    patient = "from raftbook.basics import standard_error; standard_error.LAST_LINES_S = 600"
+    command = [sys.executable, "-c", f"{patient}{FLOOD}halt(StorageError('broken'))"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process:
+        process.stdout.readline()
+        *lines, last = map(json.loads, process.stderr)
+    assert {(line["level"], line["node"]) for line in lines if "dropped" in line} == {("warning", "n1")}
+    assert (sum(line.get("dropped", 1) for line in lines), last["event"]) == (500, "node halts")
+
+
+def test_a_child_gives_up_its_last_words_if_the_pipe_is_full(monkeypatch):
+    monkeypatch.setattr(standard_error, "LAST_LINES_S", 0)
+    reader, writer = os.pipe()
+    standard_error.write_or_give_up(writer, bytes(1 << 22))
+    os.close(writer)
+    with os.fdopen(reader, "rb") as pipe:
+        assert 0 < len(pipe.read()) < 1 << 22

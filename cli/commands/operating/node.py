@@ -77,7 +77,7 @@ def start(
             print(f"{own_id} is running. Open {loaded.url(own_id)}/, or press Ctrl-C to stop it.", flush=True)
         return True
 
-    raise typer.Exit(run(loaded, own_id, data_dir, until=announce, stays=True))
+    raise typer.Exit(run(loaded, own_id, data_dir, until=announce, stays=True, config_folder=Path(config).parent))
 
 
 def _only_node(config: Config) -> str:

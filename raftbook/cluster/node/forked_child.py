@@ -15,6 +15,7 @@ from typing import Final, NoReturn, Protocol
 from structlog import get_logger
 
 from raftbook.basics.child_processes import how_it_ended, yield_to_parent
+from raftbook.basics.standard_error import write_or_give_up
 from raftbook.errors import NotReadyError, StateDivergedError, StorageError
 from raftbook.security.logs import cause_of, traceback_of
 
@@ -135,9 +136,9 @@ def _work_and_exit(work: Callable[[], object], keep: int | None) -> NoReturn:
         code = CHILD_DONE
     except StateDivergedError as error:
         code = CHILD_DIVERGED
-        os.write(_STANDARD_ERROR, f"{error}\n".encode(errors="backslashreplace"))
+        write_or_give_up(_STANDARD_ERROR, f"{error}\n".encode(errors="backslashreplace"))
     except Exception as error:  # noqa: BLE001 (whatever it is, standard error is all that is left to tell it)
-        os.write(_STANDARD_ERROR, traceback_of(error).encode(errors="backslashreplace"))
+        write_or_give_up(_STANDARD_ERROR, traceback_of(error).encode(errors="backslashreplace"))
     finally:
         os._exit(code)
 

@@ -352,6 +352,11 @@ class NodeService:
         return self.state.exchange.feature_level >= STAMPS_LEVEL
 
     @property
+    def has_founded(self) -> bool:
+        """Whether this node has founded a new cluster since its start."""
+        return self._member.raft.has_founded
+
+    @property
     def has_joined(self) -> bool:
         """Whether commands can skip `wait_joined`: startup is over, or a full disk refuses them at once anyway."""
         return self._has_joined or self._member.storage_full

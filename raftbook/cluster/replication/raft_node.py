@@ -256,6 +256,11 @@ class RaftNode:
         self._as_leader.set_paused(peer, is_paused=is_paused)
 
     @property
+    def has_founded(self) -> bool:
+        """Whether this member has founded a new cluster since its start."""
+        return self._as_voter.has_founded
+
+    @property
     def is_voter(self) -> bool:
         return self._as_voter.is_voter
 

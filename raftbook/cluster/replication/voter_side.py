@@ -49,6 +49,7 @@ class VoterSide:
     ) -> None:
         self._node_id = node_id
         self._standing = standing
+        self.has_founded = False
         self._core = core
         self._journal = journal
         self._wal = wal
@@ -94,6 +95,7 @@ class VoterSide:
         commit_term = self._journal.term_at(commit_index)
         caught_up_with = self._standing.caught_up_with(commit_index, commit_term, self._core.term)
         if caught_up_with is not None or self._standing.founds_cluster(self._clock()):
+            self.has_founded = caught_up_with is None
             self._standing.become_voter()
             self._wal.record_voter(voter=True)
             if caught_up_with is not None and self._journal.voted_for is None:

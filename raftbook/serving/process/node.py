@@ -18,6 +18,7 @@ from structlog import get_logger
 
 from raftbook.basics.garbage_collector import tune_garbage_collector, without_looks
 from raftbook.basics.listening import ListenAddress
+from raftbook.basics.standard_error import drain_standard_error
 from raftbook.basics.supervisor import Supervisor
 from raftbook.cluster.config.checks import check_founding_admin, limits_other_than_configured, other_than_configured
 from raftbook.cluster.config.cluster import Config
@@ -67,11 +68,12 @@ def run(
     *,
     until: Callable[[NodeService], bool] | None = None,
     stays: bool = False,
+    config_folder: Path = Path(),
 ) -> int:
     """Run a node until it is told to stop, or `until` says that it may leave; returns the exit code of the process.
 
     `until` is asked every so often, on the node's loop. With `stays`, the node then runs on, and `until` is not asked
-    any more. Raises a RaftbookError if the node cannot start.
+    any more. `config_folder` holds the configuration's file. Raises a RaftbookError if the node cannot start.
     """
     require_assertions()
     configure_logs(node_id, os.environ)
@@ -99,10 +101,24 @@ def run(
                 config.node_folder(node_id, data_dir), config.cluster.name, node_id, config.cluster.durability.value
             )
         opened.callback(folder.close)
+        _warn_of_other_data(config.node_folder(node_id, data_dir), config_folder)
         runner = opened.enter_context(asyncio.Runner(loop_factory=new_event_loop))
         supervisor = opened.enter_context(contextlib.closing(Supervisor(os.environ)))
         listeners = api_listener, peer_listener
         return runner.run(_serve(config, node_id, folder, tls, *listeners, until, stays=stays, supervisor=supervisor))
+
+
+def _warn_of_other_data(folder: Path, config_folder: Path) -> None:
+    """Warns if a start from the configuration's folder would have found other data."""
+    other = config_folder / folder
+    with contextlib.suppress(OSError):
+        if not other.samefile(folder) and any(other.iterdir()):
+            _log.warning(
+                "the node does not use the data beside its configuration",
+                folder=str(folder.resolve()),
+                unused_folder=str(other.resolve()),
+                fix=f"to use them, stop the node, and start it with --data-dir {other.parent.resolve()}",
+            )
 
 
 def require_assertions() -> None:
@@ -120,7 +136,7 @@ def halt(error: BaseException) -> None:
     _log.critical("node halts", code=code, error=f"{type(error).__name__}: {error}")
     if not isinstance(error, RaftbookError):
         sys.stderr.write(traceback_of(error))
-    sys.stderr.flush()
+    drain_standard_error()
     os._exit(EXIT_HALTED)
 
 
@@ -195,6 +211,7 @@ async def _serve(
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     serving = asyncio.create_task(server.serve(sockets=[api_listener]), name="http")
     fix_door = open_fix_door(server.server_state.app, server, node_id)
+    path = str(Path(folder.disk.path("")).resolve())  # noqa: ASYNC240 (once, at the start)
     _log.info(
         "node started",
         cluster=config.cluster.name,
@@ -207,12 +224,15 @@ async def _serve(
         tls=tls is not None,
         applied_index=service.state.index,
         origin=folder.origin,
+        folder=path,
     )
     supervisor.started()
     log_assets(config.assets)
+    founding = asyncio.create_task(_log_founding(service, path), name="founding")
     comparing = asyncio.create_task(_log_differences(service), name="configuration")
     stopping = asyncio.create_task(_wait_for_end(stop, service, until, stays=stays), name="stop")
     await asyncio.wait((serving, stopping), return_when=asyncio.FIRST_COMPLETED)
+    founding.cancel()
     comparing.cancel()
     stop.clear()
     _log.info("node drains")
@@ -228,6 +248,13 @@ async def _serve(
         stopping.result()  # Raises what `until` raised, if it did.
     _log.info("node stopped", applied_index=service.state.index)
     return EXIT_DONE
+
+
+async def _log_founding(service: NodeService, folder: str) -> None:
+    while service.is_fresh() and not service.has_founded:  # noqa: ASYNC110 (no event says so)
+        await asyncio.sleep(UNTIL_INTERVAL_S)
+    if service.has_founded:
+        _log.info("the node founds a new cluster, since its folder has no data", folder=folder)
 
 
 async def _log_differences(service: NodeService) -> None:

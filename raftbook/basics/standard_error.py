@@ -1,0 +1,136 @@
+"""Writes to standard error without waiting for its reader, so that a stalled log collector cannot stop a server."""
+
+from __future__ import annotations
+
+import atexit
+import io
+import os
+import selectors
+import stat
+import sys
+import threading
+from collections import deque
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any, Final
+
+MAX_QUEUED_BYTES: Final = 1 << 20
+LAST_LINES_S: Final = 2.0
+"""A process that ends waits this long for the reader."""
+_ATOMIC_BYTES: Final = 4096 if sys.platform == "linux" else 512
+"""PIPE_BUF: a pipe takes a write of this size whole, even if other processes write to it too."""
+
+
+class QueuedOutput(io.RawIOBase):
+    """Passes lines to a thread, which writes them to a descriptor.
+
+    Beyond MAX_QUEUED_BYTES, the oldest lines are dropped, since the last one may say why the process ends.
+    `notice` gets their count, and returns the line that takes their place.
+    """
+
+    def __init__(self, descriptor: int, notice: Callable[[int], str]) -> None:
+        self.notice = notice
+        self._descriptor = descriptor
+        self._process_id = os.getpid()
+        self._changed = threading.Condition()
+        self._queue: deque[bytes] = deque()
+        self._queued_bytes = 0
+        self._dropped_lines = 0
+        self._is_writing = False
+        threading.Thread(target=self._write_queued, name="standard error", daemon=True).start()
+
+    def fileno(self) -> int:
+        return self._descriptor
+
+    def isatty(self) -> bool:
+        return os.isatty(self._descriptor)
+
+    def writable(self) -> bool:
+        return True
+
+    def write(self, data: Any) -> int:
+        if os.getpid() != self._process_id or sys.is_finalizing():  # The thread is gone, and may have left the lock.
+            write_or_give_up(self._descriptor, bytes(data))
+            return len(data)
+        with self._changed:
+            self._queue.append(bytes(data))
+            self._queued_bytes += len(data)
+            while self._queued_bytes > MAX_QUEUED_BYTES and len(self._queue) > 1:
+                oldest = self._queue.popleft()
+                self._queued_bytes -= len(oldest)
+                self._dropped_lines += oldest.count(b"\n")
+            self._changed.notify_all()
+        return len(data)
+
+    def drain(self, timeout_s: float) -> bool:
+        """Waits until all lines are written. Returns False after the timeout."""
+        with self._changed:
+            return self._changed.wait_for(lambda: not (self._queue or self._is_writing), timeout_s)
+
+    def _write_queued(self) -> None:
+        lost = 0
+        while True:
+            with self._changed:
+                self._is_writing = False
+                self._changed.notify_all()
+                self._changed.wait_for(lambda: self._queue)
+                self._is_writing = True
+                lines = self._queue.popleft()
+                while self._queue and len(lines) + len(self._queue[0]) <= _ATOMIC_BYTES:
+                    lines += self._queue.popleft()
+                self._queued_bytes -= len(lines)
+                lost, self._dropped_lines = lost + self._dropped_lines, 0
+            try:
+                if lost:
+                    self._write_all(f"{self.notice(lost)}\n".encode())
+                    lost = 0
+                self._write_all(lines)
+            except OSError:  # The reader has gone. A named pipe may get another one.
+                lost += lines.count(b"\n")
+
+    def _write_all(self, data: bytes) -> None:
+        while data:
+            try:
+                data = data[os.write(self._descriptor, data) :]
+            except BlockingIOError:  # Another process has made the shared descriptor non-blocking.
+                _wait_for_room(self._descriptor, None)
+
+
+def queue_standard_error(notice: Callable[[int], str]) -> None:
+    """Puts a QueuedOutput under `sys.stderr`. A file needs no reader, so it stays direct, and a kill loses no line."""
+    if (output := _installed()) is not None:
+        output.notice = notice
+        return
+    try:
+        descriptor = sys.stderr.fileno()
+    except io.UnsupportedOperation:
+        return
+    if not stat.S_ISREG(os.fstat(descriptor).st_mode):
+        queued: Any = QueuedOutput(descriptor, notice)
+        sys.stderr = io.TextIOWrapper(queued, sys.stderr.encoding, "backslashreplace", line_buffering=True)
+        atexit.register(drain_standard_error)
+
+
+def drain_standard_error() -> None:
+    """Gives the reader LAST_LINES_S to take the queued lines. Call it before `os._exit`."""
+    sys.stderr.flush()
+    if (output := _installed()) is not None:
+        output.drain(LAST_LINES_S)
+
+
+def _installed() -> QueuedOutput | None:
+    output = getattr(sys.stderr, "buffer", None)
+    return output if isinstance(output, QueuedOutput) else None
+
+
+def write_or_give_up(descriptor: int, data: bytes) -> None:
+    """Writes without a thread or a lock, as a forked child must. Gives up if the reader pauses for LAST_LINES_S."""
+    with suppress(OSError):
+        while data and _wait_for_room(descriptor, LAST_LINES_S):
+            data = data[os.write(descriptor, data[:_ATOMIC_BYTES]) :]
+
+
+def _wait_for_room(descriptor: int, timeout_s: float | None) -> bool:
+    with selectors.PollSelector() as selector:
+        selector.register(descriptor, selectors.EVENT_WRITE)
+        return bool(selector.select(timeout_s))
