@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import tempfile
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -18,6 +17,7 @@ from cli.display.errors import WrongUsageError, tell
 from cli.display.output import print_result, wants_table
 from cli.display.spreadsheet import RANKING_COLUMNS, print_rows
 from cli.display.tables import ASK_STYLE, BID_STYLE, Cell, Column, FittingTable, Json
+from raftbook.basics.durable_files import write_whole
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemError, RaftbookError
 
 if TYPE_CHECKING:
@@ -216,18 +216,17 @@ def import_(
         repeated = 0 if dry_run else await _send(client, people, keys)
         return roster, keys, page_url or client.url, repeated
 
-    with _private_file(path) as draft:  # A dry run too finds out whether it can write the sheet.
-        roster, keys, url, repeated = talk(access, run)
-        foreign = {account: one.key_id for account, one in keys.items() if one.key is None}
-        links = [
-            (person, link_of(url, person.account, keys[person.account].key if keys else None))
-            for person in roster.people
-            if person.account not in foreign
-        ]
-        if links and not dry_run:
-            path = _unused(path) if foreign else path  # The old sheet may have cards that nobody can print again.
-            draft.write_text(sheet_of(links), encoding="utf-8")
-            draft.replace(path)
+    _check_cards_file(path)  # A dry run too finds out whether it can write the sheet.
+    roster, keys, url, repeated = talk(access, run)
+    foreign = {account: one.key_id for account, one in keys.items() if one.key is None}
+    links = [
+        (person, link_of(url, person.account, keys[person.account].key if keys else None))
+        for person in roster.people
+        if person.account not in foreign
+    ]
+    if links and not dry_run:
+        path = _unused(path) if foreign else path  # The old sheet may have cards that nobody can print again.
+        _write_cards(path, sheet_of(links))
     rows = [msgspec.to_builtins(person) for person in roster.people]
     for row in rows:
         if (key := keys.get(row["account"])) is not None:
@@ -284,24 +283,25 @@ def _check_page_url(url: str) -> None:
         )
 
 
-@contextmanager
-def _private_file(path: Path) -> Iterator[Path]:
-    """A new file beside `path` that only its owner can read. It is removed unless it has been renamed."""
-    import os
+def _write_cards(path: Path, sheet: str) -> None:
+    try:
+        write_whole(path, sheet.encode(), mode=0o600)
+    except OSError as error:
+        raise RaftbookError(
+            f"the roster was imported, but {path} cannot be written: {error.strerror}; run the command again, and "
+            "name another file with --cards"
+        ) from error
 
+
+def _check_cards_file(path: Path) -> None:
     from raftbook.serving.group.cards import FIRST_LINES
 
     try:
         if path.exists() and not (path.is_file() and path.read_bytes().startswith(FIRST_LINES.encode())):
             raise WrongUsageError(f"{path} exists and is not a sheet of cards; name another file with --cards")
-        descriptor, name = tempfile.mkstemp(prefix=f".{path.name}.", dir=path.parent)
+        tempfile.NamedTemporaryFile(dir=path.parent).close()
     except OSError as error:
         raise WrongUsageError(f"cannot write {path}: {error.strerror}; name another file with --cards") from error
-    os.close(descriptor)
-    try:
-        yield Path(name)
-    finally:
-        Path(name).unlink(missing_ok=True)
 
 
 async def _checked(

@@ -14,6 +14,7 @@ from cli.common import options
 from cli.display.errors import WrongUsageError, tell
 from cli.display.output import OutputFormat, print_result, progress_bar
 from cli.display.tables import Column, FittingTable, Json
+from raftbook.basics.durable_files import write_whole
 
 if TYPE_CHECKING:
     from rich.console import Group
@@ -271,7 +272,7 @@ def _find_faults(jobs: int, write: str | None, output: OutputFormat | None) -> i
 
     findings = find_all(jobs, on_finding)
     if write is not None:
-        Path(write).write_text(before + as_markdown(findings) + after, encoding="utf-8")
+        write_whole(Path(write).resolve(), (before + as_markdown(findings) + after).encode())
     rows = [
         {"remedy": f.remedy.name, "source": f.remedy.source, "seed": f.seed, "tried": f.tried, "shows": f.words}
         for f in findings

@@ -16,6 +16,7 @@ from typing import Final, NamedTuple
 from urllib.parse import urlsplit
 
 from cli.display.errors import tell
+from raftbook.basics.durable_files import make_folder, write_whole
 from raftbook.errors import UnreachableError
 from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER
 
@@ -52,8 +53,8 @@ def survivors(default_url: str, memory: Path) -> list[Survivor]:
                     f"warning: another cluster answers at {default_url} now; for the earlier one, give --url {left[0]}"
                 )
             with contextlib.suppress(OSError):
-                memory.parent.mkdir(parents=True, exist_ok=True)
-                memory.write_text(_identity(cluster), encoding="utf-8")
+                make_folder(memory.parent)
+                write_whole(memory, _identity(cluster).encode())
         return []
 
     running = _running()

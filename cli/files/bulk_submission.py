@@ -38,6 +38,7 @@ from cli.files.order_file import (
     read_command,
     share_id,
 )
+from raftbook.basics.durable_files import make_folder, write_whole
 from raftbook.client.arguments import ID_FIELDS, named_order_ids
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, RaftbookError
 from raftbook.formats.json import value_of_field
@@ -460,13 +461,11 @@ class LostAnswers:
         """Updates the file, and keeps what another process has added meanwhile. Raises OSError."""
         if not self._changes:
             return
-        self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        make_folder(self._path.parent, mode=0o700)
         with _locked(self._path.with_suffix(".lock")):
             changed = (_read(self._path) | self._changes).items()
             orders = {name: order for name, order in changed if order is not None}
-            written = self._path.with_suffix(".new")
-            written.write_bytes(msgspec.json.encode(orders))
-            written.replace(self._path)
+            write_whole(self._path, msgspec.json.encode(orders))
             if not orders:
                 self._path.unlink()
 

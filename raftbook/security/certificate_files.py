@@ -15,6 +15,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.types import CertificateIssuerPrivateKeyTypes
 
+from raftbook.basics.durable_files import make_folder, sync_bytes, write_whole
 from raftbook.errors import CertificateError
 from raftbook.security import certificates
 from raftbook.security.certificates import AUTHORITY_NAME, Issued, Kind
@@ -125,7 +126,7 @@ class CertificateFolder:
 
     def _create(self) -> None:
         try:
-            self.path.mkdir(mode=_FOLDER_MODE, parents=True, exist_ok=True)
+            make_folder(self.path, mode=_FOLDER_MODE)
         except OSError as error:
             raise _unwritable(self.path, error) from error
 
@@ -194,21 +195,18 @@ def _read(file: Path) -> bytes:
 
 
 def _write(file: Path, content: bytes, mode: int) -> None:
-    """Writes a new file, which has this mode from the start."""
+    """Writes a new key, with this mode from the start. Writing its certificate then syncs the folder."""
     descriptor = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
     with os.fdopen(descriptor, "wb") as stream:
         stream.write(content)
         stream.flush()
-        os.fsync(stream.fileno())
+        sync_bytes(stream.fileno())
 
 
 def _replace(file: Path, certificate: x509.Certificate) -> None:
-    beside = file.with_name(f".{file.name}.{os.getpid()}")
     try:
-        _write(beside, certificate.public_bytes(serialization.Encoding.PEM), _CERTIFICATE_MODE)
-        beside.replace(file)
+        write_whole(file, certificate.public_bytes(serialization.Encoding.PEM), mode=_CERTIFICATE_MODE)
     except OSError as error:
-        beside.unlink(missing_ok=True)
         raise _unwritable(file, error) from error
 
 

@@ -22,6 +22,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from cli.display.errors import start_command, tell
+from raftbook.basics.durable_files import make_folder, write_whole
 from raftbook.basics.listening import ListenAddress
 from raftbook.cluster.config.checks import check_listen_host
 from raftbook.cluster.config.cluster import Config, NodeConfig, is_loopback, parse_address
@@ -140,9 +141,7 @@ async def join_cluster(client: RaftbookClient, wish: Wish) -> Prepared:
     try:
         if files is not None:
             await files.obtain(inviter, at_least=client.log_index)
-        written = config_file.with_suffix(".new")
-        written.write_text(text, encoding="utf-8")
-        written.replace(config_file)
+        write_whole(config_file, text.encode())
     except (OSError, RaftbookError) as error:
         raise RefusedError(
             f"{node_id} belongs to the cluster now, but its files are incomplete: {error}; run the command again with "
@@ -191,7 +190,7 @@ def _check_new_file(file: Path) -> None:
     try:
         if file.exists():
             raise DataFolderError(f"{file} exists already; start its node, or move the file away")
-        file.parent.mkdir(parents=True, exist_ok=True)
+        make_folder(file.parent)
         NamedTemporaryFile(dir=file.parent).close()
     except OSError as error:
         raise DataFolderError(f"{file} cannot be written ({error.strerror}); give another --write-config") from error
@@ -213,7 +212,7 @@ def _check_folder(folder: Path, config_file: Path, node_id: str, shared: Config)
             f"{config_file} exists already; start its node with `{again}`, or give another --data-dir"
         )
     try:
-        folder.mkdir(parents=True, exist_ok=True)
+        make_folder(folder)
         if data.exists() and any(data.iterdir()):
             raise DataFolderError(f"{data} has files of an earlier node; move them away, or give another --data-dir")
         free_bytes = shutil.disk_usage(folder).free

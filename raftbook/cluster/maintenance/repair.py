@@ -76,8 +76,10 @@ def set_aside(config: Config, node_id: str, data_dir: Path | None, now: datetime
         disk.reserve(0)
         folder.rename(aside)
         with closing(FileDisk(folder)) as new, closing(FileDisk(aside)) as old:
+            note = f"`raftbook node rebuild` moved the earlier files to {aside.name}\n"
             new.create(REBUILT_NAME)
-            new.append(REBUILT_NAME, f"`raftbook node rebuild` moved the earlier files to {aside.name}\n".encode())
+            new.append(REBUILT_NAME, note.encode())
+            new.sync(REBUILT_NAME)
             new.sync_directory()
             copy_key(old, new, node_id)  # Keep the signing key, so the published list of voters stays valid.
     except OSError as error:

@@ -33,6 +33,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from raftbook.basics.durable_files import DRAFTS, make_folder, replacing, sync_bytes, write_whole
 from raftbook.cluster.member.signing_key import SIGNING_KEY_NAME
 from raftbook.errors import DataFolderError, InvalidNoteError, StorageError, VenueFaultError
 from raftbook.notary.checkpoints import Checkpoint
@@ -153,12 +154,15 @@ class InstanceFolder:
         self.checkpoint: Checkpoint | None = None
         self._bookmarks: list[_Bookmark] = []
         with self._using(""):
-            path.mkdir(parents=True, exist_ok=True)
+            make_folder(path)
             self._descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
         try:
             self._lock()
             self._refuse_with_evidence()
             self._load()
+            with self._using(""):
+                for draft in path.glob(DRAFTS):
+                    draft.unlink()
         except BaseException:
             self.close()
             raise
@@ -300,13 +304,7 @@ class InstanceFolder:
 
     def _replace(self, name: str, content: bytes) -> None:
         with self._using(name) as path:
-            draft = path.with_name(f"{path.name}.new")
-            with draft.open("wb") as file:
-                file.write(content)
-                file.flush()
-                os.fsync(file.fileno())
-            draft.replace(path)
-            os.fsync(self._descriptor)
+            write_whole(path, content)
 
     def _keep(self, bookmarks: list[_Bookmark]) -> None:
         if bookmarks != self._bookmarks:
@@ -323,10 +321,10 @@ class InstanceFolder:
         """Begins a record with the tree of this checkpoint. A record that is there moves to `earlier/`."""
         if self.record is not None:
             with self._using(f"earlier/{self.record.tree.size}") as earlier:
-                earlier.mkdir(parents=True, exist_ok=True)
+                make_folder(earlier)
                 for name in ("blocks", "checkpoint"):
-                    shutil.copyfile(self.path / name, earlier / name)
-                os.sync()
+                    with replacing(earlier / name) as draft:
+                        shutil.copyfile(self.path / name, draft)
         self._keep([])
         self._replace("blocks", _line(checkpoint, time, _FORMAT, tree.size, b"".join(tree.edge)))
         self._replace("checkpoint", checkpoint.note.format().encode())
@@ -339,7 +337,7 @@ class InstanceFolder:
             bookmarks = _marked(self._bookmarks, file.tell(), self.record)
             file.write(_line(checkpoint, time, hashes, *checked_from or ()))
             file.flush()
-            os.fsync(file.fileno())
+            sync_bytes(file.fileno())
         self._replace("checkpoint", checkpoint.note.format().encode())
         self.record, self.checkpoint = self.record.extended(time, hashes, checked_from), checkpoint
         self._keep(bookmarks)
@@ -351,7 +349,7 @@ class InstanceFolder:
         """Saves the evidence, with the trusted voters. Returns the error with which the instance stops."""
         try:
             with self._using("evidence") as evidence:
-                evidence.mkdir(exist_ok=True)
+                make_folder(evidence)
                 everything = {_FAULT: f"{code}\n{message}\n", "voters": (self.path / "voters").read_bytes(), **files}
             for name, content in everything.items():
                 self._replace(f"evidence/{name}", content.encode() if isinstance(content, str) else content)

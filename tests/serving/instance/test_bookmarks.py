@@ -24,7 +24,8 @@ def _close_bookmarks(monkeypatch):
     """Each fourth line has one."""
     monkeypatch.setattr(folders, "BOOKMARK_BYTES", 400)
     monkeypatch.setattr(folders, "BOOKMARKS_KEPT", 3)
-    monkeypatch.setattr(os, "fsync", lambda _: None)
+    for call in ("fsync", "fdatasync"):
+        monkeypatch.setattr(os, call, lambda _: None)
 
 
 @pytest.fixture
@@ -84,7 +85,8 @@ def test_a_crash_at_a_line_with_a_bookmark_loses_at_most_that_line(tmp_path, mon
     grown(tmp_path, 8)
     left = [None] * syncs
     with monkeypatch.context() as crashing:
-        crashing.setattr(os, "fsync", lambda _: left.pop())
+        for call in ("fsync", "fdatasync"):
+            crashing.setattr(os, call, lambda _: left.pop())
         with pytest.raises(IndexError):
             grown(tmp_path, 1)
     assert grown(tmp_path).tree.size == (16 if syncs < 2 else 18)
@@ -107,3 +109,10 @@ def test_bookmarks_do_not_hide_that_the_record_has_lost_its_end(tmp_path):
     os.truncate(tmp_path / "blocks", 1_000)
     with pytest.raises(StorageError, match="blocks is damaged"):
         InstanceFolder(tmp_path)
+
+
+def test_a_start_removes_the_drafts_that_a_crash_has_left(tmp_path):
+    grown(tmp_path, 1)
+    (tmp_path / "checkpoint.0123abcd.new").touch()
+    grown(tmp_path)
+    assert not [*tmp_path.glob("*.new")]

@@ -30,6 +30,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final, Literal, Protocol
 
+from raftbook.basics.durable_files import NOT_SUPPORTED, ignored, sync_bytes, sync_names
 from raftbook.basics.systems import IS_WINDOWS
 from raftbook.errors import DataFolderError, StorageError, StorageFullError
 
@@ -398,53 +399,14 @@ if not IS_WINDOWS:
     os.register_at_fork(after_in_child=_forget_descriptors_in_child)
 
 
-_NOT_SUPPORTED: Final = (errno.EOPNOTSUPP, errno.ENOTSUP, errno.EINVAL, errno.ENOSYS, errno.ENOTTY)
-"""The errors with which a file system, such as a network one, reports an unsupported call."""
-
 _WRITTEN_AT_ONCE: Final = 1024 * 1024
-
-
-def sync_bytes(descriptor: int) -> None:
-    """Returns when the bytes and the length of this file are durable."""
-    if not _sync_fully(descriptor):
-        os.fdatasync(descriptor) if hasattr(os, "fdatasync") else os.fsync(descriptor)
-
-
-def sync_names(folder: Path) -> None:
-    """Returns when the names in this folder are durable."""
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        if not _sync_fully(descriptor):
-            os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
-
-
-def _sync_fully(descriptor: int) -> bool:
-    """Syncs with macOS's F_FULLFSYNC, since its fsync stops at the disk's cache. Returns False if unsupported."""
-    command: int | None = getattr(fcntl, "F_FULLFSYNC", None)
-    if command is not None:
-        with _ignored(_NOT_SUPPORTED):
-            fcntl.fcntl(descriptor, command)
-            return True
-    return False
-
-
-@contextmanager
-def _ignored(numbers: tuple[int, ...]) -> Iterator[None]:
-    """Suppresses an OSError whose errno is one of `numbers`."""
-    try:
-        yield
-    except OSError as error:
-        if error.errno not in numbers:
-            raise
 
 
 def _allocate(descriptor: int, start: int, end: int) -> bool:
     """Extends the file from `start` to `end` with allocated blocks. Returns False if the disk has no room."""
     try:
         if hasattr(os, "posix_fallocate"):
-            with _ignored(_NOT_SUPPORTED):
+            with ignored(NOT_SUPPORTED):
                 os.posix_fallocate(descriptor, start, end - start)
                 return True
         while start < end:

@@ -1,0 +1,107 @@
+"""Writes files so that they survive a loss of power. All functions raise OSError.
+
+Every file that is replaced whole goes through `replacing`. A node's storage takes the same steps on its `Disk`, which
+has a reserve and can be simulated.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import stat
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final
+
+from raftbook.basics.systems import IS_WINDOWS
+
+if not IS_WINDOWS:
+    import fcntl
+
+NOT_SUPPORTED: Final = (errno.EOPNOTSUPP, errno.ENOTSUP, errno.EINVAL, errno.ENOSYS, errno.ENOTTY)
+"""The errors with which a file system, such as a network one, reports an unsupported call."""
+
+DRAFTS: Final = f"*.{'[0-9a-f]' * 8}.new"
+"""Matches the drafts that a crash leaves behind."""
+
+
+@contextmanager
+def replacing(path: Path, *, mode: int | None = None) -> Iterator[Path]:
+    """Yields an empty draft, which replaces `path` when the block ends. A crash leaves the old file or the new one.
+
+    The draft has its permissions from the start: `mode` less the umask, or else those of the old file.
+    """
+    kept_mode = stat.S_IMODE(path.stat().st_mode) if mode is None and path.exists() else None
+    draft = path.with_name(f"{path.name[:60]}.{os.urandom(4).hex()}.new")  # A name has at most 255 bytes.
+    draft.touch(mode or kept_mode or 0o666, exist_ok=False)
+    try:
+        if kept_mode is not None:
+            with ignored((*NOT_SUPPORTED, errno.EPERM)):  # FAT has no permissions.
+                draft.chmod(kept_mode)
+        with draft.open("rb+") as file:
+            yield draft
+            with ignored(NOT_SUPPORTED):
+                sync_bytes(file.fileno())
+        draft.replace(path)
+    except BaseException:
+        draft.unlink(missing_ok=True)
+        raise
+    _sync_name_of(path)
+
+
+def write_whole(path: Path, content: bytes, *, mode: int | None = None) -> None:
+    """Creates or replaces a file, as `replacing` does."""
+    with replacing(path, mode=mode) as draft:
+        draft.write_bytes(content)
+
+
+def make_folder(path: Path, *, mode: int = 0o777) -> None:
+    """Creates a folder and its parents where they are missing, and syncs their names."""
+    missing = [folder for folder in (path, *path.parents) if not folder.exists()]
+    path.mkdir(mode, parents=True, exist_ok=True)
+    for folder in missing:
+        _sync_name_of(folder)
+
+
+def _sync_name_of(path: Path) -> None:
+    """Syncs the folder of `path`. That is impossible on Windows, on some shares, and without the right to list it."""
+    if not IS_WINDOWS:
+        with ignored((*NOT_SUPPORTED, errno.EACCES)):
+            sync_names(path.parent)
+
+
+def sync_bytes(descriptor: int) -> None:
+    """Returns when the bytes and the length of this file are durable."""
+    if not _sync_fully(descriptor):
+        os.fdatasync(descriptor) if hasattr(os, "fdatasync") else os.fsync(descriptor)
+
+
+def sync_names(folder: Path) -> None:
+    """Returns when the names in this folder are durable."""
+    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        if not _sync_fully(descriptor):
+            os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+def _sync_fully(descriptor: int) -> bool:
+    """Syncs with macOS's F_FULLFSYNC, since its fsync stops at the disk's cache. Returns False if unsupported."""
+    command: int | None = None if IS_WINDOWS else getattr(fcntl, "F_FULLFSYNC", None)
+    if command is not None:
+        with ignored(NOT_SUPPORTED):
+            fcntl.fcntl(descriptor, command)
+            return True
+    return False
+
+
+@contextmanager
+def ignored(numbers: tuple[int, ...]) -> Iterator[None]:
+    """Suppresses an OSError whose errno is one of `numbers`."""
+    try:
+        yield
+    except OSError as error:
+        if error.errno not in numbers:
+            raise

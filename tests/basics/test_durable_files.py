@@ -1,0 +1,52 @@
+"""A file is replaced whole or not at all. tests/system/test_power_cuts.py shows that it survives a loss of power."""
+
+from __future__ import annotations
+
+import errno
+import os
+import stat
+
+import pytest
+
+from raftbook.basics.durable_files import DRAFTS, make_folder, replacing, write_whole
+
+
+def failing(number):
+    def fail(_):
+        raise OSError(number, os.strerror(number))
+
+    return fail
+
+
+def test_new_folders_and_the_data_are_synced_before_the_file_gets_its_name_and_its_folder_after(tmp_path, monkeypatch):
+    file, synced = tmp_path / "a/b/file", []
+    for call in ("fsync", "fdatasync"):
+        monkeypatch.setattr(os, call, lambda descriptor: synced.append((os.fstat(descriptor).st_ino, file.exists())))
+    make_folder(file.parent)
+    write_whole(file, b"new")
+    expected = [(tmp_path / "a", False), (tmp_path, False), (file, False), (file.parent, True)]
+    assert synced == [(path.stat().st_ino, exists) for path, exists in expected]
+
+
+@pytest.mark.parametrize(("old", "given", "new"), [(0o600, None, 0o600), (0o664, None, 0o664), (0o644, 0o600, 0o600)])
+def test_a_draft_has_its_permissions_before_its_content(tmp_path, old, given, new):
+    file = tmp_path / "file"
+    file.touch()
+    file.chmod(old)
+    with replacing(file, mode=given) as draft:
+        assert (stat.S_IMODE(draft.stat().st_mode), draft.match(DRAFTS)) == (new, True)
+    assert stat.S_IMODE(file.stat().st_mode) == new
+
+
+def test_a_failed_sync_leaves_the_old_file_and_no_draft(tmp_path, monkeypatch):
+    write_whole(tmp_path / "file", b"old")
+    monkeypatch.setattr(os, "fdatasync", failing(errno.EIO))
+    with pytest.raises(OSError, match="Input/output"):
+        write_whole(tmp_path / "file", b"new")
+    assert [file.read_bytes() for file in tmp_path.iterdir()] == [b"old"]
+
+
+def test_a_share_that_cannot_sync_folders_still_gets_the_file(tmp_path, monkeypatch):
+    monkeypatch.setattr(os, "fsync", failing(errno.EINVAL))
+    write_whole(tmp_path / "file", b"new")
+    assert (tmp_path / "file").read_bytes() == b"new"
