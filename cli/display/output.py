@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from enum import StrEnum
 from io import TextIOWrapper
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final, TextIO, TypeVar
 
 if TYPE_CHECKING:
     from rich.console import Console, RenderableType
@@ -32,6 +32,13 @@ def write_in_any_locale() -> None:
     codecs.register_error("look-alike", _look_alike)
     if isinstance(sys.stdout, TextIOWrapper):
         sys.stdout.reconfigure(errors="look-alike")
+
+
+def output_for_data() -> TextIO:
+    """Returns standard output, set to UTF-8 unless it is a terminal. A file must lose no letter, in any locale."""
+    if isinstance(sys.stdout, TextIOWrapper) and not sys.stdout.isatty():
+        sys.stdout.reconfigure(encoding="utf-8", errors=sys.stdout.errors)
+    return sys.stdout
 
 
 def _look_alike(error: UnicodeError) -> tuple[str | bytes, int]:

@@ -13,12 +13,15 @@ import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from enum import StrEnum
+from io import StringIO
 from pathlib import Path
 from types import UnionType
 from typing import IO, Any, Final, Literal, Union, get_args, get_origin
 
 from cli.display.errors import WrongUsageError, tell
+from cli.display.output import output_for_data
 from cli.display.tables import TIME_FIELDS, Json
+from raftbook.basics.durable_files import replacing
 
 _FIRST_ORDER_COLUMNS: Final = (
     *("order_id", "client_order_id", "account", "symbol", "side", "order_type", "time_in_force", "price"),
@@ -104,7 +107,7 @@ def row_writer(columns: Sequence[str], file: IO[str] | None = None) -> Callable[
     """Writes the names of the columns to the file or standard output, and returns what writes a row."""
     import csv
 
-    writer = csv.writer(file or sys.stdout, lineterminator="\n")
+    writer = csv.writer(file or output_for_data(), lineterminator="\n")
     writer.writerow(columns)
     return lambda row: writer.writerow([_cell(column, row.get(column)) for column in columns])
 
@@ -150,9 +153,15 @@ def print_book(book: Json) -> None:
 
 
 def print_rows(columns: Sequence[str], rows: Iterable[Json]) -> None:
-    write = row_writer(columns)
+    text = StringIO()
+    write = row_writer(columns, text)
     for row in rows:
         write(row)
+    # Excel reads a file in the code page of Windows, unless it begins with a byte order mark.
+    if not text.getvalue().isascii() and not sys.stdout.isatty() and sys.stdout.encoding.startswith("cp"):
+        output_for_data().write("\ufeff")
+    text.seek(0)
+    output_for_data().writelines(text)
 
 
 def _cell(column: str, value: object) -> str:
@@ -254,18 +263,12 @@ def _replaced_at_the_end(path: Path, may_replace: Callable[[], bool]) -> Iterato
         yield path
         return
     old = path.resolve()
-    new = old.with_name(f"{old.name}.new")
-    try:
-        if old.exists():
-            new.touch(old.stat().st_mode)
+    with replacing(old) as new:
         yield new
         if not may_replace() and old.exists() and old.stat().st_size and not filecmp.cmp(old, new, shallow=False):
             raise WrongUsageError(
                 f"there is nothing to export, so {path} was kept as it is; correct the account, or delete the file"
             )
-        new.replace(old)
-    finally:
-        new.unlink(missing_ok=True)
 
 
 @contextmanager
@@ -276,7 +279,7 @@ def exporter_for(
     if path == STANDARD_OUTPUT:
         if file_format is Format.PARQUET:
             raise WrongUsageError("parquet needs a file: raftbook history export fills.parquet --format parquet")
-        yield _lines(sys.stdout, file_format, what)
+        yield _lines(output_for_data(), file_format, what)
         return
     try:
         with _replaced_at_the_end(path, may_replace) as written:

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import io
+import sys
+
 import pytest
 from typer.testing import CliRunner
 
 from cli.display.output import print_json
+from cli.display.spreadsheet import STANDARD_OUTPUT, Format, exporter_for, print_rows
 from cli.main import app
 from tests.cli.served_node import served_node
 
@@ -28,3 +32,21 @@ def test_an_argument_that_the_locale_cannot_read_is_wrong_usage():
     with served_node() as url:
         result = CliRunner().invoke(app, ["orders", "--account", "\udcfc", "--url", url])
     assert (result.exit_code, "this locale cannot read" in result.stderr) == (2, True)
+
+
+@pytest.mark.parametrize(
+    ("charset", "name", "mark"),
+    [("cp1252", "Łukasz 王", "\ufeff"), ("cp1252", "Ann", ""), ("ascii", "José", ""), ("utf-8", "José", "")],
+)
+def test_a_redirected_list_keeps_all_letters_and_is_marked_only_where_excel_needs_it(monkeypatch, charset, name, mark):
+    monkeypatch.setattr(sys, "stdout", io.TextIOWrapper(io.BytesIO(), charset, write_through=True))
+    print_rows(["name"], [{"name": name}])
+    assert sys.stdout.buffer.getvalue().decode() == f"{mark}name\n{name}\n"
+
+
+@pytest.mark.parametrize("file_format", [Format.CSV, Format.JSONL])
+def test_an_export_to_standard_output_keeps_all_letters(monkeypatch, file_format):
+    monkeypatch.setattr(sys, "stdout", io.TextIOWrapper(io.BytesIO(), "cp1252", write_through=True))
+    with exporter_for(STANDARD_OUTPUT, file_format, "ledger") as write:
+        write({"explanation": "Łukasz 王"})
+    assert "Łukasz 王" in sys.stdout.buffer.getvalue().decode()
