@@ -16,6 +16,7 @@ from cli.common import completion, options
 from cli.display.errors import WrongUsageError, start_command, tell
 from cli.display.output import error_console, print_result
 from cli.display.tables import facts, utc_time
+from raftbook.basics.durable_files import write_whole
 from raftbook.errors import DataFolderError, StorageError
 
 if TYPE_CHECKING:
@@ -214,7 +215,8 @@ def _restore_for_practice(source: Backup, config: Config, config_file: Path) -> 
     parse_config(dumps(config), file="the configuration for practice", environ={})  # Checks the id of the node.
     restored = restore_for_practice(source, config, config.nodes[0].id)
     try:
-        config_file.write_text(dumps(replace(config, cluster=replace(config.cluster, id=restored.cluster_id))), "utf-8")
+        text = dumps(replace(config, cluster=replace(config.cluster, id=restored.cluster_id)))
+        write_whole(config_file, text.encode())
     except OSError as error:
         raise StorageError(f"cannot write {config_file}: {error.strerror}; give another --data-dir") from error
     return restored

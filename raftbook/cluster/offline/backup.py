@@ -28,10 +28,11 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from raftbook.basics.durable_files import sync_bytes, sync_names
 from raftbook.basics.file_names import CONFLICT_NAME, EVIDENCE_NAME, HISTORY_PATH, NODES_NAME
 from raftbook.cluster.offline.node_folder import MANIFEST_NAME, UNFINISHED_NAME
 from raftbook.cluster.offline.stored_node import StoredNode
-from raftbook.cluster.replication.storage.disk import NO_ROOM, ReadableDisk, sync_bytes, sync_names
+from raftbook.cluster.replication.storage.disk import NO_ROOM, ReadableDisk
 from raftbook.errors import (
     DamagedLogError,
     DataFolderError,
