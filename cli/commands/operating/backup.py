@@ -87,7 +87,12 @@ def backup(
             f"warning: could not ask the cluster how far its log is ({progress.doubt}), so the backup may lack "
             f"accepted orders after entry {checked.log_index:,}; make another one while a majority of the nodes runs"
         )
-    if checked.history is None or checked.history.gaps:
+    if checked.history is not None and checked.history.is_damaged:
+        tell(
+            f"warning: the backup's history is {_history_text(checked)}; keep your older backups, check the disk of "
+            f"{node_id}, and back up another node if there is one"
+        )
+    elif checked.history is None or checked.history.gaps:
         tell(f"the backup's history is incomplete, as that of {node_id} is; back up another node, or try again later")
 
 
@@ -123,6 +128,8 @@ def restore(
     The cluster gets a new id, so old machines stay out and clients notice. A folder that has files is never
     overwritten. --same-cluster is refused while a node of the old cluster answers.
     """
+    import msgspec
+
     from raftbook.basics.garbage_collector import tune_garbage_collector
     from raftbook.cluster.config.cluster_file import load_config
     from raftbook.cluster.maintenance.ownership import keeping_owner
@@ -160,6 +167,7 @@ def restore(
         "backup_id": source.manifest.backup_id,
         "log_index": checked.log_index,
         "digest": checked.digest,
+        "history": msgspec.to_builtins(checked.history),
         **restored._asdict(),
         "url": loaded.url(node_id),
         "next": start_command(config, node_id, data_dir),
@@ -226,6 +234,12 @@ def _history_text(checked: Checked) -> str:
     history = checked.history
     if history is None:
         return "none: the node has no history"
+    missing = f"entries {' and '.join(f'{first} to {last}' for first, last in history.gaps)} are missing"
+    if history.is_damaged:
+        losses = [missing] if history.gaps else []
+        if history.has_lost_totals:
+            losses.append("the totals of removed entries are lost")
+        return f"damaged: {', and '.join(losses) or 'a node can rebuild all of it'}"
     if history.gaps:
-        return f"entries {' and '.join(f'{first} to {last}' for first, last in history.gaps)} are missing"
+        return missing
     return "complete" if history.complete_from <= 1 else f"complete from entry {history.complete_from}"

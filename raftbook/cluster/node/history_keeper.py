@@ -330,7 +330,8 @@ class HistoryKeeper:
             self._is_first_process = False
             self._last_cause = self._cause or f"the process {how_it_ended(self._exit_code)}"
             self._jobs.failed(Job.HISTORY_PROCESS, self._last_cause)
-            for job in (Job.HISTORY_INDEX, Job.HISTORY_COPY):  # The next process reports them anew.
+            # The next process reports these anew.
+            for job in (Job.HISTORY_INDEX, Job.HISTORY_COPY, Job.HISTORY_REPAIR, Job.HISTORY_RESTORING):
                 self._jobs.succeeded(job)
             _log.error("the process of the history has ended, and is started again", error=failure or self._last_cause)
             await asyncio.sleep(_RESTART_S)

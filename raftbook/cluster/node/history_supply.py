@@ -3,7 +3,7 @@
 The history has a gap after the node installed a snapshot, and lacks everything if its file was lost. The node asks one
 peer after another, a page at a time. If none has the next part, it replays its own log, which costs more. If the log
 lacks the part too, the gap stays, filled only with the recent trades that the state holds. The history keeps asking for
-its gaps.
+its gaps. If all sources have removed the oldest part, a peer gives its remains: the totals and the daily candles.
 """
 
 from __future__ import annotations
@@ -16,22 +16,24 @@ from dataclasses import dataclass, field
 from math import inf
 from typing import Final
 
-import msgspec
 from structlog import get_logger
 
 from raftbook.cluster.node.history_keeper import HistoryKeeper
 from raftbook.cluster.node.log_replay import LogReplay
 from raftbook.cluster.replication.network.messages import (
     HISTORY_VERSION,
+    REMAINS_VERSION,
     Hello,
     HistoryPage,
     HistoryRequest,
     PeerTransport,
+    RemainsPiece,
+    RemainsRequest,
 )
 from raftbook.errors import NotReadyError
+from raftbook.records.history.blocks import compress
 from raftbook.records.history.items import place_of, trade_id_of
 from raftbook.records.history.questions import FindItems, Items
-from raftbook.records.history.store import compress
 from raftbook.records.history.worker.messages import Missing
 from raftbook.state_machine import StateMachine
 
@@ -40,6 +42,10 @@ _log = get_logger()
 ANSWER_TIMEOUT_S: Final = 10.0
 PATIENCE_S: Final = 10.0
 """The time that a node keeps asking its peers for a missing part before it goes on without them."""
+_SEND_AGAIN_S: Final = 0.05
+_PIECE_BYTES: Final = 256 << 10
+_MOST_REMAINS_BYTES: Final = 256 << 20
+"""Further pieces are dropped, so the history refuses these remains."""
 
 
 @dataclass(eq=False)
@@ -54,8 +60,11 @@ class HistorySupply:
     _clock: Callable[[], float]
     _replay: LogReplay
     _awaits_replay: bool = False
-    _able: set[str] = field(default_factory=set)
-    """Peers whose release has a history."""
+    _able: dict[str, int] = field(default_factory=dict)
+    """Peers whose release has a history, with their protocol version."""
+    _pieces: bytearray = field(default_factory=bytearray)
+    _remains: dict[int, bytes] = field(default_factory=dict)
+    """The remains that peers have offered for the missing part, by the first log index after them."""
     _missing: Missing | None = None
     _logged_up_to: int = 0
     _since: float = 0.0
@@ -70,9 +79,9 @@ class HistorySupply:
 
     def connected(self, peer: str, hello: Hello) -> None:
         if hello.protocol_version >= HISTORY_VERSION:
-            self._able.add(peer)
+            self._able[peer] = hello.protocol_version
         else:
-            self._able.discard(peer)
+            self._able.pop(peer, None)
 
     # Filling this node's gaps.
 
@@ -97,13 +106,20 @@ class HistorySupply:
             self._unable[peer], self._silent_at[peer] = None, self._clock()
         self._ask()
 
+    def got_piece(self, peer: str, piece: RemainsPiece) -> None:
+        if self._asked is not None and self._asked[0] == peer and len(self._pieces) < _MOST_REMAINS_BYTES:
+            self._pieces[piece.position :] = piece.data
+
     def answered(self, peer: str, page: HistoryPage) -> None:
         missing = self._missing
         self._silent_at.pop(peer, None)
         if missing is None or self._asked is None or self._asked[0] != peer:
             return
+        remains, self._pieces = bytes(self._pieces), bytearray()
         if (page.after, page.offset) != (missing.after, missing.offset) or page.through > missing.up_to:
             return  # It answers an earlier request.
+        if remains:
+            self._remains[page.complete_from] = remains
         if page.complete_from > missing.after + 1:
             self._unable[peer] = page.complete_from
         elif page.through > missing.after or page.item_count:
@@ -122,10 +138,14 @@ class HistorySupply:
         for peer in sorted(connected, key=lambda peer: self._silent_at.get(peer, -inf)):
             if peer in self._able and peer not in self._unable:
                 self._asked = peer, self._clock()
-                self._transport.send(peer, HistoryRequest(missing.after, missing.up_to, missing.offset))
+                self._pieces.clear()
+                kind = (
+                    RemainsRequest if missing.wants_remains and self._able[peer] >= REMAINS_VERSION else HistoryRequest
+                )
+                self._transport.send(peer, kind(missing.after, missing.up_to, missing.offset))
                 return
         lacking = {peer: begin for peer, begin in self._unable.items() if begin is not None}
-        without_history = {*connected} - self._able
+        without_history = {*connected} - self._able.keys()
         may_help = {*self._peers()} - lacking.keys() - without_history
         if missing.is_urgent and may_help and self._clock() - self._since < PATIENCE_S:
             self._unable.clear()  # They are asked again at the next review.
@@ -134,14 +154,14 @@ class HistorySupply:
             return
         begins = (missing.up_to + 1, self._replay.complete_from, *lacking.values())
         complete_from = min((begin for begin in begins if begin > missing.after + 1), default=missing.up_to + 1)
-        trades = []
+        trades, remains = [], self._remains.get(complete_from, b"")
         if missing.is_urgent:
             _log.warning("no other node has all that the history misses", after=missing.after, up_to=complete_from - 1)
             trades = self._latest_trades(complete_from - 1)
-        self._supply(missing, Items(complete_from, complete_from - 1, len(trades), compress(trades)))
+        self._supply(missing, Items(complete_from, complete_from - 1, len(trades), compress(trades), remains))
 
     def _ask_own_log(self, missing: Missing) -> bool:
-        self._awaits_replay = self._replay.may_have(missing)
+        self._awaits_replay = missing.after < missing.up_to and self._replay.may_have(missing)
         if self._awaits_replay:
             self._replay.ask(missing, self._replayed)
         return self._awaits_replay
@@ -170,6 +190,7 @@ class HistorySupply:
 
     def _supply(self, missing: Missing, items: Items) -> None:
         self._missing = self._asked = None
+        self._remains.clear()
         self._keeper.supply(missing, items)
 
     # Answering the peers' requests.
@@ -185,7 +206,13 @@ class HistorySupply:
             task.add_done_callback(lambda _: self._answering.pop(peer))
 
     async def _answer(self, peer: str, request: HistoryRequest) -> None:
-        question = FindItems(*msgspec.structs.astuple(request))
-        with contextlib.suppress(NotReadyError):  # The peer asks another node.
+        question = FindItems(request.after, request.up_to, request.offset, isinstance(request, RemainsRequest))
+        with contextlib.suppress(NotReadyError, TimeoutError):  # The peer asks another node.
             items = await self._keeper.ask(question, Items, timeout_s=ANSWER_TIMEOUT_S)
-            self._transport.send(peer, HistoryPage(request.after, request.offset, *msgspec.structs.astuple(items)))
+            async with asyncio.timeout(ANSWER_TIMEOUT_S):
+                for position in range(0, len(items.remains), _PIECE_BYTES):
+                    piece = RemainsPiece(position, items.remains[position : position + _PIECE_BYTES])
+                    while not self._transport.send(peer, piece):  # noqa: ASYNC110 (no event tells that it has room)
+                        await asyncio.sleep(_SEND_AGAIN_S)
+            page = items.complete_from, items.through, items.item_count, items.items
+            self._transport.send(peer, HistoryPage(request.after, request.offset, *page))

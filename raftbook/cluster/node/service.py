@@ -55,6 +55,8 @@ from raftbook.cluster.replication.network.messages import (
     LogReminder,
     Message,
     PeerNetwork,
+    RemainsPiece,
+    RemainsRequest,
     SigningReply,
     SigningRequest,
 )
@@ -172,6 +174,8 @@ class NodeService:
         )
         self._message_handlers: Mapping[type, Callable[..., None]] = {
             HistoryRequest: self._history_supply.requested,
+            RemainsRequest: self._history_supply.requested,
+            RemainsPiece: self._history_supply.got_piece,
             HistoryPage: self._history_supply.answered,
             SigningRequest: self.peer_signatures.requested,
             SigningReply: self.peer_signatures.answered,

@@ -21,12 +21,14 @@ import secrets
 import shutil
 import sqlite3
 import time
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from raftbook.basics.durable_files import sync_bytes, sync_names
 from raftbook.basics.file_names import CONFLICT_NAME, EVIDENCE_NAME, HISTORY_PATH, NODES_NAME
@@ -41,8 +43,9 @@ from raftbook.errors import (
     StorageError,
     StorageFullError,
 )
-from raftbook.records.history.extent import Extent
-from raftbook.records.history.store import read_digest, read_extent
+from raftbook.records.history.checksums import DamagedFileError, Database, read_seal, refusing_damage
+from raftbook.records.history.salvage import Salvage
+from raftbook.records.history.store import open_to_read, read_extent
 
 _VERSION: Final = 1
 _ATTEMPTS: Final = 10
@@ -51,6 +54,8 @@ _CATCH_UP_S: Final = 0.3
 """The pause for a node that is behind. A node writes down its commit index four times a second."""
 _PIECE_BYTES: Final = 1 << 20
 _PIECE_PAGES: Final = 1_024
+_WITHOUT_WAL: Final = b"\1\1", 18
+"""These bytes at this offset of SQLite's header turn off the write-ahead file. The pragma fails on a damaged schema."""
 _OTHER_NODE: Final = "back up another node"
 
 
@@ -60,11 +65,16 @@ class CheckedHistory(msgspec.Struct, frozen=True):
     `gaps` has the first and the last log index of each missing part. If the history ends before the newest snapshot,
     the entries in between are a gap too, since a node starts from that snapshot. From `complete_from` on, nothing is
     missing; it is 0 if nothing is missing at all.
+
+    If the file `is_damaged`, the gaps include what cannot be read. A node repairs the rest. `has_lost_totals` says that
+    the damage has hit the totals or daily candles of removed entries.
     """
 
     complete_from: int
     last_index: int
     gaps: tuple[tuple[int, int], ...]
+    is_damaged: bool = False
+    has_lost_totals: bool = False
 
 
 class Checked(msgspec.Struct, frozen=True):
@@ -99,11 +109,6 @@ class Manifest(msgspec.Struct, frozen=True):
     created_at: int
     checked: Checked
     files: dict[str, Checksum]
-
-
-class _HistoryState(NamedTuple):
-    extent: Extent
-    digest: bytes
 
 
 def create_backup(
@@ -150,7 +155,10 @@ def verify_backup(backup: Path) -> Manifest:
             if found.get(name) != manifest.files.get(name):
                 fault = "is missing" if name not in found else "has changed" if name in manifest.files else "was added"
                 raise DamagedLogError(f"{backup / name} {fault} since the backup was made; use another backup")
-        if _check(backup, backup) != manifest.checked:
+        checked = _check(backup, backup)
+        if checked.history is not None and checked.history.is_damaged:  # An earlier release may not have noticed.
+            manifest = replace(manifest, checked=replace(manifest.checked, history=checked.history))
+        if checked != manifest.checked:
             raise DamagedLogError(f"the files in {backup} do not hold what {MANIFEST_NAME} says; use another backup")
     return manifest
 
@@ -235,17 +243,26 @@ def _one_moment(
     path, commit_index = folder / HISTORY_PATH, None
     for attempts_left in reversed(range(_ATTEMPTS)):
         with ExitStack() as opened:
-            history, state = opened.enter_context(_history_at(path, path))
+            history = opened.enter_context(_history_at(path, path))
+            end = None if history is None else _end_of(history)
             node = opened.enter_context(StoredNode.open(folder))
             _refuse_damaged(node, folder)
             if commit_index is None:
                 commit_index = ask_cluster(node)
             is_behind = node.known_committed_index < commit_index
-            fits = state is None or _snapshot_index(node) <= state.extent.index <= node.end_index
+            fits = end is None or _snapshot_index(node) <= end <= node.end_index
             if (fits and not is_behind) or not attempts_left:
                 yield node, history, commit_index
                 return
         time.sleep(_CATCH_UP_S if is_behind else _PAUSE_S)
+
+
+def _end_of(history: Database) -> int | None:
+    """The last log index, or None if it is damaged. This first read fixes the moment of the transaction."""
+    with suppress(DamagedFileError), refusing_damage():
+        read_seal(history)
+        return read_extent(history).index
+    return None
 
 
 def _copy_history(history: sqlite3.Connection, source: Path, path: Path) -> None:
@@ -253,15 +270,17 @@ def _copy_history(history: sqlite3.Connection, source: Path, path: Path) -> None
     path.parent.mkdir(mode=0o700)
     path.touch(mode=0o600)
     try:
-        with closing(sqlite3.connect(path, isolation_level=None)) as copy:
+        with refusing_damage(), closing(sqlite3.connect(path, isolation_level=None)) as copy:
             copy.executescript("PRAGMA locking_mode=EXCLUSIVE; PRAGMA journal_mode=OFF; PRAGMA synchronous=OFF")
             history.backup(copy, pages=_PIECE_PAGES, progress=lambda *_: None)  # Ctrl-C works between two pieces.
-            copy.execute("PRAGMA journal_mode=DELETE")
+    except DamagedFileError:  # SQLite cannot use the file at all.
+        shutil.copyfile(source, path)
     except sqlite3.OperationalError as error:
         if error.sqlite_errorcode == sqlite3.SQLITE_FULL:
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC)) from error
         raise StorageError(f"cannot copy {source} to {path}: {error}; check both disks and their room") from error
     with path.open("rb+") as file:
+        os.pwrite(file.fileno(), *_WITHOUT_WAL)
         sync_bytes(file.fileno())
     sync_names(path.parent)
 
@@ -298,11 +317,11 @@ def _explained(backup: Path) -> Iterator[None]:
 
 def _check(copy: Path, source: Path) -> Checked:
     """Reads all of `copy`, and replays it from its newest snapshot. Errors name `source`, where the files came from."""
-    with _history_at(copy / HISTORY_PATH, source / HISTORY_PATH) as (connection, history):
-        if connection is not None:
-            (verdict,) = connection.execute("PRAGMA integrity_check(1)").fetchone()
-            if verdict != "ok":
-                raise sqlite3.DatabaseError(" ".join(verdict.split()))
+    with _history_at(copy / HISTORY_PATH, source / HISTORY_PATH) as connection:
+        history, is_damaged = None if connection is None else Salvage(connection), False
+        if history is not None:
+            deque(history.pieces(), maxlen=0)
+            is_damaged = not history.is_sound()
     with StoredNode.open(copy) as node:
         node.verify_snapshots()
         _refuse_damaged(node, source)
@@ -326,26 +345,26 @@ def _check(copy: Path, source: Path) -> Checked:
                 )
             extent = history.extent.skipped(max(history.extent.index, snapshot_index))
             gaps = tuple((gap.after + 1, gap.up_to) for gap in extent.gaps)
-            checked = CheckedHistory(extent.complete_from, history.extent.index, gaps)
+            checked = CheckedHistory(
+                extent.complete_from, history.extent.index, gaps, is_damaged, history.has_lost_totals
+            )
         digest = replay.finish().chain_digest.hex()
         cluster_id = state.cluster_id if node.binding is None else node.binding.cluster_id
         return Checked(*node.identity, state.index, digest, snapshot_index, checked, cluster_id)
 
 
 @contextmanager
-def _history_at(path: Path, source: Path) -> Iterator[tuple[sqlite3.Connection | None, _HistoryState | None]]:
-    """Yields a read transaction and the state of the history. Both are None without a file. Errors name `source`."""
+def _history_at(path: Path, source: Path) -> Iterator[Database | None]:
+    """Yields a read transaction, or None without a file. Errors name `source`."""
     if not path.exists():
-        yield None, None
+        yield None
         return
     try:
-        with closing(sqlite3.connect(f"{path.resolve().as_uri()}?mode=ro", uri=True, isolation_level=None)) as history:
+        with closing(open_to_read(path.resolve())) as history:
             history.execute("BEGIN")
-            yield history, _HistoryState(read_extent(history), read_digest(history))
+            yield history
     except sqlite3.OperationalError as error:
         raise StorageError(f"cannot read {source}: {error}; check your permissions, and try again") from error
-    except (sqlite3.DatabaseError, msgspec.DecodeError) as error:
-        raise DamagedLogError(f"{source} is damaged ({error}); {_OTHER_NODE}") from error
 
 
 def _snapshot_index(node: StoredNode) -> int:

@@ -18,11 +18,11 @@ import msgspec
 from raftbook.basics.child_processes import yield_to_parent
 from raftbook.basics.garbage_collector import tune_garbage_collector
 from raftbook.cluster.offline.stored_node import StoredNode
+from raftbook.records.history.blocks import compress
 from raftbook.records.history.items import CHANGES_LEVEL, log_index_of
 from raftbook.records.history.questions import Items
 from raftbook.records.history.search.copies import PAGE_ITEMS
 from raftbook.records.history.selection import items_of
-from raftbook.records.history.store import compress
 from raftbook.records.history.worker.messages import Frames, Missing, frame
 from raftbook.security.logs import cause_of
 from raftbook.state_machine import StateMachine

@@ -8,13 +8,16 @@ have come to the same index give the same answers.
     items.py         what is kept of an entry
     selection.py     finds these items among events
     extent.py        which log indexes a history covers
+    candle_rows.py   candles in the database
+    checksums.py     checks the rows of the database
     postings.py      in which blocks each account, symbol and order occurs
     sections.py      the index: a tree of these notes
     folding.py       turns the sums of the index into sums by asset
-    candle_rows.py   candles in the database
     remains.py       what outlives the limits: daily candles, and totals
     conversion.py    the files of earlier releases
+    blocks.py        packs, finds and checks the blocks of items
     store.py         the database
+    salvage.py       reads what is sound in a damaged file
     ledger.py        the changes of an account's balances, and the balance after each
     questions.py     what can be asked, and the answers
     search/          finds the answers

@@ -63,6 +63,14 @@ class Extent(Struct, frozen=True, array_like=True):
             return Extent(index, self.removed_up_to, (*self.gaps[:-1], Span(self.gaps[-1].after, index)))
         return Extent(index, self.removed_up_to, (*self.gaps, Span(self.index, index)))
 
+    def with_gap(self, lost: Span) -> Extent:
+        """Returns the extent with one more gap. Gaps that touch become one."""
+        gaps: list[Span] = []
+        for gap in sorted((*self.gaps, *without([lost], Span(-1, self.removed_up_to)))):
+            before = gaps.pop() if gaps and gaps[-1].up_to >= gap.after else gap
+            gaps.append(Span(before.after, max(before.up_to, gap.up_to)))
+        return Extent(self.index, self.removed_up_to, tuple(gaps))
+
     def removed(self, index: int) -> Extent:
         """Returns the extent without the entries up to `index`."""
         return Extent(self.index, max(self.removed_up_to, index), without(self.gaps, Span(0, index)))

@@ -21,6 +21,7 @@ from typing import Final
 import msgspec
 
 from raftbook.records.history import sections
+from raftbook.records.history.checksums import SECTION_ROWS, DamagedFileError
 from raftbook.records.history.items import decode_transfer
 from raftbook.records.history.money.sums import COLLECTED, Sums
 from raftbook.records.history.money.terms import TermGroups, TermsCache, decode_terms, grouped
@@ -40,7 +41,9 @@ _UNFOLDED: Final = f"""{sections.SECTIONS} WHERE NOT EXISTS (
 
 
 def is_folded(connection: Connection, section: Section) -> bool:
-    return connection.execute(f"{_UNFOLDED} AND id = ?", (section.id,)).fetchone() is None
+    return sections.row_in(connection, section, SUMS + _FOLDED) == b'{"blocks":[%d]}' % (
+        section.last - section.first + 1
+    )
 
 
 def terms_in(connection: Connection, section: Section, terms: TermsCache) -> TermGroups:
@@ -72,6 +75,9 @@ def fold_next(connection: Connection, terms: TermsCache, read_block: Callable[[i
     if found is None:
         return False
     section, sums = Section(*found), Sums()
+    key = connection.execute("SELECT parent, first, id FROM sections WHERE id = ?", (section.id,)).fetchone()
+    if key is None or SECTION_ROWS.one(connection, *key) != found or is_folded(connection, section):
+        raise DamagedFileError("a section does not match its index")
     for part in sections.children_of(connection, section.id) if section.level else [section]:
         sections.add_all_sums(connection, sums, part)
     if not section.level:

@@ -22,6 +22,7 @@ from typing import Final, NamedTuple
 
 from msgspec import Struct
 
+from raftbook.records.history.blocks import read_block, read_fresh
 from raftbook.records.history.conversion import large_blocks_with
 from raftbook.records.history.folding import fees_wanted, is_folded, terms_in
 from raftbook.records.history.items import Place, decode_movement, decode_payout, decode_transfer, place_of
@@ -47,7 +48,7 @@ from raftbook.records.history.sections import (
     split_by_sections,
     sums_in,
 )
-from raftbook.records.history.store import Reader, read_block, read_fresh
+from raftbook.records.history.store import Reader
 from raftbook.vocabulary.codes import MONEY_MOVED, POSITION_SETTLED, TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, kind_of, of_kind
 from raftbook.vocabulary.events import MovementEvent

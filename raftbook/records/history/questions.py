@@ -148,11 +148,16 @@ class FindLastTrades(Struct, frozen=True, array_like=True, tag="last_trades"):
 
 
 class FindItems(Struct, frozen=True, array_like=True, tag="items"):
-    """The next items after log index `after` and up to `up_to`, without the first `offset`, for another node."""
+    """The next items after log index `after` and up to `up_to`, without the first `offset`, for another node.
+
+    With `wants_remains`, the remains (remains.py) stand in for items that were removed. An empty range then asks for
+    the remains up to its log index.
+    """
 
     after: int
     up_to: int
     offset: int = 0
+    wants_remains: bool = False
 
 
 class FindStretch(Struct, frozen=True, array_like=True, tag="stretch"):
@@ -311,6 +316,8 @@ class Items(Struct, frozen=True, array_like=True):
     through: int
     item_count: int
     items: bytes
+    remains: bytes = b""
+    """The compressed Remains up to `through`, if they were wanted."""
 
 
 class Checksum(Struct, frozen=True, array_like=True):

@@ -11,15 +11,16 @@ is not at a whole second, since two different logs can have the same step of a s
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from sqlite3 import Connection
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
 from raftbook.market_data.candles import Candle, joined, of_length
 from raftbook.market_data.minutes import minutes_of
 from raftbook.records.history.candle_rows import CANDLE_COLUMNS, CANDLE_MARKS, candle_from, candle_row
+from raftbook.records.history.checksums import REMOVED, REMOVED_DAYS, REMOVED_SUMS, Row
 from raftbook.records.history.extent import Extent
 from raftbook.records.history.folding import add_transfers
 from raftbook.records.history.items import log_index_of, place_of
@@ -37,27 +38,45 @@ CREATE TABLE IF NOT EXISTS removed_days (
     symbol TEXT, last_index, {CANDLE_COLUMNS}, PRIMARY KEY (symbol, start)
 ) WITHOUT ROWID;
 """
-REMOVED_DAYS_BETWEEN: Final = (
-    f"SELECT {CANDLE_COLUMNS} FROM removed_days WHERE symbol = ? AND start >= ? AND start < ? "  # noqa: S608
-    "AND last_index <= ? ORDER BY start"
-)
 _SET_DAY: Final = f"INSERT OR REPLACE INTO removed_days VALUES (?, ?, {CANDLE_MARKS})"  # noqa: S608
-_SUM: Final = "SELECT sums FROM removed_sums WHERE name = ? AND key = ?"
 _SET_SUM: Final = "INSERT OR REPLACE INTO removed_sums VALUES (?, ?, ?)"
+
+
+class Remains(NamedTuple):
+    """The rows of the three tables, in a history that has removed the entries up to `up_to`. Peers send them too."""
+
+    up_to: int
+    removed: list[Row]
+    sums: list[Row]
+    days: list[Row]
+
+
+def read_remains(connection: Connection, up_to: int) -> Remains:
+    return Remains(up_to, *([*table.all(connection)] for table in (REMOVED, REMOVED_SUMS, REMOVED_DAYS)))
+
+
+def removed_days(
+    connection: Connection, symbol: str, times: tuple[int, int], up_to: int, order: str = "ASC"
+) -> Iterator[Candle]:
+    """Yields the days that begin between the two times, and have no trade after the log index `up_to`."""
+    condition = f"WHERE symbol = ? AND start >= ? AND start < ? ORDER BY start {order}"
+    return (candle_from(row[2:]) for row in REMOVED_DAYS.rows(connection, condition, symbol, *times) if row[1] <= up_to)
 
 
 def are_whole(connection: Connection, extent: Extent) -> bool:
     """Whether the remains have counted all that was removed."""
-    sql = "SELECT 1 FROM removed WHERE last_index = ? AND is_whole AND cut_at IS NULL"
-    return not extent.removed_up_to or connection.execute(sql, (extent.removed_up_to,)).fetchone() is not None
+    return not extent.removed_up_to or any(
+        index == extent.removed_up_to and is_whole and cut_at is None
+        for index, _, _, is_whole, cut_at in REMOVED.all(connection)
+    )
 
 
 def removed_sums(connection: Connection, extent: Extent, name: str) -> Sums:
     """The row COLLECTED or CAME_IN."""
     sums = Sums()
     if extent.removed_up_to:
-        rows = connection.execute("SELECT key, sums FROM removed_sums WHERE name = ?", (name,))
-        sums.rows[name] = {key: msgspec.json.decode(values) for key, values in rows}
+        rows = REMOVED_SUMS.rows(connection, "WHERE name = ? ORDER BY key", name)
+        sums.rows[name] = {key: msgspec.json.decode(values) for _, key, values in rows}
     return sums
 
 
@@ -65,10 +84,13 @@ def cut_remains(connection: Connection, index: int) -> None:
     connection.execute("UPDATE removed SET cut_at = ?1 WHERE ifnull(cut_at, last_index) > ?1", (index,))
 
 
+def _waiting(connection: Connection) -> list[Row]:
+    return [row for row in REMOVED.all(connection) if row[-1] is not None]
+
+
 def resumed(connection: Connection, items: Sequence[bytes], extent: Extent) -> Extent:
     """Decide on waiting remains, if the new `items` have come as far. Returns the extent that goes with the remains."""
-    sql = "SELECT last_index, last_item, witness, cut_at FROM removed WHERE cut_at IS NOT NULL"
-    for index, last_item, witness, cut_at in connection.execute(sql).fetchall():
+    for index, last_item, witness, _, cut_at in _waiting(connection):
         same_up_to = cut_at
         for at, item in ((log_index_of(witness) if witness else 0, witness), (index, last_item)):
             if same_up_to < at <= extent.index:
@@ -83,11 +105,17 @@ def resumed(connection: Connection, items: Sequence[bytes], extent: Extent) -> E
     return extent
 
 
-def copy_remains(source: Connection, copy: Connection, removed_up_to: int) -> None:
-    """The last removed day may have more trades, so the copy begins its candles with that day."""
-    copy.executemany("INSERT INTO removed VALUES (?, ?, ?, ?, ?)", source.execute("SELECT * FROM removed"))
-    copy.executemany(_SET_SUM, source.execute("SELECT * FROM removed_sums"))
-    copy.executemany(_SET_DAY, source.execute("SELECT * FROM removed_days"))
+def write_remains(copy: Connection, remains: Remains) -> None:
+    for table in (REMOVED, REMOVED_SUMS, REMOVED_DAYS):
+        copy.execute(f"DELETE FROM {table.name}")  # noqa: S608
+    copy.executemany("INSERT INTO removed VALUES (?, ?, ?, ?, ?)", remains.removed)
+    copy.executemany(_SET_SUM, remains.sums)
+    copy.executemany(_SET_DAY, remains.days)
+
+
+def begin_candles(copy: Connection, removed_up_to: int) -> None:
+    """The last removed day may have more trades, so a history without items begins its candles with that day."""
+    copy.execute("DELETE FROM candles")
     copy.execute(
         f"INSERT INTO candles SELECT symbol, ?, {CANDLE_COLUMNS} FROM removed_days "  # noqa: S608
         "WHERE start = (SELECT max(start) FROM removed_days) AND last_index <= ?",
@@ -121,11 +149,11 @@ class Removal:
 
     def write(self, connection: Connection, terms: TermsCache) -> None:
         after = self._extent.removed_up_to
-        if connection.execute("SELECT 1 FROM removed WHERE cut_at IS NOT NULL").fetchone():
+        if _waiting(connection):
             return
         for (symbol, start), day in self.days.items():
-            row = connection.execute(REMOVED_DAYS_BETWEEN, (symbol, start, start + 1, after)).fetchone()
-            whole = day if row is None else joined(candle_from(row), day)
+            before = next(removed_days(connection, symbol, (start, start + 1), after), None)
+            whole = day if before is None else joined(before, day)
             connection.execute(_SET_DAY, (symbol, self._last_indexes[symbol, start], *candle_row(whole)))
         is_whole = self.is_whole and are_whole(connection, self._extent)
         if not is_whole or not after:
@@ -146,6 +174,6 @@ class Removal:
         sums.fold(terms.of(sums.symbols(COLLECTED)))
         for name in names:
             for key, values in sums.rows[name].items():
-                row = connection.execute(_SUM, (name, key)).fetchone()
-                total = [*map(sum, zip(values, msgspec.json.decode(row[0]), strict=True))] if row else values
+                row = REMOVED_SUMS.one(connection, name, key)
+                total = [*map(sum, zip(values, msgspec.json.decode(row[-1]), strict=True))] if row else values
                 connection.execute(_SET_SUM, (name, key, msgspec.json.encode(total)))

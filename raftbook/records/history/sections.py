@@ -15,12 +15,13 @@ been removed since. The rows of the newest blocks are in memory until there are 
 from __future__ import annotations
 
 import heapq
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Generator, Iterable, Iterator, Sequence
 from itertools import groupby, islice
 from operator import attrgetter, itemgetter
 from sqlite3 import Connection
 from typing import Final, NamedTuple
 
+from raftbook.records.history.checksums import POSTINGS, SECTION_ROWS, Row
 from raftbook.records.history.money.sums import Sums, added_rows
 from raftbook.records.history.postings import (
     ORDER,
@@ -33,6 +34,7 @@ from raftbook.records.history.postings import (
     summary_of,
     young_row,
 )
+from raftbook.vocabulary.types import MAX_INTEGER
 
 BLOCKS_PER_SECTION: Final = PLACES
 CHILDREN: Final = 16
@@ -50,12 +52,10 @@ _UNFINISHED: Final = -1
 SECTION_TABLES: Final = """
 CREATE TABLE IF NOT EXISTS sections (id INTEGER PRIMARY KEY AUTOINCREMENT, level, first, last, place, parent);
 CREATE INDEX IF NOT EXISTS sections_by_parent ON sections (parent, first);
-CREATE INDEX IF NOT EXISTS sections_by_last ON sections (last, level);
 CREATE TABLE IF NOT EXISTS postings (section INTEGER, name TEXT, row, UNIQUE (section, name));
 """
 
 _ADD_ROW: Final = "INSERT INTO postings VALUES (?, ?, ?)"
-_ROW: Final = "SELECT row FROM postings WHERE section = ? AND name = ?"
 SECTIONS: Final = "SELECT id, level, first, last, place FROM sections"
 
 
@@ -94,7 +94,7 @@ class Section(NamedTuple):
 
 
 def children_of(connection: Connection, parent: int, within: HistoryBlocks | None = None) -> list[Section]:
-    rows = connection.execute(f"{SECTIONS} WHERE parent = ? ORDER BY first", (parent,))
+    rows = SECTION_ROWS.rows(connection, "WHERE parent = ? ORDER BY first, id", parent)
     if within is None:
         return [*map(Section._make, rows)]
     found = [one for one in map(Section._make, rows) if one.last >= within.first and one.first <= within.last]
@@ -120,11 +120,11 @@ def blocks_of_order(
     """The blocks with fills, changes or the end of an order, which was accepted in the block `accepted_in`."""
     keys = {order_key(order_id)}
     young, old = (Wanted((name,), keys, (ORDER,)) for name in (young_row(order_id), old_row(order_id)))
-    home = connection.execute(f"{SECTIONS} WHERE last >= ? AND level = 0 ORDER BY last", (accepted_in,)).fetchone()
+    home = next(leaves(connection, HistoryBlocks(accepted_in, MAX_INTEGER), lambda _: True), None)
     if home is None:
         early = blocks_in_memory(newest, young, within)
     else:
-        early = blocks_in_section(connection, Section(*home), young, within)
+        early = blocks_in_section(connection, home, young, within)
     late = blocks_with(connection, newest, old, within)
     # The young row covers the section that accepted the order. The old rows cover the sections after it.
     for part in (late, early) if within.newest_first else (early, late):
@@ -137,7 +137,7 @@ def blocks_in_memory(newest: Postings, wanted: Wanted, within: HistoryBlocks) ->
 
 
 def blocks_in_section(connection: Connection, section: Section, wanted: Wanted, within: HistoryBlocks) -> Iterator[int]:
-    places = wanted.places(row for name in wanted.names for (row,) in connection.execute(_ROW, (section.id, name)))
+    places = wanted.places(row_in(connection, section, name) for name in wanted.names)
     if places and section.level == 0:
         yield from _inside(section.first, places, within._replace(last=min(within.last, section.last)))
     elif places:
@@ -161,7 +161,7 @@ def leaves(
 
 def row_in(connection: Connection, section: Section, name: str) -> bytes:
     """Empty if the section has no such row."""
-    (row,) = connection.execute(_ROW, (section.id, name)).fetchone() or (b"",)
+    _, row = POSTINGS.one(connection, section.id, name) or (name, b"")
     return bytes(row)
 
 
@@ -175,8 +175,9 @@ def sums_in(connection: Connection, section: Section, accounts: Iterable[str], s
 
 
 def add_all_sums(connection: Connection, sums: Sums, section: Section) -> None:
-    sql = "SELECT name, row FROM postings WHERE section = ? AND name GLOB ?"
-    for name, row in connection.execute(sql, (section.id, f"{SUMS}*")):
+    for name, row in POSTINGS.rows(
+        connection, "WHERE section = ? AND name GLOB ? ORDER BY name", section.id, f"{SUMS}*"
+    ):
         sums.add_row(name.removeprefix(SUMS), row)
 
 
@@ -214,8 +215,7 @@ def replace_sums(connection: Connection, section: int | None, sums: Sums) -> Non
 
 def last_in_sections(connection: Connection) -> int:
     """The number of the last block that a section covers, or 0."""
-    (last,) = connection.execute("SELECT ifnull(max(last), 0) FROM sections").fetchone()
-    return int(last)
+    return max((root.last for root in children_of(connection, _ROOT)), default=0)
 
 
 def fill_parent(connection: Connection) -> bool:
@@ -243,9 +243,13 @@ def begin_parent(connection: Connection) -> bool:
 def _fill(connection: Connection, parent: Section) -> None:
     """Write the next rows of a parent. It gets no young rows, since searches read those directly from level 0."""
     children = children_of(connection, _ROOT, HistoryBlocks(parent.first, parent.last))
-    (done,) = connection.execute("SELECT max(name) FROM postings WHERE section = ?", (parent.id,)).fetchone()
-    sql = "SELECT name, row, ? FROM postings WHERE section = ? AND name > ? ORDER BY name"
-    cursors = [connection.execute(sql, (child.place, child.id, done or YOUNG + "~")) for child in children]
+    done, _ = next(POSTINGS.rows(connection, "WHERE section = ? ORDER BY name DESC", parent.id), (YOUNG + "~", b""))
+
+    def rest_of(child: Section) -> Generator[Row]:
+        for name, row in POSTINGS.rows(connection, "WHERE section = ? AND name > ? ORDER BY name", child.id, done):
+            yield name, row, child.place
+
+    cursors = [*map(rest_of, children)]
     rows = [
         (parent.id, name, _joined_row(name, found))
         for name, found in islice(groupby(heapq.merge(*cursors), itemgetter(0)), _NAMES_AT_ONCE)

@@ -4,8 +4,8 @@ Items are kept in small compressed blocks, so that a search unpacks little more 
 index notes what is in it (sections.py), and its trades are added to the candles. The newest items, which are too few
 for a block, stand in `fresh`.
 
-The file is derived from the log. It can be deleted, and is then fetched from other nodes. conversion.py says what
-happens to the files of earlier releases.
+Once the log is compacted, the file may be the only record of the past. So its reads are checked (checksums.py,
+blocks.py). conversion.py says what happens to the files of earlier releases.
 """
 
 from __future__ import annotations
@@ -13,21 +13,34 @@ from __future__ import annotations
 import sqlite3
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
-from contextlib import closing, contextmanager
+from contextlib import contextmanager
 from functools import partial, reduce
-from itertools import chain, pairwise, starmap, takewhile
+from itertools import chain, islice, pairwise, takewhile
 from pathlib import Path
 from typing import Final, NamedTuple
 from urllib.parse import quote
 
 import msgspec
-from isal import isal_zlib
 
 from raftbook.errors import SequenceGapError
 from raftbook.market_data.candles import KEPT, MINUTE_NS, Candle, joined, of_length, with_details, without_details
 from raftbook.market_data.minutes import Minutes, minutes_of
-from raftbook.records.history import conversion, remains, sections
+from raftbook.records.history import checksums, conversion, remains, sections
+from raftbook.records.history.blocks import (
+    FASTEST,
+    SMALLER,
+    block_at,
+    block_row,
+    check_columns,
+    items_in,
+    read_block,
+    read_fresh,
+    row_of_block,
+    rows_after,
+    rows_from,
+)
 from raftbook.records.history.candle_rows import CANDLE_COLUMNS, CANDLE_MARKS, candle_from, candle_row
+from raftbook.records.history.checksums import CANDLES, EXTENT, HEAD, MARKS, DamagedFileError, Database, Row
 from raftbook.records.history.conversion import FIRST_NEW_BLOCK, LAST_LARGE_BLOCK
 from raftbook.records.history.extent import Extent, Span
 from raftbook.records.history.folding import fold_next
@@ -35,9 +48,8 @@ from raftbook.records.history.items import ACCEPTED, Place, head_of, log_index_o
 from raftbook.records.history.money.sums import Sums
 from raftbook.records.history.money.terms import TermsCache
 from raftbook.records.history.postings import Postings, add_money
-from raftbook.records.history.selection import items_with
 from raftbook.vocabulary.codes import ORDER_FILLED, TRADE
-from raftbook.vocabulary.event_bytes import decode_trade, kind_of, of_kind, split_events
+from raftbook.vocabulary.event_bytes import decode_trade, kind_of, of_kind
 from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.types import MAX_INTEGER
 
@@ -45,9 +57,6 @@ ITEMS_PER_BLOCK: Final = 64
 BLOCKS_REMOVED_AT_ONCE: Final = 64
 BLOCKS_CONVERTED_AT_ONCE: Final = 4
 """These are large blocks. Questions wait for one such step."""
-_FASTEST: Final = 0
-_SMALLER: Final = 1
-"""Levels of isal. The second takes almost three times as long, and saves a fifth."""
 CHECKPOINT_BYTES: Final = 32 << 20
 """Each checkpoint syncs the disk, which the log needs as well."""
 MOST_WRITE_AHEAD_BYTES: Final = 256 << 20
@@ -77,29 +86,8 @@ CREATE TABLE IF NOT EXISTS candles (
     symbol TEXT, length INTEGER, {candle}, PRIMARY KEY (symbol, length, start)
 ) WITHOUT ROWID;
 """.replace("{candle}", CANDLE_COLUMNS)
-_ONE_CANDLE: Final = f"SELECT {CANDLE_COLUMNS} FROM candles WHERE symbol = ? AND length = ? AND start = ?"  # noqa: S608
-CANDLES_BETWEEN: Final = (
-    f"SELECT {CANDLE_COLUMNS} FROM candles WHERE symbol = ? AND length = ? AND start >= ? AND start < ? "  # noqa: S608
-    "ORDER BY start"
-)
+CANDLES_BETWEEN: Final = "WHERE symbol = ? AND length = ? AND start >= ? AND start < ? ORDER BY start"
 _SET_CANDLE: Final = f"INSERT OR REPLACE INTO candles VALUES (?, ?, {CANDLE_MARKS})"  # noqa: S608
-
-
-def compress(items: Sequence[bytes], level: int = _SMALLER) -> bytes:
-    """In the format of zlib, which all releases read."""
-    return isal_zlib.compress(b"".join(items), level)
-
-
-def inflate(raw: bytes) -> bytes:
-    """The items, one after the other. ValueError if they are damaged."""
-    try:
-        return isal_zlib.decompress(raw)
-    except isal_zlib.error as error:  # type: ignore[misc]  # Its stub takes the class for an instance.
-        raise msgspec.DecodeError(f"a block cannot be unpacked: {error}") from error
-
-
-def decompress(raw: bytes, item_count: int) -> list[bytes]:
-    return split_events(inflate(raw), item_count)
 
 
 def write_ahead_bytes(max_bytes: int) -> int:
@@ -119,34 +107,20 @@ def size_of(connection: sqlite3.Connection) -> int:
     return int((pages - spare) * page_bytes)
 
 
-class DamagedFileError(Exception):
-    """The file is no history of this log, or parts of it are not what was written."""
-
-
-@contextmanager
-def refusing_damage() -> Iterator[None]:
-    """Raises DamagedFileError for whatever shows that a file is damaged."""
-    try:
-        yield
-    except (msgspec.DecodeError, SequenceGapError) as error:
-        raise DamagedFileError(str(error)) from error
-    except sqlite3.DatabaseError as error:
-        if type(error) is sqlite3.DatabaseError:  # Its subclasses have other causes.
-            raise DamagedFileError(str(error)) from error
-        raise
+def open_to_read(path: Path | str) -> Database:
+    return sqlite3.connect(f"file:{quote(str(path))}?mode=ro", uri=True, isolation_level=None, factory=Database)
 
 
 def _read_head(connection: sqlite3.Connection) -> tuple[int, int, int | None, bytes]:
     """The last log index, `complete_from`, the last trade id and the digest."""
-    sql = f"SELECT last_index, complete_from, last_trade_id, digest FROM {conversion.head_table(connection)}"  # noqa: S608
-    return connection.execute(sql).fetchone() or (0, 0, 0, b"")
+    return HEAD._replace(name=conversion.head_table(connection)).one(connection) or (0, 0, 0, b"")
 
 
 def read_extent(connection: sqlite3.Connection) -> Extent:
     """Which log indexes the history covers. It also reads the file of an earlier release, which has no `extent`."""
     index, complete_from = _read_head(connection)[:2]
     has_table = connection.execute("SELECT 1 FROM sqlite_master WHERE name = 'extent'").fetchone()
-    row = has_table and connection.execute("SELECT extent FROM extent").fetchone()
+    row = has_table and EXTENT.one(connection)
     written = msgspec.msgpack.decode(row[0], type=Extent) if row else Extent()
     if written.complete_from == complete_from:
         return Extent(index, written.removed_up_to, written.gaps)
@@ -185,18 +159,6 @@ def _in_blocks(items: list[bytes], size: int) -> tuple[list[list[bytes]], list[b
     return blocks, items[begin:]
 
 
-def read_block(connection: sqlite3.Connection, number: int, parts: list[bytes] | None = None) -> list[bytes]:
-    """No items if the block has been removed, or is newer than what the connection sees."""
-    row = connection.execute("SELECT items, item_count FROM blocks WHERE number = ?", (number,)).fetchone()
-    return [] if row is None else items_with(inflate(row[0]), row[1], parts)
-
-
-def read_fresh(connection: sqlite3.Connection, parts: list[bytes] | None = None) -> list[bytes]:
-    """The items that are in no block yet. `parts` is as in `items_with`."""
-    rows = connection.execute("SELECT items, item_count FROM fresh ORDER BY number")
-    return [item for raw, count in rows for item in items_with(raw, count, parts)]
-
-
 class Reader(NamedTuple):
     """The history as it was at one moment. `newest` may get more blocks, which `connection` does not see."""
 
@@ -233,11 +195,17 @@ class Store:
         """The symbols that may have candles of removed trades. None if any symbol may."""
         self._large_up_to = 0 if like is None else like.last_large_index()
         """Items up to this log index go into large blocks."""
+        self._sealing: Iterator[bool] | None = None
         self._path = str(path)
         self._is_durable = is_durable
         # One thread uses it at a time, and not always the one that opened it.
         self._connection = sqlite3.connect(
-            self._path, isolation_level=None, timeout=_BUSY_MS / 1000, cached_statements=256, check_same_thread=False
+            self._path,
+            isolation_level=None,
+            timeout=_BUSY_MS / 1000,
+            cached_statements=256,
+            check_same_thread=False,
+            factory=Database,
         )
         try:
             self._open(checkpoint_bytes, _PAGE_BYTES if like is None else like.page_bytes)
@@ -254,23 +222,40 @@ class Store:
                 f"this release does not know version {version} of the history; upgrade again, or move the file away "
                 "to get the history from other nodes"
             )
+        checksums.read_seal(connection)
+        connection.create_function("checksum", -1, checksums.checksum)
         connection.execute(f"PRAGMA page_size={page_bytes}")  # A file that exists keeps its own.
         connection.executescript(
             f"PRAGMA auto_vacuum={_INCREMENTAL}; PRAGMA journal_mode=WAL; PRAGMA secure_delete=OFF;"
+            "PRAGMA temp_store=MEMORY; PRAGMA cell_size_check=ON;"
             f"PRAGMA synchronous={'NORMAL' if self._is_durable else 'OFF'}; PRAGMA cache_size=-{_CACHE_KIB};"
             f"PRAGMA wal_autocheckpoint={checkpoint_bytes // self.page_bytes};"
             f"PRAGMA journal_size_limit={checkpoint_bytes}; BEGIN; PRAGMA user_version={_VERSION};"
             f"{conversion.take_over(connection)} {_TABLES} {sections.SECTION_TABLES} {remains.REMAINS_TABLES} COMMIT;"
         )
         with self._transaction():
-            if connection.execute("SELECT * FROM head").fetchone() is None:
+            if connection.is_sealed:
+                checksums.keep_checksums(connection)
+            if HEAD.one(connection) is None:
                 connection.execute("INSERT INTO head VALUES (0, 0, 0, x'')")
-            if connection.execute("SELECT * FROM extent").fetchone() is None:
+            if EXTENT.one(connection) is None:
                 connection.execute("INSERT INTO extent VALUES (?)", (msgspec.msgpack.encode(Extent()),))
         self._state = _State(read_extent(connection), *_read_head(connection)[2:])
         self._newest: Postings | None = None
         """The index of the blocks after the last section. None if it must be made anew from these blocks."""
         self._is_packed = False
+        if not self.index:
+            self._seal()
+
+    def _seal(self) -> bool:
+        """Take a step to give the file checksums. Returns whether there was one. Large blocks leave no room for it."""
+        if self._connection.is_sealed or self.is_in_memory or self.index < self._large_up_to or not self.is_converted:
+            return False
+        steps, self._sealing = self._sealing or checksums.sealing(self._connection), None
+        with self._transaction():
+            has_more = next(steps, False)
+        self._sealing, self._connection.is_sealed = steps, not has_more
+        return True
 
     @property
     def extent(self) -> Extent:
@@ -298,7 +283,8 @@ class Store:
         newest, has_large_blocks = self._postings(), not self.is_converted
         if self.is_in_memory:
             return Reader(self._connection, self.extent, newest, has_large_blocks, self.terms)
-        connection = sqlite3.connect(f"file:{quote(self._path)}?mode=ro", uri=True, isolation_level=None)
+        connection = open_to_read(self._path)
+        connection.is_sealed = self._connection.is_sealed
         try:
             connection.executescript("BEGIN; SELECT * FROM head")  # The first read fixes the moment.
         except BaseException:
@@ -394,21 +380,58 @@ class Store:
 
     def marks(self) -> dict[int, bytes]:
         """The digests that are known, by log index."""
-        return {**dict(self._connection.execute("SELECT * FROM marks")), self.index: self.digest}
+        return {**dict(MARKS.all(self._connection)), self.index: self.digest}
 
-    def inherit(self, other: Store) -> None:
-        """Begin a copy of `other`, with the remains of what that has removed."""
-        removed = other.extent.removed_up_to
-        with self._changing(_State(Extent(removed, removed), None, b"")) as connection:
-            remains.copy_remains(other._connection, connection, removed)
+    def read_remains(self) -> remains.Remains:
+        return remains.read_remains(self._connection, self.extent.removed_up_to)
 
-    def succeed(self, other: Store, extent: Extent) -> None:
+    @property
+    def has_whole_remains(self) -> bool:
+        return remains.are_whole(self._connection, self.extent)
+
+    def inherit(self, left: remains.Remains) -> None:
+        """Begin after what another history has removed. This store must have no items."""
+        with self._changing(_State(Extent(left.up_to, left.up_to), None, b"")) as connection:
+            remains.write_remains(connection, left)
+            remains.begin_candles(connection, left.up_to)
+        self.begun = []
+
+    def keep_large_blocks(self, up_to: int) -> None:
+        """Put the items up to this log index into large blocks, which take less room."""
+        self._large_up_to = up_to
+
+    def conclude(self, extent: Extent, digest: bytes, marks: dict[int, bytes]) -> None:
+        """End the copy of a damaged file."""
+        with self._changing(_State(extent, None, digest)) as connection:
+            connection.executemany("INSERT OR REPLACE INTO marks VALUES (?, ?)", marks.items())
+
+    def span_of(self, row: Row) -> Span | None:
+        """The entries that may have items in this damaged block. None if it cannot become a gap in place."""
+        connection, (number, last_index) = self._connection, row[:2]
+        sql = "SELECT 1 FROM blocks INDEXED BY blocks_by_index WHERE last_index = ? AND +number = ?"
+        if number <= FIRST_NEW_BLOCK and not self.is_converted:
+            return None
+        if row_of_block(connection, number) != row or not connection.execute(sql, (last_index, number)).fetchone():
+            return None
+        sql = "SELECT last_index - 1 FROM blocks WHERE number < ? ORDER BY number DESC LIMIT 1"
+        (after,) = connection.execute(sql, (number,)).fetchone() or (0,)
+        return Span(max(after, self.extent.removed_up_to), last_index)
+
+    def lose_block(self, row: Row, gap: Span) -> None:
+        """Turn a damaged block into a gap. An empty block keeps its place in the index."""
+        with self._changing(self._state._replace(extent=self.extent.with_gap(gap))):
+            self._replace_block(row[:5], [])
+        self._trimmed_symbols = None
+
+    def _replace_block(self, head: Row, items: list[bytes]) -> None:
+        self._connection.execute("REPLACE INTO blocks VALUES (?, ?, ?, ?, ?, ?, ?)", block_row(head, items))
+
+    def succeed(self, other: Store, extent: Extent, copied_gaps: Sequence[Span]) -> None:
         """Take over the state and marks of `other`. This store is a copy of it, and covers `extent`."""
         with self._changing(other._state._replace(extent=extent)) as connection:
             removal = self._removal(extent.removed_up_to)
             # The copy does not know of the gaps that it has copied.
-            removal.is_whole &= remains.are_whole(other._connection, other.extent)
-            removal.is_whole &= all(gap.after >= extent.removed_up_to for gap in other.extent.gaps)
+            removal.is_whole &= all(gap.after >= extent.removed_up_to for gap in copied_gaps)
             removal.write(connection, self.terms)
             marks = [mark for mark in other.marks().items() if mark[1]]
             connection.executemany("INSERT OR REPLACE INTO marks VALUES (?, ?)", marks)
@@ -463,24 +486,24 @@ class Store:
         sql = "SELECT last_trade_id FROM blocks WHERE number < ? ORDER BY number DESC LIMIT 1"
         (trade_id,) = self._connection.execute(sql, (postings.first + postings.block_count,)).fetchone() or (0,)
         # A file that an earlier release began has smaller pages. Two blocks are to fit into each.
-        level = _FASTEST if self.page_bytes >= _PAGE_BYTES else _SMALLER
+        level = FASTEST if self.page_bytes >= _PAGE_BYTES else SMALLER
         rows = []
         for number, items in enumerate(blocks, postings.first + postings.block_count):
             try:
                 first_order_id = postings.add_block(items, minutes)
-            except (IndexError, UnicodeDecodeError) as error:  # Unlike blocks, fresh items have no checksum.
+            except (IndexError, UnicodeDecodeError) as error:  # The file may have no checksums yet.
                 raise DamagedFileError(f"an item cannot be read: {error}") from error
             trade_id = postings.last_trade_id or trade_id
-            rows.append((number, *place_of(items[-1]), trade_id, first_order_id, len(items), compress(items, level)))
+            rows.append(block_row((number, *place_of(items[-1]), trade_id, first_order_id), items, level))
         self._connection.executemany("INSERT INTO blocks VALUES (?, ?, ?, ?, ?, ?, ?)", rows)
 
     def _postings(self) -> Postings:
         if self._newest is None:
             after = max(sections.last_in_sections(self._connection), FIRST_NEW_BLOCK - 1)
-            (first,) = self._connection.execute("SELECT min(number) FROM blocks WHERE number > ?", (after,)).fetchone()
-            newest = Postings(first or after + 1)
-            for _, items in self._blocks("WHERE number > ? ORDER BY number", after):
-                newest.add_block(items, Minutes())
+            rows = [*rows_from(self._connection, after + 1)]
+            newest = Postings(rows[0][0] if rows else after + 1)
+            for row in rows:
+                newest.add_block(items_in(row), Minutes())
             self._newest = newest
         return self._newest
 
@@ -494,7 +517,7 @@ class Store:
         return self._is_packed
 
     def pack(self) -> None:
-        """Take one short step to fold and join the sections of the index, which keeps searches fast."""
+        """Take one short step to fold and join the sections of the index, or to add checksums."""
         if not self._is_packed:
             with self._transaction() as connection:
                 has_grown = (
@@ -502,7 +525,7 @@ class Store:
                     or fold_next(connection, self.terms, partial(read_block, connection))
                     or sections.begin_parent(connection)
                 )
-            self._is_packed = not has_grown
+            self._is_packed = not (has_grown or self._seal())
 
     @property
     def is_converted(self) -> bool:
@@ -553,12 +576,12 @@ class Store:
                     self._set_candle(symbol, length, whole)
 
     def _candle(self, symbol: str, length: int, start: int) -> Candle | None:
-        row = self._connection.execute(_ONE_CANDLE, (symbol, length, start)).fetchone()
+        row = CANDLES.one(self._connection, symbol, length, start)
         return None if row is None else candle_from(row)
 
     def _of_parts(self, symbol: str, part: int, start: int, length: int) -> Candle | None:
         """The candle of this length, made of the shorter ones of the length `part`."""
-        rows = self._connection.execute(CANDLES_BETWEEN, (symbol, part, start, start + length)).fetchall()
+        rows = [*CANDLES.rows(self._connection, CANDLES_BETWEEN, symbol, part, start, start + length)]
         return reduce(joined, map(candle_from, rows))._replace(start=start) if rows else None
 
     def _set_candle(self, symbol: str, length: int, candle: Candle) -> None:
@@ -568,8 +591,9 @@ class Store:
         """The number and the items of each block that meets `condition`. Blocks may be deleted meanwhile."""
         sql = f"SELECT number FROM blocks {condition}"  # noqa: S608
         for (number,) in self._connection.execute(sql, values).fetchall():
-            sql = "SELECT items, item_count FROM blocks WHERE number = ?"
-            yield number, decompress(*self._connection.execute(sql, (number,)).fetchone())
+            if (row := row_of_block(self._connection, number)) is None:
+                raise DamagedFileError("a block is missing")
+            yield number, items_in(row)
 
     def _replace_fresh(self, items: Sequence[bytes]) -> None:
         self._connection.execute("DELETE FROM fresh")
@@ -586,11 +610,10 @@ class Store:
 
     def last_place(self) -> Place | None:
         """The place of the newest item. None if there are no items."""
-        row = self._connection.execute("SELECT items, item_count FROM fresh ORDER BY number DESC LIMIT 1").fetchone()
-        if row is not None:
-            return place_of(split_events(*row)[-1])
-        row = self._connection.execute("SELECT last_index, last_time FROM blocks ORDER BY number DESC").fetchone()
-        return None if row is None else Place(*row)
+        if fresh := read_fresh(self._connection):
+            return place_of(fresh[-1])
+        row = self._connection.execute("SELECT * FROM blocks ORDER BY number DESC").fetchone()
+        return None if row is None else Place(*check_columns(row)[1:3])
 
     def index_of(self, time: int, part: bytes) -> int:
         """The log index of the item of this time that contains `part`. 0 if there is none."""
@@ -610,13 +633,16 @@ class Store:
         since: int | None = None
         symbols: set[str] = set()
         with self._changing(_State(self.extent.ending_at(index), None, b"")) as connection:
-            for number, items in self._blocks("WHERE last_index > ? ORDER BY last_index, number", index):
+            first = block_at(connection, "last_index", index + 1) or MAX_INTEGER
+            for number, items in self._blocks("WHERE number >= ? ORDER BY number", first):
                 if since is None:
-                    since = place_of(items[0]).timestamp
+                    since = place_of(items[0]).timestamp if items else self._time_before(number)
                     kept = items
                     sections.cut_sections(connection, number - 1, self._sums_of)
                     self._newest, self._is_packed = None, False
                 symbols.update(trade.symbol for trade in _trades_in(items))
+                if not items:  # The candles still count the trades of a lost block.
+                    symbols.update(self._symbols())
                 self._delete_block(number)
             remains.cut_remains(connection, index)
             rest = [*kept, *read_fresh(connection)]
@@ -625,6 +651,10 @@ class Store:
                 self._count_candles_again(since, symbols)
             connection.execute("DELETE FROM marks WHERE log_index > ?", (index,))
         self.begun = []
+
+    def _time_before(self, number: int) -> int:
+        row = row_of_block(self._connection, number - 1)
+        return 0 if row is None else int(row[2])
 
     def _sums_of(self, blocks: sections.HistoryBlocks) -> Sums:
         sums = Sums()
@@ -653,12 +683,11 @@ class Store:
         The candles that ended before them go too. The other candles stay whole: what was added to them is not taken
         away. remains.py says what else stays.
         """
-        sql = "SELECT number, last_index, last_time FROM blocks ORDER BY number LIMIT ?"
-        oldest = self._connection.execute(sql, (BLOCKS_REMOVED_AT_ONCE if self.is_converted else 1,)).fetchall()
-        ended = [*takewhile(lambda row: row[-1] < before, oldest)]
+        oldest = [*islice(rows_from(self._connection, 0), BLOCKS_REMOVED_AT_ONCE if self.is_converted else 1)]
+        ended = [*takewhile(lambda row: check_columns(row)[2] < before, oldest)]
         if ended:
-            with self._removing(Place(*ended[-1][1:])) as connection:
-                for number, _, _ in ended:
+            with self._removing(Place(*ended[-1][1:3])) as connection:
+                for number, *_ in ended:
                     self._delete_block(number)
                 first = self._first_block()
                 sections.drop_sections_before(connection, first)
@@ -680,8 +709,7 @@ class Store:
                 self._add_minutes(minutes_of(_trades_in(items[:count])))
                 self._replace_fresh(rest)
             else:
-                sql = "UPDATE blocks SET first_order_id = ?, item_count = ?, items = ? WHERE number = ?"
-                connection.execute(sql, (_first_order_id(rest), len(rest), compress(rest), number))
+                self._replace_block((*next(rows_from(connection, number))[:4], _first_order_id(rest)), rest)
         return True
 
     def remove_candles(self, time: int) -> None:
@@ -705,16 +733,11 @@ class Store:
         """Counts the entries up to `index` that have not been removed yet."""
         connection, after = self._connection, self.extent.removed_up_to
         removal = remains.Removal(self.extent, max(after, index))
-        sql = "SELECT items, item_count FROM blocks WHERE last_index > ? ORDER BY last_index, number"
-        with closing(connection.execute(sql, (after,))) as rows:
-            try:
-                for items in chain(starmap(decompress, rows), [read_fresh(connection)]):
-                    begin, end = (bisect_right(items, at, key=log_index_of) for at in (after, index))
-                    removal.add(items[begin:end])
-                    if end < len(items):
-                        break
-            except msgspec.DecodeError:  # A damaged block that goes anyway must not cost the whole file.
-                removal.is_whole, self._trimmed_symbols = False, None
+        for items in chain(map(items_in, rows_after(connection, after)), [read_fresh(connection)]):
+            begin, end = (bisect_right(items, at, key=log_index_of) for at in (after, index))
+            removal.add(items[begin:end])
+            if end < len(items):
+                break
         return removal
 
     def _delete_candles(self, time: int) -> None:

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import Final, TypeVar
 
+from raftbook.records.history.blocks import decompress
 from raftbook.records.history.questions import Candles, FindCandles, FindItems, Items, Query
-from raftbook.records.history.store import decompress
 from raftbook.trials.simulation.world.cluster import SimulatedCluster
 from raftbook.trials.simulation.world.node import SimulatedNode
 from raftbook.trials.simulation.world.replay import require

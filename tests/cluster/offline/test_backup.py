@@ -149,9 +149,7 @@ def spoil_index(node):
         (lambda node: (node.folder / CONFLICT_NAME).touch(), LogConflictError, "has a different log"),
         (lambda node: flip(node.path("log", 0), 300), DamagedLogError, "is damaged.*n1/log-"),
         (lambda node: flip(node.path("snapshot"), -9), DamagedLogError, "is damaged.*n1/snapshot-"),
-        (lambda node: flip(node.folder / HISTORY_PATH, 0), DamagedLogError, "n1/history/history.sqlite is damaged"),
         (lambda node: (node.log.record_voter(False), node.flush()), DataFolderError, "caught up.*back up another node"),
-        (spoil_index, DamagedLogError, "n1/history/history.sqlite is damaged"),
         (lambda node: write_history(node, 22, "00"), DataFolderError, "has entry 22, but the log ends with entry 21"),
         (lambda node: write_history(node, 16, "00"), DamagedLogError, "belongs to another log"),
     ],
@@ -162,6 +160,20 @@ def test_a_folder_that_is_not_sound_is_refused_and_nothing_is_left(node, target,
     with pytest.raises(error, match=words):
         create_backup(node.folder, target, *N1)
     assert not target.exists()
+
+
+def spoil_items(node):
+    with closing(sqlite3.connect(node.folder / HISTORY_PATH, isolation_level=None)) as history:
+        history.execute("INSERT INTO blocks VALUES (1 << 32, 1, 1, 1, 1, 1, x'0102')")
+
+
+@pytest.mark.parametrize("spoil", [spoil_index, spoil_items, lambda node: flip(node.folder / HISTORY_PATH, 0)])
+def test_a_backup_of_a_damaged_history_is_written_and_says_what_it_lacks(node, target, spoil):
+    spoil(node)
+    manifest = create_backup(node.folder, target, *N1)
+    assert manifest.checked.history.is_damaged
+    assert bool(manifest.checked.history.gaps) == (spoil is not spoil_index)
+    assert verify_backup(target) == manifest
 
 
 def commit(node, index):

@@ -133,7 +133,8 @@ def test_totals_that_have_missed_something_are_unknown(tmp_path, loss):
         store.skip(5 if loss == "gap" else 0)
         store.add(played.index, played.items(after=store.index))
         if loss == "damage":
-            store._connection.execute("UPDATE blocks SET items = x'00' WHERE last_index = 1")
+            row = store._connection.execute("SELECT * FROM blocks").fetchone()
+            store.lose_block(row, store.span_of(row))
         store.remove_oldest()
         if loss == "earlier release":
             store._connection.execute("UPDATE removed SET last_index = last_index - 1")

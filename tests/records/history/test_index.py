@@ -15,8 +15,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftbook.market_data.candles import without_details
+from raftbook.records.history import blocks as blocks_module
 from raftbook.records.history import sections
 from raftbook.records.history import store as store_module
+from raftbook.records.history.blocks import decompress
 from raftbook.records.history.items import ACCEPTED, place_of
 from raftbook.records.history.questions import (
     CLOSES,
@@ -32,9 +34,8 @@ from raftbook.records.history.questions import (
     FindWindows,
     FoundItem,
 )
-from raftbook.records.history.search import copies
 from raftbook.records.history.search.answering import answer
-from raftbook.records.history.store import Store, decompress
+from raftbook.records.history.store import Store
 from raftbook.sandbox.memory.history import answer_of
 from raftbook.vocabulary.codes import ORDER_CANCELED, ORDER_FILLED, TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import decode_plain, encode_plain
@@ -441,10 +442,9 @@ def long_questions(trade_count: int) -> list:
 def work_of(store: Store, question, monkeypatch) -> tuple[int, int]:
     """The blocks that are unpacked, and the instructions that SQLite runs. Each row that it reads takes some."""
     blocks, instructions = [], []
-    inflate = store_module.inflate
+    inflate = blocks_module.inflate
     with closing(store.connect()) as reader, monkeypatch.context() as patch:
-        for module in (copies, store_module):
-            patch.setattr(module, "inflate", lambda raw: blocks.append(None) or inflate(raw))
+        patch.setattr(blocks_module, "inflate", lambda raw: blocks.append(None) or inflate(raw))
         reader.connection.set_progress_handler(lambda: instructions.append(None), 1)
         for _ in answer(reader, question):
             pass

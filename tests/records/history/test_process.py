@@ -13,6 +13,8 @@ import pytest
 from raftbook.basics.file_names import HISTORY_NAME
 from raftbook.market_data.candles import without_details
 from raftbook.records.history import store as store_module
+from raftbook.records.history.blocks import compress
+from raftbook.records.history.checksums import refusing_damage
 from raftbook.records.history.conversion import ADDED_PAGES
 from raftbook.records.history.extent import Extent, Span
 from raftbook.records.history.questions import (
@@ -25,7 +27,7 @@ from raftbook.records.history.questions import (
     Items,
     Page,
 )
-from raftbook.records.history.store import Store, compress, refusing_damage
+from raftbook.records.history.store import Store
 from raftbook.records.history.worker.messages import (
     AgreedTime,
     Answered,
@@ -311,6 +313,7 @@ def test_what_an_earlier_release_has_skipped_is_a_gap(tmp_path, played, peer):
         twice = [encode_event(trade) for trade in played.trades if trade.log_index <= 200]
         store.add_page(200, twice, may_have_gaps=True)
     with contextlib.closing(sqlite3.connect(tmp_path / HISTORY_NAME, isolation_level=None)) as earlier:
+        earlier.execute("CREATE INDEX sections_by_last ON sections (last, level)")
         earlier.execute("UPDATE head SET complete_from = 201")
     with history(tmp_path) as node:
         node.say(Confirmed(node.hear(Found)))

@@ -20,7 +20,7 @@ from msgspec import Meta
 from raftbook.errors import ProtocolError
 from raftbook.vocabulary.cbor import decode_item, encode_item
 
-PROTOCOL_VERSION: Final = 10
+PROTOCOL_VERSION: Final = 11
 """The newest version that this release speaks. Raise it with every change of a message or of the frame.
 
 | version | adds |
@@ -32,6 +32,7 @@ PROTOCOL_VERSION: Final = 10
 | 8 | `ClusterNotice`, also after each `Hello`; `LogReminder` |
 | 9 | `Settings`, after the `ClusterNotice` of the handshake |
 | 10 | `SigningRequest`, `SigningReply`, `HandoverNotice`, `KeyNotice` |
+| 11 | `RemainsRequest`, `RemainsPiece` |
 """
 
 OLDEST_PROTOCOL_VERSION: Final = 4
@@ -46,6 +47,7 @@ HISTORY_VERSION: Final = 7
 CLUSTER_ID_VERSION: Final = 8
 SETTINGS_VERSION: Final = 9
 SIGNING_VERSION: Final = 10
+REMAINS_VERSION: Final = 11
 SETTINGS_LEVEL: Final = 5
 """From this feature level on, a peer must send its settings. Every release that knows the level does so."""
 
@@ -248,6 +250,17 @@ class HistoryPage(_Array, frozen=True, tag=17):
     items: bytes
 
 
+class RemainsRequest(HistoryRequest, frozen=True, tag=25):
+    """A HistoryRequest that accepts totals and daily candles in place of removed items. Since version 11."""
+
+
+class RemainsPiece(_Array, frozen=True, tag=26):
+    """The bytes from `position` on of these totals and candles. All pieces come before their HistoryPage."""
+
+    position: Natural
+    data: bytes
+
+
 class Binding(_Array, frozen=True):
     """The cluster to which a node belongs. The cluster has had this id since log index `since_index`, or before.
 
@@ -353,6 +366,8 @@ Message = (
     | SigningReply
     | HandoverNotice
     | KeyNotice
+    | RemainsRequest
+    | RemainsPiece
 )
 
 

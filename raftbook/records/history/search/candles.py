@@ -25,7 +25,9 @@ from raftbook.market_data.candles import (
     of_length,
 )
 from raftbook.market_data.minutes import minutes_of
+from raftbook.records.history.blocks import block_at, read_block, read_fresh
 from raftbook.records.history.candle_rows import candle_from
+from raftbook.records.history.checksums import CANDLES
 from raftbook.records.history.items import place_of
 from raftbook.records.history.questions import (
     LAST_MIDNIGHT,
@@ -39,11 +41,11 @@ from raftbook.records.history.questions import (
     FindWindows,
     Windows,
 )
-from raftbook.records.history.remains import REMOVED_DAYS_BETWEEN, are_whole
+from raftbook.records.history.remains import are_whole, removed_days
 from raftbook.records.history.search.filters import trades_in
 from raftbook.records.history.search.pages import find_page
 from raftbook.records.history.search.scan import Steps, pieces_for
-from raftbook.records.history.store import CANDLES_BETWEEN, Reader, read_block, read_fresh
+from raftbook.records.history.store import CANDLES_BETWEEN, Reader
 from raftbook.vocabulary.codes import TRADE
 from raftbook.vocabulary.event_bytes import decode_trade, of_kind
 from raftbook.vocabulary.events import Trade
@@ -114,13 +116,13 @@ class _Stored:
         fresh = [candle for candle in of_length(self._fresh.get(symbol, ()), length) if first <= candle.start < before]
         order = "DESC" if newest_first else "ASC"
         sql = f"{CANDLES_BETWEEN} {order}"
-        stored = map(candle_from, self._connection.execute(sql, (symbol, length, first, before)))
+        stored = map(candle_from, CANDLES.rows(self._connection, sql, symbol, length, first, before))
         kept = chain(reversed(fresh), stored) if newest_first else chain(stored, fresh)
         if length != DAY_NS:
             return kept
-        rows = self._connection.execute(f"{REMOVED_DAYS_BETWEEN} {order}", (symbol, first, before, self._removed_up_to))
+        removed = removed_days(self._connection, symbol, (first, before), self._removed_up_to, order)
         days = in_intervals(kept, _DAY, newest_first=newest_first)
-        both = heapq.merge(map(candle_from, rows), days, key=_START, reverse=newest_first)
+        both = heapq.merge(removed, days, key=_START, reverse=newest_first)
         return (reduce(self._partly_removed, day) for _, day in groupby(both, _START))
 
     def _partly_removed(self, removed: Candle, kept: Candle) -> Candle:
@@ -197,9 +199,8 @@ def _known_from(reader: Reader) -> int:
     connection, complete_from = reader.connection, reader.extent.complete_from
     if not complete_from:
         return 0
-    sql = "SELECT number FROM blocks WHERE last_index >= ? ORDER BY last_index, number LIMIT 1"
-    block = connection.execute(sql, (complete_from,)).fetchone()
-    items = read_fresh(connection) if block is None else read_block(connection, block[0])
+    block = block_at(connection, "last_index", complete_from)
+    items = read_fresh(connection) if block is None else read_block(connection, block)
     places = map(place_of, items)
     return next((place.timestamp for place in places if place.log_index >= complete_from), MAX_INTEGER)
 

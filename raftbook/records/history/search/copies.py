@@ -2,19 +2,25 @@
 
 from __future__ import annotations
 
+import sqlite3
 from bisect import bisect_right
 from collections.abc import Iterator
-from itertools import chain, starmap
+from contextlib import closing
+from itertools import chain
 from sqlite3 import Connection
 from typing import Final
 
+import msgspec
 from isal.isal_zlib import crc32
 
+from raftbook.records.history import remains
+from raftbook.records.history.blocks import compress, items_in, read_fresh, rows_after, unpacked
+from raftbook.records.history.checksums import FRESH
 from raftbook.records.history.extent import Extent
 from raftbook.records.history.items import Place, log_index_of, place_of
-from raftbook.records.history.questions import Checksum, Find, FindChecksum, FindItems, Items
-from raftbook.records.history.search.scan import Steps, block_range
-from raftbook.records.history.store import Reader, compress, decompress, inflate, read_fresh
+from raftbook.records.history.questions import Checksum, FindChecksum, FindItems, Items
+from raftbook.records.history.search.scan import Steps
+from raftbook.records.history.store import Reader
 from raftbook.vocabulary.event_bytes import split_events
 from raftbook.vocabulary.types import MAX_INTEGER
 
@@ -26,9 +32,7 @@ CHECKSUM_ITEMS: Final = 4_000_000
 
 def _pieces_after(connection: Connection, after: int) -> Iterator[list[bytes]]:
     """All items after this log index, in pieces that are not empty."""
-    first = block_range(connection, Find("trades", 0, cursor=(after + 1, 0))).first
-    rows = connection.execute("SELECT items, item_count FROM blocks WHERE number >= ? ORDER BY number", (first,))
-    for items in chain(starmap(decompress, rows), [read_fresh(connection)]):
+    for items in chain(map(items_in, rows_after(connection, after)), [read_fresh(connection)]):
         if rest := items[bisect_right(items, after, key=log_index_of) :]:
             yield rest
 
@@ -56,7 +60,31 @@ def page_of_items(
     return up_to, found
 
 
+def _packed_remains(reader: Reader, index: int) -> Steps[bytes]:
+    """The remains that this history would have after removing all up to `index`. Empty unless they are whole."""
+    connection, extent = reader.connection, reader.extent
+    removal = remains.Removal(extent, index)
+    if index > extent.index or not removal.is_whole or not remains.are_whole(connection, extent):
+        return b""
+    for items in _pieces_after(connection, extent.removed_up_to):
+        end = bisect_right(items, index, key=log_index_of)
+        removal.add(items[:end])
+        if end < len(items):
+            break
+        yield
+    with closing(sqlite3.connect(":memory:")) as scratch:
+        scratch.executescript(remains.REMAINS_TABLES)
+        remains.write_remains(scratch, remains.read_remains(connection, extent.removed_up_to))
+        removal.write(scratch, reader.terms)
+        return compress([msgspec.msgpack.encode(remains.read_remains(scratch, index))])
+
+
 def find_items(reader: Reader, question: FindItems) -> Steps[Items]:
+    removed, after, up_to = reader.extent.removed_up_to, question.after, question.up_to
+    if question.wants_remains and (after < removed <= up_to or removed <= after == up_to):
+        index = max(after, removed)
+        if packed := (yield from _packed_remains(reader, index)):
+            return Items(index + 1, index, 0, compress([]), packed)
     part = reader.extent.next_part(question.after)
     complete_from = part.after + 1 if part.after else 0
     if part.after > question.after:
@@ -73,9 +101,8 @@ def find_checksum(reader: Reader, question: FindChecksum) -> Steps[Checksum]:
     count = value = 0
     through = min(question.up_to, part.up_to)
     begins_at = question.after  # No item of the next block has a lower log index.
-    sql = "SELECT last_index, item_count, items FROM blocks WHERE last_index > ? ORDER BY last_index, number"
-    blocks = ((*row[:2], inflate(row[2])) for row in connection.execute(sql, (question.after,)))
-    fresh = connection.execute("SELECT ?, item_count, items FROM fresh ORDER BY number", (MAX_INTEGER,))
+    blocks = ((row[1], row[-2], raw) for row in rows_after(connection, question.after) if (raw := unpacked(row)))
+    fresh = ((MAX_INTEGER, item_count, raw) for raw, item_count in FRESH.all(connection))
     for last_index, item_count, raw in chain(blocks, fresh):
         if count >= CHECKSUM_ITEMS:
             through = min(through, begins_at)

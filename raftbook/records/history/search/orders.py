@@ -8,6 +8,7 @@ from itertools import islice
 from operator import attrgetter
 from typing import Final
 
+from raftbook.records.history.blocks import block_of_order, next_first_order, read_block, read_fresh
 from raftbook.records.history.conversion import large_blocks_with
 from raftbook.records.history.items import ACCEPTED, MARK_BEGINS, Head, head_of
 from raftbook.records.history.postings import orders_changed_by
@@ -22,9 +23,9 @@ from raftbook.records.history.questions import (
     Page,
 )
 from raftbook.records.history.search.filters import ends_in, fills_in
-from raftbook.records.history.search.scan import Steps, block_of_order, needles_of, pieces_of_order
+from raftbook.records.history.search.scan import Steps, needles_of, pieces_of_order
 from raftbook.records.history.sections import HistoryBlocks, blocks_of_order
-from raftbook.records.history.store import Reader, read_block, read_fresh
+from raftbook.records.history.store import Reader
 from raftbook.vocabulary.event_bytes import of_kind
 from raftbook.vocabulary.types import MAX_INTEGER
 
@@ -65,8 +66,7 @@ class _AcceptanceTimes:
             return self._blocks[place - 1][1]
         marks = self._marks_in(block_of_order(self._connection, order_id))
         if marks and (first_id := _order_id_of(marks[0])) <= order_id:
-            sql = "SELECT min(first_order_id) FROM blocks WHERE first_order_id > ?"
-            (next_id,) = self._connection.execute(sql, (order_id,)).fetchone()
+            next_id = next_first_order(self._connection, order_id)
             self._first_ids.insert(place, first_id)
             self._blocks.insert(place, (next_id or MAX_INTEGER, marks))
         return marks
@@ -76,9 +76,8 @@ class _AcceptanceTimes:
 
     def _marks_after(self, order_id: int) -> list[Head]:
         """The marks of the next block that has any, or else the fresh ones."""
-        sql = "SELECT first_order_id FROM blocks WHERE first_order_id > ? ORDER BY first_order_id LIMIT 1"
-        found = self._connection.execute(sql, (order_id,)).fetchone()
-        return self._marks_for(found[0]) if found else [mark for mark in self._fresh if _order_id_of(mark) > order_id]
+        found = next_first_order(self._connection, order_id)
+        return self._marks_for(found) if found else [mark for mark in self._fresh if _order_id_of(mark) > order_id]
 
 
 def _acceptance_times(reader: Reader, order_ids: Iterable[int]) -> Steps[list[int]]:

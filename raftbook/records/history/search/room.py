@@ -5,10 +5,11 @@ from __future__ import annotations
 from typing import Final
 
 from raftbook.market_data.candles import HOUR_NS, MINUTE_NS
+from raftbook.records.history.blocks import items_in, rows_from
 from raftbook.records.history.items import place_of
 from raftbook.records.history.questions import Find, FindRoom, Room
 from raftbook.records.history.search.scan import Steps, block_range
-from raftbook.records.history.store import Reader, database_share, read_block, size_of
+from raftbook.records.history.store import Reader, database_share, size_of
 from raftbook.vocabulary.types import DAY_NS, SECOND_NS
 
 _WARNING_PERCENT: Final = 80
@@ -26,7 +27,9 @@ def find_room(reader: Reader, question: FindRoom) -> Steps[Room]:
     first, last = connection.execute(sql).fetchone()
     if first is None:
         return Room(size, room, has_removed, 0, 0, 0)
-    kept_ns = max(SECOND_NS, question.time - place_of(read_block(connection, first)[0]).timestamp)
+    oldest = next(rows_from(connection, 0))
+    since = next((place_of(item).timestamp for item in items_in(oldest)), oldest[2])  # A lost block has no items.
+    kept_ns = max(SECOND_NS, question.time - since)
     if kept_ns <= _MEASURED_NS or reader.has_large_blocks:  # Blocks of two sizes cannot be compared by their numbers.
         return Room(size, room, has_removed, kept_ns, size, kept_ns)
     recent = block_range(connection, Find("trades", 0, from_time=question.time - _MEASURED_NS)).first

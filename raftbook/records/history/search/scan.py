@@ -7,6 +7,7 @@ from itertools import chain
 from sqlite3 import Connection
 from typing import Final, TypeVar
 
+from raftbook.records.history.blocks import block_at, block_of_order, read_block, read_fresh
 from raftbook.records.history.conversion import large_blocks_with
 from raftbook.records.history.postings import (
     ANYBODY,
@@ -20,7 +21,7 @@ from raftbook.records.history.postings import (
 )
 from raftbook.records.history.questions import Find
 from raftbook.records.history.sections import HistoryBlocks, Wanted, blocks_of_order, blocks_with
-from raftbook.records.history.store import Reader, read_block, read_fresh
+from raftbook.records.history.store import Reader
 from raftbook.vocabulary.event_bytes import encode_plain
 from raftbook.vocabulary.types import MAX_INTEGER, OrderStatus, Side
 
@@ -32,39 +33,25 @@ _ENDED: Final = (OrderStatus.FILLED, OrderStatus.CANCELED, OrderStatus.EXPIRED)
 
 def block_range(connection: Connection, question: Find) -> HistoryBlocks:
     """The blocks that a search needs. If the last is MAX_INTEGER, it also needs what is not in a block yet."""
-
-    def block_at(column: str, least: int) -> int | None:
-        """The first block with this value or a higher one."""
-        sql = f"SELECT number FROM blocks WHERE {column} >= ? ORDER BY {column}, number LIMIT 1"  # noqa: S608
-        found = connection.execute(sql, (least,)).fetchone()
-        return None if found is None else int(found[0])
-
     first: list[int | None] = [0]
     last: list[int | None] = []
     if question.from_time:
-        first.append(block_at("last_time", question.from_time))
+        first.append(block_at(connection, "last_time", question.from_time))
     if question.from_trade_id:
-        first.append(block_at("last_trade_id", question.from_trade_id))
+        first.append(block_at(connection, "last_trade_id", question.from_trade_id))
     if question.from_list_id:
         first.append(block_of_order(connection, question.from_list_id))
     if question.to_time != MAX_INTEGER:
-        last.append(block_at("last_time", question.to_time))
+        last.append(block_at(connection, "last_time", question.to_time))
     if question.cursor is not None and question.newest_first:
-        last.append(block_at("last_index", question.cursor[0] + 1))
+        last.append(block_at(connection, "last_index", question.cursor[0] + 1))
     elif question.cursor is not None:
-        first.append(block_at("last_index", question.cursor[0]))
+        first.append(block_at(connection, "last_index", question.cursor[0]))
     return HistoryBlocks(
         max(MAX_INTEGER if number is None else number for number in first),
         min((number for number in last if number is not None), default=MAX_INTEGER),
         question.newest_first,
     )
-
-
-def block_of_order(connection: Connection, order_id: int) -> int:
-    """The block that says when the order was accepted, or one before it."""
-    sql = "SELECT number FROM blocks WHERE first_order_id <= ? ORDER BY first_order_id DESC LIMIT 1"
-    found = connection.execute(sql, (order_id,)).fetchone()
-    return 0 if found is None else int(found[0])
 
 
 def _wanted(question: Find) -> Wanted:

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from itertools import chain
 from typing import Final
 
+from raftbook.records.history.blocks import read_block, read_fresh
 from raftbook.records.history.conversion import large_blocks_with
 from raftbook.records.history.folding import ALL_TRANSFERS, add_transfers, is_folded
 from raftbook.records.history.items import place_of
@@ -15,7 +16,7 @@ from raftbook.records.history.questions import Find, FindCameIn, Totals
 from raftbook.records.history.remains import are_whole, removed_sums
 from raftbook.records.history.search.scan import Steps, block_range
 from raftbook.records.history.sections import HistoryBlocks, Wanted, blocks_with, split_by_sections, sums_in
-from raftbook.records.history.store import Reader, read_block, read_fresh
+from raftbook.records.history.store import Reader
 from raftbook.vocabulary.codes import BUY, SELL
 from raftbook.vocabulary.types import MAX_INTEGER
 

@@ -2,6 +2,7 @@
 
 confirmation.py  how much of a file belongs to this node's log
 mending.py       fills a gap, in a copy of the file
+aside.py         keeps what is damaged until it is restored
 limits.py        keeps the files within their limits
 spool.py         messages that wait on the disk
 messages.py      what a node and its process say to each other

@@ -10,6 +10,7 @@ from contextlib import closing
 
 from raftbook.errors import SequenceGapError
 from raftbook.records.history.extent import Extent, Span, without
+from raftbook.records.history.remains import Remains
 from raftbook.records.history.search.copies import page_of_items
 from raftbook.records.history.store import Store
 from raftbook.records.history.worker.messages import Missing
@@ -18,12 +19,15 @@ from raftbook.records.history.worker.messages import Missing
 class Mending:
     """`copy` is an empty store like `source`. `gap` lies in a gap of `source`; if it is empty, nothing is filled."""
 
-    def __init__(self, source: Store, copy: Store, gap: Span) -> None:
+    def __init__(self, source: Store, copy: Store, gap: Span, remains: Remains | None = None) -> None:
+        """With the `remains` of another node, the copy begins after them."""
         self._source = source
         self.copy = copy
         self.gap = gap
         """What the copy gets from other nodes. It gets shorter if they stop answering."""
-        copy.inherit(source)
+        copy.inherit(remains or source.read_remains())
+        self._inherited = Span(0, copy.index)
+        self._first_gaps = without(source.extent.gaps, self._inherited)
 
     @property
     def is_overtaken(self) -> bool:
@@ -65,7 +69,8 @@ class Mending:
                 copy.add_page(*end.value, may_have_gaps=True)
         if copy.index < source.index or self.missing is not None:
             return False
-        gaps = without(source.extent.gaps, self.gap)
+        gaps = without(without(source.extent.gaps, self.gap), self._inherited)
+        copied_gaps = (*gaps, *without(self._first_gaps, self.gap))  # The limits may have removed some since.
         extent = Extent(source.index, source.extent.removed_up_to, gaps)
-        copy.succeed(source, extent.removed(copy.extent.removed_up_to))
+        copy.succeed(source, extent.removed(copy.extent.removed_up_to), copied_gaps)
         return True

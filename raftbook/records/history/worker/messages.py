@@ -166,6 +166,12 @@ class Missing(Struct, frozen=True, array_like=True, tag=3):
     up_to: int
     offset: int
     is_urgent: bool = True
+    removed_up_to: int = 0
+
+    @property
+    def wants_remains(self) -> bool:
+        """The history has no older entries, so the remains of another node would replace none."""
+        return self.after == self.removed_up_to
 
 
 class Notice(Struct, frozen=True, array_like=True, tag=7):

@@ -6,7 +6,10 @@ on the index. It ends when the node does.
 | what happens | what it does |
 |---|---|
 | the disk is full, or another program has locked the file | it tells the node, and tries again every second |
-| the file is damaged or deleted | it begins a new one |
+| a read fails, or shows damage | it opens the file anew, and reads again |
+| a block stays damaged | it sets the block aside (aside.py), which leaves a gap |
+| another part stays damaged | it builds a new file from all that is sound (salvage.py), and sets the old one aside |
+| the file is deleted | it begins a new one |
 | it finds a file | it answers nothing until it knows how much of it is right (confirmation.py) |
 | an earlier release wrote the file | it converts it whenever no search runs, if all of it has room (conversion.py) |
 | a part of the log is missing | it asks peers, then the own log, and keeps what follows on disk if there is room |
@@ -15,6 +18,7 @@ on the index. It ends when the node does.
 
 from __future__ import annotations
 
+import errno
 import fcntl
 import os
 import selectors
@@ -24,8 +28,8 @@ import sqlite3
 import sys
 import time
 from collections import deque
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Generator
+from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -36,13 +40,18 @@ from raftbook.basics.child_processes import yield_to_parent
 from raftbook.basics.file_names import HISTORY_NAME
 from raftbook.basics.jobs import Job
 from raftbook.errors import SequenceGapError
+from raftbook.records.history.blocks import DamagedBlockError, decompress, inflate
+from raftbook.records.history.checksums import DamagedFileError, refusing_damage
 from raftbook.records.history.extent import Span
 from raftbook.records.history.items import place_of
 from raftbook.records.history.money.terms import TermGroups, TermsCache, decode_terms
 from raftbook.records.history.questions import Items
+from raftbook.records.history.remains import Remains
+from raftbook.records.history.salvage import Salvage
 from raftbook.records.history.search.answering import answer
 from raftbook.records.history.search.scan import Steps
-from raftbook.records.history.store import DamagedFileError, Reader, Store, decompress, refusing_damage
+from raftbook.records.history.store import Reader, Store, open_to_read
+from raftbook.records.history.worker import aside
 from raftbook.records.history.worker.confirmation import Doubt
 from raftbook.records.history.worker.limits import Limits
 from raftbook.records.history.worker.mending import Mending
@@ -75,6 +84,7 @@ from raftbook.records.history.worker.spool import Spool
 from raftbook.security.logs import cause_of, traceback_of
 
 _COPY_NAME: Final = "copy.sqlite"
+_REPAIRED_NAME: Final = "repaired.sqlite"
 _RECEIVED_BYTES: Final = 1 << 20
 _WAIT_S: Final = 1.0
 """Until the next attempt to use a file that could not be used, and between two looks at whether it is there."""
@@ -93,6 +103,13 @@ _TIDY_AGAIN_S: Final = 60.0
 _MOST_SEARCHES: Final = 64
 """At a time, since each takes up to 2 MB for its connection. Further questions wait."""
 _MARKS_TOLD: Final = 8
+_READS: Final = 3
+_SUSPECT_S: Final = 60.0
+"""A file counts as damaged after `_READS` failures, each within this time of the one before."""
+_READS_OF_FAILING_DISK: Final = 60
+"""After so many, an error of the disk counts as a bad sector."""
+_MOST_UNREAD: Final = 100
+"""If more messages wait for a repair, their entries go to the disk."""
 
 
 class _Asked(NamedTuple):
@@ -145,6 +162,13 @@ class HistoryProcess:
         self._looked_at = 0.0
         self._store: Store | None = None
         self._file_id = 0
+        self._is_confirmed = False
+        self._failed_reads = 0
+        self._failed_at = 0.0
+        self._repair: Generator[bool] | None = None
+        self._kept_aside: list[Path] | None = None
+        """None if the folder must be looked at."""
+        self._asks_for_remains_at = 0.0
 
     def run(self, connection: socket.socket, node_process_id: int) -> None:
         """Returns when the node has ended."""
@@ -172,21 +196,25 @@ class HistoryProcess:
         """Returns whether there may be more to do at once."""
         try:
             with refusing_damage():
-                is_busy = self._work()
+                is_busy = self._work() if self._repair is None else self._go_on_repairing(self._repair)
         except sqlite3.OperationalError as error:
             self._tell_trouble(f"{error}: {self._path}")
         except ConnectionError:
             raise
         except OSError as error:
             self._tell_trouble(f"{error.strerror}: {self._path}")
+        except SequenceGapError:
+            self._set_aside_unconfirmed()
         except DamagedFileError as error:
-            self._remove(f"is damaged ({error}); check the disk")
+            self._meet_damage(error)
         else:
             self._tell_trouble("")
             return is_busy
         return not self._trouble
 
     def close(self) -> None:
+        if self._repair is not None:
+            self._repair.close()
         self._close()
         self._later.close()
 
@@ -238,6 +266,8 @@ class HistoryProcess:
             return True
         if self._doubt is not None:
             return self._missing is None and self._settle(store, self._doubt)
+        if self._kept_aside is None:
+            self._review_aside(store)
         is_trimming = self._trim(store)
         if self._later and not self._is_held_up:
             self._take_later(store)
@@ -312,22 +342,33 @@ class HistoryProcess:
         if self._store is not None and now - self._looked_at > _WAIT_S:
             self._looked_at = now
             if not self._path.exists() or self._path.stat().st_ino != self._file_id:
-                self._remove("was deleted or replaced by another program")
+                self._tell_job(Job.HISTORY_FILE, f"{self._path} was deleted or replaced by another program")
+                self._close()
+                aside.delete(self._path, ("-wal", "-shm"))
             else:
                 self._tell_size(self._store)
+                if self._kept_aside:
+                    self._review_aside(self._store)
         if self._store is not None:
             return self._store
-        _delete(self._copy_path)
+        aside.delete(self._copy_path)
+        if (repaired := self._path.with_name(_REPAIRED_NAME)).exists():
+            if self._path.exists():
+                repaired.unlink()
+            else:  # A crash has interrupted the last step of a repair.
+                aside.delete(self._path)
+                repaired.rename(self._path)
         store = self._open(self._path)
         try:
             last = store.last_place()
             marks = sorted(mark for mark in store.marks().items() if mark[0] < store.index)[-_MARKS_TOLD:]
-            self._file_id = self._path.stat().st_ino
+            file_id = self._path.stat().st_ino
         except BaseException:
             store.close()
             raise
-        self._store = store
-        if store.index:
+        self._is_confirmed &= file_id == self._file_id
+        self._store, self._file_id = store, file_id
+        if store.index and not self._is_confirmed:
             self._doubt = Doubt(Found(store.index, store.digest, 0 if last is None else last.timestamp, tuple(marks)))
             self._send(self._doubt.found)
         else:
@@ -360,11 +401,13 @@ class HistoryProcess:
             self._store.close()
         self._store = self._missing = self._doubt = None
 
-    def _remove(self, why: str) -> None:
-        """Begin anew: other nodes or the log have what was in it."""
-        self._tell_job(Job.HISTORY_FILE, f"{self._path} {why}")
+    def _set_aside_unconfirmed(self) -> None:
+        """The file may be the only copy of another log's history."""
+        path = self._path.with_name(f"unconfirmed-{time.time_ns()}.sqlite")
         self._close()
-        _delete(self._path)
+        aside.move(self._path, path.name)
+        event = "nothing confirms that the history belongs to this log; it is set aside, and built anew"
+        self._send(Notice(event, {"file": str(path), "fix": "delete this file if you do not need it"}))
 
     def _settle(self, store: Store, doubt: Doubt) -> bool:
         """Drop what the log does not confirm. Returns False if it must wait for more evidence."""
@@ -378,14 +421,7 @@ class HistoryProcess:
         if isinstance(verdict, Missing):
             self._ask_for(verdict)
         elif verdict == 0 and last is not None:
-            # It may be the only copy of another log's history.
-            aside = self._path.with_name(f"unconfirmed-{time.time_ns()}.sqlite")
-            store.checkpoint()
-            self._close()
-            self._path.rename(aside)
-            _delete(self._path)
-            event = "nothing confirms that the history belongs to this log; it is set aside, and built anew"
-            self._send(Notice(event, {"file": str(aside), "fix": "delete this file if you do not need it"}))
+            self._set_aside_unconfirmed()
         else:
             store.cut(verdict)
             if last is not None and last.log_index > verdict:
@@ -397,8 +433,94 @@ class HistoryProcess:
     def _go_on(self, store: Store) -> None:
         """Accept the file as confirmed. Ask other nodes for entries that this node will not send again."""
         self._doubt = self._missing = None
+        self._is_confirmed = True
         if store.index < self._told_index and not self._later:
             self._miss(store, self._told_index)
+
+    # Damage.
+
+    def _meet_damage(self, error: DamagedFileError) -> None:
+        """SQLite reports a failed read as damage. So the work is done again first, without SQLite's cache."""
+        now = self._clock()
+        self._failed_reads = 1 + (self._failed_reads if now < self._failed_at + _SUSPECT_S else 0)
+        self._failed_at = now
+        self._close()
+        if isinstance(error, DamagedBlockError) or self._failed_reads >= _READS:
+            self._repair = self._repairing(error)
+        else:
+            self._tell_trouble(f"a read has failed, and is tried again ({error}): {self._path}")
+
+    def _go_on_repairing(self, steps: Generator[bool]) -> bool:
+        if len(self._received) > _MOST_UNREAD:
+            for body in [*self._received]:
+                if isinstance(told := decode_from_node(body), Told):
+                    self._later.put(body)
+                    self._received.remove(body)
+                    self._told_index = told.index
+                    self._send(Kept(told.index))
+        self._failed_at = self._clock()
+        self._repair = None  # A step that fails ends the repair.
+        if next(steps, False):
+            self._repair = steps
+        return True
+
+    def _repairing(self, error: DamagedFileError) -> Generator[bool]:
+        if not (isinstance(error, DamagedBlockError) and self._lose_block(error)):
+            if self._failed_reads < _READS:
+                return
+            size_bytes = _size_of(self._path) + 2 * self._limits.checkpoint_bytes
+            if not self._limits.has_room(size_bytes):
+                self._asked.clear()  # One of them may meet the damage again. Other work goes on.
+                cause = f"it is damaged ({error}), and the repair needs {size_bytes:,} more free bytes on the disk"
+                self._tell_job(Job.HISTORY_REPAIR, cause)
+                raise OSError(errno.ENOSPC, cause)
+            if self._failed_reads < _READS_OF_FAILING_DISK:
+                with self._path.open("rb") as file:  # This raises while the disk is away. A repair would lose much.
+                    while file.read(_RECEIVED_BYTES):
+                        yield True
+            self._tell_job(Job.HISTORY_REPAIR, f"{self._path} is damaged ({error}); wait for the repair to end")
+            yield from self._rebuilding()
+            self._tell_job(Job.HISTORY_REPAIR)
+        self._tell_job(Job.HISTORY_FILE, f"{self._path} was damaged ({error}); check the disk")
+        self._failed_reads, self._kept_aside = 0, None
+
+    def _lose_block(self, error: DamagedBlockError) -> bool:
+        """Turn the block into a gap, if a second read gives the same bytes. Returns whether it did."""
+        with suppress(DamagedFileError), refusing_damage(), closing(self._open(self._path)) as store:
+            if (gap := store.span_of(error.row)) is not None:
+                if gap.after < gap.up_to:
+                    aside.keep_block(self._path.parent, error.row[-1], gap)
+                store.lose_block(error.row, gap)
+                return True
+        return False
+
+    def _rebuilding(self) -> Generator[bool]:
+        """The damaged file stays in its place until the new one is on the disk."""
+        aside.delete(self._copy_path)
+        with closing(open_to_read(self._path)) as damaged, closing(self._open(self._copy_path)) as copy:
+            salvage = Salvage(damaged)
+            for _ in salvage.into(copy):
+                if not self._limits.has_room():
+                    raise OSError(errno.ENOSPC, "the disk has no room for the repair")
+                yield True
+            copy.checkpoint()  # This syncs it.
+        repaired = self._copy_path.replace(self._path.with_name(_REPAIRED_NAME))
+        aside.sync(self._path.parent)
+        aside.keep_file(self._path, salvage.extent.removed_up_to)
+        self._file_id = repaired.rename(self._path).stat().st_ino
+        aside.sync(self._path.parent)
+
+    def _review_aside(self, store: Store) -> None:
+        if self._is_held_up or self._later or not 0 < self._told_index <= store.index:
+            return
+        kept = aside.delete_restored(self._path.parent, store)
+        if not kept:
+            self._tell_job(Job.HISTORY_RESTORING)
+        elif kept != self._kept_aside:
+            files = f"{kept[0]} and {len(kept) - 1} more beside it" if kept[1:] else kept[0]
+            fix = "start a node that has the missing part, or move the damaged data away to accept the loss"
+            self._tell_job(Job.HISTORY_RESTORING, f"the damaged data is kept in {files}; {fix}")
+        self._kept_aside = kept
 
     # What the node says.
 
@@ -466,20 +588,23 @@ class HistoryProcess:
 
     def _miss(self, store: Store, up_to: int) -> None:
         """Ask other nodes for the entries up to `up_to`, and wait for them."""
-        self._ask_for(Missing(store.index, up_to, len(store.begun)))
+        self._ask_for(Missing(store.index, up_to, len(store.begun), removed_up_to=store.extent.removed_up_to))
 
     def _take_supply(self, store: Store, missing: Missing, items: Items) -> None:
         try:
             found = decompress(items.items, items.item_count)
+            remains = msgspec.msgpack.decode(inflate(items.remains), type=Remains) if items.remains else None
         except (ValueError, IndexError):  # The page is damaged, and not this file.
-            found, items = [], Items(missing.up_to + 1, missing.up_to, 0, b"")
+            found, remains, items = [], None, Items(missing.up_to + 1, missing.up_to, 0, b"")
         is_next = items.complete_from <= missing.after + 1
         if self._doubt is not None:
             self._doubt.supplied(store, found if is_next else [])
             self._missing = None
         elif missing.is_urgent:
             try:
-                if is_next:
+                if remains is not None and store.last_place() is None:
+                    store.inherit(remains)
+                elif is_next:
                     store.add_page(items.through, found)
                 else:
                     store.skip(min(items.complete_from - 1, missing.up_to), found)
@@ -490,13 +615,22 @@ class HistoryProcess:
             else:
                 self._go_on(store)
         else:
-            self._missing = None
-            if self._mending is not None:
-                self._mending.supplied((items.through, found) if is_next else None)
-            elif is_next:
-                self._begin_mending(store, Span(missing.after, missing.up_to))
-            elif items.complete_from <= missing.up_to:
-                self._ask_for(Missing(items.complete_from - 1, missing.up_to, 0, is_urgent=False))
+            self._take_for_gap(store, missing, items, found, remains)
+
+    def _take_for_gap(
+        self, store: Store, missing: Missing, items: Items, found: list[bytes], remains: Remains | None
+    ) -> None:
+        self._missing, is_next = None, items.complete_from <= missing.after + 1
+        if self._mending is not None:
+            self._mending.supplied((items.through, found) if is_next else None)
+        elif remains is not None and missing.after == store.extent.removed_up_to:
+            self._begin_mending(store, Span(remains.up_to, missing.up_to), remains)
+        elif missing.after == missing.up_to:
+            pass  # No node has the remains.
+        elif is_next:
+            self._begin_mending(store, Span(missing.after, missing.up_to))
+        elif items.complete_from <= missing.up_to:
+            self._ask_for(Missing(items.complete_from - 1, missing.up_to, 0, is_urgent=False))
 
     # Gaps.
 
@@ -513,9 +647,8 @@ class HistoryProcess:
                 self._begin_mending(store, Span(0, 0))
             elif not gaps:
                 self._tell_job(Job.HISTORY_COPY)
-            if gaps and self._mending is None:
-                self._gaps_asked += 1
-                self._ask_for(Missing(*gaps[-self._gaps_asked % len(gaps)], 0, is_urgent=False))
+            if self._mending is None:
+                self._ask_for_lacking(store)
         elif mending.is_overtaken:
             self._stop_mending(_ASK_AGAIN_S)
         elif self._limits.is_copy_full(mending.copy) and mending.copy.remove_oldest():
@@ -526,10 +659,20 @@ class HistoryProcess:
             self._ask_for(mending.missing)
         return self._mending is not None
 
-    def _begin_mending(self, store: Store, gap: Span) -> None:
+    def _ask_for_lacking(self, store: Store) -> None:
+        removed, gaps = store.extent.removed_up_to, store.extent.gaps
+        if self._clock() >= self._asks_for_remains_at and not store.has_whole_remains:
+            self._asks_for_remains_at = self._clock() + _MEND_AGAIN_S
+            self._ask_for(Missing(removed, removed, 0, is_urgent=False, removed_up_to=removed))
+        elif gaps:
+            self._gaps_asked += 1
+            self._ask_for(Missing(*gaps[-self._gaps_asked % len(gaps)], 0, is_urgent=False, removed_up_to=removed))
+
+    def _begin_mending(self, store: Store, gap: Span, remains: Remains | None = None) -> None:
         size_bytes = self._limits.copy_bytes(store)
         if self._limits.has_room(size_bytes):
-            self._mending = Mending(store, self._open(self._copy_path, like=store), gap)
+            remains = remains or store.read_remains()
+            self._mending = Mending(store, self._open(self._copy_path, like=store), gap, remains)
         else:
             self._mends_at = self._clock() + _MEND_AGAIN_S
             event = "the history needs room for a copy of its file, to fill a gap or to get smaller"
@@ -540,7 +683,7 @@ class HistoryProcess:
         if self._mending is not None:
             self._mending.copy.close()
             self._mending = None
-            _delete(self._copy_path)
+            aside.delete(self._copy_path)
         if self._missing is not None and not self._missing.is_urgent:
             self._missing = None
         self._mends_at = self._clock() + pause_s
@@ -552,13 +695,9 @@ class HistoryProcess:
         mending.copy.close()
         self._mending = None
         self._close()
-        _delete(self._path, endings=("-wal", "-shm"))
+        aside.delete(self._path, endings=("-wal", "-shm"))
         self._copy_path.replace(self._path)
-        folder = os.open(self._path.parent, os.O_RDONLY)
-        try:
-            os.fsync(folder)
-        finally:
-            os.close(folder)
+        aside.sync(self._path.parent)
         self._file_id = self._path.stat().st_ino
         self._store = self._open(self._path)
         self._tell_job(Job.HISTORY_COPY)
@@ -585,11 +724,15 @@ class HistoryProcess:
         """Each search has its turn."""
         until = self._clock() + _TURN_S
         while self._searches and (now := self._clock()) < until:
-            search = self._searches.popleft()  # If it fails, it is not tried again.
+            search = self._searches.popleft()
             try:
                 next(search.steps)
             except StopIteration as end:
                 self._send(Answered(search.asked.ask.number, msgspec.Raw(encode(end.value))))
+            except Exception:
+                search.reader.close()
+                self._asked.append(search.asked)
+                raise
             else:
                 if now < search.asked.at + _GIVE_UP_S:
                     self._searches.append(search)
@@ -611,12 +754,6 @@ def _size_of(path: Path | str) -> int:
         return Path(path).stat().st_size
     except FileNotFoundError:
         return 0
-
-
-def _delete(path: Path, endings: tuple[str, ...] = ("", "-wal", "-shm")) -> None:
-    """Delete a database and the files that SQLite keeps beside it."""
-    for ending in endings:
-        path.with_name(path.name + ending).unlink(missing_ok=True)
 
 
 def end_if_orphaned(node_process_id: int) -> None:

@@ -27,6 +27,8 @@ from raftbook.cluster.replication.network.messages import (
     RawRunMessage,
     Refusal,
     Release,
+    RemainsPiece,
+    RemainsRequest,
     Settings,
     SigningAnswer,
     SigningQuestion,
@@ -59,6 +61,8 @@ MESSAGES = st.one_of(
         st.none() | st.builds(SigningAnswer, st.integers(200, 599), st.just((("Retry-After", "1"),)), BYTES),
     ),
     st.builds(HandoverNotice, BYTES),
+    st.builds(RemainsRequest, *[st.integers(0, 2**63 - 1)] * 3),
+    st.builds(RemainsPiece, st.integers(0, 2**63 - 1), st.binary()),
     st.builds(KeyNotice, st.binary(min_size=32, max_size=32)),
     st.builds(
         AppendEntries,
@@ -128,7 +132,7 @@ def test_an_origin_that_no_entry_may_hold_is_refused(origin: str) -> None:
 
 def test_tags_are_part_of_the_protocol() -> None:
     tags = [kind.__struct_config__.tag for kind in (Hello, Refusal, *get_args(Message), Settings)]
-    assert tags == [*range(1, 20), 21, 22, 23, 24, 20]
+    assert tags == [*range(1, 20), 21, 22, 23, 24, 25, 26, 20]
 
 
 @given(st.binary(max_size=200))

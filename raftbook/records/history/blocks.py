@@ -1,0 +1,165 @@
+"""Packs, finds and reads the blocks of the history. Every read raises DamagedFileError instead of a wrong result.
+
+zlib's checksum covers the items. A trailer after them covers the other columns; earlier releases ignore it, and their
+blocks have none. The table and SQLite's indexes of it check each other, so damage to one of them hides no block.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from sqlite3 import Connection
+from typing import Final
+
+import msgspec
+from isal import isal_zlib
+
+from raftbook.records.history.checksums import FRESH, DamagedFileError, Row, checksum
+from raftbook.records.history.conversion import FIRST_NEW_BLOCK, LAST_LARGE_BLOCK
+from raftbook.records.history.selection import items_with
+from raftbook.vocabulary.event_bytes import split_events
+from raftbook.vocabulary.types import MAX_INTEGER
+
+FASTEST: Final = 0
+SMALLER: Final = 1
+"""Levels of isal. The second takes almost three times as long, and saves a fifth."""
+_TRAILER_END: Final = b"\xffcrc32"
+_COLUMNS: Final = 7
+_NEARBY_BLOCKS: Final = 64
+_DISAGREE: Final = "the blocks do not match their index"
+
+
+class DamagedBlockError(DamagedFileError):
+    """The items of a block cannot be unpacked."""
+
+    def __init__(self, row: Row) -> None:
+        super().__init__(f"block {row[0]} cannot be unpacked")
+        self.row = row
+
+
+def compress(items: Sequence[bytes], level: int = SMALLER) -> bytes:
+    """In the format of zlib, which all releases read."""
+    return isal_zlib.compress(b"".join(items), level)
+
+
+def inflate(raw: bytes) -> bytes:
+    """The items, one after the other. ValueError if they are damaged."""
+    try:
+        return isal_zlib.decompress(raw)
+    except isal_zlib.error as error:  # type: ignore[misc]  # Its stub takes the class for an instance.
+        raise msgspec.DecodeError(f"a block cannot be unpacked: {error}") from error
+
+
+def decompress(raw: bytes, item_count: int) -> list[bytes]:
+    return split_events(inflate(raw), item_count)
+
+
+def block_row(head: Row, items: Sequence[bytes], level: int = SMALLER) -> Row:
+    """Returns a row of `blocks`. `head` has the columns before `item_count`."""
+    return *head, len(items), compress(items, level) + checksum(*head, len(items)).to_bytes(4) + _TRAILER_END
+
+
+def check_columns(row: Row) -> Row:
+    """Checks a row of `blocks` without its items, and returns it."""
+    raw = row[-1]
+    if len(row) != _COLUMNS or not isinstance(raw, bytes):
+        is_sound = False
+    elif raw.endswith(_TRAILER_END):
+        is_sound = raw.endswith(checksum(*row[:-1]).to_bytes(4) + _TRAILER_END)
+    else:
+        is_sound = all(isinstance(value, int) and value >= 0 for value in (*row[:4], row[5]))
+    if not is_sound:
+        raise DamagedFileError("a block does not match its checksum")
+    return row
+
+
+def unpacked(row: Row) -> bytes:
+    """Checks a row of `blocks`, and returns its items, one after the other."""
+    try:
+        return inflate(check_columns(row)[-1])
+    except msgspec.DecodeError as error:
+        raise DamagedBlockError(row) from error
+
+
+def items_in(row: Row, parts: list[bytes] | None = None) -> list[bytes]:
+    return items_with(unpacked(row), row[-2], parts)
+
+
+def row_of_block(connection: Connection, number: int) -> Row | None:
+    row: Row | None = connection.execute("SELECT * FROM blocks WHERE number = ?", (number,)).fetchone()
+    return row
+
+
+def read_block(connection: Connection, number: int, parts: list[bytes] | None = None) -> list[bytes]:
+    """No items if the block was removed or lost, or is newer than what the connection sees."""
+    if row := row_of_block(connection, number):
+        return items_in(row, parts)
+    _refuse_hidden(connection, number, number)
+    return []
+
+
+def read_fresh(connection: Connection, parts: list[bytes] | None = None) -> list[bytes]:
+    """The items that are in no block yet. `parts` is as in `items_with`."""
+    return [item for raw, count in FRESH.all(connection) for item in items_with(raw, count, parts)]
+
+
+def rows_from(connection: Connection, first: int) -> Iterator[Row]:
+    """Yields the rows of the blocks from this number on. Only a conversion leaves out numbers."""
+    for row in connection.execute("SELECT * FROM blocks WHERE number >= ? ORDER BY number", (first,)):
+        if not isinstance(number := row[0], int) or number < first:
+            raise DamagedFileError(_DISAGREE)
+        if number not in (first, FIRST_NEW_BLOCK) and not first <= LAST_LARGE_BLOCK < number:
+            _refuse_hidden(connection, first, number - 1)
+        yield row
+        first = number + 1
+    _refuse_hidden(connection, first, MAX_INTEGER)
+
+
+def rows_after(connection: Connection, index: int) -> Iterator[Row]:
+    """Yields the rows of the blocks that end after this log index."""
+    return rows_from(connection, block_at(connection, "last_index", index + 1) or MAX_INTEGER)
+
+
+def _refuse_hidden(connection: Connection, first: int, last: int) -> None:
+    """The table shows no block from `first` to `last`. Its index must agree."""
+    sql = (
+        "SELECT ? <= (SELECT number FROM blocks ORDER BY last_index DESC, number DESC LIMIT 1) "
+        "AND ? >= (SELECT number FROM blocks ORDER BY last_index, number LIMIT 1)"
+    )
+    if connection.execute(sql, (first, last)).fetchone()[0]:
+        raise DamagedFileError(_DISAGREE)
+
+
+def block_at(connection: Connection, column: str, least: int) -> int | None:
+    """The first block with this value or a higher one."""
+    least = min(least, MAX_INTEGER)
+    sql = f"SELECT number, {column} FROM blocks WHERE {column} >= ? ORDER BY {column}, number LIMIT 1"  # noqa: S608
+    found = connection.execute(sql, (least,)).fetchone()
+    number, value = found or (MAX_INTEGER, MAX_INTEGER)
+    sql = f"SELECT number, {column}, {column} BETWEEN ? AND ? FROM blocks WHERE number <= ? ORDER BY 1 DESC LIMIT 2"  # noqa: S608
+    matches = [row[:2] for row in connection.execute(sql, (least, value, number)) if row[2]]
+    if matches != ([found] if found else []):
+        raise DamagedFileError(_DISAGREE)
+    return number if found else None
+
+
+def block_of_order(connection: Connection, order_id: int) -> int:
+    """The block that says when the order was accepted, or one before it."""
+    sql = "SELECT number FROM blocks WHERE first_order_id <= ? ORDER BY first_order_id DESC LIMIT 1"
+    found = connection.execute(sql, (order_id,)).fetchone()
+    sql = (
+        "SELECT number, id <= ? FROM (SELECT number, first_order_id AS id FROM blocks WHERE number >= ? "
+        "ORDER BY number LIMIT ?) WHERE id NOT NULL LIMIT 2"
+    )
+    nearby = connection.execute(sql, (order_id, found[0] if found else 0, _NEARBY_BLOCKS))
+    if [row[:1] for row in nearby if row[1]] != ([found] if found else []):
+        raise DamagedFileError(_DISAGREE)
+    return int(found[0]) if found else 0
+
+
+def next_first_order(connection: Connection, order_id: int) -> int | None:
+    """The first order id of the next block after that of this order."""
+    sql = "SELECT CAST(min(first_order_id) AS INTEGER) FROM blocks WHERE first_order_id > ?"
+    found: int | None = connection.execute(sql, (order_id,)).fetchone()[0]
+    if block_of_order(connection, (found or MAX_INTEGER) - 1) != block_of_order(connection, order_id):
+        raise DamagedFileError(_DISAGREE)
+    return found

@@ -1,0 +1,173 @@
+"""Checksums for the rows of the history. SQLite has none. Blocks carry their own (blocks.py).
+
+The table `checksums` has the key and the CRC-32 of each row. A read takes the same range from both tables. So it also
+notices a row that a damaged key or page hides. Temporary triggers write the checksums.
+
+Earlier releases ignore that table, and leave it out of date. But they create the index `sections_by_last` whenever they
+open a file. Such a file gets new checksums in small steps. Then it is *sealed*, and its reads are checked.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Generator, Iterator
+from contextlib import contextmanager
+from functools import cache
+from itertools import zip_longest
+from typing import Any, Final, NamedTuple
+
+import msgspec
+from isal.isal_zlib import crc32
+
+from raftbook.records.history.candle_rows import CANDLE_COLUMNS
+
+Row = tuple[Any, ...]
+_ROWS_AT_ONCE: Final = 500
+_encode: Final = msgspec.msgpack.Encoder().encode
+
+
+class DamagedFileError(Exception):
+    """A part of the file is not what was written, or a read has failed."""
+
+
+@contextmanager
+def refusing_damage() -> Iterator[None]:
+    """Raises DamagedFileError for whatever shows that a file is damaged."""
+    try:
+        yield
+    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        raise DamagedFileError(str(error)) from error
+    except sqlite3.OperationalError as error:
+        # Our statements are valid, unless the schema or a text is damaged.
+        if getattr(error, "sqlite_errorcode", None) == sqlite3.SQLITE_ERROR or "decode to UTF-8" in str(error):
+            raise DamagedFileError("a table cannot be read") from error
+        raise
+    except sqlite3.DatabaseError as error:
+        if isinstance(error, sqlite3.ProgrammingError):
+            raise
+        raise DamagedFileError(str(error)) from error
+
+
+class Database(sqlite3.Connection):
+    is_sealed = False
+
+
+class Table(NamedTuple):
+    """`kind` stands for the table in `checksums`. A table without a `key` has at most one row."""
+
+    kind: int
+    name: str
+    key: tuple[str, ...]
+    columns: str
+
+    def rows(self, connection: sqlite3.Connection, condition: str = "", *values: object) -> Generator[Row]:
+        """Yields checked rows. `condition` names only the key, and must sort the rows if there can be several."""
+        of_rows, of_checksums = _queries(self, condition)
+        rows = connection.execute(of_rows, values)
+        if not (isinstance(connection, Database) and connection.is_sealed):
+            for row in rows:
+                yield row
+            return
+        for row, expected in zip_longest(rows, connection.execute(of_checksums, values)):
+            if (crc32(_encode(row)),) != expected:
+                raise DamagedFileError(f"the table {self.name} does not match its checksums")
+            yield row
+
+    def all(self, connection: sqlite3.Connection) -> Iterator[Row]:
+        return self.rows(connection, f"ORDER BY {', '.join(self.key)}" if self.key else "")
+
+    def one(self, connection: sqlite3.Connection, *key: object) -> Row | None:
+        return next(self.rows(connection, _by_key(self.key), *key), None)
+
+
+HEAD: Final = Table(1, "head", (), "last_index, complete_from, last_trade_id, digest")
+EXTENT: Final = Table(2, "extent", (), "extent")
+FRESH: Final = Table(3, "fresh", ("number",), "items, item_count")
+MARKS: Final = Table(4, "marks", ("log_index",), "log_index, digest")
+REMOVED: Final = Table(5, "removed", (), "last_index, last_item, witness, is_whole, cut_at")
+REMOVED_SUMS: Final = Table(6, "removed_sums", ("name", "key"), "name, key, sums")
+REMOVED_DAYS: Final = Table(7, "removed_days", ("symbol", "start"), f"symbol, last_index, {CANDLE_COLUMNS}")
+CANDLES: Final = Table(8, "candles", ("symbol", "length", "start"), CANDLE_COLUMNS)
+SECTION_ROWS: Final = Table(9, "sections", ("parent", "first", "id"), "id, level, first, last, place")
+POSTINGS: Final = Table(10, "postings", ("section", "name"), "name, row")
+TABLES: Final = (HEAD, EXTENT, FRESH, MARKS, REMOVED, REMOVED_SUMS, REMOVED_DAYS, CANDLES, SECTION_ROWS, POSTINGS)
+
+
+def checksum(*values: object) -> int:
+    return crc32(_encode(values))
+
+
+@cache
+def _by_key(key: tuple[str, ...]) -> str:
+    return "WHERE " + " AND ".join(f"{name} = ?" for name in key) if key else ""
+
+
+@cache
+def _queries(table: Table, condition: str) -> tuple[str, str]:
+    names = "".join(f", {column} AS {name}" for column, name in zip("abc", table.key, strict=False))
+    return (
+        f"SELECT {table.columns} FROM {table.name} {condition}",  # noqa: S608
+        f"SELECT crc FROM (SELECT crc{names} FROM checksums WHERE kind = {table.kind}) {condition}",  # noqa: S608
+    )
+
+
+def _key_and_checksum(table: Table, row: str) -> tuple[str, str]:
+    """Returns both as SQL. The plus drops a column's affinity, which would keep SQLite from using the key."""
+    key = [str(table.kind), *(f"+{row}.{name}" for name in table.key), "0", "0", "0"][:4]
+    return ", ".join(key), f"checksum({', '.join(f'{row}.{name}' for name in table.columns.split(', '))})"
+
+
+def _schema_checksum(connection: sqlite3.Connection) -> int:
+    names = {"blocks", "checksums", *(table.name for table in TABLES)}
+    rows = connection.execute("SELECT name, sql FROM sqlite_master ORDER BY name")
+    return checksum(*(sql for name, sql in rows if name in names))
+
+
+def read_seal(connection: Database) -> None:
+    """Sets `is_sealed`. The seal is the checksum of the schema. If it is damaged, the file counts as sealed."""
+    connection.is_sealed = True
+    sql = "SELECT name FROM sqlite_master WHERE name IN ('checksums', 'sections_by_last')"
+    is_current = connection.execute(sql).fetchall() == [("checksums",)]
+    seal = is_current and connection.execute("SELECT crc FROM checksums WHERE kind = 0").fetchone()
+    if seal and seal != (_schema_checksum(connection),):
+        raise DamagedFileError("the schema does not match its checksum")
+    connection.is_sealed = bool(seal)
+
+
+def keep_checksums(connection: Database) -> None:
+    """Makes all further writes of this connection update the checksums."""
+    if not connection.is_sealed:
+        connection.execute("DROP TABLE IF EXISTS checksums")
+        connection.execute("DROP INDEX IF EXISTS sections_by_last")
+        connection.execute("CREATE TABLE checksums (kind, a, b, c, crc, PRIMARY KEY (kind, a, b, c)) WITHOUT ROWID")
+    for table in TABLES:
+        (old_key, old), (new_key, new) = (_key_and_checksum(table, row) for row in ("old", "new"))
+        of_old = f"WHERE (kind, a, b, c) = ({old_key})"
+        # An update adds the difference, so a damaged row does not get a valid checksum.
+        updated = f"{new} + ifnull((SELECT crc - {old} FROM checksums {of_old}), 0)"  # noqa: S608
+        for event, action in {
+            "INSERT": f"REPLACE INTO checksums VALUES ({new_key}, {new})",  # noqa: S608
+            "DELETE": f"DELETE FROM checksums {of_old}",  # noqa: S608
+            "UPDATE": f"REPLACE INTO checksums VALUES ({new_key}, {updated});"  # noqa: S608
+            f"DELETE FROM checksums {of_old} AND ({old_key}) != ({new_key})",
+        }.items():
+            name = f"IF NOT EXISTS {table.name}_{event}"
+            connection.execute(f"CREATE TEMP TRIGGER {name} AFTER {event} ON {table.name} BEGIN {action}; END")
+
+
+def sealing(connection: Database) -> Iterator[bool]:
+    """Gives all rows their checksums, and yields True between the steps. The file may be written meanwhile."""
+    keep_checksums(connection)
+    for table in TABLES:
+        key, size = ", ".join(table.key) or "rowid", len(table.key)
+        select = f"SELECT {', '.join(_key_and_checksum(table, table.name))} FROM {table.name}"  # noqa: S608
+        after: Row = ()
+        while True:
+            rest = f"WHERE ({key}) > ({', '.join('?' * size)})" if after else ""
+            rows = connection.execute(f"{select} {rest} ORDER BY {key} LIMIT {_ROWS_AT_ONCE}", after).fetchall()
+            connection.executemany("REPLACE INTO checksums VALUES (?, ?, ?, ?, ?)", rows)
+            if len(rows) < _ROWS_AT_ONCE:
+                break
+            after = rows[-1][1 : 1 + size]
+            yield True
+    connection.execute("INSERT INTO checksums VALUES (0, 0, 0, 0, ?)", (_schema_checksum(connection),))

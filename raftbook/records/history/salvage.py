@@ -1,0 +1,141 @@
+"""Reads all that is sound in a damaged file, and says what is lost. It never writes to that file."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator, Iterator
+from contextlib import suppress
+from functools import partial
+from itertools import chain
+from typing import Final, TypeVar
+
+import msgspec
+
+from raftbook.records.history import checksums
+from raftbook.records.history.blocks import items_in, read_fresh, row_of_block
+from raftbook.records.history.checksums import DamagedFileError, Database, Row, Table, refusing_damage
+from raftbook.records.history.conversion import last_large_index
+from raftbook.records.history.extent import Extent, Span
+from raftbook.records.history.items import log_index_of
+from raftbook.records.history.remains import Remains, read_remains
+from raftbook.records.history.store import Store, read_digest, read_extent
+
+_T = TypeVar("_T")
+_ITEMS_AT_ONCE: Final = 4_096
+_LISTS_OF_BLOCKS: Final = ("last_index, number", "last_time, number", "number", "last_trade_id, number")
+
+
+def _tried(read: Callable[[], _T]) -> _T | None:
+    """Returns None if the read fails twice."""
+    for _ in range(2):
+        with suppress(DamagedFileError), refusing_damage():
+            return read()
+    return None
+
+
+class Salvage:
+    """`extent` is final when `pieces` has ended. It is empty if SQLite cannot use the file at all."""
+
+    def __init__(self, connection: Database) -> None:
+        self._connection = connection
+        _tried(lambda: connection.execute("PRAGMA writable_schema=ON"))  # SQLite then skips a damaged definition.
+        _tried(lambda: checksums.read_seal(connection))
+        self._marks: dict[int, bytes] = dict(self._sound_rows(checksums.MARKS))
+        self._has_lost_items = False
+        self.digest = _tried(lambda: read_digest(connection)) or b""
+        extent = _tried(lambda: read_extent(connection))
+        self._knows_end = extent is not None
+        extent = extent or _tried(self._extent_without_end)
+        self._knows_gaps = extent is not None
+        self.extent = extent or Extent()
+        remains = _tried(lambda: read_remains(connection, self.extent.removed_up_to))
+        self.has_lost_totals = remains is None and self.extent.removed_up_to > 0
+        self._remains = remains or Remains(self.extent.removed_up_to, [], [], self._sound_rows(checksums.REMOVED_DAYS))
+
+    def _sound_rows(self, table: Table) -> list[Row]:
+        sql = f"SELECT {', '.join(table.key)} FROM {table.name}"  # noqa: S608
+        keys = _tried(lambda: self._connection.execute(sql).fetchall()) or []
+        return [row for key in keys if (row := _tried(partial(table.one, self._connection, *key)))]
+
+    def _extent_without_end(self) -> Extent | None:
+        """The tables `extent` and `head` both say from where on nothing is missing."""
+        connection = self._connection
+        if row := _tried(lambda: checksums.EXTENT.one(connection)):
+            written = msgspec.msgpack.decode(row[0], type=Extent)
+            return written.ending_at(max(0, written.complete_from - 1))
+        if head := _tried(lambda: checksums.HEAD.one(connection)):
+            return Extent().skipped(max(0, head[1] - 1)).ending_at(head[0])
+        is_complete = connection.execute("SELECT complete_from FROM head").fetchall() == [(0,)]
+        return Extent() if is_complete else None
+
+    def _numbers(self) -> tuple[list[range], bool]:
+        """Returns the numbers of the blocks, and whether two of SQLite's four lists of them agree."""
+        whole: list[list[range]] = []
+        longest: list[range] = []
+        for order in _LISTS_OF_BLOCKS:
+            runs: list[range] = []
+            with suppress(DamagedFileError), refusing_damage():
+                sql = f"SELECT ifnull(CAST(number AS INTEGER), 0) FROM blocks ORDER BY {order}"  # noqa: S608
+                for (number,) in self._connection.execute(sql):
+                    runs.append(range(runs.pop().start if runs and runs[-1].stop == number else number, number + 1))
+                if runs in whole:
+                    return runs, True
+                whole.append(runs)
+            longest = max(longest, runs, key=lambda found: sum(map(len, found)))
+        return longest, False
+
+    def _block(self, number: int) -> list[bytes] | None:
+        row = row_of_block(self._connection, number)
+        return None if row is None else items_in(row)
+
+    def _pieces_and_losses(self) -> Iterator[list[bytes] | None]:
+        runs, is_certain = self._numbers()
+        doubt = [] if is_certain else [None]
+        for run in runs:
+            yield from chain(doubt, (_tried(partial(self._block, number)) for number in run))
+        yield from doubt
+        yield _tried(lambda: read_fresh(self._connection))
+
+    def pieces(self) -> Iterator[list[bytes]]:
+        """Yields the sound items in log order. A loss includes the entries on both sides, which may reach into it."""
+        last, is_lost, removed = 0, False, self.extent.removed_up_to
+        for items in self._pieces_and_losses():
+            if items is None or (items and log_index_of(items[0]) < last):
+                is_lost = self._has_lost_items = True
+            elif items:
+                first = log_index_of(items[0])
+                if is_lost:
+                    self.extent = self.extent.with_gap(Span(last - 1, first))
+                last, is_lost = log_index_of(items[-1]), False
+                yield items if first > removed else [item for item in items if log_index_of(item) > removed]
+        if not self._knows_end:
+            self.extent = self.extent.ending_at(max(last, self.extent.index, *self._marks))
+        if is_lost or not self._knows_gaps:
+            self.extent = self.extent.with_gap(Span(last - 1 if self._knows_gaps else 0, self.extent.index))
+
+    def into(self, copy: Store) -> Generator[bool]:
+        """Fills an empty store, which makes its own index and candles. Yields True between the steps."""
+        large_up_to = _tried(lambda: last_large_index(self._connection)) or 0
+        copy.keep_large_blocks(min(large_up_to, self.extent.index))
+        copy.inherit(self._remains)
+        page: list[bytes] = []
+        for items in self.pieces():
+            page += items
+            if len(page) >= _ITEMS_AT_ONCE:
+                copy.add_page(log_index_of(page[-1]) - 1, page, may_have_gaps=True)
+                page = []
+                yield True
+        copy.add_page(self.extent.index, page, may_have_gaps=True)
+        copy.conclude(self.extent, self.digest, self._marks)
+
+    def is_sound(self) -> bool:
+        """Checks SQLite's structure and all other tables, after `pieces` has checked the blocks. O(file)."""
+
+        def check() -> bool:
+            connection = self._connection
+            connection.execute("PRAGMA writable_schema=RESET")
+            checksums.read_seal(connection)
+            for table in checksums.TABLES if connection.is_sealed else ():
+                all(table.all(connection))
+            return connection.execute("PRAGMA integrity_check(1)").fetchall() == [("ok",)]
+
+        return not self._has_lost_items and bool(_tried(check))

@@ -1,0 +1,338 @@
+"""Damage costs only the damaged part. Every answer is right, or says that something is missing."""
+
+from __future__ import annotations
+
+import random
+import sqlite3
+from collections import Counter
+from contextlib import closing
+from types import SimpleNamespace
+
+import msgspec
+import pytest
+
+from raftbook.basics.file_names import HISTORY_NAME
+from raftbook.records.history import blocks
+from raftbook.records.history.checksums import DamagedFileError
+from raftbook.records.history.conversion import FIRST_NEW_BLOCK
+from raftbook.records.history.extent import Extent
+from raftbook.records.history.items import log_index_of
+from raftbook.records.history.ledger import Holdings
+from raftbook.records.history.questions import (
+    Candles,
+    Find,
+    FindCameIn,
+    FindCandles,
+    FindExtent,
+    FindFees,
+    FindItems,
+    FindLedger,
+    Items,
+    Lines,
+    Page,
+    Totals,
+)
+from raftbook.records.history.store import Store
+from raftbook.records.history.worker.messages import (
+    Answered,
+    Ask,
+    Confirmed,
+    Found,
+    Frames,
+    JobResult,
+    Missing,
+    Settings,
+    Supply,
+    decode_from_history,
+    frame,
+)
+from raftbook.records.history.worker.process import HistoryProcess
+from tests.records.history.money_market import MoneyFlow
+from tests.records.history.played import Played
+from tests.records.history.process_ends import told_of
+from tests.support.direct_history import answered
+
+TRADES = Find("trades", 100_000)
+BLOCK = f"SELECT items FROM blocks WHERE number = {FIRST_NEW_BLOCK + 9}"
+KINDS = {Find: Page, FindCandles: Candles, FindFees: Totals, FindCameIn: Totals, FindLedger: Lines, FindExtent: Extent}
+
+
+@pytest.fixture(autouse=True)
+def small(monkeypatch):
+    for name, value in {
+        "store.ITEMS_PER_BLOCK": 12,
+        "store.BLOCKS_REMOVED_AT_ONCE": 3,
+        "store._PAGE_BYTES": 1_024,
+        "sections.BLOCKS_PER_SECTION": 6,
+        "sections.CHILDREN": 3,
+        "checksums._ROWS_AT_ONCE": 20,
+    }.items():
+        monkeypatch.setattr(f"raftbook.records.history.{name}", value)
+
+
+@pytest.fixture(scope="module")
+def played():
+    return Played(1, 120, step_ns=1_200_000_000_001, flow=MoneyFlow(1))
+
+
+def written(path, played, removals=0) -> Store:
+    store = Store(path, is_durable=False, terms=played.terms)
+    store.add(played.index, played.items())
+    while not store.is_packed:
+        store.pack()
+    for _ in range(removals):
+        store.remove_oldest()
+    store.checkpoint()
+    return store
+
+
+@pytest.fixture
+def peer(tmp_path, played):
+    with closing(written(tmp_path / "peer", played)) as store:
+        yield store
+
+
+@pytest.fixture
+def path(tmp_path, played):
+    written(tmp_path / HISTORY_NAME, played).close()
+    return tmp_path / HISTORY_NAME
+
+
+class Node:
+    """Drives the history's process in virtual time. Its log is compacted, so only a `peer` can fill a gap."""
+
+    def __init__(self, folder, played, peer=None):
+        self.peer, self.alerts, self._now, self._answer = peer, {}, 0.0, None
+        self._process = HistoryProcess(
+            self._hear, Settings(str(folder), False, 1 << 30, 0, 0), played.terms, lambda: self._now
+        )
+        self._say(told_of(played, played.index, played.index))
+
+    def close(self):
+        self._process.close()
+
+    def _say(self, message):
+        self._process.receive(frame(message))
+
+    def _hear(self, data):
+        (message,) = map(decode_from_history, Frames().feed(data))
+        match message:
+            case Found():
+                self._say(Confirmed(message))
+            case Answered():
+                self._answer = message.answer
+            case JobResult():
+                self.alerts[message.name] = message.cause
+            case Missing(after, up_to, offset) if self.peer:
+                self._say(Supply(message, answered(self.peer, FindItems(after, up_to, offset, message.wants_remains))))
+            case Missing(_, up_to):
+                self._say(Supply(message, Items(up_to + 1, up_to, 0, blocks.compress([]))))
+
+    def wait(self, turns=12):
+        for _ in range(turns):
+            self._now += 1.1
+            assert any(not self._process.take_turn() for _ in range(10_000)), "the history never rests"
+
+    def ask(self, question):
+        """Returns None if no answer comes."""
+        self._answer = None
+        self._say(Ask(1, question))
+        for _ in range(12):
+            self.wait(1)
+            if self._answer is not None:
+                return msgspec.msgpack.decode(self._answer, type=KINDS[type(question)])
+        return None
+
+
+def right_answers(store, played):
+    trades = played.trades
+    questions = [TRADES, Find("orders", 100_000), Find("transfers", 100_000), FindFees(), FindCameIn(played.index)]
+    for account in sorted({trade.taker_account for trade in trades}):
+        balances = [one for one in played.balances[played.index] if one.account == account]
+        holdings = Holdings(
+            played.index, balances, account in played.exchange.catalog.fee_accounts, played.exchange.assets
+        )
+        questions += [
+            Find("fills", 100_000, accounts=(account,)),
+            FindLedger(account, None, holdings, Find("transfers", 100_000, from_time=trades[-9].timestamp)),
+        ]
+    for symbol in sorted({trade.symbol for trade in trades}):
+        questions += [FindCandles(symbol, interval, 1_000) for interval in ("1m", "1h", "1d")]
+    for trade in trades[:: len(trades) // 4]:
+        questions += [
+            Find("fills", 100_000, order_id=trade.maker_order_id),
+            Find("trades", 100_000, from_trade_id=trade.trade_id),
+        ]
+    return [(question, answered(store, question)) for question in questions]
+
+
+def claimed(answer, like):
+    """The part of `answer` that the answer `like` claims to know."""
+    match answer:
+        case Page():
+            return [one.item for one in answer.answers if log_index_of(one.item) >= like.complete_from]
+        case Lines():
+            return [(one.change, one.balance) for one in answer.lines if one.place.log_index >= like.complete_from]
+        case Candles():
+            return [one for one in answer.candles if one.start >= like.known_from]
+    return like.row and msgspec.json.decode(answer.row)
+
+
+def is_whole(node, expected) -> bool:
+    """Fails on a wrong answer. Returns False if an answer says that something is missing."""
+    verdict = True
+    for question, right in expected:
+        found = node.ask(question)
+        assert found is not None, question
+        assert claimed(found, found) == claimed(right, found), question
+        verdict &= claimed(found, found) == claimed(right, right)
+    return verdict
+
+
+def flip(path, sql):
+    """Flips a bit of the value that `sql` selects."""
+    with closing(sqlite3.connect(path)) as file:
+        (value,) = file.execute(sql).fetchone()
+    path.write_bytes(path.read_bytes().replace(value[-40:], bytes([value[-40] ^ 1]) + value[-39:]))
+
+
+def change(path, sql):
+    with closing(sqlite3.connect(path)) as file:
+        file.executescript(sql)
+
+
+def test_a_bad_block_is_a_gap_of_its_size_until_a_peer_fills_it(path, played, peer):
+    lost = blocks.read_block(peer._connection, FIRST_NEW_BLOCK + 9)
+    flip(path, BLOCK)
+    with closing(Node(path.parent, played)) as node:
+        assert not is_whole(node, right_answers(peer, played))
+        assert node.ask(TRADES).answers == [one for one in answered(peer, TRADES).answers if one.item not in lost]
+        (gap,) = node.ask(FindExtent()).gaps
+        assert played.items(gap.up_to, after=gap.after + 1)[0] in lost
+        assert gap.up_to == log_index_of(lost[-1])
+    with closing(Node(path.parent, played)) as node:
+        node.wait()
+        (kept,) = path.parent.glob("damaged-*")
+        assert str(kept) in node.alerts["HISTORY_RESTORING"]
+        node.peer = peer
+        node.wait()
+        assert is_whole(node, right_answers(peer, played))
+        assert not kept.exists()
+        assert not node.alerts["HISTORY_RESTORING"]
+
+
+def test_a_failed_read_is_tried_again_and_changes_nothing(path, played, peer, monkeypatch):
+    expected, file_id = answered(peer, TRADES), path.stat().st_ino
+    failures, read = [sqlite3.DatabaseError("database disk image is malformed")] * 2, blocks.row_of_block
+
+    def failing(*arguments):
+        if failures:
+            raise failures.pop()
+        return read(*arguments)
+
+    monkeypatch.setattr(blocks, "row_of_block", failing)
+    with closing(Node(path.parent, played)) as node:
+        assert node.ask(TRADES) == expected
+        assert (failures, node.alerts, path.stat().st_ino) == ([], {}, file_id)
+
+
+@pytest.mark.parametrize(
+    "damage",
+    [
+        "UPDATE postings SET row = substr(row, 5) WHERE name = '*'",
+        "UPDATE postings SET name = '(' WHERE name = '*'",
+        "UPDATE candles SET high = high + 1",
+        "DELETE FROM sections WHERE id = 2",
+    ],
+)
+def test_a_single_node_makes_its_index_and_candles_again(path, played, peer, damage):
+    change(path, damage)
+    with closing(Node(path.parent, played)) as node:
+        assert is_whole(node, right_answers(peer, played))
+        assert "check the disk" in node.alerts["HISTORY_FILE"]
+    assert not [*path.parent.glob("damaged-*")]
+
+
+def test_without_room_for_a_repair_the_rest_is_served(path, played, peer, monkeypatch):
+    change(path, "UPDATE candles SET high = high + 1")
+    monkeypatch.setattr("shutil.disk_usage", lambda _: SimpleNamespace(free=1_000))
+    with closing(Node(path.parent, played)) as node:
+        assert node.ask(FindCandles(played.trades[0].symbol, "1d", 9)) is None
+        assert "more free bytes" in node.alerts["HISTORY_REPAIR"]
+        assert node.ask(TRADES) == answered(peer, TRADES)
+
+
+def test_an_unusable_file_is_kept_until_all_of_it_is_restored(path, played, peer):
+    path.write_bytes(damaged := b"?" + path.read_bytes()[1:])
+    with closing(Node(path.parent, played)) as node:
+        node.wait()
+        (kept,) = path.parent.glob("damaged-*.sqlite")
+        assert kept.read_bytes() == damaged
+        assert str(kept) in node.alerts["HISTORY_RESTORING"]
+        node.peer = peer
+        node.wait()
+        assert is_whole(node, right_answers(peer, played))
+        assert not kept.exists()
+
+
+@pytest.mark.parametrize("case", ["new file", "the peer comes late", "damaged totals"])
+def test_a_peer_passes_on_what_outlives_the_limits(tmp_path, played, peer, case):
+    lasting = [
+        (one, right)
+        for one, right in right_answers(peer, played)
+        if isinstance(right, Totals) or getattr(one, "interval", "") == "1d"
+    ]
+    peer.remove_oldest()
+    if case == "damaged totals":
+        written(tmp_path / HISTORY_NAME, played, removals=3).close()
+        change(tmp_path / HISTORY_NAME, "UPDATE removed_sums SET sums = '[1]'")
+    with closing(Node(tmp_path, played, peer if case == "new file" else None)) as node:
+        assert is_whole(node, lasting) == (case == "new file")
+        assert any(tmp_path.glob("damaged-*")) == (case == "damaged totals")
+        node.peer = peer
+        node.wait(70)
+        assert is_whole(node, lasting)
+    assert not any(tmp_path.glob("damaged-*"))
+
+
+def test_a_file_that_an_earlier_release_has_written_gets_new_checksums_after_its_start(path, played):
+    days = FindCandles(played.trades[0].symbol, "1d", 9)
+    change(path, "CREATE INDEX sections_by_last ON sections (last, level); UPDATE candles SET high = high + 1")
+    with closing(Store(path, terms=played.terms)) as store:
+        before = answered(store, days)
+        while not store.is_packed:
+            store.pack()
+        assert answered(store, days) == before
+        change(path, "UPDATE candles SET high = high + 1")
+        with pytest.raises(DamagedFileError):
+            answered(store, days)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("has_peer", [False, True])
+@pytest.mark.parametrize("removals", [0, 2])
+def test_a_flipped_bit_anywhere_gives_no_wrong_answer(tmp_path, played, has_peer, removals):
+    """Every second bit is in the head of a page, where SQLite keeps its structure."""
+    outcomes = Counter()
+    with closing(written(tmp_path / "peer", played, removals)) as peer:
+        written(tmp_path / "sound", played, removals).close()
+        expected, sound = right_answers(peer, played), (tmp_path / "sound").read_bytes()
+        for seed in range(100 * removals, 100 * removals + 100):
+            chance, raw, folder = random.Random(seed), bytearray(sound), tmp_path / str(seed)
+            raw[chance.randrange(0, len(raw), 1_024) + chance.randrange(1_024 if seed % 2 else 20)] ^= (
+                1 << chance.randrange(8)
+            )
+            folder.mkdir()
+            (folder / HISTORY_NAME).write_bytes(raw)
+            with closing(Node(folder, played, peer if has_peer else None)) as node:
+                if is_whole(node, expected):
+                    outcomes["repaired" if node.alerts else "harmless"] += 1
+                elif has_peer:
+                    node.wait(70)
+                    assert is_whole(node, expected), seed
+                    outcomes["repaired"] += 1
+                else:
+                    assert "damaged-" in node.alerts["HISTORY_RESTORING"], seed
+                    outcomes["says what is missing"] += 1
+    print(dict(outcomes))
+    assert outcomes["repaired"] > 10
