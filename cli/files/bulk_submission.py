@@ -97,7 +97,7 @@ def submit_file(
         finally:
             if bulk.counts:
                 tell(bulk.summary())
-            if warning := bulk.warning_of_repeats():
+            if warning := bulk.warning_of_repeats(from_line):
                 tell(warning)
             _save(lost_answers)
         if not bulk.counts:
@@ -235,7 +235,7 @@ class BulkSubmission:
             )
         return "; ".join([summary, *filter(None, self._unknown_symbols.values())])
 
-    def warning_of_repeats(self) -> str:
+    def warning_of_repeats(self, from_line: int) -> str:
         """Empty unless only a part of the commands had been entered before."""
         if not (self._repeated and self._has_entered):
             return ""
@@ -246,6 +246,8 @@ class BulkSubmission:
         subject, these = (
             (f"line {lines} was", "this line") if self._repeated == 1 else (f"lines {lines} were", "these lines")
         )
+        if from_line > 1:
+            return f"warning: {subject} NOT entered again; if you continue an interrupted run, that is expected"
         if self._batch_helps:
             why, how = "an equal order came before, from this file or another", "with --batch NAME, under a new name"
         else:

@@ -51,10 +51,11 @@ class Line(Generic[_T]):
         self.left: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         """Done, with the reason, when no more commands should be sent."""
         self._answered = answered
+        self._has_sent = False
 
     async def send(self, commands: Sequence[tuple[int, _T, float, bytes | Mapping[str, object], Stamp | None]]) -> None:
         """Sends commands in order. Each is (request id, tag, seconds that the node may wait, command, stamp)."""
-        connection = self.connection
+        connection, self._has_sent = self.connection, True
         orders: list[bytes] = []
         for request in commands:  # Register all first, so that each gets an error if the connection breaks.
             self.waiting[request[0]] = request[1]
@@ -93,6 +94,15 @@ class Line(Generic[_T]):
                 self.leave(f"{self.connection.url} is shutting down")
             elif message.get("type") == "error" and request_id is None:
                 raise problem_of_message(message)
+
+    async def notice_stamps(self, http: HttpExchange) -> None:
+        """Asks the node now and then whether it takes stamps. The cluster may be upgraded while the line is in use."""
+        while self.connection.home is not None and not http.takes_stamps(self.connection.url):
+            await asyncio.sleep(IDLE_S)
+            if self._has_sent and not http.is_closed:
+                self._has_sent = False
+                with suppress(RaftbookError):
+                    await http.ask_who(self.connection.url)
 
     def leave(self, reason: str) -> None:
         if not self.left.done():
@@ -167,11 +177,12 @@ class OrderLines:
         return line if line is not None and line.connection.is_open and not line.left.done() else None
 
     async def _keep(self, url: str, opened: asyncio.Future[Line[_Order]]) -> None:
-        line, reason = None, "the client was closed"
+        line, noticing, reason = None, None, "the client was closed"
         try:
             line = Line(await open_connection(self._http, url, "json", wants_binary=True, pings=False), _Order.answer)
             if line.connection.is_binary:
                 opened.set_result(line)
+                noticing = asyncio.create_task(line.notice_stamps(self._http))
                 clock = asyncio.get_running_loop().time
                 while line.waiting or (not line.left.done() and clock() < self._last_order_at[url] + IDLE_S):
                     with suppress(TimeoutError):
@@ -180,6 +191,8 @@ class OrderLines:
         except RaftbookError as error:
             reason = str(error)
         finally:
+            if noticing is not None:
+                noticing.cancel()
             if line is not None:
                 line.end(reason)
                 await line.connection.close()

@@ -307,7 +307,11 @@ class Session:
         self._sender.arrive(line.connection.url)
         self.url, self._stalled_at = line.connection.url, None
         sending, receiving = asyncio.create_task(self._send(line)), asyncio.create_task(line.read())
-        tasks = sending, receiving, asyncio.create_task(self._watch(line))
+        tasks = (
+            sending,
+            receiving,
+            *map(asyncio.create_task, (self._watch(line), line.notice_stamps(self._streams.http))),
+        )
         try:
             await asyncio.wait((sending, receiving, line.left), return_when=asyncio.FIRST_COMPLETED)
             if line.left.done():

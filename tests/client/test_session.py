@@ -206,3 +206,14 @@ async def test_a_call_that_was_given_up_costs_no_connection(client, nodes, accou
         await asyncio.sleep(8)
         await entry.submit(new("a2"))
         assert (entry.reconnections, len(await client.orders())) == (0, 2)
+
+
+@pytest.mark.parametrize("way", ["session", "submit"])
+async def test_an_open_connection_begins_to_stamp_after_an_upgrade(client, nodes, way):
+    nodes.views[0].takes_stamps = False
+    async with client.session() as entry:
+        for order in numbered(4):
+            await (entry if way == "session" else client).submit(order)
+            nodes.views[0].takes_stamps = order["client_order_id"] != "a0"
+            await asyncio.sleep(4.9)
+    assert client.has_stamps
