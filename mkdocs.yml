@@ -98,12 +98,12 @@ nav:
   - Home: index.md
   - Get started:
       - quick-start.md
+      - page.md
+      - terminal.md
+  - Concepts:
       - concepts.md
       - promises.md
       - check-the-venue.md
-      - page.md
-      - terminal.md
-      - order-files.md
   - Run a venue:
       - Markets:
           - prediction-market.md
@@ -139,6 +139,7 @@ nav:
       - python-client.md
       - retries.md
       - linked-orders.md
+      - order-files.md
       - history.md
       - fix.md
       - engine.md

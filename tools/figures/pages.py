@@ -29,6 +29,7 @@ _LATENCY: Final = {name: ("latency", f"one at a time at the leader{end}, to etcd
 _LASTING: Final = ("lasting", "a lasting run at the leader")
 _KILLED: Final = ("failures", "failover under load")
 _COPY: Final = ("copy", "a follower copies trades")
+_CLIENTS, _LIVE_BOOKS, _BOOK_DELAY = (("participants", name) for name in participants.STEPS)
 _UNITS: Final = {
     "_per_s$|_to_|elections": "",
     "_us_": " µs",
@@ -128,13 +129,9 @@ def _fix(of: Figures) -> str:
     return _table(("", "FIX", "JSON", "ratio"), ("the leader's processor time for an order, 512 outstanding", *cells))
 
 
-def _lasting_load(of: Figures) -> str:
-    return f"{of.size(_LASTING, 'load_s')} s of load in JSON, in turns of {of.size(_LASTING, 'turn_s')} s"
-
-
 def _lasting(of: Figures) -> str:
     return _table(
-        (_lasting_load(of), ""),
+        (f"{of.size(_LASTING, 'load_s')} s of load in JSON, in turns of {of.size(_LASTING, 'turn_s')} s", ""),
         ("orders a second", of.ranged(_LASTING, "orders_per_s")),
         ("latency with 512 outstanding, p50", of.ranged(_LASTING, "p50_ms")),
         ("the same, p99.9", of.ranged(_LASTING, "p99_9_ms")),
@@ -204,21 +201,24 @@ def _mass_events(of: Figures) -> str:
     return _table(("mass event", "pause, as processor time of a node"), *rows)
 
 
-def _participants(of: Figures, write: Callable[[Place, str], str]) -> list[tuple[str, str]]:
-    alone, watching, shown = (("participants", name) for name in participants.STEPS)
-    books = f"{of.size(shown, 'participants')} participants' books show it"
-    return [
-        (
-            f"orders a second of {of.size(alone, 'participants')} Python clients in one process",
-            write(alone, "orders_per_s"),
-        ),
-        ("the same, each with a live book and its own orders", write(watching, "orders_per_s")),
-        (
-            f"from an order until {books}, at {of.size(shown, 'orders_per_s')} orders a second, p50",
-            of.plain(shown, "p50_ms"),
-        ),
-        ("the same, p99", of.plain(shown, "p99_ms")),
-    ]
+def _clients_title(of: Figures, place: Place) -> str:
+    return f"orders a second of {of.size(place, 'participants')} Python clients in one process"
+
+
+def _delay_of_books(of: Figures) -> tuple[str, str]:
+    count, rate = of.size(_BOOK_DELAY, "participants"), of.size(_BOOK_DELAY, "orders_per_s")
+    title = f"from an order until {count} participants' books show it, at {rate} orders a second, p50"
+    return title, of.plain(_BOOK_DELAY, "p50_ms")
+
+
+def _participants(of: Figures) -> str:
+    return _table(
+        ("", ""),
+        (_clients_title(of, _CLIENTS), of.ranged(_CLIENTS, "orders_per_s")),
+        ("the same, each with a live book and its own orders", of.ranged(_LIVE_BOOKS, "orders_per_s")),
+        _delay_of_books(of),
+        ("the same, p99", of.plain(_BOOK_DELAY, "p99_ms")),
+    )
 
 
 def _each_measurement(of: Figures, part: str, title: str, **titles: str) -> str:
@@ -255,12 +255,9 @@ def _distance(of: Figures) -> str:
 def _readme(of: Figures) -> str:
     others = _table(
         ("", ""),
-        *_participants(of, of.plain),
-        (f"orders a second, as the mean of {_lasting_load(of)}", of.plain(_LASTING, "orders_per_s")),
-        ("all three nodes restart after that run, a rest and a clean stop", of.plain(_LASTING, "restart_s")),
-        ("the same after a kill", of.plain(_LASTING, "restart_after_kill_s")),
+        (f"{_clients_title(of, _LIVE_BOOKS)}, each with a live book", of.plain(_LIVE_BOOKS, "orders_per_s")),
+        _delay_of_books(of),
         ("time without answers after the leader was killed under load", of.plain(_KILLED, "p50_ms")),
-        ("trades a second that are copied into PostgreSQL", of.plain(_COPY, "trades_per_s")),
     )
     return f"{_machine(of)}\n\n{_beside_etcd(of, of.plain)}\n\n{others}"
 
@@ -276,7 +273,7 @@ TABLES: Final[Mapping[str, Callable[[Figures], str]]] = {
     "copy": _copy,
     "engine": _engine,
     "mass events": _mass_events,
-    "participants": lambda of: _table(("", ""), *_participants(of, of.ranged)),
+    "participants": _participants,
     "age": _age,
     "distance": _distance,
     "readme": _readme,
