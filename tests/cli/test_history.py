@@ -5,6 +5,8 @@ from __future__ import annotations
 import csv
 import io
 import json
+import subprocess
+import sys
 from decimal import Decimal
 
 import pytest
@@ -213,3 +215,13 @@ def test_an_export_that_fails_leaves_the_old_file_as_it_was(file_format, monkeyp
     assert CliRunner().invoke(app, export).exit_code == 0
     assert b"the old one" not in file.read_bytes()
     assert [(one, one.stat().st_mode & 0o777) for one in tmp_path.iterdir()] == [(file, 0o600)]
+
+
+def test_an_export_to_dev_stdout_keeps_the_file_that_the_shell_appends_to(url, tmp_path):
+    file = tmp_path / "all.csv"
+    file.write_text("earlier\n")
+    export = ["history", "export", "/dev/stdout", "--what", "trades", "--url", url]
+    with file.open("a") as output:
+        subprocess.run([sys.executable, "-m", "raftbook", *export], stdout=output, check=True, timeout=60)
+    assert file.read_text().startswith("earlier\ntrade_id,")
+    assert "complete_from" not in file.read_text()

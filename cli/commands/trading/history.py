@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import AsyncIterator, Iterable, Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
@@ -162,6 +162,9 @@ def export(
         raise WrongUsageError("trades are of two accounts; use --what fills with --account")
 
     chosen = format_of(file, Format(file_format) if file_format else None)
+    with suppress(OSError):  # /dev/stdout may lead to a file that the shell appends to, which must not be replaced.
+        if chosen is not Format.PARQUET and file.samefile("/dev/stdout"):
+            file = STANDARD_OUTPUT
     is_unknown_account, without_balance = False, 0
     with (
         exporter_for(file, chosen, what, may_replace=lambda: not is_unknown_account) as write,
