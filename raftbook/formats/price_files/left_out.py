@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from itertools import pairwise
 from math import log
@@ -9,7 +10,7 @@ from typing import Final
 
 from raftbook.formats.json.typed.spellings import is_word_of
 from raftbook.formats.json.typed.typed_numbers import is_number
-from raftbook.formats.order_files.columns import options
+from raftbook.formats.order_files.columns import SKIP, options, plain_name
 from raftbook.formats.order_files.order_columns import WORDS
 from raftbook.formats.price_files.batches import Batch, FaultError, shown, text_of
 from raftbook.formats.price_files.columns import BOOLEANS, ONLY, Columns
@@ -19,6 +20,9 @@ _DAY_S: Final = 86_400
 _MOST_HOURS: Final = 25
 _LEAST_JUMP: Final = 0.05
 """A smaller jump may be the spread of one market."""
+_LEAST_SINGLE_JUMP: Final = log(2)
+"""A smaller jump that happens once may be the gap between two sessions or contracts."""
+_CLOCK_UNIT: Final = re.compile("(hour|minute|second|ms)s?(ofday)?")
 _JUMP_RATIO: Final = 5
 """Prices jump at least this many times further between markets than within one."""
 _FEWEST_RETURNS: Final = 2
@@ -47,6 +51,9 @@ def check_left_out(
         if lacks_clock and len(columns.time) == 1 and (fields := _time_fields(columns, place, cells, times)):
             fault = batch.fault(0, f"several rows have one date, and {called} seems to hold their time of day")
             raise fault.advising(f"add {options(columns.names or [''] * len(batch.rows[0]), fields)}")
+        if lacks_clock and _CLOCK_UNIT.fullmatch(plain_name(name)) and len({*cells}) > 1:
+            fault = batch.fault(0, f"{called} seems to hold the time of day; name it time, and write it as 09:30:00")
+            raise fault.advising(f"to play all rows of a date at once, add {options(columns.names, {place: SKIP})}")
 
 
 def several_markets(fault: FaultError, place: int, first: str) -> FaultError:
@@ -55,7 +62,7 @@ def several_markets(fault: FaultError, place: int, first: str) -> FaultError:
 
 
 def _separates(labels: list[str], prices: list[float], *, is_symbol: bool) -> bool:
-    """Whether the price jumps back to where it was each time that a label returns. Bids and asks are one market."""
+    """Whether the price jumps with the label, and back each time that one returns. Bids and asks are one market."""
     kinds = {*labels} - {""}
     if not 1 < len(kinds) < len(labels) or all(one.casefold() in BOOLEANS or is_word_of("side", one) for one in kinds):
         return False
@@ -67,12 +74,23 @@ def _separates(labels: list[str], prices: list[float], *, is_symbol: bool) -> bo
         if label != before and label in latest:
             returns, across, within = returns + 1, across + abs(new - old), within + abs(new - latest[label])
     is_apart = across > max(_JUMP_RATIO * within, _LEAST_JUMP * returns, total / 3)
+    if not returns:
+        return _follow_each_other(labels, prices)
     if returns < _FEWEST_RETURNS or not (is_apart or is_symbol):
         return False
     if not all(map(is_number, kinds)):
         return True
     # A number that fixes the price is another form of that price.
     return is_apart and within > 0 and returns >= _FEWEST_RETURNS_OF_NUMBERS and all(map(str.isdecimal, kinds))
+
+
+def _follow_each_other(labels: list[str], prices: list[float]) -> bool:
+    """Whether the price leaps where the rows of one name end, and those of the next begin."""
+    steps = list(zip(pairwise(labels), (abs(log(new) - log(old)) for old, new in pairwise(prices)), strict=True))
+    within = [(one, step) for (one, other), step in steps if one == other]
+    names = {one for one, _ in within if one[:1].isalpha()}
+    least = max([_LEAST_SINGLE_JUMP, *(_JUMP_RATIO * step for _, step in within)])
+    return any(step > least and names.issuperset(pair) for pair, step in steps)
 
 
 def _time_fields(columns: Columns, place: int, cells: list[str], days: list[float]) -> dict[int, str]:

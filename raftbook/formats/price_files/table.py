@@ -28,6 +28,7 @@ _JITTER_S: Final = 1
 """Exchanges stamp trades on several machines. A trade that is less out of order keeps its place in the file."""
 _ROUNDED_S: Final = 10_000
 """A spreadsheet keeps six digits of a long number."""
+_TAIL_ROWS: Final = 64
 _CUT_RATIO: Final = 5
 """A price that has lost a digit before its decimal mark is at least this many times too small."""
 _LABEL: Final = re.compile(r"[^0-9]*|(total|sum|average|highest|lowest|source)\b.*|[^0-9]+:.*", re.IGNORECASE)
@@ -75,6 +76,7 @@ class Table:
         self._reached: list[float] = []
         """The time of the last trade, without its jitter."""
         self._last_price: list[float] = []
+        self._tail: tuple[Batch, list[float], list[float]] = Batch([], []), [], []
 
     def read(self) -> Iterator[list[list[float]]]:
         """For each batch the times in seconds, and then each column of prices. Rows keep the order of the file."""
@@ -87,7 +89,7 @@ class Table:
             if not batch.rows:
                 continue
             self._check_symbols(batch)
-            check_left_out(batch, self.columns, list(self._left_out), columns[0], columns[-1])
+            self._check_left_out(batch, columns[0], columns[-1])
             self._check_end(batch, columns[-1])
             if self._is_candles:
                 columns = self._candles.sound(batch, columns, self.direction, partial(self._time_at, batch))
@@ -232,6 +234,14 @@ class Table:
                     sentence = f"the symbol is {shown(cell)}, but earlier rows have {shown(self.symbol)}"
                     fault = batch.fault(cells.index(cell), sentence)
                     raise several_markets(fault, self.columns.symbol, text_of(self.symbol))
+
+    def _check_left_out(self, batch: Batch, times: list[float], prices: list[float]) -> None:
+        """Includes the last rows before the batch, since another market may begin with its first row."""
+        tail, old_times, old_prices = self._tail
+        batch = batch._replace(numbers=[*tail.numbers, *batch.numbers], rows=[*tail.rows, *batch.rows])
+        times, prices = old_times + times, old_prices + prices
+        check_left_out(batch, self.columns, list(self._left_out), times, prices)
+        self._tail = batch.part(-_TAIL_ROWS), times[-_TAIL_ROWS:], prices[-_TAIL_ROWS:]
 
     def _check_end(self, batch: Batch, prices: list[float]) -> None:
         """A download may break off in the last cell of a line."""

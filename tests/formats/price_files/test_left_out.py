@@ -9,6 +9,7 @@ import pytest
 
 from raftbook.errors import PriceFileError
 from raftbook.formats.price_files import read_recording
+from raftbook.formats.price_files.table import Table
 
 
 @pytest.fixture
@@ -67,3 +68,34 @@ def test_the_prices_of_databento_are_scaled(read, price):
 def test_other_fixed_point_layouts_are_refused(read, names, rows):
     with pytest.raises(PriceFileError, match=r"units of 1/10,000.*if 136300 is the true price"):
         read(names, rows)
+
+
+def two_blocks(folder, second):
+    rows = [f"{1700000001 + step},{'btc,60000' if step < 6 else second}\n" for step in range(12)]
+    (folder / "a.csv").write_text("".join(["time,what,price\n", *rows]))
+    return read_recording(folder / "a.csv", folder / "spool")
+
+
+@pytest.mark.parametrize("cut", [1, 5, 6, 7])
+def test_one_coin_after_another_is_refused_wherever_a_batch_ends(tmp_path, monkeypatch, cut):
+    batches = Table._batches
+
+    def split(*arguments):
+        for batch in batches(*arguments):
+            places = list(range(len(batch.rows)))
+            yield from map(batch.only, filter(None, (places[:cut], places[cut:])))
+
+    monkeypatch.setattr(Table, "_batches", split)
+    with pytest.raises(PriceFileError, match=r"line 8: column 'what' separates.*only=2:btc"):
+        two_blocks(tmp_path, "eth,3000")
+
+
+@pytest.mark.parametrize("second", ["late,45000", "btc,3000", ",3000"])
+def test_a_gap_or_a_crash_is_one_market(tmp_path, second):
+    assert two_blocks(tmp_path, second).first_price == 60000
+
+
+@pytest.mark.parametrize(("name", "cell"), [("ms_of_day", "3420#000"), ("Minute", "57#"), ("hour", "#")])
+def test_a_time_of_day_as_a_count_is_refused(read, name, cell):
+    with pytest.raises(PriceFileError, match=f"time of day.*--column skip={name}"):
+        read(f"date,{name},price", f"2024-03-13,{cell},60#")
