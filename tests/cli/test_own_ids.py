@@ -11,6 +11,7 @@ from typer.testing import CliRunner
 from cli.files.bulk_submission import LostAnswers, _from_pipe
 from cli.files.order_file import OrderFile
 from cli.main import app
+from raftbook.errors import InvalidCommandError
 from raftbook.formats.order_files import OrderFileReader
 
 NAMES = "op,order_id,side,quantity,price,account\n"
@@ -91,3 +92,18 @@ def test_no_option_is_advised_that_does_not_read_the_file(text, words):
     _, output = match(text)
     assert words in output
     assert "`--column" not in output
+
+
+@pytest.mark.parametrize("form", ["{}\n{}\n{}\n", "[{},\n{},\n{}]"])
+@pytest.mark.parametrize(("number", "left"), [(1, [50]), (7, [])])
+def test_json_that_numbers_its_order_cancels_no_other(form, number, left):
+    order = {"op": "new", "symbol": "A", "side": "buy", "quantity": 1, "price": 50}
+    commands = order, order | {"order_id": number}, {"op": "cancel", "order_id": 1}
+    bids, output = match(form.format(*map(json.dumps, commands)))
+    assert bids == left
+    assert ("line 2 gives the order_id 1" in output) == bool(left)
+
+
+def test_submit_names_the_option_for_a_column_of_own_ids():
+    with pytest.raises(InvalidCommandError, match="--column order_id=id"):
+        lines(NAMES.replace("order_id", "id") + TWO + "cancel,1,,,,ann")

@@ -108,6 +108,8 @@ def advice(
     for needed in (("side", "op"), ("quantity", "spend", "op")):
         if {*taken, *fields.values()}.isdisjoint(needed):
             return f"no column holds the {needed[0]}; add one" + " with buy or sell in each row" * ("side" in needed)
+    if "op" in taken and {*taken}.isdisjoint(("order_id", "client_order_id")):
+        fields |= {at: "order_id" for at in unknown if plain_name(names[at]) == "id"}
     if sums and {*taken, *fields.values()}.isdisjoint(("price", "spend")):  # To skip it would leave no limit.
         priced = {at: fields.get(at, SKIP) for at in unknown} | {sums[0]: "price"}
         if fault := obstacle(priced):

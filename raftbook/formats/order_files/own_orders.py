@@ -1,12 +1,16 @@
-"""Finds the order that a row cancels or replaces, among the earlier rows of its table."""
+"""Finds the order that a row cancels or replaces, among the earlier rows of its file."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+import re
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
+import msgspec
+
 from raftbook.errors import InvalidCommandError
-from raftbook.formats.order_files.lines import id_of_line
+from raftbook.formats.json.typed.spellings import field_named, value_of
+from raftbook.formats.order_files.lines import JsonLines, Line, id_of_line
 from raftbook.formats.order_files.rows import Row, lines_named
 
 IDS: Final = ("order_id", "client_order_id")
@@ -14,6 +18,32 @@ CHANGES: Final = ("cancel", "replace")
 _SCOPES: Final = ("account", "symbol")
 """Each account or instrument may count its orders by itself."""
 _FIXED: Final = ("side", "order_type", "time_in_force")
+_ORDER_ID: Final = re.compile(rb'"order.?id"', re.IGNORECASE)
+
+
+class JsonOrders(JsonLines):
+    """A new order with an `order_id` is no command. Its cancel must not hit the exchange's order with that number."""
+
+    def __init__(self) -> None:
+        self._numbered: dict[str, int] = {}
+
+    def take(self, line: Line) -> Sequence[Line]:
+        return super().take(self._checked(line))
+
+    def _checked(self, line: Line) -> Line:
+        if line.text is None or not _ORDER_ID.search(line.text):
+            return line
+        try:
+            fields = {field_named(name): one for name, one in msgspec.json.decode(line.text, type=dict).items()}
+        except (msgspec.DecodeError, ValueError, RecursionError):
+            return line  # The reader of commands explains the fault.
+        op, number = value_of("op", str(fields.get("op", "new"))), str(fields.get("order_id"))
+        if op == "new" and "side" in fields and number.isdecimal():
+            self._numbered[number] = line.number
+        elif op in CHANGES and number in self._numbered:
+            cause = f"line {self._numbered[number]} gives the order_id {number} to a new order"
+            return Line(line.number, None, f"{cause}; write client_order_id in both lines")
+        return line
 
 
 class OwnOrders:

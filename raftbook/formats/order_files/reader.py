@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping, Sequence
 from datetime import date
 from functools import partial
-from itertools import islice
+from itertools import chain, islice
 from typing import Final
 
 import msgspec
@@ -21,6 +21,7 @@ from raftbook.formats.order_files.lines import MAX_LINE_BYTES, JsonLines, Line, 
 from raftbook.formats.order_files.market_data import refuse_binary, refuse_by_line, refuse_by_names
 from raftbook.formats.order_files.order_columns import WORDS, fit
 from raftbook.formats.order_files.order_flow import flow_of
+from raftbook.formats.order_files.own_orders import JsonOrders
 from raftbook.formats.order_files.rows import MOST_ROWS_BEFORE_NAMES, names_columns, sheet_of_text
 from raftbook.formats.order_files.tables import Table
 from raftbook.formats.order_files.unpacking import Unpacker, may_be_workbook
@@ -129,7 +130,7 @@ class OrderFileReader:
         for place, line in enumerate(lines):
             if line.startswith(b"{"):
                 _refuse_market_data(line)
-                self._format = JsonLines()
+                self._format = JsonOrders()
             elif is_fix(line):
                 self._format = FixLog(self.notes, self._defaults)
             elif place == 0:
@@ -146,7 +147,7 @@ class OrderFileReader:
         for line in () if self._named else lines:  # A large file of market data is refused before it is read.
             refuse_by_line(line[:MAX_LINE_BYTES], may_have_sides=has_sides)
         if self._is_live and not self._named and (3 * values < len(rows) or not values or lines[0].startswith(b"[")):
-            self._format = JsonLines()
+            self._format = JsonOrders()
             return True
         if self._is_live and not is_all:  # A pipe may never end, so unknown columns are refused at once.
             self._table(self._begun.rpartition(b"\n")[0], [])
@@ -165,7 +166,7 @@ class OrderFileReader:
             refuse_by_line(text[:MAX_LINE_BYTES])
         first = text.lstrip(_WHITE_SPACE).partition(b"\n")[0]
         if first.startswith(b"{") or _ARRAY.match(first):
-            lines = list(objects_of(text))
+            lines = list(chain.from_iterable(map(JsonOrders().take, objects_of(text))))
             if lines:
                 _refuse_market_data(lines[0].text or b"")
             else:
