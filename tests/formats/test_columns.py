@@ -11,7 +11,7 @@ from typer.testing import CliRunner
 
 from cli.main import app
 from raftbook.errors import InvalidCommandError, RaftbookError
-from raftbook.formats.order_files import OrderFileReader
+from raftbook.formats.order_files import OrderFileReader, order_columns
 from raftbook.formats.price_files import read_recording
 from raftbook.serving.group.roster import read_roster
 from tests.formats.order_files.made_workbooks import workbook
@@ -205,3 +205,8 @@ def test_rosters():
     assert pasted(people, "name,USD,Cash (USD)\nAnn,5,6") == [[("Ann", "", "5")], [("Ann", "", "6")]]
     assert pasted(people, "Ann,1\nBen,2")[0] == people("Class 7\n0,1\nAnn,x\nBen,y", ["name=0"])
     assert people("Who is it,Post\nAnn,a@x.edu", ['--column "name=Who is it" --column email=Post']) == [ann]
+
+
+def test_no_advice_skips_the_ids_that_cancels_may_mean():
+    names = ["id", "op", "side", "quantity", "order_id"]
+    assert "move these into order_id" in order_columns.advice(names, {0: ["1"]}, names[1:], lambda _: "")

@@ -108,8 +108,10 @@ def advice(
     for needed in (("side", "op"), ("quantity", "spend", "op")):
         if {*taken, *fields.values()}.isdisjoint(needed):
             return f"no column holds the {needed[0]}; add one" + " with buy or sell in each row" * ("side" in needed)
-    if "op" in taken and {*taken}.isdisjoint(("order_id", "client_order_id")):
-        fields |= {at: "order_id" for at in unknown if plain_name(names[at]) == "id"}
+    ids = [at for at in unknown if "op" in taken and "client_order_id" not in taken and plain_name(names[at]) == "id"]
+    if ids and "order_id" in taken:  # Without that column, the cancels would hit the exchange's numbers.
+        return f"if the cancels mean the numbers in {names[ids[0]]!r}, move these into order_id; else delete the column"
+    fields |= dict.fromkeys(ids, "order_id")
     if sums and {*taken, *fields.values()}.isdisjoint(("price", "spend")):  # To skip it would leave no limit.
         priced = {at: fields.get(at, SKIP) for at in unknown} | {sums[0]: "price"}
         if fault := obstacle(priced):

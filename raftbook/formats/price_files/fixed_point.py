@@ -21,9 +21,12 @@ def scale_of(head: Batch, columns: Columns, named: Named) -> int:
     cells = [text for row in head.rows if place < len(row) and (text := text_of(row[place]))[:1].isdigit()]
     digits = max(map(len, cells), default=0) if all(map(str.isdecimal, cells)) else 0
     names = set(map(plain_name, columns.names))
-    if "tsevent" in names and digits >= _FEWEST_OF_DATABENTO:
+    is_named = bool(dict(named).keys() & {"price", *CANDLE})
+    # Others use the name ts_event too. Without Databento's own columns, only a price of 1 or more shows its layout.
+    is_databento = not names.isdisjoint(("rtype", "publisherid")) or (digits > 9 and not is_named)
+    if "tsevent" in names and digits >= _FEWEST_OF_DATABENTO and is_databento:
         return 10**9
-    if digits < _FEWEST_DIGITS or dict(named).keys() & {"price", *CANDLE}:
+    if digits < _FEWEST_DIGITS or is_named:
         return 1
     is_lean = not names and _LEAN_ROW.fullmatch(",".join(map(text_of, head.rows[0])))
     if is_lean or names >= {"orderid", "size", "price", "direction"}:

@@ -58,6 +58,12 @@ def test_the_prices_of_databento_are_scaled(read, price):
     assert read("ts_event,open,high,low,close", "17000000#0000000000" + f",{price}" * 4).first_price == 5012
 
 
+@pytest.mark.parametrize(("other", "price"), [("volume", "95000000"), ("rtype", "0.095")])
+def test_a_price_below_a_billion_is_scaled_only_beside_the_columns_of_databento(read, other, price):
+    rows = "17000000#0000000000" + ",95000000" * 4 + ",32"
+    assert float(read(f"ts_event,open,high,low,close,{other}", rows).first_price) == float(price)
+
+
 @pytest.mark.parametrize(
     ("names", "rows"),
     [
