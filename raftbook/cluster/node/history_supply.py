@@ -152,8 +152,8 @@ class HistorySupply:
             return
         if self._ask_own_log(missing):
             return
-        begins = (missing.up_to + 1, self._replay.complete_from, *lacking.values())
-        complete_from = min((begin for begin in begins if begin > missing.after + 1), default=missing.up_to + 1)
+        begins = (self._replay.complete_from, *lacking.values())
+        complete_from = min([missing.up_to + 1, *(begin for begin in begins if begin > missing.after + 1)])
         trades, remains = [], self._remains.get(complete_from, b"")
         if missing.is_urgent:
             _log.warning("no other node has all that the history misses", after=missing.after, up_to=complete_from - 1)

@@ -156,10 +156,10 @@ def block_of_order(connection: Connection, order_id: int) -> int:
     return int(found[0]) if found else 0
 
 
-def next_first_order(connection: Connection, order_id: int) -> int | None:
-    """The first order id of the next block after that of this order."""
+def next_first_order(connection: Connection, order_id: int, block: int) -> int | None:
+    """The first order id of the next block after `block`, which is the `block_of_order`."""
     sql = "SELECT CAST(min(first_order_id) AS INTEGER) FROM blocks WHERE first_order_id > ?"
     found: int | None = connection.execute(sql, (order_id,)).fetchone()[0]
-    if block_of_order(connection, (found or MAX_INTEGER) - 1) != block_of_order(connection, order_id):
+    if block_of_order(connection, (found or MAX_INTEGER) - 1) != block:
         raise DamagedFileError(_DISAGREE)
     return found

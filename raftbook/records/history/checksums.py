@@ -10,10 +10,10 @@ open a file. Such a file gets new checksums in small steps. Then it is *sealed*,
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Generator, Iterator
+from collections.abc import Generator, Iterator, Sequence
 from contextlib import contextmanager
 from functools import cache
-from itertools import zip_longest
+from itertools import chain, zip_longest
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -23,6 +23,7 @@ from raftbook.records.history.candle_rows import CANDLE_COLUMNS
 
 Row = tuple[Any, ...]
 _ROWS_AT_ONCE: Final = 500
+_ROWS_A_STATEMENT: Final = 64
 _encode: Final = msgspec.msgpack.Encoder().encode
 
 
@@ -79,6 +80,14 @@ class Table(NamedTuple):
     def one(self, connection: sqlite3.Connection, *key: object) -> Row | None:
         return next(self.rows(connection, _by_key(self.key), *key), None)
 
+    def put(self, connection: sqlite3.Connection, rows: Sequence[Row]) -> None:
+        """Inserts or replaces whole rows, many in a statement: SQLite saves the pages of each one with a trigger."""
+        done = 0
+        while done < len(rows):
+            count = min(_ROWS_A_STATEMENT, 1 << (len(rows) - done).bit_length() - 1)  # So few statements are prepared.
+            connection.execute(_insertion(self.name, len(rows[0]), count), [*chain(*rows[done : done + count])])
+            done += count
+
 
 HEAD: Final = Table(1, "head", (), "last_index, complete_from, last_trade_id, digest")
 EXTENT: Final = Table(2, "extent", (), "extent")
@@ -95,6 +104,12 @@ TABLES: Final = (HEAD, EXTENT, FRESH, MARKS, REMOVED, REMOVED_SUMS, REMOVED_DAYS
 
 def checksum(*values: object) -> int:
     return crc32(_encode(values))
+
+
+@cache
+def _insertion(name: str, width: int, count: int) -> str:
+    row = f"({', '.join('?' * width)})"
+    return f"REPLACE INTO {name} VALUES {', '.join([row] * count)}"  # noqa: S608
 
 
 @cache
@@ -128,10 +143,10 @@ def read_seal(connection: Database) -> None:
     connection.is_sealed = True
     sql = "SELECT name FROM sqlite_master WHERE name IN ('checksums', 'sections_by_last')"
     is_current = connection.execute(sql).fetchall() == [("checksums",)]
-    seal = is_current and connection.execute("SELECT crc FROM checksums WHERE kind = 0").fetchone()
-    if seal and seal != (_schema_checksum(connection),):
+    seal = connection.execute("SELECT crc FROM checksums WHERE kind = 0").fetchone() if is_current else (None,)
+    if seal not in ((None,), (_schema_checksum(connection),)):
         raise DamagedFileError("the schema does not match its checksum")
-    connection.is_sealed = bool(seal)
+    connection.is_sealed = seal != (None,)
 
 
 def keep_checksums(connection: Database) -> None:
@@ -140,6 +155,7 @@ def keep_checksums(connection: Database) -> None:
         connection.execute("DROP TABLE IF EXISTS checksums")
         connection.execute("DROP INDEX IF EXISTS sections_by_last")
         connection.execute("CREATE TABLE checksums (kind, a, b, c, crc, PRIMARY KEY (kind, a, b, c)) WITHOUT ROWID")
+        connection.execute("INSERT INTO checksums VALUES (0, 0, 0, 0, NULL)")
     for table in TABLES:
         (old_key, old), (new_key, new) = (_key_and_checksum(table, row) for row in ("old", "new"))
         of_old = f"WHERE (kind, a, b, c) = ({old_key})"
@@ -170,4 +186,4 @@ def sealing(connection: Database) -> Iterator[bool]:
                 break
             after = rows[-1][1 : 1 + size]
             yield True
-    connection.execute("INSERT INTO checksums VALUES (0, 0, 0, 0, ?)", (_schema_checksum(connection),))
+    connection.execute("UPDATE checksums SET crc = ? WHERE kind = 0", (_schema_checksum(connection),))

@@ -55,7 +55,6 @@ CREATE INDEX IF NOT EXISTS sections_by_parent ON sections (parent, first);
 CREATE TABLE IF NOT EXISTS postings (section INTEGER, name TEXT, row, UNIQUE (section, name));
 """
 
-_ADD_ROW: Final = "INSERT INTO postings VALUES (?, ?, ?)"
 SECTIONS: Final = "SELECT id, level, first, last, place FROM sections"
 
 
@@ -204,13 +203,13 @@ def add_section(connection: Connection, postings: Postings) -> None:
     last = postings.first + postings.block_count - 1
     sql = "INSERT INTO sections VALUES (NULL, 0, ?, ?, NULL, ?)"
     section = connection.execute(sql, (postings.first, last, _ROOT)).lastrowid
-    connection.executemany(_ADD_ROW, ((section, name, postings.row(name)) for name in postings.names()))
+    POSTINGS.put(connection, [(section, name, postings.row(name)) for name in postings.names()])
     replace_sums(connection, section, postings.sums)
 
 
 def replace_sums(connection: Connection, section: int | None, sums: Sums) -> None:
     connection.execute("DELETE FROM postings WHERE section = ? AND name GLOB ?", (section, f"{SUMS}*"))
-    connection.executemany(_ADD_ROW, ((section, SUMS + name, sums.row_of(name)) for name in sorted(sums.rows)))
+    POSTINGS.put(connection, [(section, SUMS + name, sums.row_of(name)) for name in sorted(sums.rows)])
 
 
 def last_in_sections(connection: Connection) -> int:
@@ -256,7 +255,7 @@ def _fill(connection: Connection, parent: Section) -> None:
     ]
     for cursor in cursors:
         cursor.close()
-    connection.executemany(_ADD_ROW, rows)
+    POSTINGS.put(connection, rows)
     if len(rows) < _NAMES_AT_ONCE:
         changes = [(parent.id, child.id) for child in children]
         connection.executemany("UPDATE sections SET parent = ? WHERE id = ?", [*changes, (_ROOT, parent.id)])

@@ -39,7 +39,7 @@ from raftbook.records.history.blocks import (
     rows_after,
     rows_from,
 )
-from raftbook.records.history.candle_rows import CANDLE_COLUMNS, CANDLE_MARKS, candle_from, candle_row
+from raftbook.records.history.candle_rows import CANDLE_COLUMNS, candle_from, candle_row
 from raftbook.records.history.checksums import CANDLES, EXTENT, HEAD, MARKS, DamagedFileError, Database, Row
 from raftbook.records.history.conversion import FIRST_NEW_BLOCK, LAST_LARGE_BLOCK
 from raftbook.records.history.extent import Extent, Span
@@ -87,7 +87,6 @@ CREATE TABLE IF NOT EXISTS candles (
 ) WITHOUT ROWID;
 """.replace("{candle}", CANDLE_COLUMNS)
 CANDLES_BETWEEN: Final = "WHERE symbol = ? AND length = ? AND start >= ? AND start < ? ORDER BY start"
-_SET_CANDLE: Final = f"INSERT OR REPLACE INTO candles VALUES (?, ?, {CANDLE_MARKS})"  # noqa: S608
 
 
 def write_ahead_bytes(max_bytes: int) -> int:
@@ -195,6 +194,8 @@ class Store:
         """The symbols that may have candles of removed trades. None if any symbol may."""
         self._large_up_to = 0 if like is None else like.last_large_index()
         """Items up to this log index go into large blocks."""
+        self._last_candles: dict[tuple[str, int], Candle] = {}
+        """The newest candles of the last write, by symbol and length. Any other change of candles clears this."""
         self._sealing: Iterator[bool] | None = None
         self._path = str(path)
         self._is_durable = is_durable
@@ -299,6 +300,7 @@ class Store:
             yield self._connection
             self._connection.execute("COMMIT")
         except BaseException:
+            self._last_candles.clear()
             self._newest = self._trimmed_symbols = None
             if self._connection.in_transaction:
                 self._connection.execute("ROLLBACK")
@@ -393,6 +395,7 @@ class Store:
         """Begin after what another history has removed. This store must have no items."""
         with self._changing(_State(Extent(left.up_to, left.up_to), None, b"")) as connection:
             remains.write_remains(connection, left)
+            self._last_candles.clear()
             remains.begin_candles(connection, left.up_to)
         self.begun = []
 
@@ -475,11 +478,14 @@ class Store:
         return rest + items[count:]
 
     def _add_minutes(self, minutes: dict[str, list[Candle]]) -> None:
+        rows: list[Row] = []
+        self._last_candles = {key: one for key, one in self._last_candles.items() if key[0] in minutes}
         for symbol, shortest in minutes.items():
             candles = shortest
             for length in KEPT:
                 candles = [*of_length(candles, length)]
-                self._add_candles(symbol, length, candles)
+                rows += self._joined_rows(symbol, length, candles)
+        CANDLES.put(self._connection, rows)
 
     def _insert_blocks(self, postings: Postings, blocks: list[list[bytes]], minutes: Minutes) -> None:
         """Write the next blocks of `postings`, and add their trades to `minutes`."""
@@ -555,12 +561,15 @@ class Store:
         self._is_packed = False
         return self.is_converted
 
-    def _add_candles(self, symbol: str, length: int, candles: list[Candle]) -> None:
-        """They are the newest, so only the first can have begun before."""
-        before = self._candle(symbol, length, candles[0].start)
+    def _joined_rows(self, symbol: str, length: int, candles: list[Candle]) -> list[Row]:
+        """Returns the rows for these candles. They are the newest, so only the first can have begun before."""
+        before = self._last_candles.get((symbol, length))
+        if before is None or before.start != candles[0].start:
+            before = self._candle(symbol, length, candles[0].start)
         if before is not None:
             candles = [joined(before, candles[0]), *candles[1:]]
-        self._connection.executemany(_SET_CANDLE, [(symbol, length, *candle_row(candle)) for candle in candles])
+        self._last_candles[symbol, length] = candles[-1]
+        return [(symbol, length, *candle_row(candle)) for candle in candles]
 
     def _add_details(self, symbol: str, minutes: list[Candle]) -> None:
         """The candles count the trades of these minutes already, but may lack their details."""
@@ -585,7 +594,8 @@ class Store:
         return reduce(joined, map(candle_from, rows))._replace(start=start) if rows else None
 
     def _set_candle(self, symbol: str, length: int, candle: Candle) -> None:
-        self._connection.execute(_SET_CANDLE, (symbol, length, *candle_row(candle)))
+        self._last_candles.clear()
+        CANDLES.put(self._connection, [(symbol, length, *candle_row(candle))])
 
     def _blocks(self, condition: str, *values: int) -> Iterator[tuple[int, list[bytes]]]:
         """The number and the items of each block that meets `condition`. Blocks may be deleted meanwhile."""
@@ -666,11 +676,12 @@ class Store:
         """Rebuild their candles that contain `since`: the minute from blocks, the hour from minutes, and so on."""
         connection, minute = self._connection, since - since % MINUTE_NS
         later = [(symbol, length, since - since % length) for symbol in symbols for length in KEPT]
+        self._last_candles.clear()
         connection.executemany("DELETE FROM candles WHERE symbol = ? AND length = ? AND start >= ?", later)
         for _, items in self._blocks("WHERE last_time >= ? ORDER BY last_time, number", minute):
             trades = (one for one in _trades_in(items) if one.timestamp >= minute and one.symbol in symbols)
             for symbol, minutes in minutes_of(trades).items():
-                self._add_candles(symbol, MINUTE_NS, minutes)
+                CANDLES.put(connection, self._joined_rows(symbol, MINUTE_NS, minutes))
         for part, length in pairwise(KEPT):
             start = since - since % length
             for symbol in symbols:
@@ -743,6 +754,7 @@ class Store:
     def _delete_candles(self, time: int) -> None:
         """All trades before `time` have been removed."""
         symbols = self._symbols() if self._trimmed_symbols is None else self._trimmed_symbols
+        self._last_candles.clear()
         begun = "FROM candles WHERE symbol = ? AND length = ? AND start <= ?"
         self._trimmed_symbols = set()
         for symbol in symbols:

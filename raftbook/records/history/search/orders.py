@@ -64,9 +64,10 @@ class _AcceptanceTimes:
         place = bisect_right(self._first_ids, order_id)
         if place and order_id < self._blocks[place - 1][0]:
             return self._blocks[place - 1][1]
-        marks = self._marks_in(block_of_order(self._connection, order_id))
+        block = block_of_order(self._connection, order_id)
+        marks = self._marks_in(block)
         if marks and (first_id := _order_id_of(marks[0])) <= order_id:
-            next_id = next_first_order(self._connection, order_id)
+            next_id = next_first_order(self._connection, order_id, block)
             self._first_ids.insert(place, first_id)
             self._blocks.insert(place, (next_id or MAX_INTEGER, marks))
         return marks
@@ -76,7 +77,7 @@ class _AcceptanceTimes:
 
     def _marks_after(self, order_id: int) -> list[Head]:
         """The marks of the next block that has any, or else the fresh ones."""
-        found = next_first_order(self._connection, order_id)
+        found = next_first_order(self._connection, order_id, block_of_order(self._connection, order_id))
         return self._marks_for(found) if found else [mark for mark in self._fresh if _order_id_of(mark) > order_id]
 
 

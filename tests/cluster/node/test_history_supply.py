@@ -1,0 +1,50 @@
+"""Two nodes pass on the remains of a history."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from types import SimpleNamespace
+
+import pytest
+
+from raftbook.cluster.node.history_supply import HistorySupply
+from raftbook.cluster.replication.network.messages import (
+    REMAINS_VERSION,
+    Hello,
+    HistoryPage,
+    RemainsPiece,
+    decode,
+    encode,
+)
+from raftbook.records.history.blocks import compress
+from raftbook.records.history.questions import Items
+from raftbook.records.history.worker.messages import Missing
+
+
+@pytest.mark.parametrize("version", [REMAINS_VERSION - 1, REMAINS_VERSION])
+@pytest.mark.parametrize("after", [0, 50], ids=["for a gap", "for what it has removed"])
+async def test_large_remains_come_whole_and_an_earlier_release_is_not_asked_for_them(version, after):
+    loop, remains = asyncio.get_running_loop(), random.Random(1).randbytes(700_000)
+    supplied = loop.create_future()
+
+    async def ask(question, _kind, **_):
+        return Items(51, 50, 0, compress([]), remains if question.wants_remains else b"")
+
+    def node(name, peer):
+        def send(_peer, message):
+            other = nodes[peer]
+            hear = {HistoryPage: other.answered, RemainsPiece: other.got_piece}.get(type(message), other.requested)
+            return loop.call_soon(hear, name, decode(encode(message)))
+
+        keeper = SimpleNamespace(ask=ask, supply=lambda _, items: supplied.set_result(items))
+        compacted = SimpleNamespace(is_running=False, complete_from=100, may_have=lambda _: False)
+        supply = HistorySupply(
+            keeper, SimpleNamespace(connected=(peer,), send=send), lambda: [peer], None, loop.time, compacted
+        )
+        supply.connected(peer, Hello(version, "test", peer, 1, False, 1))
+        return supply
+
+    nodes = {"n1": node("n1", "n2"), "n2": node("n2", "n1")}
+    nodes["n1"].missing(Missing(after, 50, 0, is_urgent=False, removed_up_to=after))
+    assert (await supplied).remains == (remains if version == REMAINS_VERSION else b"")
