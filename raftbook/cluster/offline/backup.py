@@ -30,7 +30,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from raftbook.basics.durable_files import sync_bytes, sync_names
+from raftbook.basics.durable_files import ignored, sync_bytes, sync_names
 from raftbook.basics.file_names import CONFLICT_NAME, EVIDENCE_NAME, HISTORY_PATH, NODES_NAME
 from raftbook.cluster.offline.node_folder import MANIFEST_NAME, UNFINISHED_NAME
 from raftbook.cluster.offline.stored_node import StoredNode
@@ -54,6 +54,10 @@ _CATCH_UP_S: Final = 0.3
 """The pause for a node that is behind. A node writes down its commit index four times a second."""
 _PIECE_BYTES: Final = 1 << 20
 _PIECE_PAGES: Final = 1_024
+_SECTOR_BYTES: Final = 4_096
+_READS: Final = 3
+_FAILED_READS: Final = (sqlite3.SQLITE_IOERR_READ, sqlite3.SQLITE_IOERR | 33 << 8)
+"""The second is SQLITE_IOERR_CORRUPTFS, which older versions of SQLite lack."""
 _WITHOUT_WAL: Final = b"\1\1", 18
 """These bytes at this offset of SQLite's header turn off the write-ahead file. The pragma fails on a damaged schema."""
 _OTHER_NODE: Final = "back up another node"
@@ -207,29 +211,40 @@ def _copy(folder: Path, target: Path, cluster: str, node_id: str, ask_cluster: C
     _refuse_halted(folder)
     if (folder / NODES_NAME).exists():  # It comes first, so that it is not ahead of the log.
         _write(target / NODES_NAME, [(folder / NODES_NAME).read_bytes()])
-    with _one_moment(folder, ask_cluster) as (node, history, commit_index):
-        if node.identity is not None and (node.identity.cluster, node.identity.node_id) != (cluster, node_id):
-            raise DataFolderError(
-                f"{folder} belongs to {node.identity.node_id} of cluster {node.identity.cluster}, not to {node_id} of "
-                f"{cluster}; check --config, --id and --data-dir"
-            )
-        if not node.is_voter:
-            raise DataFolderError(
-                f"{node_id} is not known to have caught up with its cluster, so its log may lack accepted orders; "
-                f"{_OTHER_NODE}, or try again when {node_id} has caught up. An observer counts as caught up only after "
-                "the cluster has executed a command since it joined"
-            )
-        if node.known_committed_index < commit_index:
-            raise DataFolderError(
-                f"{node_id} is behind its cluster, so no backup was made: it has the log up to entry "
-                f"{node.known_committed_index:,}, but the cluster has committed entry {commit_index:,}; {_OTHER_NODE}, "
-                f"or try again when {node_id} has caught up. `raftbook cluster status` shows why it lags"
-            )
-        if history is not None:
-            _copy_history(history, folder / HISTORY_PATH, target / HISTORY_PATH)
-            history.close()  # The node's write-ahead file grows while this transaction lasts.
-        for name in node.disk.names():
-            _write(target / name, _pieces(node.disk, name))
+    source, path = folder / HISTORY_PATH, target / HISTORY_PATH
+    for failures in range(_READS + 1):
+        with _one_moment(folder, ask_cluster) as (node, history, commit_index):
+            _refuse_unfit(node, folder, cluster, node_id, commit_index)
+            if history is not None:
+                if failures < _READS and not _copy_history(history, source, path):
+                    if failures == _READS - 1:
+                        _copy_raw(source, path)  # It may be ahead of this log, so the log is opened once more.
+                    time.sleep(_PAUSE_S)
+                    continue
+                history.close()  # The node's write-ahead file grows while this transaction lasts.
+            for name in node.disk.names():
+                _write(target / name, _pieces(node.disk, name))
+            return
+
+
+def _refuse_unfit(node: StoredNode, folder: Path, cluster: str, node_id: str, commit_index: int) -> None:
+    if node.identity is not None and (node.identity.cluster, node.identity.node_id) != (cluster, node_id):
+        raise DataFolderError(
+            f"{folder} belongs to {node.identity.node_id} of cluster {node.identity.cluster}, not to {node_id} of "
+            f"{cluster}; check --config, --id and --data-dir"
+        )
+    if not node.is_voter:
+        raise DataFolderError(
+            f"{node_id} is not known to have caught up with its cluster, so its log may lack accepted orders; "
+            f"{_OTHER_NODE}, or try again when {node_id} has caught up. An observer counts as caught up only after "
+            "the cluster has executed a command since it joined"
+        )
+    if node.known_committed_index < commit_index:
+        raise DataFolderError(
+            f"{node_id} is behind its cluster, so no backup was made: it has the log up to entry "
+            f"{node.known_committed_index:,}, but the cluster has committed entry {commit_index:,}; {_OTHER_NODE}, "
+            f"or try again when {node_id} has caught up. `raftbook cluster status` shows why it lags"
+        )
 
 
 @contextmanager
@@ -265,20 +280,55 @@ def _end_of(history: Database) -> int | None:
     return None
 
 
-def _copy_history(history: sqlite3.Connection, source: Path, path: Path) -> None:
-    """Copies the history with SQLite's backup API into a single synced file, without a write-ahead file."""
-    path.parent.mkdir(mode=0o700)
+def _copy_history(history: sqlite3.Connection, source: Path, path: Path) -> bool:
+    """Copies the history with SQLite's backup API. Returns False if SQLite cannot read all of it."""
+    path.parent.mkdir(mode=0o700, exist_ok=True)
+    path.unlink(missing_ok=True)
     path.touch(mode=0o600)
     try:
         with refusing_damage(), closing(sqlite3.connect(path, isolation_level=None)) as copy:
             copy.executescript("PRAGMA locking_mode=EXCLUSIVE; PRAGMA journal_mode=OFF; PRAGMA synchronous=OFF")
             history.backup(copy, pages=_PIECE_PAGES, progress=lambda *_: None)  # Ctrl-C works between two pieces.
-    except DamagedFileError:  # SQLite cannot use the file at all.
-        shutil.copyfile(source, path)
+    except DamagedFileError:
+        return False
     except sqlite3.OperationalError as error:
+        if error.sqlite_errorcode in _FAILED_READS:
+            return False
         if error.sqlite_errorcode == sqlite3.SQLITE_FULL:
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC)) from error
         raise StorageError(f"cannot copy {source} to {path}: {error}; check both disks and their room") from error
+    _finish_history(path)
+    return True
+
+
+def _copy_raw(source: Path, path: Path) -> None:
+    """Copies the readable bytes of the history, and merges its write-ahead file into the copy."""
+    ahead = Path(f"{path}-wal")
+    _write(path, _readable_sectors(source))
+    with suppress(FileNotFoundError):
+        _write(ahead, _readable_sectors(Path(f"{source}-wal")))
+    with suppress(sqlite3.DatabaseError), closing(sqlite3.connect(path)) as copy:
+        copy.executescript("PRAGMA locking_mode=EXCLUSIVE; PRAGMA user_version")  # SQLite merges when it closes.
+    if ahead.exists() and ahead.stat().st_size:
+        ahead.rename(path.with_name("unmerged-wal"))
+    ahead.unlink(missing_ok=True)
+    _finish_history(path)
+
+
+def _readable_sectors(path: Path) -> Iterator[bytes]:
+    """Yields zeros for each sector that stays unreadable. The check of the backup finds what they cost."""
+    with path.open("rb", buffering=0) as file:
+        for offset in range(0, path.stat().st_size, _SECTOR_BYTES):
+            sector = bytes(_SECTOR_BYTES)
+            for _ in range(_READS):
+                with ignored((errno.EIO,)):
+                    sector = os.pread(file.fileno(), _SECTOR_BYTES, offset)
+                    break
+            yield sector
+
+
+def _finish_history(path: Path) -> None:
+    """Makes the copy a single synced file, which needs no write-ahead file."""
     with path.open("rb+") as file:
         os.pwrite(file.fileno(), *_WITHOUT_WAL)
         sync_bytes(file.fileno())

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import json
 import os
 import sqlite3
@@ -173,6 +174,33 @@ def test_a_backup_of_a_damaged_history_is_written_and_says_what_it_lacks(node, t
     manifest = create_backup(node.folder, target, *N1)
     assert manifest.checked.history.is_damaged
     assert bool(manifest.checked.history.gaps) == (spoil is not spoil_index)
+    assert verify_backup(target) == manifest
+
+
+@pytest.mark.parametrize("failures", [1, 99], ids=["one failed read", "a bad sector"])
+def test_a_failed_read_costs_a_backup_only_what_stays_unreadable(node, target, monkeypatch, failures):
+    path, pread, attempts = node.folder / HISTORY_PATH, os.pread, []
+
+    def copy(*arguments, **options):
+        attempts.append(1)
+        if len(attempts) <= failures:
+            raise sqlite3.DatabaseError("database disk image is malformed")
+        sqlite3.Connection.backup(*arguments, **options)
+
+    def read(descriptor, size, offset):
+        if os.fstat(descriptor).st_ino == path.stat().st_ino and offset <= bad < offset + size:
+            raise OSError(errno.EIO, "Input/output error")
+        return pread(descriptor, size, offset)
+
+    monkeypatch.setattr(backup, "_PAUSE_S", 0)
+    monkeypatch.setattr(backup.Database, "backup", copy)
+    monkeypatch.setattr(os, "pread", read)
+    with closing(Store(path, is_durable=False)) as live:
+        live.add(18, [], bytes.fromhex(node.digests[18]))  # Only the write-ahead file has this.
+        (page,) = live._connection.execute("SELECT rootpage FROM sqlite_master WHERE name = 'candles'").fetchone()
+        bad = (page - 1) * live.page_bytes
+        manifest = create_backup(node.folder, target, *N1)
+    assert manifest.checked.history == CheckedHistory(0, 18, (), is_damaged=failures > 1)
     assert verify_backup(target) == manifest
 
 
