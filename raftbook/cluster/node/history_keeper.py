@@ -43,6 +43,7 @@ from raftbook.records.history.worker.messages import (
     Kept,
     Missing,
     Notice,
+    Progress,
     Settings,
     Supply,
     Sync,
@@ -287,7 +288,8 @@ class HistoryKeeper:
         """Whether the history is on disk up to `index`. If not, this requests a sync; call it again later.
 
         A snapshot waits for this before it replaces log entries, so that a restart from it leaves no gap in the
-        history. After `_SNAPSHOT_WAITS_S` it returns True anyway: a failing history must not block compaction.
+        history. After `_SNAPSHOT_WAITS_S` without `Progress`, it returns True anyway: a failing history must not block
+        compaction.
         """
         now = self._loop.time()
         if self._synced_index >= index:
@@ -422,9 +424,11 @@ class HistoryKeeper:
         else:
             self._hear_of_health(message)
 
-    def _hear_of_health(self, message: Notice | Crashed | JobResult | Trouble) -> None:
+    def _hear_of_health(self, message: Notice | Progress | Crashed | JobResult | Trouble) -> None:
         if isinstance(message, Notice):
             _log.warning(message.event, **message.details)
+        elif isinstance(message, Progress):
+            self._snapshot_waits = None
         elif isinstance(message, Crashed):
             self._cause = message.cause
         elif isinstance(message, JobResult):

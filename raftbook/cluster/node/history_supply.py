@@ -155,6 +155,8 @@ class HistorySupply:
         begins = (self._replay.complete_from, *lacking.values())
         complete_from = min([missing.up_to + 1, *(begin for begin in begins if begin > missing.after + 1)])
         trades, remains = [], self._remains.get(complete_from, b"")
+        if may_help and missing.after < missing.up_to:
+            remains = b""  # They would close the gap for good, but an absent peer may have its items.
         if missing.is_urgent:
             _log.warning("no other node has all that the history misses", after=missing.after, up_to=complete_from - 1)
             trades = self._latest_trades(complete_from - 1)

@@ -15,8 +15,9 @@ from isal import isal_zlib
 
 from raftbook.records.history.checksums import FRESH, DamagedFileError, Row, checksum
 from raftbook.records.history.conversion import FIRST_NEW_BLOCK, LAST_LARGE_BLOCK
+from raftbook.records.history.items import LOST
 from raftbook.records.history.selection import items_with
-from raftbook.vocabulary.event_bytes import split_events
+from raftbook.vocabulary.event_bytes import encode_plain, split_events
 from raftbook.vocabulary.types import MAX_INTEGER
 
 FASTEST: Final = 0
@@ -72,16 +73,22 @@ def check_columns(row: Row) -> Row:
     return row
 
 
+def placeholder(row: Row) -> bytes:
+    """The only item of a lost block, since 0.6.0 fails on an empty one. It begins like a Head. No search wants it."""
+    return encode_plain((LOST, "", 0, *row[1:3]))
+
+
 def unpacked(row: Row) -> bytes:
-    """Checks a row of `blocks`, and returns its items, one after the other."""
+    """Checks a row of `blocks`, and returns its items, one after the other. A lost block has none."""
     try:
-        return inflate(check_columns(row)[-1])
+        raw = inflate(check_columns(row)[-1])
     except msgspec.DecodeError as error:
         raise DamagedBlockError(row) from error
+    return b"" if row[-2] == 1 and raw == placeholder(row) else raw
 
 
 def items_in(row: Row, parts: list[bytes] | None = None) -> list[bytes]:
-    return items_with(unpacked(row), row[-2], parts)
+    return items_with(raw, row[-2], parts) if (raw := unpacked(row)) else []
 
 
 def row_of_block(connection: Connection, number: int) -> Row | None:

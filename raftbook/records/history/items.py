@@ -45,6 +45,8 @@ from raftbook.vocabulary.types import EventKind, Reason, SelfTradePrevention
 
 ACCEPTED: Final = 126
 PREVENTED: Final = 125
+LOST: Final = 124
+"""The kind of the placeholder in a lost block (blocks.py)."""
 CHANGES_LEVEL: Final = 4
 """A feature level."""
 

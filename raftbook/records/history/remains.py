@@ -2,7 +2,7 @@
 
 Entries are counted whole, up to `Extent.removed_up_to`, although some items of the last one may still be in the file.
 The sums are valid only if they have counted every entry up to there. They are not if a gap was removed, or if an
-earlier release has removed something. The candles are kept in any case.
+earlier release has removed something. Sums and candles are kept in any case.
 
 A file may be cut back to before the last counted entry, usually because the node has not applied its log yet. The
 remains then wait. They are valid again if their last item comes again, and their witness. That is their last item that
@@ -38,6 +38,9 @@ CREATE TABLE IF NOT EXISTS removed_days (
     symbol TEXT, last_index, {CANDLE_COLUMNS}, PRIMARY KEY (symbol, start)
 ) WITHOUT ROWID;
 """
+SUMS: Final = "sums"
+DAYS: Final = "days"
+"""`is_whole` is 1, 0, or the one of these two parts that damage has spared. Earlier releases read a text as 0."""
 _SET_DAY: Final = f"INSERT OR REPLACE INTO removed_days VALUES (?, ?, {CANDLE_MARKS})"  # noqa: S608
 _SET_SUM: Final = "INSERT OR REPLACE INTO removed_sums VALUES (?, ?, ?)"
 
@@ -63,12 +66,16 @@ def removed_days(
     return (candle_from(row[2:]) for row in REMOVED_DAYS.rows(connection, condition, symbol, *times) if row[1] <= up_to)
 
 
-def are_whole(connection: Connection, extent: Extent) -> bool:
-    """Whether the remains have counted all that was removed."""
-    return not extent.removed_up_to or any(
-        index == extent.removed_up_to and is_whole and cut_at is None
-        for index, _, _, is_whole, cut_at in REMOVED.all(connection)
-    )
+def _wholeness(connection: Connection, extent: Extent) -> int | str:
+    if not extent.removed_up_to:
+        return 1
+    rows = REMOVED.all(connection)
+    return next((whole for index, _, _, whole, cut_at in rows if index == extent.removed_up_to and cut_at is None), 0)
+
+
+def are_whole(connection: Connection, extent: Extent, part: str = "") -> bool:
+    """Whether the remains, or one `part` of them, have counted all that was removed."""
+    return _wholeness(connection, extent) in (1, part)
 
 
 def removed_sums(connection: Connection, extent: Extent, name: str) -> Sums:
@@ -155,11 +162,10 @@ class Removal:
             before = next(removed_days(connection, symbol, (start, start + 1), after), None)
             whole = day if before is None else joined(before, day)
             connection.execute(_SET_DAY, (symbol, self._last_indexes[symbol, start], *candle_row(whole)))
-        is_whole = self.is_whole and are_whole(connection, self._extent)
-        if not is_whole or not after:
+        is_whole = self.is_whole and _wholeness(connection, self._extent)
+        if not after:
             connection.execute("DELETE FROM removed_sums")
-        if is_whole:
-            self._write_sums(connection, terms)
+        self._write_sums(connection, terms)
         if self._index > after:
             (witness,) = connection.execute("SELECT max(witness) FROM removed").fetchone()
             connection.execute("DELETE FROM removed")

@@ -16,8 +16,9 @@ from raftbook.records.history.checksums import DamagedFileError, Database, Row, 
 from raftbook.records.history.conversion import last_large_index
 from raftbook.records.history.extent import Extent, Span
 from raftbook.records.history.items import log_index_of
-from raftbook.records.history.remains import Remains, read_remains
+from raftbook.records.history.remains import DAYS, SUMS, Remains
 from raftbook.records.history.store import Store, read_digest, read_extent
+from raftbook.vocabulary.types import MAX_INTEGER
 
 _T = TypeVar("_T")
 _ITEMS_AT_ONCE: Final = 4_096
@@ -33,7 +34,7 @@ def _tried(read: Callable[[], _T]) -> _T | None:
 
 
 class Salvage:
-    """`extent` is final when `pieces` has ended. It is empty if SQLite cannot use the file at all."""
+    """`extent` and `lost` are final when `pieces` has ended. `extent` is empty if SQLite cannot use the file at all."""
 
     def __init__(self, connection: Database) -> None:
         self._connection = connection
@@ -41,15 +42,45 @@ class Salvage:
         _tried(lambda: checksums.read_seal(connection))
         self._marks: dict[int, bytes] = dict(self._sound_rows(checksums.MARKS))
         self._has_lost_items = False
-        self.digest = _tried(lambda: read_digest(connection)) or b""
+        digest = _tried(lambda: read_digest(connection))
+        self.digest, self._has_head = digest or b"", digest is not None
         extent = _tried(lambda: read_extent(connection))
         self._knows_end = extent is not None
         extent = extent or _tried(self._extent_without_end)
         self._knows_gaps = extent is not None
         self.extent = extent or Extent()
-        remains = _tried(lambda: read_remains(connection, self.extent.removed_up_to))
-        self.has_lost_totals = remains is None and self.extent.removed_up_to > 0
-        self._remains = remains or Remains(self.extent.removed_up_to, [], [], self._sound_rows(checksums.REMOVED_DAYS))
+        self._losses: list[Span] = []
+        removed, sums, days = map(self._all_rows, (checksums.REMOVED, checksums.REMOVED_SUMS, checksums.REMOVED_DAYS))
+        if not (self._knows_end or self._all_rows(checksums.EXTENT)):
+            up_to = next((row[0] for row in removed or () if row[-1] is None), 0)
+            self.extent = self.extent.ending_at(max(up_to, self.extent.index)).removed(up_to)
+            self._losses += self.extent.gaps
+        may_have_removed = max([self.extent.removed_up_to, *(gap.up_to for gap in self._losses)])
+        self.has_lost_totals = None in (removed, sums, days) and may_have_removed > 0
+        if self.has_lost_totals:
+            self._losses.append(Span(0, may_have_removed))
+        if sums is None or days is None:
+            spared = SUMS if sums is not None else DAYS if days is not None else 0
+            removed = [(*row[:3], spared if row[3] in (1, spared) else 0, row[4]) for row in removed or ()]
+        self._remains = Remains(
+            self.extent.removed_up_to,
+            removed or [],
+            sums or self._sound_rows(checksums.REMOVED_SUMS),
+            days or self._sound_rows(checksums.REMOVED_DAYS),
+        )
+
+    @property
+    def lost(self) -> Span:
+        """Covers all entries whose items or totals the damage has cost. An unknown end is MAX_INTEGER."""
+        afters, ends = zip(*self._losses or [Span(0, 0)], strict=True)
+        return Span(min(afters), max(ends))
+
+    def _lose(self, after: int, up_to: int) -> None:
+        self._losses.append(Span(max(after, self.extent.removed_up_to), up_to))
+        self.extent = self.extent.with_gap(Span(after, self.extent.index if up_to == MAX_INTEGER else up_to))
+
+    def _all_rows(self, table: Table) -> list[Row] | None:
+        return _tried(lambda: [*table.all(self._connection)])
 
     def _sound_rows(self, table: Table) -> list[Row]:
         sql = f"SELECT {', '.join(table.key)} FROM {table.name}"  # noqa: S608
@@ -104,13 +135,13 @@ class Salvage:
             elif items:
                 first = log_index_of(items[0])
                 if is_lost:
-                    self.extent = self.extent.with_gap(Span(last - 1, first))
+                    self._lose(last - 1, first)
                 last, is_lost = log_index_of(items[-1]), False
                 yield items if first > removed else [item for item in items if log_index_of(item) > removed]
         if not self._knows_end:
             self.extent = self.extent.ending_at(max(last, self.extent.index, *self._marks))
         if is_lost or not self._knows_gaps:
-            self.extent = self.extent.with_gap(Span(last - 1 if self._knows_gaps else 0, self.extent.index))
+            self._lose(last - 1 if self._knows_gaps else 0, self.extent.index if self._has_head else MAX_INTEGER)
 
     def into(self, copy: Store) -> Generator[bool]:
         """Fills an empty store, which makes its own index and candles. Yields True between the steps."""

@@ -33,6 +33,7 @@ from raftbook.records.history.blocks import (
     block_row,
     check_columns,
     items_in,
+    placeholder,
     read_block,
     read_fresh,
     row_of_block,
@@ -421,9 +422,9 @@ class Store:
         return Span(max(after, self.extent.removed_up_to), last_index)
 
     def lose_block(self, row: Row, gap: Span) -> None:
-        """Turn a damaged block into a gap. An empty block keeps its place in the index."""
+        """Turn a damaged block into a gap. A placeholder keeps its place in the index."""
         with self._changing(self._state._replace(extent=self.extent.with_gap(gap))):
-            self._replace_block(row[:5], [])
+            self._replace_block(row[:5], [placeholder(row)])
         self._trimmed_symbols = None
 
     def _replace_block(self, head: Row, items: list[bytes]) -> None:
@@ -705,6 +706,11 @@ class Store:
                 if first == MAX_INTEGER:
                     self._newest = None  # The numbers of blocks begin anew.
         return bool(ended)
+
+    def may_remove_next(self, gap: Span) -> bool:
+        """Whether the next removal may reach into this gap."""
+        sql = "SELECT 1 FROM blocks WHERE last_index <= ? LIMIT 1 OFFSET ?"
+        return not self._connection.execute(sql, (gap.after, BLOCKS_REMOVED_AT_ONCE - 1)).fetchone()
 
     def remove_before(self, time: int) -> bool:
         """Forget some of the oldest items that came before `time`. Returns whether there were any."""

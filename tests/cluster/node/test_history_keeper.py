@@ -9,6 +9,7 @@ import shutil
 import signal
 import sqlite3
 import subprocess
+from types import SimpleNamespace
 from typing import TYPE_CHECKING
 
 import pytest
@@ -35,6 +36,7 @@ from raftbook.records.history.worker.messages import (
     Found,
     Frames,
     Missing,
+    Progress,
     Settings,
     decode_from_node,
     frame,
@@ -245,6 +247,16 @@ async def test_a_history_that_does_not_work_holds_up_no_snapshot_for_long(tmp_pa
         async with asyncio.timeout(20):
             while service.status().base_index < 10:  # noqa: ASYNC110 (a node tells this by its status alone)
                 await asyncio.sleep(0.01)
+
+
+async def test_a_snapshot_waits_as_long_as_a_repair_makes_progress(tmp_path):
+    keeper, now = HistoryKeeper(Settings(str(tmp_path), False, 1 << 30, 0, 0), StateMachine, lambda: None, Jobs()), 0
+    keeper._loop = SimpleNamespace(time=lambda: now)
+    for _ in range(5):
+        keeper._hear(Progress())
+        assert not keeper.has_synced(5)
+        now += 61
+    assert keeper.has_synced(5)
 
 
 async def test_a_history_that_keeps_failing_says_so_everywhere_until_it_works(tmp_path, monkeypatch):

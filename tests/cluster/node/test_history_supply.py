@@ -24,7 +24,8 @@ from raftbook.records.history.worker.messages import Missing
 
 @pytest.mark.parametrize("version", [REMAINS_VERSION - 1, REMAINS_VERSION])
 @pytest.mark.parametrize("after", [0, 50], ids=["for a gap", "for what it has removed"])
-async def test_large_remains_come_whole_and_an_earlier_release_is_not_asked_for_them(version, after):
+@pytest.mark.parametrize("absent", [(), ("n3",)])
+async def test_large_remains_come_whole_from_a_new_release_unless_an_absent_peer_may_have_more(version, after, absent):
     loop, remains = asyncio.get_running_loop(), random.Random(1).randbytes(700_000)
     supplied = loop.create_future()
 
@@ -40,11 +41,11 @@ async def test_large_remains_come_whole_and_an_earlier_release_is_not_asked_for_
         keeper = SimpleNamespace(ask=ask, supply=lambda _, items: supplied.set_result(items))
         compacted = SimpleNamespace(is_running=False, complete_from=100, may_have=lambda _: False)
         supply = HistorySupply(
-            keeper, SimpleNamespace(connected=(peer,), send=send), lambda: [peer], None, loop.time, compacted
+            keeper, SimpleNamespace(connected=(peer,), send=send), lambda: [peer, *absent], None, loop.time, compacted
         )
         supply.connected(peer, Hello(version, "test", peer, 1, False, 1))
         return supply
 
     nodes = {"n1": node("n1", "n2"), "n2": node("n2", "n1")}
     nodes["n1"].missing(Missing(after, 50, 0, is_urgent=False, removed_up_to=after))
-    assert (await supplied).remains == (remains if version == REMAINS_VERSION else b"")
+    assert (await supplied).remains == (remains if version == REMAINS_VERSION and (after or not absent) else b"")

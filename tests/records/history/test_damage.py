@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import errno
 import random
 import sqlite3
+import subprocess
 from collections import Counter
 from contextlib import closing
+from pathlib import Path
 from types import SimpleNamespace
 
 import msgspec
@@ -32,11 +35,13 @@ from raftbook.records.history.questions import (
     Page,
     Totals,
 )
-from raftbook.records.history.store import Store
+from raftbook.records.history.salvage import Salvage
+from raftbook.records.history.store import Store, open_to_read
 from raftbook.records.history.worker.messages import (
     Answered,
     Ask,
     Confirmed,
+    Evidence,
     Found,
     Frames,
     JobResult,
@@ -51,6 +56,7 @@ from tests.records.history.money_market import MoneyFlow
 from tests.records.history.played import Played
 from tests.records.history.process_ends import told_of
 from tests.support.direct_history import answered
+from tests.support.earlier_release import WITH_LEVEL_7, install_earlier_release
 
 TRADES = Find("trades", 100_000)
 BLOCK = f"SELECT items FROM blocks WHERE number = {FIRST_NEW_BLOCK + 9}"
@@ -101,10 +107,11 @@ def path(tmp_path, played):
 class Node:
     """Drives the history's process in virtual time. Its log is compacted, so only a `peer` can fill a gap."""
 
-    def __init__(self, folder, played, peer=None):
+    def __init__(self, folder, played, peer=None, *, most_bytes=1 << 30, room_bytes=0, verdict=Confirmed):
+        self.heard, self._verdict = Counter(), verdict
         self.peer, self.alerts, self._now, self._answer = peer, {}, 0.0, None
         self._process = HistoryProcess(
-            self._hear, Settings(str(folder), False, 1 << 30, 0, 0), played.terms, lambda: self._now
+            self._hear, Settings(str(folder), False, most_bytes, room_bytes, 0), played.terms, lambda: self._now
         )
         self._say(told_of(played, played.index, played.index))
 
@@ -116,9 +123,10 @@ class Node:
 
     def _hear(self, data):
         (message,) = map(decode_from_history, Frames().feed(data))
+        self.heard[type(message).__name__] += 1
         match message:
             case Found():
-                self._say(Confirmed(message))
+                self._say(self._verdict(message))
             case Answered():
                 self._answer = message.answer
             case JobResult():
@@ -132,6 +140,15 @@ class Node:
         for _ in range(turns):
             self._now += 1.1
             assert any(not self._process.take_turn() for _ in range(10_000)), "the history never rests"
+
+    def work_until(self, condition):
+        """Takes single turns, so that it can stop within a repair."""
+        for _ in range(1_000):
+            if condition():
+                return
+            self._now += 1.1
+            self._process.take_turn()
+        pytest.fail("the history never gets there")
 
     def ask(self, question):
         """Returns None if no answer comes."""
@@ -262,9 +279,13 @@ def test_without_room_for_a_repair_the_rest_is_served(path, played, peer, monkey
         assert node.ask(TRADES) == answered(peer, TRADES)
 
 
-def test_an_unusable_file_is_kept_until_all_of_it_is_restored(path, played, peer):
-    path.write_bytes(damaged := b"?" + path.read_bytes()[1:])
+@pytest.mark.parametrize("was_open", [True, False], ids=["its end is known", "it may be longer than the log"])
+def test_an_unusable_file_is_kept_until_all_of_it_is_known_to_be_restored(path, played, peer, was_open):
     with closing(Node(path.parent, played)) as node:
+        if was_open:
+            node.wait()
+            node._process._close()
+        path.write_bytes(damaged := b"?" + path.read_bytes()[1:])
         node.wait()
         (kept,) = path.parent.glob("damaged-*.sqlite")
         assert kept.read_bytes() == damaged
@@ -272,7 +293,169 @@ def test_an_unusable_file_is_kept_until_all_of_it_is_restored(path, played, peer
         node.peer = peer
         node.wait()
         assert is_whole(node, right_answers(peer, played))
-        assert not kept.exists()
+        assert kept.exists() == bool(node.alerts["HISTORY_RESTORING"]) == (not was_open)
+
+
+@pytest.mark.parametrize("case", ["another log", "the peer has only totals"])
+def test_a_damaged_file_stays_if_its_range_is_filled_with_something_else(path, played, peer, case):
+    change(path, "UPDATE blocks SET item_count = 1; UPDATE fresh SET item_count = 0")
+    if case != "another log":
+        peer.remove_oldest()
+    verdict = (lambda found: Evidence(found, [(0, b"?")], [], True)) if case == "another log" else Confirmed
+    with closing(Node(path.parent, played, peer, verdict=verdict)) as node:
+        node.wait(20)
+        assert not node.ask(FindExtent()).gaps
+        assert "unknown.sqlite" in node.alerts["HISTORY_RESTORING"]
+
+
+@pytest.mark.parametrize("has_peer", [True, False])
+def test_a_bad_block_that_the_limits_find_costs_no_other_totals(tmp_path, played, peer, has_peer):
+    with closing(written(path := tmp_path / HISTORY_NAME, played, removals=3)) as store:
+        sums, size_bytes = store.read_remains().sums, store.size_bytes()
+    flip(path, BLOCK)
+    with closing(Node(tmp_path, played, peer if has_peer else None, most_bytes=size_bytes)) as node:
+        node._process._asks_for_remains_at = float("inf")  # A peer at its own limit soon has none that fit.
+        node.wait()
+        assert not node.ask(FindExtent()).gaps
+        assert is_whole(node, [(FindFees(), answered(peer, FindFees()))]) == has_peer
+        assert any(tmp_path.glob("damaged-*")) != has_peer
+    with closing(Store(path)) as store:
+        assert {row[:2] for row in store.read_remains().sums} >= {row[:2] for row in sums} != set()
+
+
+@pytest.mark.parametrize(
+    ("damage", "has_sums", "has_days"),
+    [
+        ("UPDATE removed_days SET high = high + 1", True, False),
+        ("UPDATE removed_sums SET sums = '[1]'", False, True),
+        ("UPDATE extent SET extent = x'00'", True, True),
+    ],
+)
+def test_a_repair_keeps_the_sound_part_of_what_outlives_the_limits(tmp_path, played, peer, damage, has_sums, has_days):
+    written(path := tmp_path / HISTORY_NAME, played, removals=3).close()
+    change(path, damage)
+    with closing(open_to_read(path)) as damaged, closing(Store(tmp_path / "copy", terms=played.terms)) as copy:
+        salvage = Salvage(damaged)
+        all(salvage.into(copy))
+        copy.remove_oldest()
+        assert salvage.has_lost_totals != (has_sums and has_days)
+        for question, expected in ((FindFees(), has_sums), (FindCandles(played.trades[0].symbol, "1d", 9), has_days)):
+            found, right = answered(copy, question), answered(peer, question)
+            assert (claimed(found, found) == claimed(right, right)) == expected
+
+
+def test_a_repair_that_loses_nothing_keeps_no_file_because_of_an_older_gap(path, played):
+    flip(path, BLOCK)
+    for _ in range(2):
+        with closing(Node(path.parent, played)) as node:
+            node.ask(TRADES)
+            node.wait()
+        change(path, "UPDATE head SET digest = x'01'")
+    assert [kept.suffix for kept in path.parent.glob("damaged-*")] == [".block"]
+
+
+def test_a_block_is_set_aside_once_however_often_its_repair_fails(path, played, monkeypatch):
+    def full(*_):
+        raise sqlite3.OperationalError("database or disk is full")
+
+    flip(path, BLOCK)
+    monkeypatch.setattr(Store, "lose_block", full)
+    with closing(Node(path.parent, played)) as node:
+        node.ask(TRADES)
+    assert len([*path.parent.glob("damaged-*")]) == 1
+
+
+def test_a_crash_while_a_file_is_set_aside_keeps_its_write_ahead_file(path, played, monkeypatch):
+    def rename(source, target):
+        source.replace(target)
+        if source == path:
+            Path(f"{path}-wal").write_bytes(b"the newest items")
+            raise SystemExit
+        return target
+
+    path.write_bytes(b"?" + path.read_bytes()[1:])
+    monkeypatch.setattr(Path, "rename", rename)
+    with closing(Node(path.parent, played)) as node, pytest.raises(SystemExit):
+        node.wait()
+    with closing(Node(path.parent, played)) as node:
+        node.wait()
+    (kept,) = path.parent.glob("damaged-*.sqlite")
+    assert Path(f"{kept}-wal").read_bytes() == b"the newest items"
+
+
+def test_a_repair_reports_progress_only_while_it_gets_further(path, played, monkeypatch):
+    def fail(*_):
+        raise OSError(errno.EIO, "Input/output error")
+
+    change(path, "UPDATE head SET digest = x'01'")
+    monkeypatch.setattr("raftbook.records.history.salvage._ITEMS_AT_ONCE", 200)
+    monkeypatch.setattr(Store, "conclude", fail)
+    with closing(Node(path.parent, played)) as node:
+        node.work_until(lambda: node.heard["Progress"] > 1)
+        node.wait(1)
+        node.heard.clear()
+        node.wait(3)
+        assert not node.heard["Progress"]
+
+
+def test_a_repair_on_a_full_disk_leaves_new_entries_with_the_node(path, played):
+    change(path, "UPDATE head SET digest = x'01'")
+    with closing(Node(path.parent, played, room_bytes=1 << 60)) as node:
+        for _ in range(200):
+            node._say(told_of(played, played.index, played.index))
+        node.wait()
+        assert not node.heard["Kept"]
+        assert "unable to store new entries" in node.alerts["HISTORY_REPAIR"]
+
+
+def test_other_questions_are_answered_while_candles_are_repaired(path, played, peer, monkeypatch):
+    change(path, "UPDATE candles SET high = high + 1")
+    monkeypatch.setattr("raftbook.records.history.search.copies.PAGE_ITEMS", 50)
+    with closing(Node(path.parent, played)) as node:
+        node._say(Ask(2, days := FindCandles(played.trades[0].symbol, "1d", 9)))
+        node.work_until(lambda: node.alerts.get("HISTORY_REPAIR"))
+        node._say(Ask(3, TRADES))
+        node.work_until(lambda: node.heard["Answered"])
+        assert node.alerts["HISTORY_REPAIR"]
+        node.wait()
+        assert msgspec.msgpack.decode(node._answer, type=Candles) == answered(peer, days)
+
+
+def test_a_peer_counts_only_so_many_blocks_for_the_totals_of_another_node(played, peer, monkeypatch):
+    monkeypatch.setattr("raftbook.records.history.search.copies._MOST_COUNTED_BLOCKS", 10)
+    near = log_index_of(blocks.read_block(peer._connection, FIRST_NEW_BLOCK + 5)[0])
+    assert answered(peer, FindItems(near, near, 0, True)).remains
+    assert not answered(peer, FindItems(played.index, played.index, 0, True)).remains
+
+
+AS_EARLIER_RELEASE = """
+import sys
+from raftbook.records.history.questions import Find, FindChecksum, FindRoom
+from raftbook.records.history.store import Store
+from raftbook.sandbox.memory.history import answer_of
+
+store = Store(sys.argv[1])
+for question in FindRoom(1 << 30, 0), FindChecksum(store.extent.removed_up_to, store.index):
+    answer_of(store.connect(), question)
+for what in "trades", "fills", "orders", "transfers", "settlements", "lists":
+    print(len(answer_of(store.connect(), Find(what, 100_000)).answers))
+store.cut(store.extent.gaps[0].up_to)
+store.connect()
+store.cut(store.extent.gaps[0].after)
+"""
+
+
+@pytest.mark.long
+def test_the_release_before_checksums_works_with_a_lost_block(tmp_path, played):
+    release = install_earlier_release(tmp_path / "release", WITH_LEVEL_7)
+    for removals in (0, 3):  # The block is in the middle, and then the oldest.
+        (folder := tmp_path / str(removals)).mkdir()
+        written(folder / HISTORY_NAME, played, removals).close()
+        flip(folder / HISTORY_NAME, BLOCK)
+        with closing(Node(folder, played)) as node:
+            trades = node.ask(TRADES).answers
+        command = release.python, "-c", AS_EARLIER_RELEASE, HISTORY_NAME
+        assert int(subprocess.check_output(command, cwd=folder, env=release.variables).split()[0]) == len(trades)
 
 
 @pytest.mark.parametrize("case", ["new file", "the peer comes late", "damaged totals"])

@@ -41,7 +41,7 @@ from raftbook.records.history.questions import (
     FindWindows,
     Windows,
 )
-from raftbook.records.history.remains import are_whole, removed_days
+from raftbook.records.history.remains import DAYS, are_whole, removed_days
 from raftbook.records.history.search.filters import trades_in
 from raftbook.records.history.search.pages import find_page
 from raftbook.records.history.search.scan import Steps, pieces_for
@@ -181,7 +181,7 @@ def find_candles(reader: Reader, question: FindCandles) -> Steps[Candles]:
     if newest_first:
         found.reverse()
     is_of_days = interval.part == DAY_NS and not interval.offset % DAY_NS and stored.has_whole_days
-    is_whole = is_of_days and not reader.extent.gaps and are_whole(reader.connection, reader.extent)
+    is_whole = is_of_days and not reader.extent.gaps and are_whole(reader.connection, reader.extent, DAYS)
     return Candles(0 if is_whole else known_from, found)
 
 

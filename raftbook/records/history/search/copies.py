@@ -28,6 +28,8 @@ PAGE_ITEMS: Final = 4096
 """How many items a node gets from another one at a time. They take about 100 kB. An entry can have a million."""
 CHECKSUM_ITEMS: Final = 4_000_000
 """A checksum ends with the next entry when it covers so many items, so that the answer comes within seconds."""
+_MOST_COUNTED_BLOCKS: Final = 16_384
+"""A node counts at most so many blocks into the remains for a peer. The peer would not wait for more."""
 
 
 def _pieces_after(connection: Connection, after: int) -> Iterator[list[bytes]]:
@@ -65,6 +67,9 @@ def _packed_remains(reader: Reader, index: int) -> Steps[bytes]:
     connection, extent = reader.connection, reader.extent
     removal = remains.Removal(extent, index)
     if index > extent.index or not removal.is_whole or not remains.are_whole(connection, extent):
+        return b""
+    sql = "SELECT 1 FROM blocks WHERE last_index <= ? LIMIT 1 OFFSET ?"
+    if connection.execute(sql, (index, _MOST_COUNTED_BLOCKS)).fetchone():
         return b""
     for items in _pieces_after(connection, extent.removed_up_to):
         end = bisect_right(items, index, key=log_index_of)

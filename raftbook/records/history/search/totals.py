@@ -13,7 +13,7 @@ from raftbook.records.history.items import place_of
 from raftbook.records.history.money.sums import CAME_IN, COLLECTED, Sums
 from raftbook.records.history.postings import ADJUSTED, add_money
 from raftbook.records.history.questions import Find, FindCameIn, Totals
-from raftbook.records.history.remains import are_whole, removed_sums
+from raftbook.records.history.remains import SUMS, are_whole, removed_sums
 from raftbook.records.history.search.scan import Steps, block_range
 from raftbook.records.history.sections import HistoryBlocks, Wanted, blocks_with, split_by_sections, sums_in
 from raftbook.records.history.store import Reader
@@ -44,7 +44,7 @@ def _total(
 ) -> Steps[Sums | None]:
     """The row `name` of all entries up to `up_to`. Where no section has it, `add` counts the `wanted` blocks."""
     connection, extent, after = reader.connection, reader.extent, reader.extent.removed_up_to
-    if extent.gaps or not after <= up_to <= extent.index or not are_whole(connection, extent):
+    if extent.gaps or not after <= up_to <= extent.index or not are_whole(connection, extent, SUMS):
         return None
     sums = removed_sums(connection, extent, name)
     first, last = (block_range(connection, Find("trades", 0, cursor=(at + 1, 0))).first for at in (after, up_to))

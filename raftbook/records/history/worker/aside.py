@@ -1,35 +1,33 @@
 """Keeps damaged files and blocks beside the history, until all that they held is restored.
 
-Their names are `damaged-TIME-AFTER-UPTO`, with the log indexes of their range. UPTO is `end` for a whole file.
+Their names are `damaged-ID-AFTER-UPTO`, with the log indexes of what was lost. A file is `damaged-ID-unknown` if the
+node cannot tell when it is restored. Only the operator deletes such a file.
 """
 
 from __future__ import annotations
 
-import os
 import re
 import time
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from raftbook.basics.durable_files import sync_names, write_whole
+from raftbook.records.history.checksums import checksum
 from raftbook.records.history.extent import Span, without
 from raftbook.records.history.store import Store
+from raftbook.vocabulary.types import MAX_INTEGER
 
-_NAME: Final = re.compile(r"damaged-\d+-(\d+)-(?:end\.sqlite|(\d+)\.block)")
+UNKNOWN: Final = "unknown.sqlite"
+_NAME: Final = re.compile(r"(damaged-\d+)-(\d+)-(\d+)\.(?:sqlite|block)")
+_REPAIRED: Final = "repaired-"
+"""A finished copy has this prefix before the name that the damaged file gets."""
 
 
 def delete(path: Path, endings: tuple[str, ...] = ("", "-wal", "-shm")) -> None:
     """Deletes a database and the files that SQLite keeps beside it."""
     for ending in endings:
         path.with_name(path.name + ending).unlink(missing_ok=True)
-
-
-def sync(path: Path) -> None:
-    descriptor = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 def move(path: Path, name: str) -> None:
@@ -40,27 +38,55 @@ def move(path: Path, name: str) -> None:
     delete(path, ("-shm",))
 
 
-def keep_file(path: Path, after: int) -> None:
-    move(path, f"damaged-{time.time_ns()}-{after}-end.sqlite")
+def replace_file(path: Path, copy: Path, lost: Span) -> None:
+    """Sets the damaged database aside, and puts its repaired copy in its place."""
+    ending = UNKNOWN if lost.up_to == MAX_INTEGER else f"{lost.after}-{lost.up_to}.sqlite"
+    name = f"damaged-{time.time_ns()}-{ending}"
+    copy.rename(path.with_name(_REPAIRED + name))
+    sync_names(path.parent)
+    path.rename(path.with_name(name))
+    finish_replacing(path)
+
+
+def finish_replacing(path: Path) -> None:
+    """Completes `replace_file`, also after a crash. If the damaged file is still in place, its copy is dropped."""
+    for repaired in path.parent.glob(f"{_REPAIRED}damaged-*.sqlite"):
+        if path.exists():
+            repaired.unlink()
+        else:
+            move(path, repaired.name.removeprefix(_REPAIRED))
+            sync_names(path.parent)  # The copy must never meet the old write-ahead file.
+            repaired.rename(path)
+        sync_names(path.parent)
 
 
 def keep_block(folder: Path, raw: bytes, gap: Span) -> None:
-    path = folder / f"damaged-{time.time_ns()}-{gap.after}-{gap.up_to}.block"
-    path.write_bytes(raw)
-    sync(path)
-    sync(folder)
+    """A second attempt writes the same file."""
+    write_whole(folder / f"damaged-{checksum(raw)}-{gap.after}-{gap.up_to}.block", raw)
+
+
+def leave_to_operator(folder: Path, span: Span) -> None:
+    """Keeps the files that lost entries in `span` for good. The history may never get the same items there."""
+    for path in sorted(folder.glob("damaged-*.sqlite")):
+        if (named := _NAME.fullmatch(path.name)) and max(span.after, int(named[2])) < min(span.up_to, int(named[3])):
+            move(path, f"{named[1]}-{UNKNOWN}")
+            sync_names(folder)
+
+
+def _is_restored(lost: Span, store: Store) -> bool:
+    """Entries that the limits have removed count as restored if the totals include them."""
+    extent = store.extent
+    has_totals = lost.after >= min(lost.up_to, extent.removed_up_to) or store.has_whole_remains
+    return has_totals and lost.up_to <= extent.index and without(extent.gaps, lost) == extent.gaps
 
 
 def delete_restored(folder: Path, store: Store) -> list[Path]:
     """Returns the files that stay. The store must have caught up with its node."""
-    extent, kept = store.extent, []
-    for path in sorted(folder.iterdir()):
-        if named := _NAME.fullmatch(path.name):
-            span = Span(int(named[1]), int(named[2] or extent.index))
-            is_inside = extent.removed_up_to <= span.after <= span.up_to <= extent.index
-            if is_inside and without(extent.gaps, span) == extent.gaps and (named[2] or store.has_whole_remains):
-                store.sync()
-                delete(path)
-            else:
-                kept.append(path)
+    kept = []
+    for path in sorted(folder.glob("damaged-*")):
+        if (named := _NAME.fullmatch(path.name)) and _is_restored(Span(int(named[2]), int(named[3])), store):
+            store.sync()
+            delete(path)
+        elif named or path.name.endswith(UNKNOWN):
+            kept.append(path)
     return kept

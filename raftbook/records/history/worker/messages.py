@@ -206,7 +206,11 @@ class Crashed(Struct, frozen=True, array_like=True, tag=10):
     cause: str
 
 
-FromHistory = JobResult | Crashed | Filled | Answered | Kept | Synced | Found | Missing | Notice | Trouble
+class Progress(Struct, frozen=True, array_like=True, tag=11):
+    """The history is behind, but its repair or its backlog advances. So the log should keep its entries."""
+
+
+FromHistory = Progress | JobResult | Crashed | Filled | Answered | Kept | Synced | Found | Missing | Notice | Trouble
 
 # --- Frames -----------------------------------------------------------------------------------------------------------
 

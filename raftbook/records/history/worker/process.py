@@ -8,7 +8,8 @@ on the index. It ends when the node does.
 | the disk is full, or another program has locked the file | it tells the node, and tries again every second |
 | a read fails, or shows damage | it opens the file anew, and reads again |
 | a block stays damaged | it sets the block aside (aside.py), which leaves a gap |
-| another part stays damaged | it builds a new file from all that is sound (salvage.py), and sets the old one aside |
+| another part stays damaged | it copies the file (mending.py); only the searches that meet the damage wait |
+| that copy or a write meets damage | it builds a new file from what is sound (salvage.py), and sets the old one aside |
 | the file is deleted | it begins a new one |
 | it finds a file | it answers nothing until it knows how much of it is right (confirmation.py) |
 | an earlier release wrote the file | it converts it whenever no search runs, if all of it has room (conversion.py) |
@@ -37,8 +38,10 @@ from typing import Final, NamedTuple
 import msgspec
 
 from raftbook.basics.child_processes import yield_to_parent
+from raftbook.basics.durable_files import sync_names
 from raftbook.basics.file_names import HISTORY_NAME
 from raftbook.basics.jobs import Job
+from raftbook.basics.standard_error import write_or_give_up
 from raftbook.errors import SequenceGapError
 from raftbook.records.history.blocks import DamagedBlockError, decompress, inflate
 from raftbook.records.history.checksums import DamagedFileError, refusing_damage
@@ -70,6 +73,7 @@ from raftbook.records.history.worker.messages import (
     Kept,
     Missing,
     Notice,
+    Progress,
     Settings,
     Supply,
     Sync,
@@ -82,9 +86,9 @@ from raftbook.records.history.worker.messages import (
 )
 from raftbook.records.history.worker.spool import Spool
 from raftbook.security.logs import cause_of, traceback_of
+from raftbook.vocabulary.types import MAX_INTEGER
 
 _COPY_NAME: Final = "copy.sqlite"
-_REPAIRED_NAME: Final = "repaired.sqlite"
 _RECEIVED_BYTES: Final = 1 << 20
 _WAIT_S: Final = 1.0
 """Until the next attempt to use a file that could not be used, and between two looks at whether it is there."""
@@ -156,16 +160,25 @@ class HistoryProcess:
         self._mending: Mending | None = None
         self._mends_at = 0.0
         self._gaps_asked = 0
+        self._asked_up_to = 0
+        """The end of the oldest gap, once it has been asked for."""
         self._tidies_at = 0.0
         self._conversion_notice = ""
         self._trouble = ""
         self._looked_at = 0.0
         self._store: Store | None = None
-        self._file_id = 0
+        self._file_id = self._closed_at_index = 0
         self._is_confirmed = False
         self._failed_reads = 0
         self._failed_at = 0.0
         self._repair: Generator[bool] | None = None
+        self._repair_steps = self._most_repair_steps = 0
+        """The steps of this attempt, and of the longest one. A repair that keeps failing makes no progress."""
+        self._tells_progress_at = 0.0
+        self._damage = ""
+        """The damage that a copy is to repair while the file stays in use."""
+        self._blocked: list[_Asked] = []
+        """Questions that have met this damage."""
         self._kept_aside: list[Path] | None = None
         """None if the folder must be looked at."""
         self._asks_for_remains_at = 0.0
@@ -226,6 +239,12 @@ class HistoryProcess:
         if cause or job in self._failing:
             self._failing = self._failing | {job} if cause else self._failing - {job}
             self._send(JobResult(job.name, cause))
+
+    def _tell_progress(self) -> None:
+        """On a full disk, the log must be compacted, or trading would stop."""
+        if (now := self._clock()) >= self._tells_progress_at and self._limits.has_room():
+            self._tells_progress_at = now + _WAIT_S
+            self._send(Progress())
 
     def _attempt(self, job: Job, step: Callable[[Store], bool], store: Store) -> bool:
         """Takes a step of a job that pauses after a failure, while the rest of the history works."""
@@ -294,17 +313,25 @@ class HistoryProcess:
             self._stop_mending(_MEND_AGAIN_S)  # The copy goes before any item does.
             self._tell_job(Job.HISTORY_COPY, "the disk has no room for the copy; free some space")
         until = self._clock() + _TURN_S
-        while self._limits.enforce(store):
+        while not self._awaits_gap(store) and self._limits.enforce(store):
             if self._clock() > until:
                 return True
         if _size_of(self._path) > self._limits.database_bytes(store) >= store.file_bytes():
             store.checkpoint()
         return False
 
+    def _awaits_gap(self, store: Store) -> bool:
+        """Removing a gap makes the totals unknown. So the limits wait for one attempt to fill it, if there is room."""
+        gaps = store.extent.gaps
+        if not gaps or self._is_held_up:
+            return False
+        is_tried = gaps[0].up_to == self._asked_up_to and self._missing is None and self._mending is None
+        return not is_tried and store.may_remove_next(gaps[0]) and self._limits.has_room()
+
     def _tidy(self, store: Store) -> bool:
         """Take one step of work on the index. Returns whether there may be more to do."""
         now = self._clock()
-        if now < self._tidies_at:
+        if now < self._tidies_at or self._damage:
             return False
         self._tidies_at = now + _TIDY_AGAIN_S  # If the step fails, other work comes first.
         if not store.is_packed:
@@ -343,6 +370,7 @@ class HistoryProcess:
             self._looked_at = now
             if not self._path.exists() or self._path.stat().st_ino != self._file_id:
                 self._tell_job(Job.HISTORY_FILE, f"{self._path} was deleted or replaced by another program")
+                self._is_confirmed = False
                 self._close()
                 aside.delete(self._path, ("-wal", "-shm"))
             else:
@@ -352,12 +380,7 @@ class HistoryProcess:
         if self._store is not None:
             return self._store
         aside.delete(self._copy_path)
-        if (repaired := self._path.with_name(_REPAIRED_NAME)).exists():
-            if self._path.exists():
-                repaired.unlink()
-            else:  # A crash has interrupted the last step of a repair.
-                aside.delete(self._path)
-                repaired.rename(self._path)
+        aside.finish_replacing(self._path)
         store = self._open(self._path)
         try:
             last = store.last_place()
@@ -396,8 +419,11 @@ class HistoryProcess:
             search.reader.close()
             self._asked.append(search.asked)
         self._searches.clear()
+        self._asked += self._blocked
+        self._blocked.clear()
         self._stop_mending(0.0)
         if self._store is not None:
+            self._closed_at_index = self._store.index
             self._store.close()
         self._store = self._missing = self._doubt = None
 
@@ -405,6 +431,7 @@ class HistoryProcess:
         """The file may be the only copy of another log's history."""
         path = self._path.with_name(f"unconfirmed-{time.time_ns()}.sqlite")
         self._close()
+        aside.leave_to_operator(path.parent, Span(0, MAX_INTEGER))
         aside.move(self._path, path.name)
         event = "nothing confirms that the history belongs to this log; it is set aside, and built anew"
         self._send(Notice(event, {"file": str(path), "fix": "delete this file if you do not need it"}))
@@ -423,6 +450,7 @@ class HistoryProcess:
         elif verdict == 0 and last is not None:
             self._set_aside_unconfirmed()
         else:
+            aside.leave_to_operator(self._path.parent, Span(verdict, MAX_INTEGER))
             store.cut(verdict)
             if last is not None and last.log_index > verdict:
                 details: dict[str, int | str] = {"index": verdict, "was_at": doubt.found.index}
@@ -446,12 +474,12 @@ class HistoryProcess:
         self._failed_at = now
         self._close()
         if isinstance(error, DamagedBlockError) or self._failed_reads >= _READS:
-            self._repair = self._repairing(error)
+            self._repair, self._repair_steps = self._repairing(error), 0
         else:
             self._tell_trouble(f"a read has failed, and is tried again ({error}): {self._path}")
 
     def _go_on_repairing(self, steps: Generator[bool]) -> bool:
-        if len(self._received) > _MOST_UNREAD:
+        if len(self._received) > _MOST_UNREAD and self._limits.has_room():
             for body in [*self._received]:
                 if isinstance(told := decode_from_node(body), Told):
                     self._later.put(body)
@@ -462,6 +490,10 @@ class HistoryProcess:
         self._repair = None  # A step that fails ends the repair.
         if next(steps, False):
             self._repair = steps
+            self._repair_steps += 1
+            if self._repair_steps > self._most_repair_steps:
+                self._most_repair_steps = self._repair_steps
+                self._tell_progress()
         return True
 
     def _repairing(self, error: DamagedFileError) -> Generator[bool]:
@@ -471,18 +503,28 @@ class HistoryProcess:
             size_bytes = _size_of(self._path) + 2 * self._limits.checkpoint_bytes
             if not self._limits.has_room(size_bytes):
                 self._asked.clear()  # One of them may meet the damage again. Other work goes on.
-                cause = f"it is damaged ({error}), and the repair needs {size_bytes:,} more free bytes on the disk"
+                cause = (
+                    f"it is damaged ({error}), and the repair needs {size_bytes:,} more free bytes on the disk; "
+                    "free them before any restart, since the history may be unable to store new entries"
+                )
                 self._tell_job(Job.HISTORY_REPAIR, cause)
                 raise OSError(errno.ENOSPC, cause)
+            self._tell_job(Job.HISTORY_REPAIR, f"{self._path} is damaged ({error}); wait for the repair to end")
+            if self._is_confirmed and not self._damage:
+                self._damage = str(error)
+                return
             if self._failed_reads < _READS_OF_FAILING_DISK:
                 with self._path.open("rb") as file:  # This raises while the disk is away. A repair would lose much.
                     while file.read(_RECEIVED_BYTES):
                         yield True
-            self._tell_job(Job.HISTORY_REPAIR, f"{self._path} is damaged ({error}); wait for the repair to end")
             yield from self._rebuilding()
-            self._tell_job(Job.HISTORY_REPAIR)
-        self._tell_job(Job.HISTORY_FILE, f"{self._path} was damaged ({error}); check the disk")
-        self._failed_reads, self._kept_aside = 0, None
+        self._end_repair(str(error))
+
+    def _end_repair(self, damage: str) -> None:
+        self._tell_job(Job.HISTORY_REPAIR)
+        self._tell_job(Job.HISTORY_FILE, f"{self._path} was damaged ({damage}); check the disk")
+        self._failed_reads = self._most_repair_steps = self._asked_up_to = 0
+        self._damage, self._kept_aside = "", None
 
     def _lose_block(self, error: DamagedBlockError) -> bool:
         """Turn the block into a gap, if a second read gives the same bytes. Returns whether it did."""
@@ -504,11 +546,11 @@ class HistoryProcess:
                     raise OSError(errno.ENOSPC, "the disk has no room for the repair")
                 yield True
             copy.checkpoint()  # This syncs it.
-        repaired = self._copy_path.replace(self._path.with_name(_REPAIRED_NAME))
-        aside.sync(self._path.parent)
-        aside.keep_file(self._path, salvage.extent.removed_up_to)
-        self._file_id = repaired.rename(self._path).stat().st_ino
-        aside.sync(self._path.parent)
+        lost = salvage.lost
+        if lost.up_to == MAX_INTEGER and self._is_confirmed:
+            lost = Span(lost.after, self._closed_at_index)
+        aside.replace_file(self._path, self._copy_path, lost)
+        self._file_id = self._path.stat().st_ino
 
     def _review_aside(self, store: Store) -> None:
         if self._is_held_up or self._later or not 0 < self._told_index <= store.index:
@@ -519,6 +561,8 @@ class HistoryProcess:
         elif kept != self._kept_aside:
             files = f"{kept[0]} and {len(kept) - 1} more beside it" if kept[1:] else kept[0]
             fix = "start a node that has the missing part, or move the damaged data away to accept the loss"
+            if kept[0].name.endswith(aside.UNKNOWN):
+                fix = "it may hold entries that the history lacks; check the history, then move the file away"
             self._tell_job(Job.HISTORY_RESTORING, f"the damaged data is kept in {files}; {fix}")
         self._kept_aside = kept
 
@@ -569,6 +613,7 @@ class HistoryProcess:
         else:
             self._take(store, told)
             self._later.remove_first()
+            self._tell_progress()
 
     def _take(self, store: Store, told: Told) -> None:
         if told.index > store.index:
@@ -597,6 +642,8 @@ class HistoryProcess:
         except (ValueError, IndexError):  # The page is damaged, and not this file.
             found, remains, items = [], None, Items(missing.up_to + 1, missing.up_to, 0, b"")
         is_next = items.complete_from <= missing.after + 1
+        if remains is not None:
+            aside.leave_to_operator(self._path.parent, Span(missing.after, remains.up_to))
         if self._doubt is not None:
             self._doubt.supplied(store, found if is_next else [])
             self._missing = None
@@ -643,7 +690,7 @@ class HistoryProcess:
             if self._clock() < self._mends_at:
                 return False
             self._mends_at = self._clock() + _ASK_AGAIN_S
-            if self._limits.needs_copy(store):
+            if self._damage or self._limits.needs_copy(store):
                 self._begin_mending(store, Span(0, 0))
             elif not gaps:
                 self._tell_job(Job.HISTORY_COPY)
@@ -666,7 +713,10 @@ class HistoryProcess:
             self._ask_for(Missing(removed, removed, 0, is_urgent=False, removed_up_to=removed))
         elif gaps:
             self._gaps_asked += 1
-            self._ask_for(Missing(*gaps[-self._gaps_asked % len(gaps)], 0, is_urgent=False, removed_up_to=removed))
+            gap = gaps[0] if self._awaits_gap(store) else gaps[-self._gaps_asked % len(gaps)]
+            if gap == gaps[0]:
+                self._asked_up_to = gap.up_to
+            self._ask_for(Missing(*gap, 0, is_urgent=False, removed_up_to=removed))
 
     def _begin_mending(self, store: Store, gap: Span, remains: Remains | None = None) -> None:
         size_bytes = self._limits.copy_bytes(store)
@@ -697,11 +747,13 @@ class HistoryProcess:
         self._close()
         aside.delete(self._path, endings=("-wal", "-shm"))
         self._copy_path.replace(self._path)
-        aside.sync(self._path.parent)
+        sync_names(self._path.parent)
         self._file_id = self._path.stat().st_ino
         self._store = self._open(self._path)
         self._tell_job(Job.HISTORY_COPY)
-        if mending.gap.after < mending.gap.up_to:
+        if self._damage:
+            self._end_repair(self._damage)
+        elif mending.gap.after < mending.gap.up_to:
             self._send(Notice("a gap of the history is filled", mending.gap._asdict()))
         else:
             self._mends_at = self._clock() + _MEND_AGAIN_S
@@ -716,6 +768,7 @@ class HistoryProcess:
 
     def _forget(self, number: int) -> None:
         self._asked = deque(asked for asked in self._asked if asked.ask.number != number)
+        self._blocked = [asked for asked in self._blocked if asked.ask.number != number]
         for search in [search for search in self._searches if search.asked.ask.number == number]:
             self._searches.remove(search)
             search.reader.close()
@@ -726,13 +779,16 @@ class HistoryProcess:
         while self._searches and (now := self._clock()) < until:
             search = self._searches.popleft()
             try:
-                next(search.steps)
+                with refusing_damage():
+                    next(search.steps)
             except StopIteration as end:
                 self._send(Answered(search.asked.ask.number, msgspec.Raw(encode(end.value))))
-            except Exception:
-                search.reader.close()
-                self._asked.append(search.asked)
-                raise
+            except Exception as error:
+                if not (self._damage and isinstance(error, DamagedFileError)):
+                    search.reader.close()
+                    self._asked.append(search.asked)
+                    raise
+                self._blocked.append(search.asked)
             else:
                 if now < search.asked.at + _GIVE_UP_S:
                     self._searches.append(search)
@@ -781,7 +837,7 @@ def serve(descriptor: int, settings: Settings, node_process_id: int) -> None:
         except ConnectionError:
             end_if_orphaned(node_process_id)
         except Exception as error:  # noqa: BLE001 (the node reports it, whatever it is)
-            os.write(2, traceback_of(error).encode(errors="backslashreplace"))
+            write_or_give_up(2, traceback_of(error).encode(errors="backslashreplace"))
             with suppress(OSError):
                 connection.sendall(frame(Crashed(cause_of(error))))
                 connection.shutdown(socket.SHUT_WR)
