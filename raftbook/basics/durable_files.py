@@ -30,15 +30,14 @@ DRAFTS: Final = f"*.{'[0-9a-f]' * 8}.new"
 def replacing(path: Path, *, mode: int | None = None) -> Iterator[Path]:
     """Yields an empty draft, which replaces `path` when the block ends. A crash leaves the old file or the new one.
 
-    The draft has its permissions from the start: `mode` less the umask, or else those of the old file.
+    The draft has its permissions before its content: `mode` less the umask, or else the old file's, with its group.
     """
-    kept_mode = stat.S_IMODE(path.stat().st_mode) if mode is None and path.exists() else None
+    old = path.stat() if mode is None and path.exists() else None
     draft = path.with_name(f"{path.name[:60]}.{os.urandom(4).hex()}.new")  # A name has at most 255 bytes.
-    draft.touch(mode or kept_mode or 0o666, exist_ok=False)
+    draft.touch(mode or (0o666 if old is None else 0o600), exist_ok=False)
     try:
-        if kept_mode is not None:
-            with ignored((*NOT_SUPPORTED, errno.EPERM)):  # FAT has no permissions.
-                draft.chmod(kept_mode)
+        if old is not None:
+            _take_permissions(draft, old)
         with draft.open("rb+") as file:
             yield draft
             with ignored(NOT_SUPPORTED):
@@ -48,6 +47,17 @@ def replacing(path: Path, *, mode: int | None = None) -> Iterator[Path]:
         draft.unlink(missing_ok=True)
         raise
     _sync_name_of(path)
+
+
+def _take_permissions(draft: Path, old: os.stat_result) -> None:
+    mode = stat.S_IMODE(old.st_mode)
+    if not IS_WINDOWS and draft.stat().st_gid != old.st_gid:
+        try:
+            os.chown(draft, -1, old.st_gid)
+        except OSError:  # The user is not in that group. The new group gets no more rights than everybody has.
+            mode &= ~stat.S_IRWXG | (mode & stat.S_IRWXO) << 3
+    with ignored((*NOT_SUPPORTED, errno.EPERM)):  # FAT has no permissions.
+        draft.chmod(mode)
 
 
 def write_whole(path: Path, content: bytes, *, mode: int | None = None) -> None:

@@ -64,6 +64,8 @@ class QueuedOutput(io.RawIOBase):
 
     def drain(self, timeout_s: float) -> bool:
         """Waits until all lines are written. Returns False after the timeout."""
+        if os.getpid() != self._process_id:  # A forked child queues nothing. These lines are its parent's.
+            return True
         with self._changed:
             return self._changed.wait_for(lambda: not (self._queue or self._is_writing), timeout_s)
 

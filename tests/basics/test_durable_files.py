@@ -5,6 +5,8 @@ from __future__ import annotations
 import errno
 import os
 import stat
+from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -12,7 +14,7 @@ from raftbook.basics.durable_files import DRAFTS, make_folder, replacing, write_
 
 
 def failing(number):
-    def fail(_):
+    def fail(*_):
         raise OSError(number, os.strerror(number))
 
     return fail
@@ -50,3 +52,15 @@ def test_a_share_that_cannot_sync_folders_still_gets_the_file(tmp_path, monkeypa
     monkeypatch.setattr(os, "fsync", failing(errno.EINVAL))
     write_whole(tmp_path / "file", b"new")
     assert (tmp_path / "file").read_bytes() == b"new"
+
+
+@pytest.mark.parametrize("is_member", [True, False])
+def test_a_replaced_file_opens_to_no_other_group(tmp_path, monkeypatch, is_member):
+    """Only root can make a file of any group, so the test pretends one."""
+    file, groups, real = tmp_path / "file", [], Path.stat
+    file.touch()
+    old = SimpleNamespace(st_mode=0o640, st_gid=file.stat().st_gid + 1)
+    monkeypatch.setattr(Path, "stat", lambda path, **options: old if path == file else real(path, **options))
+    monkeypatch.setattr(os, "chown", (lambda *given: groups.append(given[-1])) if is_member else failing(errno.EPERM))
+    write_whole(file, b"new")
+    assert (stat.S_IMODE(real(file).st_mode), groups) == ((0o640, [old.st_gid]) if is_member else (0o600, []))

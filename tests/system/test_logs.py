@@ -148,3 +148,31 @@ def test_a_child_gives_up_its_last_words_if_the_pipe_is_full(monkeypatch):
     os.close(writer)
     with os.fdopen(reader, "rb") as pipe:
         assert 0 < len(pipe.read()) < 1 << 22
+
+
+FORKED = """
+if not os.fork():
+    os._exit(not sys.stderr.buffer.drain(0))
+os._exit(bool(os.wait()[1]))
+"""
+CRASHED_HISTORY = """
+from raftbook.records.history.worker import process
+standard_error.write_or_give_up(2, bytes(1 << 22))
+process.serve(socket.socketpair()[0].detach(), None, 0)
+"""
+PRELUDE = "import os, socket; from raftbook.basics import standard_error; standard_error.LAST_LINES_S = "
+
+
+@pytest.mark.parametrize("script", [FLOOD + FORKED, CRASHED_HISTORY], ids=["a fork", "a crashed history"])
+def test_a_child_does_not_wait_for_the_reader_of_the_log(script):
+    with subprocess.Popen([sys.executable, "-c", f"{PRELUDE}0{script}"], stderr=subprocess.PIPE) as process:
+        assert process.wait(DEADLINE_S) == 0
+
+
+def test_a_node_of_a_sandbox_writes_its_queued_lines_before_it_ends():
+    start = "from raftbook.sandbox.nodes import process"
+    end = "logging.warning('last'); sys.argv[1:] = 'n1', socket.socketpair()[0].detach(); process.main()"
+    script = f"{PRELUDE}600; {start}{FLOOD}{end}"
+    with subprocess.Popen([sys.executable, "-c", script], 0, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process:
+        process.stdout.readline()
+        assert json.loads([*process.stderr][-1])["event"] == "last"  # Without a buffer, this reader is slow.

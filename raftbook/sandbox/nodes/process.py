@@ -16,6 +16,7 @@ from typing import Final
 import msgspec
 
 from raftbook.basics.listening import ListenAddress
+from raftbook.basics.standard_error import drain_standard_error
 from raftbook.cluster.config.cluster import Config
 from raftbook.cluster.config.cluster_file import parse_config
 from raftbook.cluster.member.storage_folder import StorageFolder
@@ -223,6 +224,7 @@ async def _serve(node_id: str, connection: socket.socket) -> None:
     link = await Link.over(connection)
     node = Node(node_id, link)
     await link.serve({name: getattr(node, name) for name in _CALLS})
+    drain_standard_error()
     os._exit(0)  # Nothing of a sandbox is kept.
 
 
