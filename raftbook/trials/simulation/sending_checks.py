@@ -55,6 +55,8 @@ def check_calls(checks: Invariants, calls: Sequence[Call]) -> None:
             may_repeat = may_be_repeated(one.document) and not any(run.stamp for run in runs)
             require(len(runs) <= 1 or may_repeat, f"{one.name} ran more than once: {runs}")
             _check_answer(one, [run.dot for run in runs])
+            is_decided = runs or _is_refused(checks, one)
+            require(is_decided or not one.misses, f"{one.name} was fenced while its caller waited for it")
             if runs:
                 place, _, stamp = firsts[one] = runs[0]
                 if stamp is not None:
@@ -62,6 +64,10 @@ def check_calls(checks: Invariants, calls: Sequence[Call]) -> None:
                     require(is_in_order, f"{one.name} ran before an earlier command of its sender")
                     last_places[stamp.sender] = place
         _check_order(checks, call, firsts)
+
+
+def _is_refused(checks: Invariants, one: Traced) -> bool:
+    return one.was_left_out or REFUSED_AT_DOOR in map(checks.skipped.get, one.taken)
 
 
 def _check_answer(one: Traced, dots: list[tuple[str, int]]) -> None:
@@ -83,5 +89,4 @@ def _check_order(checks: Invariants, call: Call, firsts: Mapping[Traced, _Run]) 
             require(firsts[earlier].place < firsts[later].place, f"{later.name} has overtaken {earlier.name}")
     for earlier, later in pairwise(call.commands if call.mode else ()):
         if later in firsts and firsts[later].stamp and earlier not in firsts:
-            is_refused = earlier.was_left_out or REFUSED_AT_DOOR in map(checks.skipped.get, earlier.taken)
-            require(is_refused, f"{later.name} ran without {earlier.name}")
+            require(_is_refused(checks, earlier), f"{later.name} ran without {earlier.name}")
