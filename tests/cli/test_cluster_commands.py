@@ -369,8 +369,8 @@ class TestWithoutAQuorum:
             assert f"raftbook node start --config FILE --id {node_id}" in status.stderr
 
 
-def test_a_node_that_dies_under_a_file_leaves_no_doubt_where_to_go_on(raftbook, tmp_path):
-    """The reports that came are printed, the rest is unknown, and to submit the whole again elsewhere does no harm."""
+def test_a_file_goes_through_whole_when_its_node_dies(raftbook, tmp_path):
+    """Each row gets its first report, in order. To submit rows again elsewhere does no harm."""
     file = tmp_path / "orders.jsonl"
     file.write_text(command_lines("dying", 20_000))
     with PreparedCluster(tmp_path / "cluster", limits=SMALL_RESERVE) as cluster:
@@ -388,19 +388,16 @@ def test_a_node_that_dies_under_a_file_leaves_no_doubt_where_to_go_on(raftbook, 
             reports = [process.stdout.readline() for _ in range(2_000)]
             cluster.kill(victim)
             rest, stderr = process.stdout.read(), process.stderr.read()  # `communicate` would skip what is buffered.
-        assert process.returncode == 3
+        assert process.returncode == 0, stderr
         answered = [json.loads(line) for line in [*reports, *rest.splitlines()]]
-        assert f"run the same command with --from-line {len(answered) + 1}" in stderr
-        assert all(report["status"] == "accepted" for report in answered)
+        assert [report["order"]["order_id"] for report in answered] == list(range(1, 20_001))
+        assert not any("duplicate" in report for report in answered)
 
         head = tmp_path / "head.jsonl"
-        head.write_text("".join(file.read_text().splitlines(keepends=True)[: len(answered) + 1_000]))
+        head.write_text("".join(file.read_text().splitlines(keepends=True)[:1_000]))
         again = raftbook("submit", "--file", str(head), RAFTBOOK_URL=cluster.url(survivor), timeout=120)
         assert again.exit_code == 0
-        first_ids = [report["order"]["order_id"] for report in answered]
-        ids = [report["order"]["order_id"] for report in again.json_lines]
-        assert ids[: len(first_ids)] == first_ids, "executed once: the first answer stands"
-        assert len(set(ids)) == len(ids)
+        assert [report["order"]["order_id"] for report in again.json_lines] == list(range(1, 1_001))
 
 
 def test_sigterm_ends_a_node_with_0_and_a_taken_port_is_told(tmp_path, raftbook):

@@ -35,6 +35,9 @@ if TYPE_CHECKING:
 
     from raftbook.client.transport.authentication import Authenticator
 
+_AGED_S: Final = 3.0
+"""A request that is refused after this long is signed again. Its signature may have expired at a frozen server."""
+
 
 class _Stream(Protocol):
     @property
@@ -128,11 +131,17 @@ class HttpExchange:
             method, url + path, params=parameters, content=content, headers=headers, timeout=httpx.Timeout(timeout_s)
         )
         target = request.url.raw_path.decode("ascii")
-        for _ in range(1 + SIGNING_RETRIES):
+        clock = asyncio.get_running_loop().time
+        for attempt in range(1 + SIGNING_RETRIES):
             request.headers.update(await self.authenticator.headers(url, method, target, content or b"", self.ask_who))
             signing = self.authenticator.signing(url)
+            signed_at = clock()
             response = await self._send(url, request)
-            if response.status_code != 401 or not self.authenticator.refused(url, response.headers, signing):
+            if response.status_code != 401:
+                break
+            if signing is not None and clock() - signed_at > _AGED_S and attempt == 0:
+                self.authenticator.heard(url, response.headers)  # The refusal says nothing about this machine's clock.
+            elif not self.authenticator.refused(url, response.headers, signing):
                 break
         else:
             if signing is not None and signing.missed_node(response.headers):

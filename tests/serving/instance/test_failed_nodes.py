@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from contextlib import suppress
 
 import pytest
@@ -144,3 +145,15 @@ async def test_no_stamp_drops_a_pending_order(venue, follower, client):
 
     assert pending["status"] == "pending"
     assert [order.client_order_id for order in venue.leader.state.exchange.orders()] == ["next", "late"]
+
+
+async def test_a_request_that_waited_at_a_frozen_instance_is_signed_again(venue, monkeypatch):
+    instance, loop = await venue.instance(), asyncio.get_running_loop()
+    await instance.client.submit(CANCEL_ALL)
+    began_ns = time.time_ns() - int(loop.time() * 1e9)
+    monkeypatch.setattr(time, "time_ns", lambda: began_ns + int(loop.time() * 1e9))
+    listener = loop._listeners[int(instance.url.rpartition(":")[2])]
+    listener.hang()
+    loop.call_later(6, listener.heal)
+
+    assert (await instance.client.submit({**CANCEL_ALL, "valid_for_s": 30}, wait_s=30))["status"] == "accepted"
