@@ -86,6 +86,7 @@ class BatchSender(Sender):
     def __init__(self, context: Context, numbering: Numbering | None, terms: Terms) -> None:
         super().__init__(context, numbering, lambda _: None)
         self.terms = terms
+        self._is_once = terms.mode is Mode.ONCE
         self.failure: BaseException | None = None
         """The error with which a command was given up. Once it is set, no more commands may be added."""
         self._deadline = context.clock() + terms.wait_s if terms.mode is Mode.CALL else inf
@@ -140,7 +141,7 @@ class BatchSender(Sender):
 
         An instance gets all the remaining time, up to MAX_WAIT_S, since it does the failover itself.
         """
-        if self.terms.mode is Mode.ONCE:
+        if self._is_once:
             return self.terms.wait_s
         longest_s = MAX_WAIT_S if self._context.nodes.is_instance else ATTEMPT_WAIT_S
         return max(0.0, min(longest_s, self.terms.wait_s, self._deadline - self._context.clock()))
@@ -148,7 +149,7 @@ class BatchSender(Sender):
     @property
     def hold_s(self) -> float:
         """The time to wait at this node for the client's pending commands at other nodes."""
-        return self.terms.busy_s if self.terms.mode is Mode.ONCE else self.attempt_s
+        return self.terms.busy_s if self._is_once else self.attempt_s
 
     def next_post(self) -> Request | None:
         self.choose_node()
@@ -195,7 +196,7 @@ class BatchSender(Sender):
 
         The `until` of a call's first command covers the time limits of all its commands, so that they fit one request.
         """
-        if self.terms.mode is not Mode.ONCE:
+        if not self._is_once:
             command.document = with_not_after(command.given, now_ns)
         if previous is None and numbering is not None and self.terms.mode is Mode.CALL and len(self._unsent) > 1:
             ends = [end for one in self._unsent if type(end := one.given.get("not_after")) is int]
@@ -312,7 +313,7 @@ class BatchSender(Sender):
             del self._failures[:-count]
             failure = failure_of_all(self._failures)
             goes_on = self._is_patient or any(command.is_in_doubt for command in commands)
-            if goes_on and self.terms.mode is not Mode.ONCE and not is_wrong_cluster(failure):
+            if goes_on and not self._is_once and not is_wrong_cluster(failure):
                 self._rewind_after(ROUND_PAUSE_S)
             else:
                 self.give_up_all(failure)
@@ -344,7 +345,7 @@ class BatchSender(Sender):
             self._count_failure(outcome)
         elif outcome:
             return
-        elif self.terms.mode is Mode.ONCE:
+        elif self._is_once:
             self.give_up_all(would_overtake())
         elif not has_majority:
             self.leave(would_overtake())
@@ -362,7 +363,7 @@ class BatchSender(Sender):
         super().leave(reason)
 
     def _on_pending(self, command: Outgoing, report: Report, /) -> None:
-        if self.terms.mode is Mode.ONCE:
+        if self._is_once:
             self._finish(command, report, None)
         elif report["origin"] is None:  # A gateway has sent it to several shards, so there is no copy to ask about.
             super()._on_pending(command, report)
@@ -375,7 +376,7 @@ class BatchSender(Sender):
 
     def _try_elsewhere(self, command: Outgoing, error: BaseException, /) -> None:
         self.leave(error)
-        is_repeatable = command.stamp is not None if self.terms.mode is Mode.ONCE else command.is_repeatable
+        is_repeatable = command.stamp is not None if self._is_once else command.is_repeatable
         if command.may_be_taken and not is_repeatable:
             self.give_up(command, error)
 

@@ -73,27 +73,26 @@ def submission_of(report: Report) -> tuple[str, int]:
 class Outgoing:
     """One command in a Sender. It ends with a `report` or an `error`."""
 
-    is_new = True
-    """Whether it still needs its time limit and its stamp."""
-    times_sent = 0
-    is_in_flight = False
-    is_followed = False
-    """Whether the sender polls for the final report of the copy that a node has reported as `pending`."""
-    may_be_taken = False
-    is_done = False
-    report: Report | None = None
-    error: BaseException | None = None
-    pending: Report | None = None
-    """The latest pending report."""
-    copies: tuple[tuple[str, int], ...] = ()
-    """The origin and sequence of each pending copy without a stamp."""
-    misses = 0
-    """The number of nodes that no longer had its report."""
-
     def __init__(self, document: Mapping[str, object]) -> None:
         self.given = self.document = document
         self.is_forwarded = type(document) is Forwarded
         self.stamp = document.stamp if type(document) is Forwarded else None
+        self.is_new = True
+        """Whether it still needs its time limit and its stamp."""
+        self.times_sent = 0
+        self.is_in_flight = False
+        self.is_followed = False
+        """Whether the sender polls for the final report of the copy that a node has reported as `pending`."""
+        self.may_be_taken = False
+        self.is_done = False
+        self.report: Report | None = None
+        self.error: BaseException | None = None
+        self.pending: Report | None = None
+        """The latest pending report."""
+        self.copies: tuple[tuple[str, int], ...] = ()
+        """The origin and sequence of each pending copy without a stamp."""
+        self.misses = 0
+        """The number of nodes that no longer had its report."""
 
     @property
     def is_in_doubt(self) -> bool:

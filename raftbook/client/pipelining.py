@@ -98,7 +98,7 @@ class Pipeline:
         while len(self._unanswered) >= self._window or sender.unsent_count >= 2 * sender.terms.batch or sender.failure:
             await self._changed.wait()
         self._unanswered.append(command)
-        sender.extend((command,))
+        sender.add(command, sender.terms.wait_s)
         if sender.unsent_count == 1:
             self._wake()
 

@@ -223,6 +223,7 @@ class Sender:
             # The node refused this copy before it reached the log. An earlier copy may still have been executed.
             self.give_up(command, LostAnswerError(f"{self.url} refused a copy: {answer.get('detail')}"))
         else:
+            command.pending = None
             self._finish(command, answer, None)
 
     def _on_pending(self, command: Outgoing, _report: Report, /) -> None:

@@ -118,7 +118,7 @@ class Submitting:
                 await asyncio.sleep(ROUND_PAUSE_S)
         else:
             sender.heard(request, reports)
-            if request.follows is None and sender.terms.mode is not Mode.CALL:
+            if request.follows is None and sender.terms.mode is not Mode.CALL and request.commands[0].stamp is None:
                 self._pending.note(request.url, request.commands)
         return True
 
