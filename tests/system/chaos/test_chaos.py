@@ -83,7 +83,7 @@ def test_nothing_acknowledged_is_lost_and_nothing_runs_twice(tmp_path, seed, vot
 
 def test_participants_trade_on_when_the_leader_is_cut_off_and_an_instance_hangs_and_dies(tmp_path):
     (outcome,) = outcomes_of(tmp_path, "--scenario", "short", "--lenient")
-    assert outcome["faults"] == {"isolate": 1, "pause": 1, "kill": 1}
+    assert outcome["faults"] == {"isolate": 1, "pause": 2, "kill": 1}
 
 
 @pytest.mark.long

@@ -39,8 +39,8 @@ if TYPE_CHECKING:
 PARTICIPANTS: Final = "participants"
 STRANDING_S: Final = 1.0
 QUIET_S: Final = checks.STALE_S + 1
-KEPT_CONNECTION_S: Final = 7.0
-"""A live book marks a silence of this length, but its pings do not give up the connection yet."""
+KEPT_CONNECTION_S: Final = 4.0
+"""A live book marks a silence after 3 s. Its pings give up the connection after 5 s at the earliest."""
 MAX_ELECTIONS: Final = 5
 REPETITIONS: Final = 2
 

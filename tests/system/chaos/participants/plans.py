@@ -80,7 +80,8 @@ def draw_plan(seed: int) -> Plan:
 
 def short() -> list[Plan]:
     cut, freeze = fault_of(FaultKind.ISOLATE, LEADER), fault_of(FaultKind.PAUSE, "alice")
-    return [Plan((cut, freeze, fault_of(FaultKind.KILL, "alice", duration_s=0.0)))]
+    brief = fault_of(FaultKind.PAUSE, "alice", duration_s=3.5)  # It must cost no connection.
+    return [Plan((cut, brief, freeze, fault_of(FaultKind.KILL, "alice", duration_s=0.0)))]
 
 
 def outages() -> list[Plan]:
