@@ -383,6 +383,8 @@ class SyncClient(Blocking[RaftbookClient]):
     """The URL of the node that the client uses at the moment."""
     urls: tuple[str, ...] = same_as("_original")
     """The URLs of all known nodes, starting with the one in use."""
+    feed_urls: tuple[str, ...] = same_as("_original")
+    """The addresses for market data, in the random order in which this client tries them."""
     stale_since: int | None = same_as("_original")
     """The time, in ns since the epoch, from which the last read may be out of date; None if it was up to date."""
     log_time_now: int = same_as("_original")

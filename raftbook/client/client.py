@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import random
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterable, Mapping, Sequence
 from contextlib import aclosing, asynccontextmanager
 from copy import copy
@@ -133,6 +134,8 @@ class RaftbookClient:
     - `encoding` is the format of WebSocket messages: "json" or "cbor". With "json", compiled sessions use binary.
     - `prefer_leader` lets the client move to the leader, if that is among several `urls`. Orders are fastest there.
     - `keep_order` keeps commands from overtaking the pending ones of `submit_once` when the client changes its node.
+    - `feed_urls` are addresses for market data, such as those of observers. The client picks one at random for `feed`
+      and `local_book`. It falls back to the other ones, and then to `urls`.
     - `transport` replaces the network for HTTP requests, for example with `httpx.ASGITransport(app)` in tests.
 
     Raises ConfigError if a parameter is not valid; its subclass CertificateError is about certificate files, and
@@ -151,17 +154,20 @@ class RaftbookClient:
         transport: httpx.AsyncBaseTransport | None = None,
         prefer_leader: bool = True,
         keep_order: bool = True,
+        feed_urls: str | Iterable[str] | None = None,
     ) -> None:
         checked_urls = checked_urls_of(urls)
+        for_feeds = checked_urls_of([feed_urls or ()], default=())
         tls = None
-        if any(map(is_https, checked_urls)) or any((ca_file, certificate_file, key_file)):
+        if any(map(is_https, checked_urls | for_feeds)) or any((ca_file, certificate_file, key_file)):
             tls = client_context(ca_file, certificate_file, key_file)
         self._nodes = Nodes(list(checked_urls))
+        self._feed_urls = tuple(random.SystemRandom().sample(list(for_feeds), len(for_feeds)))
         self._timeout_s = float(timeout_s)
         self._fetcher = Fetcher()
         self._encoding = encoding
         self._http = HttpExchange(Authenticator(api_key), tls, transport, lookup_timeout_s=3 * self._timeout_s)
-        self._http.know(checked_urls)
+        self._http.know(for_feeds | checked_urls)
         self._leader = LeaderPreference(self._http, self._nodes, list(checked_urls) if prefer_leader else ())
         self._pending = PendingCommands(self._http, is_enabled=keep_order)
         self._lines = PerLoop(partial(OrderLines, self._http)) if transport is None else None
@@ -193,6 +199,11 @@ class RaftbookClient:
     def urls(self) -> tuple[str, ...]:
         """The URLs of all known nodes, starting with the one in use."""
         return tuple(self._nodes.round())
+
+    @property
+    def feed_urls(self) -> tuple[str, ...]:
+        """The addresses for market data, in the random order in which this client tries them."""
+        return self._feed_urls
 
     @property
     def stale_since(self) -> int | None:
@@ -232,6 +243,7 @@ class RaftbookClient:
         other._nodes = Nodes(list(checked_urls), are_all=True)  # noqa: SLF001 (of this class)
         other._leader = LeaderPreference(self._http, other._nodes)  # noqa: SLF001 (as above)
         other._pending = PendingCommands(self._http)  # noqa: SLF001 (of this class)
+        other._feed_urls = ()  # noqa: SLF001 (of this class)
         other._fetcher = Fetcher()  # noqa: SLF001 (of this class)
         return other
 

@@ -166,7 +166,9 @@ def unreachable(reasons: dict[str, str]) -> UnreachableError:
 DEFAULT_URL: Final = "http://127.0.0.1:8101"
 
 
-def checked_urls_of(urls: Iterable[str | Iterable[str]]) -> dict[str, str | None]:
+def checked_urls_of(
+    urls: Iterable[str | Iterable[str]], default: Sequence[str] = (DEFAULT_URL,)
+) -> dict[str, str | None]:
     """Maps each URL to the Authorization header for its login, or to None. The login is for a proxy before the node.
 
     Each string may hold several URLs, separated by commas. Without any URL, the result holds the default.
@@ -177,7 +179,7 @@ def checked_urls_of(urls: Iterable[str | Iterable[str]]) -> dict[str, str | None
     for text in texts:
         if not isinstance(text, str):
             raise ConfigError(f"{text!r} is not a URL; expected one such as {DEFAULT_URL}")
-    return dict(_checked_url(url.strip()) for text in texts or [DEFAULT_URL] for url in text.split(","))
+    return dict(_checked_url(url.strip()) for text in texts or default for url in text.split(","))
 
 
 def _checked_url(text: str) -> tuple[str, str | None]:
