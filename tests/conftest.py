@@ -9,6 +9,7 @@ import os
 import random
 import time
 from pathlib import Path
+from urllib.request import getproxies_environment
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -56,6 +57,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "real_loop: needs real time, for its threads, processes or sockets")
+    # A developer's proxy must neither get the tests' requests, nor change the messages of failed connections.
+    os.environ["no_proxy"] = f"127.0.0.1,localhost,{getproxies_environment().get('no', '')}"
     if config.getoption("--hypothesis-seed") is not None:  # With fixed examples, Hypothesis would ignore the seed.
         settings.register_profile("seeded", settings.default, derandomize=False)
         settings.load_profile("seeded")

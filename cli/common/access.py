@@ -24,7 +24,7 @@ import typer
 
 from cli.display.errors import WrongUsageError, tell, tell_gap
 from raftbook.basics.systems import IS_WINDOWS
-from raftbook.errors import CertificateError, ConfigError, InvalidKeyError, RaftbookError, UnreachableError
+from raftbook.errors import ConfigError, InvalidKeyError, RaftbookError, UnreachableError
 
 if TYPE_CHECKING:
     from raftbook.client import RaftbookClient, Table
@@ -158,12 +158,37 @@ class Access(NamedTuple):
     certificate_key_file: Annotated[
         Path | None, _file("--cert-key-file", "RAFTBOOK_CERT_KEY_FILE", "The private key of --cert-file.")
     ] = None
+    feed_url: Annotated[
+        str | None,
+        typer.Option(
+            "--feed-url",
+            metavar="URL",
+            help="Addresses for live market data, such as observers, separated by commas. One is picked at random.",
+            envvar="RAFTBOOK_FEED_URL",
+            rich_help_panel=PANEL,
+        ),
+    ] = None
+    proxy: Annotated[
+        str | None,
+        typer.Option(
+            "--proxy",
+            metavar="URL",
+            help="An HTTP proxy for all connections. Default: RAFTBOOK_PROXY, which keeps a password out of sight.",
+            rich_help_panel=PANEL,
+        ),
+    ] = None
 
 
 def open_client(access: Access, *, timeout_s: float = 10.0, prefer_leader: bool = True) -> RaftbookClient:
     """A client with these options. Raises WrongUsageError if one of them is not valid."""
     from raftbook.client import RaftbookClient
+    from raftbook.client.transport.nodes import checked_urls_of
 
+    for name, urls in (("--url or RAFTBOOK_URL", access.url), ("--feed-url or RAFTBOOK_FEED_URL", access.feed_url)):
+        try:
+            checked_urls_of([_split(urls)])
+        except ConfigError as error:
+            raise WrongUsageError(f"{name}: {error}") from error
     found = []
     if isinstance(access.url, _NotGiven):
         from cli.common.local_nodes import survivors
@@ -172,37 +197,43 @@ def open_client(access: Access, *, timeout_s: float = 10.0, prefer_leader: bool 
     try:
         client = RaftbookClient(
             [node.url for node in found],
-            [url for url in access.url.split(",") if url.strip()] or access.url,
+            _split(access.url),
             api_key=access.api_key,
             timeout_s=timeout_s,
             ca_file=access.ca_file,
             certificate_file=access.certificate_file,
             key_file=access.certificate_key_file,
             prefer_leader=prefer_leader,
+            feed_urls=_split(access.feed_url),
+            proxy=access.proxy,
         )
-    except (CertificateError, InvalidKeyError) as error:
+    except (ConfigError, InvalidKeyError) as error:
         raise WrongUsageError(str(error)) from error
-    except ConfigError as error:
-        raise WrongUsageError(f"--url or RAFTBOOK_URL: {error}") from error
     if found:
         client._http.pin_cluster(found[0].cluster)  # noqa: SLF001 (any other cluster refuses its requests)
     return client
 
 
-async def _certified_hosts(url: str, ca_file: Path | None) -> list[str]:
+def _split(urls: str | None) -> list[str]:
+    return [] if urls is None else [url for url in urls.split(",") if url.strip()] or [urls]
+
+
+async def _certified_hosts(url: str, access: Access) -> list[str]:
     """The hosts in a node's certificate if the CA signed it, but not for the host of `url`. Otherwise empty."""
     import asyncio
     import ssl
 
-    from raftbook.basics.dialling import Dialler, closed_on_error
+    from raftbook.basics.dialling import closed_on_error
+    from raftbook.client.transport.proxy import dialler_of
 
     address = urlsplit(url)
     if address.scheme != "https" or address.hostname is None:
         return []
     try:
-        context = ssl.create_default_context(cafile=ca_file)
+        context = ssl.create_default_context(cafile=access.ca_file)
         context.check_hostname = False  # Nothing is sent: only the certificate is read.
-        tcp = await Dialler(PROBE_TIMEOUT_S).connect(address.hostname, address.port or 443, PROBE_TIMEOUT_S)
+        dialler = dialler_of(access.proxy, PROBE_TIMEOUT_S)
+        tcp = await dialler.connect(address.hostname, address.port or 443, PROBE_TIMEOUT_S)
         with closed_on_error(tcp):
             async with asyncio.timeout(PROBE_TIMEOUT_S):
                 _, writer = await asyncio.open_connection(sock=tcp, ssl=context, server_hostname=address.hostname)
@@ -218,7 +249,7 @@ async def _certified_hosts(url: str, ca_file: Path | None) -> list[str]:
 async def _explain_certificate(error: UnreachableError, access: Access) -> None:
     """Raises WrongHostError if a node's certificate is valid, but only for other host names."""
     for url in error.reasons:
-        hosts = await _certified_hosts(url, access.ca_file)
+        hosts = await _certified_hosts(url, access)
         if hosts:
             raise WrongHostError(
                 f"the certificate of {url} is not valid for {urlsplit(url).hostname}, only for {', '.join(hosts)}; "

@@ -49,6 +49,7 @@ from raftbook.client.transport.http import HttpExchange, read_anywhere, send_onc
 from raftbook.client.transport.leader import LeaderPreference
 from raftbook.client.transport.loops import PerLoop
 from raftbook.client.transport.nodes import Nodes, another_may_serve, checked_urls_of, is_https, urls_of_members
+from raftbook.client.transport.proxy import dialler_of
 from raftbook.client.transport.signatures import Collector, Fetcher
 from raftbook.client.transport.stream_connection import Encoding, Streams
 from raftbook.client.verification import Verification, verify
@@ -136,6 +137,7 @@ class RaftbookClient:
     - `keep_order` keeps commands from overtaking the pending ones of `submit_once` when the client changes its node.
     - `feed_urls` are addresses for market data, such as those of observers. The client picks one at random for `feed`
       and `local_book`. It falls back to the other ones, and then to `urls`.
+    - `proxy` is the URL of an HTTP proxy for all connections. The default is RAFTBOOK_PROXY, and "" means none.
     - `transport` replaces the network for HTTP requests, for example with `httpx.ASGITransport(app)` in tests.
 
     Raises ConfigError if a parameter is not valid; its subclass CertificateError is about certificate files, and
@@ -155,6 +157,7 @@ class RaftbookClient:
         prefer_leader: bool = True,
         keep_order: bool = True,
         feed_urls: str | Iterable[str] | None = None,
+        proxy: str | None = None,
     ) -> None:
         checked_urls = checked_urls_of(urls)
         for_feeds = checked_urls_of([feed_urls or ()], default=())
@@ -166,7 +169,7 @@ class RaftbookClient:
         self._timeout_s = float(timeout_s)
         self._fetcher = Fetcher()
         self._encoding = encoding
-        self._http = HttpExchange(Authenticator(api_key), tls, transport, lookup_timeout_s=3 * self._timeout_s)
+        self._http = HttpExchange(Authenticator(api_key), tls, transport, dialler_of(proxy, 3 * self._timeout_s))
         self._http.know(for_feeds | checked_urls)
         self._leader = LeaderPreference(self._http, self._nodes, list(checked_urls) if prefer_leader else ())
         self._pending = PendingCommands(self._http, is_enabled=keep_order)

@@ -7,6 +7,7 @@ reasons.py              explains why a connection failed
 failures.py             PURE: whether an error leaves a request in doubt
 health.py               tells a failed node from a venue that pauses
 dialled_http.py         connects httpx through our dialler
+proxy.py                connects through a company's proxy
 binary.py               PURE: orders and their answers in binary
 ids.py                  random ids of orders
 signatures.py           collects the signatures of the voters

@@ -100,7 +100,7 @@ class Authenticator:
         `ask_who` requests the node's id. Raises ConfigError if a read key would be sent in clear text.
         """
         if self._bearer is not None:
-            if url.startswith("http:") and not _is_loopback(urlsplit(url).hostname or ""):
+            if url.startswith("http:") and not is_loopback(urlsplit(url).hostname or ""):
                 raise ConfigError(
                     f"a read key or token would be sent to {url} in clear text; use https://, or a loopback address"
                 )
@@ -126,7 +126,7 @@ class Authenticator:
         )
 
 
-def _is_loopback(host: str) -> bool:
+def is_loopback(host: str) -> bool:
     try:
         return ipaddress.ip_address(host).is_loopback
     except ValueError:

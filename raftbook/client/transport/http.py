@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, NoReturn, Protocol
 
 import httpx
 
-from raftbook.basics.dialling import LOOKUP_TIMEOUT_S, Dialler
+from raftbook.basics.dialling import Dialler
 from raftbook.client.transport.answers import Answer, answer_of
 from raftbook.client.transport.authentication import SIGNING_RETRIES
 from raftbook.client.transport.failures import LostAnswerError, UnusableError, cause_of, leaves_doubt
@@ -28,7 +28,7 @@ from raftbook.errors import (
     RaftbookError,
     UnreachableError,
 )
-from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER, NODE_HEADER, STAMPS_HEADER
+from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER, LOG_TIME_HEADER, NODE_HEADER, STAMPS_HEADER
 
 if TYPE_CHECKING:
     import ssl
@@ -56,7 +56,7 @@ class HttpExchange:
         authenticator: Authenticator,
         tls: ssl.SSLContext | None,
         transport: httpx.AsyncBaseTransport | None,
-        lookup_timeout_s: float = LOOKUP_TIMEOUT_S,
+        dialler: Dialler | None = None,
     ) -> None:
         self.authenticator = authenticator
         self.clock = authenticator.clock
@@ -71,7 +71,7 @@ class HttpExchange:
         self._logins: dict[str, dict[str, str]] = {}
         """URL -> the header with the login for the proxy before the node, if there is one."""
         self._takes_stamps: dict[str, bool] = {}
-        self.dialler = Dialler(lookup_timeout_s)
+        self.dialler = dialler or Dialler()
         if transport is None:
             from raftbook.client.transport.dialled_http import DialledTransport  # noqa: PLC0415 (slow to import)
 
@@ -160,6 +160,12 @@ class HttpExchange:
 
     async def ask_who(self, url: str) -> None:
         response = await self._send(url, self._http.build_request("GET", url + "/healthz", timeout=httpx.Timeout(3.0)))
+        if NODE_HEADER not in response.headers:
+            if LOG_TIME_HEADER in response.headers:
+                detail = f"{url} is a shard gateway, which takes no API keys; leave out the key, or connect to a node"
+                raise ProblemError(200, "unexpected_answer", detail)
+            if response.is_server_error:  # From a proxy that is full, or that reaches no node.
+                answer_of(url, response.status_code, response.headers, response.content)
         self.authenticator.heard(url, response.headers)
 
     async def ask_ready(self, url: str) -> Answer:

@@ -218,7 +218,8 @@ class Collector:
         majority = trusted.majority if trusted is not None else len(self._urls) if answers.notes else 1
         error = answers.failure(majority, self._http.authenticator.node_at)
         if error.code == "no_such_endpoint":
-            raise ProblemError(409, NotEnabledError.code, "this server signs nothing; ask a node of a newer release")
+            detail = "this server signs nothing; if it is a shard gateway, use a node of one shard, or else upgrade it"
+            raise ProblemError(409, NotEnabledError.code, detail)
         raise error
 
     async def _collect(self, question: _Question) -> tuple[Answers, Note | None]:

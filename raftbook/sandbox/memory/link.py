@@ -38,7 +38,7 @@ class MemoryClient(RaftbookClient):
     """No answer is lost, and there is no other node. So it sends each request once."""
 
     def __init__(self, service: MemoryService, id_count: int = 0, log_index: int = 0) -> None:
-        super().__init__(URL, transport=httpx.AsyncBaseTransport())
+        super().__init__(URL, transport=httpx.AsyncBaseTransport(), proxy="")
         self._http = self._link = _Link(service, id_count)
         self._nodes.learn(())
         self._nodes.heard(log_index)

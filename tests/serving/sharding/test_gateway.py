@@ -11,8 +11,10 @@ from raftbook.client import RaftbookClient
 from raftbook.client.arguments import path_of_order
 from raftbook.client.transport.nodes import may_have_been_taken
 from raftbook.errors import BusyError, OutcomeUnknownError, ProblemError, UnreachableError
+from raftbook.security.signing import format_key
 from raftbook.serving.sharding.shards import problem_from
 from tests.serving.sharding.conftest import Link
+from tests.support.keyed_venue import ALICE
 from tests.support.long_reports import ORDERS, followed, sell_many, shorten_reports
 from tests.support.memory_node import ORIGIN
 from tests.support.money import fund
@@ -244,7 +246,18 @@ async def test_a_ledger_is_that_of_the_shard_that_is_named(market):
     answer = await market.http.get("/v1/ledger?account=alice&shard=south&asset=USD")
     assert ([line["balance"] for line in answer.json()], answer.headers["Raftbook-Complete-From"]) == (["1000.00"], "0")
     problem = (await market.http.get("/v1/ledger?account=alice")).json()
-    assert problem["detail"] == "shard: name one of north, south: each shard has its own history"
+    assert problem["detail"] == (
+        "shard: each shard has its own history; connect to a node of that shard; "
+        "over HTTP, `shard` can also name one of north, south"
+    )
+
+
+async def test_a_client_hears_that_a_gateway_takes_no_keys_and_signs_nothing(market, client):
+    async with RaftbookClient("http://localhost", transport=market.gateway, api_key=format_key(ALICE)) as with_key:
+        with pytest.raises(ProblemError, match="is a shard gateway, which takes no API keys; leave out the key"):
+            await with_key.book("ACME")
+    with pytest.raises(ProblemError, match="if it is a shard gateway, use a node of one shard"):
+        await client.voters()
 
 
 async def test_a_read_has_the_time_that_it_asks_for(market, monkeypatch):

@@ -137,7 +137,7 @@ class ShardHandlers(ForwardingHandlers):
             (self._list, (), (market.list_instruments, AccountHandlers.list_assets, AccountHandlers.list_balances)),
             (self._of_symbol, (), (InstrumentHandlers.get_schedule, InstrumentHandlers.payout)),
             (self._list, (), (HoldingHandlers.money, market.list_needs, AccountHandlers.list_fee_accounts)),
-            (self._value, (_SHARD._replace(required=True),), (AccountHandlers.get_value,)),
+            (self._value, (_SHARD,), (AccountHandlers.get_value,)),
             (self._page, (), (HoldingHandlers.list_positions, HoldingHandlers.list_accounts)),
             (self._page, (), (HoldingHandlers.list_usage,)),
             (self._needs, (), (NeedHandlers.list_all_needs,)),
@@ -165,13 +165,18 @@ class ShardHandlers(ForwardingHandlers):
         """Each shard has a history of its own."""
         shard = self._named_shard(query)
         if shard is None:
-            choices = ", ".join(self._map.names) + (", or a symbol" if "symbol" in query.values else "")
-            malformed("shard", f"name one of {choices}: each shard has its own history")
+            symbol = "name a symbol, or " if "symbol" in query.values else ""
+            malformed("shard", f"each shard has its own history; {symbol}{self._how_to_name_a_shard()}")
         return await self._read(shard, request, query)
 
     async def _value(self, request: Request, query: Query) -> HttpAnswer:
         """Each shard has its own balances and prices."""
+        if query["shard"] is None:
+            malformed("shard", f"each shard has its own balances; {self._how_to_name_a_shard()}")
         return await self._read(self._map.checked_name(query["shard"]), request, query)
+
+    def _how_to_name_a_shard(self) -> str:
+        return f"connect to a node of that shard; over HTTP, `shard` can also name one of {', '.join(self._map.names)}"
 
     async def _read(self, shard: str, request: Request, query: Query, **changes: str | None) -> HttpAnswer:
         """A node's answer to the same request, with `changes` in its query. None leaves a parameter out."""
