@@ -854,6 +854,7 @@ class OperatorNeed(TypedDict):
         "vote_pending",
         "disk_full",
         "disk_filling",
+        "connections_filling",
         "certificate_expires",
         "history_fails",
         "history_gaps",

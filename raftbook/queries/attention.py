@@ -27,6 +27,7 @@ ClusterReason = Literal[
     "vote_pending",
     "disk_full",
     "disk_filling",
+    "connections_filling",
     "certificate_expires",
     "history_fails",
     "history_gaps",
@@ -50,6 +51,8 @@ _YEAR_NS: Final = 366 * DAY_NS
 _WRONG_CLOCK_S: Final = 1.0
 _FILLING_RESERVES: Final = 4
 """A disk is filling if less than so many reserves are free. The history stops at two, and orders stop at one."""
+_MANY_CONNECTIONS: Final = 0.7
+"""The share of a limit of connections that raises an alert. deploy/haproxy.cfg refuses WebSockets at 0.8."""
 _HAVE_MOVED: Final = (
     "if the nodes have new addresses, write all of them into the configuration of every node, and start the nodes again"
 )
@@ -134,6 +137,7 @@ class Condition(NamedTuple):
     history_filling: str | None = None
     failing_jobs: Sequence[str] | None = None
     log_time_ahead_s: float | None = None
+    connections_used: float | None = None
 
 
 def node_needs(node: Condition, cluster: Json, now_ns: int) -> Iterator[dict[str, str]]:
@@ -150,6 +154,13 @@ def node_needs(node: Condition, cluster: Json, now_ns: int) -> Iterator[dict[str
             f"{node.reserve_bytes >> 20:,} MiB; free some space"
         )
         yield need("disk_filling", detail, name)
+    if (node.connections_used or 0) >= _MANY_CONNECTIONS:
+        detail = (
+            f"{name} has {node.connections_used:.0%} of the connections that it allows in all, or from one address "
+            "such as a proxy; move market data to observers, or raise max_connections and "
+            "max_connections_per_address in [limits], and the limits of the proxy"
+        )
+        yield need("connections_filling", detail, name)
     if name == cluster["leader"] and (node.log_time_ahead_s or 0) >= _WRONG_CLOCK_S:
         detail = (
             f"log time is {node.log_time_ahead_s:,.0f} s ahead of the clocks, so schedules and expiries wait until the "

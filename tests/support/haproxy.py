@@ -38,6 +38,7 @@ async def behind_haproxy(
     *,
     ca_file: str | None = None,
     node_ids: Sequence[str] = ("n1", "n2", "n3"),
+    changes: Sequence[tuple[str, str]] = (),
 ) -> AsyncIterator[int]:
     """The port of loopback on which it serves these nodes (HOST:PORT) over TLS, with the certificate `proxy`.
 
@@ -53,6 +54,7 @@ async def behind_haproxy(
         ("/etc/haproxy/exchange.pem", str(public)),
         ("/etc/haproxy/ca.pem", ca_file) if ca_file else (" ssl verify required ca-file /etc/haproxy/ca.pem", ""),
         *((f"10.0.0.{number}:8101", node) for number, node in enumerate(nodes, 1)),
+        *changes,
     ):
         assert shipped in text, f"the configuration has no {shipped}"
         text = text.replace(shipped, ours)

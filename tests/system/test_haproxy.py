@@ -11,9 +11,10 @@ from msgspec.structs import replace
 
 from raftbook.client import RaftbookClient
 from raftbook.client.transport.stream_connection import open_connection
-from raftbook.errors import RaftbookError
+from raftbook.errors import ProblemError, RaftbookError
 from raftbook.security.signing import format_key
 from raftbook.trials.processes.local_cluster import free_ports
+from tests.client.test_access import ALICE, locked_node
 from tests.support.certificates import make_certificates, security_of
 from tests.support.haproxy import behind_haproxy
 from tests.support.waiting import until
@@ -119,6 +120,44 @@ async def test_it_leaves_a_node_that_hangs_and_does_not_return(make_cluster, tmp
         await until(lambda: f"nodes/{venue.used} is UP" in (tmp_path / "haproxy.log").read_text())
         # The requests overlap, since requests in flight must not change the proxy's choice.
         assert venue.used not in await asyncio.gather(*(venue.node() for _ in range(20)))
+
+
+@pytest.mark.system
+async def test_a_crowded_proxy_refuses_websockets_and_still_passes_orders(tmp_path):
+    public = make_certificates(tmp_path / "public", ["proxy"])
+    async with (
+        locked_node() as (node, _),
+        behind_haproxy([node.removeprefix("http://")] * 3, tmp_path, public, changes=[("ge 1600", "ge 3")]) as port,
+        RaftbookClient(
+            f"https://127.0.0.1:{port}", api_key=format_key(ALICE), ca_file=public.certificate_file("ca")
+        ) as client,
+    ):
+        connect = partial(open_connection, client._http, client.url, "json", wants_binary=False)
+        streams = [await connect() for _ in range(3)]
+        with pytest.raises(ProblemError, match="the proxy of the venue is full"):
+            await connect()
+        for number in range(5):
+            assert (await client.submit({**ORDER, "client_order_id": f"o{number}"}))["status"] == "accepted"
+        assert all(stream.is_open for stream in streams)
+        await streams[0].close()
+        await streams[1].close()
+        await eventually(connect)
+
+
+@pytest.mark.system
+@pytest.mark.parametrize(
+    ("change", "words"),
+    [(("ge 1800", "ge 0"), "the proxy of the venue is full"), (("ge 10000", "ge 1"), "closed|reset|EOF")],
+)
+async def test_a_full_proxy_leaves_nobody_waiting(tmp_path, change, words):
+    public = make_certificates(tmp_path / "public", ["proxy"])
+    async with (
+        locked_node() as (node, _),
+        behind_haproxy([node.removeprefix("http://")] * 3, tmp_path, public, changes=[change]) as port,
+        RaftbookClient(f"https://127.0.0.1:{port}", api_key=KEY, ca_file=public.certificate_file("ca")) as client,
+    ):
+        with pytest.raises(RaftbookError, match=words):
+            await client.book("ACME")
 
 
 async def test_it_leaves_a_node_that_is_cut_off_from_the_others(make_cluster, tmp_path):

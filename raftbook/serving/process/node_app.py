@@ -43,13 +43,7 @@ class NodeApp(Entrance):
             doors.append((new_binance_door or binance_door)(desk))
         self.fix_figures = FixFigures()
         doors.append(
-            door_of_node(
-                desk,
-                service,
-                partial(fix_metrics, self.fix_figures, service),
-                counts.collect,
-                lambda: server().collect(),
-            )
+            door_of_node(desk, service, partial(fix_metrics, self.fix_figures, service), counts.collect, server=server)
         )
         own_address = config.node(service.node_id).api_address
         origins = AllowedOrigins(

@@ -17,6 +17,8 @@ class ServerFigures(NamedTuple):
     connections: int = 0
     held_body_bytes: int = 0
     refused_bodies: int = 0
+    connections_used: float = 0.0
+    """The used share of the nearest limit of connections."""
 
     def collect(self) -> Iterator[Metric]:
         yield GaugeMetricFamily("raftbook_open_connections", "Clients connected.", value=self.connections)

@@ -35,6 +35,10 @@ class Quota:
         self.refused += 1
         return fault
 
+    def used_share(self) -> float:
+        """Returns the used share of the limit that is nearest: the total, or that of the address that holds most."""
+        return max(self.held / self.most, max(self._by_source.values(), default=0) / self.most_of_source)
+
     def release(self, source: str, amount: int = 1) -> None:
         assert self._by_source[source] >= amount, "only what was taken is released"
         self.held -= amount

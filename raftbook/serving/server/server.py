@@ -84,7 +84,8 @@ class BoundedServer:
 
     def figures(self) -> ServerFigures:
         """Returns the server's current metrics."""
-        return ServerFigures(len(self.server_state.connections), self._bodies.held, self._bodies.refused)
+        connections = len(self.server_state.connections)
+        return ServerFigures(connections, self._bodies.held, self._bodies.refused, self._table.used_share())
 
     async def serve(self, sockets: Sequence[socket.socket]) -> None:
         """Serve clients on these sockets, which are bound already, until `should_exit` is set."""

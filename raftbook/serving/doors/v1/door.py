@@ -45,6 +45,7 @@ from raftbook.serving.doors.v1.venue.holdings import HoldingHandlers
 from raftbook.serving.doors.v1.venue.instruments import InstrumentHandlers
 from raftbook.serving.doors.v1.venue.needs import CONDITION_PATH, NeedHandlers
 from raftbook.serving.server.entrance import Door
+from raftbook.serving.server.figures import ServerFigures
 from raftbook.serving.server.formats.problems import problem_of, problem_response, unexpected
 
 OPEN_PATHS: Final = (
@@ -62,13 +63,16 @@ OPEN_PATHS: Final = (
 Metrics = Callable[[], Iterable[Metric]]
 
 
-def door_of_node(desk: NodeDesk, service: Node, *sources: Metrics) -> Door:
+def door_of_node(
+    desk: NodeDesk, service: Node, *sources: Metrics, server: Callable[[], ServerFigures] = ServerFigures
+) -> Door:
     """`sources` have further metrics of the process."""
     stream = Stream(desk, ClusterWatch(service))
-    needs = NeedHandlers(desk, service)
+    needs = NeedHandlers(desk, service, server)
     metrics = MetricsHandlers(
         service.collect_metrics,
         *sources,
+        lambda: server().collect(),
         lambda: [stream_connections(stream.connections), *feed_metrics(desk.delivery.figures)],
         lambda: [certificate_expiry(service.tls)],
         needs=needs.own_needs,

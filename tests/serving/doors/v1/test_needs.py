@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import re
+from contextlib import ExitStack
 from datetime import UTC, datetime
+from functools import partial
 
 import pytest
 from msgspec.structs import replace
@@ -11,17 +13,19 @@ from msgspec.structs import replace
 from cli.common.diagnosis import needs_at
 from raftbook.basics.jobs import Job, Jobs
 from raftbook.client import RaftbookClient
-from raftbook.cluster.config.cluster import HistoryConfig
+from raftbook.cluster.config.cluster import HistoryConfig, LimitsConfig
 from raftbook.security.tls import NodeTls
 from raftbook.serving.process.node_app import NodeApp
 from raftbook.serving.process.running import reload_tls
+from raftbook.serving.server.server import BoundedServer
 from raftbook.vocabulary.types import DAY_NS
 from tests.serving.doors.v1.conftest import open_market
 from tests.support.certificates import files_of, make_certificates
 from tests.support.keyed_venue import ALICE, config_with_keys, venue_of
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.sample_orders import ACME, sell
-from tests.support.server import serve
+from tests.support.server import connected_to, free_listener, serve
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.quick
 
@@ -117,6 +121,22 @@ async def test_a_history_that_is_nearly_full_is_listed_unless_the_operator_accep
     history = HistoryConfig(max_bytes=100_000, warn_when_filling=warns)  # The empty tables take more.
     async with open_market(with_doors(MemoryNode(replace(make_config(*THREE), history=history)))) as http:
         assert await needs(http) == [("history_filling", node) for node in ("n1", "n2", "n3") if warns]
+
+
+@pytest.mark.parametrize("limit", ["max_connections", "max_connections_per_address"])
+async def test_a_node_is_listed_before_its_connections_run_out(service, http, limit):
+    node, listener = service.cluster_nodes["n2"], free_listener()
+    server = BoundedServer(partial(NodeApp, node), LimitsConfig(**{limit: 10}))
+    server.start([listener])
+    with listener, ExitStack() as connections:
+        for count in range(1, 8):
+            assert await needs(http) == []
+            connections.enter_context(connected_to(listener.getsockname()[1]))
+            await until(lambda count=count: server.figures().connections == count)
+        assert await needs(http) == [("connections_filling", "n2")]
+        connections.close()
+        await server.shutdown()
+    assert await needs(http) == []
 
 
 async def test_an_upgrade_is_listed_until_it_is_finished():

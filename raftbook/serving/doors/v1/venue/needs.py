@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any, Final
 
@@ -29,6 +29,7 @@ from raftbook.serving.doors.v1.http.cluster import cluster_document
 from raftbook.serving.doors.v1.http.endpoint import Handlers, Reading, read_endpoint
 from raftbook.serving.doors.v1.http.market import needs_of_markets, with_needs_of_markets
 from raftbook.serving.doors.v1.reading.query import Query, settle_read
+from raftbook.serving.server.figures import ServerFigures
 from raftbook.serving.server.formats.media_types import JSON
 
 CONDITION_PATH: Final = "/condition"
@@ -43,9 +44,10 @@ _MARKETS_PER_S: Final = 100
 
 
 class NeedHandlers(Handlers):
-    def __init__(self, desk: NodeDesk, service: Node) -> None:
+    def __init__(self, desk: NodeDesk, service: Node, server: Callable[[], ServerFigures]) -> None:
         super().__init__(desk)
         self._service = service
+        self._server = server
         self._of_markets: list[dict[str, str]] = []
         self._markets_due_at = float("-inf")
 
@@ -129,6 +131,7 @@ class NeedHandlers(Handlers):
             history_filling=filling,
             failing_jobs=service.jobs.failing(),
             log_time_ahead_s=status.log_time_ahead_s,
+            connections_used=self._server().connections_used,
         )
 
     async def _history_filling(self, wait_s: float) -> str | None:
