@@ -44,6 +44,7 @@ from raftbook.client.transport import binary
 from raftbook.client.transport.answers import Answer, document_of
 from raftbook.client.transport.authentication import Authenticator
 from raftbook.client.transport.failures import LostAnswerError
+from raftbook.client.transport.feed_streams import FeedPool, FeedStreams
 from raftbook.client.transport.health import NodeWatch
 from raftbook.client.transport.http import HttpExchange, read_anywhere, send_once
 from raftbook.client.transport.leader import LeaderPreference
@@ -173,6 +174,7 @@ class RaftbookClient:
         self._http.know(for_feeds | checked_urls)
         self._leader = LeaderPreference(self._http, self._nodes, list(checked_urls) if prefer_leader else ())
         self._pending = PendingCommands(self._http, is_enabled=keep_order)
+        self._feed_pools = PerLoop(FeedPool)
         self._lines = PerLoop(partial(OrderLines, self._http)) if transport is None else None
 
     async def __aenter__(self) -> Self:
@@ -1288,7 +1290,8 @@ class RaftbookClient:
         up to `reconnect_timeout_s`.
         """
         subscription = {**texts(channel=channel, symbol=symbol), **_every(interval_ms)}
-        return Feed(self._streams(), subscription, from_sequence=from_sequence, reconnect_timeout_s=reconnect_timeout_s)
+        streams = self._feed_streams(self._feed_urls)
+        return Feed(streams, subscription, from_sequence=from_sequence, reconnect_timeout_s=reconnect_timeout_s)
 
     def own_orders(
         self,
@@ -1303,21 +1306,23 @@ class RaftbookClient:
         There is one message for each log entry that concerns the account. `from_sequence` is a log index.
         """
         subscription = {"channel": "orders", **texts(account=account), **given(symbol=symbol)}
-        return Feed(self._streams(), subscription, from_sequence=from_sequence, reconnect_timeout_s=reconnect_timeout_s)
+        return Feed(
+            self._feed_streams(), subscription, from_sequence=from_sequence, reconnect_timeout_s=reconnect_timeout_s
+        )
 
     def own_balances(
         self, account: str, *, interval_ms: int | None = None, reconnect_timeout_s: float = RECONNECT_TIMEOUT_S
     ) -> Feed:
         """Returns the balances of an account whenever they change. Each message has all of them."""
         subscription = {"channel": "balances", **texts(account=account), **_every(interval_ms)}
-        return Feed(self._streams(), subscription, reconnect_timeout_s=reconnect_timeout_s)
+        return Feed(self._feed_streams(), subscription, reconnect_timeout_s=reconnect_timeout_s)
 
     def own_positions(
         self, account: str, *, interval_ms: int | None = None, reconnect_timeout_s: float = RECONNECT_TIMEOUT_S
     ) -> Feed:
         """Returns the positions of an account whenever they or their values change. Each message has all of them."""
         subscription = {"channel": "positions", **texts(account=account), **_every(interval_ms)}
-        return Feed(self._streams(), subscription, reconnect_timeout_s=reconnect_timeout_s)
+        return Feed(self._feed_streams(), subscription, reconnect_timeout_s=reconnect_timeout_s)
 
     def local_book(self, symbol: str, *, level: Literal[2, 3] = 2, interval_ms: int | None = None) -> LiveBook:
         """Returns an order book that keeps itself up to date inside `async with`. Level 3 includes every order."""
@@ -1347,6 +1352,9 @@ class RaftbookClient:
             await self._choose_node()
         with self._leader.sending() as reported:
             yield reported
+
+    def _feed_streams(self, feed_urls: Sequence[str] = ()) -> FeedStreams:
+        return FeedStreams(self._streams(), self._feed_pools, feed_urls)
 
     def _streams(self, *, wants_binary: bool = False) -> Streams:
         return Streams(self._http, self._nodes, self._encoding, self._learn_cluster, wants_binary=wants_binary)

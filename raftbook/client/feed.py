@@ -10,19 +10,14 @@ from typing import TYPE_CHECKING, Final, Self, cast
 
 from raftbook.client.plain_values import plain
 from raftbook.client.transport.nodes import another_may_serve, asked_pause_s, is_passing_fault, may_serve_later
-from raftbook.client.transport.silence import Moment, SilenceWatch
-from raftbook.client.transport.stream_connection import (
-    FELL_BEHIND,
-    StreamConnection,
-    StreamEndedError,
-    Streams,
-    pause,
-    problem_of_message,
-)
+from raftbook.client.transport.shared_connection import NoRoomError, Subscription
+from raftbook.client.transport.silence import Moment
+from raftbook.client.transport.stream_connection import FELL_BEHIND, StreamEndedError, pause, problem_of_message
 from raftbook.errors import ProblemError, RaftbookError, UnreachableError
 
 if TYPE_CHECKING:
     from raftbook.client.documents import FeedMessage
+    from raftbook.client.transport.feed_streams import FeedStreams
 
 RECONNECT_TIMEOUT_S: Final = 60.0
 """The default time limit for finding another node after a lost connection."""
@@ -44,6 +39,9 @@ class Feed:
     follow later, if no node has the next messages. It replaces everything before it. Between snapshots, no update is
     missing: the feed checks this, and asks for a snapshot if one is.
 
+    A client's feeds share a connection. A feed that is read slowly does not hold up the others: when its buffer is
+    full, it pauses, and later resumes after its last message.
+
     If its node is cut off from the majority, the feed continues at another one. If its node is silent, or no node
     has the latest prices, `stale_since` is set within 5 s. Do not trade while it is not None.
 
@@ -62,7 +60,7 @@ class Feed:
 
     def __init__(
         self,
-        streams: Streams,
+        streams: FeedStreams,
         subscription: Mapping[str, object],
         *,
         from_sequence: int | None = None,
@@ -71,15 +69,14 @@ class Feed:
         self.url = self.problem = None
         self.resumptions = 0
         self._streams = streams
-        self._subscription = subscription
+        self._request = {"op": "subscribe", **subscription}
         self._continuity = Continuity(str(subscription["channel"]), plain(from_sequence))
         self._patience_s = reconnect_timeout_s
-        self._connection: StreamConnection | None = None
-        self._silence: SilenceWatch | None = None
+        self._subscription: Subscription | None = None
         self._is_endless = False
         """True for the feed of `local_book`: after its first message, it reconnects without a time limit."""
         self._has_begun = False
-        self._was_connected = False
+        self._connection_count = 0
         self._lacked_cluster_id = False
         """True if the client did not know its cluster's id when the last connection was opened."""
         self._is_closed = False
@@ -87,7 +84,11 @@ class Feed:
         """Whether each read checks that it runs on the feed's loop. A live book skips this system call of 3.11."""
         self._losses = 0
         """Lost connections in a row, without a message or STEADY_S between them."""
+        self._lost_urls: set[str] = set()
+        """The nodes that caused those losses."""
         self._lost_at = 0.0
+        self._retry_at = 0.0
+        """The end of the random delay after a loss. A canceled read does not start the delay again."""
         self._subscribed_at: float | None = None
         """The time of the subscription on the last connection."""
         self._asked_pause_s = 0.0
@@ -98,6 +99,8 @@ class Feed:
         """True if only a snapshot ends the staleness. A gateway answers pings even while it reaches no node."""
         self._stale_urls: set[str] = set()
         """The nodes found cut off from the majority since a node was last in contact with it."""
+        self._avoided_urls: set[str] = set()
+        """The feed addresses that accepted a connection in this search for a node, but did not serve the feed."""
 
     async def __aenter__(self) -> Self:
         return self
@@ -135,25 +138,25 @@ class Feed:
         self._freshness.lose(time.time_ns())
 
     async def _disconnect(self) -> None:
-        connection, self._connection, self.url = self._connection, None, None
-        if connection is not None:
-            await connection.close()
+        subscription, self._subscription, self.url = self._subscription, None, None
+        if subscription is not None:
+            await subscription.close()
 
     async def __anext__(self) -> FeedMessage:
         while True:
             if self._is_closed:
                 raise StopAsyncIteration
-            connection = self._connection or await self._connect()
-            if connection is None:
+            subscription = self._subscription or await self._connect()
+            if subscription is None:
                 continue
-            if self._checks_loop and connection.home is not None:
-                connection.home.check("feed")
+            if self._checks_loop and subscription.connection.has_socket:
+                subscription.connection.home.check("feed")
             try:
-                message = await connection.receive()
+                message = await subscription.receive()
                 if message.get("type") == "error":
                     raise problem_of_message(message)
                 if "channel" not in message:
-                    await self._hear(str(message.get("type")), message, connection)
+                    await self._hear(message, subscription.url)
                     continue
                 verdict = self._continuity.judge(message)
                 if verdict is _NEXT:
@@ -163,35 +166,41 @@ class Feed:
                         self._confirm()
                     return cast("FeedMessage", message)
                 if verdict is Verdict.GAP:
-                    self.start_again()
-                    await self._subscribe(connection)
+                    await self.resubscribe()
+                self._losses = 0
+            except NoRoomError:
+                self._connection_count -= 1
+                await self._disconnect()
             except StreamEndedError as ended:
-                await self._lose(str(ended), None if ended.close_code == FELL_BEHIND else connection.url)
-                continue
+                await self._lose(str(ended), moves_on=ended.close_code != FELL_BEHIND)
             except ProblemError as problem:
-                if self._is_endless and self._has_begun and problem.code in _UPSTREAM_CODES:
-                    self.start_again()
-                    self._awaits_snapshot = True
-                elif not (may_serve_later(problem) or (self._has_begun and _may_pass(problem))):
-                    await self.aclose()
-                    raise
-                self._asked_pause_s = asked_pause_s(problem, at_most_s=self._patience_s)
-                if self._is_at_stale_node:
-                    self._losses = 0  # The node works, but has not caught up without the majority.
-                await self._lose(str(problem), connection.url if another_may_serve(problem) else None)
-                continue
-            self._losses = 0
+                await self._hear_refusal(problem, subscription.url)
 
-    async def _hear(self, kind: str, message: Mapping[str, object], connection: StreamConnection) -> None:
-        if kind == "server_shutdown":
-            await self._lose(f"{connection.url} shuts down", connection.url)
-        elif kind == "stale":
-            await self._leave_stale_node(message.get("since"), connection.url)
-        elif kind == "fresh":
-            self._is_at_stale_node = False
-            self._confirm()
-        elif kind == "pong":
-            self._confirm()
+    async def _hear_refusal(self, problem: ProblemError, url: str) -> None:
+        """Prepares another attempt, or raises `problem` if none can succeed."""
+        moves_on = another_may_serve(problem)
+        if self._is_endless and self._has_begun and problem.code in _UPSTREAM_CODES:
+            self.start_again()
+            self._awaits_snapshot = True
+        elif not (may_serve_later(problem) or (self._has_begun and _may_pass(problem))):
+            if url not in self._streams.feed_urls or url in self._avoided_urls:
+                await self.aclose()
+                raise problem
+            moves_on = True  # An observer may not know a new symbol yet.
+        self._asked_pause_s = asked_pause_s(problem, at_most_s=self._patience_s)
+        if self._is_at_stale_node:
+            self._losses = 0  # The node works, but has not caught up without the majority.
+        await self._lose(str(problem), moves_on=moves_on, is_refused=True)
+
+    async def _hear(self, message: Mapping[str, object], url: str) -> None:
+        match message.get("type"):
+            case "stale":
+                await self._leave_stale_node(message.get("since"), url)
+            case "fresh":
+                self._is_at_stale_node = False
+                self._confirm()
+            case "pong":
+                self._confirm()
 
     def _confirm(self) -> None:
         """Ends the staleness after an answer of the node, unless there is another reason for it."""
@@ -208,13 +217,13 @@ class Feed:
         """Continues at another node. If all nodes are cut off, stays, since old prices are better than none."""
         since = told_since if isinstance(told_since, int) else time.time_ns()
         self._is_at_stale_node = True
-        if url in self._stale_urls or len(self._streams.nodes) == 1:
+        if url in self._stale_urls or {*self._streams.nodes.round(), *self._streams.feed_urls} == {url}:
             self._losses = 0
             self._freshness.lose(since)
             return
         self._stale_urls.add(url)
         self._freshness.doubt(FRESH_NODE_PATIENCE_S, since)
-        await self._lose(f"{url} is cut off from the majority", url)
+        await self._lose(f"{url} is cut off from the majority")
 
     def start_again(self) -> None:
         """Forgets all messages, so that the next one must be a snapshot. `resubscribe` also asks the node for it."""
@@ -223,80 +232,75 @@ class Feed:
     async def resubscribe(self) -> None:
         """Asks for a snapshot, on the open connection if there is one."""
         self.start_again()
-        if self._connection is not None:
-            try:
-                await self._subscribe(self._connection)
-            except StreamEndedError as ended:
-                await self._lose(str(ended), self._connection.url)
+        if self._subscription is not None:
+            await self._subscription.send(self._request)
 
-    async def _connect(self) -> StreamConnection | None:
+    async def _connect(self) -> Subscription | None:
         """Connects and subscribes after the last message. Returns None if the feed was closed meanwhile."""
-        attempts = self._losses
+        attempts, is_new = self._losses, not self._connection_count
         while not self._is_closed:
             if attempts:
                 asked_s, self._asked_pause_s = self._asked_pause_s, 0.0
-                await pause(attempts, at_least_s=asked_s)
+                await pause(attempts, at_least_s=max(asked_s, self._retry_at - asyncio.get_running_loop().time()))
             attempts += 1
             try:
-                connection = await self._streams.open()
+                subscription = await self._streams.open(self._request, self._avoided_urls, is_new=is_new)
             except StreamEndedError:
                 self._is_closed = True  # The client was closed.
                 break
             except (UnreachableError, ProblemError) as error:
-                if self._was_connected and is_passing_fault(error):
+                if not is_new and is_passing_fault(error):
                     self._streams.nodes.move_on(self._streams.nodes.current)
-                elif not self._was_connected or not may_serve_later(error):
+                elif is_new or not may_serve_later(error):
                     raise
                 self._asked_pause_s = asked_pause_s(error, at_most_s=self._patience_s)
                 self._check_patience(error)
                 continue
             if self._is_closed:  # Closed while connecting.
-                await connection.close()  # type: ignore[unreachable]  # mypy misses the change during `await`.
+                await subscription.close()  # type: ignore[unreachable]  # mypy misses the change during `await`.
                 break
-            self._connection = connection
-            self._is_at_stale_node = False
-            if self._lacked_cluster_id and self._streams.http.cluster_id is not None:
-                self.start_again()  # The id may come from a recovery, and then the sequences differ.
-            self._lacked_cluster_id = self._streams.http.cluster_id is None
-            try:
-                await self._subscribe(connection)
-                if self._freshness.is_in_doubt:
-                    # A stale node says so before it answers the ping.
-                    await connection.send({"op": "ping"})
-            except StreamEndedError as ended:
-                await self._disconnect()
-                self._streams.nodes.move_on(connection.url)
-                self._check_patience(UnreachableError(str(ended), {connection.url: str(ended)}))
-                continue
-            self.resumptions += self._was_connected
-            self._was_connected = True
-            self.url, self.problem = connection.url, None
-            self._subscribed_at = asyncio.get_running_loop().time()
-            if connection.home is not None:  # An exchange in memory has no socket, and is never silent.
-                self._silence = connection.watch_silence(self._mark_silent)
-            return connection
+            await self._subscribe(subscription)
+            return subscription
         return None
 
-    async def _subscribe(self, connection: StreamConnection) -> None:
-        request: dict[str, object] = {"op": "subscribe", **self._subscription}
-        if self._continuity.position is not None:
-            request["from_sequence"] = self._continuity.position
-        await connection.send(request)
+    async def _subscribe(self, subscription: Subscription) -> None:
+        self._subscription, self.url, self.problem = subscription, subscription.url, None
+        self._subscribed_at = asyncio.get_running_loop().time()
+        self._is_at_stale_node = False
+        self.resumptions = self._connection_count
+        self._connection_count += 1
+        subscription.on_silence = self._mark_silent
+        if self._lacked_cluster_id and not subscription.connection.lacks_cluster_id:
+            self.start_again()  # The id may come from a recovery, and then the sequences differ.
+        self._lacked_cluster_id = subscription.connection.lacks_cluster_id
+        await subscription.send(self._request | ({} if self.position is None else {"from_sequence": self.position}))
+        if self._freshness.is_in_doubt:
+            await subscription.send({"op": "ping"})  # A stale node says so before it answers the ping.
 
-    async def _lose(self, reason: str, failed: str | None) -> None:
-        """Gives up the connection. `failed` is the node to move on from."""
-        heard = Moment.ago(0) if self._silence is None else self._silence.heard
-        self._freshness.doubt(heard.loop_s + CONNECTION_PATIENCE_S - asyncio.get_running_loop().time(), heard.epoch_ns)
-        await self._disconnect()
-        self.problem = reason
-        if failed is not None:
-            self._streams.nodes.move_on(failed)
+    async def _lose(self, reason: str, *, moves_on: bool = True, is_refused: bool = False) -> None:
+        """Gives up the subscription. With `moves_on`, the next attempt begins at another node."""
+        if self._subscription is None:  # Another task has closed the feed.
+            return
+        url, heard = self._subscription.url, self._subscription.connection.heard
         now = asyncio.get_running_loop().time()
+        self._freshness.doubt(heard.loop_s + CONNECTION_PATIENCE_S - now, heard.epoch_ns)
+        self.problem = reason
         if self._subscribed_at is not None and now - self._subscribed_at > STEADY_S:
             self._losses = 0
+        is_feed_url = url in self._streams.feed_urls
         if not self._losses:
             self._lost_at = now
+            self._lost_urls.clear()
+            if not (is_feed_url and len(self._stale_urls) > 1):  # While all nodes are stale, each gets its turn.
+                self._avoided_urls.clear()
+        if moves_on:
+            self._streams.move_on(url)
+            self._retry_at = now + self._streams.jitter_s
+            if is_feed_url and (is_refused or self._is_at_stale_node or url in self._lost_urls):
+                self._avoided_urls.add(url)
+            self._lost_urls.add(url)
         self._losses += 1
+        await self._disconnect()
         if self._losses > 1:
             self._check_patience(UnreachableError(reason))
 

@@ -204,7 +204,7 @@ class LiveBook(LocalBook):
     your code awaits something. A book from `local_book` reconnects for as long as it is open. If it ends for good, as
     with a revoked key, it stays stale and logs the reason. `problem` has that reason, and `changed` raises it.
 
-    Do not trade on it while `stale_since` is not None.
+    Do not trade on it while `stale_since` is not None. A closed book is stale.
     """
 
     stale_since: int | None = same_as("_feed")
@@ -244,7 +244,9 @@ class LiveBook(LocalBook):
 
     async def __aexit__(self, *_: object) -> None:
         if self._task is not None and not self._task.get_loop().is_closed():
-            self._task.remove_done_callback(self._abandon)
+            if not self._task.done():
+                self._task.remove_done_callback(self._abandon)
+                self._feed._abandon("it was closed")  # noqa: SLF001 (not for users)
             self._task.cancel()
             await asyncio.wait((self._task,))
         await self._feed.aclose()

@@ -11,7 +11,9 @@ from raftbook.client.feed import Feed
 from raftbook.client.session import Session
 from raftbook.client.transport import health
 from raftbook.client.transport.authentication import Authenticator
+from raftbook.client.transport.feed_streams import FeedPool, FeedStreams
 from raftbook.client.transport.http import HttpExchange
+from raftbook.client.transport.loops import PerLoop
 from raftbook.client.transport.nodes import Nodes
 from raftbook.client.transport.stream_connection import StreamEndedError, Streams, problem_of_message
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemError, UnreachableError
@@ -32,6 +34,7 @@ class Connection:
 
     home = None
     is_binary = False
+    message_bytes = 0
 
     def __init__(self, *messages):
         self.url = "http://n1"
@@ -66,10 +69,10 @@ class ScriptedStreams(Streams):
 
     def __init__(self, *openings):
         http = HttpExchange(Authenticator(None), None, None)
-        super().__init__(http, Nodes(["http://n1"]), "json", asyncio.sleep)
+        super().__init__(http, Nodes(["http://n1"]), "json", lambda: asyncio.sleep(0))
         self.openings = list(openings)
 
-    async def open(self):
+    async def connect(self, url):
         opening = self.openings.pop(0)
         if isinstance(opening, Exception):
             raise opening
@@ -193,7 +196,8 @@ async def test_a_session_whose_client_is_closed_ends():
 
 
 def book_feed(*openings, patience_s=1.0):
-    return Feed(ScriptedStreams(*openings), {"channel": "book", "symbol": "A"}, reconnect_timeout_s=patience_s)
+    streams = FeedStreams(ScriptedStreams(*openings), PerLoop(FeedPool))
+    return Feed(streams, {"channel": "book", "symbol": "A"}, reconnect_timeout_s=patience_s)
 
 
 async def test_a_quiet_market_s_feed_survives_a_second_loss_long_after_the_first():

@@ -100,10 +100,10 @@ async def test_a_quiet_market_outlives_one_node_after_the_other(client, nodes):
     await taken(feed, 1)
     following = asyncio.ensure_future(anext(feed))
     for _ in range(2):
-        connection = feed._connection
+        (connection,) = client._http.streams
         await asyncio.sleep(2 * feed_module.RECONNECT_TIMEOUT_S)
         await connection._websocket.close()
-        while feed._connection in (None, connection):
+        while client._http.streams <= {connection}:
             assert not following.done(), "it gave up"
             await asyncio.sleep(0.01)
     await client.submit(new("a1"))
@@ -120,7 +120,9 @@ async def test_a_feed_begins_behind_what_was_seen_elsewhere(client, nodes):
 
 async def test_a_closed_book_says_so_and_cancels_nobody(client):
     async with client.local_book("ACME") as book:
-        pass
+        assert book.stale_since is None
+    assert book.stale_since is not None
+    assert book.problem == "it was closed"
     with pytest.raises(UnreachableError, match="it was closed"):
         await book.changed()
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
-from typing import TYPE_CHECKING, Final, Literal, TypeAlias, cast
+from typing import TYPE_CHECKING, Final, Literal, TypeAlias, TypeVar, cast
 from urllib.parse import urlsplit
 
 import cbor2
@@ -35,6 +35,7 @@ if TYPE_CHECKING:
 
 
 Encoding: TypeAlias = Literal["json", "cbor"]
+_T = TypeVar("_T")
 
 FELL_BEHIND: Final = 4008
 OPEN_TIMEOUT_S: Final = 3.0
@@ -58,6 +59,8 @@ class StreamConnection:
 
     home: Home | None = None
     """The event loop and process that own the socket. None without a socket."""
+    message_bytes = 0
+    """The size of the last received message. 0 without a socket."""
 
     def __init__(self, url: str, websocket: WebSocket, encoding: Encoding, http: HttpExchange) -> None:
         from websockets.exceptions import ConnectionClosed  # noqa: PLC0415 (HTTP requests do not need it)
@@ -100,7 +103,8 @@ class StreamConnection:
             try:
                 if not self._websocket.messages:
                     await self._websocket.wait()
-                if isinstance(message := self._websocket.take(), str):
+                self.message_bytes = len(message := self._websocket.take())
+                if isinstance(message, str):
                     return _decode_json(message)
                 if not self.is_binary:
                     return _decode_cbor(message)
@@ -163,12 +167,22 @@ class Streams:
 
         If none does, raises one error that covers all of them. Raises StreamEndedError if the client is closed.
         """
+        await self.learn()
+        return await self.first(self.connect)
+
+    def check_open(self) -> None:
         _check_open(self.http)
+
+    async def learn(self) -> None:
+        self.check_open()
         await self._learn()
+
+    async def first(self, connect: Callable[[str], Awaitable[_T]]) -> _T:
+        """Returns the result of `connect` for the first node at which it succeeds."""
         failures: list[RaftbookError] = []
         for url in self.nodes.round():
             try:
-                return await self._connect(url)
+                return await connect(url)
             except (UnreachableError, ProblemError) as error:
                 if not another_may_serve(error):
                     raise
@@ -176,7 +190,7 @@ class Streams:
             self.nodes.move_on(url)
         raise failure_of_all(failures)
 
-    async def _connect(self, url: str) -> StreamConnection:
+    async def connect(self, url: str) -> StreamConnection:
         return await open_connection(self.http, url, self._encoding, wants_binary=self._wants_binary)
 
 

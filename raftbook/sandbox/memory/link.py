@@ -138,7 +138,7 @@ class _Link(HttpExchange):
 class _Streams(Streams):
     http: _Link
 
-    async def _connect(self, url: str) -> StreamConnection:
+    async def connect(self, url: str) -> StreamConnection:
         opened = await self.http.calls_at(url).open_stream()
         if isinstance(opened, tuple):
             status, _, _, body = opened

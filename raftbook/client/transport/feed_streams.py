@@ -1,0 +1,109 @@
+"""Chooses the node and the connection of a feed."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import random
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Final
+
+from raftbook.client.transport.loops import PerLoop
+from raftbook.client.transport.nodes import Nodes
+from raftbook.client.transport.shared_connection import SharedConnection, Subscription, place_of
+from raftbook.client.transport.stream_connection import Streams
+from raftbook.errors import ProblemError, RaftbookError, UnreachableError
+
+JITTER_S: Final = (0.05, 0.3)
+"""The range of the random delay before a feed reconnects. It is short, since the prices age meanwhile."""
+
+_log = logging.getLogger("raftbook.client")
+
+
+class FeedPool:
+    """The connections of a client's feeds in one event loop."""
+
+    def __init__(self) -> None:
+        self.jitter_s = random.SystemRandom().uniform(*JITTER_S)
+        """Spreads the clients of a failed node. It is the same for all feeds here, so they share each attempt."""
+        self.chosen: SharedConnection | None = None
+        """The result of the last search that began at the feed addresses."""
+        self._connections: list[SharedConnection] = []
+        self._learning: dict[Nodes, asyncio.Future[RaftbookError | None]] = {}
+
+    async def join(self, streams: Streams, names: Mapping[str, object], url: str) -> Subscription:
+        """Reserves a place on a connection to `url`. Opens one if none has room. O(connections)."""
+        self._connections = [one for one in self._connections if not one.has_ended]
+        place = place_of(names)
+        connection = next((one for one in self._connections if one.url == url and one.has_room(place)), None)
+        if connection is None:
+            self._connections.append(connection := SharedConnection(streams, url))
+        return await connection.add(names)
+
+    async def learn(self, streams: Streams) -> None:
+        """Learns the cluster's nodes, with one request for all feeds that ask at the same time."""
+        failure = None
+        while streams.nodes in self._learning:
+            if failure := await asyncio.shield(self._learning[streams.nodes]):
+                raise failure
+        self._learning[streams.nodes] = asyncio.get_running_loop().create_future()
+        try:
+            await streams.learn()
+        except RaftbookError as error:
+            failure = error
+            raise
+        finally:
+            self._learning.pop(streams.nodes).set_result(failure)
+
+
+class FeedStreams:
+    """Finds connections for one feed: at the first of `feed_urls` that answers, or else at the nodes of `streams`."""
+
+    def __init__(self, streams: Streams, pools: PerLoop[FeedPool], feed_urls: Sequence[str] = ()) -> None:
+        self.nodes = streams.nodes
+        self.feed_urls = list(feed_urls)
+        self._streams = streams
+        self._pools = pools
+
+    def move_on(self, failed: str) -> None:
+        self.feed_urls.sort(key=lambda url: url == failed)
+        self.nodes.move_on(failed)
+
+    @property
+    def jitter_s(self) -> float:
+        return self._pools.get().jitter_s
+
+    async def open(self, names: Mapping[str, object], avoided: Collection[str], *, is_new: bool) -> Subscription:
+        """Returns a share of a connection. It tries the `avoided` feed addresses last. Raises like `Streams.open`.
+
+        A new feed joins the others where they are, so that not each one waits for a dead feed address.
+        """
+        streams, pool = self._streams, self._pools.get()
+        streams.check_open()
+        if self.feed_urls and streams.http.cluster_id is None:
+            with suppress(UnreachableError, ProblemError):
+                await pool.learn(streams)  # The first answer decides which cluster is the client's own.
+        preferred = [url for url in self.feed_urls if url not in avoided]
+        if preferred and is_new and pool.chosen is not None and not pool.chosen.has_ended:
+            preferred.insert(0, pool.chosen.url)
+        if (subscription := await self._join_any(names, preferred)) is None:
+            try:
+                await pool.learn(streams)
+                subscription = await streams.first(partial(pool.join, streams, names))
+            except (UnreachableError, ProblemError):
+                subscription = await self._join_any(names, [url for url in self.feed_urls if url in avoided])
+                if subscription is None:
+                    raise
+        if self.feed_urls and not avoided:
+            pool.chosen = subscription.connection
+        return subscription
+
+    async def _join_any(self, names: Mapping[str, object], urls: Sequence[str]) -> Subscription | None:
+        for url in dict.fromkeys(urls):
+            try:
+                return await self._pools.get().join(self._streams, names, url)
+            except (UnreachableError, ProblemError) as error:
+                _log.info("cannot get market data from %s: %s", url, error)
+        return None
