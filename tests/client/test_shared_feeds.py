@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 from contextlib import AsyncExitStack, asynccontextmanager
 
 import pytest
@@ -74,6 +75,12 @@ def test_the_feeds_of_a_blocking_client_share_a_connection_but_not_with_orders(s
         assert len(client._original._http.streams) == 1
         with client.session():
             assert len(client._original._http.streams) == 2
+
+
+def test_an_exchange_in_memory_may_be_dropped_with_an_open_feed(caplog):
+    next(raftbook.in_memory("spot").own_orders("alice"))
+    gc.collect()
+    assert "feeds of" not in caplog.text
 
 
 async def test_another_connection_opens_at_the_limit_of_the_node():

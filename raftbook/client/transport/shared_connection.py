@@ -110,6 +110,8 @@ class SharedConnection:
         self._silence: SilenceWatch | None = None
         self._is_silent = False
         self._task = asyncio.create_task(self._run(streams), name=f"feeds of {url}")
+        # A program may drop an exchange in memory without closing its feeds.
+        self._task._log_destroy_pending = False  # type: ignore[attr-defined]  # noqa: SLF001 (no public switch)
 
     @property
     def heard(self) -> Moment:
