@@ -117,10 +117,12 @@ class Line(Generic[_T]):
 
 
 class OrderLines:
-    """Keeps at most one binary WebSocket ("line") to each node. Close `http` first, so that no new line opens.
+    """Keeps at most one WebSocket ("line") to each node. Close `http` first, so that no new line opens.
 
     An order on a line costs much less than an HTTP request. The first order for a node goes over HTTP, and a second one
     within IDLE_S opens the line. There is none to a node of an older release, a gateway, or a proxy without WebSockets.
+
+    A line to a node is binary. A line to an instance carries JSON, and only stamped orders, which are safe to resend.
     """
 
     def __init__(self, http: HttpExchange) -> None:
@@ -133,7 +135,9 @@ class OrderLines:
         if tasks := [keeper.task for keeper in self._lines.values() if keeper.task.cancel()]:
             await asyncio.wait(tasks)
 
-    async def submit(self, url: str, outgoing: Outgoing, wait_s: float, timeout_s: float) -> Report | None:
+    async def submit(
+        self, url: str, outgoing: Outgoing, wait_s: float, timeout_s: float, *, is_instance: bool
+    ) -> Report | None:
         """Submits one command over the WebSocket to `url`, and returns its report.
 
         Returns None if the node has not taken the command, and it must go over HTTP instead.
@@ -141,12 +145,17 @@ class OrderLines:
         Raises ProblemError if another node may take it, and LostAnswerError if it may have been taken.
         """
         command = order_bytes(outgoing.document)
-        if command is None or (line := await self._line_to(url)) is None:
+        takes_json = is_instance and outgoing.stamp is not None and wait_s > 0
+        if command is None or (is_instance and not takes_json):
+            return None
+        if (line := await self._line_to(url, takes_json=takes_json)) is None:
             return None
         loop, sent_at_ns = asyncio.get_running_loop(), self._http.clock.now_ns()
         # The timer outlives a canceled call. Otherwise a caller with short timeouts would keep using a dead line.
         order = _Order(loop.create_future(), loop.call_later(timeout_s, _give_up, line))
-        await line.send([(next(self._ids), order, wait_s, command, outgoing.stamp)])
+        await line.send(
+            [(next(self._ids), order, wait_s, outgoing.document if takes_json else command, outgoing.stamp)]
+        )
         outcome = await order.outcome
         if isinstance(outcome, ProblemError) and not another_may_serve(outcome):
             return None  # HTTP gives the error in its own form, or waits for a busy node.
@@ -156,7 +165,7 @@ class OrderLines:
             self._http.clock.executed(sent_at_ns, outcome["timestamp"])
         return outcome
 
-    async def _line_to(self, url: str) -> Line[_Order] | None:
+    async def _line_to(self, url: str, *, takes_json: bool) -> Line[_Order] | None:
         now = asyncio.get_running_loop().time()
         pause_s = now - self._last_order_at.get(url, -_NEVER)
         self._last_order_at[url] = now
@@ -165,7 +174,7 @@ class OrderLines:
         keeper = self._lines.get(url)
         if keeper is None or (keeper.task.done() and now > keeper.began_at + IDLE_S):
             opened = asyncio.get_running_loop().create_future()
-            task = asyncio.create_task(self._keep(url, opened), name="order line")
+            task = asyncio.create_task(self._keep(url, opened, takes_json=takes_json), name="order line")
             keeper = self._lines[url] = _Keeper(task, opened, now)
         if not keeper.opened.done():
             if (left_s := keeper.began_at + OPENING_S - now) > 0:
@@ -176,11 +185,11 @@ class OrderLines:
         line = keeper.opened.result() if keeper.opened.done() else None
         return line if line is not None and line.connection.is_open and not line.left.done() else None
 
-    async def _keep(self, url: str, opened: asyncio.Future[Line[_Order]]) -> None:
+    async def _keep(self, url: str, opened: asyncio.Future[Line[_Order]], *, takes_json: bool) -> None:
         line, noticing, reason = None, None, "the client was closed"
         try:
             line = Line(await open_connection(self._http, url, "json", wants_binary=True, pings=False), _Order.answer)
-            if line.connection.is_binary:
+            if line.connection.is_binary or takes_json:
                 opened.set_result(line)
                 noticing = asyncio.create_task(line.notice_stamps(self._http))
                 clock = asyncio.get_running_loop().time

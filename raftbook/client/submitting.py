@@ -130,7 +130,9 @@ class Submitting:
         url, commands, wait_s, timeout_s, *_ = request
         try:
             if self._lines is not None and len(commands) == 1:
-                report = await self._lines.get().submit(url, commands[0], wait_s, timeout_s)
+                report = await self._lines.get().submit(
+                    url, commands[0], wait_s, timeout_s, is_instance=self._nodes.is_instance
+                )
                 if report is not None:
                     self._nodes.heard(report["log_index"] or 0)
                     return [report]

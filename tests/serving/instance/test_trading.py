@@ -240,3 +240,20 @@ async def test_its_owner_reads_what_its_account_uses(venue):
     venue.enter("alice buy 9 ACME @ 99 display=3 id=a", "bob buy 1 ACME @ 99 id=b")
     instance = await venue.instance("alice", ALICE)
     assert [(row["account"], row["allowance_held"]) for row in await instance.client.usage()] == [("alice", 2)]
+
+
+async def test_single_orders_reach_an_instance_over_a_websocket_from_the_second_on(venue, monkeypatch):
+    client, methods = (await venue.instance()).client, []
+    request = client._http.request
+
+    def recording(url, method, *more, **named):
+        methods.append(method)
+        return request(url, method, *more, **named)
+
+    monkeypatch.setattr(client._http, "request", recording)
+    order = {"op": "new", "symbol": "ACME", "account": "alice", "side": "buy", "quantity": "1", "price": "100"}
+    reports = [await client.submit(order) for _ in range(4)]
+    assert ([report["status"] for report in reports], methods.count("POST")) == (["accepted"] * 4, 1)
+    assert reports[3].keys() == reports[0].keys()
+    assert (await client.submit({**order, "account": "bob"}))["reason"] == "forbidden"
+    assert (await client.submit(order))["status"] == "accepted"
