@@ -15,6 +15,8 @@ lines. With them, no node can speak for another, or replay what a majority once 
     books 0n9T…               the SHA-256 of the books there, and of their place in the tape
     live_books Hc2e…          the same, without the books that have ended
     books_from 5829           in `books`, those that have ended after this log index still have their trades
+    second 1795383291         the checkpoint was the voter's newest in this second of log time, or later, and
+    voters 7dKp…              the SHA-256 of its list of voters then
 """
 
 from __future__ import annotations
@@ -27,6 +29,7 @@ from typing import Final, NamedTuple
 
 from raftbook.errors import InvalidNoteError
 from raftbook.notary.notes import Note, lines_by_name
+from raftbook.notary.voters import Voters
 
 _TEXT: Final = re.compile(r"raftbook/([0-9a-f]{32})\n(0|[1-9][0-9]{0,17})\n([A-Za-z0-9+/]{43}=)\n((?:\S+ \S+\n)*)")
 
@@ -39,6 +42,11 @@ def checkpoint_text(cluster_id: str, size: int, root: bytes, **extensions: objec
 def digest_text(data: bytes) -> str:
     """A SHA-256, as an extension line has it."""
     return b64encode(sha256(data).digest()).decode()
+
+
+def dated_lines(second: int, voters: Voters) -> dict[str, str]:
+    """The extension lines of a checkpoint that comes with the tape."""
+    return {"second": str(second), "voters": digest_text(voters.format().encode())}
 
 
 class Checkpoint(NamedTuple):

@@ -1,5 +1,7 @@
 """Checks the instance's tape against the voters' signed checkpoints, once a second.
 
+The checkpoints come with the tape. If one is missing, old or false, the auditor asks the voters itself.
+
 The instance stops with evidence if a majority signs something false. A single node's lie never counts against the
 venue: the tape reader then only reloads the books from another node.
 """
@@ -31,7 +33,7 @@ from raftbook.errors import (
     WrongClusterError,
 )
 from raftbook.formats.json import Json, dumps
-from raftbook.notary.checkpoints import Checkpoint, digest_text
+from raftbook.notary.checkpoints import Checkpoint, dated_lines, digest_text
 from raftbook.notary.notes import Note, lines_by_name
 from raftbook.notary.voters import Voters
 from raftbook.serving.instance.books import Books, Breach
@@ -43,6 +45,10 @@ from raftbook.vocabulary.types import SECOND_NS
 _log = get_logger()
 
 ROUND_S: Final = 1.0
+LATE_S: Final = 0.5
+"""A checkpoint that comes with the tape may be this late. Then the auditor asks the voters."""
+OLDEST_S: Final = 1.5
+"""Such a checkpoint counts for this time, from the start of the second that it names."""
 STALE_S: Final = 10.0
 """Books are stale after this time without a confirmation."""
 UNLINKED_S: Final = 1.0
@@ -54,7 +60,10 @@ OPEN_BLOCK_S: Final = 10
 instance leaves the node that sent it.
 """
 VOTERS_S: Final = 10.0
-"""The interval for reading the list of voters, and for proving with a nonce that checkpoints are fresh."""
+"""The interval for proving with a nonce that checkpoints are fresh.
+
+The auditor reads the list of voters as often, unless the checkpoints confirm that list.
+"""
 HASHES_S: Final = 20.0
 """The timeout for fetching the missed block hashes from one node."""
 _LINEARIZABLE: Final = "linearizable"
@@ -99,7 +108,9 @@ class Auditor:
         self._last_size = -1
         self._least_size = 0
         """The number of blocks that the voters last signed with a nonce. A checkpoint with fewer is outdated."""
-        self._voters_read_at = float("-inf")
+        self._told_second = 0
+        """The second of the last valid checkpoint that came with the tape."""
+        self._voters_read_at = self._proven_at = float("-inf")
         self._fault: asyncio.Future[NoReturn] = asyncio.get_running_loop().create_future()
 
     @property
@@ -145,21 +156,44 @@ class Auditor:
     async def _run_rounds(self) -> NoReturn:
         loop = asyncio.get_running_loop()
         await self.tape_reader.reach(lambda: self.tape_reader.books is not None, BEHIND_S)
+        due_at, told = loop.time(), None
         while True:
             began = loop.time()
             try:
-                if self.problem is not None or began - self._voters_read_at > VOTERS_S:
+                await self._prove_if_due(due_at)
+                told = await self._told(until=due_at if told is None else due_at + LATE_S)
+                began = loop.time()
+                if told is None and began - self._voters_read_at > VOTERS_S:
                     await self.read_voters()
-                    self._least_size = (await self._proven_newest("local")).size
                 await self._check_suspect()
-                await self._confirm(insists=False)
+                await self._confirm(told)
+                self.tape_reader.count_checkpoint(has_come=told is not None)
             except (VenueFaultError, StorageError, UnreadableTapeError):
                 raise
             except RaftbookError as error:
                 if error.code in ("key_revoked", "unauthenticated"):  # A majority refuses the key.
                     raise
-                self.problem = problem_text(error)
-            await asyncio.sleep(max(ROUND_S / 10, began + ROUND_S - loop.time()))
+                self.problem, told = problem_text(error), None
+            due_at = max(loop.time() + ROUND_S / 10, began + ROUND_S)
+            if self.problem is not None:
+                await asyncio.sleep(due_at - loop.time())
+
+    async def _prove_if_due(self, next_round_at: float) -> None:
+        """Has the voters sign a nonce after a failed round, and every VOTERS_S.
+
+        It keeps its own time between the rounds, since all instances get their checkpoints at the same moment.
+        """
+        loop = asyncio.get_running_loop()
+        if self.problem is not None:
+            await self.read_voters()
+        elif self._proven_at + VOTERS_S <= next_round_at:
+            await asyncio.sleep(max(0, self._proven_at + VOTERS_S - loop.time()))
+            if self._client._fetcher_url() is None:  # noqa: SLF001 (no program needs it)
+                await self._client._learn_voters()  # noqa: SLF001 (it also leaves a node that refuses the key)
+        else:
+            return
+        self._proven_at = loop.time()
+        self._least_size = (await self._proven_newest("local")).size
 
     async def read_voters(self) -> None:
         """Fetches the venue's list of voters. Trusts it if the trusted voters have signed it, or handed over to it."""
@@ -182,6 +216,24 @@ class Auditor:
         self._voters_read_at = asyncio.get_running_loop().time()
 
     # A round.
+
+    async def _told(self, *, until: float) -> Checkpoint | None:
+        """Waits for a current checkpoint that comes with the tape. A majority must sign it, and the trusted list."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout_at(until):
+                while True:
+                    with suppress(RaftbookError, KeyError, ValueError):
+                        told, voters = Checkpoint.parse(await self.tape_reader.notes.get()), self.voters
+                        voters.check_cluster(told.cluster_id, "the checkpoint")
+                        note, second = voters.verified(told.note), int(told.extensions["second"])
+                        if (
+                            len(note.signatures) >= voters.majority
+                            and told.extensions == dated_lines(second, voters)
+                            and second > max(self._told_second, self._client.log_time_now / SECOND_NS - OLDEST_S)
+                        ):
+                            self._told_second = second
+                            return told._replace(note=note)
+        return None
 
     async def _newest(self, **parameters: str) -> Checkpoint:
         """Fetches a checkpoint that a majority has signed, by default the newest."""
@@ -218,9 +270,10 @@ class Auditor:
         self._client._doubt_fetcher()  # noqa: SLF001 (no program needs it)
         return NoQuorumError(problem)
 
-    async def _confirm(self, *, insists: bool) -> None:
+    async def _confirm(self, told: Checkpoint | None = None) -> None:
         """Runs one round: compares the books' Merkle tree with the newest checkpoint, and records the match.
 
+        It takes the checkpoint `told`, unless the instance knows of more blocks or the open block is overdue.
         Raises NoQuorumError if it confirms nothing, and VenueFaultError if the signatures prove a fault.
         """
         began = asyncio.get_running_loop().time(), time.time_ns()
@@ -228,17 +281,22 @@ class Auditor:
         books = None if reader.is_refuted else reader.books
         blocks = Blocks() if books is None else books.blocks
         size, is_open, second = blocks.tree.size, bool(blocks.chain), blocks.second
-        insists, self._last_size = insists or (is_open and size == self._last_size), size
-        signed = await self._checkpoint(max(size, 0 if record is None else record.tree.size), insists=insists)
-        is_reached = books is not None and await reader.reach(lambda: blocks.tree.size >= signed.size, BEHIND_S)
+        known_size = max(size, 0 if record is None else record.tree.size)
+        is_recent = told is not None and abs(second - self._told_second) <= 1  # The node will seal this block.
+        insists, self._last_size = is_open and size == self._last_size and not is_recent, size
+        signed = told
+        if signed is None or insists or signed.size < max(known_size, self._least_size):
+            signed = await self._checkpoint(known_size, insists=insists)
+        is_reached = books is not None and await self._catch_up(books, signed.size)
         own = blocks.tree_at(signed.size) if is_reached else None
+        has_gap = is_reached and blocks.tree.size < signed.size
         hashes = None if record is None else await self._hashes_between(record, signed, blocks)
         if books is None or reader.books is not books or reader.is_refuted:
             raise NoQuorumError(reader.problem or "the instance takes new books")
         stays_open = insists and is_open and signed.size == size
         is_made_up = stays_open and abs(self._client.log_time_now // SECOND_NS - second) > OPEN_BLOCK_S
         if own is None or own.root != signed.root or signed.size < size or is_made_up:
-            has_lied = own is not None or signed.size < size
+            has_lied = own is not None or signed.size < size or has_gap
             problem = "its tape is not the one that the majority signs" if has_lied else "it lags behind the majority"
             reader.leave(problem, has_lied=has_lied)
             raise NoQuorumError(f"the instance has left the node that sent the tape: {problem}")
@@ -249,6 +307,24 @@ class Auditor:
         self._checked_trades += trades
         self._found_fills += fills
         self._confirmed, self.problem = began, None
+
+    async def _catch_up(self, books: Books, size: int) -> bool:
+        """Waits up to BEHIND_S until the books have `size` blocks, or are at the end of the log.
+
+        If they lack blocks at the end of the log, a node has left entries out.
+        """
+        reader, end = self.tape_reader, float("inf")
+
+        def is_reached() -> bool:
+            return books.blocks.tree.size >= size or books.index >= end
+
+        with suppress(TimeoutError):
+            async with asyncio.timeout(BEHIND_S):
+                if not await reader.reach(is_reached, BEHIND_S - ROUND_S):
+                    with suppress(RaftbookError):
+                        end = (await self._client.get("/v1/cluster", {"consistency": _LINEARIZABLE})).log_index
+                    await reader.reach(is_reached, ROUND_S)
+        return is_reached()
 
     async def _record(self, books: Books, signed: Checkpoint, tree: Tree, hashes: bytes | None) -> None:
         """Stores a confirmed checkpoint, and appends `hashes` to the record. If they are None, begins a new record."""
@@ -360,7 +436,7 @@ class Auditor:
         self.voters.check_cluster(fill.get("cluster", ""), "the receipt")
         await asyncio.sleep(2 * ROUND_S)
         self._least_size = (await self._proven_newest()).size  # This linearizable read seals the fill's block.
-        await self._confirm(insists=False)
+        await self._confirm()
         if self.tape_reader.books is books and books.breach is None and books.lacks(fill):
             assert self.folder.checkpoint is not None
             what = f"the fill of {fill['account']} in trade {fill['trade_id']}"

@@ -53,6 +53,10 @@ BOOKS_S: Final = 30.0
 """The time limit for a node to send books that a majority has."""
 MOST_FAILURES: Final = 3
 """After so many failures in a row, the tape reader no longer prefers the node that fetches the signatures."""
+MOST_MISSED: Final = 5
+"""The tape reader leaves a node that has withheld so many checkpoints in a row."""
+_WATCH_ID: Final = 0
+"""The request id of `watch_checkpoints`. All other ids are names of accounts."""
 
 
 class Fill(NamedTuple):
@@ -82,6 +86,10 @@ class TapeReader:
         self.suspects: deque[Fill] = deque()
         self.on_new_books: Callable[[], None] = lambda: None
         """Called after the books were replaced. It must end the subscriptions to symbols that the new books lack."""
+        self.notes: asyncio.Queue[str] = asyncio.Queue(1)
+        """The latest checkpoint that came with the tape. It is not checked yet."""
+        self._missed: int | None = None
+        """The number of checkpoints in a row that the node has withheld. None if it has promised none."""
         self._client = client
         self._voters = voters
         self._accounts: dict[str, None] = {}
@@ -131,6 +139,17 @@ class TapeReader:
             self.problem = problem
             self._following.cancel()
 
+    def count_checkpoint(self, *, has_come: bool) -> None:
+        """Notes whether the node has sent a checkpoint that the voters sign. Leaves it if it keeps withholding them.
+
+        The node that fetches the signatures has withheld nothing: it has passed them on when asked.
+        """
+        if self._missed is not None:
+            self._missed = 0 if has_come or self.url == self._fetcher() else self._missed + 1
+            if self._missed >= MOST_MISSED:
+                _log.warning("a node sends no current checkpoints; moving to another", url=self.url)
+                self.leave("it sends no current checkpoints")
+
     async def run(self) -> NoReturn:
         failures, url = 0, None
         while True:
@@ -142,7 +161,7 @@ class TapeReader:
                 await asyncio.wait([following])
             finally:
                 following.cancel()
-                self._following = None
+                self._following = self._missed = None
             error = None if following.cancelled() else following.exception()
             failures = failures + 1 if self.url is None else 0
             # A node that says `stale` has been cut off for some seconds already.
@@ -206,6 +225,7 @@ class TapeReader:
             self._following = asyncio.current_task()
             self._unchecked_fills.clear()  # This node tells them again.
             await connection.send({"op": "ping"})  # A stale node says so before it answers.
+            await connection.send({"op": "watch_checkpoints", "request_id": _WATCH_ID})
             connection.watch_silence(partial(self._mark_silent, url))
             subscribing = asyncio.create_task(self._subscribe_accounts(connection))
             try:
@@ -213,6 +233,10 @@ class TapeReader:
                     message = await _next(connection)
                     if message.get("type") == "pong":
                         self.url, self.lost, self.problem = url, None, None
+                    elif message.get("type") == "watch_checkpoints":
+                        self._missed = self._missed or 0
+                    elif message.get("type") == "checkpoint":
+                        self._take_note(str(message.get("note")))
                     elif message.get("channel") == ORDERS:
                         self._take_fills(url, message)
                     elif message.get("type") == "snapshot":
@@ -233,6 +257,11 @@ class TapeReader:
 
     def _mark_silent(self, url: str, heard: Moment) -> None:
         self.lost, self.problem = self.lost or heard, f"{url} does not answer"
+
+    def _take_note(self, note: str) -> None:
+        if self.notes.full():
+            self.notes.get_nowait()
+        self.notes.put_nowait(note)
 
     def _take_tape(self, books: Books, update: Update) -> None:
         for result in books.take(update):
@@ -344,7 +373,9 @@ async def _next(connection: StreamConnection) -> Mapping[str, object]:
     """The next message. Raises the errors of the tape's subscription, and those of a node that should be left."""
     message = await connection.receive()
     kind = message.get("type")
-    if kind == "error" and "request_id" in message:
+    if kind == "error" and message.get("request_id") == _WATCH_ID:  # As from a release before 0.7.0.
+        _log.info("the node sends no checkpoints with the tape; asking the voters each second")
+    elif kind == "error" and "request_id" in message:
         _log.warning(
             "the fills of an account are not checked", account=message["request_id"], why=message.get("detail")
         )

@@ -37,9 +37,10 @@ from raftbook.serving.doors.v1.page import page_routes
 from raftbook.serving.doors.v1.signed.notes import VoterHandlers
 from raftbook.serving.doors.v1.signed.receipts import ReceiptHandlers
 from raftbook.serving.doors.v1.signed.relay import Relay
-from raftbook.serving.doors.v1.signed.tape import TapeHandlers
+from raftbook.serving.doors.v1.signed.tape import DATED_PATH, SECOND, TapeHandlers
+from raftbook.serving.doors.v1.stream.checkpoint_watch import CheckpointWatch
 from raftbook.serving.doors.v1.stream.cluster_watch import ClusterWatch
-from raftbook.serving.doors.v1.stream.session import Stream
+from raftbook.serving.doors.v1.stream.session import Stream, Watches
 from raftbook.serving.doors.v1.venue.adjustments import AdjustmentHandlers
 from raftbook.serving.doors.v1.venue.holdings import HoldingHandlers
 from raftbook.serving.doors.v1.venue.instruments import InstrumentHandlers
@@ -67,7 +68,8 @@ def door_of_node(
     desk: NodeDesk, service: Node, *sources: Metrics, server: Callable[[], ServerFigures] = ServerFigures
 ) -> Door:
     """`sources` have further metrics of the process."""
-    stream = Stream(desk, ClusterWatch(service))
+    tape = TapeHandlers(desk, service)
+    stream = Stream(desk, Watches(ClusterWatch(service), CheckpointWatch(service, tape)))
     needs = NeedHandlers(desk, service, server)
     metrics = MetricsHandlers(
         service.collect_metrics,
@@ -79,7 +81,8 @@ def door_of_node(
     )
     kinds = (OrderReadHandlers, MarketHandlers, InstrumentHandlers, AccountHandlers, HoldingHandlers, HistoryHandlers)
     readers = [kind(desk) for kind in (*kinds, AdjustmentHandlers)]
-    relay = Relay(desk, service, *(kind(desk, service) for kind in (VoterHandlers, TapeHandlers, ReceiptHandlers)))
+    relay = Relay(desk, service, VoterHandlers(desk, service), tape, ReceiptHandlers(desk, service))
+    relay.offer(DATED_PATH, tape.dated_checkpoint, SECOND, needs_key=False)
     relay.offer(CONDITION_PATH, needs.tell_condition)
     endpoints = [
         *command_routes(desk),

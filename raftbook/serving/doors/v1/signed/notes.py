@@ -54,7 +54,7 @@ class SigningHandlers(Handlers):
         """Waits as `settle_read`, and returns the current voters. Raises NotEnabledError below SIGNING_LEVEL."""
         await self._reads.wait_joined(timeout_s=query["wait_s"])  # Until then, the feature level may be an old one.
         await settle_read(self._desk, query)
-        return self._voters()
+        return self.current_voters()
 
     def sign(self, text: str, log_index: int | None = None) -> Response:
         """Returns the answer with this node's signature of `text`, which is of `log_index` or of the present."""
@@ -64,7 +64,7 @@ class SigningHandlers(Handlers):
         headers = {LOG_INDEX_HEADER: str(self._reads.state.index if log_index is None else log_index)}
         return Response(note.format(), media_type=TEXT, headers=headers)
 
-    def _voters(self) -> Voters:
+    def current_voters(self) -> Voters:
         state, cluster_id = self._reads.state, self._service.cluster_id
         level = feature_level_of(state)
         if level < SIGNING_LEVEL and state.watermarks and self._reads.stale_since is None:
@@ -90,7 +90,7 @@ class VoterHandlers(SigningHandlers):
         give_up_at = asyncio.get_running_loop().time() + min(KEYS_WAIT_S, query["wait_s"])
         while self._expects_more(voters) and asyncio.get_running_loop().time() < give_up_at:
             await asyncio.sleep(_LOOK_AGAIN_S)
-            voters = self._voters()
+            voters = self.current_voters()
         if len(voters.verifiers) < voters.majority:
             raise NotReadyError(
                 f"the voters {', '.join(voters.keyless)} have not entered their signing keys, so no majority can sign; "

@@ -18,7 +18,7 @@ from raftbook.serving.desk.node_desk import NodeDesk
 from raftbook.serving.desk.service import Node
 from raftbook.serving.doors.callers import caller_of, keep_caller
 from raftbook.serving.doors.v1.http.endpoint import EndpointRoute, Handler, handlers_of
-from raftbook.serving.doors.v1.reading.query import READ_PARAMETERS, Query, by_name
+from raftbook.serving.doors.v1.reading.query import READ_PARAMETERS, Parameter, Query, by_name
 from raftbook.serving.doors.v1.signed.notes import VOTER, SigningHandlers
 from raftbook.serving.server.formats.problems import (
     LOG_INDEX_HEADER,
@@ -44,11 +44,17 @@ class Relay:
             EndpointRoute(one, partial(self._by_voter, one.path, handler) if VOTER in one.query else handler)
             for one, handler in every
         ]
+        self._keyless: set[str] = set()
         service.peer_signatures.answer = self._answer_peer
 
-    def offer(self, path: str, handler: Handler) -> None:
-        """Lets other nodes ask `handler` for a client with any key. It has no route, and returns a Response."""
-        self._signing[path] = by_name(*READ_PARAMETERS), handler
+    def offer(self, path: str, handler: Handler, *query: Parameter, needs_key: bool = True) -> None:
+        """Lets other nodes ask `handler`, which has no route and returns a Response.
+
+        With `needs_key`, they ask for a client with any key. Otherwise they ask for themselves.
+        """
+        self._signing[path] = by_name(*READ_PARAMETERS, *query), handler
+        if not needs_key:
+            self._keyless.add(path)
 
     async def _by_voter(self, path: str, handler: Handler, request: Request, query: Query) -> Response:
         if query["voter"] in (None, self._service.node_id):
@@ -80,7 +86,7 @@ class Relay:
         if question.path not in self._signing:
             raise ProblemError(404, "no_such_endpoint", f"{self._service.node_id} does not sign {question.path}")
         caller, keys = self._desk.admit(question.address), self._desk.keys
-        if keys is not None:
+        if keys is not None and question.path not in self._keyless:
             record = keys.find(question.key_id)
             if record is None:
                 raise NotReadyError(f"{self._service.node_id} does not know the key yet; try again")

@@ -10,7 +10,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from raftbook.errors import NotEnabledError, NotHeldError, NotReadyError
-from raftbook.notary.checkpoints import checkpoint_text, digest_text
+from raftbook.notary.checkpoints import checkpoint_text, dated_lines, digest_text
 from raftbook.queries.markets import public_books, public_books_size
 from raftbook.queries.venue import feature_level_of
 from raftbook.serving.doors.callers import caller_of
@@ -19,8 +19,11 @@ from raftbook.serving.doors.v1.http.endpoint import HttpAnswer, read_endpoint
 from raftbook.serving.doors.v1.reading.query import TRUE, Parameter, Query, flag_parameter, integer_parameter
 from raftbook.serving.doors.v1.signed.notes import SigningHandlers, signed_endpoint
 from raftbook.tape.blocks import TREES_KEPT, Blocks, split_hashes
-from raftbook.vocabulary.types import ARCHIVE_LEVEL
+from raftbook.vocabulary.types import ARCHIVE_LEVEL, SECOND_NS
 
+DATED_PATH: Final = "/dated-checkpoint"
+"""Only other nodes ask for this path. It has no route."""
+SECOND: Final = integer_parameter("second", "A second of log time that has begun.")._replace(required=True)
 HASHES_PER_PAGE: Final = 4_096
 _HASHES_AN_ORDER: Final = 50
 """The digest of 50 hashes counts as the work for one order, when large reads take turns."""
@@ -70,6 +73,18 @@ class TapeHandlers(SigningHandlers):
 
         text = b"".join(await self._desk.slices.pieces(caller_of(request.scope).name, work, begin)).decode()
         return self.sign(text, log_index)
+
+    async def dated_checkpoint(self, _: Request, query: Query) -> Response:
+        """Signs the newest checkpoint for a node that sends it with the tape."""
+        await self.settle(query)
+        return self.sign(self.dated_text(query["second"]))
+
+    def dated_text(self, second: int) -> str:
+        """Refuses a future second, since a node could keep that checkpoint and show it when it is outdated."""
+        if second * SECOND_NS > self._reads.log_time_now:
+            raise NotReadyError(f"log time has not reached the second {second} at this node; try again")
+        voters, tree = self.current_voters(), self._reads.state.blocks.tree
+        return checkpoint_text(voters.cluster_id, tree.size, tree.root, **dated_lines(second, voters))
 
     def _text(self, cluster_id: str, query: Query) -> Iterator[bytes]:
         """Raises its problems at once, and makes the digests when the text is asked for."""

@@ -64,6 +64,7 @@ _PARAMETERS: Final[Mapping[str, Mapping[str, Parameter]]] = {
     "unsubscribe": by_name(*_CHANNEL),
     "ping": {},
     "watch_cluster": {},
+    "watch_checkpoints": {},
     "cancel_on_disconnect": by_name(ACCOUNT._replace(required=True)),
     "authenticate": by_name(
         integer_parameter("timestamp", "When the client signed, in nanoseconds since the epoch."),

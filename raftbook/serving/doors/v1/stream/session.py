@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 from starlette.requests import Request as HttpRequest
 from starlette.responses import Response
@@ -25,6 +25,7 @@ from raftbook.serving.doors.session import Session
 from raftbook.serving.doors.v1.reading.proofs import key_in_fields, key_in_headers
 from raftbook.serving.doors.v1.stream.answers import write_answers
 from raftbook.serving.doors.v1.stream.binary import BinaryOrderEntry
+from raftbook.serving.doors.v1.stream.checkpoint_watch import CheckpointWatch
 from raftbook.serving.doors.v1.stream.cluster_watch import ClusterWatch
 from raftbook.serving.doors.v1.stream.requests import (
     NO_REQUEST_ID,
@@ -52,10 +53,17 @@ _SUBPROTOCOL_HEADER: Final = "Sec-WebSocket-Protocol"
 _BINARY_HEADERS: Final = {_SUBPROTOCOL_HEADER: SUBPROTOCOL, LEVEL_HEADER: str(NEWEST_LEVEL)}
 
 
+class Watches(NamedTuple):
+    """The periodic messages that only a node sends."""
+
+    cluster: ClusterWatch
+    checkpoints: CheckpointWatch
+
+
 class Stream:
-    def __init__(self, desk: Desk, cluster_watch: ClusterWatch | None = None) -> None:
+    def __init__(self, desk: Desk, watches: Watches | None = None) -> None:
         self.desk = desk
-        self.cluster_watch = cluster_watch
+        self.watches = watches
         self.connections = 0
         self.route = Route(PATH, self._shake_hands, methods=["GET"])
 
@@ -85,8 +93,8 @@ class _Session(Session):
 
     async def closed(self) -> None:
         self._deadline.cancel()
-        if self._stream.cluster_watch is not None:
-            self._stream.cluster_watch.remove(self._outlet)
+        for watch in self._stream.watches or ():
+            watch.remove(self._outlet)
         try:
             await super().closed()
         finally:
@@ -158,7 +166,9 @@ class _Session(Session):
             case "ping":
                 self._answer(frame, {"type": "pong"})
             case "watch_cluster":
-                self._watch_cluster(frame)
+                self._start_watching(frame, "/v1/cluster").cluster.add(self._outlet, visit.caller, frame.encoding)
+            case "watch_checkpoints":
+                self._start_watching(frame, "/v1/checkpoint").checkpoints.add(self._outlet, frame.encoding)
             case "cancel_on_disconnect":
                 visit.cancel_on_close(fields["account"])
                 self._answer(frame, {"type": frame.op, "account": fields["account"]})
@@ -178,13 +188,12 @@ class _Session(Session):
                     raise ProblemError(409, "not_subscribed", "this connection has no such subscription")
                 self._answer(frame, {**channel.names(), "type": "unsubscribed", "sequence": position})
 
-    def _watch_cluster(self, frame: Frame) -> None:
-        caller, watch = self._visit.caller, self._stream.cluster_watch
-        if watch is None:
-            malformed("op", "only a node has watch_cluster; use GET /v1/cluster here")
-        caller.count_request()
-        watch.add(self._outlet, caller, frame.encoding)
+    def _start_watching(self, frame: Frame, path_to_poll: str) -> Watches:
+        if self._stream.watches is None:
+            malformed("op", f"only a node has {frame.op}; use GET {path_to_poll} instead")
+        self._visit.caller.count_request()
         self._answer(frame, {"type": frame.op})
+        return self._stream.watches
 
     def _authenticate(self, fields: Mapping[str, object]) -> Json:
         caller, keys = self._visit.caller, self._stream.desk.keys

@@ -1,0 +1,86 @@
+"""Collects the voters' checkpoint once a second, and sends it to all instances that read the tape here.
+
+So the voters sign once for each node, and not once for each instance. They also sign the second, so that this node
+cannot pass off an old checkpoint as new.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from typing import Final
+
+from raftbook.cluster.replication.network.messages import SigningQuestion
+from raftbook.errors import RaftbookError
+from raftbook.notary.notes import Note
+from raftbook.notary.voters import Voters
+from raftbook.serving.desk.feeds.outlet import Outlet
+from raftbook.serving.desk.service import Node
+from raftbook.serving.doors.v1.signed.tape import DATED_PATH, TapeHandlers
+from raftbook.serving.doors.v1.stream.cluster_watch import WATCHERS_A_TURN
+from raftbook.serving.server.formats.frames import Encoding
+from raftbook.vocabulary.types import SECOND_NS
+
+WAIT_S: Final = 0.4
+"""The time limit for sealing a block, and for a voter's answer."""
+
+
+class CheckpointWatch:
+    """It works only while somebody watches. In a second without a majority, it sends nothing."""
+
+    def __init__(self, service: Node, tape: TapeHandlers) -> None:
+        self._service, self._tape = service, tape
+        self._watchers: dict[Outlet, Encoding] = {}
+        self._task: asyncio.Task[None] | None = None
+
+    def add(self, outlet: Outlet, encoding: Encoding) -> None:
+        self._watchers[outlet] = encoding
+        if self._task is None:
+            self._task = asyncio.create_task(self._run(), name="checkpoints")
+
+    def remove(self, outlet: Outlet) -> None:
+        self._watchers.pop(outlet, None)
+        if self._task is not None and not self._watchers:
+            self._task.cancel()
+            self._task = None
+
+    async def _run(self) -> None:
+        loop = asyncio.get_running_loop()
+        while True:
+            second, past_ns = divmod(self._service.log_time_now, SECOND_NS)
+            # Blocks end at whole seconds. So in the middle of a second, all voters have the same blocks.
+            next_at = loop.time() + 1.5 - past_ns / SECOND_NS
+            with suppress(RaftbookError):
+                if (note := await self._collect(second)) is not None:
+                    await self._tell(note)
+            await asyncio.sleep(next_at - loop.time())
+
+    async def _collect(self, second: int) -> Note | None:
+        """Returns the checkpoint that a majority signs, or None. Raises RaftbookError if this node is not ready."""
+        service, voters = self._service, self._tape.current_voters()
+        if service.state.blocks.chain and service.state.blocks.second < second:
+            await service.submissions.barrier(timeout_s=WAIT_S)  # In a quiet market, nothing else seals the block.
+        query = f"second={second}&at_least={service.state.index}&wait_s={WAIT_S}"
+        question = SigningQuestion(DATED_PATH, query, service.node_id, "")
+        note = voters.verified(service.signer.sign(self._tape.dated_text(second)))
+        asking = [self._ask(name, question, voters) for name in voters.names if name != service.node_id]
+        for other in await asyncio.gather(*asking):
+            if other is not None and other.text == note.text:
+                note = note.merged(other)
+        return note if len({one.name for one in note.signatures}) >= voters.majority else None
+
+    async def _ask(self, name: str, question: SigningQuestion, voters: Voters) -> Note | None:
+        """Returns None if the voter is silent or refuses, as a release before 0.7.0 does."""
+        with suppress(RaftbookError):
+            answer = await self._service.peer_signatures.ask(name, question, timeout_s=WAIT_S)
+            return voters.verified(Note.parse(answer.body))
+        return None
+
+    async def _tell(self, note: Note) -> None:
+        message = {"type": "checkpoint", "note": note.format()}
+        frames = {encoding: encoding.frame(message) for encoding in Encoding}
+        for count, (outlet, encoding) in enumerate(list(self._watchers.items()), 1):
+            outlet.queue(frames[encoding])
+            outlet.flush()
+            if count % WATCHERS_A_TURN == 0:
+                await asyncio.sleep(0)

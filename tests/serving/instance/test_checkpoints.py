@@ -1,0 +1,137 @@
+"""Checkpoints come with the tape. The instance trusts them no more than those that it asks for."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+
+import pytest
+
+from raftbook.cluster.replication.network.messages import SigningQuestion
+from raftbook.notary.notes import Note
+from raftbook.serving.doors.v1.signed.tape import DATED_PATH
+from raftbook.serving.doors.v1.stream import session
+from raftbook.serving.doors.v1.stream.checkpoint_watch import CheckpointWatch
+from tests.serving.instance.test_lies import assert_sound, forge_tapes
+from tests.serving.instance.test_one_address import hide_others
+
+
+@pytest.fixture(autouse=True)
+async def log_time_passes(monkeypatch):
+    clock = asyncio.get_running_loop().time
+    monkeypatch.setattr("time.clock_gettime_ns", lambda _: int(clock() * 1e9))
+
+
+def record_requests(venue):
+    """Returns the targets of the requests that each URL gets from now on."""
+    asked = defaultdict(list)
+
+    def recording(url, app):
+        async def serve(scope, receive, send):
+            asked[url].append(f"{scope['path']}?{scope['query_string'].decode()}")
+            await app(scope, receive, send)
+
+        return serve
+
+    venue.apps.update({url: recording(url, app) for url, app in venue.apps.items()})
+    return asked
+
+
+def forge_checkpoints(monkeypatch, node, forge):
+    """`forge` gets the node's true checkpoints so far, and returns the one to send, or None."""
+    collect, notes = CheckpointWatch._collect, []
+
+    async def forged(watch, second):
+        note = await collect(watch, second)
+        if watch._service is not node:
+            return note
+        notes.append(note)
+        return forge(notes)
+
+    monkeypatch.setattr(CheckpointWatch, "_collect", forged)
+
+
+@pytest.mark.parametrize("has_one_address", [False, True])
+async def test_a_node_gets_at_most_7_requests_in_20_s_and_each_voter_signs_two_nonces(venue, has_one_address):
+    if has_one_address:
+        hide_others(venue)
+    instance = await venue.instance()
+    await asyncio.sleep(2)
+    asked = record_requests(venue)
+    for busy_s in (1, 1, 6):
+        await venue.trade(busy_s)
+        assert instance.auditor.folder.checkpoint.size == venue.leader.state.blocks.tree.size
+    assert max(map(len, asked.values())) <= 7, asked
+    assert sum("nonce=" in target for targets in asked.values() for target in targets) == 2 * 3
+    assert (await assert_sound(instance, venue))["checked_trades"] == 8
+
+
+FORGERIES = {
+    "none": lambda _: None,
+    "the same": lambda notes: notes[0],
+    "delayed": lambda notes: notes[-3:][0],
+    "one signature": lambda notes: Note(notes[-1].text, notes[-1].signatures[:1] * 3),
+    "old signatures": lambda notes: Note(notes[-1].text, notes[0].signatures),
+    "nonsense": lambda _: Note("nonsense\n", ()),
+}
+
+
+@pytest.mark.parametrize("forgery", FORGERIES)
+async def test_a_node_that_withholds_checkpoints_is_left_and_no_check_is_missed(venue, monkeypatch, forgery):
+    instance = await venue.instance()
+    liar, confirmations = instance.source, set()
+    forge_checkpoints(monkeypatch, venue.nodes[liar], FORGERIES[forgery])
+    for _ in range(100):
+        await asyncio.sleep(0.1)
+        confirmations.add(instance.auditor._confirmed)
+    assert len(confirmations) >= 10
+    assert (await assert_sound(instance, venue))["node_url"] != liar
+
+
+async def test_an_old_checkpoint_does_not_hide_a_withheld_tape_until_the_next_nonce(venue, monkeypatch):
+    instance = await venue.instance()
+    liar = instance.source
+    forge_checkpoints(monkeypatch, venue.nodes[liar], FORGERIES["the same"])
+    await asyncio.sleep(1.5)
+    forge_tapes(venue.nodes[liar], lambda _: b"")
+    await venue.trade(2)
+    assert instance.source != liar
+
+
+async def test_books_that_lack_blocks_are_replaced_in_a_quiet_market(venue):
+    instance = await venue.instance()
+    forge_tapes(venue.nodes[instance.source], lambda _: b"")
+    venue.enter("bob sell 1 ACME @ 100 id=s")
+    await asyncio.sleep(8)
+    await assert_sound(instance, venue)
+
+
+async def test_at_nodes_that_lack_the_operation_the_instance_stays_and_asks_each_second(venue, monkeypatch):
+    read = session.read_frame
+    monkeypatch.setattr(session, "read_frame", lambda data, form: read(data.replace(b"watch_check", b"unknown_"), form))
+    instance = await venue.instance()
+    asked = record_requests(venue)
+    await venue.trade(6)
+    assert [targets.count("/v1/checkpoint?") >= 8 for targets in asked.values()] == [True] * 3
+    assert not any("/v1/stream?" in targets for targets in asked.values())
+    await assert_sound(instance, venue)
+
+
+async def test_a_voter_does_not_sign_for_a_future_second(venue):
+    async def status(second):
+        question = SigningQuestion(DATED_PATH, f"second={second}", "n1", "")
+        return (await venue.leader.peer_signatures.ask("n2", question, timeout_s=1)).status
+
+    now = venue.leader.log_time_now // 10**9
+    assert (await status(now), await status(now + 1)) == (200, 503)
+
+
+async def test_a_node_stops_collecting_when_the_last_instance_is_gone(venue):
+    def collecting():
+        return sum(task.get_name() == "checkpoints" for task in asyncio.all_tasks())
+
+    for instance in [await venue.instance("one"), await venue.instance("two")]:
+        assert collecting() == 1
+        await instance.stop()
+        await asyncio.sleep(1)
+    assert collecting() == 0
