@@ -11,10 +11,12 @@ from datetime import date
 from math import isfinite
 from typing import Any, Final
 
+from msgspec import Raw
+
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.json.typed.iso_times import parse_time
 
-_READY: Final = frozenset({str, int, bool, type(None)})
+_READY: Final = frozenset({str, int, bool, type(None), Raw})
 _EXACT_UP_TO: Final = 2**53
 """The limit below which a whole float is converted to an integer.
 

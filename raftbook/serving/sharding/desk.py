@@ -14,6 +14,8 @@ from contextlib import AsyncExitStack
 from functools import partial
 from typing import Any, Literal, cast
 
+from msgspec import Raw
+
 from raftbook.basics.jobs import Jobs
 from raftbook.client import Feed, Session
 from raftbook.client.arguments import Forwarded
@@ -94,7 +96,9 @@ class ShardVisit(Visit):
 
     def command_of(self, op: str, fields: Mapping[str, object]) -> Routed:
         """The shard reads the fields, since it knows the instruments. Here they only have to be JSON."""
-        return self._shards.map.route({**fields_from_json(json_from_fields(fields)), "op": op})
+        if not {Raw}.issuperset(map(type, fields.values())):  # They came as CBOR.
+            fields = fields_from_json(json_from_fields(fields))
+        return self._shards.map.route({**fields, "op": op})
 
     def writer(self) -> ReportWriter:
         return ReportWriter({}, self.caller)
