@@ -37,7 +37,7 @@ def instance_steps(bench: Bench) -> dict[str, tuple[int, Load]]:
 async def measure_instances(bench: Bench) -> list[Measurement]:
     raise_descriptor_limit()
     how = (
-        "Instances get the tape from one follower of three nodes, and ask all three for checkpoints. They run in one "
+        "Instances get the tape and its checkpoints from one follower of three nodes. They run in one "
         "process, without local clients. Catching up is the time from the last answer until all have the last entry"
     )
     measured = []

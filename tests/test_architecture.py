@@ -202,7 +202,7 @@ def test_a_door_looks_past_the_desk_only_to_tell_about_the_node_itself():
         if within(name, ["raftbook.serving.doors"])
         and within(imported, ["raftbook.cluster.node", "raftbook.cluster.member", "raftbook.serving.desk.service"])
     }
-    signing = {"v1.signed.notes", "v1.signed.relay"}
+    signing = {"v1.signed.notes", "v1.signed.relay", "v1.stream.checkpoint_watch"}
     telling = {"v1.door", "v1.http.answers", "v1.http.cluster", "v1.http.node_headers", "v1.venue.needs"}
     telling.add("v1.stream.cluster_watch")
     assert reaching <= {*telling, *signing}

@@ -7,6 +7,7 @@ majority had the same. So whatever contradicts them later is a fault of the tape
 from __future__ import annotations
 
 import asyncio
+import random
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
@@ -16,6 +17,7 @@ from typing import Any, Final, NamedTuple, NoReturn
 from structlog import get_logger
 
 from raftbook.client import RaftbookClient
+from raftbook.client.transport.health import is_ready
 from raftbook.client.transport.silence import Moment
 from raftbook.client.transport.stream_connection import StreamConnection, pause, problem_of_message
 from raftbook.cluster.node.freshness import LEAST_STALE_AFTER_S
@@ -55,6 +57,10 @@ MOST_FAILURES: Final = 3
 """After so many failures in a row, the tape reader no longer prefers the node that fetches the signatures."""
 MOST_MISSED: Final = 5
 """The tape reader leaves a node that has withheld so many checkpoints in a row."""
+RETURN_S: Final = 60.0
+"""The mean interval at which the tape reader looks whether it can return to a feed address."""
+READY_S: Final = 3.0
+"""The time limit for a feed address to say that it is ready."""
 _WATCH_ID: Final = 0
 """The request id of `watch_checkpoints`. All other ids are names of accounts."""
 
@@ -91,6 +97,10 @@ class TapeReader:
         self._missed: int | None = None
         """The number of checkpoints in a row that the node has withheld. None if it has promised none."""
         self._client = client
+        self._feed_urls = list(client.feed_urls)
+        """The feed addresses that have not lied, in the client's random order."""
+        self._untried = deque(self._feed_urls)
+        """The feed addresses to try before the client's other addresses."""
         self._voters = voters
         self._accounts: dict[str, None] = {}
         self._unchecked_fills: deque[Fill] = deque()
@@ -151,16 +161,17 @@ class TapeReader:
                 self.leave("it sends no current checkpoints")
 
     async def run(self) -> NoReturn:
+        """Reads the tape at the feed addresses. When all have failed, it takes the other addresses in turn."""
         failures, url = 0, None
         while True:
-            urls = sorted(self._client.urls)
-            url = urls[(urls.index(url) + 1) % len(urls)] if url in urls else self._client.url
-            url = self._fetcher() or url
+            url = self._untried.popleft() if self._untried else self._node_after(url)
             following = asyncio.create_task(self._follow(url), name="tape")
+            returning = asyncio.create_task(self._return_to_feed(url))
             try:
                 await asyncio.wait([following])
             finally:
                 following.cancel()
+                returning.cancel()
                 self._following = self._missed = None
             error = None if following.cancelled() else following.exception()
             failures = failures + 1 if self.url is None else 0
@@ -173,6 +184,20 @@ class TapeReader:
                 self._doubt(url)
             await pause(failures)
 
+    def _node_after(self, url: str | None) -> str:
+        urls = sorted(self._client.urls)
+        return self._fetcher() or (urls[(urls.index(url) + 1) % len(urls)] if url in urls else self._client.url)
+
+    async def _return_to_feed(self, url: str) -> None:
+        """Leaves `url` when a feed address is ready. Otherwise an observer's restart would fill the voters for good."""
+        while self._feed_urls and url not in self._feed_urls:
+            await asyncio.sleep(RETURN_S * random.SystemRandom().uniform(0.5, 1.5))
+            http = self._client._http  # noqa: SLF001 (no program needs it)
+            ready = [one for one in self._feed_urls if await is_ready(http, one, READY_S)]
+            if ready and self._following is not None:
+                self._untried = deque(ready)
+                self._following.cancel()
+
     def _fetcher(self) -> str | None:
         return self._client._fetcher_url()  # noqa: SLF001 (no program needs to know it)
 
@@ -183,6 +208,7 @@ class TapeReader:
     def _refute(self, url: str | None, problem: str) -> None:
         _log.warning("a node has sent something false; taking new books", url=url, problem=problem)
         self.is_refuted = True
+        self._feed_urls = [one for one in self._feed_urls if one != url]
         self._doubt(url)
 
     def _take_failure(self, url: str, error: BaseException) -> None:

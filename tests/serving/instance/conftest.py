@@ -108,13 +108,15 @@ class Venue:
             await asyncio.sleep(1)
         await asyncio.sleep(4)
 
-    async def client(self, url, key=ALICE):
-        return await self._stack.enter_async_context(RaftbookClient(url, api_key=key and format_key(key), timeout_s=5))
+    async def client(self, url, key=ALICE, **settings):
+        return await self._stack.enter_async_context(
+            RaftbookClient(url, api_key=key and format_key(key), timeout_s=5, **settings)
+        )
 
-    async def instance(self, name="alice", key=ALICE, voters=None, *, waits=True, url=None) -> Instance:
+    async def instance(self, name="alice", key=ALICE, voters=None, *, waits=True, url=None, **settings) -> Instance:
         """Returns when it serves, or has stopped, if it `waits`."""
         folder, listener = InstanceFolder(self._folder / name), free_listener()
-        upstream = await self.client(url or next(iter(self.nodes)), key)
+        upstream = await self.client(url or next(iter(self.nodes)), key, **settings)
         auditor = Auditor(upstream, folder, voters)
 
         async def run():

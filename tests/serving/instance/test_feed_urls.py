@@ -1,0 +1,48 @@
+"""An instance reads the tape at a feed address, and falls back to its other addresses."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from raftbook.serving.instance import tape_reader
+from tests.serving.instance.test_lies import assert_sound, forge_tapes
+
+
+@pytest.fixture(autouse=True)
+def returns_soon(monkeypatch):
+    monkeypatch.setattr(tape_reader, "RETURN_S", 2)
+
+
+async def test_it_tries_each_feed_address_then_the_others_and_returns_without_a_gap(venue):
+    for_orders, *for_feeds = venue.listeners
+    instance = await venue.instance(feed_urls=for_feeds)
+    sources = []
+    for _ in for_feeds:
+        sources.append(instance.source)
+        venue.listeners[instance.source].cut(refuse=True)
+        await venue.trade(1)
+    assert (sorted(sources), instance.source) == (for_feeds, for_orders)
+
+    venue.listeners[sources[1]].heal()
+    await venue.trade(1)
+
+    status = await assert_sound(instance, venue)
+    assert (status["node_url"], status["unchecked"], status["found_fills"]) == (sources[1], [], 3)
+
+
+async def test_it_starts_while_its_feed_address_is_down(venue):
+    *_, for_feeds = venue.listeners
+    venue.listeners[for_feeds].cut(refuse=True)
+    await assert_sound(await venue.instance(feed_urls=for_feeds), venue)
+
+
+async def test_it_does_not_return_to_a_feed_address_that_has_lied(venue):
+    *_, liar = venue.listeners
+    instance = await venue.instance(feed_urls=liar)
+    assert instance.source == liar
+    forge_tapes(venue.nodes[liar], lambda _: b"nonsense")
+    await venue.trade(1)
+    await asyncio.sleep(5)
+    assert (await assert_sound(instance, venue))["node_url"] != liar
