@@ -63,10 +63,9 @@ read_values_plainly()
 WHOLE_SENTENCE: Final = 1_000
 """The list of commands cuts a first sentence above this length. None is so long."""
 NOT_ON_WINDOWS: Final = frozenset(
-    {"node", "gateway", "instance start", "certs", "backup", "restore", "log"}
-    | {"simulate", "sandbox", "sandbox run", "demo", "bench"}
+    {"node", "gateway", "certs", "backup", "restore", "log", "simulate", "sandbox run", "demo", "bench"}
 )
-"""The commands, and groups of commands, that run nodes or use their files."""
+"""The commands, and groups of commands, that run a venue's nodes, use their files, or need Linux."""
 
 
 class Place(NamedTuple):

@@ -193,7 +193,7 @@ async def _run(asked: Options, output: OutputFormat | None) -> None:
 
 def welcome(announcement: Mapping[str, Any], symbols: Collection[str]) -> str:
     url = announcement["url"]
-    elsewhere = "" if url == DEFAULT_URL else f"export RAFTBOOK_URL={url}; "
+    elsewhere = "" if url == DEFAULT_URL else f" --url {url}"
     return f"""The sandbox is open: {", ".join(symbols)}, with seed {announcement["seed"]}.
 The page, /v1 and Binance's API are at {", ".join(announcement["urls"])}
 FIX 4.4 is at {", ".join(announcement["fix_addresses"])}
@@ -202,7 +202,7 @@ Any API key works, and gets play money. To point ccxt at it:
     exchange = ccxt.binance({{"apiKey": "bot", "secret": "any", "options": {_python(CCXT_OPTIONS)}}})
     exchange.urls["api"] = {_python(ccxt_addresses(url))}
 
-In another terminal: {elsewhere}raftbook book {next(iter(symbols))} --watch
+In another terminal: raftbook book {next(iter(symbols))} --watch{elsewhere}
 Ctrl-C closes it."""
 
 

@@ -12,7 +12,7 @@ from cli.common import completion, options
 from cli.common.access import Access, talk
 from cli.display.errors import WrongUsageError, tell
 from cli.display.output import print_result
-from raftbook.basics.systems import IS_WINDOWS
+from raftbook.basics.systems import END_SIGNALS, on_signal
 from raftbook.errors import InvalidCommandError, ProblemError
 
 app = typer.Typer()
@@ -138,13 +138,9 @@ async def _until_signal(work: Coroutine[object, object, None]) -> None:
             task.cancel()
         signals.append(number)
 
-    loop = asyncio.get_running_loop()
-    if IS_WINDOWS:  # It has only Ctrl-C, and its loop takes no signal handlers.
-        signal.signal(signal.SIGINT, lambda number, _: loop.is_closed() or loop.call_soon_threadsafe(end, number))
-    else:
-        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-            if signal.getsignal(number) is not signal.SIG_IGN:  # As under `nohup`.
-                loop.add_signal_handler(number, end, number)
+    for number in (signal.SIGINT, *END_SIGNALS):
+        if signal.getsignal(number) is not signal.SIG_IGN:  # As under `nohup`.
+            on_signal(number, end, number)
     await asyncio.wait([task])
     if task.cancelled():
         raise typer.Exit(128 + signals[0])

@@ -11,22 +11,19 @@ order of another file gets the same id, since nothing tells that file from a cor
 
 from __future__ import annotations
 
-import asyncio
 import os
 from array import array
 from collections import Counter
 from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
-from concurrent.futures import Future
 from datetime import UTC, datetime
 from hashlib import blake2b
 from itertools import chain, pairwise
-from threading import Thread
 from typing import IO, TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
 from cli.display.errors import WrongUsageError, tell
-from raftbook.basics.systems import IS_WINDOWS
+from raftbook.basics.systems import read_when_ready
 from raftbook.client.arguments import ID_FIELDS
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.json import Json, KeptConditions
@@ -78,11 +75,7 @@ async def lines_of_pipe(
     """Like `lines_of_file`, but yields each line as it arrives. Other tasks run while it waits."""
     reader = OrderFileReader(is_live=True, sheet=sheet, columns=columns, today=datetime.now(UTC).date())
     while True:
-        if IS_WINDOWS:
-            chunk = await _read_in_thread(descriptor)
-        else:
-            await _readable(descriptor)
-            chunk = os.read(descriptor, CHUNK_BYTES)
+        chunk = await read_when_ready(descriptor, CHUNK_BYTES)
         try:
             lines = reader.feed(chunk) if chunk else reader.finish()
         except InvalidCommandError as error:
@@ -93,38 +86,6 @@ async def lines_of_pipe(
             yield with_decided_numbers(line, decimals)
         if not chunk:
             return
-
-
-async def _read_in_thread(descriptor: int) -> bytes:
-    """For Windows, whose loop cannot watch a pipe. The thread is a daemon, so the program can end while it waits."""
-    chunk: Future[bytes] = Future()
-    chunk.set_running_or_notify_cancel()
-
-    def read() -> None:
-        try:
-            chunk.set_result(os.read(descriptor, CHUNK_BYTES))
-        except OSError as error:
-            chunk.set_exception(error)
-
-    Thread(target=read, daemon=True).start()
-    return await asyncio.wrap_future(chunk)
-
-
-async def _readable(file_descriptor: int) -> None:
-    """Returns when a read would not block.
-
-    A thread would outlive Ctrl-C. O_NONBLOCK would also affect standard output if both are the same terminal.
-    """
-    loop = asyncio.get_running_loop()
-    ready = asyncio.Event()
-    try:
-        loop.add_reader(file_descriptor, ready.set)
-    except PermissionError:
-        return  # A regular file, which can always be read.
-    try:
-        await ready.wait()
-    finally:
-        loop.remove_reader(file_descriptor)
 
 
 def read_command(line: Line, decimals: Decimals | None = None) -> FileCommand:

@@ -16,6 +16,8 @@ from multiprocessing.context import SpawnContext
 from pathlib import Path
 from typing import Final
 
+from raftbook.basics.systems import END_SIGNALS, KILL, lower_priority
+
 _SAFE_PATH: Final = "PYTHONSAFEPATH"
 _NICENESS: Final = 10
 
@@ -57,16 +59,20 @@ def spawning() -> Iterator[SpawnContext]:
 
 def yield_to_parent() -> None:
     """Call this in a child of a node. The node then gets processors first, and Linux kills the child first."""
-    os.nice(_NICENESS)
-    with suppress(OSError):  # Other systems have no such file.
-        Path("/proc/self/oom_score_adj").write_bytes(b"1000")
+    lower_priority(_NICENESS)
+
+
+def leave_signals_to_parent() -> None:
+    """Call this in a child of a node. The node obeys a signal to all its processes, and ends the child."""
+    for number in (signal.SIGINT, *END_SIGNALS):
+        signal.signal(number, signal.SIG_IGN)
 
 
 def how_it_ended(code: int) -> str:
     """Continues "the process …" for a child that its parent has not killed. A negative `code` is a signal."""
     if code >= 0:
         return f"failed with exit code {code}"
-    kills = _kills_for_memory() if -code == signal.SIGKILL else 0
+    kills = _kills_for_memory() if -code == KILL else 0
     if kills == 0:
         return f"was killed by signal {-code}"
     if kills is None:

@@ -14,13 +14,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from raftbook.basics.systems import IS_WINDOWS
-
-if not IS_WINDOWS:
-    import fcntl
-
-NOT_SUPPORTED: Final = (errno.EOPNOTSUPP, errno.ENOTSUP, errno.EINVAL, errno.ENOSYS, errno.ENOTTY)
-"""The errors with which a file system, such as a network one, reports an unsupported call."""
+from raftbook.basics.systems import NOT_SUPPORTED, ignored, rename_over, sync_bytes, sync_names
 
 DRAFTS: Final = f"*.{'[0-9a-f]' * 8}.new"
 """Matches the drafts that a crash leaves behind."""
@@ -42,7 +36,7 @@ def replacing(path: Path, *, mode: int | None = None) -> Iterator[Path]:
             yield draft
             with ignored(NOT_SUPPORTED):
                 sync_bytes(file.fileno())
-        draft.replace(path)
+        rename_over(draft, path)
     except BaseException:
         draft.unlink(missing_ok=True)
         raise
@@ -51,7 +45,7 @@ def replacing(path: Path, *, mode: int | None = None) -> Iterator[Path]:
 
 def _take_permissions(draft: Path, old: os.stat_result) -> None:
     mode = stat.S_IMODE(old.st_mode)
-    if not IS_WINDOWS and draft.stat().st_gid != old.st_gid:
+    if draft.stat().st_gid != old.st_gid:
         try:
             os.chown(draft, -1, old.st_gid)
         except OSError:  # The user is not in that group. The new group gets no more rights than everybody has.
@@ -75,43 +69,6 @@ def make_folder(path: Path, *, mode: int = 0o777) -> None:
 
 
 def _sync_name_of(path: Path) -> None:
-    """Syncs the folder of `path`. That is impossible on Windows, on some shares, and without the right to list it."""
-    if not IS_WINDOWS:
-        with ignored((*NOT_SUPPORTED, errno.EACCES)):
-            sync_names(path.parent)
-
-
-def sync_bytes(descriptor: int) -> None:
-    """Returns when the bytes and the length of this file are durable."""
-    if not _sync_fully(descriptor):
-        os.fdatasync(descriptor) if hasattr(os, "fdatasync") else os.fsync(descriptor)
-
-
-def sync_names(folder: Path) -> None:
-    """Returns when the names in this folder are durable."""
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        if not _sync_fully(descriptor):
-            os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
-
-
-def _sync_fully(descriptor: int) -> bool:
-    """Syncs with macOS's F_FULLFSYNC, since its fsync stops at the disk's cache. Returns False if unsupported."""
-    command: int | None = None if IS_WINDOWS else getattr(fcntl, "F_FULLFSYNC", None)
-    if command is not None:
-        with ignored(NOT_SUPPORTED):
-            fcntl.fcntl(descriptor, command)
-            return True
-    return False
-
-
-@contextmanager
-def ignored(numbers: tuple[int, ...]) -> Iterator[None]:
-    """Suppresses an OSError whose errno is one of `numbers`."""
-    try:
-        yield
-    except OSError as error:
-        if error.errno not in numbers:
-            raise
+    """Syncs the folder of `path`. That is impossible on some shares, and without the right to list it."""
+    with ignored((*NOT_SUPPORTED, errno.EACCES)):
+        sync_names(path.parent)

@@ -17,6 +17,7 @@ from typing import Any, Final, NamedTuple
 from structlog import get_logger
 
 from raftbook.basics.jobs import Job, Jobs
+from raftbook.basics.systems import prepare_to_bind
 from raftbook.errors import AddressInUseError, ConfigError, RaftbookError
 
 
@@ -113,8 +114,7 @@ def addresses_to_listen_on(host: str) -> list[tuple[int, tuple[Any, ...]]]:
 def _bound(family: int, address: tuple[Any, ...], port: int) -> socket.socket:
     listener = socket.socket(family, socket.SOCK_STREAM)
     try:
-        # The old connections of a process that has ended do not hold a port, one that listens does.
-        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        prepare_to_bind(listener)
         listener.bind((address[0], port, *address[2:]))
     except OSError:
         listener.close()

@@ -5,7 +5,6 @@ from __future__ import annotations
 import atexit
 import io
 import os
-import selectors
 import stat
 import sys
 import threading
@@ -14,11 +13,11 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final
 
+from raftbook.basics.systems import ATOMIC_PIPE_BYTES, raw_encoding, wait_for_room
+
 MAX_QUEUED_BYTES: Final = 1 << 20
 LAST_LINES_S: Final = 2.0
 """A process that ends waits this long for the reader."""
-_ATOMIC_BYTES: Final = 4096 if sys.platform == "linux" else 512
-"""PIPE_BUF: a pipe takes a write of this size whole, even if other processes write to it too."""
 
 
 class QueuedOutput(io.RawIOBase):
@@ -78,7 +77,7 @@ class QueuedOutput(io.RawIOBase):
                 self._changed.wait_for(lambda: self._queue)
                 self._is_writing = True
                 lines = self._queue.popleft()
-                while self._queue and len(lines) + len(self._queue[0]) <= _ATOMIC_BYTES:
+                while self._queue and len(lines) + len(self._queue[0]) <= ATOMIC_PIPE_BYTES:
                     lines += self._queue.popleft()
                 self._queued_bytes -= len(lines)
                 lost, self._dropped_lines = lost + self._dropped_lines, 0
@@ -95,7 +94,7 @@ class QueuedOutput(io.RawIOBase):
             try:
                 data = data[os.write(self._descriptor, data) :]
             except BlockingIOError:  # Another process has made the shared descriptor non-blocking.
-                _wait_for_room(self._descriptor, None)
+                wait_for_room(self._descriptor, None)
 
 
 def queue_standard_error(notice: Callable[[int], str]) -> None:
@@ -109,7 +108,7 @@ def queue_standard_error(notice: Callable[[int], str]) -> None:
         return
     if not stat.S_ISREG(os.fstat(descriptor).st_mode):
         queued: Any = QueuedOutput(descriptor, notice)
-        sys.stderr = io.TextIOWrapper(queued, sys.stderr.encoding, "backslashreplace", line_buffering=True)
+        sys.stderr = io.TextIOWrapper(queued, raw_encoding(sys.stderr), "backslashreplace", line_buffering=True)
         atexit.register(drain_standard_error)
 
 
@@ -128,11 +127,5 @@ def _installed() -> QueuedOutput | None:
 def write_or_give_up(descriptor: int, data: bytes) -> None:
     """Writes without a thread or a lock, as a forked child must. Gives up if the reader pauses for LAST_LINES_S."""
     with suppress(OSError):
-        while data and _wait_for_room(descriptor, LAST_LINES_S):
-            data = data[os.write(descriptor, data[:_ATOMIC_BYTES]) :]
-
-
-def _wait_for_room(descriptor: int, timeout_s: float | None) -> bool:
-    with selectors.PollSelector() as selector:
-        selector.register(descriptor, selectors.EVENT_WRITE)
-        return bool(selector.select(timeout_s))
+        while data and wait_for_room(descriptor, LAST_LINES_S):
+            data = data[os.write(descriptor, data[:ATOMIC_PIPE_BYTES]) :]

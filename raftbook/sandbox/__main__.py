@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
 import sys
 
 import msgspec
 
+from raftbook.basics.systems import read_when_ready
 from raftbook.errors import RaftbookError
 from raftbook.serving.process.imports import quick_imports
 
@@ -25,10 +25,7 @@ async def _serve(options: Options) -> None:
     async with running(options) as director:
         notes = [note for recording in director.plan.recordings.values() for note in recording.notes]
         _tell({**director.announcement(), "notes": notes})
-        ended = asyncio.Event()
-        asyncio.get_running_loop().add_reader(sys.stdin, ended.set)
-        await ended.wait()
-        asyncio.get_running_loop().remove_reader(sys.stdin)
+        await read_when_ready(sys.stdin.fileno(), 1)
 
 
 if __name__ == "__main__":

@@ -5,8 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import signal
-import socket
 import subprocess
 import time
 from collections.abc import Iterable
@@ -14,6 +12,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from raftbook.basics.child_processes import module_command, with_import_path
+from raftbook.basics.systems import OWN_GROUP, kill_group, socket_pair, start_python
 from raftbook.errors import NoQuorumError, UnreachableError
 from raftbook.sandbox.link import Handlers, Link
 from raftbook.trials.processes.local_cluster import LOG_TAIL_LINES, NodeFailedError
@@ -32,22 +31,15 @@ class Nodes:
         self._handlers = handlers
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
         self._links: dict[str, Link] = {}
+        self._ending: dict[str, Link] = {}
         self.serving: set[str] = set()
         """The nodes that run, and have opened their folders."""
 
     async def start(self, node_id: str) -> None:
-        own, other = socket.socketpair()
+        own, other = socket_pair()
         with other, (self._folder / f"{node_id}.log").open("ab") as log:
-            # In a session of its own, so that Ctrl-C reaches only the director.
-            self._processes[node_id] = subprocess.Popen(  # noqa: ASYNC220, S603 (it is quick; it runs our own module)
-                [*module_command(_MODULE), node_id, str(other.fileno())],
-                env=with_import_path(dict(os.environ)),
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                pass_fds=(other.fileno(),),
-                start_new_session=True,
-            )
+            command, environment = [*module_command(_MODULE), node_id], with_import_path(dict(os.environ))
+            self._processes[node_id] = start_python(command, environment, other, stdout=log, stderr=log, **OWN_GROUP)
         link = self._links[node_id] = await Link.over(own)
         self._tasks.create_task(self._serve(node_id, link))
 
@@ -59,7 +51,8 @@ class Nodes:
 
     def expect_end(self, node_id: str) -> None:
         self.serving.discard(node_id)
-        self._links.pop(node_id, None)
+        if node_id in self._links:
+            self._ending[node_id] = self._links.pop(node_id)
 
     async def await_end(self, node_id: str) -> None:
         """Gives a node that kills itself the time to write its last answer."""
@@ -68,12 +61,12 @@ class Nodes:
             await asyncio.sleep(_POLL_S)
 
     def kill(self, node_id: str) -> None:
-        """Kills the process of its history too."""
         self.expect_end(node_id)
         if (process := self._processes.pop(node_id, None)) is not None:
-            with contextlib.suppress(ProcessLookupError, PermissionError):
-                os.killpg(process.pid, signal.SIGKILL)
+            kill_group(process)
             process.wait()
+        if node_id in self._ending:
+            self._ending.pop(node_id).close()  # Wine sometimes keeps the sockets of a killed process open.
 
     def kill_all(self) -> None:
         for node_id in [*self._processes]:

@@ -14,7 +14,7 @@ from http.client import HTTPConnection, HTTPException
 from typing import TYPE_CHECKING, Any, Final, Literal, Self
 
 from raftbook.basics.child_processes import module_command, with_import_path
-from raftbook.basics.systems import refuse_on_windows
+from raftbook.basics.systems import OWN_GROUP, ask_to_end
 from raftbook.errors import ConfigError, OutcomeUnknownError, ProblemError, UnreachableError
 from raftbook.sandbox.options import CCXT_OPTIONS, Options, ccxt_addresses
 
@@ -72,7 +72,6 @@ class Sandbox:
         """The node that answered `kill_leader`. If it was the leader, it still accepts connections for a moment."""
 
     def __enter__(self) -> Self:
-        refuse_on_windows("the sandbox")
         if self._process is not None:
             raise ConfigError("this sandbox runs already; use one `with` block for it")
         self._process = process = subprocess.Popen(  # noqa: S603 (it runs our own module)
@@ -80,7 +79,7 @@ class Sandbox:
             env=with_import_path(dict(os.environ)),
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
-            start_new_session=True,
+            **OWN_GROUP,
         )
         try:
             assert process.stdout is not None
@@ -101,7 +100,7 @@ class Sandbox:
         process, self._process, self._announcement = self._process, None, {}
         self.close_clients()
         if process is not None:
-            process.terminate()
+            ask_to_end(process)
             try:
                 told, _ = process.communicate(timeout=_STOP_S)
             except subprocess.TimeoutExpired:

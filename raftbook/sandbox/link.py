@@ -28,7 +28,7 @@ class Link:
 
     @classmethod
     async def over(cls, connection: socket.socket) -> Link:
-        return cls(*await asyncio.open_unix_connection(sock=connection, limit=_LONGEST_LINE_BYTES))
+        return cls(*await asyncio.open_connection(sock=connection, limit=_LONGEST_LINE_BYTES))
 
     async def call(self, name: str, *arguments: object) -> Any:
         """Raises the other side's RaftbookError as a problem, and UnreachableError if its process has ended."""
@@ -57,9 +57,9 @@ class Link:
                         answers.create_task(self._answer(number, handlers[content[0]](*content[1])))
                     elif number in self._waiting and not self._waiting[number].done():
                         self._waiting[number].set_result([kind, content])
-                self._end()
+                self.close()
         finally:
-            self._end()
+            self.close()
 
     async def _read_line(self) -> bytes:
         try:
@@ -78,7 +78,7 @@ class Link:
         if not self._writer.is_closing():
             self._writer.write(msgspec.json.encode([kind, number, content]) + b"\n")
 
-    def _end(self) -> None:
+    def close(self) -> None:
         self._writer.close()
         for answer in self._waiting.values():
             if not answer.done():

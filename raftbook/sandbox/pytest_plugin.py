@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from raftbook.errors import RaftbookError, UnsupportedSystemError
+from raftbook.errors import RaftbookError
 
 if TYPE_CHECKING:
     from raftbook.sandbox.handle import Sandbox
@@ -32,11 +32,8 @@ def raftbook_sandbox_options() -> dict[str, object]:
 def _raftbook_sandbox_process(raftbook_sandbox_options: dict[str, object]) -> Iterator[Sandbox]:
     from raftbook.sandbox.handle import Sandbox  # noqa: PLC0415 (see above)
 
-    try:
-        with Sandbox(**raftbook_sandbox_options) as sandbox:  # type: ignore[arg-type]
-            yield sandbox
-    except UnsupportedSystemError as error:
-        raise pytest.fail.Exception(str(error), pytrace=False) from None
+    with Sandbox(**raftbook_sandbox_options) as sandbox:  # type: ignore[arg-type]
+        yield sandbox
 
 
 @pytest.fixture

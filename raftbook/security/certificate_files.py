@@ -15,7 +15,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.types import CertificateIssuerPrivateKeyTypes
 
-from raftbook.basics.durable_files import make_folder, sync_bytes, write_whole
+from raftbook.basics.durable_files import make_folder, write_whole
+from raftbook.basics.systems import sync_bytes
 from raftbook.errors import CertificateError
 from raftbook.security import certificates
 from raftbook.security.certificates import AUTHORITY_NAME, Issued, Kind

@@ -158,7 +158,8 @@ os._exit(bool(os.wait()[1]))
 CRASHED_HISTORY = """
 from raftbook.records.history.worker import process
 standard_error.write_or_give_up(2, bytes(1 << 22))
-process.serve(socket.socketpair()[0].detach(), None, 0)
+with process.reporting_crash(socket.socketpair()[0]):
+    raise ValueError
 """
 PRELUDE = "import os, socket; from raftbook.basics import standard_error; standard_error.LAST_LINES_S = "
 
@@ -171,7 +172,7 @@ def test_a_child_does_not_wait_for_the_reader_of_the_log(script):
 
 def test_a_node_of_a_sandbox_writes_its_queued_lines_before_it_ends():
     start = "from raftbook.sandbox.nodes import process"
-    end = "logging.warning('last'); sys.argv[1:] = 'n1', socket.socketpair()[0].detach(); process.main()"
+    end = "logging.warning('last'); sys.argv[1:] = ['n1']; os.dup2(socket.socketpair()[0].detach(), 0); process.main()"
     script = f"{PRELUDE}600; {start}{FLOOD}{end}"
     with subprocess.Popen([sys.executable, "-c", script], 0, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process:
         process.stdout.readline()

@@ -1,19 +1,20 @@
-"""Clusters of real processes from which everything is taken away that Python has on Linux and not on macOS."""
+"""The needs of macOS, as far as Linux can show them."""
 
 from __future__ import annotations
 
 import json
 import os
 import subprocess
-from typing import TYPE_CHECKING
+from contextlib import closing
+from pathlib import Path
 
 import pytest
 
+from raftbook.basics.file_names import HISTORY_NAME
+from raftbook.records.history.store import Store
+from raftbook.sandbox.handle import Sandbox
 from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
 from tests.system.raftbook_command import command_of, environment
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 pytestmark = pytest.mark.system
 
@@ -47,3 +48,20 @@ def test_the_demo_runs_without_what_only_linux_has(tmp_path: Path):
     assert ended.returncode == 0, ended.stderr
     assert json.loads(ended.stdout)["failovers"] == 2
     assert len(list(tmp_path.glob("ran-*"))) >= 4, "the nodes and the demo itself"
+
+
+def test_the_history_empties_the_cache_of_the_disk(tmp_path):
+    with closing(Store(tmp_path / HISTORY_NAME, is_durable=True)) as store:
+        assert store._figure("fullfsync") == 1
+
+
+def test_a_sandbox_opens_sqlite_in_no_fork_and_closes_it_at_a_reset(tmp_path, monkeypatch):
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
+    with Sandbox() as sandbox:
+        for _ in range(3):
+            sandbox.reset()
+            assert not sandbox.client().fills(account="bot")
+        node = int(next(tmp_path.glob("*/data/n1/lock")).read_text())
+        files = {Path(os.path.realpath(link)).name for link in Path(f"/proc/{node}/fd").iterdir()}
+    assert HISTORY_NAME in files
+    assert f"{HISTORY_NAME} (deleted)" not in files

@@ -31,13 +31,13 @@ for line in sys.stdin:
     result = CliRunner().invoke(app, json.loads(line), input="", catch_exceptions=False)
     print(json.dumps([result.exit_code, result.stdout, result.stderr]), flush=True)
 """
-WSL = "does not run on Windows; use raftbook in WSL (`wsl --install`), on Linux or on macOS"
+WSL = "does not run on Windows; use raftbook in WSL (`wsl --install`) or on Linux"
 
 NEED_WSL = (
-    *("node start", "node join", "node rebuild", "node recover", "gateway start", "instance start"),
+    *("node start", "node join", "node rebuild", "node recover", "gateway start"),
     *("certs init", "certs node", "certs client", "certs renew", "certs show"),
     *("log dump", "log replay", "log audit", "log status", "backup", "restore"),
-    *("simulate", "sandbox", "sandbox run", "demo", "bench"),
+    *("simulate", "sandbox run", "demo", "bench"),
 )
 ADMIN = key_of(Role.ADMIN, "00000000000000ad")
 SUCCEED = {
@@ -67,6 +67,8 @@ REFUSED_BY_THE_NODE = {
     "cluster token": ((), "key"),
 }
 """The node lacks what these need. Each has its arguments, and a word of the refusal."""
+UNDER_WINE = ("instance start", "sandbox")
+"""See wine/test_wine.py."""
 IN_TESTS_BELOW = ("maker", "traders", "receipt fill", "receipt balance", "receipt check")
 
 
@@ -107,7 +109,9 @@ def output_of(folder, code, *arguments, **variables):
 
 def test_no_command_is_left_out():
     """A new command belongs into one of these lists, and if it needs a Unix, into NOT_ON_WINDOWS of root_group.py."""
-    listed = {words.partition(" --")[0] for words in (*NEED_WSL, *SUCCEED, *REFUSED_BY_THE_NODE, *IN_TESTS_BELOW)}
+    listed = {
+        words.partition(" --")[0] for words in (*NEED_WSL, *SUCCEED, *REFUSED_BY_THE_NODE, *UNDER_WINE, *IN_TESTS_BELOW)
+    }
     assert listed == {words for words, _ in commands()}
 
 
@@ -217,9 +221,7 @@ print(doctest.testfile(sys.argv[2], module_relative=False, encoding="utf-8"))
     assert "attempted=0" not in examples
 
 
-def test_the_sandbox_and_its_fixture_name_wsl(tmp_path):
-    (tmp_path / "test_bot.py").write_text("def test_bot(raftbook_sandbox): pass")
-    code = "import pytest; pytest.main(['-p', 'raftbook.sandbox.pytest_plugin', '-p', 'no:faulthandler', '-s'])"
-    output = output_of(tmp_path, code, PYTEST_DISABLE_PLUGIN_AUTOLOAD="1")
-    assert f"\nthe sandbox {WSL}\n" in output
-    assert "handle.py" not in output
+def test_the_instance_and_the_sandbox_import_nothing_that_windows_lacks(tmp_path):
+    output_of(
+        tmp_path, "import raftbook.serving.process.instance, raftbook.sandbox.director, raftbook.sandbox.nodes.process"
+    )

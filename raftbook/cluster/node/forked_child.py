@@ -16,6 +16,7 @@ from structlog import get_logger
 
 from raftbook.basics.child_processes import how_it_ended, yield_to_parent
 from raftbook.basics.standard_error import write_or_give_up
+from raftbook.basics.systems import CAN_FORK
 from raftbook.errors import NotReadyError, StateDivergedError, StorageError
 from raftbook.security.logs import cause_of, traceback_of
 
@@ -87,11 +88,27 @@ class ForkedWriter(Outcome):
         os.kill(self.process_id, signal.SIGKILL)
 
 
+class WriterInPlace(Outcome):
+    """A Child for a system without fork. It has done its work when it is made, so the loop waits for it."""
+
+    def __init__(self, files: Iterable[Encode]) -> None:
+        super().__init__()
+        self.process_id = os.getpid()
+        self._code = _exit_code_of(lambda: self.record(lambda: [encode()() for encode in files]))
+
+    def poll(self) -> int:
+        return self._code
+
+    def kill(self) -> None: ...
+
+
 def fork_child(work: Callable[[], object], *, keep: int | None = None) -> int:
     """Fork a child that runs `work` and exits with a `CHILD_…` code. Returns its process id without waiting.
 
     The child keeps only the standard descriptors and `keep`, which becomes descriptor 3. The caller must reap the
     child. Raises StorageError if the fork fails.
+
+    `work` must not use SQLite, threads or name lookups. On macOS, they can crash a fork.
     """
     # The child never collects garbage. It would run the finalizers of the parent's objects, and copy every shared page.
     collects = gc.isenabled()
@@ -120,8 +137,7 @@ def _fork() -> int:
 
 
 def _work_and_exit(work: Callable[[], object], keep: int | None) -> NoReturn:
-    code = CHILD_FAILED
-    try:
+    def prepare_and_work() -> None:
         # The parent handles a signal sent to the whole process group, and ends this child. Without this line, Python
         # would also write to the parent loop's wakeup socket, which is closed below, and print an error.
         signal.set_wakeup_fd(-1)
@@ -133,23 +149,37 @@ def _work_and_exit(work: Callable[[], object], keep: int | None) -> NoReturn:
         os.closerange(first_closed, os.sysconf("SC_OPEN_MAX"))
         yield_to_parent()
         work()
-        code = CHILD_DONE
-    except StateDivergedError as error:
-        code = CHILD_DIVERGED
-        write_or_give_up(_STANDARD_ERROR, f"{error}\n".encode(errors="backslashreplace"))
-    except Exception as error:  # noqa: BLE001 (whatever it is, standard error is all that is left to tell it)
-        write_or_give_up(_STANDARD_ERROR, traceback_of(error).encode(errors="backslashreplace"))
+
+    code = CHILD_FAILED
+    try:
+        code = _exit_code_of(prepare_and_work)
     finally:
         os._exit(code)
+
+
+def _exit_code_of(work: Callable[[], object]) -> int:
+    try:
+        work()
+    except StateDivergedError as error:
+        write_or_give_up(_STANDARD_ERROR, f"{error}\n".encode(errors="backslashreplace"))
+        return CHILD_DIVERGED
+    except Exception as error:  # noqa: BLE001 (whatever it is, standard error is all that is left to tell it)
+        write_or_give_up(_STANDARD_ERROR, traceback_of(error).encode(errors="backslashreplace"))
+        return CHILD_FAILED
+    return CHILD_DONE
 
 
 async def computed_by_child(compute: Callable[[], bytes], *, timeout_s: float) -> bytes:
     """Run `compute` in a forked child, on the state as it is now, and return its result.
 
+    On a system without fork, the loop runs it.
+
     Raises:
         NotReadyError: it took longer than `timeout_s`, or the child failed.
         StorageError: as in `fork_child`.
     """
+    if not CAN_FORK:
+        return compute()
     try:
         async with asyncio.timeout(timeout_s):
             return (await written_by_child(one() for one in (compute,)))[0]

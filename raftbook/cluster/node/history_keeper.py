@@ -22,6 +22,7 @@ from structlog import get_logger
 
 from raftbook.basics.child_processes import how_it_ended, module_command, with_import_path
 from raftbook.basics.jobs import Job, Jobs
+from raftbook.basics.systems import socket_pair
 from raftbook.errors import NotReadyError
 from raftbook.records.history.items import CHANGES_LEVEL
 from raftbook.records.history.money.terms import look_up_terms
@@ -338,8 +339,9 @@ class HistoryKeeper:
             _log.error("the process of the history has ended, and is started again", error=failure or self._last_cause)
             await asyncio.sleep(_RESTART_S)
 
-    def _start_process(self, connection: socket.socket) -> Process:
-        """Start the history process, and pass it `connection`. This blocks the loop for about a millisecond."""
+    def _start_process(self, own: socket.socket, connection: socket.socket, for_terms: socket.socket, /) -> Process:
+        """Start the history process with `connection` and `for_terms`. This blocks the loop for about a millisecond."""
+        socket.send_fds(own, [b"\0"], [for_terms.fileno()])
         settings, descriptor = msgspec.json.encode(self._settings).decode(), connection.fileno()
         command = (
             *module_command("raftbook.records.history.worker.process"),
@@ -353,7 +355,7 @@ class HistoryKeeper:
 
     async def _tell_terms(self, connection: socket.socket) -> None:
         """Answer the process's requests for the terms of instruments. It sends one at a time."""
-        reader, writer = await asyncio.open_unix_connection(sock=connection)
+        reader, writer = await asyncio.open_connection(sock=connection)
         frames = Frames()
         with closing(writer), suppress(ConnectionError):
             while data := await reader.read(_READ_BYTES):
@@ -363,15 +365,14 @@ class HistoryKeeper:
 
     async def _serve(self) -> None:
         """Run one process. The simulator replaces this method."""
-        own, other = socket.socketpair()
-        own_terms, other_terms = socket.socketpair()
+        own, other = socket_pair()
+        own_terms, other_terms = socket_pair()
         with other:
-            socket.send_fds(own, [b"\0"], [other_terms.fileno()])
-            self._process = self._start_process(other)
+            self._process = self._start_process(own, other, other_terms)
         telling = asyncio.create_task(self._tell_terms(own_terms), name="history terms")
         writer = None
         try:
-            reader, writer = await asyncio.open_unix_connection(sock=own, limit=_READ_BYTES)
+            reader, writer = await asyncio.open_connection(sock=own, limit=_READ_BYTES)
             await self._talk(reader, writer)
         finally:
             other_terms.close()  # Not earlier: macOS loses a socket that is closed while it is being passed.

@@ -9,7 +9,8 @@ from dataclasses import dataclass, field
 from random import Random
 
 from raftbook.basics.garbage_collector import RegularLooks
-from raftbook.cluster.node.forked_child import Fork, ForkedWriter
+from raftbook.basics.systems import CAN_FORK
+from raftbook.cluster.node.forked_child import Fork, ForkedWriter, WriterInPlace
 from raftbook.cluster.node.history_keeper import HistoryKeeper
 from raftbook.cluster.node.log_replay import LogReplay
 from raftbook.cluster.node.log_writer import Worker, WorkerThread
@@ -35,7 +36,7 @@ class Host:
     secret_bytes: Callable[[int], bytes] = secrets.token_bytes
     collect_garbage: Callable[[], None] = field(default_factory=lambda: RegularLooks().look)
     log_worker: Worker = field(default_factory=WorkerThread)
-    fork: Fork = ForkedWriter
+    fork: Fork = ForkedWriter if CAN_FORK else WriterInPlace
     prepare: Prepare = prepare
     new_history: Callable[..., HistoryKeeper] = HistoryKeeper
     new_replay: Callable[..., LogReplay] = LogReplay

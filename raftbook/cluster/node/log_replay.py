@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import socket
-import subprocess
 from collections.abc import Awaitable, Callable
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
@@ -16,6 +14,7 @@ from structlog import get_logger
 
 from raftbook.basics.child_processes import how_it_ended, module_command, with_import_path
 from raftbook.basics.jobs import Job, Jobs
+from raftbook.basics.systems import socket_pair, start_python
 from raftbook.records.history.extent import Span
 from raftbook.records.history.questions import Items
 from raftbook.records.history.worker.messages import Frames, Missing, frame
@@ -93,12 +92,12 @@ class LogReplay:
 
     async def _serve(self, on_page: Callable[[Missing, Items], None]) -> str:
         """Runs one replay process. Returns the cause of its failure, or "" if it was ended for being idle."""
-        own, other = socket.socketpair()
-        reader, writer = await asyncio.open_unix_connection(sock=own)
+        own, other = socket_pair()
+        reader, writer = await asyncio.open_connection(sock=own)
         with closing(writer):
             with other:
-                command = (*module_command("raftbook.cluster.offline.history_pages"), self._folder)
-                process = subprocess.Popen(command, stdin=other.fileno(), env=with_import_path(dict(os.environ)))  # noqa: ASYNC220, S603 (it is quick; it runs our own module)
+                command = [*module_command("raftbook.cluster.offline.history_pages"), self._folder]
+                process = start_python(command, with_import_path(dict(os.environ)), other)
             try:
                 cause = await self._talk(lambda missing: _answer_to(missing, reader, writer), on_page)
             finally:

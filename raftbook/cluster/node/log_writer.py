@@ -8,7 +8,6 @@ with load.
 from __future__ import annotations
 
 import asyncio
-import os
 import sys
 import threading
 import time
@@ -18,33 +17,34 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Protocol
 
+from raftbook.basics.systems import watchable_pipe
 from raftbook.cluster.replication.storage.storage_space import DiskWatch, StorageFigures
 from raftbook.cluster.replication.storage.write_ahead_log import Batch, WriteAheadLog
 
 
 class _Calls:
-    """A queue of functions from one thread to another. The receiver waits on the descriptor `reading`.
+    """A queue of functions from one thread to another. The receiver waits on the file `reading`.
 
     A pipe wakes the receiver, because Python releases the GIL while it writes to one. A thread that is woken by a queue
     or by `call_soon_threadsafe` finds the GIL taken. With few processors, that costs half a millisecond per order.
     """
 
     def __init__(self) -> None:
-        self.reading, self._writing = os.pipe()
+        self.reading, self._writing = watchable_pipe()
         self._waiting: deque[Callable[[], None]] = deque()
 
     def put(self, call: Callable[[], None]) -> None:
         self._waiting.append(call)
-        os.write(self._writing, b"!")
+        self._writing.write(b"!")
 
     def take(self) -> Callable[[], None]:
         """Return the next function, blocking until there is one."""
-        os.read(self.reading, 1)
+        self.reading.read(1)
         return self._waiting.popleft()
 
     def close(self) -> None:
-        os.close(self.reading)
-        os.close(self._writing)
+        self.reading.close()
+        self._writing.close()
 
 
 class Worker(Protocol):
@@ -75,7 +75,7 @@ class Worker(Protocol):
 class WorkerThread:
     def start(self, on_failure: Callable[[BaseException], None]) -> None:
         self._work, self._told = _Calls(), _Calls()
-        asyncio.get_running_loop().add_reader(self._told.reading, self._hear)
+        asyncio.get_running_loop().add_reader(self._told.reading.fileno(), self._hear)
         # A daemon thread: a process that exits without `stop` confirms no more writes, so it need not wait for them.
         self._writing_thread = threading.Thread(target=self._serve, args=(on_failure,), name="log-writer", daemon=True)
         self._writing_thread.start()
@@ -97,7 +97,7 @@ class WorkerThread:
     def stop(self) -> None:
         self._work.put(sys.exit)
         self._writing_thread.join()
-        asyncio.get_running_loop().remove_reader(self._told.reading)
+        asyncio.get_running_loop().remove_reader(self._told.reading.fileno())
         self._work.close()
         self._told.close()
 

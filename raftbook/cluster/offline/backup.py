@@ -30,8 +30,8 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from raftbook.basics.durable_files import ignored, sync_bytes, sync_names
 from raftbook.basics.file_names import CONFLICT_NAME, EVIDENCE_NAME, HISTORY_PATH, NODES_NAME
+from raftbook.basics.systems import ignored, sync_bytes, sync_names
 from raftbook.cluster.offline.node_folder import MANIFEST_NAME, UNFINISHED_NAME
 from raftbook.cluster.offline.stored_node import StoredNode
 from raftbook.cluster.replication.storage.disk import NO_ROOM, ReadableDisk

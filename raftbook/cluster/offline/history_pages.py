@@ -1,12 +1,10 @@
 """A child process that rebuilds a missing part of a node's history by replaying the node's own log.
 
-Its standard input is a socket. It answers each `Missing` there with `Items`, or with the cause of its failure.
+The node gives it a socket. It answers each `Missing` there with `Items`, or with the cause of its failure.
 """
 
 from __future__ import annotations
 
-import signal
-import socket
 import sys
 from bisect import bisect_right
 from contextlib import suppress
@@ -15,8 +13,9 @@ from typing import Final
 
 import msgspec
 
-from raftbook.basics.child_processes import yield_to_parent
+from raftbook.basics.child_processes import leave_signals_to_parent, yield_to_parent
 from raftbook.basics.garbage_collector import tune_garbage_collector
+from raftbook.basics.systems import parent_connection
 from raftbook.cluster.offline.stored_node import StoredNode
 from raftbook.records.history.blocks import compress
 from raftbook.records.history.items import CHANGES_LEVEL, log_index_of
@@ -74,11 +73,10 @@ class HistoryPages:
 def main() -> None:
     """Answers requests until the socket closes. The first argument of the process is the node's folder."""
     yield_to_parent()
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):  # The node handles these, and ends this process.
-        signal.signal(number, signal.SIG_IGN)
+    leave_signals_to_parent()
     tune_garbage_collector()
     frames, pages = Frames(), None
-    with socket.socket(fileno=0) as connection, suppress(ConnectionError):
+    with parent_connection() as connection, suppress(ConnectionError):
         while data := connection.recv(_READ_BYTES):
             for body in frames.feed(data):
                 try:

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from raftbook.basics.systems import BINARY, read_at
 from raftbook.cluster.replication.storage.log_segments import is_segment_name
 from raftbook.errors import DataFolderError, StorageError
 
@@ -85,7 +86,7 @@ def where_zeros_begin(descriptor: int, size_bytes: int) -> int:
     end = size_bytes
     while end > 0:
         start = max(0, end - _SEARCHED_AT_ONCE)
-        if written := os.pread(descriptor, end - start, start).rstrip(b"\0"):
+        if written := read_at(descriptor, end - start, start).rstrip(b"\0"):
             return start + len(written)
         end = start
     return 0
@@ -145,7 +146,7 @@ class ReadOnlyDisk:
         end = noted_bytes if size_bytes is None else min(noted_bytes, offset + size_bytes)
         pieces = []
         try:
-            while offset < (stop := min(end, written_bytes)) and (piece := os.pread(descriptor, stop - offset, offset)):
+            while offset < (stop := min(end, written_bytes)) and (piece := read_at(descriptor, stop - offset, offset)):
                 pieces.append(piece)
                 offset += len(piece)
         except OSError as error:
@@ -167,7 +168,7 @@ class ReadOnlyDisk:
         """Opens the files, and notes their sizes. Returns False if one was removed since it was listed."""
         with contextlib.suppress(FileNotFoundError):
             for name in names:
-                descriptor = os.open(self._folder / name, os.O_RDONLY | os.O_CLOEXEC)
+                descriptor = os.open(self._folder / name, os.O_RDONLY | BINARY)
                 self._files[name] = _OpenFile(descriptor, 0, 0)  # So that it is closed if reading fails.
                 size_bytes = os.fstat(descriptor).st_size
                 self._files[name] = _OpenFile(descriptor, size_bytes, where_zeros_begin(descriptor, size_bytes))

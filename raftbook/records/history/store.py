@@ -226,6 +226,7 @@ class Store:
             )
         checksums.read_seal(connection)
         connection.create_function("checksum", -1, checksums.checksum)
+        connection.execute("PRAGMA fullfsync=ON")  # On macOS, a plain sync stops at the disk's cache.
         connection.execute(f"PRAGMA page_size={page_bytes}")  # A file that exists keeps its own.
         connection.executescript(
             f"PRAGMA auto_vacuum={_INCREMENTAL}; PRAGMA journal_mode=WAL; PRAGMA secure_delete=OFF;"

@@ -17,6 +17,7 @@ import msgspec
 
 from raftbook.basics.listening import ListenAddress
 from raftbook.basics.standard_error import drain_standard_error
+from raftbook.basics.systems import parent_connection
 from raftbook.cluster.config.cluster import Config
 from raftbook.cluster.config.cluster_file import parse_config
 from raftbook.cluster.member.storage_folder import StorageFolder
@@ -229,8 +230,8 @@ async def _serve(node_id: str, connection: socket.socket) -> None:
 
 
 def main() -> None:
-    """The director gives the id of the node, and the number of a socket."""
+    """The director gives the id of the node, and a socket."""
     configure_logs(sys.argv[1], os.environ)
     raise_descriptor_limit()
     with asyncio.Runner(loop_factory=new_event_loop) as runner:
-        runner.run(_serve(sys.argv[1], socket.socket(fileno=int(sys.argv[2]))))
+        runner.run(_serve(sys.argv[1], parent_connection()))

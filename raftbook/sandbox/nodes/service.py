@@ -4,9 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import gc
-import os
-import signal
 import socket
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
@@ -16,15 +13,13 @@ from typing import Any, Final
 
 from raftbook.cluster.config.cluster import Config
 from raftbook.cluster.member.storage_folder import StorageFolder
-from raftbook.cluster.node.forked_child import KEPT_DESCRIPTOR, fork_child
-from raftbook.cluster.node.history_keeper import HistoryKeeper
 from raftbook.cluster.node.host import Host
 from raftbook.cluster.node.service import NodeService
 from raftbook.cluster.node.submissions import Submissions
 from raftbook.errors import RaftbookError
-from raftbook.records.history.worker import process as history_process
 from raftbook.sandbox.market.markets import Values, deposits_for, pairs_of
 from raftbook.sandbox.market.traders import Refills, Traders
+from raftbook.sandbox.nodes.history import HistoryInThread
 from raftbook.serving.process.node import halt, transport_of
 from raftbook.vocabulary.commands import Command, Deposit, SessionCommand, SessionStep
 from raftbook.vocabulary.events import Rejection
@@ -143,7 +138,7 @@ class SandboxService(NodeService):
             node_id,
             folder,
             partial(transport_of, folder=folder, listener=listener),
-            Host(halt=halt, new_history=_ForkedHistory),
+            Host(halt=halt, new_history=HistoryInThread),
             new_submissions=partial(SandboxSubmissions, values),
         )
 
@@ -201,28 +196,3 @@ class SandboxService(NodeService):
         if not self._refilled.is_set():
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(self._refilled.wait(), WAIT_S)
-
-
-class _Fork:
-    def __init__(self, process_id: int) -> None:
-        self._process_id = process_id
-
-    def kill(self) -> None:
-        os.kill(self._process_id, signal.SIGKILL)
-
-    def wait(self) -> int:
-        return os.waitstatus_to_exitcode(os.waitpid(self._process_id, 0)[1])
-
-
-class _ForkedHistory(HistoryKeeper):
-    """Its process is a fork. The imports of a new one would be most of what a reset costs."""
-
-    def _start_process(self, connection: socket.socket) -> _Fork:
-        node_process_id = os.getpid()
-
-        def work() -> None:
-            gc.freeze()
-            gc.enable()
-            history_process.serve(KEPT_DESCRIPTOR, self._settings, node_process_id)
-
-        return _Fork(fork_child(work, keep=connection.fileno()))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import signal
 from decimal import Decimal
 from typing import Annotated, Any, Final, TypeVar
 
@@ -14,6 +13,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
+from raftbook.basics.systems import KILL
 from raftbook.errors import ProblemError
 from raftbook.formats.json import dumps
 from raftbook.sandbox.faults import KINDS, MOST_SECONDS, Fault
@@ -95,4 +95,4 @@ def _answer(document: Any) -> Response:
 async def _die() -> None:
     """The leader itself was asked. So it is killed when its answer is on the way."""
     await asyncio.sleep(_LAST_WRITE_S)
-    os.kill(os.getpid(), signal.SIGKILL)
+    os.kill(os.getpid(), KILL)

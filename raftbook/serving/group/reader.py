@@ -14,6 +14,7 @@ from typing import Final
 import msgspec
 
 from raftbook.basics.child_processes import how_it_ended, module_command, with_import_path, yield_to_parent
+from raftbook.basics.systems import CAN_LIMIT_MEMORY
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.order_files.rows import lines_named
 from raftbook.serving.group.pseudonyms import GivenHashes
@@ -34,6 +35,8 @@ async def read_roster_apart(
     hashes: dict[str, str] | None = None,
 ) -> Roster:
     """As `read_roster`. With `hashes`, a new group gets pseudonyms."""
+    if not CAN_LIMIT_MEMORY:
+        raise InvalidCommandError("a node on this system reads no roster; use `raftbook account import`")
     process = await asyncio.create_subprocess_exec(
         *module_command("raftbook.serving.group.reader"),
         env=with_import_path(dict(os.environ)),

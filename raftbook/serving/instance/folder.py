@@ -4,6 +4,7 @@
     checkpoint   the newest confirmed checkpoint
     blocks       the hashes up to that checkpoint
     bookmarks    the record at some of the latest lines of `blocks`, so that a start reads only the end of that file
+    lock         only on Windows, which cannot lock the folder itself
     evidence/    why the instance has stopped; it does not start while this has files
     earlier/N/   `blocks` and `checkpoint` of a record of N blocks that could not be continued
 
@@ -21,7 +22,6 @@ another record, a start reads all of `blocks`, and writes it again.
 
 from __future__ import annotations
 
-import fcntl
 import os
 import shutil
 import zlib
@@ -33,7 +33,8 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from raftbook.basics.durable_files import DRAFTS, make_folder, replacing, sync_bytes, write_whole
+from raftbook.basics.durable_files import DRAFTS, make_folder, replacing, write_whole
+from raftbook.basics.systems import lock, open_to_lock, sync_bytes
 from raftbook.cluster.member.signing_key import SIGNING_KEY_NAME
 from raftbook.errors import DataFolderError, InvalidNoteError, StorageError, VenueFaultError
 from raftbook.notary.checkpoints import Checkpoint
@@ -155,7 +156,7 @@ class InstanceFolder:
         self._bookmarks: list[_Bookmark] = []
         with self._using(""):
             make_folder(path)
-            self._descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+            self._descriptor = open_to_lock(path)
         try:
             self._lock()
             self._refuse_with_evidence()
@@ -185,7 +186,7 @@ class InstanceFolder:
 
     def _lock(self) -> None:
         try:
-            fcntl.flock(self._descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            lock(self._descriptor)
         except BlockingIOError:
             raise DataFolderError(f"another instance uses {self.path}; give each one its own --data-dir") from None
 
@@ -194,7 +195,7 @@ class InstanceFolder:
             if not evidence.is_dir() or not any(evidence.iterdir()):
                 return
             fault = evidence / _FAULT
-            code, _, message = (fault.read_text(errors="replace") if fault.is_file() else "").partition("\n")
+            code, _, message = (fault.read_text("utf-8", "replace") if fault.is_file() else "").partition("\n")
         advice = f"The instance does not start while {evidence} has files. Keep them, and move the folder away to go on"
         if code not in VenueFaultError.CODES:
             raise DataFolderError(advice)

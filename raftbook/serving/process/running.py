@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import resource
 import signal
 from datetime import UTC, datetime
 from typing import Final
@@ -11,6 +10,7 @@ from typing import Final
 from structlog import get_logger
 
 from raftbook.basics.jobs import Job, Jobs
+from raftbook.basics.systems import allow_more_descriptors, descriptor_limit, on_signal
 from raftbook.cluster.config.cluster import SecurityConfig
 from raftbook.errors import CertificateError
 from raftbook.queries.attention import EXPIRES_SOON
@@ -20,16 +20,12 @@ _log = get_logger()
 
 EXIT_DONE: Final = 0
 
-MAX_DESCRIPTORS: Final = 65_536
-MACOS_DESCRIPTORS: Final = 10_240
-"""What macOS always allows; more is up to its kernel's own limit."""
-
 
 def stop_signal() -> asyncio.Event:
     """SIGTERM and SIGINT set it."""
     stop = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
-        asyncio.get_running_loop().add_signal_handler(number, stop.set)
+        on_signal(number, stop.set)
     return stop
 
 
@@ -73,20 +69,10 @@ def _log_expiry(tls: NodeTls) -> None:
 
 def raise_descriptor_limit() -> None:
     """To what the administrator allows: shells start processes with far fewer, for the sake of select()."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    failure: Exception | None = None
-    for most in (MAX_DESCRIPTORS, MACOS_DESCRIPTORS):
-        wanted = most if hard == resource.RLIM_INFINITY else min(hard, most)
-        # "Unlimited" is too many: a forked child closes every one up to the limit.
-        if soft != resource.RLIM_INFINITY and soft >= wanted:
-            return
-        try:
-            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
-        except (ValueError, OSError) as error:
-            failure = error
-        else:
-            return
-    _log.warning("the limit of open files could not be raised", limit=soft, error=str(failure))
+    try:
+        allow_more_descriptors()
+    except (ValueError, OSError) as error:
+        _log.warning("the limit of open files could not be raised", limit=descriptor_limit(), error=str(error))
 
 
 def new_event_loop() -> asyncio.AbstractEventLoop:
@@ -94,5 +80,5 @@ def new_event_loop() -> asyncio.AbstractEventLoop:
     try:
         import uvloop  # noqa: PLC0415 (not on every platform)
     except ImportError:
-        return asyncio.new_event_loop()
+        return asyncio.SelectorEventLoop()  # The default loop of Windows lacks `add_reader`.
     return uvloop.new_event_loop()

@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import socket
 import ssl
-import sys
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
@@ -16,6 +15,7 @@ from structlog import get_logger
 
 from raftbook.basics.jobs import Jobs
 from raftbook.basics.listening import Acceptor, connect_protocol
+from raftbook.basics.systems import descriptor_limit
 from raftbook.cluster.config.cluster import LimitsConfig
 from raftbook.errors import ProblemError
 from raftbook.security.client_addresses import source_of
@@ -48,10 +48,8 @@ NewConnection = Callable[[ServerState, Share, Callable[[], None]], ClientConnect
 
 
 def _max_client_connections() -> int:
-    import resource  # noqa: PLC0415 (`in_memory` imports this file on Windows too)
-
-    limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    return sys.maxsize if limit == resource.RLIM_INFINITY else limit - min(RESERVED_DESCRIPTORS, limit // 2)
+    limit = descriptor_limit()
+    return limit - min(RESERVED_DESCRIPTORS, limit // 2)
 
 
 class BoundedServer:

@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import errno
 import os
 import secrets
 import signal
@@ -30,6 +29,7 @@ import httpx
 import msgspec
 
 from raftbook.basics.child_processes import module_command, with_import_path
+from raftbook.basics.systems import END_SIGNALS, PORT_IS_TAKEN, on_signal, prepare_to_bind
 from raftbook.cluster.config.cluster import ClusterConfig, Config, Durability, LimitsConfig, NodeConfig, SecurityConfig
 from raftbook.cluster.config.cluster_file import dumps
 from raftbook.errors import NoQuorumError, RaftbookError
@@ -95,7 +95,7 @@ def free_ports(count: int, *, besides: Collection[int] = ()) -> list[int]:
                 claim.bind(("127.0.0.1", port))  # First, since the probe could disturb a node that binds just now.
                 probe.bind(("127.0.0.1", port))
             except OSError as error:
-                if error.errno != errno.EADDRINUSE:
+                if error.errno not in PORT_IS_TAKEN:
                     raise
                 continue
             _claims.append(claim.detach())
@@ -108,7 +108,7 @@ def free_ports(count: int, *, besides: Collection[int] = ()) -> list[int]:
 def are_free(ports: Iterable[int]) -> bool:
     for port in ports:
         with socket.socket() as probe:
-            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # As nodes do, so that they can start again.
+            prepare_to_bind(probe)  # As nodes do, so that they can start again.
             try:
                 probe.bind(("127.0.0.1", port))
             except OSError:
@@ -413,8 +413,6 @@ def _environment() -> dict[str, str]:
 
 Result = TypeVar("Result")
 
-END_SIGNALS: Final = (signal.SIGTERM, signal.SIGHUP)
-
 
 def run_until_ended(work: Coroutine[object, object, Result]) -> Result:
     """Returns the result of `work`. If a signal comes first, cancels `work` and exits with 128 + the signal's number.
@@ -424,7 +422,8 @@ def run_until_ended(work: Coroutine[object, object, Result]) -> Result:
     An exception from a signal handler could come after a process was started and before that was noted. A cancellation
     comes only where `work` waits.
     """
-    return asyncio.run(_cancelled_by_signals(work))
+    with asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner:  # The same loop on every system.
+        return runner.run(_cancelled_by_signals(work))
 
 
 @contextlib.contextmanager
@@ -452,7 +451,7 @@ async def _cancelled_by_signals(work: Coroutine[object, object, Result]) -> Resu
         task.cancel()
 
     for end_signal in END_SIGNALS:
-        asyncio.get_running_loop().add_signal_handler(end_signal, end, end_signal)
+        on_signal(end_signal, end, end_signal)
     try:
         return await work
     except asyncio.CancelledError:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import socket
 import threading
 from contextlib import contextmanager
@@ -66,7 +65,7 @@ def history(folder, *, most_bytes=1 << 30, room_bytes=0, keep_days=0):
     own, other = socket.socketpair()
     settings = Settings(str(folder), False, most_bytes, room_bytes, keep_days)
     thread = threading.Thread(
-        target=HistoryProcess(other.sendall, settings, TermsCache()).run, args=(other, os.getppid())
+        target=HistoryProcess(other.sendall, settings, TermsCache()).run, args=(other, lambda: None)
     )
     thread.start()
     own.settimeout(20)

@@ -24,18 +24,27 @@ from __future__ import annotations
 
 import errno
 import os
+import shutil
 import weakref
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final, Literal, Protocol
 
-from raftbook.basics.durable_files import NOT_SUPPORTED, ignored, sync_bytes, sync_names
-from raftbook.basics.systems import IS_WINDOWS
+from raftbook.basics.systems import (
+    BINARY,
+    CAN_FORK,
+    NOT_SUPPORTED,
+    allocated_bytes,
+    ignored,
+    lock,
+    read_at,
+    rename_over,
+    sync_bytes,
+    sync_names,
+    write_at,
+)
 from raftbook.errors import DataFolderError, StorageError, StorageFullError
-
-if not IS_WINDOWS:  # `in_memory` imports this file there too.
-    import fcntl
 
 Durability = Literal["fsync", "os"]
 
@@ -44,8 +53,6 @@ RESERVE_STEP_BYTES: Final = 1024 * 1024
 
 _LOCK_NAME: Final = "lock"
 _RESERVE_NAME: Final = "reserve"
-_BLOCK_BYTES: Final = 512
-"""The unit of `st_blocks`, whatever the file system's own blocks are."""
 _PAGE_BYTES: Final = 4096
 
 _FILE_MODE: Final = 0o600
@@ -206,7 +213,7 @@ class FileDisk:
 
     def create(self, name: str, *, may_use_reserve: bool = False) -> None:
         def make() -> None:
-            flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
+            flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | BINARY
             self._descriptors[name] = os.open(self._at(name), flags, _FILE_MODE)
 
         with self._explained("create", name):
@@ -235,7 +242,7 @@ class FileDisk:
     def write(self, name: str, offset: int, data: bytes, *, may_use_reserve: bool = False) -> None:
         # Fast path: one write nearly always suffices, and an order waits for it. The retry logic would double the time.
         try:
-            size_bytes = os.pwrite(self._open(name), data, offset)
+            size_bytes = write_at(self._open(name), data, offset)
         except OSError as error:
             if error.errno not in NO_ROOM:
                 raise refusal("write", self._at(name), error) from error
@@ -250,7 +257,7 @@ class FileDisk:
             nonlocal left
             # A write may be cut short by a signal or a disk that is nearly full; the next one tells which.
             while left:
-                left = left[os.pwrite(descriptor, left, offset + len(data) - len(left)) :]
+                left = left[write_at(descriptor, left, offset + len(data) - len(left)) :]
 
         with self._explained("write", name):
             descriptor = self._open(name)
@@ -273,16 +280,15 @@ class FileDisk:
             os.ftruncate(self._open(name), size_bytes)
 
     def rename(self, old: str, new: str) -> None:
-        with self._explained("rename", old):
-            self._at(old).rename(self._at(new))
+        self._forget(old)  # Not every system renames or removes an open file.
         self._forget(new)
-        if old in self._descriptors:
-            self._descriptors[new] = self._descriptors.pop(old)
+        with self._explained("rename", old):
+            rename_over(self._at(old), self._at(new))
 
     def remove(self, name: str) -> None:
+        self._forget(name)
         with self._explained("remove", name):
             self._at(name).unlink()
-        self._forget(name)
 
     def sync_directory(self) -> None:
         with self._explained("sync the folder", None):
@@ -294,15 +300,14 @@ class FileDisk:
 
     def free_bytes(self) -> int:
         with self._explained("measure", None):
-            statistics = os.statvfs(self._folder)
-            return statistics.f_bavail * statistics.f_frsize
+            return shutil.disk_usage(self._folder).free
 
     def reserve(self, size_bytes: int) -> None:
         held_bytes = self._reserve_bytes
         if size_bytes == held_bytes:
             return
         with self._explained("allocate", _RESERVE_NAME):
-            descriptor = os.open(self._at(_RESERVE_NAME), os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, _FILE_MODE)
+            descriptor = os.open(self._at(_RESERVE_NAME), os.O_WRONLY | os.O_CREAT | BINARY, _FILE_MODE)
             try:
                 os.ftruncate(descriptor, min(size_bytes, held_bytes))
                 if size_bytes > held_bytes and not _allocate(descriptor, held_bytes, size_bytes):
@@ -320,7 +325,7 @@ class FileDisk:
             status = self._at(_RESERVE_NAME).stat()
         except FileNotFoundError:
             return 0
-        return min(status.st_size, status.st_blocks * _BLOCK_BYTES)
+        return allocated_bytes(status)
 
     def _make_room_for(
         self, operation: Callable[[], None], missing_bytes: Callable[[], int], *, may_use_reserve: bool
@@ -339,18 +344,18 @@ class FileDisk:
     def lock(self) -> None:
         assert self._lock_descriptor is None, "the folder is already locked by this object"
         with self._explained("lock", _LOCK_NAME):
-            descriptor = os.open(self._at(_LOCK_NAME), os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, _FILE_MODE)
+            descriptor = os.open(self._at(_LOCK_NAME), os.O_RDWR | os.O_CREAT | BINARY, _FILE_MODE)
             try:
-                fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                lock(descriptor)
             except BlockingIOError:
-                holder = os.read(descriptor, 20).decode("ascii", "replace").strip()
+                holder = read_at(descriptor, 20, 0).decode("ascii", "replace").strip()
                 os.close(descriptor)
                 raise DataFolderError(
                     f"{self._folder} is in use by another process{f' ({holder})' if holder else ''}; stop "
                     "that process, or give this node another --data-dir"
                 ) from None
             # The process id has a fixed length, so that later starts can overwrite it even on a full disk.
-            os.pwrite(descriptor, b"%-10d\n" % os.getpid(), 0)
+            write_at(descriptor, b"%-10d\n" % os.getpid(), 0)
             self._lock_descriptor = descriptor
 
     def close(self) -> None:
@@ -366,7 +371,7 @@ class FileDisk:
 
     def _open(self, name: str) -> int:
         if name not in self._descriptors:
-            self._descriptors[name] = os.open(self._at(name), os.O_WRONLY | os.O_CLOEXEC)
+            self._descriptors[name] = os.open(self._at(name), os.O_WRONLY | BINARY)
         return self._descriptors[name]
 
     def _forget(self, name: str) -> None:
@@ -395,7 +400,7 @@ def _forget_descriptors_in_child() -> None:
         disk.close()
 
 
-if not IS_WINDOWS:
+if CAN_FORK:
     os.register_at_fork(after_in_child=_forget_descriptors_in_child)
 
 
@@ -410,7 +415,7 @@ def _allocate(descriptor: int, start: int, end: int) -> bool:
                 os.posix_fallocate(descriptor, start, end - start)
                 return True
         while start < end:
-            start += os.pwrite(descriptor, bytes(min(end - start, _WRITTEN_AT_ONCE)), start)
+            start += write_at(descriptor, bytes(min(end - start, _WRITTEN_AT_ONCE)), start)
     except OSError as error:
         if error.errno not in NO_ROOM:
             raise

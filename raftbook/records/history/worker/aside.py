@@ -12,7 +12,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from raftbook.basics.durable_files import sync_names, write_whole
+from raftbook.basics.durable_files import write_whole
+from raftbook.basics.systems import sync_names
 from raftbook.records.history.checksums import checksum
 from raftbook.records.history.extent import Span, without
 from raftbook.records.history.store import Store

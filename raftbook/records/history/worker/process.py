@@ -20,28 +20,26 @@ on the index. It ends when the node does.
 from __future__ import annotations
 
 import errno
-import fcntl
 import os
 import selectors
-import signal
 import socket
 import sqlite3
 import sys
 import time
 from collections import deque
-from collections.abc import Callable, Generator
-from contextlib import closing, suppress
+from collections.abc import Callable, Generator, Iterator
+from contextlib import closing, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
 import msgspec
 
-from raftbook.basics.child_processes import yield_to_parent
-from raftbook.basics.durable_files import sync_names
+from raftbook.basics.child_processes import leave_signals_to_parent, yield_to_parent
 from raftbook.basics.file_names import HISTORY_NAME
 from raftbook.basics.jobs import Job
 from raftbook.basics.standard_error import write_or_give_up
+from raftbook.basics.systems import lock, sync_names
 from raftbook.errors import SequenceGapError
 from raftbook.records.history.blocks import DamagedBlockError, decompress, inflate
 from raftbook.records.history.checksums import DamagedFileError, refusing_damage
@@ -183,13 +181,13 @@ class HistoryProcess:
         """None if the folder must be looked at."""
         self._asks_for_remains_at = 0.0
 
-    def run(self, connection: socket.socket, node_process_id: int) -> None:
-        """Returns when the node has ended."""
+    def run(self, connection: socket.socket, before_turn: Callable[[], None]) -> None:
+        """Returns when the node has ended. `before_turn` may end it earlier, by raising or exiting."""
         is_busy = True
         with selectors.DefaultSelector() as selector:
             selector.register(connection, selectors.EVENT_READ)
             while True:
-                end_if_orphaned(node_process_id)
+                before_turn()
                 if self._trouble:
                     self._path.parent.stat()  # If the folder is gone, the next process makes and locks a new one.
                     time.sleep(_WAIT_S)  # The node keeps what it says meanwhile.
@@ -824,41 +822,48 @@ def end_if_orphaned(node_process_id: int) -> None:
         os._exit(0)
 
 
+def connected_history(connection: socket.socket, for_terms: socket.socket, settings: Settings) -> HistoryProcess:
+    return HistoryProcess(connection.sendall, settings, TermsCache(partial(_ask_for_terms, for_terms)))
+
+
+@contextmanager
+def locked_folder(settings: Settings) -> Iterator[None]:
+    """Waits for the lock, since the process of a node that was killed may still be at work."""
+    folder = Path(settings.folder)
+    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    with (folder / "lock").open("wb") as file:
+        lock(file.fileno(), wait=True)
+        yield
+
+
+@contextmanager
+def reporting_crash(connection: socket.socket) -> Iterator[None]:
+    """Suppresses any exception, and sends its cause to the node if that is still there."""
+    try:
+        with suppress(ConnectionError):
+            yield
+    except Exception as error:  # noqa: BLE001 (the node reports it, whatever it is)
+        write_or_give_up(2, traceback_of(error).encode(errors="backslashreplace"))
+        with suppress(OSError):
+            connection.sendall(frame(Crashed(cause_of(error))))
+            connection.shutdown(socket.SHUT_WR)
+            while connection.recv(_RECEIVED_BYTES):  # Unread bytes would reset the connection, and lose the cause.
+                pass
+
+
 def main() -> None:
     """The node gives the number of a socket, the settings, and the id of its process."""
     yield_to_parent()
-    serve(int(sys.argv[1]), msgspec.json.decode(sys.argv[2], type=Settings), int(sys.argv[3]))
-
-
-def serve(descriptor: int, settings: Settings, node_process_id: int) -> None:
-    # A signal to all processes of a node is the node's to obey.
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, signal.SIG_IGN)
-    with socket.socket(fileno=descriptor) as connection:
-        try:
-            _lock_and_run(connection, settings, node_process_id)
-        except ConnectionError:
-            end_if_orphaned(node_process_id)
-        except Exception as error:  # noqa: BLE001 (the node reports it, whatever it is)
-            write_or_give_up(2, traceback_of(error).encode(errors="backslashreplace"))
-            with suppress(OSError):
-                connection.sendall(frame(Crashed(cause_of(error))))
-                connection.shutdown(socket.SHUT_WR)
-                while connection.recv(_RECEIVED_BYTES):  # Unread bytes would reset the connection, and lose the cause.
-                    pass
-
-
-def _lock_and_run(connection: socket.socket, settings: Settings, node_process_id: int) -> None:
-    folder = Path(settings.folder)
-    end_if_orphaned(node_process_id)
-    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-    with (folder / "lock").open("w") as lock:
-        # The process of a node that was killed may still be at work.
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        end_if_orphaned(node_process_id)
+    leave_signals_to_parent()
+    settings, check = msgspec.json.decode(sys.argv[2], type=Settings), partial(end_if_orphaned, int(sys.argv[3]))
+    check()
+    with socket.socket(fileno=int(sys.argv[1])) as connection, reporting_crash(connection), locked_folder(settings):
+        check()
         with socket.socket(fileno=socket.recv_fds(connection, 1, 1)[1][0]) as for_terms:
-            terms = TermsCache(partial(_ask_for_terms, for_terms))
-            HistoryProcess(connection.sendall, settings, terms).run(connection, node_process_id)
+            try:
+                connected_history(connection, for_terms, settings).run(connection, check)
+            except ConnectionError:
+                check()
 
 
 if __name__ == "__main__":

@@ -26,6 +26,7 @@ from weakref import WeakValueDictionary
 import cbor2
 import msgspec
 
+from raftbook.basics.systems import CAN_FORK
 from raftbook.cluster.node.forked_child import written_by_child
 from raftbook.formats.json import dumps
 from raftbook.serving.server.formats.media_types import CBOR
@@ -103,7 +104,7 @@ class Slices:
     """Shares the event loop fairly among the reads of an application. Without `may_fork`, no read uses a child."""
 
     def __init__(self) -> None:
-        self.may_fork = True
+        self.may_fork = CAN_FORK
         self._slice, self._long_lists = asyncio.Lock(), asyncio.Lock()
         self._small, self._large, self._forked = _Queue(), _Queue(), _Queue()
         self._read_in_turn = 0

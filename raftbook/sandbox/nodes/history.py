@@ -1,0 +1,72 @@
+"""Keeps the history of a sandbox's node in a thread.
+
+The imports of a new process would be most of what a reset costs. A fork must not use SQLite on macOS.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import threading
+from contextlib import closing, suppress
+
+from raftbook.cluster.node.history_keeper import HistoryKeeper
+from raftbook.records.history.worker.messages import Settings
+from raftbook.records.history.worker.process import connected_history, locked_folder, reporting_crash
+
+
+class _Thread(threading.Thread):
+    """Stands for the history's process."""
+
+    def __init__(self, connection: socket.socket, for_terms: socket.socket, settings: Settings) -> None:
+        super().__init__(name="history", daemon=True)
+        self._connection, self._for_terms, self._settings = connection, for_terms, settings
+        self._is_killed = False
+
+    def run(self) -> None:
+        with (
+            reporting_crash(self._connection),
+            locked_folder(self._settings),
+            closing(connected_history(self._connection, self._for_terms, self._settings)) as history,
+        ):
+            history.run(self._connection, self._end_if_killed)
+        self.kill()
+
+    def _end_if_killed(self) -> None:
+        if self._is_killed:
+            raise ConnectionAbortedError
+
+    def kill(self) -> None:
+        self._is_killed = True
+        with suppress(OSError):
+            self._connection.shutdown(socket.SHUT_RDWR)
+
+    def wait(self) -> int:
+        """Does not block the loop, since the thread may need it to end. `close` waits."""
+        return 0
+
+    def close(self) -> None:
+        with self._connection, self._for_terms:
+            self.join()
+
+
+class HistoryInThread(HistoryKeeper):
+    def _start_process(self, _own: socket.socket, connection: socket.socket, for_terms: socket.socket) -> _Thread:
+        thread = _Thread(
+            socket.socket(fileno=connection.detach()), socket.socket(fileno=for_terms.detach()), self._settings
+        )
+        thread.start()
+        return thread
+
+    async def _serve(self) -> None:
+        try:
+            await super()._serve()
+        finally:
+            if isinstance(self._process, _Thread):
+                await asyncio.to_thread(self._process.close)
+
+    async def stop(self) -> None:
+        """Returns only when the files are closed, since a reset deletes them."""
+        await super().stop()
+        if self._running is not None:
+            await asyncio.wait((self._running,))

@@ -1,0 +1,177 @@
+"""Instances and the sandbox, with CPython and the libraries for Windows, under Wine. `.ci/install-wine` sets it up."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+import socket
+import subprocess
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+import httpx
+import pytest
+from msgspec.structs import replace
+
+import raftbook
+from raftbook.security.signing import format_key
+from raftbook.trials.processes.local_cluster import free_ports
+from raftbook.vocabulary.types import Role
+from tests.cli.command_line import PROJECT_ROOT, environment
+from tests.support.api_keys import creation_of, key_of
+from tests.support.certificates import security_of
+from tests.support.waiting import block_until
+from tests.system.system_cluster import DEADLINE_S, SystemCluster
+
+PYTHON = PROJECT_ROOT / ".venv/bin/wine-python"
+pytestmark = [
+    pytest.mark.long,
+    pytest.mark.xdist_group("wine"),
+    pytest.mark.skipif(not PYTHON.exists(), reason="needs Wine: run .ci/install-wine"),
+]
+
+RAFTBOOK = """
+import os, signal, sys, threading
+from raftbook.__main__ import app
+assert sys.platform == "win32"
+threading.Thread(target=lambda: os.read(0, 1) and signal.raise_signal(signal.SIGINT), daemon=True).start()
+app(prog_name="raftbook")
+"""
+"""There is no console, so any input stands for Ctrl-C."""
+ALICE, MONITOR = key_of(Role.TRADE, "key000001"), key_of(Role.READ, "key000002")
+
+
+@pytest.fixture
+def folder(tmp_path):
+    (path := tmp_path / "Zoë #1").mkdir()
+    return path
+
+
+@contextmanager
+def python(folder, *arguments):
+    with subprocess.Popen(
+        [PYTHON, *arguments],
+        cwd=folder,
+        env=environment(TMPDIR=str(folder), RAFTBOOK_API_KEY=format_key(ALICE) if "instance" in arguments else ""),
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        encoding="cp1252",
+        errors="replace",
+    ) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+def output_of(folder, *arguments, code=0):
+    with python(folder, *arguments) as process:
+        output, _ = process.communicate(timeout=500)
+    assert process.returncode == code, output
+    return output
+
+
+def line_with(process, text):
+    lines = []
+    for line in process.stdout:
+        if text in line:
+            return line
+        lines.append(line)
+    pytest.fail("".join(lines))
+
+
+@pytest.fixture
+def start_instance(tmp_path):
+    """The arguments for an instance of three nodes on Linux, with TLS and keys."""
+    with SystemCluster(tmp_path / "venue", security=security_of(tmp_path / "certs", ["n1", "n2", "n3"])) as venue:
+        venue.config = replace(
+            venue.config,
+            keys=(
+                creation_of(ALICE, "alice"),
+                creation_of(MONITOR, "*"),
+                creation_of(key_of(Role.ADMIN, "key000003"), "*"),
+            ),
+        )
+        venue.read_key = format_key(MONITOR)
+        asyncio.run(venue.start_and_elect())
+        access = "--url", ",".join(venue.urls.values()), "--ca-file", f"Z:{venue.config.security.ca_file}"
+        yield lambda port, name="own": (
+            "-c",
+            RAFTBOOK,
+            "instance",
+            "start",
+            *access,
+            "--data-dir",
+            name,
+            "--listen",
+            f"127.0.0.1:{port}",
+        )
+
+
+def buy_and_await_record(port, folder):
+    """Returns the quantity that the instance's book then shows."""
+    before = (folder / "own/checkpoint").read_bytes()
+    with raftbook.connect(f"http://127.0.0.1:{port}", api_key=format_key(ALICE)) as client:
+        report = client.buy("ACME", 1, price=7, account="alice")
+        block_until(lambda: (folder / "own/checkpoint").read_bytes() != before, "a checkpoint", deadline_s=DEADLINE_S)
+        return client.book("ACME", at_least=report["log_index"])["bids"][0][1]
+
+
+def test_an_instance_trades_holds_its_folder_and_port_and_goes_on_after_a_kill(folder, start_instance):
+    port, other_port = free_ports(2)
+    with python(folder, *start_instance(port)) as instance:
+        line_with(instance, "instance ready")
+        assert buy_and_await_record(port, folder) == "1"
+        assert "another instance uses" in output_of(folder, *start_instance(other_port), code=1)
+        assert "another process uses this port" in output_of(folder, *start_instance(port, "other"), code=1)
+        record = (folder / "own/blocks").read_bytes()
+        instance.kill()
+        instance.communicate(timeout=DEADLINE_S)
+    with python(folder, *start_instance(other_port)) as instance:  # Wine may keep a killed process's port.
+        line_with(instance, "instance ready")
+        assert buy_and_await_record(other_port, folder) == "2"
+        output, _ = instance.communicate("!", timeout=DEADLINE_S)
+    assert (instance.returncode, "instance stopped" in output) == (0, True), output
+    assert (folder / "own/blocks").read_bytes().startswith(record)
+
+
+def test_an_instance_refuses_more_connections_than_select_takes(folder, start_instance):
+    (port,) = free_ports(1)
+    with python(folder, *start_instance(port)) as instance, ExitStack() as opened:
+        line_with(instance, "instance ready")
+        clients = [opened.enter_context(socket.create_connection(("127.0.0.1", port), DEADLINE_S)) for _ in range(600)]
+        assert b"too_many_connections" in clients[128].recv(4096)
+        assert b"too_many_connections" in clients[-1].recv(4096)
+        clients[127].sendall(b"GET /healthz HTTP/1.1\r\nHost: 127.0.0.1:%d\r\n\r\n" % port)
+        assert clients[127].recv(4096).startswith(b"HTTP/1.1 200")
+
+
+def test_the_sandbox_trades_and_leaves_nothing_after_ctrl_c(folder):
+    with python(folder, "-c", RAFTBOOK, "sandbox", "--still", "--port", "0") as sandbox:
+        url = json.loads(line_with(sandbox, '"url"'))["url"]
+        with raftbook.connect(url) as client:
+            assert client.buy("BTCUSDT", "0.01", account="bot")["order"]["status"] == "filled"
+            assert client.fills(account="bot")
+        assert "<html" in httpx.get(url, trust_env=False).text
+        assert [*folder.glob("raftbook-sandbox-*")]
+        output, _ = sandbox.communicate("!", timeout=DEADLINE_S)
+    assert (sandbox.returncode, "Traceback" in output, [*folder.glob("raftbook-sandbox-*")]) == (130, False, []), output
+
+
+def test_the_readmes_test_with_ccxt_passes(folder):
+    readme = (PROJECT_ROOT / "README.md").read_text()
+    (folder / "test_bot.py").write_text(re.search(r"<!-- run: pytest -->\n```python\n(.*?)```", readme, re.DOTALL)[1])
+    assert "1 passed" in output_of(folder, "-m", "pytest", "test_bot.py")
+    assert not [*folder.glob("raftbook-sandbox-*")]
+
+
+def test_the_rarer_paths_work(folder):
+    (folder / "test_inside.py").write_bytes(Path(__file__).with_name("inside.py").read_bytes())
+    output_of(folder, "-m", "pytest", "--tb=short", "test_inside.py")
+
+
+@pytest.mark.parametrize("words", ["node start", "sandbox run"])
+def test_a_venues_node_and_the_enclosure_are_refused(folder, words):
+    assert "does not run on Windows; use raftbook in WSL" in output_of(folder, "-m", "raftbook", *words.split(), code=1)
