@@ -242,7 +242,7 @@ def import_(
 
 
 def _tell_of_cards(foreign: dict[str, str], keys: dict[str, PersonalKey], url: str) -> None:
-    from raftbook.cluster.config.cluster import is_loopback
+    from raftbook.security.client_addresses import is_loopback
 
     for account, key_id in foreign.items():
         tell(f"no card for {account}: another admin key made its key; import with that one, or revoke {key_id} first")

@@ -20,6 +20,14 @@ IPV6_SITE_BITS: Final = 56
 """The part of an address that a provider gives to one site (RIPE-690). The site can use all addresses with it."""
 
 
+def is_loopback(host: str) -> bool:
+    """Whether only this machine can reach `host`. Of all names, only localhost counts."""
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"
+
+
 @lru_cache(maxsize=4096)
 def source_of(address: str) -> str:
     """The name under which requests are counted: an IPv4 address, or the network of an IPv6 site.

@@ -25,7 +25,7 @@ from cli.display.errors import start_command, tell
 from raftbook.basics.durable_files import make_folder, write_whole
 from raftbook.basics.listening import ListenAddress
 from raftbook.cluster.config.checks import check_listen_host
-from raftbook.cluster.config.cluster import Config, NodeConfig, is_loopback, parse_address
+from raftbook.cluster.config.cluster import Config, NodeConfig, parse_address
 from raftbook.cluster.config.cluster_file import dumps, load_config, parse_config
 from raftbook.cluster.config.own_names import loopback_warning
 from raftbook.cluster.maintenance.joining import hosts_for
@@ -41,6 +41,7 @@ from raftbook.errors import (
 )
 from raftbook.security import certificates
 from raftbook.security.certificate_files import CertificateFolder, read_certificates
+from raftbook.security.client_addresses import is_loopback
 from raftbook.security.join_tokens import INCOMPLETE, PREFIX, parse_token
 
 if TYPE_CHECKING:

@@ -17,4 +17,6 @@ leader.py               finds the leader among the user's URLs, and moves there
 websocket.py            parses incoming WebSocket frames
 silence.py              tells a silent node from a quiet market
 stream_connection.py    one WebSocket to one node
+shared_connection.py    one WebSocket for many feeds
+feed_streams.py         chooses the node and the connection of a feed
 """

@@ -6,7 +6,6 @@ with the node's id. Before the first signed request, the client gets it from GET
 
 from __future__ import annotations
 
-import ipaddress
 import secrets
 import time
 from collections.abc import Awaitable, Callable, Mapping
@@ -14,6 +13,7 @@ from typing import Final, NamedTuple
 from urllib.parse import urlsplit
 
 from raftbook.errors import ConfigError, ProblemError
+from raftbook.security.client_addresses import is_loopback
 from raftbook.security.join_tokens import PREFIX, parse_token
 from raftbook.security.signing import LOG_TIME_HEADER, NODE_HEADER, ApiKey, format_key, parse_key, signed_headers
 from raftbook.vocabulary.types import Role
@@ -124,13 +124,6 @@ class Authenticator:
             timestamp=self.clock.now_ns() if url in self._by_cluster_clock else time.time_ns(),
             nonce=secrets.token_urlsafe(16),
         )
-
-
-def is_loopback(host: str) -> bool:
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"
 
 
 _MOST_DIGITS: Final = 19

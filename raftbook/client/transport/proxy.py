@@ -15,9 +15,9 @@ from urllib.request import getproxies_environment, proxy_bypass
 import httpx
 
 from raftbook.basics.dialling import DialError, Dialler, closed_on_error
-from raftbook.client.transport.authentication import is_loopback
 from raftbook.client.transport.nodes import checked_urls_of
 from raftbook.errors import ConfigError
+from raftbook.security.client_addresses import is_loopback
 
 VARIABLE: Final = "RAFTBOOK_PROXY"
 _MAX_HEAD_BYTES: Final = 65_536

@@ -8,7 +8,6 @@ tools/references/configuration.py generates the configuration reference from the
 
 from __future__ import annotations
 
-import ipaddress
 import re
 import time
 from datetime import date
@@ -21,6 +20,7 @@ from msgspec import Meta, Struct
 from raftbook.cluster.config.toml_tables import shortened
 from raftbook.cluster.replication.network.messages import CLUSTER_ID_PATTERN
 from raftbook.errors import ConfigError
+from raftbook.security.client_addresses import is_loopback
 from raftbook.security.tls import TlsFiles
 from raftbook.time_zones import with_offsets
 from raftbook.vocabulary.commands import (
@@ -458,16 +458,6 @@ class Config(Struct, frozen=True, kw_only=True):
     def node_folder(self, node_id: str, data_dir: str | Path | None = None) -> Path:
         """The folder of that node's files. `data_dir` overrides the configured one."""
         return Path(data_dir if data_dir is not None else self.cluster.data_dir) / self.node(node_id).id
-
-
-def is_loopback(host: str) -> bool:
-    """Whether only this machine can reach `host`. Of all names, only localhost counts."""
-    if host == "localhost":
-        return True
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return False
 
 
 def parse_address(text: str) -> Address:

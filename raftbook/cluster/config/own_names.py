@@ -7,7 +7,8 @@ It may work all the same, since it dials its peers too. So this is a warning, an
 from __future__ import annotations
 
 from raftbook.basics.listening import addresses_to_listen_on
-from raftbook.cluster.config.cluster import NodeConfig, is_loopback
+from raftbook.cluster.config.cluster import NodeConfig
+from raftbook.security.client_addresses import is_loopback
 
 
 def loopback_warning(node: NodeConfig, setting: str) -> str | None:

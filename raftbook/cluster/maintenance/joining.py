@@ -12,10 +12,11 @@ import msgspec
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from raftbook.cluster.config.checks import TLS_FILES
-from raftbook.cluster.config.cluster import Config, NodeConfig, SecurityConfig, is_loopback, parse_address
+from raftbook.cluster.config.cluster import Config, NodeConfig, SecurityConfig, parse_address
 from raftbook.cluster.config.cluster_file import FOUNDING, dumps
 from raftbook.cluster.node.known_nodes import KnownNodes
 from raftbook.errors import CertificateError
+from raftbook.security.client_addresses import is_loopback
 
 if TYPE_CHECKING:
     from raftbook.security.certificates import Issued

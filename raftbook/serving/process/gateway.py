@@ -17,8 +17,9 @@ from structlog import get_logger
 
 from raftbook.basics.jobs import Job, Jobs
 from raftbook.basics.listening import ListenAddress
-from raftbook.cluster.config.cluster import DEFAULT_ADDRESS_REQUESTS_PER_S, SecurityConfig, is_loopback, parse_address
+from raftbook.cluster.config.cluster import DEFAULT_ADDRESS_REQUESTS_PER_S, SecurityConfig, parse_address
 from raftbook.errors import ConfigError
+from raftbook.security.client_addresses import is_loopback
 from raftbook.security.logs import configure_logs
 from raftbook.security.tls import NodeTls
 from raftbook.serving.desk.caller import Rules

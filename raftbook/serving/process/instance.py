@@ -18,9 +18,10 @@ from structlog import get_logger
 from raftbook.basics.listening import ListenAddress
 from raftbook.client import RaftbookClient
 from raftbook.client.transport.nodes import may_serve_later
-from raftbook.cluster.config.cluster import is_loopback, parse_address
+from raftbook.cluster.config.cluster import parse_address
 from raftbook.errors import ConfigError, NoQuorumError, ProblemError, UnreachableError
 from raftbook.notary.voters import Voters
+from raftbook.security.client_addresses import is_loopback
 from raftbook.security.logs import configure_logs
 from raftbook.security.signing import derive_public_key, parse_key
 from raftbook.serving.doors.callers import admit

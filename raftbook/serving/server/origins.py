@@ -21,8 +21,8 @@ from starlette.datastructures import MutableHeaders
 from starlette.responses import Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from raftbook.cluster.config.cluster import is_loopback
 from raftbook.errors import ProblemError
+from raftbook.security.client_addresses import is_loopback
 from raftbook.security.signing import CLUSTER_ID_HEADER, KEY_HEADER, NONCE_HEADER, SIGNATURE_HEADER, TIMESTAMP_HEADER
 from raftbook.serving.server.conversation import is_handshake
 from raftbook.serving.server.formats.headers import header_of
