@@ -80,18 +80,19 @@ def _environments(command: Sequence[str]) -> Iterator[str]:
 
 
 def trusting(environment: Mapping[str, str], folder: Path) -> dict[str, str]:
-    """The environment with trust in the CA, and without proxies, which the command could not reach."""
+    """The environment with trust in the CA. It lacks proxies and feed addresses, which the command cannot reach."""
 
     def joined(name: str, first: str, separator: str) -> str:
         return separator.join(filter(None, (first, environment.get(name))))
 
     return {
-        **{name: value for name, value in environment.items() if not _names_a_proxy(name)},
+        **{name: value for name, value in environment.items() if not _leads_outside(name)},
         **dict.fromkeys(_NAMING_THE_CA, str(folder / "ca.pem")),
         "PYTHONPATH": joined("PYTHONPATH", str(folder), os.pathsep),
         "JAVA_TOOL_OPTIONS": joined("JAVA_TOOL_OPTIONS", f'-Djavax.net.ssl.trustStore="{folder}/ca.p12"', " "),
     }
 
 
-def _names_a_proxy(name: str) -> bool:
-    return name.lower() in ("http_proxy", "https_proxy", "ws_proxy", "wss_proxy", "all_proxy")
+def _leads_outside(name: str) -> bool:
+    proxies = ("http_proxy", "https_proxy", "ws_proxy", "wss_proxy", "all_proxy")
+    return name.lower() in proxies or name in ("RAFTBOOK_PROXY", "RAFTBOOK_FEED_URL")

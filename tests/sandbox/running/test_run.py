@@ -19,6 +19,7 @@ import pytest
 from raftbook.basics.child_processes import with_import_path
 from raftbook.errors import ConfigError
 from raftbook.sandbox.enclosure.command import check_ports
+from raftbook.sandbox.enclosure.trust import trusting
 from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
 from tests.examples.test_examples import CLIENT, need, run
 from tests.system.chaos.capabilities import command_in_namespaces
@@ -235,3 +236,8 @@ def test_clients_trade_with_their_default_settings(tmp_path):
         "python-binance FILLED",
         "python-binance's stream FILLED",
     ]
+
+
+def test_a_command_inherits_no_proxy_and_no_feed_address(tmp_path):
+    outside = dict.fromkeys(("RAFTBOOK_PROXY", "RAFTBOOK_FEED_URL", "OTHER"), "http://127.0.0.1:7777")
+    assert trusting(outside, tmp_path).keys() & outside.keys() == {"OTHER"}
