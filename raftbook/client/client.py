@@ -137,7 +137,7 @@ class RaftbookClient:
     - `prefer_leader` lets the client move to the leader, if that is among several `urls`. Orders are fastest there.
     - `keep_order` keeps commands from overtaking the pending ones of `submit_once` when the client changes its node.
     - `feed_urls` are addresses for market data, such as those of observers. The client picks one at random for `feed`
-      and `local_book`. It falls back to the other ones, and then to `urls`.
+      and `local_book`. It falls back to the other ones, and then to `urls`. At an instance, it does not use them.
     - `proxy` is the URL of an HTTP proxy for all connections. The default is RAFTBOOK_PROXY, and "" means none.
     - `transport` replaces the network for HTTP requests, for example with `httpx.ASGITransport(app)` in tests.
 
@@ -778,14 +778,16 @@ class RaftbookClient:
         """Returns the book at full depth. It reads the snapshot of a feed, since only that has all rows.
 
         It subscribes at the node that gave `answer`, so the snapshot is at least as recent. If that node fails, it
-        tries the others.
+        tries the others. It opens its own connection: behind a proxy, an older one may lead to another node.
         """
         others = len(self._nodes) - 1
         while True:
             try:
                 channel: Literal["book", "l3"] = "book" if level == 2 else "l3"
                 timeout_s = READ_WAIT_S if others else RECONNECT_TIMEOUT_S
-                async with self.at(answer.url).feed(channel, symbol, reconnect_timeout_s=timeout_s) as feed:
+                node = self.at(answer.url)
+                node._feed_pools = PerLoop(FeedPool)  # noqa: SLF001 (of this class)
+                async with node.feed(channel, symbol, reconnect_timeout_s=timeout_s) as feed:
                     snapshot = await anext(feed, None)
                 break
             except (UnreachableError, ProblemError) as error:

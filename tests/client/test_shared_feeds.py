@@ -103,6 +103,13 @@ async def test_twenty_books_fail_over_together(client, nodes, monkeypatch):
         assert len(dials) == 2, "one asks for the nodes, and one is the WebSocket"
 
 
+async def test_a_read_of_a_whole_book_does_not_use_the_older_connection_of_the_feeds(client, monkeypatch):
+    async with live_books(client, 1):
+        answer, dials = await client.get("/v1/cluster"), noted_dials(client, monkeypatch)
+        await client._whole_book("ACME", 2, "", answer)
+        assert (len(dials), len(client._http.streams)) == (1, 1)
+
+
 async def test_clients_do_not_reconnect_at_the_same_moment(nodes, monkeypatch):
     async with AsyncExitStack() as stack:
         clients = [await stack.enter_async_context(RaftbookClient(nodes.first)) for _ in range(20)]
@@ -300,3 +307,10 @@ async def test_a_feed_address_that_lags_is_left(nodes, code):
 async def test_a_symbol_that_no_address_knows_is_refused(watcher):
     with pytest.raises(ProblemError, match="ACNE"):
         await taken(watcher.feed("book", "ACNE"), 1)
+
+
+async def test_a_feed_address_that_fails_gets_one_warning(watcher, observers, caplog):
+    observers[watcher.feed_urls[0]][0].cut(refuse=True)
+    for _ in range(2):
+        async with watcher.local_book("ACME"):
+            assert caplog.text.count(f"the feed address {watcher.feed_urls[0]} failed") == 1

@@ -6,7 +6,6 @@ import asyncio
 import logging
 import random
 from collections.abc import Collection, Mapping, Sequence
-from contextlib import suppress
 from functools import partial
 from typing import Final
 
@@ -30,6 +29,8 @@ class FeedPool:
         """Spreads the clients of a failed node. It is the same for all feeds here, so they share each attempt."""
         self.chosen: SharedConnection | None = None
         """The result of the last search that began at the feed addresses."""
+        self.warned_urls: set[str] = set()
+        """The feed addresses whose failure has been logged."""
         self._connections: list[SharedConnection] = []
         self._learning: dict[Nodes, asyncio.Future[RaftbookError | None]] = {}
 
@@ -82,9 +83,10 @@ class FeedStreams:
         """
         streams, pool = self._streams, self._pools.get()
         streams.check_open()
-        if self.feed_urls and streams.http.cluster_id is None:
-            with suppress(UnreachableError, ProblemError):
-                await pool.learn(streams)  # The first answer decides which cluster is the client's own.
+        if self.feed_urls and self.nodes.are_listed is None:
+            await pool.learn(streams)  # The answer names the client's cluster, and may come from an instance.
+        if not self.nodes.are_listed:
+            self.feed_urls.clear()  # They would bypass the instance's checks.
         preferred = [url for url in self.feed_urls if url not in avoided]
         if preferred and is_new and pool.chosen is not None and not pool.chosen.has_ended:
             preferred.insert(0, pool.chosen.url)
@@ -101,9 +103,13 @@ class FeedStreams:
         return subscription
 
     async def _join_any(self, names: Mapping[str, object], urls: Sequence[str]) -> Subscription | None:
+        pool = self._pools.get()
         for url in dict.fromkeys(urls):
             try:
-                return await self._pools.get().join(self._streams, names, url)
+                return await pool.join(self._streams, names, url)
             except (UnreachableError, ProblemError) as error:
-                _log.info("cannot get market data from %s: %s", url, error)
+                if url in self.feed_urls and url not in pool.warned_urls:
+                    pool.warned_urls.add(url)
+                    reason = error.reasons.get(url, error) if isinstance(error, UnreachableError) else error
+                    _log.warning("the feed address %s failed (%s); trying another address", url, reason)
         return None

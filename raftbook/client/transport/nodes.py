@@ -34,6 +34,8 @@ class Nodes:
         """`are_known` is false at first and after a failure. The client then asks which nodes the cluster has."""
         self.is_instance = False
         """Whether the only URL leads to a participant's instance, which changes nodes in the client's place."""
+        self.are_listed: bool | None = None
+        """Whether the server lists the cluster's nodes. False at an instance, and None before its first answer."""
         self.log_index = 0
         """The highest log index in any answer so far."""
         self.stale_since: int | None = None
@@ -58,6 +60,7 @@ class Nodes:
     def learn(self, urls: Sequence[str]) -> None:
         """Updates the URLs to the cluster's current nodes. The user's URLs stay, since they may lead to a proxy."""
         self.is_instance = not urls and len(self._urls) == 1
+        self.are_listed = bool(urls)
         if not self._is_fixed:
             current = self.current
             known = list(dict.fromkeys((*self._given, *urls, current)))

@@ -101,6 +101,8 @@ class TapeReader:
         """The feed addresses that have not lied, in the client's random order."""
         self._untried = deque(self._feed_urls)
         """The feed addresses to try before the client's other addresses."""
+        self._unwarned = set(self._feed_urls)
+        """The feed addresses whose first failure is still to be logged."""
         self._voters = voters
         self._accounts: dict[str, None] = {}
         self._unchecked_fills: deque[Fill] = deque()
@@ -215,6 +217,9 @@ class TapeReader:
         if not isinstance(error, RaftbookError | TimeoutError):
             raise error
         self.problem = f"{url}: {problem_text(error)}"
+        if url in self._unwarned:
+            self._unwarned.remove(url)
+            _log.warning("a feed address failed; trying another address", problem=self.problem)
         code = getattr(error, "code", None)
         is_error_page = isinstance(error, ProblemError) and error.status >= 400  # Such as a proxy's, in an outage.
         if isinstance(error, TapeError | SequenceGapError) or (code == "unexpected_answer" and not is_error_page):

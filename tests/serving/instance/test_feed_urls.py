@@ -5,7 +5,9 @@ from __future__ import annotations
 import asyncio
 
 import pytest
+from structlog.testing import capture_logs
 
+from raftbook.errors import UnreachableError
 from raftbook.serving.instance import tape_reader
 from tests.serving.instance.test_lies import assert_sound, forge_tapes
 
@@ -35,7 +37,10 @@ async def test_it_tries_each_feed_address_then_the_others_and_returns_without_a_
 async def test_it_starts_while_its_feed_address_is_down(venue):
     *_, for_feeds = venue.listeners
     venue.listeners[for_feeds].cut(refuse=True)
-    await assert_sound(await venue.instance(feed_urls=for_feeds), venue)
+    with capture_logs() as logs:
+        await assert_sound(await venue.instance(feed_urls=for_feeds), venue)
+        await asyncio.sleep(5 * tape_reader.RETURN_S)
+    assert [line["log_level"] for line in logs if "feed address" in line["event"]] == ["warning"]
 
 
 async def test_it_does_not_return_to_a_feed_address_that_has_lied(venue):
@@ -46,3 +51,14 @@ async def test_it_does_not_return_to_a_feed_address_that_has_lied(venue):
     await venue.trade(1)
     await asyncio.sleep(5)
     assert (await assert_sound(instance, venue))["node_url"] != liar
+
+
+async def test_a_client_with_feed_addresses_does_not_bypass_its_instance_even_if_that_has_stopped(venue):
+    instance = await venue.instance()
+    early, late = [await venue.client(instance.url, feed_urls=venue.listeners) for _ in range(2)]
+    async with early.local_book("ACME") as book:
+        assert book.url == instance.url
+    await instance.stop()
+    for client in (early, late):
+        with pytest.raises(UnreachableError):
+            await anext(client.feed("book", "ACME"))
