@@ -96,6 +96,7 @@ class TapeReader:
         """The latest checkpoint that came with the tape. It is not checked yet."""
         self._missed: int | None = None
         """The number of checkpoints in a row that the node has withheld. None if it has promised none."""
+        self._most_missed = MOST_MISSED
         self._client = client
         self._feed_urls = list(client.feed_urls)
         """The feed addresses that have not lied, in the client's random order."""
@@ -155,10 +156,16 @@ class TapeReader:
         """Notes whether the node has sent a checkpoint that the voters sign. Leaves it if it keeps withholding them.
 
         The node that fetches the signatures has withheld nothing: it has passed them on when asked.
+
+        If the next node sends none either, the cause may be a slow link or a wrong clock. So each move doubles the
+        limit, until a checkpoint comes. Meanwhile the auditor asks the voters itself.
         """
+        if has_come:
+            self._most_missed = MOST_MISSED
         if self._missed is not None:
             self._missed = 0 if has_come or self.url == self._fetcher() else self._missed + 1
-            if self._missed >= MOST_MISSED:
+            if self._missed >= self._most_missed:
+                self._most_missed *= 2
                 _log.warning("a node sends no current checkpoints; moving to another", url=self.url)
                 self.leave("it sends no current checkpoints")
 

@@ -88,6 +88,15 @@ async def test_a_node_that_withholds_checkpoints_is_left_and_no_check_is_missed(
     assert (await assert_sound(instance, venue))["node_url"] != liar
 
 
+async def test_if_no_node_sends_checkpoints_the_instance_moves_less_and_less_often(venue, monkeypatch):
+    instance = await venue.instance()
+    monkeypatch.setattr(CheckpointWatch, "_collect", lambda *_: asyncio.sleep(0))
+    asked = record_requests(venue)
+    await asyncio.sleep(30)
+    assert sum(targets.count("/v1/stream?") for targets in asked.values()) == 2
+    await assert_sound(instance, venue)
+
+
 async def test_an_old_checkpoint_does_not_hide_a_withheld_tape_until_the_next_nonce(venue, monkeypatch):
     instance = await venue.instance()
     liar = instance.source
