@@ -127,6 +127,8 @@ _log = get_logger()
 
 _ACCEPTED_AT_ONCE: Final = 64
 """After so many, the loop does its other work."""
+HANDSHAKES_AT_ONCE: Final = 4
+"""Each takes a few milliseconds."""
 _PAUSE_S: Final = 0.5
 """When the system has no descriptor or memory for another connection, until it is asked again."""
 
@@ -204,6 +206,33 @@ class Acceptor:
             self._pause = None
 
 
+class Handshakes:
+    """Lets a few TLS handshakes begin in each turn of the loop, so that a crowd of new clients cannot hold it.
+
+    The newest goes first. Otherwise, in a long queue, each would get its turn just when its client gives up.
+    """
+
+    def __init__(self) -> None:
+        self._waiting: dict[asyncio.Event, None] = {}
+        self._is_due = False
+
+    async def turn(self) -> None:
+        self._waiting[may_begin := asyncio.Event()] = None
+        if not self._is_due:
+            self._admit()
+        try:
+            await may_begin.wait()
+        finally:
+            self._waiting.pop(may_begin, None)
+
+    def _admit(self) -> None:
+        self._is_due = bool(self._waiting)
+        for _ in range(min(HANDSHAKES_AT_ONCE, len(self._waiting))):
+            self._waiting.popitem()[0].set()
+        if self._is_due:
+            asyncio.get_running_loop().call_soon(self._admit)
+
+
 async def connect_protocol(
     connection: socket.socket,
     new_protocol: Callable[[], asyncio.Protocol],
@@ -211,19 +240,23 @@ async def connect_protocol(
     tls: ssl.SSLContext | None,
     handshake_timeout_s: float,
     shutdown_timeout_s: float,
+    handshakes: Handshakes | None = None,
 ) -> str | None:
     """Gives an accepted connection its protocol, after the handshake of TLS where there is one.
 
     A silent client costs a socket and a timer. TLS needs some 50 KB for a connection, and gets them when the client has
     sent something. If the connection fails, it returns the reason in a few words, and the socket is closed.
     """
-    loop = asyncio.get_running_loop()
+    loop, delay = asyncio.get_running_loop(), "it sent nothing"
     try:
         if tls is None:
             await loop.connect_accepted_socket(new_protocol, connection)
             return None
         async with asyncio.timeout(handshake_timeout_s):
             await _first_byte(connection)
+            if handshakes is not None:
+                delay = "other handshakes kept it waiting"
+                await handshakes.turn()
         await loop.connect_accepted_socket(
             new_protocol,
             connection,
@@ -233,7 +266,7 @@ async def connect_protocol(
         )
     except TimeoutError as error:
         connection.close()
-        return str(error) or f"it sent nothing for {handshake_timeout_s:g} s"
+        return str(error) or f"{delay} for {handshake_timeout_s:g} s"
     except OSError as error:  # ssl.SSLError and ConnectionError are among them.
         connection.close()
         return error.reason if isinstance(error, ssl.SSLError) and error.reason else str(error) or type(error).__name__

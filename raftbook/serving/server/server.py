@@ -14,7 +14,7 @@ from starlette.types import ASGIApp
 from structlog import get_logger
 
 from raftbook.basics.jobs import Jobs
-from raftbook.basics.listening import Acceptor, connect_protocol
+from raftbook.basics.listening import Acceptor, Handshakes, connect_protocol
 from raftbook.basics.systems import descriptor_limit
 from raftbook.cluster.config.cluster import LimitsConfig
 from raftbook.errors import ProblemError
@@ -73,6 +73,7 @@ class BoundedServer:
         self.should_exit = False
         """Set it to have the server shut down."""
         self._tls = tls
+        self._handshakes = Handshakes()
         self._table = quota_of_connections(
             min(limits.max_connections, _max_client_connections()), limits.max_connections_per_address
         )
@@ -183,6 +184,7 @@ class BoundedServer:
                 tls=self._tls,
                 handshake_timeout_s=self.server_state.limits.tls_handshake_timeout_s,
                 shutdown_timeout_s=_TLS_SHUTDOWN_S,
+                handshakes=self._handshakes,
             )
         finally:
             if protocol is None or not protocol.is_made:  # Otherwise `connection_lost` releases it.

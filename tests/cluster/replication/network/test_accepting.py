@@ -211,3 +211,19 @@ async def test_silent_strangers_keep_no_peer_out(tmp_path: Path):
         await n1.stop()
         await n2.stop()
     assert not n2._knocking
+
+
+async def test_a_few_handshakes_begin_in_each_turn_and_the_newest_go_first():
+    handshakes, begun = listening.Handshakes(), []
+
+    async def begin(number: int) -> None:
+        await handshakes.turn()
+        begun.append(number)
+
+    tasks = [asyncio.create_task(begin(number)) for number in range(50)]
+    await asyncio.sleep(0)
+    tasks[1].cancel()
+    while (before := len(begun)) < 49:
+        await asyncio.sleep(0)
+        assert len(begun) - before <= listening.HANDSHAKES_AT_ONCE
+    assert begun == [0, *range(49, 1, -1)]
