@@ -7,6 +7,7 @@ same position. So one bundle of frames is encoded for them, and each subscriber 
 A *delivery* is one pass over all groups, after the node has applied entries. A pause follows it, which leaves time for
 the node's other work (REST). A subscriber that is far behind catches up in *steps* of limited size, without that pause.
 A snapshot is scheduled like any large read (slices.py), and is encoded once for all in a group who wait for it.
+They get a large one in turn, since TLS encrypts it for each of them.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ import time
 from bisect import bisect_left
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache, partial
 from itertools import accumulate
@@ -47,6 +49,12 @@ MERGED_STEP_EVENTS: Final = 10_000
 """Replaces STEP_EVENTS if an interval's updates are merged. An interval with more events sends several updates."""
 STEP_TAPE_BYTES: Final = 1 << 17
 """The bytes per step of the tape. Its subscriber gets the next step only when it has read the earlier ones."""
+SNAPSHOT_TURN_BYTES: Final = 1 << 18
+"""After this many bytes of snapshots, the next subscriber waits until the last one has read its own."""
+SNAPSHOT_BYTES_PER_S: Final = 100e6
+"""Nobody waits for a subscriber that reads its snapshot more slowly than this."""
+SNAPSHOT_AGE_S: Final = 5.0
+"""Subscribers that still wait after this time get a newer snapshot, so that they have little to catch up."""
 HISTORY_WAIT_S: Final = 5.0
 """The time limit for a snapshot to get the trades of an archived book."""
 AHEAD_WAIT_S: Final = 5.0
@@ -161,7 +169,7 @@ class Group:
         self.joining: dict[Subscription, None] = {}
         """Subscriptions that are not members yet. Those with `waiting` catch up; the others wait for a snapshot."""
         self.writing: asyncio.Task[None] | None = None
-        """The task that encodes the snapshot for the `joining` subscriptions."""
+        """The task that encodes and sends the snapshots of the `joining` subscriptions."""
         self.latest_snapshot: tuple[int, list[bytes]] | None = None
         """The last snapshot and its position, cached for others that join a market's channel at the same position."""
         self._made_up_to = 0
@@ -184,6 +192,9 @@ class Group:
             whole = snapshot.message | {name: Items(*long_list) for name, long_list in snapshot.lists.items()}
             snapshot = pieces_of(whole, CBOR if self.encoding is Encoding.CBOR else JSON)
         yield from snapshot
+
+    def cached_snapshot(self, head: int) -> list[bytes] | None:
+        return self.latest_snapshot[1] if self.latest_snapshot and self.latest_snapshot[0] == head else None
 
     def framed(self, pieces: list[bytes]) -> list[bytes]:
         return pieces if isinstance(self.channel, OwnFormat) else frame_in_pieces(self.encoding, pieces)
@@ -426,8 +437,8 @@ class Delivery:
         if group.writing is not None:
             return
         head, size = group.channel.head(feed), group.channel.size(feed)
-        if group.latest_snapshot is not None and group.latest_snapshot[0] == head:
-            self._send_snapshot(group, *group.latest_snapshot)
+        if (cached := group.cached_snapshot(head)) is not None and len(cached) == 1:
+            self._send_snapshot(group, head, cached)
         elif self._old_trades and isinstance(group.channel, MarketChannel) and group.channel.needs_history(feed):
             group.writing = asyncio.create_task(self._write_old_trades(group, group.channel, self._old_trades))
         elif self._slices.may_read_now(size):
@@ -436,7 +447,7 @@ class Delivery:
             group.writing = asyncio.create_task(self._write_snapshot(group, subscription.client, size))
 
     async def _write_snapshot(self, group: Group, client: str, size: int) -> None:
-        head = 0
+        head = group.channel.head(self._feed())
 
         def begin() -> Iterator[bytes]:
             nonlocal head
@@ -444,13 +455,37 @@ class Delivery:
             return group.snapshot(self._feed())
 
         try:
-            pieces = await self._slices.pieces(client, size, begin)
+            pieces = group.cached_snapshot(head) or group.framed(await self._slices.pieces(client, size, begin))
+            await self._send_in_turn(group, head, pieces)
             group.writing = None
-            self._send_snapshot(group, head, group.framed(pieces))
+            if waiting := group.lacking_snapshot:
+                self._join(waiting[0])
         except Exception as error:  # noqa: BLE001 (it ends these connections and no other)
             group.writing = None
             for subscription in group.lacking_snapshot:
                 _end(subscription, error)
+
+    async def _send_in_turn(self, group: Group, head: int, pieces: list[bytes]) -> None:
+        """Sends a snapshot to one subscriber after the other.
+
+        All at once would hold the loop until the leader is replaced. And each would read so slowly that it gives up,
+        since the answer to its ping comes after the snapshot.
+        """
+        now, size_bytes, sent_bytes = asyncio.get_running_loop().time, sum(map(len, pieces)), 0
+        old_at = now() + SNAPSHOT_AGE_S
+        for subscription in group.lacking_snapshot:
+            if not subscription.lacks_snapshot:
+                continue
+            self._send_snapshot(group, head, pieces, subscription)
+            sent_bytes += size_bytes
+            if sent_bytes >= SNAPSHOT_TURN_BYTES:
+                sent_bytes = 0
+                await self._slices.turn()
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(size_bytes / SNAPSHOT_BYTES_PER_S):
+                        await _has_read(subscription.outlet)
+                if now() >= old_at:
+                    return
 
     async def _write_old_trades(self, group: Group, channel: MarketChannel, old_trades: OldTrades) -> None:
         """Sends a snapshot of an archived book's trades from the history. The message says if trades are missing."""
@@ -463,12 +498,12 @@ class Delivery:
         self._send_snapshot(group, channel.head(feed), [group.encoding.frame(channel.trades_snapshot(feed, *found))])
         group.latest_snapshot = None  # The history may know more for the next subscriber.
 
-    def _send_snapshot(self, group: Group, head: int, pieces: list[bytes]) -> None:
-        """Sends the snapshot to all subscribers that wait for it, and then the updates since."""
+    def _send_snapshot(self, group: Group, head: int, pieces: list[bytes], only: Subscription | None = None) -> None:
+        """Sends the snapshot to all subscribers that wait for it, or to `only` one, and then the updates since."""
         size_bytes = sum(map(len, pieces))
         if isinstance(group.channel, MarketChannel):
             group.latest_snapshot = head, pieces
-        waiting = group.lacking_snapshot
+        waiting = group.lacking_snapshot if only is None else [only]
         for subscription in waiting:
             # Remove all first: if `_begin` starts another snapshot for one, the others must not get it too.
             del group.joining[subscription]

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from raftbook.serving.desk.feeds import delivery as stream_delivery
@@ -9,7 +11,7 @@ from raftbook.serving.server.formats import slices
 from tests.support.feed_watchers import Level3Watcher
 from tests.support.large_reads import read_by_children
 from tests.support.sample_orders import order
-from tests.support.stream_client import open_stream
+from tests.support.stream_client import open_deaf_stream, open_stream
 
 DEEP_BOOK = {"channel": "l3", "symbol": "ACME"}
 ORDER_COUNT = 1_757
@@ -67,3 +69,21 @@ async def test_a_snapshot_that_nobody_waits_for_any_more_is_given_up(deep_market
     assert (await client.ask("unsubscribe", **DEEP_BOOK))["sequence"] == 0, "nothing was told"
     assert (await client.ask("subscribe", channel="book", symbol="ACME"))["channel"] == "book"
     assert (await client.ask("subscribe", **DEEP_BOOK))["type"] == "snapshot"
+
+
+@pytest.mark.parametrize("is_cached", [False, True])
+async def test_subscribers_get_a_large_snapshot_in_turn_and_a_deaf_one_only_delays_them(
+    deep_market, client, monkeypatch, is_cached
+):
+    for name, value in (("SNAPSHOT_TURN_BYTES", 1), ("STEP_TAPE_BYTES", 0), ("SNAPSHOT_BYTES_PER_S", 10_000)):
+        monkeypatch.setattr(stream_delivery, name, value)
+    if is_cached:
+        await client.ask("subscribe", **DEEP_BOOK)
+        await asyncio.sleep(1)
+    async with open_deaf_stream(deep_market.url) as deaf, open_stream(deep_market.url) as later:
+        for each in (deaf, later):
+            await each.say("subscribe", **DEEP_BOOK)
+        await asyncio.sleep(1)
+        assert await later.ask("ping") == {"type": "pong"}
+        await deep_market.enter(order("meanwhile", price="95.00"))
+        assert len((await later.hear())["bids"]) == ORDER_COUNT + 1, "the first snapshot is too old by now"
