@@ -16,6 +16,7 @@ from raftbook.tape.mirror import Mirror
 from raftbook.tape.records import encode_books
 from tests.serving.instance.conftest import Venue, refusal
 from tests.serving.instance.test_lies import answer_for_all, assert_sound
+from tests.support.large_reads import read_by_children
 from tests.tape.venue import FUNDS, traded_contract
 
 
@@ -153,3 +154,18 @@ async def test_it_starts_at_nodes_that_know_no_live_books_and_goes_on_at_level_7
         instance.auditor.tape_reader.leave("it must resume")
         await at_level_6.trade(1)
     assert (warnings(logs), (await assert_sound(instance, at_level_6))["checked_trades"]) == ([], 1)
+
+
+async def test_instances_that_start_together_share_one_digest_but_get_no_old_one(venue, monkeypatch):
+    venue.enter("bob sell 1 ACME @ 200 id=first")
+    client = await venue.client(url := next(iter(venue.nodes)))
+    children = read_by_children(monkeypatch)
+
+    async def digest():
+        answer = await client.at(url).get("/v1/checkpoint", {"live_books": "true"})
+        return Checkpoint.parse(answer.document).extensions["live_books"]
+
+    [shared] = set(await asyncio.gather(*(digest() for _ in range(5))))
+    assert len(children) == 1
+    venue.enter("bob sell 1 ACME @ 200 id=second")
+    assert await digest() != shared

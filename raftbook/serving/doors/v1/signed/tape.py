@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 from base64 import b64encode
 from collections.abc import Iterator
+from functools import cached_property
 from typing import Final
 
 from starlette.requests import Request
@@ -50,6 +52,13 @@ def _hashes(blocks: Blocks, first: int, end: int) -> bytes:
 
 
 class TapeHandlers(SigningHandlers):
+    _live_books = "", -1
+    """The last checkpoint with a digest of the live books, and its log index."""
+
+    @cached_property
+    def _live_books_lock(self) -> asyncio.Lock:
+        return asyncio.Lock()
+
     @signed_endpoint("/v1/checkpoint", query=_OF_CHECKPOINT, problems={404: (NotHeldError.code,)})
     async def checkpoint(self, request: Request, query: Query) -> Response:
         """A checkpoint of the tape, signed by this node: the number of sealed blocks, and the root of their tree.
@@ -57,22 +66,31 @@ class TapeHandlers(SigningHandlers):
         A linearizable read seals the open block, once its second has passed. A digest of books or hashes may wait for
         other large reads.
         """
-        voters, state = await self.settle(query), self._reads.state
-        work = 0
+        cluster_id, log_index = (await self.settle(query)).cluster_id, self._reads.state.index
+        if query["live_books"] not in TRUE or sum(one.name in query for one in _OF_CHECKPOINT) > 1:
+            return self.sign(*await self._written(caller_of(request.scope).name, cluster_id, query))
+        # Every instance that starts asks this. All that wait share one digest, since it can take a fork.
+        async with self._live_books_lock:
+            if self._live_books[1] < log_index:
+                self._live_books = await self._written("all instances", cluster_id, query)
+            return self.sign(*self._live_books)
+
+    async def _written(self, client: str, cluster_id: str, query: Query) -> tuple[str, int]:
+        """Returns the text of a checkpoint and its log index, once the client has had its turn."""
+        state, work, log_index = self._reads.state, 0, 0
         if query["hashes_from"] is not None:
             work += max(0, state.blocks.tree.size - query["hashes_from"]) // _HASHES_AN_ORDER
         work += sum(
             public_books_size(state, only_live=live) for name, live in _ONLY_LIVE.items() if query[name] in TRUE
         )
-        cluster_id, log_index = voters.cluster_id, 0
 
         def begin() -> Iterator[bytes]:
             nonlocal log_index
             log_index = self._reads.state.index
             return self._text(cluster_id, query)
 
-        text = b"".join(await self._desk.slices.pieces(caller_of(request.scope).name, work, begin)).decode()
-        return self.sign(text, log_index)
+        text = b"".join(await self._desk.slices.pieces(client, work, begin)).decode()
+        return text, log_index
 
     async def dated_checkpoint(self, _: Request, query: Query) -> Response:
         """Signs the newest checkpoint for a node that sends it with the tape."""
