@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import time
 from contextlib import AsyncExitStack, closing
 from typing import Final
@@ -15,12 +16,15 @@ from raftbook.serving.instance.folder import InstanceFolder
 from raftbook.serving.process.running import raise_descriptor_limit
 from raftbook_bench.kit.load import Load, run_load
 from raftbook_bench.kit.measurement import SYMBOL, Bench, BenchmarkFailedError, Measurement, milliseconds
-from raftbook_bench.kit.processes import DEADLINE_S, nodes_of, three_nodes
+from raftbook_bench.kit.processes import DEADLINE_S, memory_bytes, nodes_of, three_nodes
 
 HIGHEST: Final = Load("websocket", 6, 6, 1_000, is_binary=True)
 STEADY: Final = Load("websocket", rate=300)
 SLOW: Final = Load("websocket", rate=20)
 """For many instances. They share one core here, so at a higher rate that core would be measured, and not the node."""
+_SYMBOLS: Final = (SYMBOL, *(f"QUIET{number}" for number in range(19)))
+COSTS: Final = (f"a client with {len(_SYMBOLS)} live books", "an instance")
+_CONNECTIONS: Final = re.compile(r"^raftbook_open_connections (.+)$", re.MULTILINE)
 _LOOK_AGAIN_S: Final = 0.01
 
 
@@ -74,6 +78,47 @@ async def _measure(bench: Bench, count: int, load: Load) -> dict[str, float]:
             "sending_follower_cpu": round(result.usage[0]["cpu_s"] / result.elapsed_s, 2),
             "other_follower_cpu": round(result.usage[1]["cpu_s"] / result.elapsed_s, 2),
         }
+
+
+async def measure_costs(bench: Bench) -> list[Measurement]:
+    """Measures the nodes without participants, and then with them."""
+    raise_descriptor_limit()
+    how = (
+        f"The growth at all three nodes together, divided by {bench.participants} participants. One book gets "
+        f"{SLOW.rate:g} orders a second. The nodes have neither TLS nor keys"
+    )
+    measured: list[Measurement] = []
+    for name in COSTS:
+        bench.announce(name)
+        with capture_logs():
+            figures = await _cost(bench._replace(folder=bench.folder / f"cost-{len(measured)}"), name)
+        measured.append(Measurement(name, how, figures))
+    return measured
+
+
+async def _cost(bench: Bench, name: str) -> dict[str, float]:
+    async def usage() -> dict[str, float]:
+        result = await run_load(bench, SLOW, [(nodes[0].address, SYMBOL)], nodes)
+        async with cluster.http_client() as http:
+            metrics = "".join([(await http.get(f"{url}/metrics")).text for url in cluster.urls.values()])
+        return {
+            "connections": sum(map(float, _CONNECTIONS.findall(metrics))),
+            "cpu_each_second_ms": 1e3 * sum(one["cpu_s"] for one in result.usage) / result.elapsed_s,
+            "memory_bytes": sum(memory_bytes(node.process_id) for node in nodes),
+        }
+
+    async with three_nodes(bench.folder, *_SYMBOLS) as cluster, AsyncExitStack() as stack:
+        nodes = await nodes_of(cluster)
+        before, url = await usage(), f"http://{nodes[1].address}"
+        for number in range(bench.participants):
+            if name == COSTS[1]:
+                await _start(stack, bench, url, number)
+            else:
+                client = await stack.enter_async_context(RaftbookClient(url))
+                for symbol in _SYMBOLS:
+                    await stack.enter_async_context(client.local_book(symbol))
+        growth = {figure: value - before[figure] for figure, value in (await usage()).items()}
+    return {figure: round(value / bench.participants, 2) for figure, value in growth.items()}
 
 
 async def _start(stack: AsyncExitStack, bench: Bench, url: str, number: int) -> Auditor:

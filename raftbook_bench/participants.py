@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from bisect import bisect_left
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from itertools import count, cycle
 from random import Random
@@ -17,13 +17,16 @@ from raftbook.client.feed import Feed
 from raftbook.client.local_book import LiveBook
 from raftbook.client.session import Session
 from raftbook.trials.processes.local_cluster import LocalCluster
+from raftbook_bench.instances import measure_costs
 from raftbook_bench.kit.measurement import SYMBOL, Bench, BenchmarkFailedError, Measurement, over_turns, percentiles
 from raftbook_bench.kit.processes import DEADLINE_S, nodes_of, spot_market, until_at_rest
 
 STEPS: Final = ("sessions", "sessions with books", "until all books show an order")
+BETWEEN_INSTANCES: Final = "until another instance shows an order"
 _OUTSTANDING: Final = 25
 _ORDERS_PER_S: Final = 100
-_WHERE: Final = "All share one process. The three nodes have fsync and money, but neither TLS nor keys"
+_NODES: Final = "The three nodes have fsync and money, but neither TLS nor keys"
+_WHERE: Final = f"All share one process. {_NODES}"
 _ids: Final = count()
 
 
@@ -31,13 +34,21 @@ async def measure_participants(bench: Bench) -> list[Measurement]:
     accounts = [f"p{number}" for number in range(bench.participants)]
     async with spot_market(bench.folder / "participants", SYMBOL, accounts) as cluster:
         bench.announce(STEPS[2])
-        shown = await _until_shown(cluster, accounts, bench.seconds)
+        async with _connected(cluster, accounts, has_books=True) as (sessions, books):
+            shown = await _until_shown(STEPS[2], _WHERE, sessions, books, bench.seconds)
+        bench.announce(BETWEEN_INSTANCES)
+        between = await _between_instances(cluster, accounts[0], bench.seconds)
         turns: dict[str, list[dict[str, float]]] = {name: [] for name in STEPS[:2]}
         for name in STEPS[:2] * bench.turns:
             bench.announce(name)
             turns[name].append(await _rate(cluster, accounts[::5], bench.turn_s, has_books=name == STEPS[1]))
     how = f"Each session has {_OUTSTANDING} commands outstanding. {_WHERE}. {bench.about_turns}"
-    return [*(over_turns(name, how, figures) for name, figures in turns.items()), shown]
+    return [
+        *(over_turns(name, how, figures) for name, figures in turns.items()),
+        shown,
+        between,
+        *await measure_costs(bench),
+    ]
 
 
 @asynccontextmanager
@@ -121,7 +132,25 @@ async def _until_all_have(books: Sequence[LiveBook], log_index: int) -> None:
             await book.wait_until(lambda one: one.log_index >= log_index)
 
 
-async def _until_shown(cluster: LocalCluster, accounts: Sequence[str], seconds: float) -> Measurement:
+async def _between_instances(cluster: LocalCluster, account: str, seconds: float) -> Measurement:
+    urls = {name: cluster.start_instance(name) for name in ("sender", "watcher")}
+    for url in urls.values():
+        await cluster.wait_for_instance(url, deadline_s=DEADLINE_S)
+    where = f"A session sends to one instance, and a live book follows another. Each instance is a process. {_NODES}"
+    async with (
+        RaftbookClient(urls["sender"]) as sender,
+        RaftbookClient(urls["watcher"]) as watcher,
+        sender.session() as session,
+        watcher.local_book(SYMBOL) as book,
+    ):
+        shown = await _until_shown(BETWEEN_INSTANCES, where, {account: session}, [book], seconds)
+    await cluster.terminate(*urls)
+    return shown
+
+
+async def _until_shown(
+    name: str, where: str, sessions: Mapping[str, Session], books: Sequence[LiveBook], seconds: float
+) -> Measurement:
     async def watch(book: LiveBook) -> list[tuple[int, float]]:
         """When the book had which log index."""
         seen = []
@@ -138,18 +167,15 @@ async def _until_shown(cluster: LocalCluster, accounts: Sequence[str], seconds: 
         return _index_of(report), due_at
 
     orders = max(1, round(seconds * _ORDERS_PER_S))
-    async with (
-        _connected(cluster, accounts, has_books=True) as (sessions, books),
-        asyncio.timeout(seconds + DEADLINE_S),
-    ):
+    async with asyncio.timeout(seconds + DEADLINE_S):
         for account, session in sessions.items():  # A session connects with its first command.
             first = await session.submit(_order(account, "buy", 9_000))
         await _until_all_have(books, _index_of(first))
         began_at, last_sequence = time.perf_counter() + 0.1, books[0].sequence + orders
         watched, entered = await asyncio.gather(
-            asyncio.gather(*map(watch, books)), asyncio.gather(*map(enter, range(orders), cycle(accounts)))
+            asyncio.gather(*map(watch, books)), asyncio.gather(*map(enter, range(orders), cycle(sessions)))
         )
     times_s = [max(seen[bisect_left(seen, (index,))][1] for seen in watched) - due_at for index, due_at in entered]
-    how = f"Orders are sent on schedule. Each is timed from when it was due until the last book has it. {_WHERE}"
-    figures = {"participants": len(accounts), "orders_per_s": _ORDERS_PER_S, **percentiles(times_s)}
-    return Measurement(STEPS[2], how, figures, times_s=times_s)
+    how = f"Orders are sent on schedule. Each is timed from when it was due until the last book has it. {where}"
+    figures = {"participants": len(books), "orders_per_s": _ORDERS_PER_S, **percentiles(times_s)}
+    return Measurement(name, how, figures, times_s=times_s)
