@@ -34,7 +34,8 @@ KEYS = [key_of(Role.TRADE, f"key{number:05}") for number in range(1_000)]
 CHANNELS = {"book": {"symbol": SYMBOL}, "l3": {"symbol": SYMBOL}, "tape": {"books": "live"}}
 RESTING_ORDERS = 100_000
 MISSED_ORDERS = 100
-DEADLINE_S = 180
+DEADLINE_S = 480
+"""A thousand new instances need four thousand handshakes, and one process makes them all."""
 DIGEST_TARGET = "/v1/checkpoint?live_books=true&at_least=1"
 UPGRADE = {
     "Upgrade": "websocket",
