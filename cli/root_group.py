@@ -63,7 +63,7 @@ read_values_plainly()
 WHOLE_SENTENCE: Final = 1_000
 """The list of commands cuts a first sentence above this length. None is so long."""
 NOT_ON_WINDOWS: Final = frozenset(
-    {"node", "gateway", "certs", "backup", "restore", "log", "simulate", "sandbox run", "demo", "bench"}
+    {"init", "node", "gateway", "certs", "backup", "restore", "log", "simulate", "sandbox run", "demo", "bench"}
 )
 """The commands, and groups of commands, that run a venue's nodes, use their files, or need Linux."""
 
@@ -83,6 +83,7 @@ class Place(NamedTuple):
 PANELS: Final[Mapping[str, Mapping[str, Place]]] = {
     "Start here": {
         "demo": Place("cli.demo.command"),
+        "init": Place("cli.init.command"),
         "node": Place("cli.commands.operating.node", is_group=True),
         "submit": Place("cli.commands.trading.orders"),
         **dict.fromkeys(("sandbox", "sandbox run"), Place("cli.commands.sandbox")),

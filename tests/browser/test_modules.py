@@ -652,7 +652,14 @@ async def test_only_a_read_key_is_ever_sent(blank: Page):
 
 
 @pytest.mark.parametrize(
-    "text", ["", "rb_trade_key1key1", "rb_root_key1key1_" + "A" * 43, "rb_read_key1key1_" + "A" * 42]
+    "text",
+    [
+        "",
+        "rb_trade_key1key1",
+        "rb_root_key1key1_" + "A" * 43,
+        *("rb_read_key1key1_" + "A" * size for size in (42, 44)),
+        f"rb_read_key1key1_{'A' * 43} rb_read_key2key2_{'A' * 43}",
+    ],
 )
 async def test_what_is_no_key_is_not_taken_for_one(blank: Page, text: str):
     assert await run(blank, "signing", "return signing.parseKey(argument)", text) is None

@@ -89,6 +89,7 @@ ALONE = {
 }
 """In this order, in one folder."""
 ELSEWHERE = {
+    "init": "tests/cli/test_init.py, with a folder of its own",
     "simulate": "tests/cli/test_simulate.py, whose runs take a while",
     "demo": "tests/cli/test_demo.py, with nodes of its own",
     "sandbox": "tests/sandbox/running, with nodes of its own",

@@ -9,9 +9,12 @@ from __future__ import annotations
 import json
 import os
 import re
+import shlex
 import shutil
 import signal
+import subprocess
 import sys
+import tempfile
 import textwrap
 import time
 from pathlib import Path
@@ -118,25 +121,23 @@ class Operator:
         assert len(trades) == self.trades, trades
         say(f"  ok: {', '.join(sorted(self.nodes))} ready under the unit, with the same book and {self.trades} trades")
 
-    def give_files(self, node_id: str, machine: Machine) -> None:
-        self.desk.copy_to(machine, f"raftbook.toml certs/ca.pem certs/{node_id}.pem certs/{node_id}.key")
-
-    def start_founder(self, node_id: str) -> None:
+    def start_founder(self, node_id: str, changes: dict[str, str] | None = None) -> None:
+        """The machines have no ssh, so this joins the two ends of the manual's pipe."""
         self.nodes[node_id] = machine = self.new_machine(node_id, f"10.0.0.{node_id[1]}")
-        self.give_files(node_id, machine)
-        self.follow(machine, "start", {"n1": node_id})
+        block = self.manual.block("start", {**(changes or {}), "n1": node_id})
+        here, there = block.split(" | ssh root@10.0.0.1 ")
+        say(f"  {machine.name:>5}# {shlex.split(there)[-1]}")
+        machine.run(f"sh -c {there}", given=self.desk.run(here))
 
-    def prepare(self) -> None:
-        self.follow(self.desk, "certificates")
-        made = json.loads(self.follow(self.desk, "first key"))
-        self.desk.write("raftbook.toml", f"{self.manual.block('configuration')}\n{made['founding_table']}\n")
-        self.admin_key = made["key"]
-        connect = self.manual.block("connect", {ADMIN_KEY: self.admin_key})
+    def connect(self) -> None:
+        self.admin_key = self.desk.run("cat admin.key").decode().strip()
+        connect = self.manual.block("connect")
         self.exports = "".join(re.findall(r"^export .*\n", connect, re.MULTILINE))
 
     def set_up(self) -> None:
         """Set-up and orders"""
-        self.prepare()
+        self.follow(self.desk, "init")
+        self.connect()
         self.start_founder("n1")
         self.wait_for_warning("n1", "peer_not_connected")
         assert "node started" not in self.warnings("n1")
@@ -146,7 +147,7 @@ class Operator:
         self.start_founder("n2")
         self.start_founder("n3")
         self.wait_until_ready()
-        self.follow(self.desk, "connect", {ADMIN_KEY: self.admin_key})
+        self.follow(self.desk, "connect")
         self.follow(self.desk, "trade")
         self.trades += 1
         key = json.loads(self.follow(self.desk, "key of a trader"))["key"]
@@ -199,7 +200,7 @@ class Operator:
         """A node joins"""
         signer = self.nodes["n1"]
         self.desk.copy_to(signer, "certs/ca.key")
-        config = signer.run("cat raftbook.toml").decode().replace("[security]\n", self.manual.block("key of the CA"))
+        config = self.desk.run("cat raftbook.toml").decode().replace("[security]\n", self.manual.block("key of the CA"))
         signer.write("/etc/raftbook/raftbook.toml", config)
         self.execute(signer, "mv certs/ca.key /etc/raftbook/certs/")
         unpack(signer, this_checkout())
@@ -282,9 +283,7 @@ class Operator:
             self.nodes[node_id].destroy()
         self.execute(self.desk, "rm certs/n3.*\nraftbook certs node n3 --host 10.0.0.3")
         for node_id in ("n2", "n3"):
-            self.nodes[node_id] = machine = self.new_machine(node_id, f"10.0.0.{node_id[1]}")
-            self.give_files(node_id, machine)
-            self.follow(machine, "start", {"systemctl enable --now raftbook@n1\n": "", "n1": node_id})
+            self.start_founder(node_id, {" && systemctl enable --now raftbook@n1": ""})
         for node_id, machine in self.nodes.items():
             self.desk.copy_to(machine, "monday")
             self.follow(machine, "restore", {"n1": node_id})
@@ -302,7 +301,10 @@ class Operator:
 
     def upgrade(self) -> None:
         """A rolling upgrade from the last release, while a program of that release trades"""
-        self.prepare()
+        with tempfile.TemporaryDirectory() as folder:  # The last release has no `init`, so this checkout runs it.
+            init = f"{shlex.quote(sys.executable)} -m {self.manual.block('init').strip()} > /dev/null && tar -c *"
+            self.desk.run("tar -x", given=subprocess.check_output(["sh", "-c", init], cwd=folder))
+        self.connect()
         for node_id in FOUNDERS:
             self.start_founder(node_id)
         self.check()

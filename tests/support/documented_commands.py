@@ -212,7 +212,9 @@ class Reader:
         text = text.replace("raftbook sandbox", "raftbook sandbox --port 8101")
         text = text.replace("instance start", "instance start --listen 127.0.0.1:8100")
         text = re.sub(r"instance (status|compare)", r"\g<0> --url http://127.0.0.1:8100", text)
-        return re.sub("|".join(self._ports), lambda match: self._ports[match.group()], text)
+        text = re.sub("|".join(self._ports), lambda match: self._ports[match.group()], text)
+        edits = ";".join(f's/:{old}"/:{new}"/' for old, new in self._ports.items())
+        return re.sub(r"raftbook init \. .*", rf"\g<0>; sed -i '{edits}' raftbook.toml", text)
 
     def _environment(self) -> dict[str, str]:
         kept = {name: value for name, value in os.environ.items() if not name.startswith("RAFTBOOK_")}

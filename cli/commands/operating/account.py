@@ -25,6 +25,7 @@ from raftbook.vocabulary.types import ALL_ACCOUNTS, KEY_ID_PATTERN, AccountStatu
 
 if TYPE_CHECKING:
     from raftbook.client import RaftbookClient
+    from raftbook.security.signing import ApiKey
 
 app = typer.Typer(
     help="List accounts, manage their API keys, block them, and set their credit and limits.", no_args_is_help=True
@@ -60,11 +61,10 @@ def create(
 ) -> None:
     """Creates an API key and shows it. It cannot be shown again, since no node stores the secret."""
     from raftbook.cluster.config.toml_tables import format_value
-    from raftbook.security.signing import ApiKey, derive_public_key, format_key, secret_as_pem
+    from raftbook.security.signing import format_key, secret_as_pem
 
-    secret = secrets.token_bytes(SECRET_BYTES)
-    command = _new_key(name, role, accounts, derive_public_key(secret))
-    key = format_key(ApiKey(command.role, command.key_id, secret))
+    command, made = new_key(name, role, accounts)
+    key = format_key(made)
     described = {
         "key_id": command.key_id,
         "name": command.name,
@@ -72,7 +72,7 @@ def create(
         "accounts": command.accounts,
         "public_key": command.public_key,
     }
-    pem = secret_as_pem(secret)
+    pem = secret_as_pem(made.secret)
     document: dict[str, object] = {"key": key, **described, "secret_pem": pem}
     if offline:
         table = ["[[keys]]", *(f"{field} = {format_value(value)}" for field, value in described.items())]
@@ -105,16 +105,18 @@ def create(
 app.command("import")(import_)
 
 
-def _new_key(name: str, role: str, accounts: str | None, public_key: str) -> CreateKey:
-    """The command that creates the key. Raises WrongUsageError if a value is not valid."""
+def new_key(name: str, role: str, accounts: str | None) -> tuple[CreateKey, ApiKey]:
+    """Returns the command that creates a random key, and the key. Raises WrongUsageError if a value is not valid."""
     from raftbook.engine.api_keys import fault_of_accounts
     from raftbook.formats.json import command_from_fields
+    from raftbook.security.signing import ApiKey, derive_public_key
 
+    secret = secrets.token_bytes(SECRET_BYTES)
     fields: dict[str, object] = {
         "key_id": secrets.token_hex(KEY_ID_BYTES),
         "name": name,
         "role": role,
-        "public_key": public_key,
+        "public_key": derive_public_key(secret),
     }
     if accounts is not None:
         fields["accounts"] = [account.strip() for account in accounts.split(",")]
@@ -127,7 +129,7 @@ def _new_key(name: str, role: str, accounts: str | None, public_key: str) -> Cre
     if fault is not None:
         cure = "leave out --accounts" if command.role is Role.ADMIN else "add them, such as --accounts alice,bob"
         raise WrongUsageError(f"{fault}; {cure}")
-    return command
+    return command, ApiKey(command.role, command.key_id, secret)
 
 
 async def _create(client: RaftbookClient, command: CreateKey) -> dict[str, object]:

@@ -122,13 +122,22 @@ const startedTabs = startTabs();
 /** The log index at which the instruments, assets and fees were read. Null after a request has failed. @type {number | null} */
 let instrumentsReadAt = null;
 
-/** In a venue that has only questions, a card leads to their page. Some of them may ask for a number. */
+/** Whether the venue has only questions. Some of them may ask for a number. */
+async function isForQuestions() {
+  const live = (await api.get("/v1/instruments")).document.map((each) => new Instrument(each));
+  if (!live.every(({ isContract }) => isContract)) return false;
+  if (live.some(({ isQuestion }) => isQuestion)) return true;
+  const all = (await api.getSome("/v1/instruments", { ended: 10 })).document.map((each) => new Instrument(each));
+  // Before the first market, the assets decide: a single one can back only contracts. Otherwise it is unknown, or null.
+  if (all.length === 0) return (await api.get("/v1/assets")).document.length === 1 ? true : null;
+  return all.every(({ isContract }) => isContract) && all.some(({ isQuestion }) => isQuestion);
+}
+
+/** In a venue for questions, a card leads to their page. */
 async function followCard() {
-  let { document } = await api.get("/v1/instruments");
-  if (document.length === 0) ({ document } = await api.getSome("/v1/instruments", { ended: 10 }));
-  if (card === null || document.length === 0) return;
-  const all = document.map((each) => new Instrument(each));
-  if (all.every(({ isContract }) => isContract) && all.some(({ isQuestion }) => isQuestion)) {
+  const leadsAway = await isForQuestions();
+  if (card === null || leadsAway === null) return;
+  if (leadsAway) {
     location.replace(`/questions#${card}`);
     await new Promise(() => {}); // Showing a market would change the address again.
   }

@@ -4,20 +4,20 @@
 import { clusterClock } from "../basics/cluster_clock.js";
 
 const STORED_AS = "raftbook.key";
-const KEY = /^rb_(read|trade|admin)_([a-z0-9]{8,32})_([A-Za-z0-9_-]{43})$/;
+const KEY = /\brb_(read|trade|admin)_([a-z0-9]{8,32})_([A-Za-z0-9_-]{43})(?![\w-])/g;
 /** A smaller difference between two clocks is no reason for a refusal. */
 const CLOCK_DIFFERENCE_MS = 1_000;
 /** The PKCS #8 header before the 32 bytes of an Ed25519 seed (RFC 8410, 7). */
 const PKCS8_PREFIX = [0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20];
 
 /**
- * The parts of a key, or null if `text` is not a key.
+ * The parts of the key in `text`, or null unless it has exactly one. So a user can paste all that `account create` printed.
  * @param {string} text @returns {Key | null}
  */
 export function parseKey(text) {
-  const match = KEY.exec(text.trim());
-  if (match === null) return null;
-  const [whole, role, keyId, secret] = match;
+  const matches = [...text.matchAll(KEY)];
+  if (matches.length !== 1) return null;
+  const [whole, role, keyId, secret] = matches[0];
   return { text: whole, role, keyId, secret };
 }
 

@@ -1,0 +1,1 @@
+"""`raftbook init`: a secured venue in a folder."""

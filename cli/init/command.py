@@ -1,0 +1,147 @@
+"""`raftbook init`: checks the options, and writes all files of a new venue or none."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import typer
+
+from cli.common import options
+from cli.display.errors import WrongUsageError, tell
+from cli.display.output import print_json, wants_table
+from raftbook.errors import CertificateError, ConfigError, RaftbookError
+
+if TYPE_CHECKING:
+    from cli.init.venue import Venue
+
+app = typer.Typer()
+
+
+@app.command()
+def init(
+    folder: str = typer.Argument(metavar="FOLDER", help="The folder for the venue's files. It may exist."),
+    source: str = options.text(
+        "--from", "CONFIG", "Take the markets of this built-in configuration, such as prediction.", default="single"
+    ),
+    hosts: list[str] | None = options.text(
+        "--host", "ADDRESS", "The name or IP address of this machine, or repeated, of each node. Default: loopback."
+    ),
+    public_url: str | None = options.text(
+        "--public-url", "URL", "In place of --host: write a Caddyfile that serves one node at this https address."
+    ),
+    output: options.Output = None,
+) -> None:
+    """Writes a secured venue: its configuration, certificates and admin key.
+
+    It starts nothing, overwrites nothing, and prints the next commands.
+    """
+    from cli.commands.operating.account import new_key
+    from raftbook.cluster.config.cluster_file import parse_config
+    from raftbook.security.signing import format_key
+
+    keys = [new_key("admin", "admin", None)]
+    try:
+        venue = _checked_venue(Path(os.path.realpath(folder)), source, hosts or [], public_url)
+        if venue.has_maker:
+            keys.append(new_key("maker", "trade", "maker"))
+        configuration = venue.configuration([command for command, _ in keys])
+        parse_config(configuration, file="these options give no valid configuration", environ={})
+        files = {f"{command.name}.key": f"{format_key(key)}\n" for command, key in keys} | venue.service_files()
+        files["raftbook.toml"] = configuration  # It comes last, so no node starts from what a killed `init` left.
+        _write(venue, files)
+    except ConfigError as error:
+        raise WrongUsageError(str(error)) from error
+    except OSError as error:
+        raise RaftbookError(f"cannot write to {folder}: {error.strerror}; mend that, or name another folder") from error
+    if len(venue.hosts) == 2:
+        tell("warning: two nodes stop trading when either fails; three survive the loss of one")
+    written = sorted([*files, *(["certs"] if venue.hosts else [])])
+    if not wants_table(output):
+        steps = [{"step": step, "commands": commands} for step, commands in venue.next_steps()]
+        print_json({"folder": str(venue.folder), "files": written, "urls": venue.urls, "next": steps})
+        return
+    print(f"Wrote {', '.join(written)}.\nKeep the .key files secret, and make a backup of them.")
+    for step, commands in venue.next_steps():
+        print(f"\n{step}:", *commands, sep="\n    ")
+    print(f"\nThe operator's page is {venue.origin or venue.urls[0]}/admin. It takes the text of admin.key.")
+
+
+def _checked_venue(folder: Path, source: str, hosts: Sequence[str], public_url: str | None) -> Venue:
+    from cli.init.venue import Venue
+    from raftbook.cluster.config.cluster_file import shipped_configs
+    from raftbook.security.certificates import node_names
+    from raftbook.security.client_addresses import is_loopback
+
+    if not str(folder).isprintable():
+        raise WrongUsageError(f"the path {str(folder)!a} has an unprintable character; name another folder")
+    if source not in shipped_configs():
+        raise WrongUsageError(f"--from: {source!r} is not built in; choose one of {', '.join(shipped_configs())}")
+    hosts = [host.strip("[]").lower() for host in hosts]
+    try:
+        node_names("n1", hosts)
+    except CertificateError as error:
+        raise WrongUsageError(f"--host: {error}") from error
+    if len(hosts) > 1 and (len(set(hosts)) < len(hosts) or any(map(is_loopback, hosts))):
+        raise WrongUsageError("--host: give each machine once, with the address at which the others reach it")
+    if hosts and public_url is not None:
+        raise WrongUsageError(
+            "--public-url serves one node on this machine, which needs no --host; leave out one of the two. "
+            "For a proxy in front of several nodes, see docs/operating/reverse-proxy.md"
+        )
+    return Venue(folder, source, hosts, None if public_url is None else _origin(public_url))
+
+
+def _origin(url: str) -> str:
+    """Returns the URL as browsers write it in the header Origin."""
+    from cli.init.venue import API_PORT, PEER_PORT, is_name
+    from raftbook.basics.host_names import HOST_NAME_PATTERN
+
+    match = re.fullmatch(r"https://([^:/]+)(?::([0-9]{1,5}))?/?", url.lower())
+    if match is None or not HOST_NAME_PATTERN.fullmatch(match[1]) or not is_name(match[1]):
+        raise WrongUsageError(
+            "--public-url: expected https and a name without a path, such as https://game.example.edu; "
+            "for an IP address, use --host"
+        )
+    port = int(match[2] or 443)
+    if port in (0, 80, PEER_PORT, API_PORT) or port > 65535:
+        raise WrongUsageError(f"--public-url: Caddy cannot serve https on port {port}; leave out the port")
+    return f"https://{match[1]}" + (f":{port}" if port != 443 else "")
+
+
+def _write(venue: Venue, files: Mapping[str, str]) -> None:
+    """Writes the certificates, and then `files`. After an error or Ctrl-C, it removes all that it has made."""
+    from raftbook.basics.durable_files import make_folder, write_whole
+    from raftbook.security.certificate_files import CertificateFolder
+    from raftbook.security.certificates import AUTHORITY_DAYS, LEAF_DAYS
+
+    folder = venue.folder
+    # A node that finds old data would ignore the new keys.
+    if found := [name for name in (*files, "certs", "data") if os.path.lexists(folder / name)]:
+        raise RaftbookError(f"{folder} already has {', '.join(found)}, so nothing was written; name another folder")
+    with ExitStack() as undo:
+        for path in (*reversed(folder.parents), folder):
+            if not path.exists():
+                make_folder(path)
+                undo.callback(path.rmdir)
+        if venue.hosts:
+            certificates, now = CertificateFolder(folder / "certs"), datetime.now(UTC)
+            certificates.path.mkdir()
+            undo.callback(shutil.rmtree, certificates.path)
+            certificates.init(now=now, days=AUTHORITY_DAYS)
+            for node in venue.nodes:
+                certificates.new_node(node.id, node.client_hosts, now=now, days=LEAF_DAYS)
+        for name, text in files.items():
+            path = folder / name
+            path.touch(0o600, exist_ok=False)
+            undo.callback(path.unlink)
+            write_whole(path, text.encode())
+            if path.suffix != ".key":
+                path.chmod(0o644)  # Whatever the umask is: on a host, another user reads the configuration.
+        undo.pop_all()

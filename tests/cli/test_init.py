@@ -1,0 +1,148 @@
+"""`raftbook init`: the files that it writes, and the commands that it prints."""
+
+from __future__ import annotations
+
+import errno
+import re
+import shlex
+import shutil
+import subprocess
+
+import pytest
+from typer.testing import CliRunner
+
+from cli.init.venue import MAKER_MONEY, SUBSIDY
+from cli.main import app
+from raftbook.basics import durable_files
+from raftbook.cluster.config.cluster_file import load_config
+from raftbook.maker.rule import money_needed
+from raftbook.security.certificate_files import read_certificates
+from raftbook.security.certificates import hosts_of
+from raftbook.security.signing import derive_public_key, parse_key
+from tests.cli.command_line import PROJECT_ROOT, Finished
+from tests.deploy.manual import Manual
+
+THREE = "--host 10.0.0.1 --host Two.example.com --host fd00::3"
+AWKWARD = """Ann's "class" 100%n $HOME é\\"""
+
+
+def init(folder, options=""):
+    result = CliRunner().invoke(app, ["init", str(folder), *options.split()], catch_exceptions=False)
+    return Finished(result.exit_code, result.stdout, result.stderr)
+
+
+def commands_of(finished):
+    return [command for step in finished.json["next"] for command in step["commands"]]
+
+
+def config_in(folder):
+    return load_config(folder / "raftbook.toml", {})
+
+
+@pytest.mark.parametrize("source", ["single", "spot-3", "power", "prediction"])
+def test_a_venue_has_the_markets_of_its_source_but_not_its_people(tmp_path, source):
+    init(tmp_path, f"--from {source}")
+    made, shipped = config_in(tmp_path), load_config(source, {})
+    assert (made.assets, made.instruments, made.schedules) == (shipped.assets, shipped.instruments, shipped.schedules)
+    assert [one.account for one in made.deposits] == (["maker"] if source == "prediction" else [])
+    assert made.security.require_keys
+    assert not (tmp_path / "certs").exists()
+
+
+def test_secrets_are_only_in_files_that_others_cannot_read(tmp_path):
+    shown = init(tmp_path, f"--from prediction {THREE} -o table").stdout
+    assert [file.stat().st_mode & 0o777 for file in tmp_path.rglob("*.key")] == [0o600] * 6
+    assert not re.search("rb_(admin|trade)_", shown + (tmp_path / "raftbook.toml").read_text())
+    keys = config_in(tmp_path).keys
+    assert [(key.role.label, key.accounts) for key in keys] == [("admin", ("*",)), ("trade", ("maker",))]
+    for key in keys:
+        assert derive_public_key(parse_key((tmp_path / f"{key.name}.key").read_text().strip()).secret) == key.public_key
+
+
+def test_each_host_gets_only_its_own_key(tmp_path):
+    sent = [one for one in commands_of(init(tmp_path, THREE)) if " | ssh " in one]
+    nodes = config_in(tmp_path).nodes
+    assert [node.listen_host for node in nodes] == [None, "0.0.0.0", None]
+    for node, host, command in zip(nodes, ["10.0.0.1", "two.example.com", "fd00::3"], sent, strict=True):
+        assert f"- raftbook.toml certs/ca.pem certs/{node.id}.pem certs/{node.id}.key | ssh root@{host} " in command
+        assert hosts_of(read_certificates(tmp_path / f"certs/{node.id}.pem", remedy="")[0]) == [host]
+
+
+def test_several_hosts_get_the_commands_of_the_manual_and_the_data_folder_of_its_unit(tmp_path):
+    printed, manual = "\n".join(commands_of(init(tmp_path, THREE))), Manual()
+    assert manual.block("install") + manual.block("start").replace("\\\n    ", "") in printed
+    unit = (PROJECT_ROOT / "deploy/raftbook@.service").read_text().replace("%S", "/var/lib")
+    assert f"--data-dir {config_in(tmp_path).cluster.data_dir}\n" in unit
+
+
+def test_one_node_keeps_its_data_in_the_folder_whatever_its_name_is(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    assert shlex.split(commands_of(init(AWKWARD))[0]) == ["cd", str(tmp_path / AWKWARD)]
+    assert config_in(tmp_path / AWKWARD).cluster.data_dir == str(tmp_path / AWKWARD / "data")
+
+
+@pytest.mark.system
+def test_systemd_reads_the_folder_from_the_units(tmp_path, monkeypatch):
+    if shutil.which("systemd-analyze") is None:
+        pytest.skip("systemd-analyze is missing; install it (on Debian: apt-get install systemd)")
+    init(tmp_path / AWKWARD, "--from prediction --host fd00::3")
+    units = [shutil.copy(unit, tmp_path) for unit in (tmp_path / AWKWARD).glob("*.service")]
+    monkeypatch.setenv("SYSTEMD_LOG_LEVEL", "debug")
+    read = subprocess.run(["systemd-analyze", "verify", *units], capture_output=True, text=True, check=True).stdout
+    assert read.count(f"WorkingDirectory: {tmp_path / AWKWARD}\n") == 2
+
+
+def test_a_public_node_knows_its_proxy_and_limits_its_clients(tmp_path):
+    init(tmp_path, "--public-url https://Game.example.edu:443/")
+    config = config_in(tmp_path)
+    assert config.security.allowed_origins == ("https://game.example.edu",)
+    assert config.security.trusted_proxies == ("127.0.0.1",)
+    assert min(config.key_requests_per_s, config.address_requests_per_s) > 0
+
+
+def test_the_maker_can_afford_ten_large_questions_with_the_subsidy_of_the_guides():
+    assert 10 * money_needed(SUBSIDY, 16, 16) < MAKER_MONEY
+    for page in ("group.md", "prediction-market.md"):
+        assert f"--subsidy {SUBSIDY} " in (PROJECT_ROOT / "docs" / page).read_text(encoding="utf-8")
+
+
+@pytest.mark.parametrize("name", ["raftbook.toml", "admin.key", "certs", "data", "Caddyfile"])
+def test_nothing_is_overwritten(tmp_path, name):
+    (tmp_path / name).write_text("mine")
+    finished = init(tmp_path, "--public-url https://game.example.edu")
+    assert (finished.exit_code, f"already has {name}" in finished.stderr) == (1, True)
+    assert {file.name: file.read_text() for file in tmp_path.iterdir()} == {name: "mine"}
+
+
+@pytest.mark.parametrize(
+    ("options", "words"),
+    [
+        ("--from nothing", "choose one of"),
+        ("--host 10.0.0.1:8101", "without a port"),
+        ("--host 0.0.0.0", "not the address of one machine"),
+        ("--host a --host A", "each machine once"),
+        ("--host a --host localhost", "each machine once"),
+        ("--host n2 --host n1", "could pretend"),
+        ("--public-url http://a.example", "expected https"),
+        ("--public-url https://a.example/game", "without a path"),
+        ("--public-url https://10.0.0.1", "use --host"),
+        ("--public-url https://a.example:8101", "leave out the port"),
+        ("--public-url https://a.example --host a", "leave out one"),
+    ],
+)
+def test_bad_options_leave_no_folder(tmp_path, options, words):
+    finished = init(tmp_path / "new" / "venue", options)
+    assert finished.exit_code != 0
+    assert words in finished.stderr
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_a_disk_that_is_full_at_the_last_file_leaves_the_folder_as_it_was(tmp_path, monkeypatch):
+    def sync(_):
+        if (tmp_path / "raftbook.toml").exists():
+            raise OSError(errno.ENOSPC, "No space left on device")
+
+    (tmp_path / "people.csv").touch()
+    monkeypatch.setattr(durable_files, "sync_bytes", sync)
+    assert "No space left" in init(tmp_path, THREE).stderr
+    assert [file.name for file in tmp_path.iterdir()] == ["people.csv"]
