@@ -110,6 +110,8 @@ class Auditor:
         """The number of blocks that the voters last signed with a nonce. A checkpoint with fewer is outdated."""
         self._told_second = 0
         """The second of the last valid checkpoint that came with the tape."""
+        self._least_delay_s = float("inf")
+        """The least difference between the loop's clock and such a second, since the last nonce."""
         self._voters_read_at = self._proven_at = float("-inf")
         self._fault: asyncio.Future[NoReturn] = asyncio.get_running_loop().create_future()
 
@@ -192,7 +194,7 @@ class Auditor:
                 await self._client._learn_voters()  # noqa: SLF001 (it also leaves a node that refuses the key)
         else:
             return
-        self._proven_at = loop.time()
+        self._proven_at, self._least_delay_s = loop.time(), float("inf")
         self._least_size = (await self._proven_newest("local")).size
 
     async def read_voters(self) -> None:
@@ -229,11 +231,22 @@ class Auditor:
                         if (
                             len(note.signatures) >= voters.majority
                             and told.extensions == dated_lines(second, voters)
-                            and second > max(self._told_second, self._client.log_time_now / SECOND_NS - OLDEST_S)
+                            and self._accept_second(second)
                         ):
-                            self._told_second = second
                             return told._replace(note=note)
         return None
+
+    def _accept_second(self, second: int) -> bool:
+        """Returns whether a signed second is new and current, and notes it if so.
+
+        A node may lie about the log time. So the seconds must also keep pace with this machine's clock.
+        """
+        delay_s = asyncio.get_running_loop().time() - second
+        is_old = second <= max(self._told_second, self._client.log_time_now / SECOND_NS - OLDEST_S)
+        if is_old or delay_s > self._least_delay_s + ROUND_S:
+            return False
+        self._told_second, self._least_delay_s = second, min(self._least_delay_s, delay_s)
+        return True
 
     async def _newest(self, **parameters: str) -> Checkpoint:
         """Fetches a checkpoint that a majority has signed, by default the newest."""

@@ -126,7 +126,10 @@ async def serve(client: RaftbookClient, api_key: str | None, auditor: Auditor, l
             listener.listen(LISTEN_BACKLOG)
             server.start([listener])
             _log.info("instance ready", page=f"http://{listen}/", cluster=name, voters=list(auditor.voters.names))
-        await asyncio.shield(auditing)
+        while not auditing.done():
+            await asyncio.wait([auditing], timeout=1)
+            server.close_overdue()
+        auditing.result()
     finally:
         if server.started:
             await server.shutdown()

@@ -94,7 +94,7 @@ class BoundedServer:
             await asyncio.sleep(_TICK_S)
             ticks += 1
             if ticks % _TICKS_BETWEEN_CHECKS == 0:
-                self._close_overdue()
+                self.close_overdue()
         await self.shutdown()
 
     def start(self, sockets: Sequence[socket.socket]) -> None:
@@ -147,9 +147,9 @@ class BoundedServer:
                 continue  # The node was stalled, so clients only seem quiet. Read their input first.
             for connection in tuple(self.server_state.connections):
                 close(connection)
-            self._close_overdue()
+            self.close_overdue()
 
-    def _close_overdue(self) -> None:
+    def close_overdue(self) -> None:
         for connection in tuple(self.server_state.connections):
             connection.close_if_overdue()
 

@@ -7,6 +7,7 @@ from collections import defaultdict
 
 import pytest
 
+from raftbook.client import RaftbookClient
 from raftbook.cluster.replication.network.messages import SigningQuestion
 from raftbook.notary.notes import Note
 from raftbook.serving.doors.v1.signed.tape import DATED_PATH
@@ -14,6 +15,7 @@ from raftbook.serving.doors.v1.stream import session
 from raftbook.serving.doors.v1.stream.checkpoint_watch import CheckpointWatch
 from tests.serving.instance.test_lies import assert_sound, forge_tapes
 from tests.serving.instance.test_one_address import hide_others
+from tests.support.server import connected_to
 
 
 @pytest.fixture(autouse=True)
@@ -86,6 +88,33 @@ async def test_a_node_that_withholds_checkpoints_is_left_and_no_check_is_missed(
         confirmations.add(instance.auditor._confirmed)
     assert len(confirmations) >= 10
     assert (await assert_sound(instance, venue))["node_url"] != liar
+
+
+async def test_a_false_log_time_does_not_hide_a_growing_delay(venue, monkeypatch):
+    await venue.instance()
+    monkeypatch.setattr(RaftbookClient, "log_time_now", 0)
+    tell, sending = CheckpointWatch._tell, []
+
+    async def tell_after(delay_s, watch, note):
+        await asyncio.sleep(delay_s)
+        await tell(watch, note)
+
+    async def later_each_time(watch, note):
+        sending.append(asyncio.create_task(tell_after(0.4 * len(sending), watch, note)))
+
+    monkeypatch.setattr(CheckpointWatch, "_tell", later_each_time)
+    await asyncio.sleep(3)
+    asked = record_requests(venue)
+    await asyncio.sleep(4)
+    assert sum("/v1/checkpoint?" in targets for targets in asked.values()) == 3
+
+
+async def test_an_instance_closes_connections_that_send_nothing(venue):
+    instance = await venue.instance()
+    reader, writer = await asyncio.open_connection(sock=connected_to(int(instance.url.rpartition(":")[2])))
+    async with asyncio.timeout(120):
+        await reader.read()
+    writer.close()
 
 
 async def test_if_no_node_sends_checkpoints_the_instance_moves_less_and_less_often(venue, monkeypatch):
