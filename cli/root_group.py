@@ -6,7 +6,6 @@ A command is loaded when it runs, since loading all of them takes longer than mo
 from __future__ import annotations
 
 import atexit
-import errno
 import gc
 import os
 import sys
@@ -22,7 +21,7 @@ from typer.core import TyperArgument, TyperCommand, TyperGroup, TyperOption
 from cli.common.repeated_options import Command
 from cli.display.errors import BROKEN_PIPE_EXIT_CODE, ExitCode, WrongUsageError, option_of, sentence_of, tell
 from cli.display.output import write_in_any_locale
-from raftbook.basics.systems import IS_WINDOWS, refuse_on_windows
+from raftbook.basics.systems import is_broken_pipe, refuse_on_windows
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, RaftbookError
 
 
@@ -235,7 +234,7 @@ class RootGroup(Group):
             tell("an argument has characters that this locale cannot read; check it, or set LC_ALL=C.UTF-8")
             raise typer.Exit(ExitCode.WRONG_USAGE) from error
         except OSError as error:
-            if not _is_broken_pipe(error):
+            if not is_broken_pipe(error):
                 raise
             # Redirect standard output to the null device, so that Python's last flush does not fail as well.
             null = os.open(os.devnull, os.O_WRONLY)
@@ -267,13 +266,6 @@ class RootGroup(Group):
         if standalone_mode:
             sys.exit(exit_code if isinstance(exit_code, int) else ExitCode.DONE)
         return exit_code
-
-
-def _is_broken_pipe(error: OSError) -> bool:
-    """Windows reports a pipe without a reader as an invalid argument."""
-    if IS_WINDOWS and error.errno == errno.EINVAL:
-        return error.filename is None and not sys.stdout.isatty()
-    return isinstance(error, BrokenPipeError)
 
 
 def _tell_usage_error(error: typer.TyperException) -> int:

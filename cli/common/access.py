@@ -23,7 +23,7 @@ from urllib.parse import urlsplit
 import typer
 
 from cli.display.errors import WrongUsageError, tell, tell_gap
-from raftbook.basics.systems import IS_WINDOWS
+from raftbook.basics.systems import is_own_file
 from raftbook.errors import ConfigError, InvalidKeyError, RaftbookError, UnreachableError
 
 if TYPE_CHECKING:
@@ -96,9 +96,8 @@ def _key_in(path: Path, *, warn: bool) -> str:
         raise typer.BadParameter(
             f"cannot read {path} ({reason}); save the key that `raftbook account create` printed in this file"
         ) from error
-    # Like ssh, warn only the owner of the file, since nobody else can change its permissions. Windows has other ones.
-    is_own = not IS_WINDOWS and status.st_uid == os.getuid()
-    if warn and is_own and stat.S_ISREG(status.st_mode) and status.st_mode & _OTHERS:
+    # Like ssh, warn only the owner of the file, since nobody else can change its permissions.
+    if warn and is_own_file(status) and stat.S_ISREG(status.st_mode) and status.st_mode & _OTHERS:
         remedy = f"run `chmod 600 {shlex.quote(str(path))}`"
         tell(f"other users of this machine can read or change the key in {path}; {remedy}")
     is_utf16 = content.startswith(codecs.BOM_UTF16_LE)  # What `>` writes in Windows PowerShell.

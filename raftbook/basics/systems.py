@@ -26,6 +26,8 @@ if TYPE_CHECKING:
 
 IS_WINDOWS: Final = not hasattr(os, "getuid")
 """Of the systems that Python supports, only Windows has no user ids. Tests remove this name to act as Windows."""
+CTRL_C_ENDS_WAITS: Final = not IS_WINDOWS
+"""Whether Ctrl-C interrupts a thread's wait for a lock."""
 
 if not IS_WINDOWS:
     import fcntl
@@ -136,6 +138,11 @@ def lock(descriptor: int, *, wait: bool = False) -> None:
         msvcrt.locking(descriptor, msvcrt.LK_LOCK if wait else msvcrt.LK_NBLCK, 1)  # type: ignore[attr-defined]
     except OSError as error:
         raise BlockingIOError(*error.args) from error
+
+
+def is_own_file(status: os.stat_result) -> bool:
+    """Whether this user owns the file, and so controls its mode. False on Windows, which has other permissions."""
+    return not IS_WINDOWS and status.st_uid == os.getuid()
 
 
 def allocated_bytes(status: os.stat_result) -> int:
@@ -260,6 +267,13 @@ def wait_for_room(descriptor: int, timeout_s: float | None) -> bool:
     with selectors.PollSelector() as selector:
         selector.register(descriptor, selectors.EVENT_WRITE)
         return bool(selector.select(timeout_s))
+
+
+def is_broken_pipe(error: OSError) -> bool:
+    """Whether the reader of the output has gone. Windows reports that as an invalid argument."""
+    if IS_WINDOWS and error.errno == errno.EINVAL:
+        return error.filename is None and not sys.stdout.isatty()
+    return isinstance(error, BrokenPipeError)
 
 
 def raw_encoding(stream: TextIO) -> str:

@@ -26,7 +26,7 @@ from functools import wraps
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, NoReturn, ParamSpec, Self, TypeVar
 
-from raftbook.basics.systems import IS_WINDOWS
+from raftbook.basics.systems import CTRL_C_ENDS_WAITS
 from raftbook.client.arguments import CommandLike, checked_commands
 from raftbook.client.client import RaftbookClient
 from raftbook.client.feed import Feed
@@ -116,7 +116,7 @@ class LoopThread(Runner):
             raise UnusableError("a callback or condition cannot call its own client; call it from another thread")
         future = self.start(work)
         try:
-            while IS_WINDOWS and not future.done():  # Ctrl-C does not interrupt a wait there.
+            while not (CTRL_C_ENDS_WAITS or future.done()):
                 wait([future], timeout=0.1)
             return future.result()
         except BaseException:
