@@ -17,10 +17,11 @@ SIMULATE := --seeds 200
 # The tests start hundreds of processes. With this variable, each would compile again all that it imports.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: demo test test-system test-campaigns test-slow test-long soak lint style types check-pages docs docs-serve bench simulate remedies chaos fuzz-api \
+.PHONY: demo test test-failover test-system test-campaigns test-slow test-long soak lint style types check-pages docs docs-serve bench simulate remedies chaos fuzz-api \
 	test-deploy figures fix-failover distance mutants compiled interpreted test-compiled test-interpreted format lock clean
 
-demo: $(VENV)/ready
+# It uses the full environment if there is one, and otherwise installs only what raftbook needs to run.
+demo: $(or $(wildcard $(VENV)/ready),$(VENV)/light)
 	$(BIN)/raftbook demo
 
 # The four tiers of tests; see tests/tiers.py. The numbers of processes are for two cores.
@@ -29,6 +30,10 @@ PYTEST := $(BIN)/python -m pytest --dist loadgroup
 # By default, xdist runs the smallest groups last. Here those are the tests with real nodes, which take longest.
 test: $(VENV)/collected
 	$(PYTEST) --numprocesses 2 --no-loadscope-reorder -m quick
+
+# Real nodes are cut off, killed and paused while clients trade.
+test-failover: $(VENV)/ready
+	$(BIN)/python -m pytest --verbose tests/system/test_partitions.py tests/system/test_failover.py
 
 test-system: $(VENV)/collected
 	$(PYTEST) --numprocesses 3 -m system
@@ -161,14 +166,26 @@ lock: $(VENV)/ready
 clean: interpreted
 	rm -rf $(VENV) .mypy_cache .ruff_cache .pytest_cache .hypothesis dist mutants site tools/pages/node_modules tools/pages/generated.d.ts
 
-# Created again whenever one of these files has changed. uv takes a tenth of pip's time. If uv cannot reach the package
-# index that pip is configured for, pip installs the packages.
-$(VENV)/ready: requirements-dev.lock requirements-installer.lock pyproject.toml
+define NEW_VENV
 	@for python in $(PYTHON); do \
 		$$python -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))' 2>/dev/null || continue; \
 		exec $$python -m venv --clear $(VENV); \
 	done; \
 	echo 'raftbook needs Python 3.11 or newer with its venv module (on Debian: apt-get install python3-venv).' >&2; exit 1
+endef
+
+# The locked packages of the image, without its driver for PostgreSQL.
+$(VENV)/light: requirements.lock pyproject.toml
+	$(NEW_VENV)
+	@sed '/^psycopg/,/# via/d' requirements.lock > $@.lock
+	$(BIN)/python -m pip install --quiet --no-compile --no-deps --require-hashes --requirement $@.lock
+	RAFTBOOK_COMPILED=0 $(BIN)/python -m pip install --quiet --no-deps --editable .
+	@touch $@
+
+# Created again whenever one of these files has changed. uv takes a tenth of pip's time. If uv cannot reach the package
+# index that pip is configured for, pip installs the packages.
+$(VENV)/ready: requirements-dev.lock requirements-installer.lock pyproject.toml
+	$(NEW_VENV)
 	$(BIN)/python -m pip install --quiet --require-hashes --requirement requirements-installer.lock
 	$(BIN)/uv pip install --quiet --compile-bytecode --python $(BIN)/python --require-hashes --requirement requirements-dev.lock \
 		|| $(BIN)/python -m pip install --quiet --no-deps --require-hashes --requirement requirements-dev.lock

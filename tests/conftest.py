@@ -20,7 +20,7 @@ from tests.support.effort import IS_LONG, tries
 from tests.support.memory_node import halts
 from tests.support.prepared_processes import prepare_histories
 from tests.support.virtual_loop import VirtualLoop
-from tests.tiers import leave_one_tier_each, tier_of
+from tests.tiers import NEEDS_LINUX, leave_one_tier_each, tier_of
 
 PROJECT_ROOT = Path(__file__).resolve().parent.parent
 
@@ -98,9 +98,10 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Item):
-    """`make test` is the same on every machine, so a quick test that skips has failed."""
+    """`make test` is the same on every Linux machine, so a quick test that skips has failed."""
     report = yield
-    if report.skipped and not hasattr(report, "wasxfail") and tier_of(item) == "quick" and not _needs_sources(item):
+    has_skipped = report.skipped and not hasattr(report, "wasxfail") and NEEDS_LINUX not in report.longrepr[2]
+    if has_skipped and tier_of(item) == "quick" and not _needs_sources(item):
         report.outcome = "failed"
         report.longrepr = f"{report.longrepr[2]}. A quick test may not skip: mark it `system`."
     return report

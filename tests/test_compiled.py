@@ -99,7 +99,7 @@ def initialize(root=PROJECT_ROOT, version="standard"):
 
 def test_a_build_needs_mypyc_and_the_types_that_the_compiled_modules_import(monkeypatch):
     monkeypatch.delenv(hatch_build.SWITCH, raising=False)
-    monkeypatch.setattr(hatch_build, "find_compiler", lambda: "cc")
+    monkeypatch.setenv("CC", "true")  # It passes for a compiler, also in hatchling's own copy of hatch_build.
     needed = {re.match(r"[\w-]+", requirement)[0] for requirement in requirements_of_a_build()}
     assert {"mypy", "cbor2", "msgspec", "sortedcontainers"} <= needed
     assert not {"textual", "uvloop"} & needed

@@ -1,6 +1,6 @@
 """Each test is in one tier, which has a marker and a command.
 
-quick       `make test`            needs only Python, and never skips
+quick       `make test`            needs only Python, and never skips on Linux
 system      `make test-system`     needs processes, root, a browser or other programs
 campaign    `make test-campaigns`  the simulator, recorded markets, chaos, fuzzing, benchmarks and slow sweeps
 long        `make test-long`       more of the same, for which `.ci/run` has no time
@@ -10,11 +10,20 @@ The nearest marker decides: that of the test, of its class, or of its file (`pyt
 
 from __future__ import annotations
 
+import sys
 from typing import Final
 
 import pytest
 
 TIERS: Final = ("quick", "system", "campaign", "long")
+NEEDS_LINUX: Final = "needs Linux for"
+
+
+def needs_linux(feature: str) -> None:
+    """Skips the calling test on other systems, which lack `feature`."""
+    __tracebackhide__ = True
+    if sys.platform != "linux":
+        pytest.skip(f"{NEEDS_LINUX} {feature}")
 
 
 def tier_of(item: pytest.Item) -> str:

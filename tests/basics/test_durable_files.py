@@ -11,6 +11,7 @@ from types import SimpleNamespace
 import pytest
 
 from raftbook.basics.durable_files import DRAFTS, make_folder, replacing, write_whole
+from tests.tiers import needs_linux
 
 
 def failing(number):
@@ -21,6 +22,7 @@ def failing(number):
 
 
 def test_new_folders_and_the_data_are_synced_before_the_file_gets_its_name_and_its_folder_after(tmp_path, monkeypatch):
+    needs_linux("fdatasync")
     file, synced = tmp_path / "a/b/file", []
     for call in ("fsync", "fdatasync"):
         monkeypatch.setattr(os, call, lambda descriptor: synced.append((os.fstat(descriptor).st_ino, file.exists())))
@@ -41,6 +43,7 @@ def test_a_draft_has_its_permissions_before_its_content(tmp_path, old, given, ne
 
 
 def test_a_failed_sync_leaves_the_old_file_and_no_draft(tmp_path, monkeypatch):
+    needs_linux("fdatasync")
     write_whole(tmp_path / "file", b"old")
     monkeypatch.setattr(os, "fdatasync", failing(errno.EIO))
     with pytest.raises(OSError, match="Input/output"):

@@ -14,6 +14,7 @@ from raftbook.basics.supervisor import Supervisor
 from raftbook.engine import CancelAll, Side
 from tests.engine.exchanges import ACME, limit
 from tests.support.memory_node import MemoryNode
+from tests.tiers import needs_linux
 
 
 @pytest.mark.parametrize(
@@ -21,6 +22,7 @@ from tests.support.memory_node import MemoryNode
     [({"WATCHDOG_USEC": "30000000"}, 2), ({}, 0), ({"WATCHDOG_USEC": "30000000", "WATCHDOG_PID": "1"}, 0)],
 )
 async def test_it_says_that_it_is_ready_and_pings_only_its_own_watchdog(variables, pings, monkeypatch):
+    needs_linux("abstract sockets")
     monkeypatch.setattr(faulthandler, "enable", lambda _: None)  # pytest has its own.
     name, now_s, heard = f"raftbook-test-{os.getpid()}", 0, []
     environ = {"NOTIFY_SOCKET": f"@{name}", **variables}

@@ -29,6 +29,7 @@ from raftbook.vocabulary.types import Role
 from tests.support.certificates import make_certificates
 from tests.support.memory_node import START_TIME, MemoryNode, make_config
 from tests.support.small_file_system import fill, small_file_system
+from tests.tiers import needs_linux
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -114,6 +115,7 @@ async def test_its_configuration_and_certificates_can_be_apart_from_its_data(tmp
 
 
 async def test_it_can_listen_on_another_host_than_it_announces(tmp_path):
+    needs_linux("the address 127.0.0.2")
     service = make_service()
     peer, api = (f"127.0.0.2:{port}" for port in free_ports(2))
     wish = Wish(tmp_path, peer_address=peer, api_address=api, listen_host="127.0.0.1")

@@ -17,6 +17,7 @@ from cli.main import app
 from raftbook import __version__
 from tests.cli.command_line import environment
 from tests.cli.served_node import served_node
+from tests.tiers import needs_linux
 
 PROJECT_ROOT = Path(__file__).resolve().parents[2]
 
@@ -314,6 +315,7 @@ class TestFailures:
 
 
 def test_ctrl_c_ends_quietly():
+    needs_linux("env --default-signal")
     process = subprocess.Popen(
         # Whoever starts the tests in the background has SIGINT ignored, and the command would ignore it as well.
         ["env", "--default-signal=INT", sys.executable, "-m", "cli", "match"],

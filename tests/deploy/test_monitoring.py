@@ -24,6 +24,7 @@ from raftbook.serving.process.node_app import NodeApp
 from tests.support.certificates import make_certificates
 from tests.support.memory_node import MemoryNode
 from tests.support.sample_orders import ACME
+from tests.tiers import needs_linux
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 DEPLOY = ROOT / "deploy"
@@ -61,6 +62,7 @@ async def told_by_a_node() -> set[str]:
 
 
 async def test_every_metric_that_is_queried_is_one_that_a_node_tells():
+    needs_linux("the metrics from /proc")
     told = await told_by_a_node()
 
     queried = {name for query in QUERIES for name in METRIC.findall(query)}

@@ -7,6 +7,7 @@ import os
 
 from raftbook.cluster.node import forked_child
 from raftbook.serving.server.formats import slices
+from tests.tiers import needs_linux
 
 
 def read_by_children(monkeypatch, largest_copy: int = 0) -> list[int]:
@@ -14,6 +15,7 @@ def read_by_children(monkeypatch, largest_copy: int = 0) -> list[int]:
 
     The loop waits for each child. Virtual time would pass all deadlines meanwhile.
     """
+    needs_linux("F_SETPIPE_SZ")
     fork_child, children = forked_child.fork_child, []
 
     def fork_and_wait(work, *, keep):

@@ -7,16 +7,18 @@ import gc
 import os
 import signal
 import time
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
 from raftbook.cluster.node.forked_child import computed_by_child
 from raftbook.errors import NotReadyError, StorageError
+from tests.tiers import needs_linux
 
 
 def descriptors() -> list[Path]:
-    return sorted(Path("/proc/self/fd").iterdir())
+    return sorted(Path("/dev/fd").iterdir())
 
 
 async def test_it_sees_the_state_as_it_was_and_the_loop_goes_on(tmp_path):
@@ -53,8 +55,10 @@ async def test_one_that_takes_too_long_is_ended_and_leaves_no_zombie(monkeypatch
             await computing
     (pid,) = forked
     async with asyncio.timeout(20):
-        while os.access(f"/proc/{pid}", os.F_OK):  # noqa: ASYNC110 (a state that tells nobody of its changes)
-            await asyncio.sleep(0.002)
+        with suppress(ProcessLookupError):
+            while True:
+                os.kill(pid, 0)
+                await asyncio.sleep(0.002)
 
 
 async def test_a_child_collects_no_garbage_from_its_first_moment(monkeypatch):
@@ -103,6 +107,7 @@ async def test_no_descriptor_is_left_open(monkeypatch):
 
 
 async def test_the_kernel_kills_a_child_before_its_parent():
+    needs_linux("oom_score_adj")
     assert await computed_by_child(Path("/proc/self/oom_score_adj").read_bytes, timeout_s=60) == b"1000\n"
 
 

@@ -147,7 +147,7 @@ def test_two_exchanges_share_nothing_and_run_alike_without_process_socket_thread
     for owner, name in ((socket, "socket"), (subprocess, "Popen"), (os, "fork"), (threading, "Thread"), (os, "mkdir")):
         monkeypatch.setattr(owner, name, None)
     monkeypatch.chdir(tmp_path)
-    descriptors = os.listdir("/proc/self/fd")  # noqa: PTH208
+    descriptors = os.listdir("/dev/fd")  # noqa: PTH208
     with raftbook.in_memory() as one, raftbook.in_memory() as other:
         runs = []
         for exchange in (one, other):
@@ -161,7 +161,7 @@ def test_two_exchanges_share_nothing_and_run_alike_without_process_socket_thread
                 runs.append([sent, sold, piped, exchange.fills(), exchange.tickers(), exchange.node(state_digest=True)])
                 assert exchange.verify().agree
         assert runs[0] == runs[1]
-        assert len(os.listdir("/proc/self/fd")) <= len(descriptors)  # noqa: PTH208
+        assert len(os.listdir("/dev/fd")) <= len(descriptors)  # noqa: PTH208
     assert list(tmp_path.iterdir()) == []
 
 

@@ -15,6 +15,7 @@ from raftbook.notary.voters import Voters
 from raftbook.serving.instance import folder as folders
 from raftbook.serving.instance.folder import InstanceFolder, Record
 from raftbook.tape.blocks import Tree
+from tests.tiers import needs_linux
 
 SIGNER, CLUSTER = Signer("n1", bytes(32)), "a" * 32
 
@@ -25,7 +26,7 @@ def _close_bookmarks(monkeypatch):
     monkeypatch.setattr(folders, "BOOKMARK_BYTES", 400)
     monkeypatch.setattr(folders, "BOOKMARKS_KEPT", 3)
     for call in ("fsync", "fdatasync"):
-        monkeypatch.setattr(os, call, lambda _: None)
+        monkeypatch.setattr(os, call, lambda _: None, raising=False)
 
 
 @pytest.fixture
@@ -82,6 +83,7 @@ def test_bookmarks_that_do_not_fit_are_made_again(tmp_path):
 
 @pytest.mark.parametrize("syncs", range(5))
 def test_a_crash_at_a_line_with_a_bookmark_loses_at_most_that_line(tmp_path, monkeypatch, syncs):
+    needs_linux("fdatasync")
     grown(tmp_path, 8)
     left = [None] * syncs
     with monkeypatch.context() as crashing:

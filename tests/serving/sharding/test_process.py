@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import ssl
+import sys
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
@@ -158,7 +159,8 @@ async def test_its_figures_are_told_to_prometheus():
     assert 'raftbook_http_requests_total{method="GET",route="/healthz",status="200"} 1.0' in text
     assert "raftbook_feed_connections 1.0" in text
     assert "raftbook_held_body_bytes 0.0" in text
-    assert "process_resident_memory_bytes" in text
+    if sys.platform == "linux":  # It comes from /proc.
+        assert "process_resident_memory_bytes" in text
 
 
 # ---------------------------------------------------------------- its file, read again

@@ -18,6 +18,7 @@ from raftbook.cluster.replication.network.peer_connection import TransportLimits
 from raftbook.cluster.replication.network.transport import TcpPeerTransport, TlsContexts
 from tests.support.certificates import make_certificates
 from tests.support.waiting import until
+from tests.tiers import needs_linux
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -55,6 +56,7 @@ def taken() -> Iterator[list[socket.socket]]:
 
 
 async def test_connections_are_taken_with_their_address(listener: PoorListener, taken: list[socket.socket]):
+    needs_linux("the address 127.0.0.2")
     sources: list[str] = []
     acceptor = Acceptor(listener, lambda connection, source: (taken.append(connection), sources.append(source)))
     acceptor.start(backlog=100)
@@ -172,6 +174,7 @@ def is_closed(connection: socket.socket) -> bool:
 
 async def test_silent_strangers_keep_no_peer_out(tmp_path: Path):
     """The oldest have to go, and a real peer is through TLS and the handshake before anybody is as old."""
+    needs_linux("the address 127.0.0.2")
     make_certificates(tmp_path, ["n1", "n2"])
     limits = TransportLimits(max_strangers=8, max_strangers_per_source=4, handshake_timeout_s=60.0)
 

@@ -23,7 +23,7 @@ _HERE = "cluster/replication/pysyncobj_faults"
 _LOG = "cluster/replication/storage/test_write_ahead_log.py"
 _RAFT_NODE = "cluster/replication/test_raft_node.py"
 _TRANSPORT = "cluster/replication/network/test_transport.py"
-_CRASHES = "system/test_crashes.py"
+_FAILOVER = "system/test_failover.py"
 _PARTITIONS = "system/test_partitions.py"
 
 FAULTS = (
@@ -147,7 +147,7 @@ FAULTS = (
         ("stock_commands.failure_of_what_is_executed",),
         (
             f"{_HERE}/test_commands.py::TestAnswers::test_raftbook_says_what_became_of_it_whoever_leads",
-            f"{_CRASHES}::test_orders_whose_node_dies_before_it_answers_are_executed_once",
+            f"{_FAILOVER}::test_orders_whose_node_dies_before_it_answers_are_executed_once",
         ),
     ),
     Fault(

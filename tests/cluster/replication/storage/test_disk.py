@@ -15,6 +15,7 @@ from raftbook.cluster.replication.storage.write_ahead_log import Identity, Write
 from raftbook.errors import DataFolderError, StorageError, StorageFullError
 from tests.support.small_file_system import fill as fill_up
 from tests.support.small_file_system import small_file_system
+from tests.tiers import needs_linux
 
 
 @pytest.fixture
@@ -66,6 +67,7 @@ def test_files_are_their_owners_alone(disk, tmp_path):
 
 @pytest.mark.parametrize("durability", ["fsync", "os"])
 def test_only_fsync_syncs(durability, tmp_path, monkeypatch):
+    needs_linux("fdatasync")
     calls = []
     monkeypatch.setattr(os, "fdatasync", lambda descriptor: calls.append("file"))
     monkeypatch.setattr(os, "fsync", lambda descriptor: calls.append("folder"))
@@ -112,6 +114,7 @@ def test_a_child_that_outlives_its_parents_lock_does_not_hold_it(disk, tmp_path)
 
 
 def test_a_full_disk_says_so(disk, tmp_path):
+    needs_linux("/dev/full")
     (tmp_path / "data" / "n1" / "log").symlink_to("/dev/full")
     with pytest.raises(StorageError, match=r"cannot write .*/n1/log: No space left on device; free some space"):
         disk.append("log", b"x")

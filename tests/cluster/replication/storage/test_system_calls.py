@@ -10,6 +10,7 @@ import pytest
 
 from raftbook.cluster.replication.storage.disk import FileDisk
 from raftbook.errors import StorageError
+from tests.tiers import needs_linux
 
 F_FULLFSYNC = 51
 """Its number on macOS. Linux does not have that command."""
@@ -18,6 +19,7 @@ F_FULLFSYNC = 51
 @pytest.fixture
 def synced(monkeypatch) -> list[str]:
     """The calls that make something durable, as they come."""
+    needs_linux("fdatasync")
     calls: list[str] = []
     for name in ("fdatasync", "fsync"):
         monkeypatch.setattr(os, name, lambda _, name=name: calls.append(name))
@@ -79,7 +81,7 @@ def test_a_disk_that_fails_is_not_asked_again_in_another_way(tmp_path, synced, m
 
 
 def test_without_posix_fallocate_the_reserve_is_written(tmp_path, monkeypatch):
-    monkeypatch.delattr(os, "posix_fallocate")
+    monkeypatch.delattr(os, "posix_fallocate", raising=False)
     disk = FileDisk(tmp_path)
     disk.reserve(3 << 20)
     assert disk.reserve_bytes() == 3 << 20

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
+import sys
 
 import httpx
 import msgspec
@@ -59,7 +60,8 @@ async def test_the_figures_of_a_node_are_those_that_it_tells_elsewhere(http, ser
     assert found["raftbook_submit_to_report_seconds_sum"] == pytest.approx(0.5)
     assert found["raftbook_log_sync_seconds_count"] >= 2
     assert found["raftbook_entry_submissions_sum"] == 5
-    assert found["process_resident_memory_bytes"] > 1 << 20
+    if sys.platform == "linux":  # It comes from /proc.
+        assert found["process_resident_memory_bytes"] > 1 << 20
     assert found["raftbook_feed_subscribers"] == found["raftbook_feed_dropped_subscribers_total"] == 0
 
 
