@@ -120,7 +120,7 @@ configs:
       apiVersion: 1
       datasources: [{name: Prometheus, uid: prometheus, type: prometheus, url: "http://prometheus:9090", isDefault: true}]
 
-secrets:
+secrets:                            # A container sees a renewed certificate only after `docker compose restart`.
   ca: {file: secrets/ca.pem}
   n1_certificate: {file: secrets/n1.pem}
   n1_key: {file: secrets/n1.key}

@@ -17,6 +17,13 @@ for _place, _folder in enumerate(sys.path):
         sys.path.insert(_place, _OWN)
         break
 
+# In a container, this is process 1, and Linux drops the signals for which that has no handler. So imitate the default
+# action. Commands that stop gracefully replace this handler.
+if os.getpid() == 1:
+    import signal
+
+    signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
+
 from cli.main import app  # noqa: E402
 
 if __name__ == "__main__":

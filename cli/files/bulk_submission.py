@@ -7,13 +7,15 @@ its place.
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import os
+import signal
 import stat
 import sys
 import time
 from collections import Counter, deque
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from pathlib import Path
 from tempfile import SpooledTemporaryFile
 from typing import TYPE_CHECKING, Final
@@ -80,15 +82,17 @@ def submit_file(
         bulk = BulkSubmission(commands, _writer(output), lost_answers, is_pipe=count is None)
         try:
             with progress_bar("submitting", count) as advance:
-                talk(access, lambda client: bulk.run(client, advance))
+                talk(access, lambda client: _until_sigterm(bulk.run(client, advance)))
         except OutcomeUnknownError as error:
             for command, report in zip(bulk.under_way, error.reports, strict=False):
                 if report is not None and report["status"] != "pending":  # The output has no place for it after a gap.
                     tell(f"line {command.line} has an answer: {report_line(report)}")
             raise bulk.broken_off(len(error.positions)) from error
-        except KeyboardInterrupt:
+        except (KeyboardInterrupt, asyncio.CancelledError) as error:
             if sent := len(bulk.under_way):
                 tell(str(bulk.broken_off(sent)))
+            if isinstance(error, asyncio.CancelledError):
+                raise typer.Exit(128 + signal.SIGTERM) from error
             raise
         except RaftbookError:
             if bulk.counts:
@@ -105,6 +109,21 @@ def submit_file(
             tell(f"nothing was submitted: there are no orders {where}")
     if bulk.counts["accepted"] < bulk.counts.total():
         raise typer.Exit(ExitCode.FAILED)
+
+
+async def _until_sigterm(work: Awaitable[None]) -> None:
+    """SIGTERM cancels `work`, as Ctrl-C does. A second one ends the process, even if its output blocks the loop."""
+    task, usual = asyncio.ensure_future(work), signal.getsignal(signal.SIGTERM)
+
+    def cancel(*_: object) -> None:
+        signal.signal(signal.SIGTERM, usual)
+        task.get_loop().call_soon_threadsafe(task.cancel)
+
+    with contextlib.ExitStack() as stack:
+        with contextlib.suppress(ValueError):  # Only the main thread can handle signals.
+            signal.signal(signal.SIGTERM, cancel)
+            stack.callback(signal.signal, signal.SIGTERM, usual)
+        await task
 
 
 @contextlib.contextmanager

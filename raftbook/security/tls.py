@@ -57,6 +57,7 @@ class NodeTls:
         self.files = files
         self._node_id = node_id
         self._hosts = hosts
+        self._certificate = files.certificate_file.read_bytes()
         self.expires_at, self.ca_expires_at = expiry  # A reload does not read the CA again.
         self.for_clients = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self.for_clients.set_alpn_protocols([_HTTP])
@@ -89,11 +90,16 @@ class NodeTls:
             tls.for_clients.num_tickets = 0
         return tls
 
-    def reload(self, *, now: datetime) -> None:
-        """Uses a renewed certificate for new connections. If it raises CertificateError, nothing has changed."""
+    def reload(self, *, now: datetime) -> bool:
+        """Uses a renewed certificate for new connections. Returns whether the file holds another one than before.
+
+        If it raises CertificateError, nothing has changed.
+        """
         self.expires_at = check_node_files(self.files, self._node_id, self._hosts, now=now).certificate
         for context in self._contexts:
             context.load_cert_chain(self.files.certificate_file, self.files.key_file)
+        before, self._certificate = self._certificate, self.files.certificate_file.read_bytes()
+        return self._certificate != before
 
     @property
     def _contexts(self) -> tuple[ssl.SSLContext, ...]:

@@ -100,7 +100,9 @@ def renew(
     kept = CertificateFolder(folder)
     now = datetime.now(UTC)
     written = [kept.renew(name, hosts=hosts or None, now=now, days=days) for name in names]
-    following = "next: copy each certificate to its machine, and send SIGHUP to the node; under systemd, restart it"
+    following = (
+        "next: copy each certificate to its machine, and send SIGHUP to the node; under systemd or Compose, restart it"
+    )
     if "ca" in names:
         others = ", copy each other certificate to its machine" if len(names) > 1 else ""
         following = f"next: copy ca.pem to every node, gateway and client{others}, and restart them one by one"

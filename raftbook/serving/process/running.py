@@ -48,13 +48,18 @@ def load_tls(security: SecurityConfig, name: str, hosts: list[str]) -> NodeTls |
 def reload_tls(tls: NodeTls, jobs: Jobs) -> None:
     """Renewed certificates, from the next handshakes on; what is unfit is told, and the old ones stay in use."""
     try:
-        tls.reload(now=datetime.now(UTC))
+        is_new = tls.reload(now=datetime.now(UTC))
     except CertificateError as error:
         _log.error("certificates not reloaded", code=error.code, error=str(error))
         jobs.failed(Job.CERTIFICATE_RELOAD, str(error))
     else:
         jobs.succeeded(Job.CERTIFICATE_RELOAD)
-        _log.info("certificates reloaded", expires=f"{tls.expires_at:%Y-%m-%d}")
+        expires = f"{tls.expires_at:%Y-%m-%d}"
+        if is_new:
+            _log.info("certificates reloaded", expires=expires)
+        else:
+            fix = f"if you renewed it, copy it to {tls.files.certificate_file}; under systemd or Compose, restart"
+            _log.info("certificate unchanged", expires=expires, fix=fix)
         _log_expiry(tls)
 
 
@@ -63,7 +68,7 @@ def _log_expiry(tls: NodeTls) -> None:
         _log.warning(
             "the certificate expires soon",
             expires=f"{tls.expires_at:%Y-%m-%d}",
-            fix="run `raftbook certs renew ID`, then send SIGHUP to this process; under systemd, restart it",
+            fix="run `raftbook certs renew ID`, then send SIGHUP to this process; under systemd or Compose, restart it",
         )
 
 
