@@ -317,6 +317,12 @@ class NoQuorumError(RaftbookError):
     code = "no_quorum"
 
 
+class TransferRefusedError(RaftbookError):
+    """A leadership transfer was not started. The message says why."""
+
+    code = "transfer_refused"
+
+
 class ProblemError(RaftbookError):
     """An answer of the HTTP interface that is no success: the server raises it, the client raises it again.
 

@@ -29,6 +29,7 @@ IN_VIRTUAL_TIME = (
     *(f"tests/serving/{folder}/" for folder in ("desk", "doors", "instance", "server", "sharding")),
     *(f"tests/cli/test_{name}.py" for name in ("dry_run", "live_ladder", "watch")),
     *(f"tests/cluster/node/test_{name}.py" for name in ("feed_keeper", "lone_orders", "publisher", "service")),
+    "tests/cluster/node/test_leader_transfers.py",
 )
 
 # A busy machine makes single examples slow without making them wrong. Only a long run or a seed draws new examples.

@@ -91,6 +91,8 @@ def submit_file(
         except (KeyboardInterrupt, asyncio.CancelledError) as error:
             if sent := len(bulk.under_way):
                 tell(str(bulk.broken_off(sent)))
+            elif bulk.counts:
+                tell(f"all lines before {bulk.next_line} were answered; to continue, {bulk.how_to_go_on}")
             if isinstance(error, asyncio.CancelledError):
                 raise typer.Exit(128 + signal.SIGTERM) from error
             raise

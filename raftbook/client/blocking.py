@@ -510,6 +510,7 @@ class SyncClient(Blocking[RaftbookClient]):
     tickers = blocking(RaftbookClient.tickers)
     cluster = blocking(RaftbookClient.cluster)
     node = blocking(RaftbookClient.node)
+    transfer_leader = blocking(RaftbookClient.transfer_leader)
     verify = blocking(RaftbookClient.verify)
     voters = blocking(RaftbookClient.voters)
     signed = blocking(RaftbookClient.signed)

@@ -1153,6 +1153,19 @@ class RaftbookClient:
         wait_s = DIGEST_WAIT_S if state_digest else 0.0
         return cast("Node", document_of(await self.get("/v1/node", parameters, wait_s=wait_s)))
 
+    async def transfer_leader(self, node_id: str | None = None) -> str:
+        """Makes this voter the leader, or else the one with the most of the log. Returns its id when it leads.
+
+        It needs an admin key. Raises ProblemError with the code `transfer_refused` if the node cannot lead, and
+        OutcomeUnknownError if the transfer was not confirmed in time.
+        """
+        path, parameters = "/v1/cluster/leader", given(node_id=node_id)
+        await self._learn_cluster()
+        answer = await send_once(
+            self._http, self._nodes, "POST", path, parameters, timeout_s=self._timeout_s + READ_WAIT_S
+        )
+        return cast("dict[str, str]", document_of(answer))["leader"]
+
     async def verify(self) -> Verification:
         """Checks that all nodes hold the same state and the same history, up to one log index."""
         return await verify(self)

@@ -34,6 +34,7 @@ AT_A_NODE = {
     "top": ("--interval", "0.01"),
     "verify": (),
     "cluster status": (),
+    "cluster transfer-leader": ("n1",),
     "cluster upgrade": (),
     "cluster voters": (),
     "account list": (),

@@ -41,6 +41,7 @@ COMMANDS = [
     ("cluster", "upgrade"),
     ("cluster", "add-node"),
     ("cluster", "promote"),
+    ("cluster", "transfer-leader"),
     ("cluster", "remove-node"),
     ("verify",),
     ("log", "dump"),

@@ -21,6 +21,7 @@ from tests.cli.served_node import served_node
 from tests.client.commands import new, numbered
 from tests.client.two_nodes import PATIENCE_S, two_nodes
 from tests.support.sample_orders import ACME, sell
+from tests.tiers import needs_linux
 
 
 def book_feed(client, from_sequence):
@@ -199,6 +200,7 @@ class TestTheCommand:
 
     @pytest.mark.parametrize("end", ["reader", "interrupt"])
     def test_ends_quietly(self, end):
+        needs_linux("env --default-signal")
         with served_node(new("a1")) as url:
             process = subprocess.Popen(
                 # Whoever starts the tests in the background has SIGINT ignored; the command would ignore it as well.

@@ -323,7 +323,8 @@ def test_a_renewed_certificate_is_shown_from_the_next_handshake_on(tmp_path: Pat
     before = handshake(tls.accepting_peers, tls.dialling_peers, "n1").getpeercert()["serialNumber"]
     folder.renew("n1", hosts=None, now=datetime.now(UTC), days=50)
     assert handshake(tls.accepting_peers, tls.dialling_peers, "n1").getpeercert()["serialNumber"] == before
-    tls.reload(now=datetime.now(UTC))
+    assert tls.reload(now=datetime.now(UTC))
+    assert not tls.reload(now=datetime.now(UTC)), "the same file is no renewal"
     assert abs(tls.expires_at - datetime.now(UTC) - timedelta(days=50)) < timedelta(days=1)
     assert handshake(tls.accepting_peers, tls.dialling_peers, "n1").getpeercert()["serialNumber"] != before
 

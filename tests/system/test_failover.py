@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import json
 
 import pytest
 
 from raftbook.trials.processes.doors import HttpDoor
 from tests.support.waiting import until
 from tests.system.clients import PATIENT_WAIT_S, Clients, new_order
+from tests.system.raftbook_command import raftbook
 from tests.system.stopped_nodes import check_against_logs
 from tests.system.system_cluster import DEADLINE_S
 
@@ -79,6 +81,22 @@ async def test_every_node_in_turn_is_told_to_stop_and_restarted(make_cluster):
             attempt for record in clients.records for attempt in record.attempts if attempt.outcome == "unknown"
         ]
         assert in_doubt == []
+        await check_against_logs(cluster, clients)
+
+
+async def test_an_operator_transfers_leadership_while_clients_trade(make_cluster, tmp_path):
+    cluster = make_cluster()
+    asked, successor = cluster.others(await cluster.start_and_elect())
+    await cluster.wait_for_role(successor, "follower")
+    async with Clients(cluster) as clients:
+        async with clients.trading():
+            await clients.progress()
+            command = ("cluster", "transfer-leader", successor, "--url", cluster.url(asked))
+            result = await asyncio.to_thread(raftbook, *command, folder=tmp_path)
+            assert result.returncode == 0, result.stderr
+            assert json.loads(result.stdout) == {"leader": successor}
+            await cluster.wait_for_role(successor, "leader")
+            await clients.progress()
         await check_against_logs(cluster, clients)
 
 

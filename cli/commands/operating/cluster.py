@@ -1,4 +1,4 @@
-"""`raftbook cluster …`: its nodes and its feature level."""
+"""`raftbook cluster …`: its nodes, its leader and its feature level."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from cli.common.notes import collect, print_note
 from cli.display.errors import ExitCode, WrongUsageError, sentence_of, tell
 from cli.display.output import OutputFormat, print_result
 from cli.display.render import clusters_view, history_text
-from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError, UnreachableError
+from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError, TransferRefusedError, UnreachableError
 from raftbook.queries.attention import cluster_needs, need
 from raftbook.vocabulary.types import NEWEST_LEVEL, Reason
 
@@ -31,7 +31,9 @@ LOOK_AGAIN_S: Final = 0.2
 HISTORY_WAIT_S: Final = 1.0
 RUN_AGAIN: Final = "the feature level is raised, but the upgrade is not finished; run `raftbook cluster upgrade` again"
 
-cluster_app = typer.Typer(help="Show the cluster, and change its nodes and its feature level.", no_args_is_help=True)
+cluster_app = typer.Typer(
+    help="Show the cluster, and change its nodes, its leader and its feature level.", no_args_is_help=True
+)
 
 
 @cluster_app.command()
@@ -146,6 +148,38 @@ def voters(*, access: Access, output: options.OutputOfNote = None) -> None:
     print_note(note, output)
     if keyless := Voters.parse(note).keyless:
         tell(f"these voters have no signing key yet: {', '.join(keyless)}; start them, and print the list again")
+
+
+@cluster_app.command("transfer-leader")
+@options.grouped
+def transfer_leader(
+    *,
+    node_id: Annotated[
+        str | None, typer.Argument(metavar="[NODE]", help="By default, the voter with the most of the log.")
+    ] = None,
+    access: Access,
+    output: options.Output = None,
+) -> None:
+    """Makes another voter the leader, and waits until it leads. Orders wait meanwhile.
+
+    The exit code is 1 if the transfer is refused, and 3 if its outcome is unknown after 5 seconds.
+    """
+
+    async def transfer(client: RaftbookClient) -> str:
+        if "shards" in dict(await client.cluster()):
+            raise WrongUsageError("a gateway has no leader; run this at a node of the shard")
+        try:
+            return await client.transfer_leader(node_id)
+        except ProblemError as error:
+            if error.code != "no_such_endpoint":
+                raise
+            raise TransferRefusedError(
+                f"{client.url} runs a release before 0.7.0, which lacks this command; ask an upgraded node, or "
+                "restart the leader, which transfers leadership when it stops"
+            ) from error
+
+    leader = talk(access, transfer)
+    print_result({"leader": leader}, output, lambda _: f"{leader} is the leader.")
 
 
 NodeId = Annotated[str, typer.Argument(metavar="ID", help="The id of the node, such as n4.")]

@@ -37,6 +37,7 @@ from raftbook.cluster.node.history_keeper import HistoryKeeper
 from raftbook.cluster.node.history_supply import HistorySupply
 from raftbook.cluster.node.host import Host
 from raftbook.cluster.node.known_nodes import KeptNodes, founders_of
+from raftbook.cluster.node.leader_transfers import LeaderTransfers
 from raftbook.cluster.node.loop import NodeLoop
 from raftbook.cluster.node.measurements import Measurements, NodeFigures
 from raftbook.cluster.node.own_record import OwnRecord
@@ -59,6 +60,8 @@ from raftbook.cluster.replication.network.messages import (
     RemainsRequest,
     SigningReply,
     SigningRequest,
+    TransferReply,
+    TransferRequest,
 )
 from raftbook.cluster.replication.ordered_log import StateReplica
 from raftbook.errors import LogConflictError, NotReadyError, SnapshotError, StateDivergedError
@@ -165,6 +168,7 @@ class NodeService:
         self._own_record = OwnRecord(member, config.node(node_id), clock, jobs)
         self._handover_keeper = HandoverKeeper(self.signer, folder, transport, member.state, loop.writer.call, jobs)
         self.peer_signatures = PeerSignatures(transport.send)
+        self._leader_transfers = LeaderTransfers(node_id, member.raft, self.cluster, transport.send, loop.schedule_step)
         self._feed_keeper = FeedKeeper(
             lambda: member.state, events_kept=config.limits.feed_events_kept, run=loop.run_guarded
         )
@@ -179,6 +183,8 @@ class NodeService:
             HistoryPage: self._history_supply.answered,
             SigningRequest: self.peer_signatures.requested,
             SigningReply: self.peer_signatures.answered,
+            TransferRequest: self._leader_transfers.requested,
+            TransferReply: self._leader_transfers.answered,
             HandoverNotice: self._handover_keeper.told,
             KeyNotice: self._handover_keeper.told,
         }
@@ -385,6 +391,10 @@ class NodeService:
                 return
             await asyncio.sleep(POLL_S)
 
+    async def transfer_leader(self, successor: str | None) -> str:
+        """See `LeaderTransfers.transfer`."""
+        return await self._leader_transfers.transfer(successor)
+
     async def state_digest(self) -> tuple[int, str]:
         """Return the (index, digest) of the whole current state. A forked child computes it, in O(state).
 
@@ -477,6 +487,7 @@ class NodeService:
         self._member.connected(peer, hello)
         self._history_supply.connected(peer, hello)
         self._handover_keeper.connected(peer, hello)
+        self._leader_transfers.connected(peer, hello)
         self.peer_signatures.connected(peer, hello)
         self.loop.schedule_step()
 

@@ -107,7 +107,7 @@ def next_step(leader: str, voters: Voters, wanted: Collection[str], followers: M
     surplus = [voter for voter in voters if voter not in wanted]
     missing = sorted(node for node in wanted if node not in voters)
     idle = [voter for voter in surplus if voter not in helping]
-    obstacles = {node: _obstacle(followers.get(node)) for node in missing}
+    obstacles = {node: obstacle_of(followers.get(node)) for node in missing}
     able = [node for node in missing if not obstacles[node]]
     rest = [] if missing else [voter for voter in surplus if voter in helping and voter != leader]
     for node in (*idle, *able, *rest):
@@ -127,8 +127,8 @@ _MORE_HELP: Final = "more of the voters answer and have room on their disks"
 _NO_TRUST: Final = "it has caught up and its disk can be trusted"
 
 
-def _obstacle(follower: Follower | None) -> str:
-    """Returns the condition that a node must still meet to get a vote, or "" if it is ready."""
+def obstacle_of(follower: Follower | None) -> str:
+    """Returns the condition that a node must still meet to get a vote or to lead, or "" if it is ready."""
     if follower is None:
         return "it is connected to the leader"
     if not follower.has_space:

@@ -17,10 +17,11 @@ from raftbook.cluster.member.member import DEFAULT_NOT_AFTER_S
 from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
 from raftbook.cluster.node.feed_keeper import FeedKeeper
 from raftbook.cluster.node.known_nodes import known_nodes
+from raftbook.cluster.node.leader_transfers import ONLY_VOTER
 from raftbook.cluster.node.peer_signatures import PeerSignatures
 from raftbook.cluster.node.publisher import Publisher
 from raftbook.cluster.node.status import NodeStatus, PeerStatus
-from raftbook.errors import NotEnabledError, NotHeldError
+from raftbook.errors import NotEnabledError, NotHeldError, TransferRefusedError
 from raftbook.notary.notes import KEY_BYTES, Signer
 from raftbook.records.feed import Feed
 from raftbook.sandbox.memory.history import MemoryHistory
@@ -227,6 +228,9 @@ class MemoryService:
             self._apply([])
 
     # What it tells about itself.
+
+    async def transfer_leader(self, _successor: str | None) -> str:
+        raise TransferRefusedError(ONLY_VOTER)
 
     async def state_digest(self) -> tuple[int, str]:
         return self.state.index, self.state.state_digest()

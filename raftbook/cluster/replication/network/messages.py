@@ -32,7 +32,7 @@ PROTOCOL_VERSION: Final = 11
 | 8 | `ClusterNotice`, also after each `Hello`; `LogReminder` |
 | 9 | `Settings`, after the `ClusterNotice` of the handshake |
 | 10 | `SigningRequest`, `SigningReply`, `HandoverNotice`, `KeyNotice` |
-| 11 | `RemainsRequest`, `RemainsPiece` |
+| 11 | `RemainsRequest`, `RemainsPiece`, `TransferRequest`, `TransferReply` |
 """
 
 OLDEST_PROTOCOL_VERSION: Final = 4
@@ -48,6 +48,7 @@ CLUSTER_ID_VERSION: Final = 8
 SETTINGS_VERSION: Final = 9
 SIGNING_VERSION: Final = 10
 REMAINS_VERSION: Final = 11
+TRANSFER_VERSION: Final = 11
 SETTINGS_LEVEL: Final = 5
 """From this feature level on, a peer must send its settings. Every release that knows the level does so."""
 
@@ -343,6 +344,22 @@ class KeyNotice(_Array, frozen=True, tag=24):
     public_key: Annotated[bytes, Meta(min_length=32, max_length=32)]
 
 
+class TransferRequest(_Array, frozen=True, tag=27):
+    """Asks the leader of `term` to transfer leadership. Without a `successor`, it chooses one. Since version 11."""
+
+    request_id: Positive
+    term: Natural
+    successor: NodeId | None
+
+
+class TransferReply(_Array, frozen=True, tag=28):
+    """The leader has started a transfer to `successor`. If that is None, `refusal` says why it has not."""
+
+    request_id: Positive
+    successor: NodeId | None
+    refusal: str
+
+
 Handshake = Hello | ClusterNotice | Settings | Refusal
 Message = (
     AppendEntries
@@ -368,6 +385,8 @@ Message = (
     | KeyNotice
     | RemainsRequest
     | RemainsPiece
+    | TransferRequest
+    | TransferReply
 )
 
 

@@ -515,6 +515,10 @@ class AssetTotals(Struct, kw_only=True, forbid_unknown_fields=True):
     debtors: list[AccountAmount] | UnsetType = UNSET
 
 
+class Leader(Struct, kw_only=True, forbid_unknown_fields=True):
+    leader: str
+
+
 class Alive(Struct, kw_only=True, forbid_unknown_fields=True):
     status: Literal["alive"]
 

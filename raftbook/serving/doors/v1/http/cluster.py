@@ -8,7 +8,8 @@ from msgspec.structs import asdict
 from starlette.requests import Request
 
 from raftbook.cluster.maintenance.joining import Invitation, certificate_for, invitation
-from raftbook.errors import CertificateError, ProblemError
+from raftbook.cluster.node.leader_transfers import WAIT_S
+from raftbook.errors import CertificateError, ProblemError, TransferRefusedError
 from raftbook.formats.json import answers as documents
 from raftbook.formats.json import command_to_json, record_to_json
 from raftbook.queries.sessions import session_counts
@@ -18,8 +19,9 @@ from raftbook.serving.desk.node_desk import NodeDesk
 from raftbook.serving.desk.service import Node
 from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http import answers, problem_codes
-from raftbook.serving.doors.v1.http.endpoint import Endpoint, Handlers, HttpAnswer, read_endpoint
+from raftbook.serving.doors.v1.http.endpoint import Endpoint, Handlers, HttpAnswer, check_no_body, read_endpoint
 from raftbook.serving.doors.v1.reading.query import (
+    PATH_PARAMETERS,
     TRUE,
     Parameter,
     Query,
@@ -38,6 +40,9 @@ _DIGEST_AT: Final = integer_parameter("digest_at", "Include the digest chain at 
 _STATE_DIGEST: Final = flag_parameter("state_digest", "Include the digest of the whole state. Computing it takes time.")
 _WITHOUT_LEADER: Final = flag_parameter(
     "noleader", "Count the node as ready even if there is no leader to catch up with."
+)
+_SUCCESSOR: Final = PATH_PARAMETERS["node_id"]._replace(
+    required=False, description="The next leader. By default, the voter with the most of the log."
 )
 _REQUEST: Final = Parameter(
     "request",
@@ -78,6 +83,33 @@ class ClusterHandlers(Handlers):
         """
         commands = map(command_to_json, self._service.config.founding_limits)
         return HttpAnswer([{name: value for name, value in one.items() if name != "op"} for one in commands], None)
+
+    @Endpoint(
+        "POST",
+        "/v1/cluster/leader",
+        (answers.Leader,),
+        _TAG,
+        query=(_SUCCESSOR,),
+        problems=(problem_codes.READING, problem_codes.TRANSFERRING),
+        role=Role.ADMIN,
+    )
+    async def transfer_leader(self, request: Request, query: Query) -> HttpAnswer:
+        """Makes another voter the leader, and answers when it leads. Any node takes this request.
+
+        If `node_id` already leads, nothing changes. After `outcome_unknown`, GET /v1/cluster shows the leader.
+        """
+        await check_no_body(request)
+        self._desk.check_not_draining()
+        successor = query["node_id"]
+        if successor is not None and successor == self._service.status().leader:
+            await self._desk.catch_up(0, is_linearizable=True, wait_s=WAIT_S)  # This node may have missed an election.
+            if successor == self._service.status().leader:
+                return HttpAnswer({"leader": successor}, None)
+        caller_of(request.scope).check_current()  # The key may have been revoked meanwhile.
+        try:
+            return HttpAnswer({"leader": await self._service.transfer_leader(successor)}, None)
+        except TransferRefusedError as error:
+            raise ProblemError(409, error.code, str(error)) from error
 
     @read_endpoint("/v1/node", answers.Node, query=(_DIGEST_AT, _STATE_DIGEST), tag=_TAG)
     async def node(self, request: Request, query: Query) -> HttpAnswer:

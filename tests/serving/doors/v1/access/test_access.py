@@ -124,6 +124,7 @@ NEEDED = {
     "PATCH /v1/instruments/{symbol}": Role.ADMIN,
     "POST /v1/accounts/{account}/credit": Role.ADMIN,
     "POST /v1/assets": Role.ADMIN,
+    "POST /v1/cluster/leader": Role.ADMIN,
     "POST /v1/cluster/level": Role.ADMIN,
     "POST /v1/cluster/nodes": Role.ADMIN,
     "POST /v1/cluster/nodes/{node_id}/promote": Role.ADMIN,
