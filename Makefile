@@ -183,11 +183,15 @@ $(VENV)/light: requirements.lock pyproject.toml
 	@touch $@
 
 # Created again whenever one of these files has changed. uv takes a tenth of pip's time. If uv cannot reach the package
-# index that pip is configured for, pip installs the packages.
+# index that pip is configured for, pip installs the packages. hdrhistogram comes last and may fail: on the newest Python,
+# it has no wheel, and needs a C compiler.
 $(VENV)/ready: requirements-dev.lock requirements-installer.lock pyproject.toml
 	$(NEW_VENV)
 	$(BIN)/python -m pip install --quiet --require-hashes --requirement requirements-installer.lock
-	$(BIN)/uv pip install --quiet --compile-bytecode --python $(BIN)/python --require-hashes --requirement requirements-dev.lock \
-		|| $(BIN)/python -m pip install --quiet --no-deps --require-hashes --requirement requirements-dev.lock
+	@sed '/^hdrhistogram/,/# via/d' requirements-dev.lock > $@.lock
+	$(BIN)/uv pip install --quiet --compile-bytecode --python $(BIN)/python --require-hashes --requirement $@.lock \
+		|| $(BIN)/python -m pip install --quiet --no-deps --require-hashes --requirement $@.lock
+	@$(BIN)/python -m pip install --quiet --no-deps --require-hashes --requirement requirements-dev.lock 2> $@.log \
+		|| echo 'hdrhistogram was not installed (see $@.log). Only the benchmarks and their tests need it.' >&2
 	$(BIN)/python -m pip install --quiet --no-deps --no-build-isolation --editable .
 	@touch $@

@@ -21,7 +21,6 @@ from types import SimpleNamespace
 
 import psycopg
 import pytest
-from hdrh.histogram import HdrHistogram
 from rich.console import Console
 from websockets.asyncio.server import serve
 
@@ -441,6 +440,8 @@ def test_several_runs_are_told_as_medians_tables_and_a_picture(tmp_path):
     document = told[0].to_json()
     assert document["figures"]["orders_per_s"] == 20.0
     assert document["spread"]["orders_per_s"] == {"least": 10.0, "most": 30.0}
+    from hdrh.histogram import HdrHistogram  # noqa: PLC0415 (`make test` collects this file without it)
+
     histogram = HdrHistogram.decode(document["latencies_us_hdrhistogram"])
     assert (histogram.get_total_count(), histogram.get_value_at_percentile(50)) == (6, pytest.approx(10_000, rel=1e-2))
     console = Console(width=100)
