@@ -101,7 +101,7 @@ class StateMachine:
         return self._extend_chain(self.exchange.execute(index, raw_entry))
 
     def apply_entry(self, index: int, entry: Entry) -> EntryResult:
-        """As `apply`, for an entry that is not encoded."""
+        """Execute an entry like `apply`, but from an object instead of bytes."""
         assert index > self.index, f"entry {index} after index {self.index}"
         return self._extend_chain(self.exchange.execute_entry(index, entry))
 
@@ -130,7 +130,7 @@ class StateMachine:
         self._digest_indexes.append(index)
         self._digests.append(self.chain_digest)
         if len(self._digests) > 2 * DIGESTS_KEPT:
-            # Dropped many at a time, so that it costs little per entry.
+            # Drop old digests many at a time, so that it costs little per entry.
             del self._digest_indexes[:-DIGESTS_KEPT]
             del self._digests[:-DIGESTS_KEPT]
             self._first_index = self._digest_indexes[0]

@@ -65,7 +65,7 @@ def as_document(command: CommandLike, new_id: Callable[[], str] = random_id) -> 
     """
     if type(command) is Forwarded:
         return Forwarded(as_document(dict(command), new_id), command.stamp)
-    if isinstance(command, (dict, Mapping)):  # The check for dict is much faster.
+    if isinstance(command, (dict, Mapping)):  # Test for dict first: it is much faster than Mapping.
         command = command if isinstance(command, dict) else dict(command)
         command = plain_fields(command)
         if "orders" in command and isinstance(orders := _rows_if_frame(command["orders"]), list | tuple):
@@ -85,7 +85,7 @@ def new_order(side: str, symbol: str, fields: Mapping[str, object]) -> dict[str,
 
     Raises TypeError for an unknown field.
     """
-    # A misspelled price must not make a market order.
+    # Refuse unknown fields. Otherwise a misspelled price would make a market order.
     if unknown := sorted(fields.keys() - _ORDER_FIELDS):
         near = nearest(field_named(unknown[0]) or unknown[0], _ORDER_FIELDS)
         hint = f"did you mean {near[0]}?" if near else f"an order has {', '.join(sorted(_ORDER_FIELDS))}"

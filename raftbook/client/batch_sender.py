@@ -124,7 +124,7 @@ class BatchSender(Sender):
         for command in commands:
             self.add(command, self.terms.wait_s)
 
-    # Requests.
+    # Choosing the node, and building the next HTTP request.
 
     def choose_node(self) -> str:
         """Returns the URL for the next request.
@@ -225,13 +225,14 @@ class BatchSender(Sender):
         self._drops_pending = self._renews = False
         return super()._rewind()
 
-    # Answers.
+    # Handling the reports or the error of an HTTP request.
 
     def heard(self, request: Request, answer: Sequence[Report] | BaseException) -> None:
         """Handles the reports or the error of a request. Gives up all open commands if the deadline has passed."""
         if request.round != self._round:
             return
-        if request.url != self.url:  # The sender has left that node already. Do not blame the new one.
+        # The sender has left the request's node already. Set `leaving`, so that the new node is not blamed.
+        if request.url != self.url:
             self.leaving = self.leaving or LostAnswerError(f"{request.url} has failed")
         if request.wait_s or isinstance(answer, BaseException):
             self._begin_wait(0.0 if isinstance(answer, BaseException) else request.wait_s)
@@ -282,7 +283,8 @@ class BatchSender(Sender):
             return
         self._busy_since = None
         if request.follows is None:
-            for command in reversed(request.commands):  # In reverse, as in `_heard_reports`.
+            # Go in reverse order, since giving up a command also gives up the later ones.
+            for command in reversed(request.commands):
                 self.answered(command, error)
         elif isinstance(error, RaftbookError):
             self._drops_pending = True
@@ -306,7 +308,8 @@ class BatchSender(Sender):
         """Records the failure of a node. Once all nodes have failed, it retries after a pause, or gives up."""
         self._failures.append(error)
         count, commands = len(self._context.nodes), self.open_commands
-        # A 503 may be temporary: a proxy needs seconds to switch away from a node that stops or hangs.
+        # Keep retrying stamped commands after a 503. A proxy needs seconds to switch away from a node that stops or
+        # hangs.
         is_passing = isinstance(error, ProblemError) and error.status == 503 and error.code != UnreachableError.code
         self._is_patient |= is_passing and any(command.stamp is not None for command in commands)
         if len(self._failures) >= count:

@@ -31,7 +31,7 @@ IDLE_S: Final = 10.0
 OPENING_S: Final = 0.25
 """The longest time that orders wait for a WebSocket to open. After that, they use HTTP until it is open."""
 _BLOCKED_S: Final = 0.05
-"""After a longer pause between orders, the loop gets to read its sockets before the next order is sent.
+"""The pause between two orders after which the loop must read its sockets before the second is sent.
 
 The program may have blocked the loop, which then has not noticed that the node closed the connection.
 """
@@ -49,7 +49,7 @@ class Line(Generic[_T]):
         self.connection = connection
         self.waiting: dict[int, _T] = {}
         self.left: asyncio.Future[str] = asyncio.get_running_loop().create_future()
-        """Done, with the reason, when no more commands should be sent."""
+        """A future that gets the reason as its result when this line should send no more commands."""
         self._answered = answered
         self._has_sent = False
 
@@ -86,7 +86,7 @@ class Line(Generic[_T]):
                 if not isinstance(outcome, dict) or "status" not in outcome:
                     error = message if message.get("type") == "error" else message.get("error")
                     if not isinstance(error, dict):
-                        continue  # It is no answer, so the command stays in doubt.
+                        continue  # Ignore a message with neither report nor error. The command stays in doubt.
                     outcome = lost_if_taken(self.connection.url, problem_of_message(error))
                 del self.waiting[request_id]
                 self._answered(tag, cast("Report | RaftbookError", outcome))
@@ -158,7 +158,7 @@ class OrderLines:
         )
         outcome = await order.outcome
         if isinstance(outcome, ProblemError) and not another_may_serve(outcome):
-            return None  # HTTP gives the error in its own form, or waits for a busy node.
+            return None  # Fall back to HTTP, which gives the error in its own form, or waits for a busy node.
         if isinstance(outcome, RaftbookError):
             raise outcome
         if "timestamp" in outcome:
@@ -180,7 +180,7 @@ class OrderLines:
             if (left_s := keeper.began_at + OPENING_S - now) > 0:
                 await asyncio.wait((keeper.opened, keeper.task), timeout=left_s, return_when=asyncio.FIRST_COMPLETED)
         elif pause_s > _BLOCKED_S:
-            await asyncio.sleep(0)  # The loop looks at its sockets after this turn,
+            await asyncio.sleep(0)  # Yield twice. The loop polls its sockets after this turn,
             await asyncio.sleep(0)  # and has read them before the end of the next.
         line = keeper.opened.result() if keeper.opened.done() else None
         return line if line is not None and line.connection.is_open and not line.left.done() else None

@@ -1,4 +1,4 @@
-"""A command on its way: its time limit, its stamp, and what is known of its copies. Pure."""
+"""Tracks a command that the client sends: its time limit, its stamp, and what is known of its copies. Pure."""
 
 from __future__ import annotations
 
@@ -28,7 +28,8 @@ def with_not_after(document: Mapping[str, object], now_ns: int) -> Mapping[str, 
     and none runs after that time. An invalid `valid_for_s` stays, so that the node's answer says what is wrong.
     """
     if (own := value_of_field(document.get("not_after"))) is not None:
-        is_raw = type(own) is int and own is not document["not_after"]  # Raw JSON, from a file or an instance.
+        # Raw JSON, from a file or an instance, is replaced by its decoded number.
+        is_raw = type(own) is int and own is not document["not_after"]
         return {**document, "not_after": own} if is_raw else document
     given = value_of_field(document.get("valid_for_s"))
     life_s = LIFETIME_S if given is None else given
@@ -117,7 +118,8 @@ class Outgoing:
         """Replaces the command's report with that of an earlier copy, if that copy has decided the outcome."""
         last = self.report
         assert last is not None
-        # A copy that came too late is refused, and that says nothing about the command.
+        # Take a copy's refusal only if the last report repeats it. A copy may also be refused for coming too late,
+        # which says nothing about the command.
         is_same_refusal = report.get("reason") == last.get("reason") and is_duplicate(last)
         if is_definite(report) and not is_duplicate(report) and (report["status"] == "accepted" or is_same_refusal):
             self.report = report

@@ -59,7 +59,8 @@ async def trades(ask: Ask, read: ReadOptions, limit: Limit, first_id: str | None
     while True:
         answer = await ask(read, limit=str(TRADES_PER_PAGE), from_trade_id=first_id or "1")
         found.append(page := documents_of(answer))
-        end_index = end_index or answer.log_index  # New trades may come faster than the client reads.
+        # Stop at the first page's log index: new trades may come faster than the client reads.
+        end_index = end_index or answer.log_index
         if len(page) < TRADES_PER_PAGE or 0 < end_index < page[-1]["log_index"]:
             return _warn_of_gap(_joined(found))
         read, first_id = _after(answer, read), str(page[-1]["trade_id"] + 1)

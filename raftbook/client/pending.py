@@ -158,7 +158,7 @@ class PendingCommands:
         except LostAnswerError as error:
             raise UnreachableError(str(error), {url: str(error)}) from error
         except ProblemError as problem:
-            if problem.code == NotHeldError.code:  # It was executed long ago.
+            if problem.code == NotHeldError.code:  # The command was executed so long ago that its report is gone.
                 return True
             raise
         return all(report.get("status") != "pending" for report in documents_of(answer))

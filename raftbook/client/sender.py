@@ -122,7 +122,7 @@ class Sender:
     def arrive(self, url: str) -> None:
         self.url, self.leaving = url, None
 
-    # Sending.
+    # Choosing the commands to send next, and rewinding to send them again.
 
     def take(self, limit: float = inf) -> list[Outgoing]:
         """Returns the commands to send now, in order. They are in flight until they are answered."""
@@ -203,7 +203,7 @@ class Sender:
             self.leaving, self._rewind_at = reason, self._context.clock()
             self._context.nodes.move_on(self.url)
 
-    # Answers. SENDING.md has them as a table.
+    # Handling each command's report or error. SENDING.md has the rules as a table.
 
     def answered(self, command: Outgoing, answer: Report | BaseException) -> None:
         """Handles the report or the error of a sent command: ends the command, keeps waiting, or plans to resend it."""
@@ -244,7 +244,9 @@ class Sender:
         elif reason == "too_early" and not command.is_forwarded:
             self._rewind_after(0.0)
         elif command.is_forwarded and not (reason == "too_early" and command.may_be_taken):
-            self._finish(command, report, None)  # The original sender decides, unless `too_early` would hide a doubt.
+            # Pass the report on to the original sender, who decides. The exception is `too_early` for a command in
+            # doubt, since it would hide that doubt.
+            self._finish(command, report, None)
         else:
             self.give_up(command, error)
 
@@ -263,7 +265,7 @@ class Sender:
             self.give_up(command, error)
 
     def _on_busy(self, _command: Outgoing, problem: ProblemError, /) -> None:
-        if self._rewind_at is None:  # Further refusals must not put the rewind off for ever.
+        if self._rewind_at is None:  # Schedule the rewind only once, or further refusals would put it off for ever.
             self._rewind_after(problem.retry_after_s or BUSY_PAUSE_S)
 
     def _stamp_refused(self, command: Outgoing, error: BaseException) -> None:
@@ -272,7 +274,8 @@ class Sender:
         elif command.is_forwarded or self._numbering is None:
             self.give_up(command, error)
         else:
-            self._numbering.start_again()  # `until` may be too high, and only a new sender name can lower it.
+            # Take a new sender name: the stamp's `until` may be too high, and only a new name can lower it.
+            self._numbering.start_again()
             self._numbering.unstamped_until = self._context.clock() + UNSTAMPED_S
             self._rewind_after(0.0)
 

@@ -169,10 +169,12 @@ class Session:
             may_be_taken = command.is_in_doubt or command.report is not None
             if may_be_taken and isinstance(kind, type) and issubclass(kind, Exception):
                 self._give_up(command, UnreachableError(f"the session was left with {kind.__name__}"))
-            command.future.cancel()  # It also keeps asyncio from logging an error that nobody asks for.
+            # Cancel even a future that has just failed, so that asyncio does not log its error as never retrieved.
+            command.future.cancel()
             self._forget(command.future)
         fault = None if self._task.cancelled() else self._task.exception()
-        if fault is not None and kind is not OutcomeUnknownError:  # That error names the fault, and must not be hidden.
+        # Raise the task's error, unless that would hide an OutcomeUnknownError, which already names it.
+        if fault is not None and kind is not OutcomeUnknownError:
             raise fault
 
     def _check_home(self) -> None:
@@ -245,7 +247,7 @@ class Session:
         self._has_work.set()
         return entry.future
 
-    # ---------------------------------------------------------------- the connection
+    # Keeping the WebSocket connected, and sending commands over it.
 
     async def _run(self) -> None:
         """Keeps a connection until the session or the client is closed, or every node refuses this client.
@@ -395,7 +397,7 @@ class Session:
             now, is_binary = asyncio.get_running_loop().time(), line.connection.is_binary
             requests = []
             for one in commands:
-                if one.future.done():  # It was canceled in this turn of the loop.
+                if one.future.done():  # Skip a command that was canceled in this turn of the loop.
                     self._sender.answered(one, asyncio.CancelledError())
                     continue
                 wait_s = max(0.0, min(self._attempt_s(one), one.deadline - now))
@@ -419,13 +421,14 @@ class Session:
                 async with asyncio.timeout(max(pause_s, _EXPIRY_STEP_S)):
                     await self._has_work.wait()
 
-    # ---------------------------------------------------------------- answers
+    # Completing the commands' futures, after an answer or at their deadline.
 
     def _answered(self, command: _Command, answer: Report | RaftbookError) -> None:
         sender = self._sender
         if not isinstance(answer, dict) or is_definite(answer):
             self._answer_count += 1
-        sender.answered(command, answer)  # First, so that no later failure makes the command look unsent.
+        # Tell the sender first, so that no later failure makes the command look unsent.
+        sender.answered(command, answer)
         if isinstance(answer, dict):
             self._streams.http.clock.has_passed(answer.get("timestamp", 0))
             self._streams.nodes.heard(answer.get("log_index") or 0)
@@ -463,7 +466,8 @@ class Session:
     def _report(self, command: _Command) -> None:
         future = command.future
         if command.report is not None and not future.done():
-            future.remove_done_callback(self._forget)  # Calling it below is much cheaper than through the loop.
+            # Call `_forget` directly below. That is much cheaper than running it as the future's callback.
+            future.remove_done_callback(self._forget)
             future.set_result(command.report)
             self._forget(future)
 
@@ -499,4 +503,5 @@ class Session:
         if (command := self._unanswered.pop(future, None)) is not None and not command.is_done:
             self._sender.give_up(command, asyncio.CancelledError())
         if not self._has_room.is_set():
-            future.get_loop().call_soon(self._has_room.set)  # Callers that got an answer run first.
+            # Wake those who wait for room in the next turn, so that callers that got an answer run first.
+            future.get_loop().call_soon(self._has_room.set)

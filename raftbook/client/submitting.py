@@ -1,4 +1,4 @@
-"""Carries out the requests of a BatchSender (SENDING.md)."""
+"""Sends the requests that a BatchSender plans, and passes the answers back to it (SENDING.md)."""
 
 from __future__ import annotations
 
@@ -68,7 +68,8 @@ class Submitting:
         commands = [Outgoing(document) for document in documents]
         now_ns = self._http.clock.now_ns()
         for command in commands:
-            if terms.mode is Mode.CALL and "valid_for_s" in command.given:  # The limit starts at the call.
+            # Set `not_after` now, since `valid_for_s` counts from the call.
+            if terms.mode is Mode.CALL and "valid_for_s" in command.given:
                 command.given = with_not_after(command.given, now_ns)
         with self.sender(terms) as sender:
             sender.extend(commands)

@@ -53,7 +53,8 @@ class Table(list[_T], Generic[_T]):
         frame = pd.DataFrame(rows)
         for name in frame.columns:
             if name in TIMES:
-                # In `frame`, a column with missing times has floats, which are too short for nanoseconds.
+                # Take the times from the rows. In `frame`, a column with missing times has floats, which lose
+                # nanoseconds.
                 times = pd.array([row.get(name) for row in rows], dtype="Int64")
                 frame[name] = pd.to_datetime(times, unit="ns", utc=True)
             elif is_decimal(name, frame[name].dropna()):

@@ -135,7 +135,7 @@ class Intake:
         self.taken = 0
         """The number of submissions ever added. If it is unchanged, nothing new has arrived."""
 
-    # Size and contents.
+    # Queries of the intake's size and contents.
 
     def __len__(self) -> int:
         return len(self._ordinary.waiting) + len(self._batches.waiting) + self._peer_items
@@ -256,7 +256,7 @@ class Intake:
         return None
 
     def advance(self, origin: str, watermark: int) -> None:
-        """Everything of `origin` up to `watermark` has been executed: drop it, and never take it in again."""
+        """Drop the executed submissions of `origin` up to the sequence `watermark`, and never take them in again."""
         before = self._watermarks.get(origin, 0)
         if watermark <= before:
             return

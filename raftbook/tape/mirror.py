@@ -152,7 +152,7 @@ class Mirror:
         self._ended: dict[str, OrderBook] = {}
         """The books that ended before the current entry, by symbol, in the order in which they ended."""
         self._sure_after = MAX_INTEGER
-        """For trades above this id, every bust is known to appear on the tape."""
+        """The trade id above which every bust is known to appear on the tape."""
         self._shown = _ShownOrders(1)
         self._account = Account(_NOBODY, SteadyDict())
         self._request = OrderRequest()
@@ -423,7 +423,8 @@ class Mirror:
     def _break(self, book: OrderBook, event: TradeBroken) -> None:
         adjustments, trade_id, last_id = self.exchange.adjustments, event.trade_id, event.last_trade_id
         newest_id: int = self._writer.last_trade_id
-        prices = book.standing.prices(book.phase)  # Unlike `book.trades`, these include the current entry.
+        # Use the standing trades: unlike `book.trades`, they include the current entry.
+        prices = book.standing.prices(book.phase)
         stands = 0 < trade_id <= newest_id and adjustments.of_trade(trade_id) is None
         _require(stands, f"trade {trade_id} is taken back twice, or has not happened")
         fits = prices.get(trade_id, event.price) == event.price and _may_have(

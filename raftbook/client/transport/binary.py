@@ -115,7 +115,7 @@ class AnswerReader:
 
     def _as_json(self, answer: _Accepted | _Pending | _Error | _Instrument) -> dict[str, object] | None:
         if isinstance(answer, _Accepted):
-            order = b"" + answer.order  # `bytes(raw)` takes three times as long.
+            order = b"" + answer.order  # Copy to bytes. `bytes(raw)` takes three times as long.
             count, events = without_array_head(b"" + answer.events)
             place = answer.origin, answer.sequence, answer.log_index, answer.timestamp
             is_accepted = type(answer) is _Accepted

@@ -48,7 +48,7 @@ class _LoopTransport(httpx.AsyncHTTPTransport):
 
     async def aclose(self) -> None:
         await super().aclose()
-        with suppress(RuntimeError):  # The end of the loop is closing it already.
+        with suppress(RuntimeError):  # Raised if the loop's shutdown is closing `_ending` already.
             await self._ending.aclose()
 
 
@@ -75,7 +75,7 @@ class _Stream(AnyIOStream):
     async def start_tls(self, *arguments: Any, **named: Any) -> httpcore.AsyncNetworkStream:
         try:
             return await super().start_tls(*arguments, **named)
-        except asyncio.CancelledError:  # httpcore would leave the socket open.
+        except asyncio.CancelledError:  # Close the socket, which httpcore would leave open.
             await self.aclose()
             raise
 
@@ -92,7 +92,7 @@ class _Backend(httpcore.AsyncNetworkBackend):
         local_address: str | None = None,
         socket_options: object = None,
     ) -> httpcore.AsyncNetworkStream:
-        del local_address, socket_options  # The pool has none.
+        del local_address, socket_options  # Unused: the connection pool sets neither.
         assert timeout is not None, "every request has a time limit"
         try:
             with closed_on_error(await self._dialler.connect(host, port, timeout)) as connection:

@@ -26,9 +26,12 @@ class FeedPool:
 
     def __init__(self) -> None:
         self.jitter_s = random.SystemRandom().uniform(*JITTER_S)
-        """Spreads the clients of a failed node. It is the same for all feeds here, so they share each attempt."""
+        """The random delay before a feed reconnects, so that a failed node's clients do not all come at once.
+
+        It is the same for all feeds of this pool, so they share each attempt.
+        """
         self.chosen: SharedConnection | None = None
-        """The result of the last search that began at the feed addresses."""
+        """The connection found by the last search that began at the feed addresses. New feeds try its node first."""
         self.warned_urls: set[str] = set()
         """The feed addresses whose failure has been logged."""
         self._connections: list[SharedConnection] = []
@@ -77,16 +80,18 @@ class FeedStreams:
         return self._pools.get().jitter_s
 
     async def open(self, names: Mapping[str, object], avoided: Collection[str], *, is_new: bool) -> Subscription:
-        """Returns a share of a connection. It tries the `avoided` feed addresses last. Raises like `Streams.open`.
+        """Returns a subscription on a shared connection. Raises like `Streams.open`.
 
-        A new feed joins the others where they are, so that not each one waits for a dead feed address.
+        It tries the `avoided` feed addresses last. A new feed first tries the node that the other feeds use, so that
+        they do not each wait for a dead feed address.
         """
         streams, pool = self._streams, self._pools.get()
         streams.check_open()
         if self.feed_urls and self.nodes.are_listed is None:
-            await pool.learn(streams)  # The answer names the client's cluster, and may come from an instance.
+            # First ask the client's own URLs, to learn its cluster and whether it talks to an instance.
+            await pool.learn(streams)
         if not self.nodes.are_listed:
-            self.feed_urls.clear()  # They would bypass the instance's checks.
+            self.feed_urls.clear()  # At an instance, drop the feed addresses: they would bypass its checks.
         preferred = [url for url in self.feed_urls if url not in avoided]
         if preferred and is_new and pool.chosen is not None and not pool.chosen.has_ended:
             preferred.insert(0, pool.chosen.url)

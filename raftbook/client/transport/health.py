@@ -52,7 +52,8 @@ class NodeWatch:
 
     async def __aenter__(self) -> None:
         await self._limit.__aenter__()
-        self._watching = asyncio.get_running_loop().call_later(SUSPECT_S, self._start)  # Cheaper than a task.
+        # Start watching only after SUSPECT_S. A timer is cheaper than a task.
+        self._watching = asyncio.get_running_loop().call_later(SUSPECT_S, self._start)
 
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, _: object) -> None:
         self._watching.cancel()

@@ -140,7 +140,9 @@ class HttpExchange:
             if response.status_code != 401:
                 break
             if signing is not None and clock() - signed_at > _AGED_S and attempt == 0:
-                self.authenticator.heard(url, response.headers)  # The refusal says nothing about this machine's clock.
+                # The signature grew old on the way, so just sign again. The refusal says nothing about this machine's
+                # clock.
+                self.authenticator.heard(url, response.headers)
             elif not self.authenticator.refused(url, response.headers, signing):
                 break
         else:
@@ -164,7 +166,7 @@ class HttpExchange:
             if LOG_TIME_HEADER in response.headers:
                 detail = f"{url} is a shard gateway, which takes no API keys; leave out the key, or connect to a node"
                 raise ProblemError(200, "unexpected_answer", detail)
-            if response.is_server_error:  # From a proxy that is full, or that reaches no node.
+            if response.is_server_error:  # Raise the error of a proxy that is full, or that reaches no node.
                 answer_of(url, response.status_code, response.headers, response.content)
         self.authenticator.heard(url, response.headers)
 
@@ -218,7 +220,7 @@ class HttpExchange:
 
     def heard(self, url: str, headers: Mapping[str, str]) -> None:
         """Notes whether a node takes stamps, and pins its cluster."""
-        if CLUSTER_HEADER in headers:  # A proxy's own answer says nothing about the node.
+        if CLUSTER_HEADER in headers:  # Ignore a proxy's own answer, which says nothing about the node.
             self._takes_stamps[url] = STAMPS_HEADER in headers
         self.pin_cluster(headers)
 
@@ -234,7 +236,7 @@ FAILOVER_TIMEOUT_S: Final = 3.0
 FRESHER_TIMEOUT_S: Final = 1.0
 """The timeout for each further node, once a read has a stale answer from a node without a majority."""
 LOOK_AGAIN_S: Final = 5.0
-"""If no node is in contact with the majority, the client uses one of them for this long, then asks all again."""
+"""The time to stay with one node before asking all again, if none is in contact with the majority."""
 
 
 async def read_anywhere(
@@ -301,7 +303,8 @@ async def send_once(
         except BaseException as error:
             if isinstance(error, ProblemError) and error.code == OutcomeUnknownError.code:
                 raise OutcomeUnknownError(str(error)) from error
-            if leaves_doubt(error) and getattr(error, "code", "") != "not_held":  # Here it means: not done.
+            # `not_held` leaves no doubt here: it means that the request was not carried out.
+            if leaves_doubt(error) and getattr(error, "code", "") != "not_held":
                 raise OutcomeUnknownError(
                     f"{cause_of(error)}; check whether it was done before you try again"
                 ) from error

@@ -67,7 +67,7 @@ class LeaderPreference:
     async def close(self) -> None:
         await self._looks.close(_Look.close)
 
-    # ---------------------------------------------------------------- looking
+    # Finding out which URL is the leader's.
 
     def begin_contact(self) -> None:
         """Starts to search the other URLs for the leader. Call it before GET /v1/cluster, so that both run at once."""
@@ -107,7 +107,7 @@ class LeaderPreference:
                 self._found = answer
                 self._looks.get().has_result.set()
 
-    # ---------------------------------------------------------------- moving
+    # Moving the client to the leader when that is safe.
 
     async def follow(self) -> None:
         """Moves to the leader, if one was found and it is safe to move. Call it before a request."""
@@ -166,7 +166,7 @@ class LeaderPreference:
         """Notes that a command may still be pending at the current node. This holds back the move to the leader."""
         self._doubts += 1
 
-    # ---------------------------------------------------------------- reading your own writes
+    # Making sure that reads after a move see the client's own writes.
 
     @property
     def at_least(self) -> int | None:

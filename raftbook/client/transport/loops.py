@@ -14,7 +14,7 @@ from raftbook.client.transport.failures import UnusableError
 _T = TypeVar("_T")
 
 MOST_LOOPS: Final = 32
-"""Beyond this number, the client forgets loops that do not run. Some programs never close theirs."""
+"""The number of event loops beyond which the client forgets those that do not run. Some programs never close theirs."""
 CANNOT_COPY: Final = (
     "a client cannot be pickled or deep-copied, since it has connections; pass its `urls`, and create a client there"
 )
@@ -68,7 +68,7 @@ class Home(NamedTuple):
         if self == Home.here():
             await work()
         elif not self.is_gone:
-            with suppress(RuntimeError):  # It was closed meanwhile.
+            with suppress(RuntimeError):  # The loop was closed meanwhile.
                 self.loop.call_soon_threadsafe(lambda: self.loop.create_task(work()))
 
 
@@ -84,7 +84,8 @@ class PerLoop(Generic[_T]):
         if (value := self._values.get(here)) is None:
             for home in list(self._values):
                 is_over = home.loop.is_closed() or (len(self._values) >= MOST_LOOPS and not home.loop.is_running())
-                if is_over and home.process_id == here.process_id:  # Finalizers could disturb the parent's sockets.
+                # After a fork, keep the parent's values: their finalizers could disturb its sockets.
+                if is_over and home.process_id == here.process_id:
                     self._values.pop(home, None)
             value = self._values[here] = self._make()
         return value

@@ -41,7 +41,7 @@ class Nodes:
         self.stale_since: int | None = None
         """The time, in ns since the epoch, from which the last read may be out of date."""
         self.look_again_at = float("-inf")
-        """While every node is cut off from the majority: when to ask all of them again."""
+        """The time at which to ask all nodes again, while every node is cut off from the majority."""
 
     def __len__(self) -> int:
         return len(self._urls)
@@ -64,7 +64,8 @@ class Nodes:
         if not self._is_fixed:
             current = self.current
             known = list(dict.fromkeys((*self._given, *urls, current)))
-            self._urls, self._current = known, known.index(current)  # Together, since another thread may read them.
+            # Assign both in one statement, since another thread may read them.
+            self._urls, self._current = known, known.index(current)
             self.are_known = True
 
     def heard(self, log_index: int) -> None:
@@ -152,7 +153,8 @@ def failure_of_all(failures: Sequence[RaftbookError]) -> RaftbookError:
 def unreachable(reasons: dict[str, str]) -> UnreachableError:
     """The error for nodes that do not answer, with the reason for each URL."""
     where = ", ".join(f"{url} ({reason})" for url, reason in reasons.items())
-    # At the default URL there may never have been a node. Any other URL may be that of a participant's instance.
+    # Choose the advice. At the default URL there may never have been a node. Any other URL may be that of a
+    # participant's instance.
     start = (
         "`raftbook node start --config single`"
         if list(reasons) == [DEFAULT_URL]
@@ -189,10 +191,11 @@ def _checked_url(text: str) -> tuple[str, str | None]:
     try:
         parsed = httpx.URL(text)
     except httpx.InvalidURL:
-        # The message of httpx may quote part of a password.
+        # Hide the error of httpx, since it may quote part of a password.
         raise ConfigError(f"{_shown(text)!r} is not a URL; expected one such as {DEFAULT_URL}") from None
     is_url = parsed.scheme in ("http", "https") and parsed.host and not (parsed.query or parsed.fragment)
-    if not is_url or "@" in parsed.path:  # A login with a slash, which must be written as %2F.
+    # An @ in the path comes from a login with a slash, which must be written as %2F.
+    if not is_url or "@" in parsed.path:
         raise ConfigError(f"{_shown(text)!r} is not the URL of a node; expected one such as {DEFAULT_URL}")
     # Strip the path from /v1 on, since users paste URLs such as http://127.0.0.1:8101/v1/orders.
     _, _, rest = re.sub(r"/v1(/.*)?\Z", "", text).rstrip("/").partition("://")

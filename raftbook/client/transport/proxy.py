@@ -39,11 +39,12 @@ def dialler_of(proxy: str | None, lookup_timeout_s: float) -> Dialler:
     except (ConfigError, ValueError):
         address = None
     if address is None or address.scheme != "http" or address.path != "/" or not 0 < (address.port or 80) < 1 << 16:
-        raise ConfigError(  # It does not quote the text, which may hold a password.
+        raise ConfigError(  # Do not quote the URL, which may hold a password.
             f"{VARIABLE if proxy is None else 'proxy'}: expected the URL of one HTTP proxy, such as "
             "http://proxy.example.com:3128 or http://USER:PASSWORD@HOST:PORT, with the login percent-encoded"
         )
-    # With the variable set, the user's own instance and sandbox must still be reached.
+    # Reach loopback addresses directly, unless the caller passed a proxy that is on loopback itself. So the user's own
+    # instance and sandbox still work with the variable set.
     return _Tunnels(address, login, lookup_timeout_s, takes_loopback=proxy is not None and is_loopback(address.host))
 
 
@@ -87,7 +88,9 @@ class _Tunnels(Dialler):
         loop, received = asyncio.get_running_loop(), b""
         request = f"CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n{self._login}\r\n"
         await loop.sock_sendall(connection, request.encode())
-        while (head := _HEAD.search(received)) is None:  # A node sends nothing of use before the client has spoken.
+        # Read the proxy's response head. Bytes after it can be dropped: a node sends nothing of use before the client
+        # has spoken.
+        while (head := _HEAD.search(received)) is None:
             received += (more := await loop.sock_recv(connection, _MAX_HEAD_BYTES))
             if not more or len(received) > _MAX_HEAD_BYTES:
                 raise DialError("it does not answer as an HTTP proxy")

@@ -30,7 +30,7 @@ def reason_of(error: BaseException, tls: ssl.SSLContext | None = None) -> str:
             return str(cause)
     if tls is not None and type(error).__name__ == "ConnectTimeout":
         return "no answer to the TLS handshake in time"
-    # The innermost cause says most.
+    # Explain the innermost known cause, which is the most specific.
     explained = (words for cause in reversed(chain) if (words := _words(cause, tls)) is not None)
     return next(explained, str(error) or type(error).__name__)
 
@@ -39,7 +39,7 @@ def _words(error: BaseException, tls: ssl.SSLContext | None) -> str | None:
     if isinstance(error, ssl.SSLCertVerificationError):
         return _distrust(error, tls)
     if isinstance(error, ssl.SSLWantReadError | ssl.SSLWantWriteError):
-        return None  # It only means that TLS was waiting when something else happened.
+        return None  # Skip this error: it only means that TLS was waiting when something else happened.
     if isinstance(error, ssl.SSLError):
         reason = error.reason or ""
         if reason in _PLAIN_HTTP:

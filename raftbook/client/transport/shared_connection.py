@@ -19,9 +19,9 @@ from raftbook.client.transport.silence import Moment, SilenceWatch
 from raftbook.client.transport.stream_connection import FELL_BEHIND, StreamConnection, StreamEndedError, Streams
 
 MAX_SUBSCRIPTIONS: Final = 64
-"""The limit for one connection, and a node's default. A node with a lower limit says so by a refusal."""
+"""The most subscriptions on one connection, as a node allows by default. A node with a lower limit refuses more."""
 MAX_UNREAD_BYTES: Final = 4 << 20
-"""A subscription ends when more than this waits after its next message, which may be a snapshot of any size."""
+"""The buffer size at which a subscription ends. Its next message does not count: it may be a snapshot of any size."""
 
 Message: TypeAlias = dict[str, object]
 Place: TypeAlias = tuple[object, object]
@@ -45,7 +45,7 @@ class Subscription:
         self.number = number
         self.on_silence: Callable[[Moment], None] | None = None
         self._unread: deque[tuple[Message, int]] = deque()
-        """Each message with the value of `_total_bytes` after it."""
+        """The buffered messages, each with the value that `_total_bytes` had after it arrived."""
         self._total_bytes = 0
         self._ended_by: Exception | None = None
         self._waiter: asyncio.Future[None] | None = None
@@ -95,14 +95,14 @@ class SharedConnection:
         self.home = Home.here()
         self.has_ended = False
         self.has_socket = False
-        """False for an exchange in memory. That is never silent, and works in a forked process too."""
+        """Whether the connection has a socket. An exchange in memory has none, is never silent, and survives a fork."""
         self.lacks_cluster_id = False
         """True if the client did not know its cluster's id when the connection was opened."""
         self._stream: StreamConnection | None = None
         self._opening: asyncio.Future[Exception | None] = self.home.loop.create_future()
         self._subscriptions: dict[Place, Subscription] = {}
         self._leaving: dict[Place, int] = {}
-        """The number of each `unsubscribe` without an answer. Until then, the place's messages are for nobody."""
+        """The request id of each unanswered `unsubscribe`, by place. Messages for these places are dropped."""
         self._numbers = count()
         self._limit = MAX_SUBSCRIPTIONS
         self._stale: dict[object, Message] = {}
@@ -110,7 +110,8 @@ class SharedConnection:
         self._silence: SilenceWatch | None = None
         self._is_silent = False
         self._task = asyncio.create_task(self._run(streams), name=f"feeds of {url}")
-        # A program may drop an exchange in memory without closing its feeds.
+        # Keep asyncio from logging this task as pending: a program may drop an exchange in memory without closing its
+        # feeds.
         self._task._log_destroy_pending = False  # type: ignore[attr-defined]  # noqa: SLF001 (no public switch)
 
     @property
@@ -154,7 +155,7 @@ class SharedConnection:
 
     async def send(self, request: Mapping[str, object]) -> None:
         assert self._stream is not None, "`add` waits for the connection"
-        with suppress(StreamEndedError):  # The reading task tells all subscriptions.
+        with suppress(StreamEndedError):  # Ignore a lost connection: the reading task tells all subscriptions.
             await self._stream.send(request)
 
     async def _run(self, streams: Streams) -> None:
@@ -195,14 +196,16 @@ class SharedConnection:
         subscription = next((one for one in self._subscriptions.values() if one.number == number), None)
         if subscription is None:
             self._leaving = {place: awaited for place, awaited in self._leaving.items() if awaited != number}
-        elif answer.get("code") == "too_many_subscriptions" and number:  # If the first has no room, none has.
+        # Lower the limit, and send the feed to another connection. That would not help if the node refuses even the
+        # first subscription (number 0).
+        elif answer.get("code") == "too_many_subscriptions" and number:
             self._limit = len(self._subscriptions) - 1
             await self.remove(subscription, NoRoomError(str(answer.get("detail"))))
         else:
             subscription.put(answer)
 
     def _hear_notice(self, notice: Message) -> None:
-        """Passes on a message about the node. That of a shard gateway may concern only one symbol."""
+        """Passes a notice about the node to the subscriptions. A shard gateway's notice may concern only one symbol."""
         symbol = notice.get("symbol")
         match notice.get("type"):
             case "server_shutdown":

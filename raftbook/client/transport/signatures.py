@@ -71,7 +71,7 @@ class Answers:
         """
         merged: dict[str, Note] = {}
         for note in self.notes.values():
-            with suppress(InvalidNoteError):  # A wrong signature spoils only the answer that has it.
+            with suppress(InvalidNoteError):  # Skip an answer with a wrong signature. The others still count.
                 for part in [voters.verified(note) for voters in voters_of(note.text)]:
                     merged[note.text] = merged.get(note.text, part).merged(part)
         urls = Counter(note.text for note in self.notes.values())
@@ -209,7 +209,7 @@ class Collector:
         offered = note or answers.signed_by(lambda text: [Voters.of_text(text)])
         for newest in vouching(answers):
             if offered is not None and (note or _cannot_follow(newest, offered, answers)):
-                newest.followed_by(offered)  # It raises unless the list may follow the trusted one.
+                newest.followed_by(offered)  # This raises unless the offered list may follow the trusted one.
         if note is not None:
             return with_chain(note, [*known, *answers.handovers])
         if answers.differ:
@@ -327,7 +327,8 @@ def _checked(note: Note, parameters: Mapping[str, str]) -> Note:
     said = {"size": note.text.partition("\n")[2].partition("\n")[0], **lines_by_name(note.text)}
     for name in _REPEATED:
         asked = parameters.get(name)
-        is_repeated = asked is not None and (name != "before" or asked.isdecimal())  # A date becomes a number.
+        # Do not compare a `before` that was given as a date: the note has it as a number.
+        is_repeated = asked is not None and (name != "before" or asked.isdecimal())
         if is_repeated and said.get(name) != asked:
             raise InvalidNoteError(f"it sent a note with another {name}")
     return note

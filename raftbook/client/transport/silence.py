@@ -62,7 +62,7 @@ class SilenceWatch:
         if self._quiet_checks == PING_AFTER_CHECKS:
             websocket.protocol.send_ping(b"")
             websocket.send_data()
-        # The ping gets at least two checks, since this process may have been the one that stood still.
+        # Wait at least two checks for the pong, since this process may have been the one that stalled.
         elif self._quiet_checks >= PING_AFTER_CHECKS + 2 and loop.time() - self.heard.loop_s >= SILENCE_S:
             self._last_silent_at = loop.time()
             self._on_silence(self.heard)

@@ -251,7 +251,7 @@ async def open_connection(
         raise unreachable({url: str(error)}) from error
     except (OSError, errors.InvalidHandshake, EOFError, errors.ConnectionClosed) as error:
         raise unreachable({url: reason_of(error, tls)}) from error
-    if http.is_closed:  # Closed during the handshake.
+    if http.is_closed:  # The client was closed during the handshake.
         await websocket.close()
     _check_open(http)
     if websocket.response is not None:

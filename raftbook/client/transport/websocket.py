@@ -79,7 +79,8 @@ class WebSocket(ClientConnection):
 
     def data_received(self, data: bytes) -> None:
         self._has_received = True
-        while data and self.response is None:  # Frames may come together with the last line of the handshake.
+        # Pass the handshake on line by line, since frames may arrive together with its last line.
+        while data and self.response is None:
             line, end, data = data.partition(b"\n")
             super().data_received(line + end)
         if self._has_ended or self.protocol.handshake_exc is not None:

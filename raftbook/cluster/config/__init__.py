@@ -1,1 +1,1 @@
-"""The TOML files of clusters: their types, how they are read, and what must hold in them."""
+"""Defines, reads and validates the TOML files that configure a cluster."""

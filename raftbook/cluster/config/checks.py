@@ -222,7 +222,7 @@ def check_founding(founding: Sequence[tuple[Command, Table]]) -> None:
     assets: set[str] = set()
     for execution, (command, table) in zip(executions, founding, strict=True):
         if isinstance(command, AddAsset):
-            if command.asset in assets:  # The exchange would take the second one for a correction.
+            if command.asset in assets:  # Refuse a repeated asset, which the exchange would take for a correction.
                 raise ConfigError(f"{table.file}: {table.header} asset exists; correct it there")
             assets.add(command.asset)
         refusal = execution.events[-1]

@@ -466,7 +466,7 @@ def parse_address(text: str) -> Address:
     bracketed = host.startswith("[") and host.endswith("]")
     host = host[1:-1] if bracketed else host
     port = int(port_text) if re.fullmatch(r"[0-9]{1,5}", port_text, re.ASCII) else 0
-    # An address with a zone ("::1%eth0") can belong to another machine.
+    # Refuse a zone ("::1%eth0") too: such an address can belong to another machine.
     if not host or "%" in host or bracketed != (":" in host) or not 1 <= port <= 65535:
         raise ConfigError(f"{shortened(text)} is not HOST:PORT with a port from 1 to 65535")
     return Address(host, port)

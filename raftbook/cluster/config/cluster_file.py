@@ -118,7 +118,7 @@ def parse_config(
 
 def _founding_commands(document: Document, name: str) -> Iterator[tuple[Command, Table]]:
     for number, table in enumerate(document.rows(name), 1):
-        # Earlier releases know the `key_id` of a key as `id`.
+        # Accept `id` for `key_id`, which is its name in earlier releases.
         fields = {"key_id" if key == "id" else key: value for key, value in table.values.items()}
         if name == "instruments":
             fields.setdefault("quantity_decimals", 0)

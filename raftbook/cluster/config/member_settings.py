@@ -43,7 +43,7 @@ def member_settings(config: Config) -> MemberSettings:
             max_items=limits.intake_max_items,
             max_bytes=limits.intake_max_bytes,
             account_max_items=limits.account_max_items,
-            # Each node has two origins.
+            # Leave room for the submissions of all nodes, each of which has two origins.
             peer_max_items=2 * limits.intake_max_items * len(config.nodes),
             peer_max_bytes=2 * limits.intake_max_bytes * len(config.nodes),
         ),

@@ -1,4 +1,4 @@
-"""The settings that work only if all nodes have the same. replication/network/settings.py compares them."""
+"""Lists the settings that must be equal on all nodes. replication/network/settings.py compares them."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from raftbook.cluster.replication.network.settings import ALLOW_WEAKER_NODES, RE
 from raftbook.security.hmac_secrets import read_master
 
 DURABILITY: Final = "[cluster] durability"
-"""This setting is compared only among voters, since no order waits for an observer's disk."""
+"""The name of the one setting that only voters compare, since no order waits for an observer's disk."""
 
 
 def shared_settings(config: Config) -> dict[str, str]:

@@ -65,7 +65,7 @@ class Document(NamedTuple):
 
 def parse_toml(text: str, file: str) -> dict[str, object]:
     try:
-        return tomllib.loads(text.removeprefix("\ufeff"))  # The byte-order mark that Windows editors write.
+        return tomllib.loads(text.removeprefix("\ufeff"))  # Strip the byte-order mark that Windows editors write.
     except (ValueError, RecursionError) as error:  # RecursionError: thousands of nested brackets.
         raise ConfigError(f"{file}: not valid TOML: {error}; correct the file") from error
 
@@ -100,7 +100,7 @@ def format_value(value: object) -> str:
     if isinstance(value, list | tuple):
         return f"[{', '.join(format_value(item) for item in value)}]"
     if isinstance(value, str):
-        # JSON's escapes are TOML's too, save that TOML wants DEL escaped as well.
+        # Encode the string as JSON. TOML has the same escapes, but needs DEL escaped too.
         return msgspec.json.encode(str(value)).decode().replace("\x7f", "\\u007f")
     return str(value).lower() if isinstance(value, bool | date) else repr(value)
 
@@ -120,7 +120,7 @@ def _convert(table: Table, struct: type[StructT]) -> StructT:
         if key in table.variables and _is_list(field.type):
             value = [item.strip() for item in str(value).split(",") if item.strip()]
         try:
-            # A variable is always text; not strict means that text may stand for a number.
+            # An environment variable is always text, so let msgspec convert it to a number (`strict=False`).
             converted[key] = msgspec.convert(value, field.type, strict=key not in table.variables)
         except msgspec.ValidationError as error:
             raise ConfigError(
@@ -141,7 +141,7 @@ def _expectation(field: msgspec.structs.FieldInfo, error: msgspec.ValidationErro
     for meta in getattr(field.type, "__metadata__", ()):
         if meta.description is not None:
             return str(meta.description)
-    # msgspec says "Expected `int` >= 1024", or "Expected `int`, got `str`".
+    # Extract the expected type from msgspec's "Expected `int` >= 1024" or "Expected `int`, got `str`".
     return str(error).removeprefix("Expected ").partition(", got ")[0].replace("`", "")
 
 

@@ -91,7 +91,8 @@ def ask_for_progress(config: Config, node_id: str, node: StoredNode) -> Progress
     told: dict[str, int] = {}
     try:
         for (peer, _), greeting in ask_members(config, node_id, table, node.binding).items():
-            if greeting.notice.commit_index:  # A node that refuses, or runs a release without cluster ids, names none.
+            # Skip a node that names no commit index: it refused, or runs a release without cluster ids.
+            if greeting.notice.commit_index:
                 told[peer] = greeting.notice.commit_index
         doubt = "no answer came from " + " or ".join(voter for voter in voters if voter not in (node_id, *told))
     except CertificateError as error:

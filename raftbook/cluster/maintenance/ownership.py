@@ -26,7 +26,8 @@ def keeping_owner(folder: Path) -> Iterator[None]:
     with ExitStack() as opened:
         parent = None
         if os.geteuid() == 0:
-            with suppress(OSError):  # The block creates the parent, or says what is wrong with it.
+            # Ignore a parent that cannot be opened. The block creates it, or says what is wrong with it.
+            with suppress(OSError):
                 parent = _open(opened, folder.parent)
         if parent is not None:
             earlier = _earlier_folder(opened, folder.name, parent)
@@ -73,7 +74,7 @@ def _give(folder: int, owner: os.stat_result) -> None:
     """Gives root's files under `folder` to `owner`. Follows no link, since one could point at any file of root."""
     for _, _, names, descriptor in os.fwalk(dir_fd=folder):
         for name in (*names, "."):
-            with suppress(FileNotFoundError):  # A running node has removed it.
+            with suppress(FileNotFoundError):  # Skip a file that a running node has removed.
                 status = os.lstat(name, dir_fd=descriptor)
                 if status.st_uid == 0 and (stat.S_ISDIR(status.st_mode) or status.st_nlink == 1):
                     os.chown(name, owner.st_uid, owner.st_gid, dir_fd=descriptor, follow_symlinks=False)

@@ -72,7 +72,7 @@ def set_aside(config: Config, node_id: str, data_dir: Path | None, now: datetime
         disk.lock()
         stamp = (now or datetime.now(UTC)).strftime("%Y%m%dT%H%M%S.%fZ")
         aside = folder.with_name(f"{folder.name}.set-aside-{stamp}")
-        # The reserve holds no data, and the new folder needs its space.
+        # Delete the reserve file. It holds no data, and the new folder needs its space.
         disk.reserve(0)
         folder.rename(aside)
         with closing(FileDisk(folder)) as new, closing(FileDisk(aside)) as old:
@@ -148,7 +148,7 @@ def _check_majority_is_lost(config: Config, node_id: str, storage: StorageFolder
     voters = storage.journal.newest_list.voters or founders_of(config, table)
     greetings = ask_members(config, node_id, table, storage.binding)
     running = {peer for peer, _ in greetings}
-    # The log may be too old to know who votes now.
+    # Check the voters of both the log and the saved list of nodes: the log may be too old to know who votes now.
     for electorate in (voters, tuple(record.node_id for record in table.values() if record.is_voter)):
         if any(node in electorate for node in running) and is_majority(electorate, {*running, node_id}):
             raise MajorityNeededError(

@@ -53,7 +53,8 @@ class Backup(NamedTuple):
         with StoredNode.open(folder) as node:
             state, binding = node.replay().finish(), node.binding
         if binding is None and state.cluster_id is not None:
-            binding = Binding(state.cluster_id, state.index)  # The node had the entry, but had not applied it yet.
+            # Take the cluster id from the replay. The node had its entry, but had not applied it yet.
+            binding = Binding(state.cluster_id, state.index)
         return cls(folder, manifest, state, binding)
 
     @property
@@ -100,7 +101,7 @@ def restore_for_practice(backup: Backup, config: Config, node_id: str) -> Restor
     _check_folder(backup, folder)
     restored = Restored(new_cluster_id(SystemRandom()), (node_id,))
     entry = _remove_other_nodes(backup, node) if backup.members else None
-    # It does not continue the cluster of the backup, so it forgets that id.
+    # Drop the backup's cluster id, since the new cluster does not continue that one.
     _write(backup._replace(binding=None), folder, node_id, restored, entry=entry)
     return restored
 
@@ -110,7 +111,7 @@ def _remove_other_nodes(backup: Backup, node: NodeConfig) -> bytes:
     state = backup.state
     others = sorted((other for other in backup.members.values() if other.node_id != node.id), key=lambda n: n.is_voter)
     removals = [RemoveNode(other.node_id) for other in others]
-    # The exchange limits the number of voters, and never removes the last one.
+    # Add `node` just before the last removal: the exchange limits the number of voters, and never removes the last one.
     commands: list[Command] = [*removals[:-1], node.to_command(), *removals[-1:]]
     sequence = state.watermarks.get(CONFIGURATION_ORIGIN, 0) + 1
     run = RawRun(CONFIGURATION_ORIGIN, sequence, tuple(map(encode_command, commands)))
@@ -172,7 +173,8 @@ def _has_gone_on(backup: Backup, config: Config, node_id: str, restored: Restore
         binding = greeting.notice.binding
         if binding is not None and binding.cluster_id == restored.cluster_id:
             has_gone_on |= greeting.notice.commit_index > backup.state.index + 1
-        # An observer refuses to talk to another observer, in the restored cluster too.
+        # Count a node that refused the handshake only if it is this node or a voter. An observer refuses another
+        # observer, in the restored cluster too.
         elif may_have_log(greeting) and (greeting.hello is not None or peer in (node_id, *restored.voters)):
             others.append(f"{peer} at {host}:{port}")
     if others:
@@ -196,7 +198,7 @@ def _write(backup: Backup, folder: Path, node_id: str, restored: Restored, *, en
         for name in backup.manifest.files:
             if name == HISTORY_PATH or is_snapshot_name(name):
                 _copy(backup.folder / name, folder / name)
-        # The segments name their node, so the log is written anew.
+        # Write the log anew instead of copying it, since its segments name their node.
         log = inspect(source.disk)
         assert log is not None
         start_segment(disk, identity, log.whole(), starts_anew=True, entries=log.entries)

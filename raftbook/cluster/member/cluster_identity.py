@@ -81,7 +81,8 @@ class ClusterIdentity:
     def told(self, peer: str, notice: ClusterNotice | None) -> None:
         self._notices[peer] = notice
         own = self.notice
-        # A member that is not bound may be about to learn the id. It leaves the decision to its peer.
+        # Only a member that is bound to a cluster id refuses a peer. One that is not may be about to learn the id, so
+        # it leaves the decision to the peer.
         reason = None if own.binding is None else why_apart(self._node_id, own, peer, notice)
         if reason is not None:
             self._apart[peer] = reason

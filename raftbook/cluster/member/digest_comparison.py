@@ -25,7 +25,7 @@ class Claim(NamedTuple):
 
 
 class Difference(NamedTuple):
-    """Two claims about one index that cannot both be right."""
+    """A mismatch between a peer's digest and this member's at the same log index."""
 
     peer: str
     log_index: int
@@ -50,7 +50,7 @@ class DigestComparison:
         return [self._differences[peer] for peer in sorted(self._differences)]
 
     def is_outvoted(self, voters: Voters) -> bool:
-        """More than half of the voters differ from this member."""
+        """Whether the digests of more than half of the voters differ from this member's."""
         return is_majority(voters, self._differences)
 
     def claimed(self, peer: str, claim: Claim) -> None:

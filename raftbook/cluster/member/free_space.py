@@ -68,7 +68,7 @@ class FreeSpace:
                 peers.discard(peer)
 
     def peers_with_space(self, connected: Sequence[str]) -> list[str]:
-        """Those of `connected` that can take entries."""
+        """Return the `connected` peers whose disks are not full."""
         return [peer for peer in connected if peer not in self._full_peers]
 
     def may_propose(self, connected: Sequence[str], voters: Voters) -> bool:

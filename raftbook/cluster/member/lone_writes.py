@@ -34,7 +34,7 @@ FIRST_LAG_S: Final = 0.02
 """The initial lag. It is above the tolerated lag, so a disk must first prove to be fast."""
 MOST_LAG_S: Final = 0.1
 DISTRUST_S: Final = 60.0
-"""After a disk stall long enough to risk an election, the thread does all writes for this long."""
+"""The time for which the thread does all writes, after a disk stall long enough to risk an election."""
 SMALL_BATCHES_BEFORE_ZEROS: Final = 16
 
 

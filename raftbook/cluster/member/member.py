@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""One member put together: ordered log, intake, gossip, sequencer and replicated state, without any I/O.
+"""Combines a member's ordered log, intake, gossip, sequencer and replicated state, without any I/O.
 
 The caller that drives it
 
@@ -193,7 +193,7 @@ class Member:
         )
         self.lone_writes = LoneWrites(folder.wal, self.raft, self.space, clock, settings.raft, settings.zeros_bytes)
 
-    # Status.
+    # Read-only views of this member's state, clocks and readiness.
 
     @property
     def state(self) -> StateMachine:
@@ -280,7 +280,7 @@ class Member:
         """Whether this member's disk is too full for new commands."""
         return not self.space.has_space
 
-    # Inputs from the node.
+    # Inputs from the node: disk measurements, commands, connections, messages and timers.
 
     def measured(self, figures: StorageFigures) -> bool:
         """Record a disk measurement. If `storage_full` changes, tell the peers at once and return True."""
@@ -328,7 +328,7 @@ class Member:
         return encoded
 
     def encoded_for_session(self, account: str, steps: Sequence[SessionStep]) -> list[tuple[str, bytes]]:
-        """As `encoded`, for the commands of a FIX session."""
+        """Encode the commands of a FIX session as (account, raw command), for `submit_encoded`."""
         not_after = self.log_time_now + int(DEFAULT_NOT_AFTER_S * _NS)
         return [(account, encode_step(step, request, not_after)) for step, request in steps]
 
@@ -369,7 +369,7 @@ class Member:
             )
 
     def submit_encoded(self, commands: Sequence[tuple[str, bytes]], origin: str | None = None) -> int:
-        """As `submit`, for commands that are already encoded. `origin` may be the intake's `batch_origin`."""
+        """Take encoded commands into the intake, like `submit`. `origin` may be the intake's `batch_origin`."""
         self.space.check(self._transport.connected, self.raft.voters, is_voter=self.raft.is_voter)
         return self.intake.submit(commands, origin)
 
@@ -391,7 +391,7 @@ class Member:
         self._tell_wall_clock((peer,))
         self.raft.connected(peer, hello)
         if self.storage_full:
-            # The peer may be the leader. Tell it now, before it sends many entries that do not fit.
+            # Report the full disk at once. The peer may be the leader, and would send many entries that do not fit.
             self._transport.send(peer, self.own_report())
 
     def disconnected(self, peer: str) -> None:
@@ -480,8 +480,8 @@ class Member:
         if isinstance(error, StateDivergedError):
             self._folder.keep_evidence(str(error), self.differences, self.state)
         elif isinstance(error, LogConflictError) and self.raft.voters == (self._node_id,):
-            # A sole voter needs no peer. Without the file, it would take orders after each restart until it meets the
-            # other node again.
+            # Record the conflict in a file that blocks restarts. A sole voter needs no peer, so it would otherwise take
+            # orders after each restart until it meets the other node again.
             self._folder.keep_conflict(str(error))
 
     def step(self) -> bool:
@@ -613,7 +613,7 @@ class Member:
         """The known digest differences with peers. There may be no majority yet that says who is wrong."""
         return self._digests.differences
 
-    # Snapshots.
+    # Deciding when to write a snapshot, encoding it, and deciding whether to adopt it.
 
     def snapshot_due(self) -> tuple[int, int] | None:
         """Return the (index, term) of the current state if a snapshot is due, else None.
@@ -629,7 +629,7 @@ class Member:
         return self.snapshot_point() if is_due and self.has_space_for_snapshots else None
 
     def snapshot_due_at_stop(self) -> tuple[int, int] | None:
-        """As `snapshot_due`, for a member that stops: only if its next start would execute much of the log again."""
+        """Return the (index, term) for a snapshot at shutdown, or None if the next start would replay little anyway."""
         is_due = self._is_replay_long(self._settings.stop_snapshot_log_bytes, 0.25)
         return self.snapshot_point() if is_due and self.has_space_for_snapshots else None
 
@@ -697,7 +697,9 @@ class Member:
         return self.agreed_index >= index
 
     def was_agreed(self, index: int) -> bool:
-        """As `may_adopt`, for a member that stops. It stays true when peers stop before this member.
+        """Whether a member that stops may adopt its snapshot at `index`.
+
+        Unlike `may_adopt`, it stays true when peers stop before this member.
 
         It is also true if the digest is unchanged since the agreed index. So the peers need not have confirmed a new
         leader's first entry, which has no commands.

@@ -67,7 +67,7 @@ class Proposer:
 
     @property
     def due_at(self) -> float:
-        """When an empty entry is due, on `clock`."""
+        """The time on `clock` at which the next empty entry is due."""
         next_work = self._next_work
         if next_work is None or self._raft.in_flight > 0 or not self._may_propose:
             return float("inf")
@@ -85,7 +85,7 @@ class Proposer:
         self._change_voters()
         self._help_recovering(has_recovering)
         if self.lacks_founders and self._may_propose:
-            # Every leader proposes the same dots until it has applied them, so they are executed once.
+            # Add the founders to the log. Every leader uses the same submission ids (dots), so they are executed once.
             self._propose_configuration(self._settings.founders)
 
     @property
@@ -99,7 +99,7 @@ class Proposer:
             if self._sequencer.begin(self._raft.term, self._replica.state.exchange.watermarks, self._intake.origin):
                 self._found_cluster()
             if self.is_founding:
-                # No command is confirmed before a majority knows the id.
+                # Propose the cluster id first: no command may be confirmed before a majority knows it.
                 self._propose_cluster_id()
                 return
             exchange = self._replica.state.exchange
@@ -114,8 +114,9 @@ class Proposer:
                 self._raft.propose(entry, entered_at)
             next_work = self._next_work
             if next_work is not None and self._raft.in_flight == 0 and self._wait_for_empty_entry_s(next_work) <= 0:
-                # Only entries advance log time, and one in flight does so anyway. Applying an entry expires all that is
-                # due, so one is enough. If work is left unfinished, another follows after each pause.
+                # Propose an empty entry to advance log time, unless an entry in flight does so anyway. Applying an
+                # entry expires all that is due, so one is enough. If work is left unfinished, another follows after
+                # each pause.
                 self._raft.propose(encode_entry(self._agreed_clock_ns(), []))
 
     def _wait_for_empty_entry_s(self, next_work: int) -> float:
@@ -176,7 +177,8 @@ class Proposer:
     def _help_recovering(self, has_recovering: bool) -> None:
         is_needed = self.next_voters.needs_entry or has_recovering
         if is_needed and self._may_propose and self._raft.in_flight == 0:
-            # A node gets its vote only after an entry was committed without its help, so provide one.
+            # Propose an empty entry: a recovering node gets its vote only after an entry was committed without its
+            # help.
             self._raft.propose(encode_entry(self._agreed_clock_ns(), []))
 
     def _change_voters(self) -> None:

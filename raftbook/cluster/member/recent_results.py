@@ -20,7 +20,10 @@ from raftbook.vocabulary.execution import EntryResult, ExecutedRun, Touched
 from raftbook.vocabulary.records import Instrument
 
 VERSION: Final = 2
-"""Raise it when the rows below change, or the bytes in an EntryResult. A node ignores results of another version."""
+"""The format's version. A node ignores results of another version.
+
+Raise it when the rows below change, or the bytes in an EntryResult.
+"""
 _WITH_ENDED_SYMBOLS: Final = 1
 """An older version that is still readable. Its release needs the ended symbols too, so it must not read version 2."""
 

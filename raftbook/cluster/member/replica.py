@@ -25,7 +25,7 @@ class ReplicaObserver(Protocol):
         """
 
     def applied(self, index: int) -> None:
-        """Everything up to `index` is applied, or came with a snapshot."""
+        """Called when all entries up to `index` are applied, or came with a snapshot."""
 
     def still_executing(self) -> None:
         """Called now and then in the middle of a long entry. It must not read the state."""

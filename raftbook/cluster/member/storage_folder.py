@@ -82,7 +82,7 @@ class StorageFolder:
         assert self.state.index == info.index
         self.journal = Journal(self.wal, recovered, self.state.voters)
         if self.journal.term_at(info.index) != info.term:
-            # The node crashed after it installed a snapshot, but before the log recorded that.
+            # Restart the log at the snapshot. The node crashed after it installed it, but before the log recorded that.
             self.journal.reset(info.index, info.term, self.state.voters)
 
     @classmethod

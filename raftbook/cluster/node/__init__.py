@@ -1,1 +1,1 @@
-"""One node: its configuration, its logs, and the wiring of intake, ordered log and exchange on one asyncio loop."""
+"""Runs a member as a node on one asyncio loop, with its disk, snapshots, history and metrics."""

@@ -102,7 +102,7 @@ class ClockLog:
                 _log.info("clock is right again", clock_of=node_id)
             elif lasts and abs(now_s) >= TOLERANCE_S and _is_news(told_s, now_s):
                 self._told[node_id] = now_s
-                # With only two clocks, either one may be the wrong one.
+                # With only two clocks, name both machines: either clock may be the wrong one.
                 whose = f"the machine of {node_id}" if len(ahead_s) > 2 else f"the machines of {' and '.join(ahead_s)}"
                 _log.warning(
                     "clock is wrong", clock_of=node_id, ahead_s=round(now_s, 3), fix=f"check that NTP runs on {whose}"

@@ -32,7 +32,7 @@ class FeedKeeper:
         self._is_scheduled = False
 
     def listen(self, listener: Callable[[], None], is_interested: Callable[[], bool]) -> None:
-        """`listener` is called when there is something new, once for all that came in two turns of the loop.
+        """Register `listener`, which is called after new entries, once for all that came in two turns of the loop.
 
         `is_interested` is asked after each entry. If it says no, `listener` need not be called for that entry.
         """

@@ -89,7 +89,7 @@ class ForkedWriter(Outcome):
 
 
 class WriterInPlace(Outcome):
-    """A Child for a system without fork. It has done its work when it is made, so the loop waits for it."""
+    """Stands in for a child process on a system without fork. Its constructor does the work, and blocks the loop."""
 
     def __init__(self, files: Iterable[Encode]) -> None:
         super().__init__()
@@ -110,7 +110,8 @@ def fork_child(work: Callable[[], object], *, keep: int | None = None) -> int:
 
     `work` must not use SQLite, threads or name lookups. On macOS, they can crash a fork.
     """
-    # The child never collects garbage. It would run the finalizers of the parent's objects, and copy every shared page.
+    # Disable garbage collection for the child. It would run the finalizers of the parent's objects, and copy every
+    # shared page.
     collects = gc.isenabled()
     gc.disable()
     try:
@@ -125,8 +126,8 @@ def fork_child(work: Callable[[], object], *, keep: int | None = None) -> int:
 
 def _fork() -> int:
     with warnings.catch_warnings():
-        # Python warns of forking with threads. The child takes no lock that another thread could hold: it computes,
-        # writes, and leaves without returning to the interpreter's shutdown.
+        # Silence Python's warning about forking with threads. The child takes no lock that another thread could hold:
+        # it computes, writes, and leaves without returning to the interpreter's shutdown.
         warnings.simplefilter("ignore", DeprecationWarning)
         try:
             return os.fork()
@@ -141,7 +142,8 @@ def _work_and_exit(work: Callable[[], object], keep: int | None) -> NoReturn:
         # The parent handles a signal sent to the whole process group, and ends this child. Without this line, Python
         # would also write to the parent loop's wakeup socket, which is closed below, and print an error.
         signal.set_wakeup_fd(-1)
-        # A child that outlives a killed parent must not keep its sockets: the restarted node needs the ports.
+        # Close the inherited descriptors. A child that outlives a killed parent must not keep its sockets: the
+        # restarted node needs the ports.
         first_closed = KEPT_DESCRIPTOR
         if keep is not None:
             os.dup2(keep, KEPT_DESCRIPTOR)
@@ -204,7 +206,7 @@ async def written_by_child(pieces: Iterable[bytes]) -> list[bytes]:
         try:
             if (written := await _read(reading)) is not None:
                 return written
-            while not ended:  # It has closed the pipe, so it is ending.
+            while not ended:  # Wait for the child to exit. It has closed the pipe, so it is ending.
                 await asyncio.sleep(_END_INTERVAL_S)
                 ended, status = os.waitpid(process_id, os.WNOHANG)  # noqa: ASYNC222 (it does not block)
             cause = outcome.describe(os.waitstatus_to_exitcode(status))

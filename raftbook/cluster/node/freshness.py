@@ -25,7 +25,7 @@ _NS: Final = 1_000_000_000
 
 
 class Confirmation(NamedTuple):
-    """At this time, on the node's clock, a majority had committed the log up to this index."""
+    """Evidence that a majority had committed the log up to `commit_index` at the time `at`, on the node's clock."""
 
     at: float
     commit_index: int
@@ -70,7 +70,7 @@ def latest_confirmation(member: Member, now: float) -> Confirmation | None:
         leaders = heard.get(raft.leader) if raft.leader is not None else None
         return None if leaders is None else Confirmation(leaders.at, leaders.report.commit_index)
     if not (raft.ready_to_propose or raft.is_transferring):
-        return None  # It has yet to apply what earlier leaders committed.
+        return None  # A new leader confirms nothing until it has applied what earlier leaders committed.
     peers_needed = len(raft.voters) // 2
     heard_at = sorted([heard[voter].at for voter in raft.voters if voter in heard], reverse=True)[:peers_needed]
     # A leader with too few reports was just elected, so its votes count as the confirmation.

@@ -123,7 +123,8 @@ class HandoverKeeper:
         old, new = _list_of(before, cluster_id), _list_of(self.table, cluster_id)
         if old.version < new.version:
             text = handover_text(old, new, End(exchange.time, state.index, exchange.writer.last_trade_id))
-            if log_time_now - exchange.time < AWAITED_S * 1e9:  # An older entry is only being replayed.
+            # Await signatures only for a recent entry. An older one is only being replayed.
+            if log_time_now - exchange.time < AWAITED_S * 1e9:
                 self._awaited[text] = asyncio.get_running_loop().time()
             self._take(self._signer.sign(text) if self._vouches(old, new) else Note(text, ()), is_executed=True)
 
@@ -207,7 +208,8 @@ class HandoverKeeper:
             if asyncio.get_running_loop().time() - since > AWAITED_S:
                 del self._awaited[text]
                 old, new = self._by_text[text][:2]
-                if old.names != new.names or not {*old.verifiers} <= {*new.verifiers}:  # More than a first key.
+                # Warn only if the change does more than add a voter's first key.
+                if old.names != new.names or not {*old.verifiers} <= {*new.verifiers}:
                     self._overdue = text
                     cause = "too few voters have signed; start them, or publish the output of `raftbook cluster voters`"
                     self._jobs.failed(Job.HANDOVER, cause)

@@ -139,7 +139,7 @@ class HistoryKeeper:
         """The index of a snapshot that waits for the history, and since when."""
         self._has_asked_to_sync = False
         self._trouble = ""
-        """Why the process that runs now cannot write."""
+        """The reason why the running history process cannot write, or ""."""
         self._ends = 0
         """The number of times the process has exited since it last stored something."""
         self._cause = ""
@@ -175,7 +175,7 @@ class HistoryKeeper:
 
     @property
     def fault(self) -> str | None:
-        """Why the history does not work, or None."""
+        """The reason why the history does not work, or None."""
         if not self._trouble and self._ends >= _ENDS_OF_A_FAULT:
             return f"its process has ended {self._ends} times in a row: {self._last_cause}"
         return self._trouble or None
@@ -185,7 +185,7 @@ class HistoryKeeper:
     def executed(self, result: EntryResult) -> None:
         """Collect an applied entry's result for the next message to the process. O(1)."""
         if not self._has_changes and self._state().exchange.feature_level >= CHANGES_LEVEL:
-            self._tell()  # The entries before this one have a lower level.
+            self._tell()  # Send the earlier entries in a message of their own, since they have a lower feature level.
             self._has_changes = True
         if result.runs:
             self._results.append(result)
@@ -254,13 +254,14 @@ class HistoryKeeper:
         else:
             self._tell()
             may_have_steps = state.exchange.timetable.is_used
-            # At a usual start, a mark confirms the file up to the snapshot, and the log has all that follows.
+            # A usual start needs no witnesses: a mark confirms the file up to the snapshot, and the log has all that
+            # follows.
             is_marked = self._beginnings[-1] in found.marks or not self._beginnings[-1][0]
             needs_none = is_marked and self._is_first_process and not is_final
             witnesses = [] if needs_none else heapq.nlargest(_WITNESSES, _witnesses(state, found.time))
             self._write(frame(Evidence(found, self._beginnings, witnesses, is_final, may_have_steps)))
 
-    # Queries.
+    # Querying the history process, and answering its requests.
 
     async def ask(self, query: Query, kind: type[_AnswerT], *, timeout_s: float) -> _AnswerT:
         """Send a query to the history, and return its answer as `kind`. It covers all entries applied so far.
@@ -307,14 +308,15 @@ class HistoryKeeper:
         """Give the process the items that were found for its request `missing`."""
         self._write(frame(Supply(missing, items)))
 
-    # The process.
+    # Starting the history process, and exchanging messages with it.
 
     def _write(self, message: bytes) -> None:
         """Send a message if the process is running.
 
         `_talk` sends unconfirmed events and open queries to the next one.
         """
-        # uvloop closes the connection when a write finds the process gone, and raises at the next one.
+        # Do not write to a closing connection. uvloop closes it when a write finds the process gone, and raises at the
+        # next write.
         if self._writer is not None and not self._writer.is_closing() and not self._is_stopping:
             self._writer.write(message)
 
@@ -333,7 +335,7 @@ class HistoryKeeper:
             self._is_first_process = False
             self._last_cause = self._cause or f"the process {how_it_ended(self._exit_code)}"
             self._jobs.failed(Job.HISTORY_PROCESS, self._last_cause)
-            # The next process reports these anew.
+            # Clear the failures of the history's jobs. The next process reports them anew.
             for job in (Job.HISTORY_INDEX, Job.HISTORY_COPY, Job.HISTORY_REPAIR, Job.HISTORY_RESTORING):
                 self._jobs.succeeded(job)
             _log.error("the process of the history has ended, and is started again", error=failure or self._last_cause)
@@ -375,11 +377,13 @@ class HistoryKeeper:
             reader, writer = await asyncio.open_connection(sock=own, limit=_READ_BYTES)
             await self._talk(reader, writer)
         finally:
-            other_terms.close()  # Not earlier: macOS loses a socket that is closed while it is being passed.
+            other_terms.close()  # Close it only now: macOS loses a socket that is closed while it is being passed.
             telling.cancel()
             telling.add_done_callback(lambda _: own_terms.close())
             (writer or own).close()
-            self._process.kill()  # It has ended, unless something failed here. The loop must not wait for it.
+            # Kill the process, so that `wait` cannot block the loop. It has ended already, unless something failed
+            # here.
+            self._process.kill()
             self._exit_code = self._process.wait()
 
     async def _talk(self, reader: asyncio.StreamReader, writer: Writer) -> None:
@@ -388,7 +392,8 @@ class HistoryKeeper:
         try:
             for _, told in self._waiting:
                 writer.write(told)
-            self._tell(is_due=True)  # So that the process sees if its file lacks anything.
+            # Send a message even without new entries, so that the process sees if its file lacks anything.
+            self._tell(is_due=True)
             if self._settings.keep_days:
                 self._tell_time()
             for asked, _ in self._asked.values():

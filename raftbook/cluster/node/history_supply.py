@@ -45,7 +45,7 @@ PATIENCE_S: Final = 10.0
 _SEND_AGAIN_S: Final = 0.05
 _PIECE_BYTES: Final = 256 << 10
 _MOST_REMAINS_BYTES: Final = 256 << 20
-"""Further pieces are dropped, so the history refuses these remains."""
+"""The size limit of the remains that a peer sends. Further pieces are dropped, so the history refuses those remains."""
 
 
 @dataclass(eq=False)
@@ -83,7 +83,7 @@ class HistorySupply:
         else:
             self._able.pop(peer, None)
 
-    # Filling this node's gaps.
+    # Filling the gaps in this node's history.
 
     def missing(self, missing: Missing) -> None:
         """Start fetching a part that the history process reports as missing."""
@@ -117,7 +117,7 @@ class HistorySupply:
             return
         remains, self._pieces = bytes(self._pieces), bytearray()
         if (page.after, page.offset) != (missing.after, missing.offset) or page.through > missing.up_to:
-            return  # It answers an earlier request.
+            return  # Ignore a page that answers an earlier request.
         if remains:
             self._remains[page.complete_from] = remains
         if page.complete_from > missing.after + 1:
@@ -148,7 +148,7 @@ class HistorySupply:
         without_history = {*connected} - self._able.keys()
         may_help = {*self._peers()} - lacking.keys() - without_history
         if missing.is_urgent and may_help and self._clock() - self._since < PATIENCE_S:
-            self._unable.clear()  # They are asked again at the next review.
+            self._unable.clear()  # Ask these peers again at the next review.
             return
         if self._ask_own_log(missing):
             return
@@ -156,7 +156,8 @@ class HistorySupply:
         complete_from = min([missing.up_to + 1, *(begin for begin in begins if begin > missing.after + 1)])
         trades, remains = [], self._remains.get(complete_from, b"")
         if may_help and missing.after < missing.up_to:
-            remains = b""  # They would close the gap for good, but an absent peer may have its items.
+            # Withhold the remains. They would close the gap for good, but an absent peer may have its items.
+            remains = b""
         if missing.is_urgent:
             _log.warning("no other node has all that the history misses", after=missing.after, up_to=complete_from - 1)
             trades = self._latest_trades(complete_from - 1)
@@ -195,12 +196,13 @@ class HistorySupply:
         self._remains.clear()
         self._keeper.supply(missing, items)
 
-    # Answering the peers' requests.
+    # Answering the peers' requests for pages of the history.
 
     def requested(self, peer: str, request: HistoryRequest) -> None:
         """Answer a peer's request for a page of history. It is ignored while that peer's last one is being answered."""
         if self._missing is not None and self._missing.is_urgent:
-            # This history answers nothing while it waits, perhaps for that peer. An empty page means "not yet".
+            # Send an empty page, which means "not yet". This history answers nothing while it waits, perhaps for that
+            # peer.
             self._transport.send(peer, HistoryPage(request.after, request.offset, 0, request.after, 0, compress([])))
         elif peer not in self._answering:
             task = asyncio.get_running_loop().create_task(self._answer(peer, request))
@@ -209,7 +211,8 @@ class HistorySupply:
 
     async def _answer(self, peer: str, request: HistoryRequest) -> None:
         question = FindItems(request.after, request.up_to, request.offset, isinstance(request, RemainsRequest))
-        with contextlib.suppress(NotReadyError, TimeoutError):  # The peer asks another node.
+        # On failure, send nothing more. The peer then asks another node.
+        with contextlib.suppress(NotReadyError, TimeoutError):
             items = await self._keeper.ask(question, Items, timeout_s=ANSWER_TIMEOUT_S)
             async with asyncio.timeout(ANSWER_TIMEOUT_S):
                 for position in range(0, len(items.remains), _PIECE_BYTES):

@@ -1,4 +1,7 @@
-"""All that a node takes from its operating system, besides its disk, its transport and its event loop."""
+"""Bundles the operating system's services for a node, such as clocks and child processes.
+
+The disk, the transport and the event loop are passed separately.
+"""
 
 from __future__ import annotations
 

@@ -51,7 +51,7 @@ class Worker(Protocol):
     """Runs functions off the event loop, one at a time. In a real node, it is a thread."""
 
     def start(self, on_failure: Callable[[BaseException], None]) -> None:
-        """`on_failure` is called on the loop with whatever a piece of work raises."""
+        """Start the worker. `on_failure` is called on the loop with any exception that its work raises."""
 
     def put(self, work: Callable[[], None]) -> None:
         """Queue `work` for the worker. Call it on the loop."""
@@ -229,7 +229,7 @@ class LogWriter:
         self.on_measured(figures)
         self.kick()
 
-    # In the thread.
+    # These methods run in the writer thread.
 
     def _write(self, batch: Batch) -> None:
         took_s = self.worker.timed(partial(self.wal.write_batch, batch))

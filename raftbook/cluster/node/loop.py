@@ -83,7 +83,7 @@ class NodeLoop:
         self.pulse.stop()
         self.snapshots.stop()
 
-    # Events that trigger a step.
+    # Callbacks that make the member step: new commands, peers' messages and finished syncs.
 
     def schedule_step(self) -> None:
         if not self.is_step_scheduled and not self.timers.is_stopped:
@@ -102,7 +102,7 @@ class NodeLoop:
             self.schedule_step()
 
     def _scheduled_step(self) -> None:
-        # A direct call of `step` may already have done the work.
+        # Skip the step if a direct call of `step` has run since it was scheduled.
         if self.is_step_scheduled:
             self.step()
 
@@ -166,7 +166,7 @@ class NodeLoop:
             self._transport.flush()
             self._step_member()
 
-    # The disk.
+    # Handling finished log writes and measurements of free disk space.
 
     def _written(self, batch: Batch, took_s: float) -> None:
         self._member.lone_writes.note_sync(batch.size_bytes, took_s)
@@ -194,7 +194,7 @@ class NodeLoop:
             self.schedule_step()
         self.snapshots.give_up_if_space_is_needed()
 
-    # Failures.
+    # Halting the node after an exception.
 
     def run_guarded(self, action: Callable[[], None]) -> None:
         try:

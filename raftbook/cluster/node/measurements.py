@@ -16,7 +16,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 from raftbook.cluster.node.status import NodeStatus
 
 _Floats = tuple[float, ...]
-"""mypyc compiles a constant tuple of floats wrongly, unless it has this type."""
+"""The type for constant tuples of floats, which mypyc compiles wrongly without it."""
 
 SYNC_SECONDS: Final[_Floats] = (1e-4, 2.5e-4, 5e-4, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5)
 ANSWER_SECONDS: Final[_Floats] = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
@@ -55,7 +55,7 @@ class NodeFigures(NamedTuple):
     submissions_executed: int
     leader_changes: int
     clocks_ahead_s: dict[str, float]
-    """Each node's lead over the agreed clock."""
+    """The seconds by which each node's clock is ahead of the agreed clock."""
     deposited: dict[str, float]
     """Each asset's deposits minus its withdrawals."""
     instruments: Mapping[str, int]

@@ -31,7 +31,7 @@ class OwnRecord:
         self._own = own
         self._clock = clock
         self._tells_addresses_at = self._tells_key_at = 0.0
-        """When this node next makes sure that the log has its addresses (once after each start), and its key."""
+        """The times of the next checks that the log has this node's addresses (once after each start) and its key."""
 
     def tell_addresses(self) -> None:
         """Submit the configured addresses if the log has others. Once they match, it stops checking while ready."""

@@ -162,7 +162,7 @@ class Publisher:
                     del self._waiters[key]
         return reports
 
-    # Queries and waits.
+    # Looking up reports, and waiting for a report or a log index.
 
     def held_results(self) -> list[EntryResult]:
         """The entry results that still have a kept run, in any order. Each appears once per kept run."""

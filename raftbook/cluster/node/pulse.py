@@ -17,7 +17,7 @@ BEATS_AFTER_WORK: Final = 2
 _LONG_S: Final = 0.5
 """The threshold of a long stall. Even on an idle node, timers fire more often than this."""
 _CATCHING_UP_S: Final = 2.0
-"""For this long after a stall, a node may still be reading requests that arrived during it."""
+"""The time after a stall in which a node may still be reading requests that arrived during it."""
 
 
 class Pulse:

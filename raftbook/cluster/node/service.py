@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""A node put together: its member, the parts around it (cluster/README.md), and the loop that drives them."""
+"""Assembles a node from its member, the parts around it (cluster/README.md), and the loop that drives them."""
 
 from __future__ import annotations
 
@@ -147,7 +147,7 @@ class NodeService:
             room_bytes=2 * settings.storage_margin_bytes,
             keep_days=config.history.keep_days,
         )
-        # Until it is ready, a node may know no clock but its own.
+        # Give the history the cluster's time only once the node is ready. Before, it may know no clock but its own.
         self.history: HistoryKeeper = host.new_history(
             history, lambda: member.state, lambda: self.log_time_now if self.ready else None, jobs
         )
@@ -227,7 +227,7 @@ class NodeService:
         await close_doors()
         await self.submissions.settle(timeout_s=SETTLE_S)
         if await self.leave_snapshot(timeout_s=snapshot_by - self.clock(), is_urgent=is_urgent):
-            await self._transfer_leadership()  # It may have been elected meanwhile.
+            await self._transfer_leadership()  # Transfer again: this node may have been elected during the snapshot.
         await self.stop()
         await self.transport.stop()
 
@@ -282,7 +282,7 @@ class NodeService:
         self._folder.wal.record_commit()
         await self.loop.writer.close()
 
-    # The interface for the desk.
+    # The interface for the desk, which serves clients (serving/desk/service.py).
 
     @property
     def state(self) -> StateMachine:
@@ -325,7 +325,7 @@ class NodeService:
         return self._feed_keeper.feed
 
     def listen_to_feed(self, listener: Callable[[], None], is_interested: Callable[[], bool]) -> None:
-        """See `FeedKeeper.listen`."""
+        """Register a listener for new entries in the feed. See `FeedKeeper.listen`."""
         self._feed_keeper.listen(listener, is_interested)
 
     @property
@@ -337,7 +337,7 @@ class NodeService:
 
     @property
     def stood_still_s(self) -> float:
-        """See `StallMeter.stood_still_s`."""
+        """The time that a request may have waited for a stalled event loop. See `StallMeter.stood_still_s`."""
         return self.loop.timers.stalls.stood_still_s(self.clock())
 
     def _review_freshness(self) -> None:
@@ -392,7 +392,7 @@ class NodeService:
             await asyncio.sleep(POLL_S)
 
     async def transfer_leader(self, successor: str | None) -> str:
-        """See `LeaderTransfers.transfer`."""
+        """Transfer leadership, and return the new leader's id. See `LeaderTransfers.transfer`."""
         return await self._leader_transfers.transfer(successor)
 
     async def state_digest(self) -> tuple[int, str]:

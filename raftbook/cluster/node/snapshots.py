@@ -117,7 +117,7 @@ class SnapshotWriter:
             return
         self._child = None
         if code == CHILD_DONE:
-            # This includes a child that finished before it could be killed: its file is complete.
+            # The snapshot is complete, even if the child finished just before it was to be killed.
             self.took_s = took_s
             self._written = (child.index, child.term)
             return

@@ -25,7 +25,7 @@ from raftbook.vocabulary.readers.encoded_orders import Submission
 ENCODED_AT_ONCE: Final = 500
 """A large request is encoded in slices of this many commands, so that other tasks can run every 2 ms."""
 STALL_S: Final = 1.0
-"""If none of a node's commands is executed for so long, a large batch stops waiting for them."""
+"""The time without any executed command of this node after which a large batch stops waiting for them."""
 MAX_SETTLE_S: Final = 10.0
 """The longest wait of a node that stops, while its commands are being executed. Supervisors wait for 20 s."""
 
@@ -59,7 +59,7 @@ class Submissions:
         self._batch_ends: dict[str, int] = {}
         """The last sequence of each client whose batches are not executed yet."""
 
-    # Entering.
+    # Putting commands into the intake.
 
     def check_level(self, command: Command) -> None:
         """Raises NotEnabledError if the cluster's feature level is too low for the command.
@@ -149,7 +149,9 @@ class Submissions:
         on_reports: Callable[[Sequence[Report]], None],
         stamps: Sequence[bytes] = (),
     ) -> int:
-        """As `submit`, but with a callback, for clients with many open commands. Returns the first sequence.
+        """Take `commands` into the intake without waiting, and return the first sequence.
+
+        It is `submit` with a callback, for clients with many open commands.
 
         `on_reports` is called later with each group of reports that are executed together; see `Publisher.listen`.
         """
@@ -192,7 +194,7 @@ class Submissions:
         self._on_taken()
         return first_sequence
 
-    # Waiting.
+    # Waiting until commands are executed, or a log index is applied.
 
     async def submission(self, origin: str, first_sequence: int, count: int, *, wait_s: float) -> list[Report]:
         """Wait for reports, as `Publisher.wait_for_reports`. Also raises NotHeldError for a submission never made."""
@@ -273,7 +275,7 @@ class Submissions:
         self._measurements.entry_submissions.observe(len(result))
 
     def held_results(self) -> list[EntryResult]:
-        """See `Publisher.held_results`."""
+        """Return the results of the entries whose reports are kept. See `Publisher.held_results`."""
         return self._publisher.held_results()
 
     def remember(self, results: Sequence[EntryResult]) -> None:

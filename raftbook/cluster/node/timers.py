@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""The timers of a node's loop. Each also measures how late it came, and none calls anything after `stop`."""
+"""Timers on a node's event loop. Each measures how late it fires, and none fires after `stop`."""
 
 from __future__ import annotations
 

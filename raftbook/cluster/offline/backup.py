@@ -136,7 +136,7 @@ def create_backup(
         with _claimed(target):
             _copy(folder, target, cluster, node_id, ask_cluster)
             checked = _check(target, folder)
-            _refuse_halted(folder)  # The node may have found a divergence during the copy.
+            _refuse_halted(folder)  # Check again: the node may have found a divergence during the copy.
             manifest = Manifest(_VERSION, secrets.token_hex(16), created_at, checked, _checksums(target))
             _write(target / UNFINISHED_NAME, [msgspec.json.format(msgspec.json.encode(manifest)), b"\n"])
             sync_names(target)
@@ -160,7 +160,8 @@ def verify_backup(backup: Path) -> Manifest:
                 fault = "is missing" if name not in found else "has changed" if name in manifest.files else "was added"
                 raise DamagedLogError(f"{backup / name} {fault} since the backup was made; use another backup")
         checked = _check(backup, backup)
-        if checked.history is not None and checked.history.is_damaged:  # An earlier release may not have noticed.
+        # Accept a damaged history even if the manifest does not say so: an earlier release may not have noticed.
+        if checked.history is not None and checked.history.is_damaged:
             manifest = replace(manifest, checked=replace(manifest.checked, history=checked.history))
         if checked != manifest.checked:
             raise DamagedLogError(f"the files in {backup} do not hold what {MANIFEST_NAME} says; use another backup")
@@ -181,7 +182,7 @@ def _read_manifest(backup: Path) -> Manifest:
         raise DamagedLogError(f"{path} is damaged ({error}); use another backup") from error
 
 
-# Copying.
+# Copying the node's files into the backup folder.
 
 
 @contextmanager
@@ -209,7 +210,7 @@ def _claimed(target: Path) -> Iterator[None]:
 
 def _copy(folder: Path, target: Path, cluster: str, node_id: str, ask_cluster: Callable[[StoredNode], int]) -> None:
     _refuse_halted(folder)
-    if (folder / NODES_NAME).exists():  # It comes first, so that it is not ahead of the log.
+    if (folder / NODES_NAME).exists():  # Copy the list of nodes first, so that it is not ahead of the log.
         _write(target / NODES_NAME, [(folder / NODES_NAME).read_bytes()])
     source, path = folder / HISTORY_PATH, target / HISTORY_PATH
     for failures in range(_READS + 1):
@@ -218,10 +219,12 @@ def _copy(folder: Path, target: Path, cluster: str, node_id: str, ask_cluster: C
             if history is not None:
                 if failures < _READS and not _copy_history(history, source, path):
                     if failures == _READS - 1:
-                        _copy_raw(source, path)  # It may be ahead of this log, so the log is opened once more.
+                        # As a last resort, copy the raw file. It may be ahead of this log, so the log is opened once
+                        # more.
+                        _copy_raw(source, path)
                     time.sleep(_PAUSE_S)
                     continue
-                history.close()  # The node's write-ahead file grows while this transaction lasts.
+                history.close()  # End the transaction early: the node's write-ahead file grows while it lasts.
             for name in node.disk.names():
                 _write(target / name, _pieces(node.disk, name))
             return
@@ -288,7 +291,8 @@ def _copy_history(history: sqlite3.Connection, source: Path, path: Path) -> bool
     try:
         with refusing_damage(), closing(sqlite3.connect(path, isolation_level=None)) as copy:
             copy.executescript("PRAGMA locking_mode=EXCLUSIVE; PRAGMA journal_mode=OFF; PRAGMA synchronous=OFF")
-            history.backup(copy, pages=_PIECE_PAGES, progress=lambda *_: None)  # Ctrl-C works between two pieces.
+            # Copy in pieces with a callback, so that Ctrl-C works between them.
+            history.backup(copy, pages=_PIECE_PAGES, progress=lambda *_: None)
     except DamagedFileError:
         return False
     except sqlite3.OperationalError as error:
@@ -308,7 +312,8 @@ def _copy_raw(source: Path, path: Path) -> None:
     with suppress(FileNotFoundError):
         _write(ahead, _readable_sectors(Path(f"{source}-wal")))
     with suppress(sqlite3.DatabaseError), closing(sqlite3.connect(path)) as copy:
-        copy.executescript("PRAGMA locking_mode=EXCLUSIVE; PRAGMA user_version")  # SQLite merges when it closes.
+        # Read the copy once, so that SQLite merges the write-ahead file into it when it closes.
+        copy.executescript("PRAGMA locking_mode=EXCLUSIVE; PRAGMA user_version")
     if ahead.exists() and ahead.stat().st_size:
         ahead.rename(path.with_name("unmerged-wal"))
     ahead.unlink(missing_ok=True)
@@ -362,7 +367,7 @@ def _explained(backup: Path) -> Iterator[None]:
         ) from error
 
 
-# Checking.
+# Checking a backup by replaying its log and computing checksums.
 
 
 def _check(copy: Path, source: Path) -> Checked:
@@ -377,7 +382,7 @@ def _check(copy: Path, source: Path) -> Checked:
         _refuse_damaged(node, source)
         assert node.identity is not None, "only a damaged log has no identity"
         replay, snapshot_index = node.replay(), _snapshot_index(node)
-        _refuse_damaged(node, source)  # The replay may have skipped a snapshot.
+        _refuse_damaged(node, source)  # Check again: the replay may have skipped a damaged snapshot.
         state, checked = replay.state, None
         if history is not None:
             if history.extent.index > replay.end_index:

@@ -24,7 +24,7 @@ class EntryKind(StrEnum):
     COMMANDS = "commands"
     """Submissions, in runs of one origin each."""
     TICK = "tick"
-    """Only Tick commands, which are the barriers of linearizable reads."""
+    """An entry with only Tick commands, which are the barriers of linearizable reads."""
     EMPTY = "empty"
     """No submissions. It advances log time for expiries and schedules, pays holders, or lets a node finish recovery."""
     NO_OP = "no_op"

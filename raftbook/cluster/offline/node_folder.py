@@ -72,7 +72,10 @@ def _holds_a_log(folder: Path | str) -> bool:
 
 
 _OPENING_ATTEMPTS: Final = 50
-"""Enough attempts by far: opening takes microseconds, and segments and snapshots appear only every few seconds."""
+"""The most attempts to open all files while the node changes them.
+
+They are enough by far: opening takes microseconds, and segments and snapshots appear only every few seconds.
+"""
 
 
 _SEARCHED_AT_ONCE: Final = 64 * 1024
@@ -169,7 +172,8 @@ class ReadOnlyDisk:
         with contextlib.suppress(FileNotFoundError):
             for name in names:
                 descriptor = os.open(self._folder / name, os.O_RDONLY | BINARY)
-                self._files[name] = _OpenFile(descriptor, 0, 0)  # So that it is closed if reading fails.
+                # Register the file at once, so that it is closed if reading fails.
+                self._files[name] = _OpenFile(descriptor, 0, 0)
                 size_bytes = os.fstat(descriptor).st_size
                 self._files[name] = _OpenFile(descriptor, size_bytes, where_zeros_begin(descriptor, size_bytes))
             return True

@@ -1,4 +1,4 @@
-"""The files of a node at one moment: its log, its snapshots, and their damage."""
+"""Reads a node's log and snapshots as they are at one moment, reports their damage, and replays them."""
 
 from __future__ import annotations
 
@@ -124,7 +124,7 @@ class StoredNode:
     def close(self) -> None:
         self.disk.close()
 
-    # The log.
+    # Reading the stored log's entries.
 
     @property
     def first_index(self) -> int:
@@ -141,7 +141,7 @@ class StoredNode:
 
     @property
     def known_committed_index(self) -> int:
-        """Everything up to here is committed, by the log or a snapshot. Later entries may be committed too."""
+        """The highest index that the log or a snapshot shows as committed. Later entries may be committed too."""
         snapshots = [snapshot.index for snapshot in self.snapshots if snapshot.problem is None]
         return max([self.base_index, self._commit_index, *snapshots])
 
@@ -160,7 +160,7 @@ class StoredNode:
             )
         return starmap(LogEntry, self._entries[lowest - self.first_index : highest - self.first_index + 1])
 
-    # The states.
+    # Rebuilding the state at a log index, from a snapshot and the entries after it.
 
     def rebuildable_indexes(self) -> list[tuple[int, int]]:
         """Ranges (lowest, highest) of indexes whose states can be rebuilt, ascending. Trusts the snapshots' headers."""
@@ -247,7 +247,7 @@ class StoredNode:
         if problem not in self.problems:
             self.problems.append(problem)
 
-    # The snapshots.
+    # Checking that the snapshots are intact and fit the log.
 
     def _check_seam(self) -> None:
         newest_index = self.snapshots[-1].index if self.snapshots else 0

@@ -18,7 +18,7 @@ class CommitNotices:
 
     def __init__(self, wait_s: float) -> None:
         self.due_at = _NEVER
-        """When the notices that are held back have to be sent."""
+        """The time at which the delayed commit notices must be sent."""
         self.commit_index = 0
         self._wait_s = wait_s
         self._committed_at = -_NEVER

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""A member as a follower: it takes a leader's entries and snapshots, as far as guard.py lets them through."""
+"""The follower's role: it accepts a leader's entries and snapshots, once guard.py has checked them."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ class FollowerSide:
         """Drops a partly received snapshot, which a leader does not need."""
         self._collector.abort()
 
-    # Entries.
+    # Handling the leader's appends and commit notices.
 
     def on_append(self, peer: str, append: AppendEntries) -> None:
         for _term, command in append.entries:
@@ -153,12 +153,12 @@ class FollowerSide:
 
     def _follow(self, peer: str, term: int) -> None:
         if peer != self._core.leader:
-            # A new leader may still have the entries, so that no snapshot is needed.
+            # Forget the space that a snapshot lacked. A new leader may still have the entries, and need no snapshot.
             self.lacks_space_bytes = 0
         self._voter_side.leader_heard()
         self._core.follow(peer, term)
 
-    # Snapshots.
+    # Receiving and installing the leader's snapshots.
 
     def on_snapshot_chunk(self, peer: str, chunk: SnapshotChunk) -> None:
         comparison = self._comparison_with(peer, chunk.term)
@@ -223,7 +223,8 @@ class FollowerSide:
         self._snapshots.accept(info.index, info.term)
         if self._core.applied_index < info.index:
             if self._journal.term_at(info.index) == info.term:
-                self._journal.compact(info.index)  # The entries after it may have been acknowledged.
+                # Keep the entries after the snapshot: they may have been acknowledged.
+                self._journal.compact(info.index)
             else:
                 self._journal.reset(info.index, info.term, installation.state.voters)
             self._electorate.follow_list()
@@ -231,8 +232,8 @@ class FollowerSide:
             self._core.applied_index = info.index
             self._core.commit(info.index)
         for comparison in self._comparisons.values():
-            # A snapshot covers only committed entries, so it holds for every leader. The leader may have changed
-            # meanwhile, and may not have sent anything lately.
+            # Count the log as matching every leader's up to the snapshot, which covers only committed entries. The
+            # leader may have changed meanwhile, and may not have sent anything lately.
             comparison.index = max(comparison.index, info.index)
             if comparison.term == self._core.term:
                 self._answer_append(comparison.leader, info.index, info.index + 1, success=True)

@@ -74,7 +74,8 @@ class Comparison:
         log, (index, term) = self._log, previous
         verified_index = index + len(entries)
         if verified_index and not self._has_seen_end:
-            # A leader's first append reaches the end of its log, unless it is a heartbeat at index 0.
+            # Detect a leader that lacks committed entries. Its first append reaches the end of its log, unless it is a
+            # heartbeat at index 0.
             if verified_index < log.commit_index:
                 return Conflict(verified_index + 1)
             self._has_seen_end = True

@@ -134,7 +134,7 @@ class Journal:
 
     @property
     def durable_index(self) -> int:
-        """Every entry up to this index is on this node's disk. Never above `last_index`."""
+        """The highest index up to which all entries are on this node's disk. Never above `last_index`."""
         return self._wal.durable_index
 
     @property

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""A member as the leader: it appends entries, sends them, tells what is committed, and transfers leadership."""
+"""The leader's role: it appends entries, replicates them, announces commits, and transfers leadership."""
 
 from __future__ import annotations
 
@@ -71,10 +71,10 @@ class LeaderSide:
 
     @property
     def due_at(self) -> float:
-        """When a leader has something to send, or has to step down, if nothing else happens before."""
+        """The time at which a leader must next send something or step down, if nothing else happens before."""
         return min(self._core.leader_due_at, self._notices.due_at)
 
-    # The beginning and the end of a term.
+    # Starting a term as the leader, and stepping down.
 
     @property
     def has_begun(self) -> bool:
@@ -100,7 +100,7 @@ class LeaderSide:
         if self._voter_side.is_patient:
             self._core.excuse_silence()
         if len(self._electorate.voters) > 1 and self._disk.stalls:
-            # A commit needs the leader's own disk, so the cluster would wait for ever.
+            # Step down: a commit needs the leader's own disk, so the cluster would wait for ever.
             self.resign(f"its disk has not written anything for {self._settings.fallback_timeout_s:g} s")
             self._voter_side.postpone_election()
 
@@ -117,7 +117,7 @@ class LeaderSide:
         if self._transfer is not None:
             self._mind_transfer()
 
-    # Proposing.
+    # Appending new entries to the leader's log.
 
     @property
     def ready_to_propose(self) -> bool:
@@ -165,7 +165,7 @@ class LeaderSide:
         self.replicate()
         return index
 
-    # Sending.
+    # Sending entries, heartbeats and commit notices to the followers.
 
     def replicate(self) -> None:
         """Sends each follower what it lacks, or a heartbeat."""
@@ -203,14 +203,15 @@ class LeaderSide:
         if self._replicator.progress(peer).needs_snapshot and peer not in self._replicator.paused:
             self._sender.offer(peer, self._core.term, self._clock())
 
-    # The followers' progress.
+    # Tracking how much of the log each follower has.
 
     def on_append_reply(self, peer: str, reply: AppendReply) -> None:
         self._voter_side.adopt_term(reply.term)
         if not self._leads or reply.term != self._core.term:
             return
         if reply.is_voter:
-            # Nothing can be committed with recovering nodes alone, so their answers keep no leader in office.
+            # Count only voters as heard. Nothing can be committed with recovering nodes alone, so their answers must
+            # keep no leader in office.
             self._core.heard_from(peer)
         send_more = self._replicator.answered(peer, reply)
         self._core.set_match_index(peer, self._replicator.countable_match(peer))
@@ -275,7 +276,7 @@ class LeaderSide:
                     needed_index = min(needed_index, max(held_index, self._journal.base_index))
         return needed_index
 
-    # Leadership transfer.
+    # Transferring leadership to another voter.
 
     @property
     def is_transferring(self) -> bool:

@@ -73,12 +73,12 @@ class Follower(NamedTuple):
     """The status of another node, as the leader sees it."""
 
     answers: bool
-    """It has answered lately."""
+    """Whether the follower has answered lately."""
     is_trusted: bool
-    """It reports that it is not recovering (see `Standing`), so its vote may count."""
+    """Whether the follower reports that it is not recovering (see `Standing`), so that its vote may count."""
     missing_entries: int
     has_space: bool = True
-    """Its disk has space for more entries."""
+    """Whether the follower's disk has space for more entries."""
 
     @property
     def helps(self) -> bool:

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""Messages that may leave only after the disk has what they promise.
+"""Holds Raft messages back until the log records that they depend on are on disk.
 
 Acknowledgements, votes and requests for votes are promises, which a member must keep after a loss of power. So each
 waits until the write-ahead log is durable up to where it stood when the message was made.
@@ -28,7 +28,7 @@ class Outbox:
             self._transport.send(peer, message)
             return
         if self._held:
-            # Heartbeats go on while a disk stalls: their acknowledgements must not pile up.
+            # Merge repeated acknowledgements. Heartbeats go on while a disk stalls, and their answers must not pile up.
             held_position, held_peer, held = self._held[-1]
             if (held_position, held_peer) == (position, peer) and _says_no_less(message, held):
                 self._held.pop()
@@ -46,7 +46,8 @@ class Outbox:
                 furthest[key] = max(message.match_index, furthest.get(key, 0))
         for peer, message in due:
             if isinstance(message, AppendReply) and message.success:
-                # The latest may not be the highest: a heartbeat can match at a lower index than earlier appends.
+                # Send only the highest acknowledgement. That may not be the latest: a heartbeat can match at a lower
+                # index than earlier appends.
                 if furthest.get((peer, message.term)) != message.match_index:
                     continue
                 del furthest[peer, message.term]

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""PySyncObj's Raft core under plain names. Only this file and syncobj.py use its private ones."""
+"""Wraps PySyncObj's Raft core in plain names. Only this file and syncobj.py use its private names."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class RaftCore:
         self._core = make_core(self._self_node, list(nodes.values()), journal, callbacks, settings)
         self._journal = journal
 
-    # The core's state.
+    # Accessors for the state of PySyncObj's core: role, term, leader and indexes.
 
     @property
     def role(self) -> int:
@@ -104,7 +104,7 @@ class RaftCore:
         """Returns the time of `peer`'s last answer. For a voter, the election and getting its vote count as answers."""
         return float(self._core._SyncObj__lastResponseTime.get(self._node(peer), float("-inf")))
 
-    # Operations on the core.
+    # Operations that drive PySyncObj's core: ticks, appends, elections and changes of voters.
 
     def set_voters(self, voters: Voters) -> None:
         """Tells the core which nodes count in elections and commits."""
@@ -166,7 +166,7 @@ class RaftCore:
 
     @property
     def leader_due_at(self) -> float:
-        """When a leader has to send a heartbeat or to step down, if nothing else happens before."""
+        """The time at which a leader must next send a heartbeat or step down, if nothing else happens before."""
         return min(self._review_at, self._core._SyncObj__newAppendEntriesTime) if self._nodes else float("inf")
 
     def heartbeat_sent(self) -> None:

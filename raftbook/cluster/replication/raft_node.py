@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""One member of the ordered log: messages in, messages out, committed entries applied.
+"""One Raft node: it handles and sends the peers' messages, and applies committed entries.
 
 It does no I/O of its own and knows no event loop. Whoever drives it
 
@@ -139,7 +139,7 @@ class RaftNode:
             TimeoutNow: self._as_voter.on_timeout_now,
         }
 
-    # Methods for the driver.
+    # Methods that the member calls on a message, a tick, a sync or a change of connections.
 
     def received(self, peer: str, message: Message) -> None:
         self._handlers[type(message)](peer, message)
@@ -165,7 +165,7 @@ class RaftNode:
         return min(due_at, self._as_leader.transfer_ends_at)
 
     def synced(self) -> None:
-        """More of the write-ahead log is on disk: release what waited for it. The next `tick` does the rest."""
+        """Send the messages that waited for the log sync that has just finished. The next `tick` does the rest."""
         self._outbox.release()
         if self.leads:
             self._as_leader.synced()
@@ -209,7 +209,7 @@ class RaftNode:
         Returns the new base index. The caller compacts the write-ahead log to it when no batch is under way.
         """
         if snapshot_index <= self._journal.base_index:
-            # Meanwhile a later snapshot came from the leader.
+            # There is nothing to compact: a later snapshot came from the leader meanwhile.
             return self._journal.base_index
         index = self._journal.oldest_index_within(keep_bytes, keep_entries, snapshot_index)
         needed_index = self._as_leader.needed_index()
@@ -219,7 +219,7 @@ class RaftNode:
         self._journal.compact(index)
         return index
 
-    # These delegate to one side, which documents them.
+    # These delegate to LeaderSide, FollowerSide or VoterSide, which document them.
 
     @property
     def ready_to_propose(self) -> bool:
@@ -289,7 +289,7 @@ class RaftNode:
     def installation_failed(self, installation: Installation, *, lacks_space: bool) -> None:
         self._as_follower.installation_failed(installation, lacks_space=lacks_space)
 
-    # Callbacks of the core.
+    # Callbacks from PySyncObj's core.
 
     def send_vote_request(self, peer: str, term: int, last_index: int, last_term: int) -> None:
         self._as_voter.request_vote(peer, term, last_index, last_term)
@@ -322,7 +322,7 @@ class RaftNode:
         self._core.excuse_silence()
         self._disk.excuse()
 
-    # Status.
+    # Read-only views of this node's role, voters and log indexes.
 
     @property
     def voters(self) -> Voters:

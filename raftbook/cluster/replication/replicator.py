@@ -39,7 +39,7 @@ class Progress:
     next_index: int
     match_index: int = 0
     is_voter: bool = False
-    """Only the acknowledgements of voters count towards a commit."""
+    """Whether the follower is a voter. Only the acknowledgements of voters count towards a commit."""
     is_probing: bool = True
     sent_at: float = float("-inf")
     """The time of the last append, or minus infinity if none was sent since probing began."""
@@ -61,7 +61,8 @@ class Progress:
         if self.match_index >= self.next_index - 1:
             self.next_index = self.match_index + 1
             self.is_probing = False
-            # A match before the base, such as that of an empty log at 0, cannot be continued with entries.
+            # A follower that matches only before the log's base needs a snapshot. An empty log, which matches at 0, is
+            # an example.
             self.needs_snapshot = self.match_index < base_index
 
     def probe_from(self, next_index: int) -> None:
@@ -168,7 +169,7 @@ class Replicator:
         Followers are nearly always at the same index, and then get the same object. So it is built once, and the
         transport encodes it once.
         """
-        # The cached append stays valid, since a leader's log only grows.
+        # Reuse the last append if it has the same indexes. It stays valid, since a leader's log only grows.
         place = (index, commit_index, end_index)
         if self._cached_append is None or self._cached_append[0] != place:
             entries = self._journal.batch_from(index, end_index, self._settings.append_limit_bytes)

@@ -41,7 +41,7 @@ class Sequencer:
         self._proposed: dict[str, int] = {}
         self._turn = ""
         self._packed_all_of = -1
-        """`intake.taken` when nothing was left to pack."""
+        """The value of `intake.taken` at the last time that nothing was left to pack."""
         self._restarts = 0
         """The restarts left after a cut. Each waits until no entry is under way, then packs what was not executed."""
         self._commands_after_cut = 0

@@ -32,7 +32,7 @@ SUPPORTED_VERSION: Final = "0.3.17"
 
 NEVER_S: Final = 1e12
 
-version = cache(metadata.version)  # It reads files, and a simulation starts thousands of nodes.
+version = cache(metadata.version)  # Cached: it reads files, and a simulation starts thousands of nodes.
 
 
 class CoreCallbacks(Protocol):
@@ -138,8 +138,8 @@ def _create_poller(poller_type: str) -> _NullPoller:
     return _NullPoller()
 
 
-# PySyncObj reads CLOCK_MONOTONIC_RAW, which NTP does not correct. It drifts from the node's clock by seconds a day, and
-# the core would compare times from both clocks.
+# Give PySyncObj the node's clock. Its own is CLOCK_MONOTONIC_RAW, which NTP does not correct. That drifts from the
+# node's clock by seconds a day, and the core would compare times from both.
 pysyncobj.syncobj.monotonicTime = time.monotonic
 pysyncobj.syncobj.createJournal = _create_journal
 pysyncobj.syncobj.createPoller = _create_poller
@@ -172,12 +172,12 @@ class _Core(SyncObj):  # type: ignore[misc]
         super().__init__(node, others, conf, nodeClass=PeerNode, transportClass=_VoteTransport)
 
     def _SyncObj__generateRaftTimeout(self) -> float:  # noqa: N802 (PySyncObj's name)
-        """The core never campaigns of its own accord: see `RaftCore.campaign`."""
+        """Returns a timeout that never ends, so that the core campaigns only through `RaftCore.campaign`."""
         return NEVER_S
 
     def _SyncObj__applyLogEntries(self) -> bool:  # noqa: N802 (PySyncObj's name)
         self.callbacks.apply_committed()
-        return False  # The core need not send anything for it.
+        return False  # False tells the core that it need not send anything.
 
     def _SyncObj__sendAppendEntries(self) -> None:  # noqa: N802 (PySyncObj's name)
         self.callbacks.replicate()

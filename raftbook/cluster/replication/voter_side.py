@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""A member as a voter and a candidate: when it stands for election, and to whom it gives its vote.
+"""Decides when a member campaigns for leadership, and which candidate gets its vote.
 
 elections.py explains the rules: pre-votes, leader stickiness, and the standing of a member with an empty disk.
 """
@@ -68,10 +68,10 @@ class VoterSide:
         self.is_old_copy = False
         """Whether a peer has shown that this process started with a shorter log than the node once had."""
         self.election_at = 0.0
-        """When this member asks for pre-votes, unless it hears from a leader before."""
+        """The time at which this member asks for pre-votes, unless it hears from a leader before."""
         self._plan_first_election()
 
-    # The right to vote.
+    # Deciding whether this member may vote, or is still recovering.
 
     @property
     def is_trusted(self) -> bool:
@@ -109,7 +109,7 @@ class VoterSide:
         self._wal.record_voter(voter=False)
         self._pre_ballot.close()
 
-    # The election timer.
+    # The election timer, which starts a campaign when no leader is heard.
 
     def tick(self) -> None:
         """Asks for votes if no leader was heard in time. Call it only while this member does not lead."""
@@ -164,7 +164,7 @@ class VoterSide:
     def is_patient(self) -> bool:
         return self._clock() < self._patient_until
 
-    # As a candidate.
+    # Campaigning: asking for pre-votes and votes, and counting them.
 
     def _ask_for_pre_votes(self) -> None:
         if not self.is_voter or self._disk.stalls:
@@ -176,7 +176,8 @@ class VoterSide:
         self._campaign_if_wanted()
 
     def _campaign_if_wanted(self) -> None:
-        # While the pre-votes arrived, this member may have voted in a later term, or won an election by late votes.
+        # Check the term and role again. While the pre-votes arrived, this member may have voted in a later term, or won
+        # an election by late votes.
         if self._pre_ballot.is_won and self._pre_ballot.term == self._core.term + 1 and self._core.role != LEADER:
             self._campaign()
 
@@ -213,7 +214,7 @@ class VoterSide:
         self._pre_ballot.close()
         self._ballot.close()
 
-    # As a voter.
+    # Voting: answering the requests of other candidates.
 
     def on_term_notice(self, _peer: str, notice: TermNotice) -> None:
         self.adopt_term(notice.term)

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from raftbook.vocabulary.snapshot_rows import ArchivedRow
 
 _MOST_UNPACKED: Final = 64
-"""Between two entries, at most this many archived books stay unpacked."""
+"""The most archived books that stay unpacked between two entries."""
 
 
 @final
@@ -120,7 +120,7 @@ class Catalog:
         return self._unpacked[symbol]
 
     def book(self, symbol: str) -> OrderBook:
-        """As `find`, for a symbol that is known."""
+        """Return the book of a symbol that must be listed. See `find`."""
         book = self.find(symbol)
         assert book is not None, f"{symbol} is not listed"
         return book
@@ -164,7 +164,7 @@ class Catalog:
         if row.last_price is not None or row.has_broken_trades:
             self._index_market(instrument, row.place)
         if instrument.quote_asset is not None and instrument.fee_account is not None:
-            # Unpacking would open these balances, but a read must change nothing.
+            # Create the fee account's balances now. Otherwise unpacking the book would, but a read must change nothing.
             fee_account = self._registry.account(instrument.fee_account)
             fee_account.balance(self._assets[instrument.quote_asset].asset)
             if instrument.base_asset is not None and instrument.fee_asset == RECEIVED:
@@ -205,7 +205,7 @@ class Catalog:
             return
         last_place = next(reversed(self.pairs.values()), place)
         self.pairs[instrument.symbol] = place
-        if place < last_place:  # An older instrument has got its assets.
+        if place < last_place:  # Restore the listing order, since an older instrument has got its assets.
             self.pairs = dict(sorted(self.pairs.items(), key=itemgetter(1)))
         self.pairs_by_decimals.setdefault(_decimals_of(instrument), []).append(instrument.symbol)
 
@@ -247,7 +247,8 @@ class Catalog:
         book.standing.restore(row.standing)
         book.has_broken_trades = row.has_broken_trades
         if row.schedule is not None:
-            book.calendar = Calendar(row.schedule, 0)  # It takes no more steps, so its time does not matter.
+            # An ended book takes no more scheduled steps, so any time will do.
+            book.calendar = Calendar(row.schedule, 0)
         settlement, contract = book.listing.settlement, book.listing.contract
         if settlement is not None:
             settlement.own_fees = {account: Fees(maker, taker) for account, maker, taker in row.own_fees}

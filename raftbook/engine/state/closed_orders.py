@@ -146,7 +146,7 @@ class ClosedOrders:
         queue = self._put(account.name, account.closed_orders, order.client_order_id, closed)
         if len(queue) > self.most:
             self._forget(queue.popleft())
-            if len(queue) > self.most:  # The queue may have been too long since `share`.
+            if len(queue) > self.most:  # Forget a second one, to shrink a queue that `share` left too long.
                 self._forget(queue.popleft())
 
     def restore(self, closed: bytes, accounts: dict[str, Account]) -> None:

@@ -265,7 +265,7 @@ class EventWriter:
         if self._long_work_count % 1_000 == 0 and self.on_long_work is not None:
             self.on_long_work()
 
-    # An entry, and the commands in it.
+    # Beginning and ending a log entry, and each command in it.
 
     def begin(self, log_index: i64, timestamp: i64) -> None:
         """Begin the next entry. A `timestamp` before the current log time is ignored, so log time never goes back."""
@@ -284,7 +284,7 @@ class EventWriter:
         self._place = encode_plain(self.log_index) + encode_plain(time)
 
     def begin_call(self, timestamp: i64) -> None:
-        """As `begin`, for a plain call of the engine as a library. It skips the data that only a node needs."""
+        """Begin a plain call of the engine as a library. Unlike `begin`, it skips the data that only a node needs."""
         self.begin(self.log_index + 1, timestamp)
         self.is_call = True
 
@@ -371,7 +371,7 @@ class EventWriter:
             self._number(book)
             book.sequence = sequence
 
-    # Events about orders.
+    # Writing the events of orders and trades.
 
     def order_event(
         self, kind: int, book: OrderBook, order: Order, reason: Reason | None, prevented_by_order_id: i64
@@ -516,7 +516,7 @@ class EventWriter:
         out.write(self._place)
         order.write(out)
 
-    # Refusals.
+    # Writing the events that refuse a command.
 
     def refused(
         self,
@@ -579,7 +579,7 @@ class EventWriter:
         if self.observer is not None:
             self.observer.refused(self, kind, reason, detail, order, duplicate == TRUE)
 
-    # Everything else.
+    # Writing all other events, such as mass cancels, corrections and changes of instruments.
 
     def mass_canceled(self, command: CancelAll, canceled_count: int) -> None:
         self.changed(MASS_CANCELED, *command[:3], canceled_count)
@@ -590,7 +590,8 @@ class EventWriter:
         self, event: FillCorrection, fill: Fill, command: CorrectTrade, order: Order | bytes | None
     ) -> None:
         """Write the correction of a fill. `order` is the order that had the fill, if it is still known."""
-        self._write(tuple([getattr(event, name) for name in event.__struct_fields__]))  # Without msgspec.
+        # Read the fields without calling msgspec.
+        self._write(tuple([getattr(event, name) for name in event.__struct_fields__]))
         if self.observer is not None:
             self.observer.fill_corrected(self, event, fill, command, order)
 
@@ -610,7 +611,7 @@ class EventWriter:
         self.book_event(kind, book, book.instrument, book.status, reason)
 
     def auction_event(self, kind: int, book: OrderBook, outcome: Indication) -> None:
-        """`indicative_changed`: what an uncross would do; `auction_uncrossed`: what it did."""
+        """Write an auction's `indicative_changed` (what an uncross would do) or `auction_uncrossed` (what it did)."""
         self.book_event(kind, book, *outcome)
 
     def fees_changed(self, book: OrderBook, fees: Fees, account: str | None) -> None:
@@ -624,7 +625,7 @@ class EventWriter:
             self.tape.event(event)
 
     def repeated_book_event(self, kind: int, book: OrderBook, *fields: object) -> None:
-        """As `book_event`, for a duplicate command: it has no sequence number, and its `duplicate` field is true."""
+        """Write an instrument's event for a duplicate command: without a sequence number, and with `duplicate` true."""
         self._write((kind, book.symbol, None, self.log_index, self.time, *fields, True))
 
     def position_settled(self, listing: Listing, price: i64, position: Position, amount: i64, profit: i64) -> None:

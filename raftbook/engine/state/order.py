@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""An order, its form in events and in snapshots, and its list.
+"""The engine's orders and order lists, and their encoding in events and snapshots.
 
 Prices and quantities are integers in the instrument's units. NONE stands where there is no value.
 """
@@ -145,11 +145,11 @@ class Order:
             self.status = UNTRIGGERED
         self.order_list: OrderList | None = None
         self.arrival: i64 = 0
-        # Its price level and its neighbours there. All three are None while it is in no queue.
+        # The order's price level and its neighbours there. All three are None while it is in no queue.
         self.level: PriceLevel | None = None
         self.previous: Order | None = None
         self.next: Order | None = None
-        # Its OrderGroup and its neighbours there, while it is live.
+        # The order's OrderGroup and its neighbours there, while it is live.
         self.group: OrderGroup | None = None
         self.earlier: Order | None = None
         self.later: Order | None = None

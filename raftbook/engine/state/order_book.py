@@ -266,7 +266,8 @@ class OrderBook:
         self.recorder = ChangeRecorder(tape, place)
         self.bids = BookSide(BUY, self.recorder)
         self.asks = BookSide(SELL, self.recorder)
-        # A rising price reaches the lowest of the stops above first, a falling one the highest of those below.
+        # Sort the stops in the order in which they trigger. A rising price reaches the lowest of the stops above first,
+        # a falling one the highest of those below.
         self.stops_above = Ladder(1, _NOT_RECORDED)
         self.stops_below = Ladder(-1, _NOT_RECORDED)
         self.buy_trail = Trail(BUY, instrument.tick_size)

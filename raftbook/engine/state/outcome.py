@@ -45,7 +45,7 @@ class Outcome:
     )
 
     def __init__(self, raw_events: bytes, event_count: i64) -> None:
-        # A refusal is always a command's first event.
+        # Check only the first event, since a refusal always comes first.
         accepted = event_count == 0 or not is_refusal(raw_events, 0)
         self.accepted = accepted
         self.filled_quantity: i64 = 0

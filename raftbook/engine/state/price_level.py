@@ -93,7 +93,7 @@ class PriceLevel(Node):
 
     def has_room_for(self, quantity: int) -> bool:
         """Whether all quantities at this price still fit 64 bits if this one is added."""
-        # Compiled, a comparison with MAX_INTEGER takes longer.
+        # Test for overflow with a shift. Compiled, a comparison with MAX_INTEGER takes longer.
         return (self.total + quantity) >> 63 == 0
 
     def trade(self, order: Order, quantity: int) -> None:

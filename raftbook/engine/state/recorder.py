@@ -33,7 +33,8 @@ class TapeWriter:
     def _begin(self, field_count: i64, kind: i64) -> BytesWriter:
         out = self._out
         self._count += 1
-        head: int = ((SHORT_ARRAY | field_count) << 8 | kind) - 0x1_0000  # Both bytes at once, as a signed number.
+        # Pack the array's head and the kind into one signed 16-bit number, to write both bytes at once.
+        head: int = ((SHORT_ARRAY | field_count) << 8 | kind) - 0x1_0000
         write_i16_be(out, head)
         return out
 

@@ -99,9 +99,10 @@ class RefusedOrders:
 
     def __init__(self) -> None:
         self.accounts: dict[str, RefusedOrdersOfAccount] = {}
-        # By (not_after, number). Clients choose `not_after`, so an older refusal may expire later.
+        # The refusals sorted by (not_after, number). Clients choose `not_after`, so an older one may expire later.
         self.by_expiry: SortedByExpiry = SortedDict()
-        # By (account, client order id, generation, number). So `forget_id` visits only the refusals that it removes.
+        # The refusals sorted by (account, client order id, generation, number). So `forget_id` visits only those that
+        # it removes.
         self.by_generation = SortedDict()
         self.last_number = 0
 

@@ -91,7 +91,7 @@ class Level5Rules:
         """Continue the unfinished work, within the limit on events. Call it at the start of an entry."""
         raise NotImplementedError
 
-    # These replace the functions of the same names.
+    # At feature level 5, these methods replace the functions of the same names in engine/trading/.
 
     def prevent_self_trades_in_auction(self, order: Order, book: OrderBook) -> None:
         raise NotImplementedError
@@ -140,7 +140,7 @@ class OrderRegistry:
         self.closed = ClosedOrders(self.orders, closed_orders_kept)
         self.accounts: dict[str, Account] = {}
         self.most_accounts = IDLE_ACCOUNTS
-        """Idle accounts are dropped when there are more accounts than this."""
+        """The number of accounts above which the idle ones are dropped."""
         self.expiries = Expiries()
         self.in_books: dict[str, dict[str, OrdersInBook]] = {}
         self.session_id: i64 = NONE

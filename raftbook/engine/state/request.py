@@ -196,7 +196,7 @@ class Request(OrderRequest):
         """The decimals of the number that was read last."""
         self.terms = Terms(NONE, NONE, NONE, NONE, NONE)
         """The terms in the instrument's units. validation.py sets them."""
-        # These are for the orders of a list. Each has a request of its own.
+        # These fields are for an order in a list. Each such order has a request of its own.
         self.place: i64 = NONE
         """The order's position in its list, from 0. NONE if it is in no list."""
         self.is_exit = False
@@ -290,7 +290,7 @@ class Request(OrderRequest):
         self.has_later_terms = True
         self.tail = tail_of(order)
 
-    # These methods read from `at` on, and return where they ended.
+    # These methods parse a command's fields from the offset `at`, and return the offset after them.
 
     def _read_new_order(self, raw: bytes, at: i64, form: i64) -> i64:
         size: i64 = SHORT_TEXT_SIZES[raw[at]]
@@ -474,7 +474,7 @@ class Request(OrderRequest):
         return mantissa
 
     def _any_number(self, reader: CborReader) -> i64:
-        """As `_number`, for one that may be out of range."""
+        """Read a number like `_number`, but also one that is out of range."""
         is_huge = reader.raw[reader.at] == _INTEGER_64 and reader.raw[reader.at + 1] > 0x7F
         if is_huge:
             reader.at += 9
@@ -487,7 +487,7 @@ class Request(OrderRequest):
             self.number_decimals = BEYOND_64_BITS
         return BELOW_ZERO if mantissa < 0 else mantissa
 
-    # The whole command.
+    # Views of the current command as a whole: its deadline, its object and its bytes.
 
     @property
     def counts_from_floor(self) -> bool:

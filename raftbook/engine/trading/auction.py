@@ -84,7 +84,7 @@ def _trade_at(price: int, book: OrderBook, registry: OrderRegistry, writer: Even
         buy, sell = first_at(book.bids, price), first_at(book.asks, price)
         if buy is None or sell is None:
             return total
-        # An int, so that the total may be beyond 64 bits.
+        # Typed as `int`, so that the total may exceed 64 bits in compiled code.
         quantity: int = min(buy.leaves_quantity - buy.hidden_quantity, sell.leaves_quantity - sell.hidden_quantity)
         unfit: Order | None = next(
             (order for order in (buy, sell) if not product_fits(price, quantity, order.notional)), None
@@ -245,7 +245,8 @@ def _choose(lowest: int, highest: int, book: OrderBook, clears: bool) -> int | N
         return middle
     if has_low_end or has_high_end:
         return lowest if has_low_end else highest
-    # The range is unbounded, so all prices are equally good. An order may still have a limit at one of the extremes.
+    # The range is unbounded, so all prices are equally good. There is a price only if an order has a limit at one of
+    # the extremes.
     if not (book.asks.reaches(lowest) or book.bids.reaches(highest)):
         return None
     if clears and book.listing.is_contract:

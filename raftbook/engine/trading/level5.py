@@ -82,11 +82,12 @@ class Level5(Level5Rules):
         self._most_events = limits.command_events
         self._registry.most_looks = limits.matches
 
-    # A1: matches.
+    # Rule A1: limit the matches of one arriving order.
 
     def why_it_cannot_trade(self, taker: Order, makers: BookSide, limit_rank: i64, book: OrderBook) -> Reason | None:
         self._matches_left = self._registry.most_looks
-        if book.place in self.behind:  # A trade could take the price away from the stops that are due.
+        # Do not trade while triggered stops still wait: a trade could move the price away from them.
+        if book.place in self.behind:
             return Reason.TOO_MANY_MATCHES
         return self._why_it_cannot_fill(taker, makers, limit_rank, book) if taker.time_in_force == FOK else None
 
@@ -152,7 +153,7 @@ class Level5(Level5Rules):
             if order.status == OPEN and own.status == OPEN and not self.is_ending(own):
                 prevent_self_trade(order, own, book, registry, writer)
 
-    # A2: many endings.
+    # Rule A2: spread mass cancels and expiries over several entries.
 
     @property
     def _budget(self) -> i64:
@@ -204,7 +205,7 @@ class Level5(Level5Rules):
 
     def expire_orders(self, time: int) -> None:
         for order in self._registry.expiries.due(time, max(0, self._budget)):
-            if order.is_live and self._budget > 0:  # It may have ended with another order of its list.
+            if order.is_live and self._budget > 0:  # Skip an order that has ended with another order of its list.
                 self._end(order, Reason.EXPIRED)
         self._expired_until = time
 
@@ -226,7 +227,7 @@ class Level5(Level5Rules):
                     self.end_if_ending(order)
                 self._writer.note_long_work()
 
-    # A3: many stops.
+    # Rule A3: spread many triggered stops over several entries.
 
     def run_due_orders(self, book: OrderBook) -> None:
         if book.place in self.behind:
@@ -245,7 +246,7 @@ class Level5(Level5Rules):
             queue.put_back()
             self.behind[book.place] = book
 
-    # The work that is left.
+    # Continuing the work that earlier entries left unfinished.
 
     def has_unfinished_work(self) -> bool:
         return len(self.behind) > 0 or self._has_expired or self._left_over.first() is not None
@@ -263,7 +264,7 @@ class Level5(Level5Rules):
         self._cancel_left_over()
         self.go_on()
 
-    # Snapshots.
+    # Saving the unfinished work in a snapshot, and restoring it.
 
     def unfinished_in(self, book: OrderBook) -> PlainValue:
         """The book's `Unfinished` for a snapshot, or None if it has no unfinished work."""

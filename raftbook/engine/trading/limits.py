@@ -74,10 +74,11 @@ def set_reach(price: i64, side: i64, book: OrderBook) -> i64:
     instrument = book.instrument
     if price == NONE and instrument.market_protection is not None and makers.best is not None:
         limit = _protection_limit(makers.best.price, side, instrument.market_protection)
-        sign: int = makers.sign  # Compiled, a product with an i64 is one too, and the limit may not fit it.
+        # Use `int`: compiled, a product with an i64 is an i64 too, and the limit may not fit it.
+        sign: int = makers.sign
         limit_rank = max(-MAX_INTEGER, min(MAX_INTEGER, limit * sign))
     book.lowest_trade, book.highest_trade = 0, MAX_INTEGER
-    # At price 0, a contract's floor, a band would have no width.
+    # Apply no price band at price 0, a contract's floor: it would have no width.
     if instrument.price_band is not None and book.last_trade > 0:
         lowest, highest = band_around(book.last_trade, instrument.price_band)
         book.lowest_trade, book.highest_trade = max(0, lowest), min(MAX_INTEGER, highest)

@@ -38,6 +38,6 @@ def expire_orders(state: State, time: int) -> None:
         return
     while due := registry.expiries.due(time, _AT_A_TIME):
         for order in due:
-            if order.is_live:  # It may have ended with another order of its list.
+            if order.is_live:  # Skip an order that has ended with another order of its list.
                 end_order(order, EXPIRED, Reason.EXPIRED, state.live_books[order.symbol], registry, writer)
                 writer.note_long_work()

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""Matching: what an arriving order does to the book, from its arrival to its end or its rest.
+"""Matches an arriving order against the book by price and time, and then rests or cancels its remainder.
 
 This is the one place where an order trades with the book (auction.py lets a whole book trade with itself). `arrive`
 runs an order that is in no book: a new one, one that lost its place by a replace, an elected stop, or an exit. The
@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     from raftbook.engine.state.price_level import PriceLevel
     from raftbook.engine.state.registry import OrderRegistry
 
-# Compiled, a module's own Final is found at once; an enum's member is looked up each time.
+# Cache these enum members. Compiled, a module's own Final is found at once, but a member is looked up each time.
 _BY_FOK: Final = Reason.FOK
 _BY_IOC: Final = Reason.IOC
 _NO_LIQUIDITY: Final = Reason.NO_LIQUIDITY

@@ -215,7 +215,7 @@ def refusal_without_funds(
 def refusal_of_list(
     settlement: Settlement, account: Account | None, side: i64, needed: int, held: i64
 ) -> Refusal | None:
-    """As `refusal_without_funds`. `needed` may be beyond 64 bits."""
+    """Return a refusal if an order list lacks funds, like `refusal_without_funds`. `needed` may exceed 64 bits."""
     return refusal_without_funds(settlement, account, side, NONE if needed > MAX_INTEGER else needed, held, "list")
 
 

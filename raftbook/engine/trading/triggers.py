@@ -102,7 +102,7 @@ class DueOrders:
                 order.status = UNTRIGGERED if row_of(order.order_type).is_stop else OPEN
                 writer.order_event(ORDER_ACTIVATED, book, order, None, NONE)
             start(exits, book, registry, writer)
-        elif due.status == UNTRIGGERED:  # Otherwise its OCO partner has canceled it.
+        elif due.status == UNTRIGGERED:  # Skip a stop that its OCO partner has canceled.
             due.status = OPEN
             writer.order_event(ORDER_TRIGGERED, book, due, None, NONE)
             cancel_partner(due, book, registry, writer)

@@ -205,7 +205,7 @@ def _takes_bounds(request: Request, book: OrderBook, replaced: Order | None) -> 
 
 
 def _terms_with_tail(request: Request, tail: Tail, book: OrderBook, time: i64) -> Terms | Refusal:
-    """As `_terms_of_request`, and also sets the price of a pegged order from the book. O(`peg_offset`)."""
+    """Convert a request with a tail to terms, and price a pegged order from the book. O(`peg_offset`)."""
     peg, offset = tail.fields.get("peg"), tail.fields.get("peg_offset")
     terms = _terms_of_request(request, book, time, None)
     if peg is None or (not isinstance(terms, Terms) and terms.reason is Reason.EXPIRED):
@@ -424,7 +424,7 @@ def _names_quantity(request: Request, entered: Terms, listing: Listing) -> bool:
     )
 
 
-# --- Numbers ---------------------------------------------------------------------------------------------------------
+# Converting prices and quantities to the instrument's units.
 
 
 def _units(mantissa: i64, decimals: i64, wanted_decimals: i64, step: i64) -> i64:
@@ -447,14 +447,15 @@ def _units(mantissa: i64, decimals: i64, wanted_decimals: i64, step: i64) -> i64
 
 
 def _price(request: Request, name: str, mantissa: i64, decimals: i64, listing: Listing, takes_bounds: bool) -> i64:
-    """As `_units`, for the price field `name`. A contract's price is returned as its distance from the floor.
+    """Convert the price field `name` like `_units`. A contract's price becomes its distance from the floor.
 
     It must lie strictly between the floor and the cap. With `takes_bounds`, it may also equal either.
     """
     contract = listing.contract
     if contract is None or mantissa == NONE:
         return _units(mantissa, decimals, listing.price_decimals, listing.tick_size)
-    is_whole = mantissa != BELOW_ZERO and decimals != BEYOND_64_BITS  # Else the request holds only a marker.
+    # For a negative or huge number, the request holds only a marker. Then take the number as it was entered.
+    is_whole = mantissa != BELOW_ZERO and decimals != BEYOND_64_BITS
     number: Number = Number(mantissa, decimals) if is_whole else _entered(request, name)
     units = number.to_units(listing.price_decimals)
     if units is None or units % listing.instrument.tick_size != 0:
@@ -504,7 +505,7 @@ def _quantity_refusal(name: str, request: Request, listing: Listing) -> Refusal:
     return Refusal(Reason.OUT_OF_RANGE, f"{name} does not fit 64 bits")
 
 
-# --- Shapes ----------------------------------------------------------------------------------------------------------
+# Checking a command's shape: whether its fields go together.
 
 
 def _invalid(detail: str) -> Refusal:

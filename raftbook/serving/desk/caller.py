@@ -59,7 +59,7 @@ class Caller:
         """The id of the caller's key, or the empty string."""
         return "" if self.record is None else self.record.key_id
 
-    # Authentication.
+    # Authentication: recording the caller's API key, and checking that it is still valid.
 
     def sign_in(self, record: KeyRecord) -> None:
         """Gives the caller a key that keys.py has verified, and counts one request against the key's rate limit."""
@@ -67,7 +67,7 @@ class Caller:
         self.record = record
 
     def sign_in_connection(self, record: KeyRecord) -> None:
-        """Like `sign_in`, but does not count as a request."""
+        """Records the caller's key like `sign_in`, but does not count a request against its rate limit."""
         self.record = record
 
     @property
@@ -83,7 +83,7 @@ class Caller:
         if self.record is not None and self.rules.current is not None:
             self.record = self.rules.current(self.record)
 
-    # Rate limits.
+    # Counting requests and orders against the caller's rate limits.
 
     def count_request(self) -> None:
         """Counts one request of a connection against the rate limits, and checks that the key is still valid."""
@@ -116,7 +116,7 @@ class Caller:
         if isinstance(command, NewList):
             self.count_more(len(command.orders) - 1)
 
-    # Authorization.
+    # Authorization: checking which roles and accounts the caller's key allows.
 
     @property
     def is_unrestricted(self) -> bool:
@@ -206,7 +206,7 @@ class JoiningCaller(Caller):
         self._check_unspent()
 
     def check_command(self, command: Submission) -> None:
-        self.check_current()  # Its node may have been removed while the body arrived.
+        self.check_current()  # Check the token again: its node may have been removed while the body arrived.
         if not isinstance(command, AddNode) or command.is_voter or command.invitation != self._invitation:
             raise _forbidden("this token is for one new node without a vote")
 

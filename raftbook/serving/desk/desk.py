@@ -124,7 +124,8 @@ class Visit(ABC):
 
         Commands that the client has already sent are still executed, but get no answer.
         """
-        self.client = Client(self.client.outlet)  # The door refers to this visit, so drop the references to the door.
+        # Drop the references to the door. The door refers to this visit, so they would form a cycle.
+        self.client = Client(self.client.outlet)
         for place in list(self.subscriptions):
             self.unsubscribe(place)
         await self._finish()
@@ -135,7 +136,7 @@ class Visit(ABC):
                 _log.warning("orders not canceled after a disconnection", account=command.account, error=str(error))
                 self._jobs.failed(Job.CANCEL_ON_DISCONNECT, f"the error was `{error.code}`; its log names the account")
 
-    # Commands.
+    # Submitting the connection's commands.
 
     def enter(self, requests: Sequence[Request]) -> None:
         """Enters the commands in their order, after all earlier ones of this visit. It never waits.
@@ -188,7 +189,7 @@ class Visit(ABC):
             self.check_room(len(self._canceled_at_end), "accounts whose orders it cancels")
         self._canceled_at_end[account] = command
 
-    # Feeds.
+    # Subscribing the connection to feeds.
 
     def subscribe(self, channel: Channel, options: SubscriptionOptions) -> None:
         """Replaces an earlier subscription to the channel. Raises ProblemError."""

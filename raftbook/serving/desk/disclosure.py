@@ -48,7 +48,7 @@ class ReportWriter:
 
     def shown(self, execution: Execution) -> Execution:
         """The execution without what the caller may not see."""
-        # If a command about an order has only one event, that event is about this order.
+        # Nothing needs hiding if a command about an order has only one event: that event is about this order.
         if self._sees_all or (execution.event_count == 1 and execution.order_at != NONE):
             return execution
         is_own = self._caller.is_for

@@ -54,7 +54,7 @@ class Keys:
 
         def verify(method: str, target: str, body: bytes) -> KeyRecord:
             self._authenticator.check_signature(claim, record, method=method, target=target, body=body, now=now)
-            return self.current(record)  # The key may have been revoked while the body arrived.
+            return self.current(record)  # Look the key up again: it may have been revoked while the body arrived.
 
         return verify
 

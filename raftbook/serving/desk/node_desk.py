@@ -108,7 +108,8 @@ class NodeDesk(Desk):
         def admit(command: Command, conditions: Conditions) -> Command:
             account = getattr(command, "account", None)
             if account is not None and not caller.is_for(account):
-                return command  # It will be refused. Checking its symbol would reveal orders of others.
+                # Skip the check of the symbol, which would reveal orders of others. The command will be refused anyway.
+                return command
             return admitted(command, conditions, self._service.state.exchange, self._service.log_time_now)
 
         return admit
@@ -143,7 +144,7 @@ class NodeDesk(Desk):
         caller.check_current()  # The key may have been revoked meanwhile.
         return completed
 
-    # The commands of one request.
+    # Checking and submitting the commands of one HTTP request.
 
     async def sort_out(
         self, caller: Caller, elements: Sequence[Command | InvalidCommandError]
@@ -173,7 +174,8 @@ class NodeDesk(Desk):
             except (NotReadyError, BusyError, StorageFullError):
                 raise
             except RaftbookError as error:
-                errors[place] = error.with_traceback(None)  # The traceback would form a cycle with this frame.
+                # Drop the traceback, which would form a cycle with this frame.
+                errors[place] = error.with_traceback(None)
         return allowed, errors
 
     def submit(
@@ -184,7 +186,7 @@ class NodeDesk(Desk):
         when_joined: Callable[[], None] = lambda: None,
         stamp: Stamp | None = None,
     ) -> Coroutine[None, None, Sequence[Report]]:
-        """See `RequestReception.submit`."""
+        """Submits the commands of one request, and returns their reports. See `RequestReception.submit`."""
         return self._reception.submit(caller, commands, wait_s, when_joined, stamp)
 
     def writer(self, caller: Caller) -> ReportWriter:
@@ -226,7 +228,7 @@ class NodeVisit(Visit):
         self._reception = Reception(service, desk.stamping, caller, client.answer)
         self._subscriptions: dict[Place, Subscription] = {}
 
-    # Commands.
+    # Decoding and submitting the connection's commands.
 
     @property
     def outstanding(self) -> int:
@@ -293,7 +295,7 @@ class NodeVisit(Visit):
             self.caller.count_orders(command)
         return range(first_sequence, first_sequence + len(steps))
 
-    # Feeds.
+    # Subscribing the connection to this node's feeds.
 
     @property
     def subscriptions(self) -> Mapping[Place, Subscription]:

@@ -50,7 +50,7 @@ def _is_entry(order: OrderState) -> bool:
     return order.order_id == order.list_id and order.list_type != ListType.OCO
 
 
-# --- Lists that were accepted or replaced ----------------------------------------------------------------------------
+# Warnings about the prices of order lists that were accepted or replaced.
 
 
 class _Level(NamedTuple):
@@ -178,7 +178,7 @@ def _named(order: OrderState, level: _Level, instrument: Instrument) -> str:
     return f"the {name} {price_text(level.price, instrument)} of {order.client_order_id}"
 
 
-# --- Refusals --------------------------------------------------------------------------------------------------------
+# Hints that explain why an order was refused.
 
 
 def _of_refusal(exchange: Exchange, refusal: Rejection) -> Sequence[str]:

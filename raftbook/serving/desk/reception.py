@@ -96,7 +96,8 @@ async def _submit_together(
     batches, which takes turns with the other origins.
     """
     check_not_draining(service)
-    is_whole = wait_s == 0 and len(commands) > PART  # Batches have one origin, which keeps them in order.
+    # A batch that is entered whole need not wait for earlier batches: their common origin keeps them in order.
+    is_whole = wait_s == 0 and len(commands) > PART
     until = await _wait_for_turn(service, caller, wait_s, follows_batches=not is_whole)
     stamps = [] if stamp is None else stamping.logged_batch(caller, stamp, len(commands))
     when_joined()
@@ -111,7 +112,7 @@ async def _submit_together(
             batch_of = await _batch_of(service, caller, is_rest=bool(reports)) if len(part) > PART else None
             reports += await service.submissions.submit(part, wait_s=left_s, batch_of=batch_of, stamps=of_part)
         except RaftbookError as error:
-            # NotHeldError means that this part was taken too, but a snapshot has replaced its reports.
+            # Raise NotHeldError as it is: this part was taken too, but a snapshot has replaced its reports.
             if not reports or isinstance(error, NotHeldError):
                 raise
             raise OutcomeUnknownError(
@@ -290,7 +291,7 @@ class Reception:
                 self._service.submissions.stop_waiting(entered.first_sequence)
         return request
 
-    # Commands that were executed.
+    # Passing the reports of executed commands to the client.
 
     def _take_reports(self, entered: _Entered, reports: Sequence[Report]) -> None:
         if not self._reported:
@@ -314,7 +315,7 @@ class Reception:
         if answered:
             self._answer(answered)
 
-    # Commands that were not executed in time.
+    # Answering commands that were not executed in time.
 
     def _give_up(self) -> None:
         self._tell()
@@ -366,7 +367,7 @@ async def awaited(
 def wake(requests: Sequence[Request]) -> None:
     for request in requests:
         answered = cast("asyncio.Future[None]", request.label)
-        if not answered.done():  # Its task may have been canceled.
+        if not answered.done():  # The waiting task may have been canceled.
             answered.set_result(None)
 
 
@@ -400,7 +401,7 @@ class RequestReception:
             caller.count_orders(command)
         caller.has_submitted = True
         if len(commands) != 1 or _must_wait(self._service, caller):
-            self._shared.hand_over()  # Earlier requests go first.
+            self._shared.hand_over()  # Pass earlier requests to the intake first, to keep the order.
             return await _submit_together(self._service, self._stamping, caller, commands, wait_s, when_joined, stamp)
         when_joined()
         return [await awaited(self._shared.enter, caller, commands[0], wait_s, stamp)]

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""A command on its way through the desk, and back with its answer."""
+"""The record of one client's command while the desk handles it. It also carries the report or error back."""
 
 from __future__ import annotations
 
@@ -44,7 +44,10 @@ class Request:
         means the caller of the visit.
         """
         self.report: Report | Json | None = None
-        """Write it with `Visit.writer`, which leaves out what the caller may not see. A shard's report is JSON."""
+        """The command's report, as JSON if it is from a shard.
+
+        Write it with `Visit.writer`, which leaves out what the caller may not see.
+        """
         self.problem: RaftbookError | None = None
 
     def take_problem(self) -> RaftbookError:

@@ -52,7 +52,8 @@ async def _with_own_terms(service: Service, command: CorrectTrade) -> CorrectTra
         return with_terms(service.state, command, following)
     if (trade := kept_trade(service.state, trade_id, is_ended=True)) is not None:
         return with_terms(service.state, command, trade)
-    await _catch_up(service, trade_id)  # The trade may just have been busted through another node.
+    # Catch up with the log: the trade may just have been busted through another node.
+    await _catch_up(service, trade_id)
     if not lacks_terms(service.state, command):
         return command
     if any(following is None or gap.after < following.log_index for gap in extent.gaps):

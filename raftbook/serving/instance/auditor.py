@@ -46,9 +46,9 @@ _log = get_logger()
 
 ROUND_S: Final = 1.0
 LATE_S: Final = 0.5
-"""A checkpoint that comes with the tape may be this late. Then the auditor asks the voters."""
+"""The extra time to wait for a checkpoint that comes with the tape. After it, the auditor asks the voters."""
 OLDEST_S: Final = 1.5
-"""Such a checkpoint counts for this time, from the start of the second that it names."""
+"""The maximum age of a checkpoint that comes with the tape, counted from the start of the second that it names."""
 STALE_S: Final = 10.0
 """Books are stale after this time without a confirmation."""
 UNLINKED_S: Final = 1.0
@@ -56,8 +56,9 @@ UNLINKED_S: Final = 1.0
 BEHIND_S: Final = 3.0
 """The longest time by which the node that sends the tape may lag behind the majority."""
 OPEN_BLOCK_S: Final = 10
-"""If a linearizable read has not sealed the open block, and its time is further than this from the cluster's, the
-instance leaves the node that sent it.
+"""The most that the open block's time may differ from the cluster's, if a linearizable read has not sealed it.
+
+Beyond that, the instance leaves the node that sent the block.
 """
 VOTERS_S: Final = 10.0
 """The interval for proving with a nonce that checkpoints are fresh.
@@ -96,7 +97,7 @@ class Auditor:
         self.folder = folder
         self.tape_reader = TapeReader(client, lambda: self.voters)
         self.problem: str | None = None
-        """Why the last round has confirmed nothing."""
+        """The reason why the last round of the audit confirmed nothing, or None."""
         self._client = client
         self._given = given
         self._confirmed: tuple[float, int] | None = None
@@ -111,7 +112,7 @@ class Auditor:
         self._told_second = 0
         """The second of the last valid checkpoint that came with the tape."""
         self._least_delay_s = float("inf")
-        """The least difference between the loop's clock and such a second, since the last nonce."""
+        """The least delay of the tape's checkpoints since the last nonce: the loop's clock minus the signed second."""
         self._voters_read_at = self._proven_at = float("-inf")
         self._fault: asyncio.Future[NoReturn] = asyncio.get_running_loop().create_future()
 
@@ -173,7 +174,7 @@ class Auditor:
             except (VenueFaultError, StorageError, UnreadableTapeError):
                 raise
             except RaftbookError as error:
-                if error.code in ("key_revoked", "unauthenticated"):  # A majority refuses the key.
+                if error.code in ("key_revoked", "unauthenticated"):  # Stop for good, since a majority refuses the key.
                     raise
                 self.problem, told = problem_text(error), None
             due_at = max(loop.time() + ROUND_S / 10, began + ROUND_S)
@@ -181,9 +182,10 @@ class Auditor:
                 await asyncio.sleep(due_at - loop.time())
 
     async def _prove_if_due(self, next_round_at: float) -> None:
-        """Has the voters sign a nonce after a failed round, and every VOTERS_S.
+        """Has the voters sign a nonce, to prove that checkpoints are fresh: after a failed round, and every VOTERS_S.
 
-        It keeps its own time between the rounds, since all instances get their checkpoints at the same moment.
+        It runs on its own schedule between the rounds. That spreads the requests, since all instances get their
+        checkpoints at the same moment.
         """
         loop = asyncio.get_running_loop()
         if self.problem is not None:
@@ -217,10 +219,13 @@ class Auditor:
             _log.info("voters trusted", version=offered.version, voters=list(offered.names))
         self._voters_read_at = asyncio.get_running_loop().time()
 
-    # A round.
+    # One round of the audit: get a signed checkpoint, and compare the books with it.
 
     async def _told(self, *, until: float) -> Checkpoint | None:
-        """Waits for a current checkpoint that comes with the tape. A majority must sign it, and the trusted list."""
+        """Returns the next current checkpoint that comes with the tape, or None at the loop time `until`.
+
+        The checkpoint must name the trusted list of voters, and a majority of them must have signed it.
+        """
         with suppress(TimeoutError):
             async with asyncio.timeout_at(until):
                 while True:
@@ -295,7 +300,8 @@ class Auditor:
         blocks = Blocks() if books is None else books.blocks
         size, is_open, second = blocks.tree.size, bool(blocks.chain), blocks.second
         known_size = max(size, 0 if record is None else record.tree.size)
-        is_recent = told is not None and abs(second - self._told_second) <= 1  # The node will seal this block.
+        # A recent open block needs no linearizable read: the node will seal it anyway.
+        is_recent = told is not None and abs(second - self._told_second) <= 1
         insists, self._last_size = is_open and size == self._last_size and not is_recent, size
         signed = told
         if signed is None or insists or signed.size < max(known_size, self._least_size):
@@ -424,7 +430,7 @@ class Auditor:
         reader, books = self.tape_reader, self.tape_reader.books
         if not reader.suspects or books is None:
             return
-        reader.suspects.rotate(-1)  # If this one stays undecided, the next round takes another.
+        reader.suspects.rotate(-1)  # Move this fill to the back. If it stays undecided, the next round checks another.
         suspect = reader.suspects[-1]
         trade_id = str(suspect.told["trade_id"])[:20]
         try:
@@ -456,7 +462,7 @@ class Auditor:
             files = {"receipt": receipt, "checkpoint": self.folder.checkpoint.note.format()}
             raise self.folder.accuse("fill_not_public", f"a majority signs {what}, but the tape lacks it", files)
 
-    # Requests of the instance's owner.
+    # Answering the instance's owner: comparing a checkpoint, and reporting the status.
 
     async def compare(self, other: Checkpoint) -> None:
         """Checks that another participant's checkpoint is part of this instance's history.

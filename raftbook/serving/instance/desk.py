@@ -57,7 +57,7 @@ class _NoMap(ShardMap):
             raise InvalidCommandError(f"op: must be one of {', '.join(OPERATIONS)}", "op")
         if op in ("new", "new_list") and isinstance(account, str) and IDENTIFIER_PATTERN.fullmatch(account):
             self._watch(account)
-        # The client must see the ids, to know which commands it may send again.
+        # Decode the ids, which the forwarding client needs to know which commands it may send again.
         ids = {name: value_of_field(fields[name]) for name in ("client_order_id", "client_list_id") if name in fields}
         return Routed({**fields, **ids, "op": op}, (VENUE,))
 

@@ -230,7 +230,7 @@ class InstanceFolder:
         with self._using("blocks") as path:
             (last,) = self._lines(0)
             if last.end == path.stat().st_size and (checkpoint is None or checkpoint.size < last.record.first_block):
-                return  # A crash came between the two files of a new record.
+                return  # Load no record: a crash came between the writes of a new record's two files.
         with self._using("checkpoint"):
             if checkpoint is None:
                 raise FileNotFoundError
@@ -301,7 +301,7 @@ class InstanceFolder:
             _check_end(after, checkpoint)
         return tree.root
 
-    # Writing.
+    # Writing the folder's files: voters, checkpoints, block hashes and evidence.
 
     def _replace(self, name: str, content: bytes) -> None:
         with self._using(name) as path:

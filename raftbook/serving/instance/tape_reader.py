@@ -54,9 +54,9 @@ WITNESS_S: Final = 5.0
 BOOKS_S: Final = 30.0
 """The time limit for a node to send books that a majority has."""
 MOST_FAILURES: Final = 3
-"""After so many failures in a row, the tape reader no longer prefers the node that fetches the signatures."""
+"""The number of failures in a row after which the tape reader stops preferring the node that fetches the signatures."""
 MOST_MISSED: Final = 5
-"""The tape reader leaves a node that has withheld so many checkpoints in a row."""
+"""The number of withheld checkpoints in a row after which the tape reader leaves a node."""
 RETURN_S: Final = 60.0
 """The mean interval at which the tape reader looks whether it can return to a feed address."""
 READY_S: Final = 3.0
@@ -184,7 +184,7 @@ class TapeReader:
                 self._following = self._missed = None
             error = None if following.cancelled() else following.exception()
             failures = failures + 1 if self.url is None else 0
-            # A node that says `stale` has been cut off for some seconds already.
+            # Date the loss back if the node says `stale`: it has been cut off for some seconds already.
             age_s = LEAST_STALE_AFTER_S if isinstance(error, ProblemError) and error.code == "stale" else 0.0
             self.url, self.lost = None, self.lost or Moment.ago(age_s)
             if error is not None:
@@ -198,7 +198,10 @@ class TapeReader:
         return self._fetcher() or (urls[(urls.index(url) + 1) % len(urls)] if url in urls else self._client.url)
 
     async def _return_to_feed(self, url: str) -> None:
-        """Leaves `url` when a feed address is ready. Otherwise an observer's restart would fill the voters for good."""
+        """Polls the feed addresses, and leaves the node at `url` when one of them is ready.
+
+        Otherwise an observer's restart would move its instances to the voters for good.
+        """
         while self._feed_urls and url not in self._feed_urls:
             await asyncio.sleep(RETURN_S * random.SystemRandom().uniform(0.5, 1.5))
             http = self._client._http  # noqa: SLF001 (no program needs it)
@@ -228,11 +231,13 @@ class TapeReader:
             self._unwarned.remove(url)
             _log.warning("a feed address failed; trying another address", problem=self.problem)
         code = getattr(error, "code", None)
-        is_error_page = isinstance(error, ProblemError) and error.status >= 400  # Such as a proxy's, in an outage.
+        # An error page, such as a proxy's in an outage, is no sign of a false tape.
+        is_error_page = isinstance(error, ProblemError) and error.status >= 400
         if isinstance(error, TapeError | SequenceGapError) or (code == "unexpected_answer" and not is_error_page):
             self._refute(url, str(error))
         elif code == "sequence_ahead":
-            self.is_refuted = True  # Either that node is far behind, or the last one has made up its log index.
+            # Take new books. Either this node is far behind, or the previous one has made up its log index.
+            self.is_refuted = True
 
     @asynccontextmanager
     async def _subscribed(self, url: str, after: int | None, **form: str) -> AsyncIterator[StreamConnection]:
@@ -252,7 +257,7 @@ class TapeReader:
             if problem.members.get("field") != "books":
                 raise
             self._following = None
-            await self._follow_with(url)  # The node runs a release before 0.6.0.
+            await self._follow_with(url)  # Subscribe again without `books`, which a release before 0.6.0 refuses.
 
     async def _follow_with(self, url: str, **form: str) -> None:
         books = None if self.is_refuted else self.books
@@ -261,8 +266,9 @@ class TapeReader:
                 async with asyncio.timeout(BOOKS_S):
                     books = await self._adopt(url, connection)
             self._following = asyncio.current_task()
-            self._unchecked_fills.clear()  # This node tells them again.
-            await connection.send({"op": "ping"})  # A stale node says so before it answers.
+            self._unchecked_fills.clear()  # The new connection sends these fills again.
+            # Ping to learn whether the node is stale: a stale node says so before it answers.
+            await connection.send({"op": "ping"})
             await connection.send({"op": "watch_checkpoints", "request_id": _WATCH_ID})
             connection.watch_silence(partial(self._mark_silent, url))
             subscribing = asyncio.create_task(self._subscribe_accounts(connection))
@@ -289,7 +295,7 @@ class TapeReader:
                     elif message.get("channel") == TAPE:
                         self._take_tape(books, read_message(message, Update))
                     self._check_fills(books)
-                    await asyncio.sleep(0)  # Local clients get their turns while messages queue.
+                    await asyncio.sleep(0)  # Yield, so that local clients are served even while messages queue.
             finally:
                 subscribing.cancel()
 
@@ -312,7 +318,7 @@ class TapeReader:
         self.delivery.changed()
         self._moved.set()
 
-    # New books.
+    # Taking new books from a node, and checking them against the voters' signed digests.
 
     async def _adopt(self, url: str, connection: StreamConnection) -> Books:
         """Reads a snapshot, and applies the tape until a majority of the voters confirms it. Then serves the books."""
@@ -335,7 +341,7 @@ class TapeReader:
         if books.breach is not None:
             raise books.breach.error
         books.witnesses.clear()
-        books.mirror.forget_ended()  # The voters' digests may not cover them.
+        books.mirror.forget_ended()  # Drop the ended books, which the voters' digests may not cover.
         self.books, self.is_refuted, self._fills_after = books, False, books.index
         self.feed.restore(books.mirror.exchange, books.index)
         self.on_new_books()
@@ -357,11 +363,11 @@ class TapeReader:
                 return dict.fromkeys(voters.signers(signed.note), witness)
         return {}
 
-    # Own fills.
+    # Checking that the owner's fills appear on the tape.
 
     async def _subscribe_accounts(self, connection: StreamConnection) -> None:
         subscribed = 0
-        with suppress(RaftbookError):  # The reader of the connection notices its end.
+        with suppress(RaftbookError):  # Ignore a lost connection: the task that reads it notices that too.
             while True:
                 self._has_new_account.clear()
                 for account in self.accounts[subscribed:]:
@@ -411,7 +417,8 @@ async def _next(connection: StreamConnection) -> Mapping[str, object]:
     """The next message. Raises the errors of the tape's subscription, and those of a node that should be left."""
     message = await connection.receive()
     kind = message.get("type")
-    if kind == "error" and message.get("request_id") == _WATCH_ID:  # As from a release before 0.7.0.
+    # The node refuses `watch_checkpoints`, as a release before 0.7.0 does.
+    if kind == "error" and message.get("request_id") == _WATCH_ID:
         _log.info("the node sends no checkpoints with the tape; asking the voters each second")
     elif kind == "error" and "request_id" in message:
         _log.warning(

@@ -1,1 +1,1 @@
-"""HTTP and WebSocket connections, with a bound on everything. The server knows no orders."""
+"""Serves HTTP and WebSocket connections, with limits on their number, memory and time. It knows nothing of orders."""

@@ -18,7 +18,7 @@ class ServerFigures(NamedTuple):
     held_body_bytes: int = 0
     refused_bodies: int = 0
     connections_used: float = 0.0
-    """The used share of the nearest limit of connections."""
+    """The used fraction of whichever connection limit is closest to full: in total, or for one address."""
 
     def collect(self) -> Iterator[Metric]:
         yield GaugeMetricFamily("raftbook_open_connections", "Clients connected.", value=self.connections)

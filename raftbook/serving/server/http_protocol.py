@@ -127,7 +127,7 @@ class NodeHttpProtocol(ClientConnection):
     def eof_received(self) -> bool:
         """The client sends no more. Returns whether the connection stays open for answers (RFC 9112, section 9.6)."""
         if self.is_encrypted:
-            return False  # The event loop ends a TLS connection in both directions.
+            return False  # Close: the event loop cannot keep a TLS connection half open.
         if not self._is_over:
             detail = f"the connection ended before {self._expected.value} came; nothing was taken"
             self._end(None if self._expected is Expected.REQUEST else ProblemError(400, "malformed_request", detail))
@@ -142,7 +142,7 @@ class NodeHttpProtocol(ClientConnection):
 
     def _new_parser(self) -> httptools.HttpRequestParser:
         parser = httptools.HttpRequestParser(self)
-        # A client may send more after `Connection: close`. It should still get its response.
+        # Tolerate data after `Connection: close`, so that such a client still gets its response.
         parser.set_dangerous_leniencies(lenient_data_after_close=True)
         return parser
 
@@ -227,7 +227,7 @@ class NodeHttpProtocol(ClientConnection):
             self._incoming = None
         self.read_on()
 
-    # Methods for an Exchange.
+    # Methods that an Exchange (one request with its response) calls on its connection.
 
     def read_on(self) -> None:
         """Pauses reading while a pipelined request is queued or too much body is unread, and resumes it otherwise."""
@@ -273,7 +273,7 @@ class NodeHttpProtocol(ClientConnection):
         """The application has failed: end the connection, with `problem` as the answer if none has begun."""
         self._close_with(None if self._exchanges[0].has_begun else problem)
 
-    # Methods for the server.
+    # Methods that the server calls at shutdown, and to enforce timeouts.
 
     def leave(self) -> None:
         """The next answer is the last on this connection, and says so (`connection: close`)."""
@@ -287,7 +287,7 @@ class NodeHttpProtocol(ClientConnection):
         if self._is_over:
             self.transport.close()
         else:
-            # A request may be on its way. Without this answer, its client could not know that nothing was taken.
+            # Answer before closing: a request may be on its way, and its client must know that nothing was taken.
             self.active_at = self.loop.time()
             self._end(draining_problem())
 
@@ -301,7 +301,7 @@ class NodeHttpProtocol(ClientConnection):
         elif now_s - self._expected_since >= self._allowed_s:
             self._end(None if self._expected is Expected.REQUEST else self._timed_out())
 
-    # Helpers.
+    # Private helpers for timeouts, header limits, the WebSocket handshake and closing.
 
     @property
     def _is_waiting_for_us(self) -> bool:
@@ -338,7 +338,8 @@ class NodeHttpProtocol(ClientConnection):
             self._end(ProblemError(400, "malformed_request", detail))
             return
         self._parser = None
-        self._is_over = self._is_paused = True  # A client waits for the answer before it sends anything else.
+        # Stop reading. A client waits for the handshake's answer before it sends anything else.
+        self._is_over = self._is_paused = True
         self.transport.pause_reading()
         _log.info("websocket asked for", client=self.client, target=head.target.decode("ascii"))
         exchange = Exchange(self, {**self._scope(head), IS_HANDSHAKE: True}, keep_alive=False, expects_continue=False)
@@ -381,7 +382,8 @@ class NodeHttpProtocol(ClientConnection):
             problem = None
         if incoming is not None and len(self._exchanges) > 1:
             self._exchanges.pop().disconnect()
-            self.bodies.release(incoming.held_bytes)  # The earlier requests hold theirs until they are answered.
+            # Release only this body's memory. The earlier requests hold theirs until they are answered.
+            self.bodies.release(incoming.held_bytes)
             self._incoming = incoming = None
         if incoming is None and self._exchanges:
             self._exchanges[-1].keep_alive = False
@@ -410,7 +412,8 @@ class NodeHttpProtocol(ClientConnection):
             exchange.disconnect()
         self._exchanges.clear()
         self._incoming = None
-        self.read_on()  # A client that is still sending must be able to finish before it reads the answer.
+        # Keep reading: a client that is still sending must be able to finish before it reads the answer.
+        self.read_on()
         if self.transport.is_closing() or not (answer or lingers):
             self.transport.close()
             return
@@ -552,7 +555,9 @@ class Exchange:
         assert not self.has_begun, "a request has one answer"
         self.has_begun = True
         if self._expects_continue and not self._is_body_whole:
-            self.keep_alive = False  # The client may leave the body out, and its next request would be taken for it.
+            # Close after the answer. The client may leave the body out, and its next request would be taken for that
+            # body.
+            self.keep_alive = False
         self._expects_continue = False
         announced = dict(fields).get(b"content-length")
         length = None if announced is None else int(announced)

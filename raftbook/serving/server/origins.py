@@ -91,7 +91,7 @@ class OnlyOwnPages:
     def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
         host, origin = header_of(scope, b"host"), header_of(scope, b"origin")
         app = self.app
-        # Over TLS, the browser has compared the host with the certificate.
+        # Check the host only without TLS. With TLS, the browser has compared it with the certificate.
         if host is not None and scope["scheme"] == "http" and not self.origins.is_known_host(host):
             problem = ProblemError(
                 403,

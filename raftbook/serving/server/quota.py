@@ -36,7 +36,7 @@ class Quota:
         return fault
 
     def used_share(self) -> float:
-        """Returns the used share of the limit that is nearest: the total, or that of the address that holds most."""
+        """Returns the used fraction of whichever limit is closest to full: the total, or that of one address."""
         return max(self.held / self.most, max(self._by_source.values(), default=0) / self.most_of_source)
 
     def release(self, source: str, amount: int = 1) -> None:

@@ -48,7 +48,7 @@ class RequestLog:
         self._numbers = itertools.count(1)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        if is_handshake(scope):  # The server logs it.
+        if is_handshake(scope):  # Skip a WebSocket handshake, which the server logs itself.
             await self._app(scope, receive, send)
             return
         began_at = self._clock()
@@ -59,7 +59,7 @@ class RequestLog:
             nonlocal status
             if message["type"] == "http.response.start":
                 status = message["status"]
-                # Starlette's classes for headers would take longer than the rest of this.
+                # Add the header by hand. Starlette's classes for headers would take longer than the rest of this.
                 message["headers"] = [*message.get("headers", ()), (_HEADER, request_id.encode())]
             return send(message)
 

@@ -127,7 +127,7 @@ class BoundedServer:
         for connection in tuple(state.connections):
             connection.leave()
         await self._drain(lambda: state.connections, lambda connection: connection.close_if_quiet())
-        # The remaining clients wait for the log, or do not read.
+        # Close the remaining connections. Their clients wait for the log, or do not read.
         for connection in tuple(state.connections):
             connection.close_soon()
         await self._drain(lambda: state.connections or state.tasks, lambda _: None)
@@ -153,7 +153,7 @@ class BoundedServer:
         for connection in tuple(self.server_state.connections):
             connection.close_if_overdue()
 
-    # One connection.
+    # Admitting or refusing a new connection, and setting it up.
 
     def _take(self, new: NewConnection, connection: socket.socket, address: str) -> None:
         source = source_of(address)
@@ -164,7 +164,7 @@ class BoundedServer:
             task.add_done_callback(self._connected)
             return
         _log.warning("client refused", source=source, reason=reason)
-        with connection, contextlib.suppress(OSError):  # It may be gone already.
+        with connection, contextlib.suppress(OSError):  # The client may be gone already.
             if self._tls is None and new is NodeHttpProtocol:
                 connection.send(last_answer(ProblemError(503, "too_many_connections", reason, retry_after_s=1.0)))
 
@@ -187,7 +187,8 @@ class BoundedServer:
                 handshakes=self._handshakes,
             )
         finally:
-            if protocol is None or not protocol.is_made:  # Otherwise `connection_lost` releases it.
+            # Release a connection that was never set up. `connection_lost` releases the others.
+            if protocol is None or not protocol.is_made:
                 connection.close()
                 self._table.release(source)
         if fault is not None:

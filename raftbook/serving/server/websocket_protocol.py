@@ -102,7 +102,7 @@ class NodeWebSocketProtocol(ClientConnection):
         self._backlog_bytes = 0
         self._is_sending = False
 
-    # The handshake.
+    # Opening the WebSocket with its handshake, and cleaning up at its end.
 
     def open(self, head: RequestHead, fields: list[tuple[bytes, bytes]], begin: Begin) -> None:
         """Takes over a connection, and answers its handshake with these further `fields`."""
@@ -134,7 +134,7 @@ class NodeWebSocketProtocol(ClientConnection):
         self._backlog.clear()
         self._backlog_bytes = 0
         self._end_conversation()
-        # The library and its parser refer to each other, and a node's garbage collector would not find them.
+        # Break the reference cycle between the library and its parser, which a node's garbage collector would not find.
         vars(self._library).clear()
 
     def _end_conversation(self) -> None:
@@ -159,7 +159,7 @@ class NodeWebSocketProtocol(ClientConnection):
         unexpected(error, client=self.client)
         self.end(INTERNAL_ERROR, "the server had an internal error; its log has the details")
 
-    # Receiving.
+    # Parsing incoming frames, and passing their messages to the door.
 
     def data_received(self, data: bytes) -> None:
         self._heard_at, self._pinged_at = self.loop.time(), None
@@ -336,7 +336,7 @@ class NodeWebSocketProtocol(ClientConnection):
         elif not self.transport.is_closing():
             self._send_soon()
 
-    # Methods for the door.
+    # Methods that the door calls to send frames and to close the connection.
 
     @property
     def is_open(self) -> bool:
@@ -393,7 +393,7 @@ class NodeWebSocketProtocol(ClientConnection):
         self.loop.call_soon(self._read_on)
         self._cut_at = self.loop.time() + (LEAVING_CLOSE_TIMEOUT_S if self.is_leaving else CLOSE_TIMEOUT_S)
 
-    # Methods for the server.
+    # Methods that the server calls at shutdown, and to enforce timeouts.
 
     def close_if_overdue(self) -> None:
         super().close_if_overdue()
@@ -402,7 +402,7 @@ class NodeWebSocketProtocol(ClientConnection):
             if now_s >= self._cut_at:
                 self.transport.abort()
         elif self._is_paused:
-            self._heard_at = now_s  # Reading is paused, so the client may not be silent at all.
+            self._heard_at = now_s  # Count the client as heard: reading is paused, so it may not be silent at all.
         elif self._pinged_at is not None:
             if now_s - self._pinged_at >= PONG_TIMEOUT_S:
                 self.end(INTERNAL_ERROR, f"no answer to a ping within {PONG_TIMEOUT_S:g} s")
@@ -417,8 +417,8 @@ class NodeWebSocketProtocol(ClientConnection):
 
     def close_if_quiet(self) -> None:
         if not self.is_leaving:
-            self.leave()  # It became a WebSocket after the shutdown began.
-        # A client that does not read its answers is not waited for.
+            self.leave()  # This connection became a WebSocket after the shutdown began.
+        # Wait for a client whose requests are still unread, unless it does not read its answers.
         has_asked = self.writable.is_set() and self._is_paused
         if not has_asked and not self.is_busy:
             self.end(GOING_AWAY, "the node is shutting down")

@@ -23,7 +23,7 @@ from raftbook.errors import ProtocolError
 
 ID_COMMAND: Final = b"\x05"
 ID_LEVEL: Final = 4
-"""From this feature level on, the log has the id. Snapshots then have it too, and earlier releases cannot read them."""
+"""The first feature level whose log and snapshots have the cluster id. Earlier releases cannot read such snapshots."""
 
 
 def new_cluster_id(random_source: Random) -> str:

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""Frames: how messages lie in the byte stream of a connection. Pure; transport.py does the I/O.
+"""Frames the peers' messages in the byte stream of a connection. Pure; transport.py does the I/O.
 
     size of the payload   4 bytes, big-endian
     CRC32C                4 bytes, of the epoch and the payload

@@ -50,7 +50,7 @@ SIGNING_VERSION: Final = 10
 REMAINS_VERSION: Final = 11
 TRANSFER_VERSION: Final = 11
 SETTINGS_LEVEL: Final = 5
-"""From this feature level on, a peer must send its settings. Every release that knows the level does so."""
+"""The first feature level at which a peer must send its settings. Every release that knows the level does so."""
 
 CLUSTER_ID_PATTERN: Final = r"^[0-9a-f]{32}\Z"
 MOST_EARLIER_IDS: Final = 16
@@ -440,7 +440,7 @@ def decode(payload: bytes) -> Message:
 
 
 def decode_handshake(payload: bytes) -> Handshake:
-    """As `decode`, for the messages that are allowed before a connection is established."""
+    """Decodes a message like `decode`, but accepts only those of the handshake."""
     message: Handshake = _decode(payload, _HANDSHAKES)
     return message
 

@@ -165,7 +165,7 @@ class PeerConnection:
         certificate = self._transport.get_extra_info("peercert") or {}
         return frozenset([name for kind, name in certificate.get("subjectAltName", ()) if kind == "DNS"])
 
-    # Methods for the transport.
+    # Methods that the transport calls to send and to close.
 
     def send(self, payload: bytes) -> bool:
         """Queues `payload` until `flush`, or the end of this loop turn. Returns whether it was queued.
@@ -210,7 +210,7 @@ class PeerConnection:
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # uvloop's transports have the methods of asyncio.Transport, but not the class.
         self._transport = cast("asyncio.Transport", transport)
-        with contextlib.suppress(OSError):  # macOS refuses it once the other end has gone.
+        with contextlib.suppress(OSError):  # macOS refuses the option once the other end has gone.
             transport.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.source = str(transport.get_extra_info("peername", ("unknown",))[0])
         self.state = State.HELLO_EXPECTED
@@ -254,7 +254,7 @@ class PeerConnection:
         self.ended.set()
         self._owner.connection_ended(self)
 
-    # Handshake.
+    # The handshake, and the keep-alives that follow it.
 
     def _payload_received(self, payload: bytes) -> None:
         if self.state is State.ESTABLISHED:
@@ -265,7 +265,7 @@ class PeerConnection:
         else:
             message = decode_handshake(payload)
             if isinstance(message, Refusal):
-                # In every release, only the refusal of a version contains these words.
+                # Recognize a refused version by its text. In every release, only that refusal contains these words.
                 self.is_version_refused = "protocol version" in message.reason
                 self.close(f"it refused the connection: {message.reason}")
             elif self.state is State.HELLO_EXPECTED and isinstance(message, Hello):
@@ -338,12 +338,13 @@ class PeerConnection:
         if now_s - self._received_at_s >= self._limits.idle_timeout_s:
             self.close(f"nothing was received for {self._limits.idle_timeout_s} s")
             return
-        # After a long pause of this process the keep-alive goes out before anything else can time out.
+        # Send a keep-alive if one is due. After a long pause of this process, it goes out before anything else can time
+        # out.
         if now_s - self._sent_at_s >= interval_s and not self._outgoing:
             self._write(self._peer_epoch, KEEP_ALIVE)
         self._watch_later()
 
-    # Writing.
+    # Buffering outgoing frames, and writing them to the socket.
 
     def _write(self, epoch: int, payload: bytes) -> None:
         if not self._outgoing:

@@ -79,7 +79,7 @@ class TlsContexts(NamedTuple):
 
 
 class _Refused(NamedTuple):
-    """Why and when a node was kept out."""
+    """The reason why a node was kept out, and the time."""
 
     reason: str
     at_s: float
@@ -162,7 +162,7 @@ class TcpPeerTransport:
         self._stranger_faults_unlogged = 0
         self._stranger_fault_logged_at_s = float("-inf")
 
-    # Methods for the node.
+    # Methods that the node calls to start, set its peers, send and stop.
 
     async def start(self) -> None:
         """Listen and dial. Raises AddressInUseError, or ConfigError where the address is not this machine's."""
@@ -222,7 +222,7 @@ class TcpPeerTransport:
         connection = self._established.get(peer)
         if connection is None:
             return False
-        # Messages never change, so one that goes to several peers in turn is encoded for the first of them.
+        # Cache the last message's bytes, since it may go to several peers in turn. Messages never change.
         if message is not self._newest[0]:
             self._newest = (message, encode(message))
         return connection.send(self._newest[1])
@@ -259,7 +259,7 @@ class TcpPeerTransport:
         for connection in open_connections:
             await connection.ended.wait()
 
-    # Accepting.
+    # Accepting incoming connections.
 
     def _take(self, connection: socket.socket, source: str) -> None:
         task = asyncio.create_task(self._meet(connection, source), name="meet stranger")
@@ -303,7 +303,7 @@ class TcpPeerTransport:
         del waiting[oldest]
         return oldest
 
-    # Dialling.
+    # Dialling peers, and reconnecting to them.
 
     async def _keep_connected(self, peer: str, addresses: tuple[Address, ...]) -> None:
         limits = self._limits
@@ -405,13 +405,14 @@ class TcpPeerTransport:
                 "cluster name and the peer addresses in both configurations"
             )
         if hello.protocol_version < RELEASE_VERSION and level > 1:
-            # It would misunderstand the log, and would have to be rebuilt.
+            # Refuse this peer: it would misunderstand the log, and would have to be rebuilt.
             return (
                 f"node {other} runs a release without feature levels, but the cluster has level {level}: install the "
                 "release of the other nodes there"
             )
         if hello.protocol_version < SETTINGS_VERSION and level >= SETTINGS_LEVEL:
-            # It would stop at that level anyway. Until then it could enter commands, with any settings.
+            # Refuse this peer: it would stop at that level anyway, and until then it could enter commands with any
+            # settings.
             return (
                 f"node {other} runs a release that does not know feature level {level} of the cluster: install the "
                 "release of the other nodes there"
@@ -512,7 +513,7 @@ class TcpPeerTransport:
             claimed_node_id = connection.hello.node_id if connection.hello else None
             self._stranger_failed(connection.source, claimed_node_id, connection.close_reason)
 
-    # Logging that a peer or a stranger cannot flood.
+    # Rate-limited logging of failed connections, so that no peer or stranger can flood the log.
 
     def _peer_failed(self, peer: str, reason: str) -> None:
         """Log why a peer cannot be connected to, once for each reason."""

@@ -1,1 +1,1 @@
-"""The log and the snapshots on disk."""
+"""Stores the write-ahead log and the snapshots on disk."""

@@ -225,7 +225,8 @@ class FileDisk:
     def append_zeros(self, name: str, size_bytes: int) -> None:
         start = self._end_of(name)
         try:
-            # Page by page: Linux caches a large write in large pieces, and each later sync would handle a whole piece.
+            # Write page by page: Linux caches a large write in large pieces, and each later sync would handle a whole
+            # piece.
             offset, end = start, start + size_bytes
             while offset < end:
                 zeros = bytes(min(end - offset, _PAGE_BYTES - offset % _PAGE_BYTES))
@@ -255,7 +256,7 @@ class FileDisk:
 
         def write() -> None:
             nonlocal left
-            # A write may be cut short by a signal or a disk that is nearly full; the next one tells which.
+            # Write the rest. A signal or a nearly full disk may cut a write short, and the next write tells which.
             while left:
                 left = left[write_at(descriptor, left, offset + len(data) - len(left)) :]
 
@@ -280,7 +281,7 @@ class FileDisk:
             os.ftruncate(self._open(name), size_bytes)
 
     def rename(self, old: str, new: str) -> None:
-        self._forget(old)  # Not every system renames or removes an open file.
+        self._forget(old)  # Close the file first: not every system renames or removes an open file.
         self._forget(new)
         with self._explained("rename", old):
             rename_over(self._at(old), self._at(new))

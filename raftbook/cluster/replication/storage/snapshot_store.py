@@ -136,7 +136,7 @@ class SnapshotStore(SnapshotFiles):
                 return self._latest
             self._disk.rename(written, snapshot_name(index, term))
         elif self._latest is not None and (index, term) not in self.indexes():
-            # It came from the leader, and waited for so long that it was superseded.
+            # Ignore a snapshot from the leader that waited for so long that a newer one has superseded it.
             return self._latest
         info = self.read_header(index, term)
         if self._latest is None or index >= self._latest.index:
@@ -188,7 +188,7 @@ class SnapshotStore(SnapshotFiles):
             raise NotHeldError(f"the snapshot of entry {info.index} was removed; send the newest one instead")
         return super().read_chunk(info, offset, size_bytes)
 
-    # A snapshot that comes from a peer in pieces (SnapshotCollector).
+    # Receiving a peer's snapshot in pieces (see SnapshotCollector).
 
     def start_incoming(self, info: SnapshotInfo) -> None:
         self.drop_incoming()

@@ -98,17 +98,17 @@ class WriteAheadLog:
         self.waiting_bytes = 0
         """The size of the records that wait for the next batch."""
         self.lacks_mark = False
-        """No record says yet that the last batch is durable. The worker side sets it."""
+        """True while no MARK or other record says that the last batch is durable. The worker side sets it."""
         self._disk = disk
         self._identity = identity
         self._segment_size_bytes = segment_size_bytes
-        # The loop's side: the log as it will be when everything that waits is written.
+        # The event loop's state: the log as it will be when everything that waits is written.
         self._state = image.state.copy()
         self._waiting: list[Record] = []
         self._under_way: Batch | None = None
         self._under_way_index = 0
         self._reset_position = 0
-        # The worker's side.
+        # The worker's state: the log as it is written on disk.
         self._image = image
         self._rewritten_bytes = 0
         self._working = False
@@ -136,7 +136,8 @@ class WriteAheadLog:
             kept = {segment_name(segment.number) for segment in image.closed} | {segment_name(image.number)}
             stale = [name for name in disk.names() if is_segment_name(name) and name not in kept]
             if stale:
-                # If a process ended while it replaced them, the new segment's name may not be on disk yet.
+                # Sync before removing the old segments. If a process ended while it replaced them, the new segment's
+                # name may not be on disk yet.
                 disk.sync_directory()
             for name in stale:
                 disk.remove(name)
@@ -154,12 +155,12 @@ class WriteAheadLog:
             try:
                 write_records(disk, image, [Record(RecordKind.MARK)])
             except StorageFullError:
-                # Even the reserve is used up. The log is still readable, and the next record will carry the same
-                # `synced` as this MARK.
+                # Go on without the MARK, since even the reserve is used up. The log is still readable, and the next
+                # record will carry the same `synced`.
                 image.size_bytes, image.crc = mark
         return cls(disk, identity, image, segment_size_bytes), RecoveredLog.of(image.state, entries)
 
-    # The loop's side.
+    # Methods for the event loop. They queue records, and do no I/O.
 
     @property
     def last_index(self) -> int:
@@ -253,7 +254,7 @@ class WriteAheadLog:
         self.waiting_bytes += HEADER_BYTES + len(record.body)
         self.position += 1
 
-    # The worker's side.
+    # Methods for the worker. They write and sync the segment files.
 
     def write_batch(self, batch: Batch) -> None:
         """Writes the batch, syncs once, and adds a MARK. Starts a new segment first where the current one is full.
@@ -319,7 +320,8 @@ class WriteAheadLog:
         """
         index = min(index, self.durable_index)
         state = self._image.state
-        # During a reset, `durable_index` refers to a log that is not on disk yet. The reset itself compacts everything.
+        # Do not compact during a reset: `durable_index` then refers to a log that is not on disk yet. The reset itself
+        # compacts everything.
         if index <= state.base_index or self.durable_position < self._reset_position:
             return
         self._begin_work()

@@ -1,1 +1,1 @@
-"""Sends the feeds to connections."""
+"""Delivers the feeds' snapshots and updates to subscribed connections."""

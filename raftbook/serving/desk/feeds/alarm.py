@@ -1,4 +1,4 @@
-"""One timer for many deadlines."""
+"""A timer that can be set to many deadlines, and fires once at the earliest."""
 
 from __future__ import annotations
 

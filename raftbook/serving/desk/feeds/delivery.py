@@ -42,7 +42,7 @@ from raftbook.vocabulary.events import Trade
 REST: Final = 2
 """The pause after a delivery, as a multiple of its duration. So delivery takes at most a third of the loop's time."""
 SLICE_S: Final = 0.005
-"""After this time, a delivery goes on with its other groups in the next turn of the loop."""
+"""The longest time that a delivery runs at once. It serves the remaining groups in the next turn of the loop."""
 STEP_EVENTS: Final = 1_000
 """The number of events in one catch-up step. A step never splits a log entry, so it can have more."""
 MERGED_STEP_EVENTS: Final = 10_000
@@ -50,11 +50,11 @@ MERGED_STEP_EVENTS: Final = 10_000
 STEP_TAPE_BYTES: Final = 1 << 17
 """The bytes per step of the tape. Its subscriber gets the next step only when it has read the earlier ones."""
 SNAPSHOT_TURN_BYTES: Final = 1 << 18
-"""After this many bytes of snapshots, the next subscriber waits until the last one has read its own."""
+"""The bytes of snapshots to send at once. The next subscriber then waits until the last one has read its snapshot."""
 SNAPSHOT_BYTES_PER_S: Final = 100e6
-"""Nobody waits for a subscriber that reads its snapshot more slowly than this."""
+"""The slowest rate of reading a snapshot for which the next subscriber still waits."""
 SNAPSHOT_AGE_S: Final = 5.0
-"""Subscribers that still wait after this time get a newer snapshot, so that they have little to catch up."""
+"""The longest time to keep sending one snapshot. Later subscribers get a newer one, and have little to catch up."""
 HISTORY_WAIT_S: Final = 5.0
 """The time limit for a snapshot to get the trades of an archived book."""
 AHEAD_WAIT_S: Final = 5.0
@@ -164,7 +164,7 @@ class Group:
         self.interval_s = interval_s
         self.due_at = 0.0
         self.head = -1
-        """All `members` have everything up to this sequence."""
+        """The sequence up to which all `members` have received everything."""
         self.members: dict[Subscription, None] = {}
         self.joining: dict[Subscription, None] = {}
         """Subscriptions that are not members yet. Those with `waiting` catch up; the others wait for a snapshot."""
@@ -338,7 +338,7 @@ class Delivery:
         """Whether the current delivery has left some members behind, since they lack more than one step."""
         self.figures = FeedFigures()
 
-    # Subscribing.
+    # Starting a subscription, with a snapshot or with the updates that it has missed.
 
     def subscribe(
         self,
@@ -468,8 +468,8 @@ class Delivery:
     async def _send_in_turn(self, group: Group, head: int, pieces: list[bytes]) -> None:
         """Sends a snapshot to one subscriber after the other.
 
-        All at once would hold the loop until the leader is replaced. And each would read so slowly that it gives up,
-        since the answer to its ping comes after the snapshot.
+        Sending to all at once would block the loop until the leader is replaced. Each subscriber would also receive it
+        so slowly that it gives up, since the answer to its ping comes after the snapshot.
         """
         now, size_bytes, sent_bytes = asyncio.get_running_loop().time, sum(map(len, pieces)), 0
         old_at = now() + SNAPSHOT_AGE_S
@@ -496,7 +496,7 @@ class Delivery:
         await self._slices.turn()
         feed, group.writing = self._feed(), None
         self._send_snapshot(group, channel.head(feed), [group.encoding.frame(channel.trades_snapshot(feed, *found))])
-        group.latest_snapshot = None  # The history may know more for the next subscriber.
+        group.latest_snapshot = None  # Do not cache this snapshot: the history may know more for the next subscriber.
 
     def _send_snapshot(self, group: Group, head: int, pieces: list[bytes], only: Subscription | None = None) -> None:
         """Sends the snapshot to all subscribers that wait for it, or to `only` one, and then the updates since."""
@@ -552,7 +552,7 @@ class Delivery:
             problem = unknown
         fail(problem)
 
-    # Delivering.
+    # Sending new updates to the subscribers.
 
     def has_subscribers(self) -> bool:
         return bool(self._groups)

@@ -33,7 +33,7 @@ class _Subscriber:
     subscriptions: Sized
     tell: Callable[[int | None], None]
     ends_at: float
-    """When its connection ends, if the node is stale then."""
+    """The time at which the subscriber's connection is closed, if the node is still stale."""
 
 
 class StaleNotices:

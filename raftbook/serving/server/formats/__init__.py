@@ -1,1 +1,1 @@
-"""Bodies, frames and problem documents as bytes."""
+"""Encodes and reads the server's HTTP bodies, WebSocket frames and problem documents."""

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""The header fields of a request. Starlette's class for them is slow. Names are in lower case."""
+"""Looks up a request's header fields by their lower-case names. Starlette's class for them is slow."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""HTTP answers whose body is in pieces (slices.py and long_lists.py)."""
+"""Sends HTTP responses whose body comes in pieces, from slices.py or long_lists.py."""
 
 from __future__ import annotations
 

@@ -115,7 +115,10 @@ class Slices:
             await asyncio.sleep(0)
 
     async def turn_of_list(self, size: int) -> None:
-        """As `turn`. All long lists share one place, so any number of them delay another read by only one slice."""
+        """Waits for a long list's turn, like `turn`.
+
+        All long lists share one place in the queue, so any number of them delay another read by only one slice.
+        """
         async with self._long_lists if size > LARGEST_COPY else nullcontext():
             await self.turn()
 
@@ -164,7 +167,7 @@ class Slices:
             return await written_by_child(_in_slices(begin()))
 
     async def values(self, client: str, size: int, begin: Callable[[], Iterable[bytes]]) -> Sequence[bytes]:
-        """As `pieces`, for a list of encoded values. All of them are from the state that `begin` sees."""
+        """Runs a read like `pieces`, and returns its encoded values. All are from the state that `begin` sees."""
         if size <= LARGEST_COPY or not self.may_fork:
             async with self.reading(client, size):
                 return list(begin())
