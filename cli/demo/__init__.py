@@ -1,9 +1,10 @@
-"""`raftbook demo`: runs a cluster of real processes, trades on it, and kills its leader again and again.
+"""`raftbook demo`: runs a cluster of real processes, trades on it, and cuts off and kills its leader.
 
 | module | holds |
 |---|---|
 | command | the options |
 | scenario | a market with traders and failovers that ends, and is checked |
+| partition | the part of the scenario in which the leader is cut off |
 | open_market | `--keep`: a sandbox that stays open until Ctrl-C |
 | view | the display |
 """

@@ -45,14 +45,17 @@ def demo(
     ),
     output: options.Output = None,
 ) -> None:
-    """Runs three nodes on this machine, trades at all of them, and kills the leader again and again.
+    """Runs three nodes on this machine, trades at all of them, cuts the leader off, and kills it again and again.
+
+    The node that is cut off takes an order as pending, while the others trade on. After the healing, that order runs
+    once. With --data there is no partition, since its orders would change the recorded market.
 
     One trader uses an instance of its own, which checks every trade. At the end, the demo checks a receipt, and
     compares the answers that the clients got with the logs of all nodes. The exit code is 1 if an order was lost or
-    entered twice, or if the nodes or the instance differ.
+    entered twice, if the nodes or the instance differ, or if the partition went otherwise.
 
     With --keep it is a sandbox of three nodes, which also trades ACME. It prints the addresses of the trading pages,
-    and stays open until Ctrl-C.
+    and a command that causes a partition. It stays open until Ctrl-C.
     """
     from raftbook.trials.processes.local_cluster import run_until_ended
 
@@ -66,7 +69,7 @@ def demo(
         return
 
     from cli.demo.scenario import Plan, run_scenario
-    from cli.demo.view import closing_json, closing_table, progress_view
+    from cli.demo.view import closing_json, closing_view, progress_view
 
     file = Path(data) if data is not None else None
     if seconds is None:  # Recorded order flow is replayed to its end.
@@ -75,7 +78,7 @@ def demo(
     with temporary_folder() as folder:
         with progress_view() as show:
             outcome = run_until_ended(run_scenario(plan, folder, show))
-        print_result(closing_json(outcome), output, lambda _: closing_table(outcome))
+        print_result(closing_json(outcome), output, lambda _: closing_view(outcome))
         for problem in outcome.problems:
             tell(problem)
         if outcome.problems:

@@ -38,7 +38,10 @@ async def run_open_market(kill_every_s: float | None, seed: int, rate: int, outp
             url = director.announcement()["url"]
             elsewhere = "" if url == DEFAULT_URL else f"export RAFTBOOK_URL={url}; "
             print("The market is open. Each node has a page:", *(f"  {page}" for page in pages.values()), sep="\n")
-            print(f"In another terminal: {elsewhere}raftbook book ACME --watch\nCtrl-C closes it.", flush=True)
+            print(f"In another terminal: {elsewhere}raftbook book ACME --watch")
+            print("To cut the leader off for 20 seconds, while you watch a page:")
+            print(f"""  curl {url}/sandbox/faults -d '{{"kind": "partition", "seconds": 20}}'""")
+            print("Ctrl-C closes the market.", flush=True)
         else:
             print_json({"pages": pages})
         while True:

@@ -16,14 +16,17 @@ from typing import Any, Final, NamedTuple
 
 import httpx
 
+from cli.demo.partition import ACCOUNTS, Partition, cut_and_heal
 from cli.display.errors import tell
 from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster import LimitsConfig
 from raftbook.notary.receipts import check_receipt
+from raftbook.trials.processes import peer_routes
 from raftbook.trials.processes.doors import HttpDoor, InstanceDoor
 from raftbook.trials.processes.ledger import Ledger
 from raftbook.trials.processes.local_cluster import LocalCluster, funded_market
 from raftbook.trials.processes.log_check import LogCheck, check_logs, read_log
+from raftbook.trials.processes.peer_network import PeerNetwork
 from raftbook.trials.processes.recorded_flow import read_commands
 from raftbook.trials.processes.traders import Trader
 from raftbook.trials.simulation.workload import OrderFlow
@@ -49,7 +52,7 @@ RESERVE_BYTES: Final = 1 << 20
 
 def money_market() -> dict[str, Any]:
     """Arguments of LocalCluster: all traders have play money."""
-    return funded_market(account for number in range(AT_INSTANCE + 1) for account in accounts_of(number))
+    return funded_market(itertools.chain(ACCOUNTS, *map(accounts_of, range(AT_INSTANCE + 1))))
 
 
 def accounts_of(trader: int) -> list[str]:
@@ -71,11 +74,13 @@ class Run:
     """`phase` says what is going on."""
 
     cluster: LocalCluster
+    network: PeerNetwork
     ledger: Ledger
     started_at: float = field(default_factory=time.monotonic)
     phase: str = "starting three nodes"
     traders: list[Trader] = field(default_factory=list)
     failovers: list[Failover] = field(default_factory=list)
+    partition: Partition | None = None
     statuses: Mapping[str, dict[str, Any] | None] = field(default_factory=dict)
     book: dict[str, Any] | None = None
     recent_rate: float = 0.0
@@ -97,6 +102,13 @@ class Run:
             flow = OrderFlow(seed + number, (self.symbol,), accounts_of(number), client_order_id_prefix=f"{number}-")
             self.traders.append(Trader(door, home, flow, commands_per_s / len(homes)))
 
+    async def cut_leader_off(self) -> None:
+        def say(phase: str) -> None:
+            self.phase = phase
+
+        async with HttpDoor(self.cluster, self.ledger, timeout_s=ANSWER_S) as door:
+            self.partition = await cut_and_heal(self.network, door, self.symbol, say)
+
     async def fail_over(self, *, in_order: bool = False) -> None:
         """Kills the leader. Returns when another node leads, and the killed node is back and has caught up.
 
@@ -114,12 +126,7 @@ class Run:
         await asyncio.sleep(DOWN_S)
         cluster.start(leader)
         self.phase = f"{successor} leads, {leader} starts again"
-
-        def is_back(statuses: dict[str, dict[str, Any] | None]) -> bool | None:
-            status = statuses[leader]
-            return True if status is not None and status["ready"] else None
-
-        await cluster.wait_until(is_back, deadline_s=RETURN_DEADLINE_S, awaited=f"{leader} to catch up")
+        await cluster.wait_for_ready(leader, deadline_s=RETURN_DEADLINE_S)
         for trader in self.traders:
             if trader.home == leader and not in_order:
                 trader.node_id = leader
@@ -196,6 +203,10 @@ class Outcome(NamedTuple):
     digests: dict[str, str]
     check: LogCheck
     own_check: OwnCheck
+    partition: Partition | None
+    """None with recorded order flow."""
+    books: Mapping[str, Mapping[str, Any]]
+    """The best levels at each node and at the instance."""
 
     @property
     def longest_gap_s(self) -> float:
@@ -206,10 +217,12 @@ class Outcome(NamedTuple):
     @property
     def problems(self) -> list[str]:
         found = list(self.check.problems)
+        if self.partition is not None:
+            found += self.partition.problems
         if len(set(self.digests.values())) != 1:
             found.append(f"the digests at index {self.log_index} differ")
         if not self.own_check.has_same_book:
-            found.append("the instance has another book than the nodes")
+            found.append("the books of the nodes and of the instance differ")
         if len(self.failovers) < MINIMUM_FAILOVERS:
             found.append(f"only {len(self.failovers)} failovers took place")
         return found
@@ -227,8 +240,11 @@ async def run_scenario(plan: Plan, folder: Path, show: Callable[[Run], None]) ->
     limits = LimitsConfig(
         snapshot_entries=SNAPSHOT_ENTRIES, log_retain_entries=KEPT_ENTRIES, storage_reserve_bytes=RESERVE_BYTES
     )
-    with LocalCluster(folder, name="demo", limits=limits, **market) as cluster:
-        run = Run(cluster, Ledger())
+    cluster = LocalCluster(folder, name="demo", limits=limits, **market)
+    with contextlib.closing(PeerNetwork(cluster.config.nodes)) as network, cluster:
+        cluster.module = peer_routes.__name__
+        cluster.node_environments = {node_id: network.environment(node_id) for node_id in cluster.node_ids}
+        run = Run(cluster, network, Ledger())
         cluster.start()
         async with run.shown(show):
             await cluster.wait_for_leader(deadline_s=START_DEADLINE_S)
@@ -238,6 +254,7 @@ async def run_scenario(plan: Plan, folder: Path, show: Callable[[Run], None]) ->
             await _trade(plan, recorded, run, instance_url)
             run.phase = "the instance checks the venue"
             own_check = await _check_as_participant(run, instance_url)
+            books = await _books(run, instance_url, depth=BOOK_DEPTH)
             await cluster.terminate(INSTANCE)
             run.phase = "waiting until all nodes stand at one index"
             index, _ = await cluster.wait_for_equal_state(deadline_s=QUIESCE_DEADLINE_S)
@@ -248,7 +265,7 @@ async def run_scenario(plan: Plan, folder: Path, show: Callable[[Run], None]) ->
         show(run)
         logs = {node_id: read_log(cluster.data_folder(node_id)) for node_id in cluster.node_ids}
     check = check_logs(logs, digests, index, run.ledger)
-    return Outcome(seconds, run.ledger, run.failovers, index, digests, check, own_check)
+    return Outcome(seconds, run.ledger, run.failovers, index, digests, check, own_check, run.partition, books)
 
 
 async def _trade(plan: Plan, recorded: Sequence[Command], run: Run, instance_url: str) -> None:
@@ -264,7 +281,7 @@ async def _trade(plan: Plan, recorded: Sequence[Command], run: Run, instance_url
         else:
             run.add_traders(door, at_instance, plan.seed, min(plan.commands_per_s, MAX_COMMANDS / plan.seconds))
         trading = asyncio.gather(*(trader.run(stop) for trader in run.traders))
-        killing = asyncio.create_task(_kill_leaders(plan, run, trading))
+        killing = asyncio.create_task(_fail_leaders(plan, run, trading))
         try:
             await asyncio.wait((trading, killing), return_when=asyncio.FIRST_COMPLETED)
             await killing
@@ -277,26 +294,39 @@ async def _trade(plan: Plan, recorded: Sequence[Command], run: Run, instance_url
             await asyncio.gather(killing, trading, return_exceptions=True)
 
 
+async def _books(run: Run, instance_url: str, **options: Any) -> dict[str, Mapping[str, Any]]:
+    """Reads the current bids and asks from each node and from the instance."""
+    books: dict[str, Mapping[str, Any]] = {}
+    for name, url in {**run.cluster.urls, INSTANCE: instance_url}.items():
+        async with RaftbookClient(url) as client:
+            book = await client.at(url).book(run.symbol, consistency="linearizable", **options)
+        books[name] = {"bids": book["bids"], "asks": book["asks"]}
+    return books
+
+
 async def _check_as_participant(run: Run, instance_url: str) -> OwnCheck:
     """Waits until the instance has all its blocks confirmed. Then gets the receipt of the last trade, and checks it."""
     cluster = run.cluster
-    async with RaftbookClient(instance_url) as own, RaftbookClient(cluster.url("n1")) as venue:
-        books = [await one.book(run.symbol, level=3, consistency="linearizable") for one in (own, venue)]
+    books = await _books(run, instance_url, level=3, depth="all")
+    async with RaftbookClient(instance_url) as own:
         status = await cluster.wait_for_instance(instance_url, deadline_s=QUIESCE_DEADLINE_S)
         trade_id, signers = None, tuple[str, ...]()
         for trade in await own.trades(run.symbol, limit=1):
             trade_id = trade["trade_id"]
             receipt = await own.fill_receipt(trade_id, trade["taker_account"])
             signers = check_receipt(receipt, (cluster.folder / INSTANCE / "voters").read_text()).signers
-    is_same = all(books[0][side] == books[1][side] for side in ("bids", "asks"))
+    is_same = all(book == books[INSTANCE] for book in books.values())
     return OwnCheck(status["confirmed"]["size"], is_same, trade_id, signers)
 
 
-async def _kill_leaders(plan: Plan, run: Run, trading: asyncio.Future[Any]) -> None:
-    """Kills the leader at intervals. Returns when the run should end, but not before MINIMUM_FAILOVERS."""
+async def _fail_leaders(plan: Plan, run: Run, trading: asyncio.Future[Any]) -> None:
+    """Cuts the leader off once, then kills leaders at intervals until the end, at least MINIMUM_FAILOVERS times."""
     began_at = time.monotonic()
     end = began_at + plan.seconds
     every_s = min(plan.kill_leader_every_s, plan.seconds / (MINIMUM_FAILOVERS + 1))
+    if plan.data is None:
+        await asyncio.sleep(every_s / 4)
+        await run.cut_leader_off()
     while True:
         is_enough = len(run.failovers) >= MINIMUM_FAILOVERS
         next_kill = began_at + (len(run.failovers) + 1) * every_s

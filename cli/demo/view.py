@@ -1,4 +1,4 @@
-"""The display of the demonstration: a live view on a terminal, otherwise lines, and a table at the end."""
+"""The display of the demonstration: a live view on a terminal, otherwise lines, and tables at the end."""
 
 from __future__ import annotations
 
@@ -20,6 +20,7 @@ from cli.display.tables import Cell, Column, FittingTable, Json, facts
 if TYPE_CHECKING:
     from rich.table import Table
 
+    from cli.demo.partition import Partition
     from cli.demo.scenario import Outcome, Run
 
 LINE_INTERVAL_S: Final = 2.0
@@ -82,7 +83,38 @@ def picture(run: Run) -> Group:
     return Group(headline, nodes, *([ladder(run.book)] if run.book is not None else []))
 
 
-def closing_table(outcome: Outcome) -> Table:
+def closing_view(outcome: Outcome) -> Group:
+    partition = [] if outcome.partition is None else [_partition_table(outcome.partition, outcome)]
+    return Group(_checks_table(outcome), *partition, _books_table(outcome))
+
+
+def _partition_table(partition: Partition, outcome: Outcome) -> Table:
+    lone = partition.cut_off
+    rows: dict[str, Cell] = {
+        "cut": f"leader {lone} lost its links to the other nodes for {partition.seconds} s",
+        f"{lone} alone": (f"answered Alice's order with: {partition.answer}", "yellow"),
+        "the others": f"elected {partition.successor}, and made at least {partition.trades:,} trades "
+        f"by index {partition.healed_at_index:,}",
+        "healed": ("a check has FAILED", "bold red")
+        if partition.problems or outcome.check.problems
+        else (f"Alice's order ran once, at index {partition.accepted_at_index:,}", "green"),
+    }
+    return facts("the partition", rows)
+
+
+def _books_table(outcome: Outcome) -> FittingTable:
+    """The best levels of all books side by side, the highest price first."""
+    rows: dict[tuple[Decimal, str], dict[str, Cell]] = {}
+    for name, book in outcome.books.items():
+        for side, style in (("ask", "red"), ("bid", "green")):
+            for price, quantity, *_ in book[f"{side}s"]:
+                rows.setdefault((-Decimal(price), side), {"side": side})[name] = (f"{quantity} @ {price}", style)
+    title = f"the books at the end {'are the same' if outcome.own_check.has_same_book else 'DIFFER'}"
+    columns = (Column("", "side", rank=1), *(Column(name, name, right=True) for name in outcome.books))
+    return FittingTable(title, columns, (rows[place] for place in sorted(rows)))
+
+
+def _checks_table(outcome: Outcome) -> Table:
     check, ledger, own = outcome.check, outcome.ledger, outcome.own_check
     rows: dict[str, Cell] = {
         "orders": f"{check.orders:,}",
@@ -124,6 +156,8 @@ def closing_json(outcome: Outcome) -> dict[str, Any]:
         "index": outcome.log_index,
         "digests": outcome.digests,
         "instance": outcome.own_check._asdict(),
+        "partition": outcome.partition and outcome.partition._asdict(),
+        "books": outcome.books,
         "elapsed_s": round(outcome.seconds, 1),
         "problems": outcome.problems,
     }

@@ -16,6 +16,7 @@ from raftbook.basics.systems import OWN_GROUP, kill_group, socket_pair, start_py
 from raftbook.errors import NoQuorumError, UnreachableError
 from raftbook.sandbox.link import Handlers, Link
 from raftbook.trials.processes.local_cluster import LOG_TAIL_LINES, NodeFailedError
+from raftbook.trials.processes.peer_network import PeerNetwork
 
 _MODULE: Final = "raftbook.sandbox.nodes"
 _LAST_ANSWER_S: Final = 5.0
@@ -25,7 +26,8 @@ _POLL_S: Final = 0.02
 class Nodes:
     """`handlers` answer the calls of the nodes. If a node ends by itself, a task of `tasks` raises NodeFailedError."""
 
-    def __init__(self, folder: Path, tasks: asyncio.TaskGroup, handlers: Handlers) -> None:
+    def __init__(self, folder: Path, tasks: asyncio.TaskGroup, handlers: Handlers, network: PeerNetwork) -> None:
+        self._network = network
         self._folder = folder
         self._tasks = tasks
         self._handlers = handlers
@@ -34,11 +36,18 @@ class Nodes:
         self._ending: dict[str, Link] = {}
         self.serving: set[str] = set()
         """The nodes that run, and have opened their folders."""
+        self.cut_off: str | None = None
+        """The lone node of a partition, until it has caught up again."""
+
+    @property
+    def connected(self) -> set[str]:
+        return self.serving - {self.cut_off}
 
     async def start(self, node_id: str) -> None:
         own, other = socket_pair()
         with other, (self._folder / f"{node_id}.log").open("ab") as log:
-            command, environment = [*module_command(_MODULE), node_id], with_import_path(dict(os.environ))
+            command = [*module_command(_MODULE), node_id]
+            environment = with_import_path(os.environ | self._network.environment(node_id))
             self._processes[node_id] = start_python(command, environment, other, stdout=log, stderr=log, **OWN_GROUP)
         link = self._links[node_id] = await Link.over(own)
         self._tasks.create_task(self._serve(node_id, link))
@@ -76,14 +85,14 @@ class Nodes:
         return await asyncio.gather(*(self._links[node_id].call(name, *arguments) for node_id in sorted(node_ids)))
 
     async def call_all(self, name: str, *arguments: object) -> list[Any]:
-        """The answers of the nodes that serve, without those that are killed meanwhile."""
+        """The answers of the nodes that serve, without those that are killed meanwhile. A lone node is last."""
         answers = []
-        for node_id in sorted(self.serving):
+        for node_id in sorted(self.serving, key=lambda node_id: (node_id == self.cut_off, node_id)):
             with contextlib.suppress(UnreachableError):
                 answers += await self.call(self.serving & {node_id}, name, *arguments)
         return answers
 
     async def call_one(self, name: str, *arguments: object) -> Any:
-        if not self.serving:
+        if not self.connected:
             raise NoQuorumError("no node of the sandbox runs; try again")
-        return await self._links[min(self.serving)].call(name, *arguments)
+        return await self._links[min(self.connected)].call(name, *arguments)

@@ -27,6 +27,7 @@ from raftbook.sandbox.market.prices import Playback, Prices, checked_price
 from raftbook.sandbox.options import Options
 from raftbook.sandbox.plan import Plan, plan_of
 from raftbook.trials.processes.local_cluster import ended_at_once
+from raftbook.trials.processes.peer_network import PeerNetwork
 
 _STEP_S: Final = 1.0
 """Between two steps of the traders."""
@@ -72,13 +73,14 @@ class Director:
         self._tasks = tasks
         self._commands_per_s = commands_per_s
         self._has_limits = has_limits
-        self._nodes = Nodes(folder, tasks, {name: getattr(self, name) for name in _CALLS})
+        self._network = PeerNetwork(plan.config.nodes)
+        self._nodes = Nodes(folder, tasks, {name: getattr(self, name) for name in _CALLS}, self._network)
         self._turn = asyncio.Lock()
         """Held to trade, to reset, to kill a node and to add a fault, so that these never overlap."""
         self._resets = 0
         self._life: asyncio.Task[None] | None = None
         self._return: asyncio.Task[None] | None = None
-        """It brings a killed leader back."""
+        """It brings back a leader that was killed or cut off."""
         self._returns_now = asyncio.Event()
         self._begin()
 
@@ -111,6 +113,7 @@ class Director:
             if task is not None:
                 task.cancel()
         self._nodes.kill_all()
+        self._network.close()
 
     def announcement(self) -> dict[str, Any]:
         urls = [*self.urls.values()]
@@ -122,6 +125,7 @@ class Director:
         return self.announcement() | {
             "still": self.plan.is_still,
             "faults": self._faults.waiting(time.monotonic()),
+            "cut_off": self._nodes.cut_off,
             "unused_faults": self._faults.unused(time.monotonic()),
             "orders": reports[0][0] if reports else [],
             "refusals": [refusal for _, refusals in reports for refusal in refusals],
@@ -188,7 +192,7 @@ class Director:
             except ProblemError as problem:
                 if problem.code != "not_trading":
                     raise
-        await self._nodes.call_all("catch_up", index)
+        await self._nodes.call(self._nodes.connected, "catch_up", index)
         self._steps_at = time.monotonic() + _STEP_S
 
     async def reset(self) -> dict[str, int]:
@@ -209,6 +213,8 @@ class Director:
         fault = msgspec.convert(document, Fault)
         if fault.kind == "kill_leader":
             return {**document, "killed": await self.kill_leader(fault.seconds, asked_at)}
+        if fault.kind == "partition":
+            return {**document, "cut_off": await self._partition(fault.seconds)}
         async with self._turn:
             if fault.kind == "disconnect":
                 await self._nodes.call_all("disconnect", fault.path or "")
@@ -235,10 +241,7 @@ class Director:
         if len(self.urls) == 1:
             raise ProblemError(409, "one_node", "this sandbox has one node; start it with --nodes 3 to kill leaders")
         async with self._turn:
-            if len(self._nodes.serving) < len(self.urls):
-                detail = "a killed leader is not back yet; wait, or bring it back with DELETE /sandbox/faults"
-                raise ProblemError(409, "majority_needed", detail)
-            leader = await self._leader()
+            leader = await self._leader_to_fail()
             if leader == asked_at:
                 self._nodes.expect_end(leader)
             else:
@@ -247,14 +250,37 @@ class Director:
             self._return = self._tasks.create_task(self._restart(leader, _DOWN_S if down_s is None else down_s))
         return leader
 
-    async def _leader(self) -> str:
+    async def _partition(self, seconds: float | None) -> str:
+        """Cuts the leader off from the other nodes, and returns its id."""
+        if len(self.urls) < 3:
+            detail = "a partition needs three nodes, so that two can trade on; start the sandbox with --nodes 3"
+            raise ProblemError(409, "one_node" if len(self.urls) == 1 else "majority_needed", detail)
+        async with self._turn:
+            leader = self._nodes.cut_off = await self._leader_to_fail()
+            self._network.cut(leader)
+            self._returns_now = asyncio.Event()
+            self._return = self._tasks.create_task(self._heal(leader, seconds))
+        return leader
+
+    async def _heal(self, node_id: str, after_s: float | None) -> None:
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(self._returns_now.wait(), after_s)
+        self._network.heal()
+        await self._nodes.call([node_id], "rejoin")
+        self._nodes.cut_off = None
+
+    async def _leader_to_fail(self) -> str:
+        """Returns the leader that all nodes name. Refuses while a node is away."""
+        if len(self._nodes.connected) < len(self.urls):
+            away = f"{self._nodes.cut_off} is cut off" if self._nodes.cut_off else "a killed leader is not back yet"
+            raise ProblemError(409, "majority_needed", f"{away}; wait, or bring it back with DELETE /sandbox/faults")
         deadline = time.monotonic() + _ELECTION_S
         while time.monotonic() < deadline:
             leaders = {status["leader"] for status in await self._nodes.call_all("status")}
             if len(leaders) == 1 and (leader := leaders.pop()) is not None:
                 return str(leader)
             await asyncio.sleep(_POLL_S)
-        raise NoQuorumError("the nodes have no leader that could be killed")
+        raise NoQuorumError("the nodes have no leader; try again")
 
     async def _restart(self, node_id: str, down_s: float) -> None:
         returns_at = time.monotonic() + down_s

@@ -174,12 +174,12 @@ class Sandbox:
     def fail(self, kind: str, **options: object) -> dict[str, Any]:
         """Makes the next requests go wrong. The `options` are `path`, `method`, `count`, `seconds` and `code`.
 
-        Returns the fault. That of `kill_leader` names the node that was `killed`.
+        Returns the fault. `kill_leader` names the node that was `killed`, and `partition` the one `cut_off`.
         """
         return self._ask("POST", "/faults", {"kind": kind, **options})
 
     def end_faults(self) -> None:
-        """Ends all faults. A killed leader is back when this returns."""
+        """Ends all faults. A leader that was killed or cut off is back when this returns."""
         self._ask("DELETE", "/faults")
 
     def reset(self) -> None:

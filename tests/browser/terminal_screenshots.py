@@ -1,6 +1,6 @@
 """Pictures of the terminal: python -m tests.browser.terminal_screenshots FOLDER.
 
-It starts a sandbox of its own, and takes about a minute. The files are those of docs/images.
+It runs the demo and a sandbox of its own, and takes about two minutes. The files are those of docs/images.
 """
 
 from __future__ import annotations
@@ -15,6 +15,9 @@ from pathlib import Path
 from playwright.async_api import async_playwright
 from rich.console import Console
 
+from cli.demo import command
+from cli.demo import view as demo_view
+from cli.demo.scenario import Plan, run_scenario
 from cli.display.live_book import LiveLadder, live_ladder, node_names
 from cli.top.app import TopApp
 from cli.top.source import Source
@@ -47,13 +50,29 @@ async def ladder(client: RaftbookClient) -> str:
     return screen.export_svg(title=f"raftbook book {SYMBOL} --watch")
 
 
-async def take_pictures(url: str, folder: Path) -> None:
-    async with RaftbookClient(url) as client:
-        drawings = await asyncio.gather(top(client), ladder(client))
+async def demo() -> dict[str, str]:
+    """Draws the last two tables of a run: the partition and the books."""
+    plan = Plan(command.DEFAULT_SECONDS, command.DEFAULT_KILL_EVERY_S, 1, None, command.DEFAULT_RATE)
+    with command.temporary_folder() as folder:
+        outcome = await run_scenario(plan, folder, lambda _: None)
+    assert outcome.problems == []
+    screen = Console(file=io.StringIO(), width=76, record=True, color_system="truecolor")
+    screen.print(*demo_view.closing_view(outcome).renderables[-2:])
+    return {"terminal-demo": screen.export_svg(title="raftbook demo")}
+
+
+async def market() -> dict[str, str]:
+    with Sandbox(nodes=3, still=False) as sandbox:
+        async with RaftbookClient(sandbox.url) as client:
+            drawings = await asyncio.gather(top(client), ladder(client))
+    return dict(zip(("terminal-top", "terminal-book"), drawings, strict=True))
+
+
+async def take_pictures(drawings: dict[str, str], folder: Path) -> None:
     async with async_playwright() as playwright:
         browser = await launch(playwright)
         page = await browser.new_page(viewport={"width": 1300, "height": 900})
-        for name, drawing in zip(("terminal-top", "terminal-book"), drawings, strict=True):
+        for name, drawing in drawings.items():
             await page.set_content(re.sub(r"@font-face \{.*?\}", "", drawing, flags=re.DOTALL))  # They are on the web.
             save_small(await page.locator("svg").screenshot(), folder / f"{name}.png")
         await browser.close()
@@ -62,5 +81,4 @@ async def take_pictures(url: str, folder: Path) -> None:
 if __name__ == "__main__":
     if len(sys.argv) != 2:
         sys.exit("usage: python -m tests.browser.terminal_screenshots FOLDER")
-    with Sandbox(nodes=3, still=False) as sandbox:
-        asyncio.run(take_pictures(sandbox.url, Path(sys.argv[1])))
+    asyncio.run(take_pictures(asyncio.run(demo()) | asyncio.run(market()), Path(sys.argv[1])))

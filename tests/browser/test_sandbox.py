@@ -121,3 +121,19 @@ async def test_faults_are_started_and_ended_on_a_phone_where_no_tab_wraps(
         await form.get_by_text("Start").click()
         await expect(waiting).to_have_text("Waiting: 1 \u00d7 error -2015 at /time")
         assert (await http.get(f"{sandbox.url}/api/v3/time")).json()["code"] == -2015
+
+
+async def test_the_page_starts_a_partition_shows_it_and_ends_it(browser: Browser):
+    with Sandbox(nodes=3, symbols="BTCUSDT") as sandbox:
+        async with page_of(sandbox, browser, "cutter", DESK) as page:
+            form, note = page.locator("#steer-fault"), page.locator("#waiting-faults")
+            await form.locator("[name=kind]").select_option("partition")
+            await form.locator("[name=seconds]").fill("")
+            await form.get_by_text("Start").click()
+            await expect(note).to_have_text(re.compile(r"Partition: n\d is cut off from the other nodes"))
+            lone = (await note.inner_text()).split()[1]
+            await expect(page.locator(f"#node-rows [data-node={lone}] .role")).to_have_text("unreachable")
+            await expect(page.locator("#agreement-text")).to_have_text("2 of 3 nodes agree")
+            await page.click("#end-faults")
+            await expect(note).to_have_text("No faults are waiting")
+            await expect(page.locator("#agreement-text")).to_have_text("3 of 3 nodes agree")

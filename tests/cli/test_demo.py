@@ -8,6 +8,7 @@ import itertools
 import json
 import os
 import pty
+import shlex
 import signal
 import subprocess
 import sys
@@ -21,6 +22,7 @@ from pathlib import Path
 import pytest
 
 from cli.demo.command import temporary_folder
+from cli.demo.partition import Partition
 from raftbook.client import connect
 from raftbook.errors import ConfigError
 from raftbook.trials.processes.local_cluster import NodeFailedError
@@ -108,9 +110,24 @@ class TestFolder:
         assert capsys.readouterr().err == ""
 
 
+@pytest.mark.parametrize(
+    ("seen", "problem"),
+    [
+        ({"answer": "definite"}, "not pending"),
+        ({"trades": 0}, "did not trade"),
+        ({"accepted_at_index": None}, "not accepted after"),
+        ({"accepted_at_index": 40}, "not accepted after"),
+    ],
+)
+def test_a_partition_that_goes_otherwise_is_a_problem(seen, problem):
+    good = Partition("n1", "n2", 3.0, "pending", trades=1, healed_at_index=40, accepted_at_index=41)
+    (found,) = good._replace(**seen).problems
+    assert problem in found
+
+
 @pytest.mark.system
 class TestWithRealNodes:
-    def test_nothing_is_lost_or_doubled_while_leaders_are_killed(self, demo, tmp_path):
+    def test_nothing_is_lost_or_doubled_while_leaders_are_cut_off_and_killed(self, demo, tmp_path):
         with demo("--seconds", "6", "--kill-leader-every", "2", "--rate", "300") as process:
             stdout, stderr = process.communicate(timeout=150)
         assert process.returncode == 0, stderr
@@ -123,6 +140,13 @@ class TestWithRealNodes:
         assert outcome["orders"] > 0
         assert outcome["trades"] > 0
         assert 0 < outcome["longest_gap_s"] < outcome["elapsed_s"]
+        partition, books = outcome["partition"], outcome["books"]
+        assert partition["cut_off"] != partition["successor"]
+        assert partition["answer"] == "pending"
+        assert 0 < partition["trades"] < outcome["trades"]
+        assert partition["healed_at_index"] < partition["accepted_at_index"]
+        assert books == dict.fromkeys(("n1", "n2", "n3", "instance"), books["n1"])
+        assert books["n1"]["bids"]
         assert list(tmp_path.iterdir()) == [], "the temporary folder is gone"
 
     def test_a_recorded_market_is_replayed_to_the_letter(self, demo, tmp_path, order_flow_data):
@@ -157,6 +181,18 @@ class TestWithRealNodes:
             stdout, stderr = process.communicate(timeout=60)
         assert process.returncode == 130
         assert (stdout, stderr) == ("", "")
+        assert list(tmp_path.iterdir()) == []
+
+    def test_the_printed_command_causes_a_partition_during_which_ctrl_c_works(self, demo, tmp_path):
+        with demo("--keep", "-o", "table") as process:
+            _, url, _, body = shlex.split(next(line for line in process.stdout if "curl" in line))
+            with urllib.request.urlopen(url, body.encode(), timeout=60) as answer:
+                assert json.load(answer)["cut_off"] in ("n1", "n2", "n3")
+            nodes = children_of(process.pid)
+            process.send_signal(signal.SIGINT)
+            _, stderr = process.communicate(timeout=60)
+        assert (process.returncode, stderr) == (130, "")
+        assert [runs(node) for node in nodes] == [False] * 3
         assert list(tmp_path.iterdir()) == []
 
     def test_a_terminal_that_closes_leaves_nothing_behind(self, tmp_path):

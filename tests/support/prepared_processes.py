@@ -29,8 +29,8 @@ from raftbook.cluster.config import member_settings
 from raftbook.cluster.node import history_keeper
 from raftbook.records.history.worker import process as history_process
 from raftbook.serving.process import node as node_process
+from raftbook.trials.processes import peer_routes
 from raftbook.trials.processes.local_cluster import LocalCluster
-from tests.support import peer_routes
 
 EVERY_LOG_IS_LARGE = "TEST_EVERY_LOG_IS_LARGE"
 """A node with this variable leaves a snapshot when it stops, however short its log and slow the machine are."""

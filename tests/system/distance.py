@@ -20,8 +20,8 @@ from typing import NamedTuple
 
 from raftbook.client import RaftbookClient
 from raftbook.trials.processes.local_cluster import run_until_ended
+from raftbook.trials.processes.tcp_proxy import TcpProxy
 from raftbook_bench.kit.measurement import milliseconds
-from tests.support.tcp_proxy import TcpProxy
 from tests.system.system_cluster import DEADLINE_S, SystemCluster
 
 ROUND_TRIPS_MS = (1, 40, 150)

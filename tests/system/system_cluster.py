@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import fcntl
-import itertools
 import shutil
 from typing import TYPE_CHECKING, Final
 
@@ -12,10 +11,10 @@ import msgspec
 
 from raftbook.cluster.config.cluster import LimitsConfig
 from raftbook.cluster.config.cluster_file import load_config
-from raftbook.trials.processes.local_cluster import ACME, free_ports
-from tests.support import peer_routes
+from raftbook.trials.processes.local_cluster import ACME
+from raftbook.trials.processes.peer_network import PeerNetwork
+from raftbook.trials.processes.tcp_proxy import TcpProxy
 from tests.support.prepared_processes import DEADLINE_S, PreparedCluster
-from tests.support.tcp_proxy import TcpProxy
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -62,27 +61,13 @@ class SystemCluster(PreparedCluster):
             ports=ports,
         )
         self.node_limits = dict(node_limits or {})
-        self._proxies: dict[tuple[str, str], TcpProxy] = {}
-        """(the node that dials, the one that is dialled) -> what carries their connection."""
-        pairs = list(itertools.permutations(self.node_ids, 2)) if proxied else []
-        own_ports = {address.port for node in self.config.nodes for address in (node.peer, node.api)}
-        for pair, port in zip(pairs, free_ports(len(pairs), besides=own_ports), strict=True):
-            proxy = new_proxy(listen_port=port, target_port=self.config.node(pair[1]).peer.port)
-            proxy.start()
-            self._proxies[pair] = proxy
+        self.network = PeerNetwork(self.config.nodes if proxied else (), new_proxy)
         if proxied:
-            for node_id in self.node_ids:
-                routes = {
-                    self.config.node(peer).peer.port: self._proxies[node_id, peer].listen_port
-                    for peer in self.others(node_id)
-                }
-                self.node_environments[node_id] = peer_routes.environment_for(routes)
+            self.node_environments = {node_id: self.network.environment(node_id) for node_id in self.node_ids}
 
     def close(self) -> None:
         super().close()
-        for proxy in self._proxies.values():
-            proxy.stop()
-        self._proxies.clear()
+        self.network.close()
 
     def _config_seen_by(self, node_id: str) -> Config:
         if self.joined_config(node_id).exists():
@@ -122,10 +107,7 @@ class SystemCluster(PreparedCluster):
     # ---------------------------------------------------------------- links
 
     def cut(self, node_id: str) -> None:
-        """Nothing gets from this node to any other, nor from any other to it; nobody is told."""
-        for peer in self.others(node_id):
-            for proxy in self._link(node_id, peer):
-                proxy.cut()
+        self.network.cut(node_id)
 
     def cut_one_way(self, source: str, target: str) -> None:
         """Nothing gets from `source` to `target` any more; the way back stays open."""
@@ -134,13 +116,11 @@ class SystemCluster(PreparedCluster):
         dialled_by_target.cut("from_target")
 
     def heal(self) -> None:
-        """All links carry everything again, what has waited first."""
-        for proxy in self._proxies.values():
-            proxy.heal()
+        self.network.heal()
 
     def _link(self, first: str, second: str) -> tuple[TcpProxy, TcpProxy]:
         """What carries the connections that the first one dials, and those that the second one dials."""
-        return self._proxies[first, second], self._proxies[second, first]
+        return self.network.proxies[first, second], self.network.proxies[second, first]
 
     # ---------------------------------------------------------------- what is waited for
 

@@ -42,6 +42,7 @@ from raftbook.serving.process.node import halt_on_unhandled
 from raftbook.serving.process.node_app import NodeApp, open_fix_door
 from raftbook.serving.process.running import new_event_loop, raise_descriptor_limit
 from raftbook.serving.server.server import BoundedServer
+from raftbook.trials.processes import peer_routes
 from raftbook.vocabulary.commands import Command
 from raftbook.vocabulary.events import OrderState, Trade
 from raftbook.vocabulary.records import Instrument
@@ -55,6 +56,7 @@ _CALLS: Final = (
     "live",
     "move",
     "catch_up",
+    "rejoin",
     "status",
     "expect_faults",
     "disconnect",
@@ -174,6 +176,11 @@ class Node:
     async def catch_up(self, index: int) -> None:
         await self._service.submissions.wait_applied(index, timeout_s=WAIT_S)
 
+    async def rejoin(self) -> None:
+        """Returns when this node has all that the others committed during a partition."""
+        await self._wait_until_ready()
+        await self._service.submissions.barrier(timeout_s=_READY_S)
+
     async def status(self) -> dict[str, object]:
         service = self._service
         lasts = {
@@ -233,5 +240,6 @@ def main() -> None:
     """The director gives the id of the node, and a socket."""
     configure_logs(sys.argv[1], os.environ)
     raise_descriptor_limit()
+    peer_routes.install()
     with asyncio.Runner(loop_factory=new_event_loop) as runner:
         runner.run(_serve(sys.argv[1], parent_connection()))

@@ -192,7 +192,7 @@ class SandboxService(NodeService):
                 self._refilled.clear()
 
     async def _wait_for_refill(self) -> None:
-        """Gives up if the cluster has no leader for long."""
-        if not self._refilled.is_set():
+        """Gives up if the cluster has no leader for long. A node that is cut off does not wait."""
+        if not self._refilled.is_set() and self.stale_since is None:
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(self._refilled.wait(), WAIT_S)

@@ -120,7 +120,7 @@ class LocalCluster:
     """`folder` holds everything: configurations, data folders and log files."""
 
     module = "cli"
-    """What runs as a node's process. Tests put a network with faults around it."""
+    """The program of a node's process. A cluster with a PeerNetwork runs peer_routes instead."""
     poll_interval_s = 0.02
 
     def __init__(
@@ -345,6 +345,13 @@ class LocalCluster:
             return None
 
         return await self.wait_until(agreed, deadline_s=deadline_s, awaited="a leader that a majority follows")
+
+    async def wait_for_ready(self, node_id: str, *, deadline_s: float) -> None:
+        def is_ready(statuses: Statuses) -> bool | None:
+            status = statuses[node_id]
+            return True if status is not None and status["ready"] else None
+
+        await self.wait_until(is_ready, deadline_s=deadline_s, awaited=f"{node_id} to catch up")
 
     async def wait_for_instance(self, url: str, *, deadline_s: float) -> dict[str, Any]:
         """Returns the status of an instance without a key, once the voters have confirmed all that it has."""

@@ -225,6 +225,7 @@ def test_what_cannot_be_done_is_refused_with_the_reason(sandbox, bot):
         ("faults", {"kind": "delay"}, "seconds: missing"),
         ("faults", {"kind": "disconnect", "seconds": 5}, "leave it out"),
         ("faults", {"kind": "kill_leader"}, "--nodes 3"),
+        ("faults", {"kind": "partition"}, "--nodes 3"),
         ("reset", [], "Expected `object`"),
     ):
         answer = bot.http.post(f"/sandbox/{path}", json=body)

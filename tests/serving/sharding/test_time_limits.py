@@ -22,12 +22,12 @@ from raftbook.serving.process.node_app import NodeApp
 from raftbook.serving.sharding import desk, shards
 from raftbook.serving.sharding.map_file import GatewayFile
 from raftbook.serving.sharding.shard_map import Shard, ShardMap
+from raftbook.trials.processes.tcp_proxy import TcpProxy
 from tests.serving.sharding.conftest import add_instruments
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.sample_orders import order
 from tests.support.server import free_listener, serve
 from tests.support.stream_client import open_stream
-from tests.support.tcp_proxy import TcpProxy
 
 pytestmark = pytest.mark.real_loop
 

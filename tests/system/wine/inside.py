@@ -40,6 +40,15 @@ def test_three_nodes_lose_their_leader_and_are_reset(raftbook_sandbox, _round):
     assert client.fills(account="bot")
 
 
+def test_a_leader_is_cut_off_and_comes_back(raftbook_sandbox):
+    lone = raftbook_sandbox.urls[int(raftbook_sandbox.fail("partition")["cut_off"][1:]) - 1]
+    ticker = f"{lone}/api/v3/ticker/price?symbol=BTCUSDT"
+    raftbook_sandbox.set_price("BTCUSDT", 59_000)
+    assert float(httpx.get(ticker, trust_env=False, timeout=60).json()["price"]) == 60_000
+    raftbook_sandbox.end_faults()
+    assert float(httpx.get(ticker, trust_env=False, timeout=60).json()["price"]) == 59_000
+
+
 def test_the_digest_of_the_state_needs_no_fork(raftbook_sandbox):
     assert httpx.get(f"{raftbook_sandbox.url}/v1/node?state_digest=true", trust_env=False).json()["state_digest"]
 

@@ -39,7 +39,7 @@ from raftbook.cluster.replication.network.transport import TcpPeerTransport
 from raftbook.cluster.replication.storage.log_segments import Identity
 from raftbook.errors import AddressInUseError, ConfigError, ProtocolError
 from raftbook.trials.processes.local_cluster import free_ports
-from tests.support.tcp_proxy import TcpProxy
+from raftbook.trials.processes.tcp_proxy import TcpProxy
 from tests.support.waiting import until
 
 if TYPE_CHECKING:

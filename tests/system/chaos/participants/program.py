@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import runpy
 import sys
 import time
 from contextlib import AsyncExitStack
@@ -20,7 +21,6 @@ import uvloop
 
 from raftbook.client import DEFAULT_WAIT_S, RaftbookClient, connect
 from raftbook.errors import OutcomeUnknownError, RaftbookError
-from tests.support import peer_routes
 
 WAYS: Final = ("submit", "submit_many", "blocking", "session", "pipeline", "submit_once")
 STEPS: Final = ("rest", "replace", "trade", "cancel", "rest", "cancel_all")
@@ -262,5 +262,6 @@ async def main(traders: list[tuple[Trader, Access]]) -> None:
 
 
 if __name__ == "__main__":
-    peer_routes.install()
+    # By its path, since `raftbook` may be the last release here.
+    runpy.run_path(str(Path(__file__).resolve().parents[4] / "raftbook/trials/processes/peer_routes.py"))["install"]()
     uvloop.run(main(msgspec.json.decode(Path(sys.argv[1]).read_bytes(), type=list[tuple[Trader, Access]])))

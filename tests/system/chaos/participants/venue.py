@@ -12,13 +12,13 @@ from msgspec.structs import replace
 from raftbook.client import RaftbookClient
 from raftbook.errors import RaftbookError
 from raftbook.security.signing import format_key
+from raftbook.trials.processes import peer_routes
 from raftbook.trials.processes.local_cluster import ACME, free_ports, funded_market
+from raftbook.trials.processes.tcp_proxy import TcpProxy
 from raftbook.vocabulary.types import Number, Role
-from tests.support import peer_routes
 from tests.support.api_keys import creation_of, key_of
 from tests.support.certificates import make_certificates, security_of
 from tests.support.haproxy import behind_haproxy
-from tests.support.tcp_proxy import TcpProxy
 from tests.support.waiting import until
 from tests.system.chaos.chaos_cluster import ChaosCluster
 from tests.system.chaos.participants.plans import OPERATOR
@@ -48,7 +48,7 @@ class Venue(ChaosCluster):
         super().__init__(folder, node_count=3, capabilities=plain_disks, witness=None)
         self.plan, self.release = plan, release
         self._delay_s = FAR_DELAY_S if plan.network == "150 ms" else 0.0
-        for proxy in self._proxies.values():
+        for proxy in self.network.proxies.values():
             proxy.delay_s = self._delay_s
         accounts: dict[str, list[str]] = {}
         for trader in plan.traders:
@@ -93,7 +93,7 @@ class Venue(ChaosCluster):
         """Returns the variables that lead a process to the venue over links of its own."""
         routes = {}
         for url in self._public_urls:
-            proxy = self._proxies[name, url] = TcpProxy(0, urlsplit(url).port, delay_s=self._delay_s)
+            proxy = self.network.proxies[name, url] = TcpProxy(0, urlsplit(url).port, delay_s=self._delay_s)
             proxy.start()
             routes[proxy.target_port] = proxy.listen_port
         return peer_routes.environment_for(routes)
@@ -120,7 +120,7 @@ class Venue(ChaosCluster):
         if not any(one.is_of_last_release and one.instance == log_path.stem for one in self.plan.traders):
             return super()._spawn(arguments, environment, log_path)
         command, environment = (
-            [self.release.python, "-m", self.module, *arguments],
+            [self.release.python, "-P", peer_routes.__file__, *arguments],
             environment | self.release.variables,
         )
         with log_path.open("ab") as log:
@@ -130,7 +130,7 @@ class Venue(ChaosCluster):
 
     @contextmanager
     def cutting_off(self, instance: str) -> Iterator[None]:
-        links = [self._proxies[instance, url] for url in self._public_urls]
+        links = [self.network.proxies[instance, url] for url in self._public_urls]
         assert any(link.connections for link in links), f"{instance} does not use its links"
         for link in links:
             link.cut()

@@ -22,7 +22,7 @@ type Venue = import("./admin/venue.js").Venue;
 
 /** The document of a GET. The first lines are answers that OpenAPI lacks, or that depend on the query. */
 type DocumentOf<Target> =
-  Target extends "/sandbox" ? { seed: number; still: boolean; urls: string[]; faults: Fault[] } :
+  Target extends "/sandbox" ? { seed: number; still: boolean; urls: string[]; faults: Fault[]; cut_off: string | null } :
   Target extends "/v1/instance" ? InstanceStatus :
   Target extends `/v1/book/${string}` ? V1.Book :
   Target extends `/v1/orders?status=closed${string}` ? V1.EndedOrder[] :

@@ -26,6 +26,7 @@ const FAULTS = {
   lost_events: { name: "Lost events", fields: ["path", "count"], done: "The open streams lose their next events" },
   disconnect: { name: "Disconnect", fields: [], done: "All connections were closed" },
   kill_leader: { name: "Kill the leader", fields: [], seconds: "Down (s)" },
+  partition: { name: "Partition", fields: [], seconds: "For (s)", done: "The leader was cut off" },
 };
 
 export class Steering {
@@ -79,10 +80,12 @@ export class Steering {
     // Without an answer the panel stays as it is; the top bar tells about the connection.
     const answer = await this.#api.get("/sandbox").catch(() => null);
     if (answer === null || asked !== this.#asked) return;
-    const { seed, still, urls, faults } = answer.document;
+    const { seed, still, urls, faults, cut_off: cutOff } = answer.document;
     setText(byId("sandbox-seed"), `seed ${seed}${still ? ", still" : ""}`);
-    setText(byId("waiting-faults"), faults.length === 0 ? "No faults are waiting" : `Waiting: ${faults.map(describeFault).join(", ")}`);
-    byId("waiting-faults").toggleAttribute("data-any", faults.length > 0);
+    const notes = [cutOff && `Partition: ${cutOff} is cut off from the other nodes`, faults.length > 0 && `Waiting: ${faults.map(describeFault).join(", ")}`].filter(Boolean);
+    setText(byId("waiting-faults"), notes.join(". ") || "No faults are waiting");
+    byId("waiting-faults").toggleAttribute("data-any", notes.length > 0);
+    known(this.#faultForm.querySelector("[value=partition]")).toggleAttribute("disabled", urls.length < 3);
     known(this.#faultForm.querySelector("[value=kill_leader]")).toggleAttribute("disabled", urls.length === 1);
   }
 

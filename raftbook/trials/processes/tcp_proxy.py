@@ -1,6 +1,6 @@
 """A TCP proxy whose link can be cut, in one or both directions, and healed: a network fault between two processes.
 
-It runs in a thread of its own, so that tests without a loop can use it:
+It runs in a thread of its own, so that callers without a loop can use it:
 
     with TcpProxy(listen_port=0, target_port=7101) as proxy:
         ...                             # a node is told that its peer is at 127.0.0.1:proxy.listen_port
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 Direction = Literal["both", "to_target", "from_target"]
 
-_DEADLINE_S = 5.0
+_DEADLINE_S = 60.0
 _CHUNK_SIZE_BYTES = 65_536
 _CHUNKS_ON_THE_WAY = 64
 """Bounds the bytes between the two ends; beyond it the sender feels the stall, as with a real link."""
@@ -29,7 +29,7 @@ _CHUNKS_ON_THE_WAY = 64
 class TcpProxy:
     """Everything that `listen_port` accepts is carried to `target_port`, `delay_s` later. Both are on `host`."""
 
-    new_loop = staticmethod(asyncio.new_event_loop)
+    new_loop = staticmethod(asyncio.SelectorEventLoop)  # The same loop on every system.
 
     def __init__(self, listen_port: int, target_port: int, *, host: str = "127.0.0.1", delay_s: float = 0.0) -> None:
         self.listen_port = listen_port
@@ -49,7 +49,7 @@ class TcpProxy:
         self.stop()
 
     def start(self) -> None:
-        """Listen; `listen_port` is the real one afterwards, where it was 0. OSError if the port is taken."""
+        """Listens, and replaces a `listen_port` of 0 with the real one. Raises OSError if the port is taken."""
         self._thread.start()
         try:
             self._run(self._start())
@@ -58,12 +58,12 @@ class TcpProxy:
             raise
 
     def stop(self) -> None:
-        """End all connections and the thread."""
+        """Ends all connections and the thread."""
         self._run(self._refuse())
         self._stop_thread()
 
     def cut(self, direction: Direction = "both", *, refuse: bool = False) -> None:
-        """Let nothing through any more in `direction`, not even that an end closed its connection.
+        """Lets nothing through in `direction`, not even that an end closed its connection.
 
         New connections are accepted and lead nowhere until the link heals. With `refuse`, all connections are
         reset and new ones refused instead.
@@ -71,18 +71,18 @@ class TcpProxy:
         self._run(self._cut(direction, refuse=refuse))
 
     def heal(self) -> None:
-        """Carry everything again, what has waited first."""
+        """Carries all bytes again, beginning with those that have waited."""
         self._run(self._heal())
 
     @property
     def connections(self) -> int:
-        """How many connections the proxy carries, those that lead nowhere included."""
+        """The number of connections, including those that lead nowhere."""
         return len(self._links)
 
     # From here on everything runs on the proxy's own loop.
 
     def next_delay_s(self) -> float:
-        """For the bytes that have just come. They never overtake earlier ones."""
+        """Returns the delay of the bytes that have just come. They never overtake earlier ones."""
         return self.delay_s
 
     def _run(self, work: Coroutine[None, None, None]) -> None:
@@ -151,7 +151,7 @@ class TcpProxy:
     async def _carry(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, gate: asyncio.Event, way_back: asyncio.Event
     ) -> None:
-        """Carry one direction to its end. Raises OSError where the connection broke and the link lets that be known."""
+        """Carries one direction to its end. A broken connection raises OSError once the link is open."""
         on_the_way: asyncio.Queue[tuple[float, bytes | OSError]] = asyncio.Queue(_CHUNKS_ON_THE_WAY)
 
         async def deliver() -> None:

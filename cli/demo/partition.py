@@ -1,0 +1,89 @@
+"""The demo's partition: the leader is cut off, takes an order all the same, and comes back."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import time
+from collections.abc import Callable
+from typing import Final, NamedTuple
+
+from raftbook.trials.processes.doors import HttpDoor
+from raftbook.trials.processes.peer_network import PeerNetwork
+from raftbook.trials.processes.traders import Trader
+from raftbook.vocabulary.commands import NewOrder
+from raftbook.vocabulary.types import Number, OrderType, Side, TimeInForce
+
+ACCOUNTS: Final = ("alice", "bob", "carol")
+DEADLINE_S: Final = 60.0
+PENDING_S: Final = 1.0
+"""The order waits this long before the healing, so that a viewer sees it."""
+LIFETIME_NS: Final = 86_400 * 10**9
+"""The orders stay valid even if the demo is suspended."""
+
+
+class Partition(NamedTuple):
+    """The observations of one partition. The check of the logs proves that the order ran only once."""
+
+    cut_off: str
+    successor: str
+    seconds: float
+    answer: str
+    """The status with which the lone node answered the order."""
+    trades: int
+    """The trades of the other nodes between two reads: after their election, and before the healing."""
+    healed_at_index: int
+    """The successor had applied this index just before the healing."""
+    accepted_at_index: int | None
+
+    @property
+    def problems(self) -> list[str]:
+        claims = {
+            f"{self.cut_off} was cut off, but its answer was not pending": self.answer == "pending",
+            "the other nodes did not trade during the partition": self.trades > 0,
+            "the pending order was not accepted after the healing": (self.accepted_at_index or 0)
+            > self.healed_at_index,
+        }
+        return [problem for problem, holds in claims.items() if not holds]
+
+
+async def cut_and_heal(network: PeerNetwork, door: HttpDoor, symbol: str, say: Callable[[str], None]) -> Partition:
+    """Returns when the lone node has the result of its order. `say` gets each phase."""
+    cluster, (alice, bob, carol) = door.cluster, ACCOUNTS
+
+    def order(account: str, side: Side) -> NewOrder:
+        new = NewOrder(
+            symbol, account, "partition", side, OrderType.LIMIT, TimeInForce.GTC, Number(100, 0), Number(5, 0)
+        )
+        return new._replace(not_after=time.time_ns() + LIFETIME_NS)
+
+    async def last_trade_id() -> int:
+        trades = await door.at(successor).trades(symbol, limit=1, consistency="linearizable")
+        return trades[0]["trade_id"] if trades else 0
+
+    lone = await cluster.wait_for_leader(deadline_s=DEADLINE_S)
+    network.cut(lone)
+    cut_at = time.monotonic()
+    say(f"leader {lone} is cut off")
+    successor = await cluster.wait_for_leader(deadline_s=DEADLINE_S, other_than=lone)
+    trades_before = await last_trade_id()
+
+    (attempt,) = await door.send(lone, door.ledger.add([order(alice, Side.BUY)]))
+    answer = attempt.report["status"] if attempt.report else attempt.outcome
+    say(f"{lone} is cut off, Alice's order there is {answer}")
+    # At a low --rate, the other traders may all pause now.
+    crossing = iter([order(bob, Side.SELL), order(carol, Side.BUY)])
+    await Trader(door, successor, crossing, math.inf).run(asyncio.Event())
+    await asyncio.sleep(PENDING_S)
+    trades = await last_trade_id() - trades_before
+    index = (await door.at(successor).node())["applied_index"]
+
+    network.heal()
+    seconds = round(time.monotonic() - cut_at, 1)
+    say(f"the partition is healed, {lone} catches up")
+    await cluster.wait_for_ready(lone, deadline_s=DEADLINE_S)
+    if answer == "pending":
+        await door.collect(lone, [attempt])
+    accepted_at = attempt.answer.log_index if attempt.answer and attempt.answer.is_accepted else None
+    say("trading")
+    return Partition(lone, successor, seconds, answer, trades, index, accepted_at)

@@ -1,0 +1,44 @@
+"""Leads the connections of a process through proxies. Its configuration does not change.
+
+As a program, it is `python -m cli` with these routes. The command `raftbook` never installs them.
+This file imports nothing of raftbook, since tests also run earlier releases with it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import importlib
+import json
+import os
+import runpy
+from collections.abc import Mapping
+from typing import Any, Final
+
+VARIABLE: Final = "TRIAL_PEER_ROUTES"
+
+
+def environment_for(routes: Mapping[int, int]) -> dict[str, str]:
+    """Returns the variables for a process whose connections to port N should go to port `routes[N]`."""
+    return {VARIABLE: json.dumps(routes)}
+
+
+def install() -> None:
+    """Applies the routes of the environment. Call it in a new process, before it connects."""
+    if VARIABLE not in os.environ:
+        return
+    try:
+        loop_class = importlib.import_module("uvloop").Loop
+    except ImportError:
+        loop_class = asyncio.SelectorEventLoop
+    routes, connect = json.loads(os.environ[VARIABLE]), loop_class.sock_connect
+
+    def connect_through(loop: object, sock: object, address: tuple[Any, ...]) -> Any:
+        host, port, *rest = address
+        return connect(loop, sock, (host, routes.get(str(port), port), *rest))
+
+    loop_class.sock_connect = connect_through
+
+
+if __name__ == "__main__":
+    install()
+    runpy.run_module("cli", run_name="__main__")
