@@ -10,7 +10,6 @@ import json
 import os
 import re
 import shlex
-import sys
 from collections.abc import Iterator, Sequence
 from ipaddress import ip_address
 from pathlib import Path
@@ -18,6 +17,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
+from raftbook.basics.child_processes import module_command
 from raftbook.cluster.config import cluster
 from raftbook.cluster.config.checks import TLS_FILES
 from raftbook.cluster.config.cluster import Config, NodeConfig
@@ -79,7 +79,7 @@ StartLimitIntervalSec=0
 User={user}
 WorkingDirectory={folder}/
 # systemd refuses some characters in the path of a program, and env does not.
-ExecStart=:/usr/bin/env {python} -P -m raftbook {arguments}
+ExecStart=:/usr/bin/env {python} {arguments}
 {settings}
 Restart=on-failure
 RestartSec=5
@@ -171,7 +171,8 @@ class Venue(NamedTuple):
 
     def _units(self) -> dict[str, str]:
         programs = {"node": START} | ({"maker": self._maker} if self.has_maker else {})
-        python = json.dumps(sys.executable, ensure_ascii=False)
+        program, *options = module_command("raftbook")
+        python = " ".join([json.dumps(program, ensure_ascii=False), *options])
         shared = {"name": self.name, "user": os.getuid(), "folder": self.folder, "python": python}
         return {
             f"raftbook-{self.name}-{role}.service": UNIT.format(

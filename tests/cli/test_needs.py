@@ -31,7 +31,7 @@ def test_the_check_fails_while_a_market_needs_the_operator():
 
 
 def test_attention_warns_of_what_a_node_needs_and_keeps_its_list_of_instruments():
-    with served_node(prepare=lambda node: node.fill_disk(free_bytes=600 << 20)) as url:
+    with served_node(prepare=lambda node: node.fill_disk(free_bytes=1201 << 19)) as url:  # 600.5 MiB: it still writes.
         told = run(url, "instrument attention -o table")
         assert (told.exit_code, told.stdout) == (0, "The cluster needs you.\n")
         assert "the disk of n1 has 600 MiB free" in told.stderr

@@ -136,7 +136,7 @@ def test_an_origin_that_no_entry_may_hold_is_refused(origin: str) -> None:
 
 def test_tags_are_part_of_the_protocol() -> None:
     tags = [kind.__struct_config__.tag for kind in (Hello, Refusal, *get_args(Message), Settings)]
-    assert tags == [*range(1, 20), 21, 22, 23, 24, 25, 26, 20]
+    assert tags == [*range(1, 20), 21, 22, 23, 24, 25, 26, 27, 28, 20]
 
 
 @given(st.binary(max_size=200))
