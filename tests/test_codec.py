@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from librt.strings import BytesWriter
 from msgspec.structs import astuple, replace
 
-from raftbook.engine import EditQuestion
+from raftbook.engine import EditQuestion, RefundQuestion
 from raftbook.errors import SnapshotError
 from raftbook.vocabulary import (
     MAX_COMMAND_BYTES,
@@ -953,7 +953,7 @@ COMMAND_TYPES |= {AddAsset: 15, Deposit: 16, Withdraw: 17, Transfer: 18, SetFees
 COMMAND_TYPES |= {SetAccountStatus: 21, CancelAfter: 22, NewList: 23}
 COMMAND_TYPES |= {SetSchedule: 24, Settle: 25, SetLimits: 26, ClearBook: 27, SetAccountLimits: 28}
 COMMAND_TYPES |= {AddQuestion: 29, SettleQuestion: 30, CorrectTrade: 31, CorrectSettlement: 32, CorrectQuestion: 33}
-COMMAND_TYPES |= {PayDividend: 34, CorrectPayment: 35, EditQuestion: 36}
+COMMAND_TYPES |= {PayDividend: 34, CorrectPayment: 35, EditQuestion: 36, RefundQuestion: 37}
 
 
 def as_it_stands(event):

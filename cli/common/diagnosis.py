@@ -136,7 +136,8 @@ async def remedy_of(client: RaftbookClient, command: Mapping[str, Any], report: 
         )
     if reason == "forbidden" and account == DEFAULT_ACCOUNT and _is_for_account(command):
         return f"without --account, the account is {DEFAULT_ACCOUNT}; name the key's account with --account"
-    return _REMEDIES.get((command.get("op"), reason)) or _REMEDIES.get((None, reason))
+    is_final = str(report.get("detail")).endswith("a refund is final")
+    return None if is_final else _REMEDIES.get((command.get("op"), reason)) or _REMEDIES.get((None, reason))
 
 
 def _is_for_account(command: Mapping[str, Any]) -> bool:

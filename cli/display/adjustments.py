@@ -16,6 +16,7 @@ _WORDS: Final = {
     "settlement": "{symbol} settled at {price} instead of {former_price}",
     "dividend": "dividend {reference}: {amount} {paid_asset} for each {asset}, from {from_account}",
     "payment": "payment {reference}: {amount} {asset} from {from_account} to {to_account}",
+    "refund": "{question} is refunded",
 }
 
 
@@ -31,6 +32,12 @@ def _won_by(result: Json) -> str | None:
         return None
     texts = {one["answer"]: one.get("text") for one in result.get("answers", ())}
     return f"won by {' and '.join(texts.get(name) or name for name in result.get('winners', [result['winner']]))}"
+
+
+def settled_at(contract: Json) -> str:
+    """The price of a contract's result, `refunded`, or `void` with the price."""
+    word, price = contract.get("settled_as"), str(contract.get("settlement_price", ""))
+    return f"{price} (void)" if word == "void" else word or price
 
 
 ADJUSTMENTS: Final = (
@@ -86,6 +93,8 @@ def event_words(event: Json) -> str | None:
 def subject_lines(tried: Json) -> list[str]:
     """What a dry run is about."""
     lines = [f"{one['symbol']} would be settled at {one['price']}." for one in tried["results"]]
+    if "refund" in tried:
+        lines.append(f"{tried['refund']} would be refunded: its trading ends, and all stakes, gains and fees go back.")
     if "trade" in tried:
         words = "The trade to bust: {buyer} bought {quantity} {symbol} at {price} from {seller}."
         lines.append(words.format_map(tried["trade"]))
@@ -123,5 +132,6 @@ def questions_view(questions: Sequence[Json]) -> Group:
         times = {"Deadline": one.get("end_time"), "Edited": one.get("edited_at")}
         lines += [f"{label}: {moment(time)} UTC" for label, time in times.items() if time]
         lines += [f"Rules: {one['rules']}"] if "rules" in one else []
-        parts += [*map(Text, lines), FittingTable(None, _ANSWERS, one["answers"])]
+        columns = _ANSWERS[:-1] if one["status"] == "refunded" else _ANSWERS
+        parts += [*map(Text, lines), FittingTable(None, columns, one["answers"])]
     return Group(*(parts or [Text("There are no questions; `raftbook question add` adds one.")]))

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from decimal import Decimal
 from typing import TYPE_CHECKING, Final
 
-from cli.display.adjustments import event_words
+from cli.display.adjustments import event_words, settled_at
 from cli.display.tables import STYLES, Column, FittingTable, Json, utc_time
 from cli.display.venue import limits_words, moment, schedule_words
 from raftbook.queries.attention import release_text
@@ -65,12 +66,19 @@ def report_view(report: Json) -> Group:
         outcome.append(f": {_reason(report)}")  # It has no place in the log, so no event says why.
     orders = [report["order"]] if report.get("order") else report.get("orders")
     table = [FittingTable(None, ORDERS, orders)] if orders else []
-    lines = [event_line(event) for event in report.get("events") or ()]
+    lines = [event_line(event) for event in _shown(report.get("events") or ())]
     if report.get("next") is not None:
         lines.append(f"ask again at {report['next']}")
     if "omitted" in report:
         lines.append(_omitted_line(report["omitted"]))
     return Group(outcome, *table, *(Text(f"  {line}") for line in lines))
+
+
+def _shown(events: Sequence[Json]) -> Sequence[Json]:
+    """Leaves out the settlement prices of a refund, since nobody is paid at them."""
+    if events and events[0].get("adjustment_type") == "refund":
+        return [event for event in events if event["event"] != "instrument_settled"]
+    return events
 
 
 def _omitted_line(paths: Json) -> str:
@@ -81,7 +89,7 @@ def report_line(report: Json) -> str:
     """A report on one line, for a table of thousands."""
     if report.get("status") == "pending":
         return f"pending  {report['origin']} / {report['origin_sequence']}"
-    events = report.get("events") or [{**report, "event": "command_rejected"}]  # One without a place in the log.
+    events = _shown(report.get("events") or [{**report, "event": "command_rejected"}])  # It may not be in the log.
     warning = f"; warning: {report['warning']}".replace("\n", "; ") if "warning" in report else ""
     omitted = f"; {_omitted_line(report['omitted'])}" if "omitted" in report else ""
     return f"{report.get('status', '')}  " + "; ".join(event_line(event) for event in events) + omitted + warning
@@ -335,7 +343,7 @@ INSTRUMENTS: Final = (
     Column("floor", "floor_price", right=True, rank=3, rare=True),
     Column("cap", "cap_price", right=True, rank=3, rare=True),
     Column("open interest", "open_interest", right=True, rank=4, rare=True),
-    Column("settled at", "settlement_price", right=True, rank=2, rare=True),
+    Column("settled at", settled_at, right=True, rank=2, rare=True),
     Column("price decimals", "price_decimals", right=True, rank=4),
     Column("quantity decimals", "quantity_decimals", right=True, rank=5),
     Column("tick size", "tick_size", right=True, rank=2),

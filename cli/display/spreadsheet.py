@@ -76,7 +76,7 @@ MONEY_COLUMNS: Final = (
 RANKING_COLUMNS: Final = ("rank", "account", "value", "profit", "asset", "without")
 INSTRUMENT_COLUMNS: Final = (
     *("symbol", "title", "status", "tick_size", "lot_size", "base_asset", "quote_asset", "maker_fee", "taker_fee"),
-    *("floor_price", "cap_price", "open_interest", "collateral", "settlement_price"),
+    *("floor_price", "cap_price", "open_interest", "collateral", "settlement_price", "settled_as"),
 )
 
 _TEXTS: Final = (

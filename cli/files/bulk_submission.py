@@ -60,7 +60,7 @@ MEMORY_BYTES: Final = 1 << 24
 """Up to this size, the commands of a file wait in memory until they are sent; above it, in a temporary file."""
 ROW_VALID_FOR_S: Final = 60
 """The default time limit of a regular file's rows, which outlasts a short outage. A pipe may carry live quotes."""
-_DONE_ONCE: Final = ("correct_trade", "correct_payment", "pay_dividend")
+_DONE_ONCE: Final = ("correct_trade", "correct_payment", "pay_dividend", "refund_question")
 
 
 def submit_file(

@@ -460,6 +460,7 @@ class SyncClient(Blocking[RaftbookClient]):
     edit_question = blocking(RaftbookClient.edit_question)
     add_question = blocking(RaftbookClient.add_question)
     settle_question = blocking(RaftbookClient.settle_question)
+    refund_question = blocking(RaftbookClient.refund_question)
     correct_trade = blocking(RaftbookClient.correct_trade)
     correct_settlement = blocking(RaftbookClient.correct_settlement)
     correct_question = blocking(RaftbookClient.correct_question)

@@ -539,6 +539,13 @@ class RaftbookClient:
         """
         return await self.submit({"op": "settle_question", **_result(question, winner, winners, void)})
 
+    async def refund_question(self, question: str, *, allow_debt: bool = False) -> Report:
+        """Ends a question without a result, and leaves each account as if it had never traded in it. This is final.
+
+        It needs `allow_debt` if an account has spent its gain.
+        """
+        return await self._adjust("refund_question", allow_debt, **texts(question=question))
+
     async def correct_trade(
         self, trade_id: int, *, explanation: str, symbol: str | None = None, allow_debt: bool = False
     ) -> Report:
@@ -1013,7 +1020,7 @@ class RaftbookClient:
         """Returns what each account would get from a command, and who lacks money for it. Requires an admin key.
 
         It changes nothing. The `command` is as for `submit`, such as `{"op": "correct_trade", "trade_id": 7}`: a
-        correction, `pay_dividend` or `settle_question`. It needs no `explanation`.
+        correction, `pay_dividend`, `settle_question` or `refund_question`. It needs no `explanation`.
         """
         fields = {
             name: str(value).lower() if isinstance(value, bool) else str(plain(value))
@@ -1040,13 +1047,20 @@ class RaftbookClient:
         return documents_of(answer)
 
     async def positions(
-        self, *, account: str | None = None, symbol: str | None = None, **read: Unpack[ReadOptions]
+        self,
+        *,
+        account: str | None = None,
+        symbol: str | None = None,
+        ruled_out: bool = False,
+        **read: Unpack[ReadOptions],
     ) -> Table[Position]:
         """Returns positions in contracts, sorted by account and symbol.
 
         A long list is read in pages, which may show the state at different log indexes.
+        With `ruled_out`, it returns the final position of `account` in the ruled-out answer `symbol`, if that is known.
         """
-        return await self._all_pages("/v1/positions", read, account=account, symbol=symbol)
+        flag = "true" if ruled_out else None
+        return await self._all_pages("/v1/positions", read, account=account, symbol=symbol, ruled_out=flag)
 
     async def accounts(self, **read: Unpack[ReadOptions]) -> Table[AccountSummary]:
         """Returns all accounts that the exchange knows, with their balances and positions. Requires an admin key."""

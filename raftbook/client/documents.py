@@ -321,6 +321,7 @@ class LedgerLine(TypedDict):
         "settlement_correction",
         "dividend",
         "payment",
+        "refund",
     ]
     trade_id: NotRequired[int]
     symbol: NotRequired[str]
@@ -460,6 +461,7 @@ class Instrument(TypedDict):
 
     A contract has `floor_price` and `cap_price`. Its `open_interest` is the sum of the long positions.
     `position_count` counts the accounts that have traded it and were not paid yet.
+    `settled_as` says that its question had no winner. If it is `refunded`, the `settlement_price` does not count.
     An answer in free text has its `answer_text`. `edited_at` is the time of the last edit of its question.
     Feeds have no field after `status`, and keep the first `title`.
     """
@@ -497,6 +499,7 @@ class Instrument(TypedDict):
     collateral: NotRequired[str]
     position_count: NotRequired[int]
     settlement_price: NotRequired[str]
+    settled_as: NotRequired[Literal["void", "refunded"]]
     answer_text: NotRequired[str]
     edited_at: NotRequired[int]
 
@@ -622,6 +625,7 @@ class Adjustment(TypedDict):
     | `question`        | `explanation`, `question`; `winner` unless it is void        |
     | `dividend`        | `asset`, `amount`, `paid_asset`, `from_account`, `reference` |
     | `payment`         | `explanation`, `asset`, `amount`, both accounts, `reference` |
+    | `refund`          | `explanation`, `question`, `reference`                       |
 
     If several answers share the win, `winners` has them all, and `winner` is the first.
 
@@ -677,12 +681,13 @@ class Question(TypedDict):
     If several answers share the win, `winners` has them all, and `winner` is the first.
     With `yes_no`, its only answer is YES, and its winner is YES or NO. `end_time` is when all trading in it ends.
     `edited_at` is the time of the last edit. `rules` come only if the request names the `question`.
+    If it is `refunded`, all stakes went back, and the `settlement_price` of its answers does not count.
     """
 
     question: str
     title: str
     quote_asset: str
-    status: Literal["open", "settled", "void"]
+    status: Literal["open", "settled", "void", "refunded"]
     winner: NotRequired[str]
     winners: NotRequired[list[str]]
     yes_no: NotRequired[bool]
@@ -733,6 +738,7 @@ class DryRun(TypedDict):
     trade: NotRequired[TradeTerms]
     warning: NotRequired[str]
     results: list[ContractResult]
+    refund: NotRequired[str]
     amount_count: int
     amounts: list[AccountAmount]
     shortfall_count: int

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""Adjustments: corrections of trades and settlements, payments and dividends (SEMANTICS.md, rules 65 to 68).
+"""Adjustments: corrections of trades and settlements, payments, dividends, refunds (SEMANTICS.md, rules 65-68, 71).
 
 Nothing is rewritten. Each command leads to a plan: a record, and movements of money. A plan is carried out whole, or
 refused whole. Making a plan changes nothing, so a dry run shows the very plan that the command would have.
@@ -10,13 +10,20 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple, final
 
 from raftbook.engine.broken_trades import break_trade, other_trades_fit
-from raftbook.engine.contracts import answers_of, price_of_result
+from raftbook.engine.contracts import REFUNDED, answers_of, is_refunded, price_of_result, profits_of_ruled_out
 from raftbook.engine.funds import units_of
 from raftbook.engine.instrument.amounts import Refusal, capped, decimal_text
 from raftbook.engine.questions import answer_of, enter_prices, prices_of, winners_of
 from raftbook.engine.state.closed_orders import KEPT_IN_ALL
 from raftbook.vocabulary.codes import ADJUSTMENT_MADE, BUY, MONEY_MOVED, SELL
-from raftbook.vocabulary.commands import CorrectPayment, CorrectQuestion, CorrectSettlement, CorrectTrade, PayDividend
+from raftbook.vocabulary.commands import (
+    CorrectPayment,
+    CorrectQuestion,
+    CorrectSettlement,
+    CorrectTrade,
+    PayDividend,
+    RefundQuestion,
+)
 from raftbook.vocabulary.events import Fill, FillCorrection
 from raftbook.vocabulary.records import AdjustmentRecord
 from raftbook.vocabulary.types import (
@@ -40,7 +47,7 @@ if TYPE_CHECKING:
     from raftbook.vocabulary.events import Trade
     from raftbook.vocabulary.records import Instrument
 
-Adjustment = CorrectTrade | CorrectSettlement | CorrectQuestion | PayDividend | CorrectPayment
+Adjustment = CorrectTrade | CorrectSettlement | CorrectQuestion | PayDividend | CorrectPayment | RefundQuestion
 
 _MOST_NAMED: Final = 100
 """A refusal names so many accounts that lack money."""
@@ -91,16 +98,21 @@ class Plan:
         self.contract: Contract | None = None
         self.positions: dict[str, int] = {}
 
+    @property
+    def paid_prices(self) -> dict[str, int]:
+        """The `prices` at which holders are paid. Those of a refund pay nobody."""
+        return {} if self.record.adjustment_type is AdjustmentType.REFUND else self.prices
+
     def move(
         self, account: str, asset: str, units: int, cause: Cause, symbol: str | None, order_id: int | None = None
     ) -> None:
-        if units != 0:
+        if units != 0 or cause is Cause.REFUND:  # A refund of 0 still tells the account that its position is gone.
             self.movements.append(Movement(account, asset, units, cause, symbol, order_id))
             self.totals[account, asset] = self.totals.get((account, asset), 0) + units
 
 
 def adjust(state: State, command: Adjustment) -> None:
-    """O(1) for a trade, O(holders) for a settlement, and O(accounts log accounts) for a dividend."""
+    """O(1) for a trade, O(holders) for a settlement or a refund, and O(accounts log accounts) for a dividend."""
     plan = plan_of(state, command)
     refusal = refusal_of_plan(state, plan, bool(command.allow_debt)) if isinstance(plan, Plan) else plan
     if refusal is not None:
@@ -177,7 +189,7 @@ def refusal_of_plan(state: State, plan: Plan, allows_debt: bool) -> Refusal | No
 
 def shortfalls_of(state: State, plan: Plan) -> list[Shortfall]:
     """The debts that the plan would make or raise, once all holders are paid. Sorted by account and asset."""
-    payouts = first_payouts(state, plan.prices) if state.feature_level >= DEBTS_LEVEL else {}
+    payouts = first_payouts(state, plan.paid_prices) if state.feature_level >= DEBTS_LEVEL else {}
     found: list[Shortfall] = []
     for (name, asset), at_once in _changes_of_free(state, plan).items():
         state.writer.note_long_work()
@@ -255,6 +267,8 @@ def plan_of(state: State, command: Adjustment) -> Plan | Refusal:
         return _plan_of_question(state, command)
     if isinstance(command, CorrectPayment):
         return _plan_of_payment(state, command)
+    if isinstance(command, RefundQuestion):
+        return _plan_of_refund(state, command.question)
     return _plan_of_dividend(state, command)
 
 
@@ -423,6 +437,8 @@ def _plan_of_settlement(state: State, command: CorrectSettlement) -> Plan | Refu
     book = state.catalog.find(command.symbol)
     if book is None:
         return Refusal(Reason.UNKNOWN_SYMBOL, None)
+    if is_refunded(state, book):
+        return REFUNDED
     price, instrument = price_of_result(book, command.price), book.instrument
     if isinstance(price, Refusal):
         return price
@@ -474,11 +490,49 @@ def _plan_of_prices(state: State, record: AdjustmentRecord, prices: dict[str, in
             )
             return _too_late(state, Reason.TOO_LATE_TO_CORRECT, detail)
         if contract.holders:
-            return Refusal(Reason.NOT_SETTLED, f"the holders of {symbol} are still being paid; try again in a moment")
+            return _still_paying(symbol)
         for account, quantity in contract.settled_positions:
             state.writer.note_long_work()
             units = contract.value(quantity, price) - contract.value(quantity, contract.settlement_price or 0)
             plan.move(account, settlement.quote_asset, units, Cause.SETTLEMENT_CORRECTION, symbol)
+    return plan
+
+
+def _still_paying(symbol: str) -> Refusal:
+    return Refusal(Reason.NOT_SETTLED, f"the holders of {symbol} are still being paid; try again in a moment")
+
+
+def _plan_of_refund(state: State, question: str) -> Plan | Refusal:
+    if question in state.adjustments.refunds:
+        return Plan(state.adjustments.refunds[question], is_duplicate=True)
+    answers = answers_of(state, question)
+    if not answers:
+        return Refusal(Reason.UNKNOWN_QUESTION, None)
+    left = [book for book in answers if book.settlement_price is None]
+    if not left:
+        return Refusal(Reason.ALREADY_SETTLED, "a question that has a result cannot be refunded; correct the result")
+    record = _record(state, AdjustmentType.REFUND, "The question was refunded.")
+    plan = Plan(record._replace(question=question, reference=f"refund-{question}"))
+    prices = prices_of(left, [book.symbol for book in left if book.instrument.question is not None])
+    assert isinstance(prices, dict)
+    plan.prices = prices
+    for book in answers:
+        contract, symbol, asset = book.listing.contract, book.symbol, book.instrument.quote_asset or ""
+        assert contract is not None
+        refunds = {holder.account: holder.paid for holder in contract.holders}
+        if contract.is_ruled_out:
+            profits = profits_of_ruled_out(book)
+            if profits is None:
+                detail = f"{symbol} was ruled out before feature level 8, so its stakes are unknown; enter a result"
+                return Refusal(Reason.TOO_LATE_TO_CORRECT, detail)
+            if contract.holders:
+                return _still_paying(symbol)
+            refunds = {account: -profit for account, profit in profits.items()}
+        for account, units in refunds.items():
+            state.writer.note_long_work()
+            plan.move(account, asset, units, Cause.REFUND, symbol)
+        fees = sum(refunds.values()) - contract.collateral  # All that was paid is either collateral or a fee.
+        plan.move(book.instrument.fee_account or "", asset, -fees, Cause.FEE_CORRECTION, symbol)
     return plan
 
 

@@ -3,7 +3,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.archive import retire_if_over, save_if_archived
 from raftbook.engine.instrument.amounts import Refusal, capped, decimal_text
@@ -11,12 +11,22 @@ from raftbook.engine.trading.validation import refusal_of_price
 from raftbook.engine.trading_status import change_status
 from raftbook.vocabulary.codes import AUCTION, ENDED, INSTRUMENT_SETTLED, NONE, TRADING
 from raftbook.vocabulary.records import PositionRecord
-from raftbook.vocabulary.types import ADJUSTMENTS_LEVEL, CORRECTABLE_NS, MAX_INTEGER, PAYOUTS_PER_ENTRY, Number, Reason
+from raftbook.vocabulary.types import (
+    ADJUSTMENTS_LEVEL,
+    CORRECTABLE_NS,
+    MAX_INTEGER,
+    PAYOUTS_PER_ENTRY,
+    REFUNDS_LEVEL,
+    Number,
+    Reason,
+)
 
 if TYPE_CHECKING:
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.state import State
     from raftbook.vocabulary.commands import Settle
+
+REFUNDED: Final = Refusal(Reason.ALREADY_SETTLED, "the question was refunded, and a refund is final")
 
 
 def settle(state: State, command: Settle) -> None:
@@ -34,10 +44,31 @@ def settle(state: State, command: Settle) -> None:
     else:
         settle_at(state, book, price)
         if book.instrument.question is not None:
-            assert book.listing.contract is not None
-            book.listing.contract.is_ruled_out = True
+            _rule_out(state, book)
         elif state.feature_level >= ADJUSTMENTS_LEVEL:
             keep_correctable(state, book)
+
+
+def _rule_out(state: State, book: OrderBook) -> None:
+    contract = book.listing.contract
+    assert contract is not None
+    contract.is_ruled_out = True
+    if state.feature_level >= REFUNDS_LEVEL:
+        for holder in contract.holders:
+            state.writer.note_long_work()
+            contract.profits[holder.account] = capped(contract.value(holder.quantity, 0) - holder.paid)
+
+
+def profits_of_ruled_out(book: OrderBook) -> dict[str, int] | None:
+    """The final profits in a ruled-out answer, by account. None if the state does not know them."""
+    contract = book.listing.contract
+    if contract is None or not contract.is_ruled_out or (book.has_traded and not contract.profits):
+        return None
+    return contract.profits
+
+
+def is_refunded(state: State, book: OrderBook) -> bool:
+    return state.catalog.question_of(book.instrument) in state.adjustments.refunds
 
 
 def settle_at(state: State, book: OrderBook, price: int) -> None:
@@ -46,6 +77,8 @@ def settle_at(state: State, book: OrderBook, price: int) -> None:
     assert contract is not None
     if book.phase != ENDED:
         change_status(state, book, ENDED, None, uncrosses=False)
+    if is_refunded(state, book):
+        contract.drop_positions()
     if contract.settlement_price is None and contract.holders:
         state.timetable.add_unpaid(book)
     if contract.settlement_price is None and state.feature_level >= ADJUSTMENTS_LEVEL:
@@ -56,8 +89,9 @@ def settle_at(state: State, book: OrderBook, price: int) -> None:
 
 
 def keep_correctable(state: State, book: OrderBook) -> None:
-    """The time begins in which the settlement can be corrected."""
+    """The time begins in which the settlement can be corrected. A refund is no longer possible."""
     assert book.listing.contract is not None
+    book.listing.contract.profits = {}
     time: int = state.writer.time
     state.adjustments.keep_correctable(book.listing.contract, min(time + CORRECTABLE_NS, MAX_INTEGER), time)
     save_if_archived(state, book)
@@ -70,6 +104,8 @@ def answers_of(state: State, question: str) -> list[OrderBook]:
 
 def settlement_price(state: State, book: OrderBook, entered: Number) -> int | Refusal:
     """The price from the floor, if the instrument can be settled at it once it has stopped trading, or was."""
+    if is_refunded(state, book):
+        return REFUNDED
     price, settled, instrument = price_of_result(book, entered), book.settlement_price, book.instrument
     if settled is not None and price != settled:
         remedy = "transfers can correct a mistake"

@@ -104,6 +104,7 @@ from raftbook.vocabulary.commands import (
     PayDividend,
     PromoteNode,
     RaiseLevel,
+    RefundQuestion,
     RemoveNode,
     RevokeKey,
     SessionCommand,
@@ -234,6 +235,7 @@ _OTHER_COMMANDS: Final[dict[type[Command], Callable[..., None]]] = {
     CorrectQuestion: adjust,
     PayDividend: adjust,
     CorrectPayment: adjust,
+    RefundQuestion: adjust,
 }
 """What carries out each command that is not about one order or a list."""
 

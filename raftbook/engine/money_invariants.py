@@ -113,6 +113,9 @@ def check_results(state: State, trusts_archive: bool) -> None:
         instrument, settlement, contract = book.instrument, book.listing.settlement, book.listing.contract
         if book.archived is not None and settlement is not None and contract is not None:
             _check_contract(state, book, settlement, contract)
+        if catalog.question_of(instrument) in state.adjustments.refunds:
+            is_closed = contract is not None and contract.settlement_price is not None and not contract.holders
+            require(is_closed, f"{book.symbol}: a refunded contract is settled, and has no positions")
         has_positions = instrument.max_position is None or instrument.quote_asset is not None
         require(has_positions, f"{book.symbol}: only an instrument with assets limits positions")
         if instrument.question is not None:

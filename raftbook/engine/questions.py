@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
-from raftbook.engine.contracts import answers_of, keep_correctable, settle_at
+from raftbook.engine.contracts import REFUNDED, answers_of, keep_correctable, settle_at
 from raftbook.engine.instrument.amounts import Refusal
 from raftbook.engine.schedules import is_too_late, set_schedule
 from raftbook.engine.trading_status import instrument_with_assets
@@ -179,6 +179,8 @@ def winners_of(state: State, command: SettleQuestion | CorrectQuestion) -> list[
     symbols = state.catalog.questions.get(question)
     if not symbols:
         return Refusal(Reason.UNKNOWN_QUESTION, None)
+    if question in state.adjustments.refunds:
+        return REFUNDED
     is_yes_no = state.catalog.is_yes_no(question)
     answers = [YES, NO] if is_yes_no else [answer_of(question, symbol) for symbol in symbols]
     texts = list(wording_of(state, question).answer_texts or answers)
@@ -218,6 +220,13 @@ def is_void(answers: list[OrderBook]) -> bool:
         return 0 < (answers[0].settlement_price or 0) < WINNING_PRICE
     paid = [book.symbol for book in answers if book.settlement_price]
     return len(paid) > 1 and paid == _not_ruled_out(answers)
+
+
+def undecided_as(state: State, question: str) -> str | None:
+    """Returns `refunded` or `void` for a question that has ended without a winner. O(answers)."""
+    if question in state.adjustments.refunds:
+        return "refunded"
+    return "void" if is_void(answers_of(state, question)) else None
 
 
 def prices_of(answers: list[OrderBook], winners: list[str]) -> dict[str, int] | Refusal:

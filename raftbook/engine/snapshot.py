@@ -221,6 +221,7 @@ def _venue_of(state: State, book: OrderBook, turn: int | None, unfinished: Plain
         correctable,
         (contract is not None and contract.is_ruled_out) or None,
         book.kept_until or None,
+        plain([*contract.profits.items()], level) if contract is not None and contract.profits else None,
     ]
     return None if all(field in (None, []) for field in fields) else write_row(VenueRow, fields, level)
 
@@ -613,6 +614,8 @@ def _restore_venue(state: State, book: OrderBook, row: VenueRow) -> None:
             contract.set_position(contract.position(held.account, balance), held.quantity, held.paid)
         contract.collateral = contract.owed()
         contract.is_ruled_out = bool(row.is_ruled_out and book.instrument.question and row.settlement_price is not None)
+        if contract.is_ruled_out:
+            contract.profits = dict(row.profits or [])
         if row.correctable is not None:
             until, contract.settled_positions = row.correctable
             state.adjustments.keep_correctable(contract, until, state.writer.time)

@@ -31,6 +31,10 @@ _REST_S: Final = 0.2
 _BATCH: Final = 100
 _RACES: Final = {"submission_expired", "instrument_halted", "instrument_closed", "instrument_ended", "account_blocked"}
 _LASTING_STATUSES: Final = (400, 401, 403, 404, 409)
+_SECOND_MAKER: Final = (
+    "to quote this market, start a second maker for it with another account; that one begins at equal chances. "
+    "Keep this maker's subsidy, since a change moves the prices in all its markets"
+)
 
 
 @dataclass
@@ -81,9 +85,12 @@ class Maker:
         await self._look()
         markets = self._markets.values()
         for name in sorted({*self._names} - {market.name for market in markets}):
-            if name in self._contracts and (question := self._contracts[name].get("question")):
+            listed = await self._listing(name)
+            if question := listed.get("question"):
                 raise InvalidCommandError(f"{name} is an answer; name its question, {question}")
-            raise InvalidCommandError(f"{name} is no open question or contract; `raftbook instruments` lists them")
+            if not markets or not ("cap_price" in listed or await self._read(self._client.question, question=name)):
+                raise InvalidCommandError(f"{name} is no open question or contract; `raftbook instruments` lists them")
+            self._tell(f"{name} has ended")
         for asset in sorted({market.asset for market in markets}):
             needs = [self._need(market) for market in markets if market.asset == asset]
             loss = self._subsidy * len(needs)
@@ -93,6 +100,16 @@ class Maker:
             raise ProblemError(409, "insufficient_funds", lacking[-1].troubles["money"])
         for market in lacking:
             self._tell(f"{market.name}: {market.troubles['money']}")
+
+    async def _listing(self, symbol: str) -> Mapping[str, object]:
+        """The instrument, also if it has ended. Empty if there is none."""
+        try:
+            found = await self._read(self._client.instruments, symbol=symbol)
+        except ProblemError as problem:
+            if problem.code not in ("unknown_symbol", "malformed"):
+                raise
+            return {}
+        return found[0] if found else {}
 
     async def run(self) -> None:
         """Quotes until all named markets have ended, or until it is canceled. Then it takes the quotes away."""
@@ -266,8 +283,8 @@ class Maker:
         liquidity = rule.covered_liquidity(sold, float(self._subsidy + cash), full)
         cause = "a correction, another subsidy or other trades of the account"
         if not liquidity:
-            spent = f"the maker stops: after {cause}, its positions can lose the subsidy or more; give it a higher one"
-            return [], {}, {"spent": spent}
+            spent = f"the maker stops: after {cause}, its positions can lose the subsidy or more"
+            return [], {}, {"spent": f"{spent}; {_SECOND_MAKER}"}
         troubles = {} if liquidity == full else {"less": f"after {cause}, it quotes less to stay within the subsidy"}
         levels: list[list[dict[str, object]]] = [[] for _ in range(rule.LEVELS)]
         prices = {}
@@ -283,9 +300,8 @@ class Maker:
                 for level, (price, quantity) in zip(levels, ladder, strict=False):
                     level.append({**order, "price": f"{price:f}", "quantity": f"{quantity:f}"})
                 if not ladder and room * terms.ticks > 2:
-                    troubles[f"{side} {symbol}"] = (
-                        f"the maker cannot {side} {symbol}; raise the subsidy, or limits such as max_position"
-                    )
+                    advice = "raise the subsidy, or limits such as max_position" if liquidity == full else _SECOND_MAKER
+                    troubles[f"{side} {symbol}"] = f"the maker cannot {side} {symbol}; {advice}"
         return [order for level in levels for order in level], prices, troubles
 
     async def _profit_of_ruled_out(self, market: _Market) -> Decimal | None:
@@ -293,11 +309,27 @@ class Maker:
         paid_out = [symbol for symbol in market.symbols if symbol not in market.left and symbol not in self._positions]
         for symbol in paid_out:
             if symbol not in self._profits:
-                events = await self._read(self._client.settlements, account=self._account, symbol=symbol)
-                if not events and events.complete_from:
+                if (profit := await self._final_profit(symbol)) is None:
                     return None
-                self._profits[symbol] = Decimal(events[-1]["profit"] if events else 0)
+                self._profits[symbol] = profit
         return sum((self._profits[symbol] for symbol in paid_out), Decimal(0))
+
+    async def _final_profit(self, symbol: str) -> Decimal | None:
+        """Asks the state. Only the history knows an answer that was ruled out before feature level 8."""
+        client = self._client
+        try:
+            if known := await self._read(client.positions, account=self._account, symbol=symbol, ruled_out=True):
+                return Decimal(known[0]["profit"])
+        except ProblemError as problem:
+            if problem.members.get("field") != "ruled_out":  # An earlier release does not know it.
+                raise
+        events = await self._read(client.settlements, account=self._account, symbol=symbol)
+        if not events and events.complete_from:
+            # Payouts follow the last trade. If the history has that trade, it lacks no payout.
+            trades = await self._read(client.trades, symbol=symbol, limit=1)
+            if all(one["log_index"] < events.complete_from for one in trades):
+                return None
+        return Decimal(events[-1]["profit"] if events else 0)
 
     async def _leave(self) -> None:
         if not self._lease.is_held:

@@ -18,9 +18,16 @@ from raftbook.engine.adjustments import (
 )
 from raftbook.engine.contracts import answers_of
 from raftbook.engine.instrument.amounts import Refusal, decimal_text
-from raftbook.engine.questions import NO, answer_of, is_void, settlement_prices, wording_of
+from raftbook.engine.questions import NO, answer_of, settlement_prices, undecided_as, wording_of
 from raftbook.queries import State
-from raftbook.vocabulary.commands import Command, CorrectPayment, CorrectQuestion, CorrectTrade, SettleQuestion
+from raftbook.vocabulary.commands import (
+    Command,
+    CorrectPayment,
+    CorrectQuestion,
+    CorrectTrade,
+    RefundQuestion,
+    SettleQuestion,
+)
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.events import OrderState, Trade
 from raftbook.vocabulary.records import AdjustmentRecord, Wording
@@ -111,7 +118,7 @@ def size_of_dry_run(state: State, command: Adjustment | SettleQuestion) -> int:
     orders = len(registry.orders) if _allows_debt(command) else 0
     if isinstance(command, CorrectTrade | CorrectPayment):
         return orders + 1
-    if isinstance(command, CorrectQuestion | SettleQuestion):
+    if isinstance(command, CorrectQuestion | RefundQuestion | SettleQuestion):
         return orders + len(registry.accounts) * len(answers_of(state.exchange, command.question))
     return orders + len(registry.accounts)
 
@@ -142,7 +149,7 @@ def _outcome_of(state: State, command: Adjustment | SettleQuestion) -> Outcome:
     if refusal is not None and refusal.reason is not Reason.INSUFFICIENT_FUNDS:
         return Outcome("refused", refusal)
     prices, totals = (plan.prices, Counter(plan.totals)) if isinstance(plan, Plan) else (plan, Counter())
-    totals.update(first_payouts(exchange, prices))
+    totals.update(first_payouts(exchange, plan.paid_prices if isinstance(plan, Plan) else plan))
     amounts = [
         (account, asset, Number(units, exchange.assets[asset].decimals))
         for (account, asset), units in sorted(totals.items())
@@ -164,7 +171,7 @@ class QuestionFacts(NamedTuple):
     wording: Wording
     names: list[str]
     winners: list[str]
-    is_void: bool
+    undecided: str | None
     end_time: int | None
 
 
@@ -176,4 +183,6 @@ def facts_of_question(state: State, question: str) -> QuestionFacts:
     running = [book for book in books if book.listing.contract and not book.listing.contract.is_ruled_out]
     ends = [book.calendar.schedule.end_time or 0 if book.calendar else 0 for book in running]
     names = [answer_of(question, book.symbol) for book in books]
-    return QuestionFacts(wording, names, winners, is_void(books), max(ends, default=None) if all(ends) else None)
+    return QuestionFacts(
+        wording, names, winners, undecided_as(state.exchange, question), max(ends, default=None) if all(ends) else None
+    )

@@ -5,7 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
-from raftbook.engine.contracts import position_record, positions_in, price_of_positions, settlement_price
+from raftbook.engine.contracts import (
+    position_record,
+    positions_in,
+    price_of_positions,
+    profits_of_ruled_out,
+    settlement_price,
+)
 from raftbook.engine.instrument.amounts import Refusal
 from raftbook.engine.instrument.contract import Position
 from raftbook.queries import State
@@ -70,6 +76,13 @@ class Positions:
             if (position := self._contracts[symbol].positions.get(account)) is not None:  # It may have been paid.
                 figures.append((self._books[symbol], account, position.quantity, position.paid, prices[symbol]))
         return figures, lambda one: position_record(*one)
+
+
+def ruled_out_position(state: State, account: str, symbol: str) -> PositionRecord | None:
+    """The closed position in a ruled-out answer, with its final profit. None if the state does not know it."""
+    book = state.exchange.books[symbol]
+    profits = profits_of_ruled_out(book)
+    return None if profits is None else position_record(book, account, 0, -profits.get(account, 0), 0)
 
 
 class Payout(NamedTuple):

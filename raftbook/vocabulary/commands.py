@@ -598,6 +598,14 @@ class CorrectQuestion(NamedTuple):
     allow_debt: AllowDebt | None = None
 
 
+class RefundQuestion(NamedTuple):
+    """Ends a question without a result. Each account is left as if it had never traded in it. This is final."""
+
+    question: Question
+    allow_debt: AllowDebt | None = None
+    not_after: Time | None = None
+
+
 class PayDividend(NamedTuple):
     """Pays each account `amount` of `paid_asset` for each unit of `asset` that it has.
 
@@ -670,6 +678,7 @@ Command = (
     | PayDividend
     | CorrectPayment
     | EditQuestion
+    | RefundQuestion
     | Malformed
 )
 
@@ -744,6 +753,7 @@ TABLE: Final = (
     Row(34, "pay_dividend", PayDividend, 6, Role.ADMIN, False, Route.CLUSTER, _OF_ADJUSTMENT),
     Row(35, "correct_payment", CorrectPayment, 7, Role.ADMIN, False, Route.CLUSTER, _OF_ADJUSTMENT),
     Row(36, "edit_question", EditQuestion, 7, Role.ADMIN, False, Route.CLUSTER, EventKind.INSTRUMENT_REJECTED),
+    Row(37, "refund_question", RefundQuestion, 8, Role.ADMIN, False, Route.CLUSTER, _OF_ADJUSTMENT),
 )
 assert [row.number for row in TABLE] == list(range(1, len(TABLE) + 1)), "a new command gets the next number"
 assert {*get_args(Command)} == {Malformed, *(row.kind for row in TABLE)}, "Command names the class of every row"

@@ -380,6 +380,7 @@ class SettlementEvent(Struct, frozen=True, array_like=True, gc=False):
     """A contract was settled at `price`. Its holders are paid from this entry on.
 
     The event comes again if a correction changes the price. The holders then get `money_moved` for the difference.
+    In a refund, the price only marks the contract as settled, and nobody is paid at it.
 
     With `duplicate`, the event answers a repeated command, and nothing changed.
     """

@@ -283,6 +283,7 @@ class AdjustmentRecord(NamedTuple):
     | `question`        | `explanation`, `question`; `winner` unless it is void        |
     | `dividend`        | `asset`, `amount`, `paid_asset`, `from_account`, `reference` |
     | `payment`         | `explanation`, `asset`, `amount`, both accounts, `reference` |
+    | `refund`          | `explanation`, `question`, `reference`                       |
 
     If several answers share the win, `winners` has them all, and `winner` is the first.
 

@@ -285,7 +285,7 @@ class VenueRow(NamedTuple):
 
     `unfinished` is what feature level 5 has left to do (engine/trading/level5.py). While a settlement can be
     corrected, `correctable` has the log time until when, and the positions that were not zero. An ended book is not
-    archived before the log time `kept_until`.
+    archived before the log time `kept_until`. A ruled-out answer has `profits` while its question is open.
     """
 
     schedule: ScheduleRow | None
@@ -298,6 +298,7 @@ class VenueRow(NamedTuple):
     correctable: Annotated[tuple[Natural, list[tuple[_Account, _AnyAmount]]], Added(6)] | None = None
     is_ruled_out: Annotated[bool, Added(6)] | None = None
     kept_until: Annotated[Positive, Added(7)] | None = None
+    profits: Annotated[list[tuple[_Account, _AnyAmount]], Added(8)] | None = None
 
 
 class BookRow(_Row):

@@ -97,6 +97,9 @@ NEWEST_LEVEL: Final = 8
 STAMPS_LEVEL: Final = 8
 """From this feature level on, a command can have a stamp."""
 
+REFUNDS_LEVEL: Final = 8
+"""From this level on, a question can be refunded, and a ruled-out answer keeps the profit of each account."""
+
 ARCHIVE_LEVEL: Final = 7
 """From this feature level on, ended instruments are archived."""
 
@@ -453,13 +456,14 @@ class TransferType(_LabelledEnum):
 
 
 class AdjustmentType(_LabelledEnum):
-    """A correction of a trade, of a settlement or of a question's result; a dividend; or a payment."""
+    """A correction of a trade, of a settlement or of a question's result; a dividend; a payment; or a refund."""
 
     TRADE = 1
     SETTLEMENT = 2
     QUESTION = 3
     DIVIDEND = 4
     PAYMENT = 5
+    REFUND = 6
 
 
 class Cause(_LabelledEnum):
@@ -470,6 +474,7 @@ class Cause(_LabelledEnum):
     SETTLEMENT_CORRECTION = 3
     DIVIDEND = 4
     PAYMENT = 5
+    REFUND = 6
 
 
 class Role(_LabelledEnum):

@@ -492,7 +492,7 @@ async def test_one_form_adds_edits_and_settles_questions_in_free_text(venue: str
             question=name,
             title="Wher?",
             answers=answers,
-            rules=f"{TITLE}\nA vote.",
+            rules=f"{TITLE}\r\nA vote.",
             deadline="2100-01-01T12:00",
         )
     await expect(page.locator("tr[data-key=TOWN-A2]")).to_contain_text(TITLE)
@@ -511,3 +511,16 @@ async def test_one_form_adds_edits_and_settles_questions_in_free_text(venue: str
     await page.goto(f"{venue}/#GALE")
     await expect(page.locator("#about-title")).to_contain_text("Gale? (edited ")
     assert gale["end_time"] == await page.evaluate("new Date(2100, 0, 1, 12).getTime()") * 10**6
+
+    await page.goto(f"{venue}/#TOWN-A2")
+    await page.reload()
+    await expect(page.locator("#about-terms")).to_contain_text("The right answer pays")
+    enter(venue, {"op": "refund_question", "question": "TOWN"})
+    await expect(page.locator("#about-terms")).to_have_text("Refunded: all stakes went back")
+    await page.goto(f"{venue}/admin#settle/CITY-NEW_YORK")
+    await press(page, "Choose the winner")
+    await page.get_by_label("Refund: everybody").check()
+    await press(page, "Preview")
+    await expect(page.get_by_text("A refund cannot be corrected.")).to_be_visible()
+    await send(page, "Settle")
+    await expect(page.get_by_label("Contract", exact=True)).to_contain_text("Refunded. All stakes went back.")

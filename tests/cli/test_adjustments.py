@@ -6,6 +6,7 @@ import json
 
 import pytest
 
+from cli.common import confirmation
 from tests.cli.test_questions import QUESTION, terminal  # noqa: F401 (a fixture)
 from tests.support.contracts import CONTRACTS, RACE, trade
 
@@ -153,3 +154,59 @@ def test_questions_in_free_text_are_added_edited_and_settled_by_their_words(run)
         False,
         True,
     )
+
+
+def balances(run):
+    return {one["account"]: one["balance"] for one in rows(run("balances")) if float(one["balance"])}
+
+
+def rows(result):
+    assert result.exit_code == 0, result.stderr
+    return json.loads(result.stdout)
+
+
+def test_a_refund_asks_first_and_leaves_each_account_as_before(terminal, monkeypatch):  # noqa: F811
+    ruled_out = (
+        {"op": "set_status", "symbol": "RACE-CAT", "status": "halted"},
+        {"op": "settle", "symbol": "RACE-CAT", "price": 0},
+    )
+    bets = *trade("RACE-ANN", "0.30", "100"), *trade("RACE-CAT", "0.10", "100")
+    with terminal(*CONTRACTS, {**RACE, "taker_fee": "2"}, *bets, *ruled_out) as (run, _):
+        line = "question settle RACE --refund"
+        assert [run(one).exit_code for one in (f"{line} --void", "question settle RACE --void --allow-debt")] == [2, 2]
+        run("withdraw 0.80 USD --account fees")
+        assert "fees lacks 0.80 USD" in run(line).stderr
+        line += " --allow-debt -o table"
+        asked = run(line, "no\n").stderr
+        assert ("alice gets 40.80 USD" in asked, "bob gets 60.00 USD" in asked, "0.50" in asked) == (True, True, False)
+        monkeypatch.setattr(confirmation, "_is_at_terminal", lambda: False)
+        assert (run(line).exit_code, rows(run("question list"))[0]["status"]) == (1, "open")
+        for shown in (f"{line} --yes", "question list -o table", "correct list -o table"):
+            text = run(shown).stdout
+            assert ("refunded" in text, "0.50" in text) == (True, False)
+        assert balances(run) == {"alice": "10000.00", "bob": "90000.00", "fees": "-0.80"}
+        assert [one.get("settled_as") for one in rows(run("instruments --all"))][-3:] == ["refunded"] * 3
+        ledger = [(one["cause"], one["amount"]) for one in rows(run("ledger --account bob"))]
+        assert sorted(ledger[:2]) == [("refund", "-10.00"), ("refund", "70.00")]
+
+
+def test_all_trades_of_an_order_are_busted_or_none(terminal):  # noqa: F811
+    offers = [trade("RAIN", price, "10")[0] for price in ("0.50", "0.60", "0.70")]
+    with terminal(*CONTRACTS, *offers, trade("RAIN", "0.70", "30")[1], offers[0]) as (run, _):
+        line = "correct trade --order-id 4 --reason typo -o table"
+        assert run(f"{line} 1").exit_code == 2
+        assert "has no trades" in run(line.replace("4", "5")).stderr
+        assert "alice gets 18.24 USD" in run(f"{line} --dry-run").stdout
+        assert "alice gets 18.24 USD" in run(line, "no\n").stderr
+        run("withdraw 0.01 USD --account fees")
+        assert "1 of 3 busts would be refused" in run(f"{line} --yes").stderr
+        assert rows(run("correct list")) == []
+        for _ in range(2):
+            assert run(f"{line} --allow-debt", "yes\n").exit_code == 0
+            assert balances(run) == {"alice": "10000.00", "bob": "90000.00", "fees": "-0.01"}
+
+
+def test_rules_may_have_windows_line_ends(run):
+    for line, word in (("add FOG --title Fog? --quote-asset USD", "Fog"), ("edit FOG", "Mist")):
+        run(f"question {line} --rules '{word} counts.\r\nWe vote.\r'")
+        assert rows(run("question list FOG"))[0]["rules"] == f"{word} counts.\nWe vote."

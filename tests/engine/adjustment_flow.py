@@ -19,6 +19,7 @@ from raftbook.engine import (
     Number,
     OrderType,
     PayDividend,
+    RefundQuestion,
     ReplaceOrder,
     SelfTrades,
     SetLimits,
@@ -34,7 +35,7 @@ from raftbook.engine import (
 )
 from raftbook.trials.simulation.oracle.naive_broken_trades import OF_OTHER_TRADES
 from raftbook.vocabulary.event_bytes import decode_trade
-from raftbook.vocabulary.types import BROKEN_TRADES_LEVEL, DAY_NS, DEBTS_LEVEL, MAX_INTEGER
+from raftbook.vocabulary.types import BROKEN_TRADES_LEVEL, DAY_NS, DEBTS_LEVEL, MAX_INTEGER, REFUNDS_LEVEL
 from tests.engine.dense_flow import ACCOUNTS
 from tests.engine.money_flow import ASSETS, FEES, QUOTE, UNKNOWN_ASSET
 
@@ -46,7 +47,7 @@ if TYPE_CHECKING:
 TEXTS: Final = ("New York", "東京", "A2", "new york", "B" * 30)
 ANSWERS: Final = ("ANN", "BEN", "CAT")
 OF_ADJUSTMENTS: Final = (
-    *("adjustment_made", "fill_corrected", "trade_broken", "money_moved"),
+    *("adjustment_made", "fill_corrected", "trade_broken", "money_moved", "refund"),
     *(f"{kind}_rejected: position_limit" for kind in ("order", "list", "replace")),
     *(f"adjustment_rejected: {reason}" for reason in ("insufficient_funds", "unknown_trade", "already_settled")),
     *(f"adjustment_rejected: {reason}" for reason in ("not_settled", "too_late_to_correct", "duplicate_reference")),
@@ -86,6 +87,7 @@ class AdjustmentFlow:
         kinds |= {self._settle_question: 1, self._settle: 2, self._correct_result: 7, self._dividend: 4}
         kinds |= {self._withdraw: 1, self._question: 1, self._contract: 0.5}
         kinds |= {self._payment: 5, self._edit: 1} if exchange.feature_level >= DEBTS_LEVEL else {}
+        kinds |= {self._refund: 1} if exchange.feature_level >= REFUNDS_LEVEL else {}
         drawn = [kind() for kind in self._numbers.choices([*kinds], [*kinds.values()], k=self._numbers.randrange(4))]
         return [self._varied(command) for one in drawn for command in (one if isinstance(one, list) else [one])]
 
@@ -207,6 +209,16 @@ class AdjustmentFlow:
 
     def _settle_question(self) -> SettleQuestion:
         return SettleQuestion(self._numbers.choice(self._questions[-3:]), **self._result())
+
+    def _refund(self) -> list[Command]:
+        """Often an answer is ruled out first. The refund then comes before its holders are paid, or later."""
+        choice = self._numbers.choice
+        traded = [one for one in self._open if one.question and self._exchange.books[one.symbol].has_traded]
+        if not traded or self._numbers.random() < 0.3:
+            return [RefundQuestion(choice(self._questions[-3:]))]
+        answer = choice(traded)
+        ruling_out = [SetStatus(answer.symbol, TradingStatus.HALTED), Settle(answer.symbol, Number(0, 0))]
+        return [*choice(([], ruling_out)), RefundQuestion(answer.question)]
 
     def _any_contract(self) -> tuple[str, Number]:
         choice = self._numbers.choice

@@ -36,6 +36,7 @@ from raftbook.engine import (
     PayDividend,
     PromoteNode,
     RaiseLevel,
+    RefundQuestion,
     RemoveNode,
     ReplaceOrder,
     RevokeKey,
@@ -248,6 +249,8 @@ def _adjustment(plain: list[str], named: dict[str, str]) -> Command:
             return SettleQuestion(name, winner)
         case ["question", name, "won_by", *winners]:
             return SettleQuestion(name, winners=tuple(winners))
+        case ["question", name, "refund"]:
+            return RefundQuestion(name)
         case ["question", name, "void"]:
             return SettleQuestion(name, void=True)
         case ["correct", "trade", trade_id]:

@@ -36,7 +36,7 @@
     settle RAIN 1                                       a contract is an instrument with quote=USD floor=0 cap=1
     positions                                           shows all of them
     question RACE answers ANN BEN quote=USD             [taker=…] [max_position=…]
-    question RACE won_by ANN                            or `void`
+    question RACE won_by ANN                            or `void`, or `refund`
     correct trade 1 [why=mistyped]                      the script adds the terms of the trade, as a node does
     correct RAIN 0                                      or `correct RACE won_by BEN`, or `correct RACE void`
     dividend GOLD 0.50 USD from bank ref=q1

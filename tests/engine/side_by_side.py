@@ -236,6 +236,8 @@ def names_of(event: Event) -> list[str]:
         names += [f"{names[-1]}, {trait}" for trait in _traits(event.order)]
     if isinstance(event, Trade) and event.taker_fee_asset is not None:
         names.append("trade, fee from what is received")
+    if kind == "adjustment_made" and event.adjustment.adjustment_type.label == "refund" and not event.duplicate:
+        names.append("refund")
     if isinstance(event, OrderEvent | Rejection) and event.duplicate:
         names.append(f"{kind}, duplicate")
     return names

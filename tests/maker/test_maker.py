@@ -254,6 +254,7 @@ async def test_it_follows_halts_auctions_and_an_answer_that_is_ruled_out(result)
         await admin.settle("Q-A", 0)
         await venue.started("Q", subsidy=15)  # It has lost more than that in A.
         assert (await venue.orders(), venue.said("the maker stops")) == ([], 1)
+        assert venue.said("start a second maker") == 1
         await venue.started("Q")
         assert venue.prices["Q"] == {"Q-B": "0.50", "Q-C": "0.50"}
         await venue.take("Q-B", 9999)
@@ -278,6 +279,34 @@ async def test_it_quotes_less_after_a_trade_is_taken_back_or_the_subsidy_is_lowe
         await admin.set_status("RAIN", "halted")
         await admin.settle("RAIN", 1)
         assert await venue.profit() >= -subsidy
+
+
+async def test_it_needs_no_history_for_a_ruled_out_answer_and_gets_all_back_in_a_refund():
+    async with open_venue() as venue:
+        admin, maker = venue.admin, await venue.started("Q")
+        venue.network.settlements = None
+        await venue.take("Q-A", -100)
+        await admin.set_status("Q-A", "halted")
+        await admin.settle("Q-A", 0)
+        await maker.step()
+        assert venue.prices["Q"] == {"Q-B": "0.50", "Q-C": "0.50"}
+        (final,) = await admin.positions(account="alice", symbol="Q-A", ruled_out=True)
+        assert Decimal(final["profit"]) == await venue.profit() < 0
+        await venue.take("Q-B", 50)
+        await admin.refund_question("Q")
+        await maker.step()
+        assert (await venue.profit(), venue.said("Q has ended")) == (0, 1)
+
+
+async def test_it_starts_although_some_of_its_markets_have_ended():
+    async with open_venue() as venue:
+        await venue.admin.settle_question("Q", winner="A")
+        await venue.admin.set_status("TEMP", "ended")
+        for typo in ("SNOW", "ACME"):
+            with pytest.raises(RaftbookError, match=f"{typo} is no open question"):
+                await venue.started("RAIN", typo)
+        await venue.started("Q", "RAIN", "TEMP")
+        assert ([*venue.prices], venue.said("has ended")) == (["RAIN"], 2)
 
 
 async def test_it_stays_within_limits():

@@ -6,7 +6,7 @@ from base64 import urlsafe_b64encode
 
 from hypothesis import strategies as st
 
-from raftbook.engine import EditQuestion
+from raftbook.engine import EditQuestion, RefundQuestion
 from raftbook.vocabulary import RawRun, encode_command
 from raftbook.vocabulary.commands import (
     NO_QUANTITY,
@@ -282,6 +282,7 @@ of_adjustments: st.SearchStrategy[Command] = st.one_of(
     built(CorrectSettlement, symbols, any_numbers, titles, not_after, allow_debt),
     built(CorrectQuestion, symbols, titles, *results, not_after, winners, allow_debt),
     built(PayDividend, symbols, numbers, symbols, identifiers, identifiers, not_after, allow_debt),
+    built(RefundQuestion, symbols, allow_debt, not_after),
     built(CorrectPayment, symbols, numbers, *[identifiers] * 3, titles, allow_debt, not_after).filter(
         lambda payment: payment.from_account != payment.to_account
     ),

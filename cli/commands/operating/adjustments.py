@@ -8,6 +8,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from cli.commands.operating import consequences
+from cli.commands.operating.order_bust import bust_order
 from cli.common import options
 from cli.common.access import Access, talk
 from cli.common.confirmation import Yes, ask_first, will_ask
@@ -26,6 +27,7 @@ from raftbook.vocabulary.commands import (
     CorrectTrade,
     EditQuestion,
     PayDividend,
+    RefundQuestion,
     SettleQuestion,
 )
 
@@ -43,9 +45,8 @@ Trade = Annotated[
     Any,
     options.fields_of_command(
         CorrectTrade,
-        "trade_id",
+        without=("trade_id",),
         explanation=_REASON,
-        trade_id="The id of the trade.",
         symbol="Refuse a trade of another instrument.",
     ),
 ]
@@ -98,12 +99,22 @@ def _won_by(winners: list[str] | None) -> Json:
     return {"winners": list(winners)} if len(winners) > 1 else {"winner": winners[0]}
 
 
+def _check_reason(fields: Json) -> None:
+    if fields.get("explanation", "why").isspace():
+        raise WrongUsageError("--reason is blank; say why, in words that the traders can read")
+
+
+def _with_line_feeds(fields: Json) -> Json:
+    """Converts Windows line ends in the rules. A shell's `$(cat FILE)` leaves half of the last one."""
+    rules = fields["rules"]
+    return {**fields, "rules": rules and rules.replace("\r\n", "\n").removesuffix("\r")}
+
+
 def _carry_out(
     kind: type[Command], fields: Json, access: Access, output: OutputFormat | None, *, dry_run: bool, yes: bool
 ) -> None:
     """A dry run exits with 1 if the command would be refused."""
-    if fields.get("explanation", "why").isspace():
-        raise WrongUsageError("--reason is blank; say why, in words that the traders can read")
+    _check_reason(fields)
     if dry_run or will_ask(yes):
         from raftbook.formats.json import KeptConditions, command_from_fields
 
@@ -132,10 +143,25 @@ def _carry_out(
 @correct_app.command()
 @options.grouped
 def trade(
-    *, fields: Trade, dry_run: DryRun = False, yes: Yes = False, access: Access, output: options.Output = None
+    *,
+    trade_id: int | None = typer.Argument(
+        None, metavar="[TRADE_ID]", help="The id of the trade.", parser=options.whole_number(1)
+    ),
+    order_id: int | None = options.number("--order-id", "Instead of one trade: bust all trades of this order."),
+    fields: Trade,
+    dry_run: DryRun = False,
+    yes: Yes = False,
+    access: Access,
+    output: options.Output = None,
 ) -> None:
     """Busts (takes back) a trade. The effect is that of the opposite trade, and the fees go back. The orders stay."""
-    _carry_out(CorrectTrade, fields, access, output, dry_run=dry_run, yes=yes)
+    if (trade_id is None) == (order_id is None):
+        raise WrongUsageError("give either the id of a trade or --order-id")
+    if order_id is None:
+        _carry_out(CorrectTrade, {"trade_id": trade_id, **fields}, access, output, dry_run=dry_run, yes=yes)
+    else:
+        _check_reason(fields)
+        bust_order(order_id, fields, access, output, dry_run=dry_run, yes=yes)
 
 
 @correct_app.command()
@@ -226,6 +252,7 @@ def add(
     """
     if sorted(one.lower() for one in answers or ()) == ["no", "yes"]:
         tell("warning: each answer gets its own book; for a yes/no question with one book, leave out --answer")
+    fields = _with_line_feeds(fields)
     submit_and_report(AddQuestion, {**fields, "answers": list(answers or ()) or None}, access=access, output=output)
 
 
@@ -235,7 +262,7 @@ def edit(*, fields: Edited, access: Access, output: options.Output = None) -> No
     """Replaces the title or the rules of a question that has no result yet. Everybody sees when it was edited."""
     if fields["title"] is None and fields["rules"] is None:
         raise WrongUsageError("give --title, --rules or both")
-    submit_and_report(EditQuestion, fields, access=access, output=output)
+    submit_and_report(EditQuestion, _with_line_feeds(fields), access=access, output=output)
 
 
 @question_app.command()
@@ -244,15 +271,30 @@ def settle(
     *,
     fields: Settled,
     winners: Winners = None,
+    refund: bool = options.flag("--refund", "Instead of a winner: all stakes, gains and fees go back. This is final."),
+    allow_debt: bool = options.flag("--allow-debt", "With --refund: an account that has spent its gain owes it."),
     dry_run: DryRun = False,
     yes: Yes = False,
     access: Access,
     output: options.Output = None,
 ) -> None:
-    """Ends the trading in all answers, and settles them in one step. The winners share 1, and the others get 0."""
-    if (not winners) == (fields["void"] is None):
-        raise WrongUsageError("give either --winner or --void")
-    _carry_out(SettleQuestion, {**fields, **_won_by(winners)}, access, output, dry_run=dry_run, yes=yes)
+    """Ends the trading in all answers, and settles them in one step. The winners share 1, and the others get 0.
+
+    A refund cannot be corrected. So without a terminal, it needs --yes.
+    """
+    if sum(map(bool, (winners, fields["void"], refund))) != 1:
+        raise WrongUsageError("give exactly one of --winner, --void and --refund")
+    if not refund:
+        if allow_debt:
+            raise WrongUsageError("--allow-debt needs --refund; a result leaves no debt")
+        _carry_out(SettleQuestion, {**fields, **_won_by(winners)}, access, output, dry_run=dry_run, yes=yes)
+        return
+    fields = {"question": fields["question"], "allow_debt": allow_debt or None, "valid_for_s": fields["valid_for_s"]}
+    cannot_ask = not (dry_run or yes or will_ask(yes))
+    _carry_out(RefundQuestion, fields, access, output, dry_run=dry_run or cannot_ask, yes=yes)
+    if cannot_ask:
+        tell("nothing was changed; a refund cannot be corrected, so confirm it with --yes")
+        raise typer.Exit(ExitCode.FAILED)
 
 
 @question_app.command("list")

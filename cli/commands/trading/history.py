@@ -268,7 +268,7 @@ def _as_transfers(lines: Iterable[Json]) -> Iterator[Json]:
         is_second = other == account and not is_paid  # A transfer to itself has two lines.
         if (
             "order_id" in line
-            or line["cause"] in ("settlement", "settlement_correction", "dividend", "payment")
+            or line["cause"] in ("settlement", "settlement_correction", "dividend", "payment", "refund")
             or is_second
         ):
             continue

@@ -37,7 +37,7 @@ from raftbook.vocabulary.events import (
     Trade,
     TransferEvent,
 )
-from raftbook.vocabulary.types import DEBTS_LEVEL, EventKind, Reason, Side, TransferType
+from raftbook.vocabulary.types import DEBTS_LEVEL, Cause, EventKind, Reason, Side, TransferType
 
 if TYPE_CHECKING:
     from raftbook.engine import Exchange
@@ -141,6 +141,8 @@ class Audit:
         elif isinstance(event, MovementEvent):
             if event.symbol is not None and self._exchange.instruments[event.symbol].is_contract:
                 self._contracts[event.symbol].collateral -= event.amount.mantissa
+                if event.cause is Cause.REFUND:
+                    self._contracts[event.symbol].positions.pop(event.account, None)
             self._move(event, change_by_movement(event))
         elif isinstance(event, AssetEvent):
             self.flows.pop(event.asset.asset, None)  # Its decimals may have changed, so restart its sums.

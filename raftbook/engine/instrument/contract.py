@@ -89,7 +89,8 @@ class Contract:
 
     A settlement can be corrected up to the log time `correctable_until`. For that, `settled_positions` has the account
     and the quantity of each position that was not zero. After that time, neither is part of the state.
-    An answer of a question `is_ruled_out` if it was settled alone.
+    An answer of a question `is_ruled_out` if it was settled alone. While the question is open, `profits` then has the
+    final profit of each account that has traded, for a refund.
     """
 
     __slots__ = (
@@ -102,6 +103,7 @@ class Contract:
         "is_ruled_out",
         "open_interest",
         "positions",
+        "profits",
         "settled_positions",
         "settlement_price",
         "width",
@@ -118,6 +120,7 @@ class Contract:
         self.collateral = 0
         self.settlement_price: int | None = None
         self.is_ruled_out = False
+        self.profits: dict[str, int] = {}
         self.correctable_until: int = NONE
         self.settled_positions: list[tuple[str, int]] = []
 
@@ -200,6 +203,12 @@ class Contract:
         self.collateral -= amount
         self.open_interest -= max(0, position.quantity)
         return position, amount
+
+    def drop_positions(self) -> None:
+        """Forgets all positions and their collateral, which a refund pays out. No order may be live."""
+        self.positions.clear()
+        self.holders.clear()
+        self.open_interest = self.collateral = 0
 
     def owed(self) -> int:
         """What the collateral must be. O(holders)."""

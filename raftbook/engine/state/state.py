@@ -203,7 +203,16 @@ class Funds:
 class Adjustments:
     """`records` has every correction and dividend, by id. None is forgotten, so none can happen twice."""
 
-    __slots__ = ("_correctable", "_latest", "_of_orders", "_of_trades", "dividends", "previous_trades", "records")
+    __slots__ = (
+        "_correctable",
+        "_latest",
+        "_of_orders",
+        "_of_trades",
+        "dividends",
+        "previous_trades",
+        "records",
+        "refunds",
+    )
 
     def __init__(self) -> None:
         self.records: list[AdjustmentRecord] = []
@@ -211,6 +220,8 @@ class Adjustments:
         """For each busted trade's id, the (id, price) of the trade before it in the same instrument."""
         self.dividends: dict[str, list[AdjustmentRecord]] = {}
         """The dividends, by the asset whose holders were paid."""
+        self.refunds: dict[str | None, AdjustmentRecord] = {}
+        """The refunds, by question."""
         self._of_orders: dict[int, list[tuple[int, int, int, int]]] = {}
         """By order id, a row for each bust: (`made_index`, `made_event`, cumulative quantity, cumulative notional)."""
         self._of_trades: dict[int, AdjustmentRecord] = {}
@@ -226,6 +237,8 @@ class Adjustments:
             self._of_trades[record.trade_id] = record
         if record.adjustment_type is AdjustmentType.DIVIDEND:
             self.dividends.setdefault(record.asset or "", []).append(record)
+        if record.adjustment_type is AdjustmentType.REFUND:
+            self.refunds[record.question] = record
         for order_id in (record.maker_order_id, record.taker_order_id):
             if order_id is not None and record.price is not None and record.quantity is not None:
                 quantity, notional = self.taken_back(order_id)

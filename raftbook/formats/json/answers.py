@@ -201,6 +201,7 @@ else:
             "collateral": (DecimalText, True),
             "position_count": (Index, True),
             "settlement_price": (SignedDecimalText, True),
+            "settled_as": (Literal["void", "refunded"], True),
             "answer_text": (str, True),
             "edited_at": (Time, True),
         },
@@ -208,6 +209,7 @@ else:
 
         A contract has `floor_price` and `cap_price`. Its `open_interest` is the sum of the long positions.
         `position_count` counts the accounts that have traded it and were not paid yet.
+        `settled_as` says that its question had no winner. If it is `refunded`, the `settlement_price` does not count.
         An answer in free text has its `answer_text`. `edited_at` is the time of the last edit of its question.
         Feeds have no field after `status`, and keep the first `title`.
         """,
@@ -408,6 +410,7 @@ class LedgerLine(Struct, kw_only=True, forbid_unknown_fields=True):
         "settlement_correction",
         "dividend",
         "payment",
+        "refund",
     ]
     trade_id: OrderId | UnsetType = UNSET
     symbol: Symbol | UnsetType = UNSET

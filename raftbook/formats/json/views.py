@@ -13,6 +13,8 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 import msgspec
 
+from raftbook.engine.contracts import is_refunded
+from raftbook.engine.questions import undecided_as
 from raftbook.errors import InvalidCommandError, RaftbookError
 from raftbook.formats.json.numbers import decimal_text, number_text, price_text
 from raftbook.formats.json.report_text import event_text, order_text, record_text, report_bytes
@@ -32,6 +34,7 @@ from raftbook.vocabulary.records import (
     Schedule,
 )
 from raftbook.vocabulary.types import (
+    WINNING_PRICE,
     Number,
     TradingStatus,
 )
@@ -88,6 +91,10 @@ def listing_writer(exchange: Exchange, symbol: str, now: int) -> Callable[[], Js
         json["position_count"] = len(contract.holders)
         if contract.settlement_price is not None:
             json["settlement_price"] = price_text(contract.settlement_price, instrument)
+            question = exchange.catalog.question_of(instrument)
+            may_be_undecided = 0 < contract.settlement_price < WINNING_PRICE or is_refunded(exchange, book)
+            if question is not None and may_be_undecided and (word := undecided_as(exchange, question)):
+                json["settled_as"] = word
         wording = exchange.catalog.wordings.get(exchange.catalog.question_of(instrument) or "")
         if wording is not None and wording.answer_texts is not None:
             json["answer_text"] = wording.answer_texts[exchange.catalog.questions[wording.question].index(symbol)]

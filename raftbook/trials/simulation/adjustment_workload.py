@@ -18,6 +18,7 @@ from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.types import (
     BROKEN_TRADES_LEVEL,
     DEBTS_LEVEL,
+    REFUNDS_LEVEL,
     SECOND_NS,
     Number,
     OrderType,
@@ -67,6 +68,8 @@ class AdjustmentFlow:
             return draw.choices(list(kinds), list(kinds.values()))[0]()
         kinds[lambda: self._payment(exchange)] = 2
         kinds[lambda: self._worded(exchange, number)] = 3
+        if exchange.feature_level >= REFUNDS_LEVEL:
+            kinds[lambda: commands.RefundQuestion(draw.choice((question, earlier, f"POLL{number}")))] = 1
         command: Any = draw.choices(list(kinds), list(kinds.values()))[0]()
         if "winners" in command._fields and draw.random() < 0.3:
             command = command._replace(winner=None, void=None, winners=tuple(draw.sample(ANSWERS, 2)))

@@ -577,7 +577,7 @@ def test_a_quantity_that_is_no_number_above_zero_is_refused(text, problem):
         (
             '{"op":"uncros","symbol":"A"}',
             "op",
-            "op: .*expected one of new, cancel, .*, edit_question$",
+            "op: .*expected one of new, cancel, .*, refund_question$",
         ),
         ('{"op":"new","symbol":"A","quantity":' + "[" * 16_000, None, "nested too deeply|not valid JSON"),
         ("[" * 10_000_000, None, "at most 16384 bytes"),

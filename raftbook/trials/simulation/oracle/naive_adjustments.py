@@ -1,4 +1,4 @@
-"""The naive engine's questions, corrections and dividends (rules 64 to 68).
+"""The naive engine's questions, corrections, dividends and refunds (rules 64 to 68, and 71).
 
 An adjustment is tried on the real balances, to see whose debt it raises.
 """
@@ -27,6 +27,7 @@ from raftbook.vocabulary.commands import (
     CorrectTrade,
     EditQuestion,
     PayDividend,
+    RefundQuestion,
     SettleQuestion,
 )
 from raftbook.vocabulary.events import AdjustmentEvent, FillCorrection, MovementEvent, QuestionEvent, SettlementEvent
@@ -50,7 +51,9 @@ class NaiveAdjustments:
         self._exchange, self._money = exchange, exchange.money
         self.records: list[AdjustmentRecord] = []
         self.questions: dict[str, AddQuestion] = {}
-        self.ruled_out: list[str] = []
+        self.ruled_out: dict[str, int] = {}
+        """The feature level at which each of these answers was ruled out."""
+        self._refunded: list[str] = []
         self._previous_trades: dict[int, tuple[int, int] | None] = {}
 
     # Settling, and questions.
@@ -106,6 +109,7 @@ class NaiveAdjustments:
     def _by_names(self, command: Any) -> Any:
         """The same result, with the names of the winners in place of their texts."""
         refuse_unless(command.question in self.questions, Reason.UNKNOWN_QUESTION)
+        self.refuse_refunded(next(iter(self.answers(command.question))))
         names = self._names(self.questions[command.question]) or {
             text: text.upper() for text in (command.winner, *(command.winners or ())) if text and text.isascii()
         }
@@ -202,7 +206,7 @@ class NaiveAdjustments:
                 freed = ended.hold(
                     account, [one for one in self._exchange.live(account) if one.command.symbol == symbol]
                 )
-                position = ended.positions.get(account, 0)
+                position = 0 if record.adjustment_type is AdjustmentType.REFUND else ended.positions.get(account, 0)
                 at_once[account, asset] -= freed
                 in_the_end[account, asset] -= freed + ended.stake(price, abs(position), buys=position > 0)
         money.balances, money.contracts = before
@@ -216,7 +220,7 @@ class NaiveAdjustments:
 
     def _tell_movements(self, record: AdjustmentRecord, movements: list[_Movement]) -> None:
         for cause, account, asset, units, symbol, order_id in movements:
-            if units:
+            if units or cause is Cause.REFUND:
                 moved = (record.adjustment_id, cause, account, asset, Number(units, self._money.assets[asset]))
                 about = (record.explanation, symbol, record.trade_id, order_id, record.asset, record.reference)
                 self._exchange.tell(MovementEvent, EventKind.MONEY_MOVED, *moved, *about)
@@ -254,6 +258,7 @@ class NaiveAdjustments:
             if terms[f"{role}_fee"] is not None:
                 movements += self._undo(book, contract, command, role, (price, quantity), buys=sides[role] is Side.SELL)
         if contract is not None:
+            contract.fees -= terms["maker_fee"].mantissa + terms["taker_fee"].mantissa
             for account in dict.fromkeys((terms["maker_account"], terms["taker_account"])):
                 got = sum(one.amount for one in movements if one.account == account and one.order_id)
                 contract.paid[account] = capped(contract.paid[account] - got)
@@ -331,6 +336,7 @@ class NaiveAdjustments:
     def correct_settlement(self, book: NaiveBook, command: CorrectSettlement) -> None:
         instrument = book.instrument
         refuse_unless(instrument.is_contract, Reason.INVALID_INSTRUMENT)
+        self.refuse_refunded(command.symbol)
         price = from_floor(instrument, command.price)
         refuse_unless(0 <= price <= width_of(instrument), Reason.PRICE_OUTSIDE_RANGE)
         refuse_unless(instrument.question is None, Reason.INVALID_QUESTION)
@@ -391,6 +397,39 @@ class NaiveAdjustments:
         )
         for symbol in differing:
             self.settle_at(symbol, prices[symbol])
+        self._tell_movements(record, movements)
+
+    # Refunds.
+
+    def refuse_refunded(self, symbol: str) -> None:
+        refuse_unless(symbol not in self._refunded, Reason.ALREADY_SETTLED)
+
+    def refund_question(self, command: RefundQuestion) -> None:
+        name, answers = command.question, self.answers(command.question)
+        if known := self._last(adjustment_type=AdjustmentType.REFUND, question=name):
+            self._repeat(known)
+            return
+        refuse_unless(bool(answers), Reason.UNKNOWN_QUESTION)
+        left = [symbol for symbol, contract in answers.items() if contract.settled_at is None]
+        refuse_unless(bool(left), Reason.ALREADY_SETTLED)
+        movements = []
+        for symbol, contract in answers.items():
+            if symbol not in left:
+                refuse_unless(self.ruled_out[symbol] >= 8 or not contract.paid, Reason.TOO_LATE_TO_CORRECT)
+                refuse_unless(not contract.positions, Reason.NOT_SETTLED)
+            asset, collector = contract.instrument.quote_asset or "", contract.instrument.fee_account or ""
+            for account, paid in contract.paid.items():
+                back = paid - contract.payouts.get(account, 0)
+                movements.append(_Movement(Cause.REFUND, account, asset, back, symbol))
+            movements.append(_Movement(Cause.FEE_CORRECTION, collector, asset, -contract.fees, symbol))
+        prices = {name: 50} if self._is_yes_no(name) else _shares(left, SettleQuestion(name, void=True))
+        texts = {"explanation": "The question was refunded.", "question": name, "reference": f"refund-{name}"}
+        record = self._new(AdjustmentType.REFUND, **texts)
+        self._accept(record, movements, command.allow_debt, ending=prices)
+        self._refunded += answers
+        for symbol, price in prices.items():
+            self.settle_at(symbol, price)
+            answers[symbol].positions.clear()
         self._tell_movements(record, movements)
 
     # Payments and dividends.

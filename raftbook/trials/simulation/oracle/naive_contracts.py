@@ -45,7 +45,8 @@ class NaiveContract:
     """Amounts are in units of the quote asset, which has `decimals`. Prices count from the floor.
 
     `positions` and `paid` have the accounts as they first traded. `last_positions` are those at the settlement, and
-    `settled_since` is its log time if it can be corrected.
+    `settled_since` is its log time if it can be corrected. `fees` is what the fee account has got, and `payouts`
+    what each holder has got.
     """
 
     instrument: Instrument
@@ -55,6 +56,8 @@ class NaiveContract:
     settled_at: int | None = None
     last_positions: dict[str, int] = field(default_factory=dict)
     settled_since: int | None = None
+    fees: int = 0
+    payouts: dict[str, int] = field(default_factory=dict)
 
     def stake(self, price: int, quantity: int, *, buys: bool) -> int:
         instrument = self.instrument
@@ -99,6 +102,7 @@ class NaiveContract:
         pays = self.stake(price, quantity, buys=order.buys) + fee - self.width_times(closed)
         self.positions[account] = position + direction * quantity
         self.paid[account] = capped(self.paid.get(account, 0) + pays)
+        self.fees += fee
         return pays
 
     def told_position(self, account: str, last_price: int | None) -> PositionRecord:

@@ -380,6 +380,8 @@ class NaiveExchange(FundedRecords):
                 self.adjustments.edit_question(command)
             case commands.SettleQuestion():
                 self.adjustments.settle_question(command)
+            case commands.RefundQuestion():
+                self.adjustments.refund_question(command)
             case commands.CorrectTrade():
                 self.adjustments.correct_trade(command)
             case commands.CorrectSettlement():
@@ -600,6 +602,7 @@ class NaiveExchange(FundedRecords):
         refuse_unless(instrument.is_contract, Reason.INVALID_INSTRUMENT)
         contract = self.money.contracts[symbol]
         if contract.settled_at is not None:
+            self.adjustments.refuse_refunded(symbol)
             first = Number(instrument.floor + contract.settled_at, instrument.price_decimals)
             refuse_unless(value_of(result) == value_of(first), Reason.ALREADY_SETTLED)
             self.tell_of(symbol, SettlementEvent, EventKind.INSTRUMENT_SETTLED, contract.settled_at, duplicate=True)
@@ -610,7 +613,7 @@ class NaiveExchange(FundedRecords):
         if instrument.question is not None:
             left = [one for one in self.adjustments.answers(instrument.question).values() if one.settled_at is None]
             refuse_unless(price == 0 and len(left) > 1, Reason.INVALID_QUESTION)
-            self.adjustments.ruled_out.append(symbol)
+            self.adjustments.ruled_out[symbol] = self.feature_level
         self.adjustments.settle_at(symbol, price)
 
     def _raise_level(self, command: commands.RaiseLevel) -> None:

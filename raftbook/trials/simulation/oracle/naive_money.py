@@ -253,6 +253,7 @@ class NaiveMoney:
                 break
             instrument, told = contract.instrument, contract.told_position(account, None)
             del contract.positions[account]
+            contract.payouts[account] = told.value.mantissa
             asset = instrument.quote_asset or ""
             self.balances[account, asset] += told.value.mantissa
             price = Number(instrument.floor + (contract.settled_at or 0), instrument.price_decimals)

@@ -342,12 +342,13 @@ class Question(Struct, kw_only=True, forbid_unknown_fields=True):
     If several answers share the win, `winners` has them all, and `winner` is the first.
     With `yes_no`, its only answer is YES, and its winner is YES or NO. `end_time` is when all trading in it ends.
     `edited_at` is the time of the last edit. `rules` come only if the request names the `question`.
+    If it is `refunded`, all stakes went back, and the `settlement_price` of its answers does not count.
     """
 
     question: str
     title: str
     quote_asset: Asset
-    status: Literal["open", "settled", "void"]
+    status: Literal["open", "settled", "void", "refunded"]
     winner: str | UnsetType = UNSET
     winners: list[str] | UnsetType = UNSET
     yes_no: bool | UnsetType = UNSET
@@ -397,6 +398,7 @@ class DryRun(Struct, kw_only=True, forbid_unknown_fields=True):
 
     `amounts` has what each account would get, or pay if it is negative. `shortfalls` has what accounts lack for that.
     Both are sorted by account, and end at the `limit`. The counts say how long they are in full.
+    The dry run of a `refund` names its question, and has no `results`.
 
     With `allow_debt`, the shortfalls become debts, including what these accounts owe already. `debts` then has their
     sum by asset, which the venue risks if all `debtor_orders` fill. These orders stay; they also end at the `limit`.
@@ -408,6 +410,7 @@ class DryRun(Struct, kw_only=True, forbid_unknown_fields=True):
     trade: TradeTerms | UnsetType = UNSET
     warning: str | UnsetType = UNSET
     results: list[ContractResult]
+    refund: str | UnsetType = UNSET
     amount_count: Index
     amounts: list[AccountAmount]
     shortfall_count: Index

@@ -256,6 +256,16 @@ COMMAND_ENDPOINTS: Final = (
         example={"winner": "BEN"},
     ),
     *_endpoints(
+        "refund_question",
+        "Market",
+        """Ends a question without a result, and leaves each account as if it had never traded in it.
+
+        Stakes, gains and fees go back, also in answers that were ruled out. A refund cannot be corrected, so look at
+        its dry run first. If the command is sent again, it is answered as a duplicate.""",
+        ("POST", "/v1/questions/{question}/refund"),
+        example={"allow_debt": True},
+    ),
+    *_endpoints(
         "correct_trade",
         "Corrections",
         """Busts (takes back) a trade. The effect is that of the opposite trade, and the fees go back. The orders stay.

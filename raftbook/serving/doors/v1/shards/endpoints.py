@@ -74,6 +74,7 @@ _OF_ONE_VENUE: Final = (
     "add_question",
     "edit_question",
     "settle_question",
+    "refund_question",
     "correct_trade",
     "correct_question",
     "correct_payment",

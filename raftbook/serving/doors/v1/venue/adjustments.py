@@ -58,6 +58,7 @@ from raftbook.vocabulary.commands import (
     PayDividend,
     PromoteNode,
     RaiseLevel,
+    RefundQuestion,
     RemoveNode,
     SettleQuestion,
 )
@@ -66,13 +67,24 @@ from raftbook.vocabulary.types import MAX_INTEGER, AdjustmentType, Number, Role,
 _TAG: Final = "Corrections"
 _CURSOR: Final = integer_parameter("cursor", f"The {CURSOR_HEADER} of the page before.", minimum=1)
 _LIMIT: Final = integer_parameter("limit", "How many to return at most.", minimum=1, maximum=10_000, default=100)
-_PAYMENTS: Final = flag_parameter("payments", "Also list payments. Clients of release 0.5.0 cannot show them.")
+_PAYMENTS: Final = flag_parameter(
+    "payments", "Also list payments and refunds. Clients of release 0.5.0 cannot show them."
+)
+_ON_REQUEST: Final = (AdjustmentType.PAYMENT, AdjustmentType.REFUND)
 
 _OF_CLUSTER: Final = (RaiseLevel, AddNode, PromoteNode, RemoveNode)
 """Their outcomes depend on more than the state."""
 _QUESTIONS_AT_ONCE: Final = 8
 """Each may have many answers."""
-_TRIED: Final = (CorrectTrade, CorrectSettlement, CorrectQuestion, CorrectPayment, PayDividend, SettleQuestion)
+_TRIED: Final = (
+    CorrectTrade,
+    CorrectSettlement,
+    CorrectQuestion,
+    CorrectPayment,
+    PayDividend,
+    SettleQuestion,
+    RefundQuestion,
+)
 _OP: Final = choice_parameter("op", "The command.", [op for op, kind in COMMANDS.items() if kind in _TRIED])
 _QUESTION: Final = PATH_PARAMETERS["question"]._replace(required=False)
 _FLAGS: Final = ("void", "allow_debt")
@@ -116,7 +128,7 @@ class AdjustmentHandlers(Handlers):
         headers = {CURSOR_HEADER: str(ids[limit])} if len(ids) > limit else {}
         page = [records[one - 1] for one in ids[:limit]]
         if query["payments"] not in TRUE:
-            page = [record for record in page if record.adjustment_type is not AdjustmentType.PAYMENT]
+            page = [record for record in page if record.adjustment_type not in _ON_REQUEST]
         return HttpAnswer(Items(page, record_to_json), log_index, headers=headers)
 
     @read_endpoint(
@@ -153,6 +165,8 @@ class AdjustmentHandlers(Handlers):
             document = _outcome_document(state, dry_run(state, command), query["limit"])
             if isinstance(command, CorrectTrade) and command.trade_log_index is not None:
                 document["trade"] = _trade_document(command)
+            if isinstance(command, RefundQuestion):
+                document |= {"results": [], "refund": command.question}
             if warning := warning_of_dividends(state, command):
                 document["warning"] = warning
             return document
@@ -257,10 +271,10 @@ def _question(
     state: State, found: list[tuple[str, Ticker, int | None]], facts: QuestionFacts, *, has_rules: bool
 ) -> Json:
     first = instruments_of(state)[found[0][0]]
-    wording, names, winners, is_void, end_time = facts
+    wording, names, winners, undecided, end_time = facts
     document: Json = {"question": wording.question, "title": wording.title, "quote_asset": first.quote_asset}
-    if is_void or not winners:
-        document["status"] = "void" if is_void else "open"
+    if undecided or not winners:
+        document["status"] = undecided or "open"
     else:
         document |= {"status": "settled", "winner": winners[0], **({"winners": winners} if winners[1:] else {})}
     optional = {

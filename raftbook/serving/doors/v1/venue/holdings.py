@@ -26,7 +26,7 @@ from raftbook.queries.accounts import (
     usage_of,
     using_accounts,
 )
-from raftbook.queries.contracts import Positions
+from raftbook.queries.contracts import Positions, ruled_out_position
 from raftbook.queries.venue import assets_of
 from raftbook.records.history.money.sums import fees_in
 from raftbook.records.history.questions import FindFees, Totals
@@ -35,8 +35,17 @@ from raftbook.serving.doors.callers import caller_of
 from raftbook.serving.doors.v1.http.accounts import of_all_accounts
 from raftbook.serving.doors.v1.http.answers import AccountSummary, AssetTotals, Usage
 from raftbook.serving.doors.v1.http.endpoint import Handlers, HttpAnswer, Reading, read_endpoint
-from raftbook.serving.doors.v1.reading.query import ACCOUNT, SYMBOL, Query, integer_parameter, settle_read
+from raftbook.serving.doors.v1.reading.query import (
+    ACCOUNT,
+    SYMBOL,
+    TRUE,
+    Query,
+    flag_parameter,
+    integer_parameter,
+    settle_read,
+)
 from raftbook.serving.doors.v1.venue.pages import CURSOR, NEXT_PAGE, SLICE_NAMES, first_names, next_page
+from raftbook.serving.server.formats.problems import malformed
 from raftbook.serving.server.formats.slices import SMALL_READING, Items
 from raftbook.vocabulary.records import AccountRecord, BalanceRecord, PositionRecord
 from raftbook.vocabulary.types import Role, fine_units
@@ -44,6 +53,11 @@ from raftbook.vocabulary.types import Role, fine_units
 _TAG: Final = "Accounts"
 _POSITIONS: Final = integer_parameter(
     "limit", "How many positions to return at most.", minimum=1, maximum=10_000, default=10_000
+)
+_RULED_OUT: Final = flag_parameter(
+    "ruled_out",
+    "Return the final position of `account` in the ruled-out answer `symbol`. The list is empty if that is unknown. "
+    "The exchange keeps it from feature level 8 on, while the question is open.",
 )
 _ACCOUNTS: Final = integer_parameter(
     "limit", "How many accounts to return at most.", minimum=1, maximum=10_000, default=1_000
@@ -59,7 +73,7 @@ class HoldingHandlers(Handlers):
     @read_endpoint(
         "/v1/positions",
         list[documents.Position],
-        query=(ACCOUNT, SYMBOL, _POSITIONS, CURSOR),
+        query=(ACCOUNT, SYMBOL, _POSITIONS, CURSOR, _RULED_OUT),
         tag=_TAG,
         headers=NEXT_PAGE,
     )
@@ -73,6 +87,11 @@ class HoldingHandlers(Handlers):
 
         async def read() -> HttpAnswer:
             state, cursor = self._reads.state, query["cursor"] or ""
+            if query["ruled_out"] in TRUE:
+                if query["account"] is None or query["symbol"] is None:
+                    malformed("ruled_out", "give account and symbol too")
+                found = ruled_out_position(state, query["account"], query["symbol"])
+                return HttpAnswer(Items([] if found is None else [found], _text), state.index)
             positions = Positions(state, query["symbol"])
             if accounts is None:
                 names = await first_names(positions.all_names(), cursor, limit + 1, self._desk.slices.turn)

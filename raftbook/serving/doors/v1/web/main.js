@@ -149,8 +149,8 @@ async function loadInstruments() {
   const { document, logIndex } = await api.get("/v1/instruments");
   instrumentsReadAt = logIndex;
   const asked = decodeURIComponent(location.hash.slice(1));
-  if (instrument === null && asked !== "" && !document.some(({ symbol }) => symbol === asked)) {
-    // A link may lead to a market that has ended.
+  if ((instrument === null || instrument.isQuestion) && asked !== "" && !document.some(({ symbol }) => symbol === asked)) {
+    // A link may lead to a market that has ended. Only its listing says whether a question was refunded.
     document.push(...(await api.instrumentsNamed(asked)));
   }
   for (const each of document) {

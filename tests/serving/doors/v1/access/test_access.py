@@ -116,6 +116,7 @@ NEEDED = {
     "POST /v1/questions": Role.ADMIN,
     "POST /v1/questions/{question}/correction": Role.ADMIN,
     "POST /v1/questions/{question}/edit": Role.ADMIN,
+    "POST /v1/questions/{question}/refund": Role.ADMIN,
     "POST /v1/questions/{question}/settle": Role.ADMIN,
     "POST /v1/trades/{trade_id}/correction": Role.ADMIN,
     "GET /v1/keys": Role.ADMIN,

@@ -13,8 +13,8 @@ import { shorter } from "../trading/funds.js";
 const EXPLANATION = { name: "explanation", label: "Reason", hint: "the accounts can read it", required: true, isWide: true };
 /** @type {Field} */
 const ALLOW_DEBT = { name: "allow_debt", label: "If an account lacks money", options: { "": "Refuse", yes: "Allow a debt" }, value: "", isWide: true };
-/** No answer can have this name. */
-const VOID = "(void)";
+/** No answer can have these names. */
+const [VOID, REFUND] = ["(void)", "(refund)"];
 /** @type {Field} */
 const TITLE = { name: "title", label: "Title", placeholder: "Will it rain on 1 May?", required: true, dir: "auto", isWide: true };
 /** @type {Field} */
@@ -76,17 +76,18 @@ export async function chooseWinner(venue, question, op) {
   const isFirst = op === "settle_question";
   const offered = answers.filter((each) => !isFirst || each.settlement_price === undefined);
   /** @type {Record<string, string>} */
-  const choices = { ...(isYesNo ? { YES: "Yes", NO: "No" } : Object.fromEntries(offered.map(({ answer, text }) => [answer, text ?? answer]))), [VOID]: "Void: equal shares" };
+  const choices = { ...(isYesNo ? { YES: "Yes", NO: "No" } : Object.fromEntries(offered.map(({ answer, text }) => [answer, text ?? answer]))), [VOID]: "Void: all answers pay the same, whatever people paid" };
+  if (isFirst) choices[REFUND] = "Refund: everybody gets their stakes back, and returns their gains";
   await askWithDryRun(venue, {
     title: isFirst ? `Settle ${question}` : `Correct the result of ${question}`,
     text: [
       answers.some((each) => each.settlement_price === undefined) && "This ends the trading in all its answers, and cancels their orders.",
       !isFirst && "Each position gets or pays the difference.",
     ].filter(Boolean).join(" "),
-    fields: [{ name: "winner", label: "Winner", hint: "several share equally", choices, isWide: true }, ...(isFirst ? [] : [EXPLANATION, ALLOW_DEBT])],
+    fields: [{ name: "winner", label: "Winner", hint: "several share equally", choices, isWide: true }, ...(isFirst ? [{ ...ALLOW_DEBT, label: "If an account lacks money for a refund" }] : [EXPLANATION, ALLOW_DEBT])],
     yes: isFirst ? "Settle" : "Correct",
-    commands: ({ winner, ...rest }) => [{ op, question, ...resultOf(winner), ...rest }],
-    done: ({ winner }) => (String(winner) === VOID ? `${question} is void` : `${question} is won by ${[winner].flat().map((each) => choices[String(each)]).join(" and ")}`),
+    commands: ({ winner, ...rest }) => [String(winner) === REFUND ? { op: "refund_question", question } : { op, question, ...resultOf(winner), ...rest }],
+    done: ({ winner }) => (String(winner) === REFUND ? `${question} is refunded` : String(winner) === VOID ? `${question} is void` : `${question} is won by ${[winner].flat().map((each) => choices[String(each)]).join(" and ")}`),
   });
 }
 
@@ -94,6 +95,7 @@ export async function chooseWinner(venue, question, op) {
 function resultOf(ticked) {
   const winners = [ticked].flat().map(String);
   if (winners.length === 1) return winners[0] === VOID ? { void: true } : { winner: winners[0] };
+  if (winners.includes(REFUND)) throw new WrongInput("A refund has no winner. Choose only Refund.");
   if (winners.length === 0 || winners.includes(VOID)) throw new WrongInput("Choose one or more winners, or only Void.");
   return { winners };
 }
@@ -173,7 +175,7 @@ async function someAssets(venue) {
 /** @param {Venue} venue @param {import("./forms.js").Question<Values>} question */
 function askWithDryRun(venue, question) {
   /** @param {Values} values */
-  const commands = ({ allow_debt: allows, ...values }) => question.commands(values).map((command) => (allows ? { ...command, allow_debt: true } : command));
+  const commands = ({ allow_debt: allows, ...values }) => question.commands(values).map((command) => (allows && command.op !== "settle_question" ? { ...command, allow_debt: true } : command));
   return ask(venue, { ...question, commands, isDangerous: true, preview: ([command]) => dryRun(venue, command) });
 }
 
@@ -187,6 +189,7 @@ async function dryRun(venue, { explanation: _, ...command }) {
   const { trade, outcome } = found;
   const sentences = [
     trade && `${trade.buyer} bought ${grouped(trade.quantity)} ${trade.symbol} from ${trade.seller} at ${grouped(trade.price)}.`,
+    found.refund && "All stakes, gains and fees go back. A refund cannot be corrected.",
     found.warning && sentence(found.warning),
     ...found.results.map(({ symbol, price }) => `${symbol} at ${grouped(price)}.`),
     outcome === "duplicate" && "This was done before, and would change nothing.",
@@ -247,6 +250,7 @@ function inWords({ adjustment_type: type, symbol, price = "", ...made }) {
   if (type === "trade") return `Trade ${made.trade_id} busted: ${grouped(known(made.quantity))} ${symbol} at ${grouped(price)}`;
   if (type === "settlement") return `Result of ${symbol}: ${grouped(price)} instead of ${grouped(known(made.former_price))}`;
   if (type === "question") return `Result of ${made.question}: ${made.winners?.join(" and ") ?? made.winner ?? "void"}`;
+  if (type === "refund") return `${made.question} refunded`;
   if (type === "payment") return `Payment of ${grouped(known(made.amount))} ${made.asset} from ${made.from_account} to ${made.to_account}`;
   return `Dividend of ${grouped(known(made.amount))} ${made.paid_asset} for each ${made.asset}, from ${made.from_account}`;
 }

@@ -180,7 +180,7 @@ function valuesOf(form, fields) {
   /** @param {Field} field */
   const read = ({ name, choices, type, isDecimal }) => {
     if (choices !== undefined) return data.getAll(name).map(String);
-    const text = String(data.get(name)).trim();
+    const text = String(data.get(name)).replaceAll("\r\n", "\n").trim();
     return text === "" ? undefined : type === "number" ? Number(text) : isDecimal ? plainNumber(text) : text;
   };
   return Object.fromEntries(fields.map((field) => [field.name, read(field)]));

@@ -192,7 +192,7 @@ export function searchField(changed) {
 
 /** @param {V1.Instrument} listing */
 export function listingPill(listing) {
-  return statusPill(listing.settlement_price === undefined ? listing.status : "settled");
+  return statusPill(listing.settlement_price === undefined ? listing.status : (listing.settled_as ?? "settled"));
 }
 
 /** A view lists this many ended instruments. Its search finds an older one by its whole symbol. */

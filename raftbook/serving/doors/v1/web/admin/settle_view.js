@@ -109,7 +109,7 @@ export function settleView(venue, subject) {
       result.hidden ||= left.length < 2;
     }
     choosing.hidden = left.length === 0;
-    correcting.hidden = settledAt === undefined;
+    correcting.hidden = settledAt === undefined || listing.settled_as === "refunded";
     settling.disabled = status === "trading" || status === "auction";
     halting.hidden = !settling.disabled;
     terms.show({
@@ -119,7 +119,7 @@ export function settleView(venue, subject) {
       Range: `${grouped(known(listing.floor_price))} to ${grouped(known(listing.cap_price))}`,
       "Open interest": grouped(known(listing.open_interest)),
       Collateral: `${shorter(grouped(known(listing.collateral)))} ${listing.quote_asset}`,
-      ...(settledAt !== undefined && { Settled: `At ${grouped(settledAt)}. ${count === 0 ? "All accounts are paid." : `${counted(count, "account")} left.`}` }),
+      ...(settledAt !== undefined && { Settled: listing.settled_as === "refunded" ? "Refunded. All stakes went back." : `${listing.settled_as === "void" ? "Void, at" : "At"} ${grouped(settledAt)}. ${count === 0 ? "All accounts are paid." : `${counted(count, "account")} left.`}` }),
     });
     holders.show(await venue.read(`/v1/positions?symbol=${symbol}&limit=${MOST_ROWS}`));
     setText(more, count > MOST_ROWS ? `The first ${MOST_ROWS} of ${grouped(count)}` : "");

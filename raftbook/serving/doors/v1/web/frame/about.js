@@ -30,7 +30,8 @@ function termsText(instrument, result) {
   /** @param {bigint} units */
   const show = (units) => instrument.withQuote(instrument.showPrice(units));
   if (result !== null) {
-    const answer = instrument.answerAt(result);
+    if (instrument.settledAs === "refunded") return "Refunded: all stakes went back";
+    const answer = instrument.settledAs ?? instrument.answerAt(result);
     return `Settled at ${show(result)}${answer === null ? "" : `: ${answer}`}`;
   }
   if (instrument.status === "ended") return "Waiting for the result";

@@ -49,11 +49,12 @@ export class AnswerList {
     const chosen = this.#chosen;
     this.#list.hidden = this.#question === null;
     if (chosen === null || this.#question === null) return;
+    const { status } = this.#question;
     this.#question.answers.forEach(({ answer, text, symbol, last_price: last, settlement_price: result }, place) => {
       const row = this.#list.children[place] ?? this.#add(text ?? answer, symbol);
       const held = this.#positions?.of(symbol);
       row.ariaCurrent = String(symbol === chosen.symbol);
-      setText(row.children[1], result === undefined ? (last ?? "–") : `settled at ${result}`);
+      setText(row.children[1], result === undefined ? (last ?? "–") : status === "refunded" ? status : `${status === "void" ? "void," : "settled"} at ${result}`);
       setText(row.children[2], held === undefined ? "" : chosen.showPosition(held.quantity)); // All answers have the same decimals.
     });
   }

@@ -24,6 +24,8 @@ export class Instrument {
   hasPhases = false;
   /** When its question was last edited, in nanoseconds. @type {number | null} */
   editedAt = null;
+  /** @type {V1.Instrument["settled_as"]} */
+  settledAs = undefined;
   /** @type {V1.NextStep | null} */
   nextStep = null;
 
@@ -73,6 +75,7 @@ export class Instrument {
     this.maxNotional = optional(document.max_notional, this.priceDecimals + this.quantityDecimals);
     this.hasPhases = document.schedule?.phases !== undefined;
     this.nextStep = document.next_step ?? null;
+    this.settledAs = document.settled_as;
     if (document.edited_at !== undefined) [this.title, this.editedAt] = [document.title ?? null, document.edited_at];
   }
 

@@ -16,6 +16,7 @@ const CAUSES = {
   trade_correction: ({ symbol }) => `Trade in ${symbol} busted`,
   fee_correction: ({ symbol }) => `Fee in ${symbol} taken back`,
   settlement_correction: ({ symbol }) => `Result of ${symbol} corrected`,
+  refund: ({ symbol }) => `Refund in ${symbol}`,
   payment: ({ reference }) => `Payment ${reference}`,
   dividend: ({ dividend_asset: asset }) => `Dividend on ${asset}`,
 };
