@@ -727,6 +727,7 @@ class DryRun(TypedDict):
 
     `amounts` has what each account would get, or pay if it is negative. `shortfalls` has what accounts lack for that.
     Both are sorted by account, and end at the `limit`. The counts say how long they are in full.
+    The dry run of a `refund` names its question, and has no `results`.
 
     With `allow_debt`, the shortfalls become debts, including what these accounts owe already. `debts` then has their
     sum by asset, which the venue risks if all `debtor_orders` fill. These orders stay; they also end at the `limit`.

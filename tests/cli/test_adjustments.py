@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import csv
 import json
 
 import pytest
@@ -186,8 +187,8 @@ def test_a_refund_asks_first_and_leaves_each_account_as_before(terminal, monkeyp
             assert ("refunded" in text, "0.50" in text) == (True, False)
         assert balances(run) == {"alice": "10000.00", "bob": "90000.00", "fees": "-0.80"}
         assert [one.get("settled_as") for one in rows(run("instruments --all"))][-3:] == ["refunded"] * 3
-        ledger = [(one["cause"], one["amount"]) for one in rows(run("ledger --account bob"))]
-        assert sorted(ledger[:2]) == [("refund", "-10.00"), ("refund", "70.00")]
+        ledger = csv.DictReader(run("export --what ledger --account bob -o csv").stdout.splitlines())
+        assert [one["amount"] for one in ledger if one["cause"] == "refund"] == ["70.00", "-10.00"]
 
 
 def test_all_trades_of_an_order_are_busted_or_none(terminal):  # noqa: F811

@@ -159,7 +159,7 @@ def exchange_now():
         SetStatus("SHUT", TradingStatus.CLOSED),
         new_key("oldkey01"),
         new_key("admin001", Role.ADMIN, "*"),
-        RaiseLevel(7),
+        RaiseLevel(8),
         AddNode("n1", "n1:1", "n1:2", is_voter=True),
         AddNode("n2", "n2:1", "n2:2"),
         AddAsset("USD", 2),
