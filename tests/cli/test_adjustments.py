@@ -187,7 +187,7 @@ def test_a_refund_asks_first_and_leaves_each_account_as_before(terminal, monkeyp
             assert ("refunded" in text, "0.50" in text) == (True, False)
         assert balances(run) == {"alice": "10000.00", "bob": "90000.00", "fees": "-0.80"}
         assert [one.get("settled_as") for one in rows(run("instruments --all"))][-3:] == ["refunded"] * 3
-        ledger = csv.DictReader(run("export --what ledger --account bob -o csv").stdout.splitlines())
+        ledger = csv.DictReader(run("history export --what ledger --account bob").stdout.splitlines())
         assert [one["amount"] for one in ledger if one["cause"] == "refund"] == ["70.00", "-10.00"]
 
 

@@ -153,6 +153,20 @@ def test_it_follows_a_contract_from_any_state_to_its_payout(fault, problem):
         assert problem in audit.problems[0]
 
 
+def test_it_follows_a_refund():
+    exchange = Exchange(feature_level=8)
+    audit = Audit(exchange)
+    lines = (
+        *("asset USD decimals=2", "question FOG answers quote=USD taker=2"),
+        *(f"{account} deposits 100 USD ref=r" for account in ("alice", "bob")),
+        *("alice buy 10 FOG @ 0.90 id=a", "bob sell 10 FOG @ 0.90 id=b", "question FOG refund"),
+    )
+    movements = audit.follow(exchange.apply(1, Entry(1, (Run("o", 1, tuple(map(parse_command, lines))),))))
+    audit.finish()
+    assert (audit.problems, audit.flows["USD"]["fees"]) == ([], 0)
+    assert [(one.account, one.amount) for one in movements[-3:]] == [("alice", 900), ("bob", 102), ("fees", -2)]
+
+
 def test_sums_in_the_units_from_before_a_correction_are_left_out():
     exchange, one = Exchange(closed_orders_kept=1, feature_level=4), Number(1, 0)
     audit = Audit(exchange)
