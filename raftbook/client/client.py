@@ -116,7 +116,7 @@ COMPARE_TIMEOUT_S: Final = 600.0
 """The timeout of `compare_checkpoint`. It is long, since the instance reads its whole record."""
 ORDERS_PER_PAGE: Final = 10_000
 DEFAULT_DEPTHS: Final = {2: 5_000, 3: 25_000}
-"""By level: the most rows that a node returns for each side of a book."""
+"""The most rows that a node returns for each side of a book, by market data level."""
 DRY_RUN_WAIT_S: Final = 120.0
 DRY_RUN_ROWS: Final = 1_000_000
 
@@ -252,7 +252,7 @@ class RaftbookClient:
         other._fetcher = Fetcher()  # noqa: SLF001 (of this class)
         return other
 
-    # ---------------------------------------------------------------- submissions
+    # Submitting orders and other commands.
 
     async def buy(
         self,
@@ -705,7 +705,7 @@ class RaftbookClient:
         """Sets a timer that cancels all orders of an account after `timeout_s`. A new call resets it; 0 stops it."""
         return await self.submit({"op": "cancel_after", **texts(account=account), "timeout_s": timeout_s})
 
-    # ---------------------------------------------------------------- reads
+    # Reading orders, books, trades and other data.
 
     async def order(
         self,
@@ -954,7 +954,8 @@ class RaftbookClient:
                 raise
         key = "question" if path == "/v1/questions" else "symbol"
         if symbol is not None:
-            await self.book(symbol, depth=1, **read)  # It raises if there is no such instrument.
+            # Read the book only to raise an error if there is no such instrument.
+            await self.book(symbol, depth=1, **read)
         answer = await self._read_all(path, read)
         rows = cast("list[Any]", cast("Any", document_of(answer))[member] if member else answer.document)
         kept = {symbol} if symbol is not None else {one.get(key) for one in await self.instruments(**read)}
@@ -968,7 +969,8 @@ class RaftbookClient:
         except ProblemError as problem:
             if problem.members.get("field") != "all":
                 raise
-        return await self._read(path, read)  # A node of an earlier release has no instrument that has ended.
+        # Ask again without `all`. An earlier release refuses it, and has no ended instruments.
+        return await self._read(path, read)
 
     async def fee_accounts(self, **read: Unpack[ReadOptions]) -> list[str]:
         """Returns the accounts that get the fees of an instrument, even of one that has ended, sorted by name."""
@@ -977,7 +979,8 @@ class RaftbookClient:
         except ProblemError as problem:
             if problem.status != 404:
                 raise
-        listed = await self.instruments(include_ended=True, **read)  # The node is of an earlier release.
+        # An earlier release lacks this route, so collect the accounts from all instruments.
+        listed = await self.instruments(include_ended=True, **read)
         return sorted({one["fee_account"] for one in listed if "fee_account" in one})
 
     async def schedule(self, symbol: str, **read: Unpack[ReadOptions]) -> Timetable:
@@ -1004,7 +1007,7 @@ class RaftbookClient:
         except ProblemError as problem:
             if problem.members.get("field") != "question":
                 raise
-            found = await self.questions(**read)  # An earlier release has no filter.
+            found = await self.questions(**read)  # An earlier release has no filter, so fetch all questions.
         return next((one for one in found if one["question"] == question), None)
 
     async def adjustments(self, **read: Unpack[ReadOptions]) -> Table[Adjustment]:
@@ -1014,7 +1017,8 @@ class RaftbookClient:
         except ProblemError as problem:
             if problem.members.get("field") != "payments":
                 raise
-        return await self._all_pages("/v1/adjustments", read, sort="oldest")  # An earlier release has no payments.
+        # Ask again without `payments`, which an earlier release refuses.
+        return await self._all_pages("/v1/adjustments", read, sort="oldest")
 
     async def dry_run(self, command: Mapping[str, object], **read: Unpack[ReadOptions]) -> DryRun:
         """Returns what each account would get from a command, and who lacks money for it. Requires an admin key.
@@ -1168,7 +1172,9 @@ class RaftbookClient:
         return cast("Node", document_of(await self.get("/v1/node", parameters, wait_s=wait_s)))
 
     async def transfer_leader(self, node_id: str | None = None) -> str:
-        """Makes this voter the leader, or else the one with the most of the log. Returns its id when it leads.
+        """Transfers leadership to the voter `node_id`, and returns the new leader's id once it leads.
+
+        Without `node_id`, the voter with the most of the log takes over.
 
         It needs an admin key. Raises ProblemError with the code `transfer_refused` if the node cannot lead, and
         OutcomeUnknownError if the transfer was not confirmed in time.
@@ -1184,7 +1190,7 @@ class RaftbookClient:
         """Checks that all nodes hold the same state and the same history, up to one log index."""
         return await verify(self)
 
-    # ---------------------------------------------------------------- what the voters sign
+    # Fetching texts that the voters sign: the list of voters, receipts and the log time.
 
     async def voters(self, trusted: str | Voters | None = None) -> str:
         """Returns the list of the voters and their keys, signed by a majority of them.
@@ -1234,7 +1240,8 @@ class RaftbookClient:
         try:
             return (await self._collector().signed(path, parameters, listed)).format()
         except NoQuorumError:
-            self._nodes.move_on(self.url)  # The voters may have changed. The next call asks for their addresses.
+            # Make the next call fetch the voters' addresses again: the voters may have changed.
+            self._nodes.move_on(self.url)
             if (fetcher := self._fetcher_url()) is not None:
                 self._nodes.stay_with(fetcher)
             raise
@@ -1250,7 +1257,7 @@ class RaftbookClient:
     def _collector(self) -> Collector:
         return Collector(self._http, self.urls, self._timeout_s, self._fetcher)
 
-    # ---------------------------------------------------------------- FIX sessions
+    # Listing, ending and resetting FIX sessions.
 
     async def fix_sessions(self, *, account: str | None = None, **read: Unpack[ReadOptions]) -> Table[FixSession]:
         """Returns the trading and drop copy sessions with their numbers, sorted by their CompIDs."""
@@ -1265,7 +1272,7 @@ class RaftbookClient:
         return await self._control_session("POST", sender, target, "/end", accept_report_loss=False)
 
     async def reset_fix_session(self, sender: str, target: str, *, accept_report_loss: bool = False) -> FixSession:
-        """Like `end_fix_session`, but also sets the numbers of both sides to 1. It needs no connection.
+        """Ends a FIX session like `end_fix_session`, and resets both sequence numbers to 1. It needs no connection.
 
         Sent reports cannot be resent afterwards. If the client could miss one, this raises ProblemError with the code
         `reports_at_risk`, unless you set `accept_report_loss`.
@@ -1273,7 +1280,7 @@ class RaftbookClient:
         return await self._control_session("POST", sender, target, "/reset", accept_report_loss=accept_report_loss)
 
     async def forget_fix_session(self, sender: str, target: str, *, accept_report_loss: bool = False) -> FixSession:
-        """Like `reset_fix_session`, but drops the session with all its reports. Its open orders stay."""
+        """Deletes a FIX session with all its reports. Its open orders stay. Raises like `reset_fix_session`."""
         return await self._control_session("DELETE", sender, target, "", accept_report_loss=accept_report_loss)
 
     async def _control_session(
@@ -1289,7 +1296,7 @@ class RaftbookClient:
         )
         return cast("FixSession", document_of(answer))
 
-    # ---------------------------------------------------------------- at a participant's instance
+    # Requests that only a participant's instance answers.
 
     async def compare_checkpoint(self, checkpoint: str) -> int:
         """Compares another participant's checkpoint with the history of an instance. Returns its number of blocks.
@@ -1301,7 +1308,7 @@ class RaftbookClient:
         answer = await send_once(self._http, self._nodes, "POST", path, parameters, timeout_s=COMPARE_TIMEOUT_S)
         return cast("dict[str, int]", document_of(answer))["size"]
 
-    # ---------------------------------------------------------------- streams
+    # Opening feeds, live books and sessions over WebSocket.
 
     def feed(
         self,
@@ -1388,7 +1395,7 @@ class RaftbookClient:
     def _streams(self, *, wants_binary: bool = False) -> Streams:
         return Streams(self._http, self._nodes, self._encoding, self._learn_cluster, wants_binary=wants_binary)
 
-    # ---------------------------------------------------------------- one request
+    # Sending a single HTTP request, and choosing its node.
 
     async def get(self, path: str, parameters: Mapping[str, str] | None = None, *, wait_s: float = 0.0) -> Answer:
         """Sends any GET request, such as "/v1/candles/ACME", and returns the first node's answer.
@@ -1399,7 +1406,8 @@ class RaftbookClient:
         asked = dict(parameters or {})
         if not wait_s or not path.startswith("/v1/submissions/"):
             return await self._ask(path, asked, wait_s)
-        # A node that is cut off would call commands pending for ever. Another node gets the rest of the wait.
+        # Watch the node during the wait: if it is cut off, it would report the commands as pending for ever. Another
+        # node then gets the rest of the wait.
         clock = asyncio.get_running_loop().time
         deadline = clock() + wait_s
         try:

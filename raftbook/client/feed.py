@@ -54,7 +54,7 @@ class Feed:
     url: str | None
     """The URL of the node that sends the feed, None while there is no connection."""
     problem: str | None
-    """Why no node sends the feed."""
+    """The reason why no node sends the feed, or None."""
     resumptions: int
     """The number of times that the feed resumed on another connection."""
 
@@ -85,7 +85,7 @@ class Feed:
         self._losses = 0
         """Lost connections in a row, without a message or STEADY_S between them."""
         self._lost_urls: set[str] = set()
-        """The nodes that caused those losses."""
+        """The URLs of the nodes whose lost connections `_losses` counts."""
         self._lost_at = 0.0
         self._retry_at = 0.0
         """The end of the random delay after a loss. A canceled read does not start the delay again."""
@@ -177,7 +177,7 @@ class Feed:
                 await self._hear_refusal(problem, subscription.url)
 
     async def _hear_refusal(self, problem: ProblemError, url: str) -> None:
-        """Prepares another attempt, or raises `problem` if none can succeed."""
+        """Handles a node's refusal of the feed: prepares another attempt, or raises `problem` if none can succeed."""
         moves_on = another_may_serve(problem)
         if self._is_endless and self._has_begun and problem.code in _UPSTREAM_CODES:
             self.start_again()
@@ -186,10 +186,10 @@ class Feed:
             if url not in self._streams.feed_urls or url in self._avoided_urls:
                 await self.aclose()
                 raise problem
-            moves_on = True  # An observer may not know a new symbol yet.
+            moves_on = True  # Try another node: an observer may not know a new symbol yet.
         self._asked_pause_s = asked_pause_s(problem, at_most_s=self._patience_s)
         if self._is_at_stale_node:
-            self._losses = 0  # The node works, but has not caught up without the majority.
+            self._losses = 0  # Reset the count of losses. The node works, but cannot catch up without the majority.
         await self._lose(str(problem), moves_on=moves_on, is_refused=True)
 
     async def _hear(self, message: Mapping[str, object], url: str) -> None:
@@ -256,7 +256,7 @@ class Feed:
                 self._asked_pause_s = asked_pause_s(error, at_most_s=self._patience_s)
                 self._check_patience(error)
                 continue
-            if self._is_closed:  # Closed while connecting.
+            if self._is_closed:  # The feed was closed while it connected.
                 await subscription.close()  # type: ignore[unreachable]  # mypy misses the change during `await`.
                 break
             await self._subscribe(subscription)
@@ -271,11 +271,13 @@ class Feed:
         self._connection_count += 1
         subscription.on_silence = self._mark_silent
         if self._lacked_cluster_id and not subscription.connection.lacks_cluster_id:
-            self.start_again()  # The id may come from a recovery, and then the sequences differ.
+            # Start from a snapshot: the cluster's new id may come from a recovery, and then the sequences differ.
+            self.start_again()
         self._lacked_cluster_id = subscription.connection.lacks_cluster_id
         await subscription.send(self._request | ({} if self.position is None else {"from_sequence": self.position}))
         if self._freshness.is_in_doubt:
-            await subscription.send({"op": "ping"})  # A stale node says so before it answers the ping.
+            # Ping to learn whether the node is stale: a stale node says so before it answers.
+            await subscription.send({"op": "ping"})
 
     async def _lose(self, reason: str, *, moves_on: bool = True, is_refused: bool = False) -> None:
         """Gives up the subscription. With `moves_on`, the next attempt begins at another node."""
@@ -291,7 +293,8 @@ class Feed:
         if not self._losses:
             self._lost_at = now
             self._lost_urls.clear()
-            if not (is_feed_url and len(self._stale_urls) > 1):  # While all nodes are stale, each gets its turn.
+            # Forget the avoided addresses, but not while all nodes are stale: then each must get its turn.
+            if not (is_feed_url and len(self._stale_urls) > 1):
                 self._avoided_urls.clear()
         if moves_on:
             self._streams.move_on(url)
@@ -319,14 +322,14 @@ def _may_pass(problem: ProblemError) -> bool:
 
 class Verdict(Enum):
     NEXT = 1
-    """It follows the last message; pass it on."""
+    """The message follows the last one; pass it on."""
     KNOWN = 2
-    """It was passed on before, or a snapshot must come first; ignore it."""
+    """The message was passed on before, or a snapshot must come first; ignore it."""
     GAP = 3
     """A message before it is missing."""
 
 
-_NEXT: Final = Verdict.NEXT  # Looking up an enum member is slow.
+_NEXT: Final = Verdict.NEXT  # Cached, since looking up an enum member is slow.
 
 
 class Continuity:
@@ -383,7 +386,9 @@ def _integer(message: Mapping[str, object], name: str) -> int:
 
 
 class FeedFreshness:
-    """`stale_since` is the time (ns since the epoch) from which prices may be out of date; None while they are not.
+    """Tracks whether a feed's prices may be out of date.
+
+    `stale_since` is the time (ns since the epoch) from which they may be; None while they are current.
 
     When a feed loses its node, it becomes stale only if no other node confirms it in time. So a feed that finds another
     node at once is never stale. `on_change` is called when `stale_since` becomes a time or None.

@@ -52,7 +52,7 @@ class NodeHistory(NamedTuple):
 
     @property
     def complete_from(self) -> int | None:
-        """From this log index on, nothing is missing. 0 if nothing is missing at all, None if it is not known."""
+        """The log index from which the history has no gap. 0 if nothing is missing, None if that is not known."""
         if not self.parts:
             return None
         first, _ = self.parts[-1]
@@ -160,7 +160,7 @@ async def ask_checksums(nodes: Mapping[str, Reader], part: Indexes) -> list[dict
         parameters = {"checksum_from": str(first), "checksum_to": str(up_to), "wait_s": str(_CHECKSUM_WAIT_S)}
         answers = await asyncio.gather(
             *(node.get("/v1/history", parameters, wait_s=_CHECKSUM_WAIT_S) for node in nodes.values()),
-            return_exceptions=True,  # So that no request goes on after a failure.
+            return_exceptions=True,  # Wait for all requests, so that none goes on after a failure.
         )
         checksums = {}
         for node_id, answer in zip(nodes, answers, strict=True):

@@ -148,7 +148,7 @@ class LocalBook:
         if self._level3 is None:
             for name, levels in (("bids", self._level2.bids), ("asks", self._level2.asks)):
                 for price, quantity in message.get(name, ()):
-                    if levels.best is None:  # The first level tells the decimals of all.
+                    if levels.best is None:  # Take the decimals from the first level: all levels have the same.
                         self._price_decimals, self._quantity_decimals = _decimals(price), _decimals(quantity)
                     units = int(quantity.replace(".", ""))
                     # The feed does not count the orders of a level: 1 stands for any number.
@@ -212,7 +212,7 @@ class LiveBook(LocalBook):
     url: str | None = same_as("_feed")
     """The URL of the node that updates the book; None while the client looks for one."""
     problem: str | None = same_as("_feed")
-    """Why no node updates the book."""
+    """The reason why no node updates the book, or None."""
     resumptions: int = same_as("_feed")
     """The number of times that the book's feed resumed on another connection."""
 

@@ -261,7 +261,8 @@ class Audit:
         found = Counter({one.account: one.quantity.mantissa for one in self._exchange.positions(symbol=symbol)})
         if found != own.positions:
             self.problems.append(f"the positions in {symbol} are not what the events say")
-        # Before the settlement, longs and shorts together are owed the same at any price.
+        # Check that the collateral equals what the positions are owed. Before the settlement, any price will do: longs
+        # and shorts together are always owed the same.
         if own.collateral != sum(self._value(symbol, quantity, own.price or 0) for quantity in own.positions.values()):
             self.problems.append(f"the collateral of {symbol} is not what its positions are owed")
 
