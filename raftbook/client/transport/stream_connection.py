@@ -83,7 +83,7 @@ class StreamConnection:
         return self._websocket.state.name == "OPEN"
 
     async def send(self, document: Mapping[str, object]) -> None:
-        """Sends one message. Raises StreamEndedError; the message may have arrived even then."""
+        """Sends one message as JSON or CBOR. If it raises StreamEndedError, the message may still have arrived."""
         await self._send(_encoded(document, self._encoding), is_text=self._encoding == "json")
 
     async def send_orders(self, requests: list[bytes]) -> None:

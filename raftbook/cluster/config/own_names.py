@@ -12,7 +12,7 @@ from raftbook.security.client_addresses import is_loopback
 
 
 def loopback_warning(node: NodeConfig, setting: str) -> str | None:
-    """Returns a warning if other machines cannot reach the node. It may wait for DNS.
+    """Returns a warning if the node announces a host for other machines, but listens on loopback. It may wait for DNS.
 
     `setting` says how to let the node listen on all addresses.
     """

@@ -18,7 +18,7 @@ from raftbook.cluster.replication.membership import Voters, is_majority
 
 
 class Claim(NamedTuple):
-    """A member's chain digest (hex) after the entry `index`."""
+    """A member's chain digest (hex) after the entry `log_index`."""
 
     log_index: int
     digest: str

@@ -80,7 +80,10 @@ class Desk(ABC):
         """Returns the Visit for a new connection. The door must close it."""
 
     def reading(self, caller: Caller, size: int) -> AbstractAsyncContextManager[None]:
-        """Returns a context in which to build an answer that covers `size` orders. Large reads queue to enter it."""
+        """Returns a context in which to build an answer that covers `size` orders.
+
+        Large reads enter it one at a time. Small ones may wait for a later turn of the loop.
+        """
         return self.slices.reading(caller.name, size)
 
     async def encoded(self, caller: Caller, document: object, media_type: str) -> list[bytes]:

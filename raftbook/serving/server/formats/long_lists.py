@@ -32,7 +32,7 @@ class Parts(NamedTuple):
 
     @staticmethod
     def of(names: Sequence[str], write: Callable[[str], object]) -> Parts:
-        """Returns Parts that need no preparation. `write` builds the row of a name, or returns None to omit it."""
+        """Returns a lazy array with the row `write(name)` for each of `names`. Rows that are None are left out."""
 
         async def prepare(part: Sequence[str]) -> Rows:
             return lambda: [row for row in map(write, part) if row is not None]
