@@ -88,7 +88,8 @@ class Maker:
             listed = await self._listing(name)
             if question := listed.get("question"):
                 raise InvalidCommandError(f"{name} is an answer; name its question, {question}")
-            if not markets or not ("cap_price" in listed or await self._read(self._client.question, question=name)):
+            asked = await self._read(self._client.question, question=name)
+            if not markets or (asked is None and "cap_price" not in listed):
                 raise InvalidCommandError(f"{name} is no open question or contract; `raftbook instruments` lists them")
             self._tell(f"{name} has ended")
         for asset in sorted({market.asset for market in markets}):

@@ -409,6 +409,7 @@ async def test_a_question_is_settled_and_put_right(venue: str, page: Page):  # n
     await page.check("[name=winner][value=ANN]")
     await press(form, "Preview")
     await expect(form.locator("tbody tr").first).to_have_text("fan8.00USD")
+    await fits_a_phone(page, "result")
     await send(page, "Settle")
     await expect(page.get_by_label("Contract", exact=True)).to_contain_text("At 1.00. All accounts are paid.")
 
@@ -519,7 +520,7 @@ async def test_one_form_adds_edits_and_settles_questions_in_free_text(venue: str
     await expect(page.locator("#about-terms")).to_have_text("Refunded: all stakes went back")
     await page.goto(f"{venue}/admin#settle/CITY-NEW_YORK")
     await press(page, "Choose the winner")
-    await page.get_by_label("Refund: everybody").check()
+    await page.get_by_label("Refund: all").check()
     await press(page, "Preview")
     await expect(page.get_by_text("A refund cannot be corrected.")).to_be_visible()
     await send(page, "Settle")

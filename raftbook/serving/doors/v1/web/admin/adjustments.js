@@ -76,15 +76,15 @@ export async function chooseWinner(venue, question, op) {
   const isFirst = op === "settle_question";
   const offered = answers.filter((each) => !isFirst || each.settlement_price === undefined);
   /** @type {Record<string, string>} */
-  const choices = { ...(isYesNo ? { YES: "Yes", NO: "No" } : Object.fromEntries(offered.map(({ answer, text }) => [answer, text ?? answer]))), [VOID]: "Void: all answers pay the same, whatever people paid" };
-  if (isFirst) choices[REFUND] = "Refund: everybody gets their stakes back, and returns their gains";
+  const choices = { ...(isYesNo ? { YES: "Yes", NO: "No" } : Object.fromEntries(offered.map(({ answer, text }) => [answer, text ?? answer]))), [VOID]: "Void: all answers pay the same" };
+  if (isFirst) choices[REFUND] = "Refund: all stakes go back";
   await askWithDryRun(venue, {
     title: isFirst ? `Settle ${question}` : `Correct the result of ${question}`,
     text: [
       answers.some((each) => each.settlement_price === undefined) && "This ends the trading in all its answers, and cancels their orders.",
-      !isFirst && "Each position gets or pays the difference.",
+      isFirst ? "With Void, people still win or lose, by the price that they paid. With Refund, nobody does." : "Each position gets or pays the difference.",
     ].filter(Boolean).join(" "),
-    fields: [{ name: "winner", label: "Winner", hint: "several share equally", choices, isWide: true }, ...(isFirst ? [{ ...ALLOW_DEBT, label: "If an account lacks money for a refund" }] : [EXPLANATION, ALLOW_DEBT])],
+    fields: [{ name: "winner", label: "Winner", hint: "several share equally", choices, isWide: true }, ...(isFirst ? [{ ...ALLOW_DEBT, label: "If a refund lacks money" }] : [EXPLANATION, ALLOW_DEBT])],
     yes: isFirst ? "Settle" : "Correct",
     commands: ({ winner, ...rest }) => [String(winner) === REFUND ? { op: "refund_question", question } : { op, question, ...resultOf(winner), ...rest }],
     done: ({ winner }) => (String(winner) === REFUND ? `${question} is refunded` : String(winner) === VOID ? `${question} is void` : `${question} is won by ${[winner].flat().map((each) => choices[String(each)]).join(" and ")}`),
