@@ -19,6 +19,26 @@ pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="session")]
 ROSTER = "Name;USD\nJosé Müller;2000,50\n<img src=x>;\n".encode("cp1252")
 
 
+async def check_names(page, data):
+    async def show_names(roster):
+        await press(page, "Names")
+        await page.set_input_files("#names-file", {"name": "people.csv", "mimeType": "text/csv", "buffer": roster})
+        await press(page, "Show names")
+
+    await show_names(b"Name\nA Stranger\n")
+    await expect(page.locator("#names-error")).to_contain_text("Nobody of this roster")
+    await press(page, "Cancel")
+    await show_names(ROSTER)
+    await expect(page.locator("tr", has_text="José Müller")).to_contain_text("2,000.50")
+    await expect(page.locator("tr", has_text="<img src=x>")).to_contain_text("1,000.00")
+    assert "José" not in await page.evaluate("JSON.stringify([localStorage, sessionStorage])")
+    assert not any("Müller".encode() in file.read_bytes() for file in data.rglob("*") if file.is_file())
+    await page.click("#open-key")
+    await use_key(page, format_key(KEYS["viewer"]))
+    await show_names(ROSTER)
+    await expect(page.locator("#names-error")).to_contain_text("Enter the admin key")
+
+
 async def test_from_a_roster_to_the_ranking(tmp_path, browser):
     operator = format_key(KEYS["operator"])
     async with guarded_cluster(tmp_path, 1) as cluster, await browser.new_context() as context:
@@ -71,6 +91,8 @@ async def test_from_a_roster_to_the_ranking(tmp_path, browser):
         await use_key(later, operator)
         await expect(later.locator("tr", has_text=account)).to_contain_text("2,000.50")
         assert await later.evaluate("localStorage.getItem('raftbook.key')") is None
+
+        await check_names(later, tmp_path)
 
         assert not any(secret[-43:] in request for request in sent for secret in (key, operator))
         assert errors == []

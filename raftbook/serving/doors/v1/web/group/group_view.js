@@ -1,7 +1,8 @@
 // The view "Group" of the operator's page: accounts, keys, deposits and cards from a roster, as `raftbook account import` makes them.
 
 import { card } from "./cards.js";
-import { hashesOf, keysOf } from "./keys.js";
+import { keysOf } from "./keys.js";
+import { readRoster } from "./roster.js";
 import { button, counted, panel, Table } from "../admin/parts.js";
 import { messageOf } from "../basics/checks.js";
 import { element, setText } from "../basics/dom.js";
@@ -18,10 +19,6 @@ const NAMES = {
   hidden: "the accounts are pseudonyms, and the exchange stores no name; keep the roster and your admin key, which show whose they are",
   stored: "these accounts are made from the names, which the exchange stores for ever",
 };
-/** The node needs the hashes of the accounts, then those for the names of the keys. */
-const MOST_READINGS = 6;
-const LARGEST_BODY_BYTES = 4 << 20;
-const LARGEST_FILE_BYTES = 3_000_000;
 /** After these refusals, the reference of a deposit is used up, and every import has the same reference. */
 const FINAL_REASONS = new Set(["duplicate_reference", "unknown_asset", "quantity_too_precise", "out_of_range"]);
 
@@ -118,33 +115,10 @@ function pageOf(text) {
  * @returns {Promise<{people: Member[], notes: string[], doubt: string | null}>}
  */
 async function plan(venue, admin, file, deposits, columns) {
-  if (file === undefined) throw new Error("choose the file of a roster first");
-  if (file.size > LARGEST_FILE_BYTES) throw new Error("this file is too large for a roster; save its sheet as CSV");
-  const bytes = await file.arrayBuffer().catch(() => {
-    throw new Error("the file has changed or cannot be read; choose it again");
-  });
-  const encoded = btoa(Array.from(new Uint8Array(bytes), (byte) => String.fromCharCode(byte)).join(""));
-  // An amount ends with its asset, so "1 000 USD, 10 ACME" has two.
-  const amounts = deposits.trim().split(/(?<=[A-Za-z]\d*)[\s,;]+/).filter(Boolean);
-  const named = columns.split(/[;,](?=[^;,=]*=)/).filter((text) => text.trim() !== "");
-  const { document: listed, node } = await venue.api.get("/v1/keys?consistency=linearizable");
-  // A node of an earlier release refuses the field `columns`.
-  const body = { file: encoded, deposits: amounts, columns: named.length > 0 ? named : undefined };
-  /** @type {Record<string, string> | undefined} */
-  let hashes = admin === null ? undefined : {};
-  for (let count = 0; count < MOST_READINGS; count += 1) {
-    const text = JSON.stringify({ ...body, hashes });
-    if (text.length > LARGEST_BODY_BYTES) break;
-    const { people, notes, to_hash: texts, has_pseudonyms: isHidden = false } = await venue.api.post(node, "/v1/roster", text);
-    if (admin !== null && texts !== undefined) {
-      hashes = { ...hashes, ...(await hashesOf(texts, admin)) };
-      continue;
-    }
-    const keys = admin === null ? null : await keysOf(people, admin, listed);
-    const members = people.map((person) => ({ ...person, key: keys?.get(person.account) }));
-    return { people: members, notes: [isHidden ? NAMES.hidden : NAMES.stored, ...notes], doubt: keys && doubtOf(members, keys, isHidden) };
-  }
-  throw new Error("this roster is too large for the page; delete columns that it does not need, or use raftbook account import with --pseudonyms");
+  const { people, notes, isHidden, listed } = await readRoster(venue.api, admin, file, deposits, columns);
+  const keys = admin === null ? null : await keysOf(people, admin, listed);
+  const members = people.map((person) => ({ ...person, key: keys?.get(person.account) }));
+  return { people: members, notes: [isHidden ? NAMES.hidden : NAMES.stored, ...notes], doubt: keys && doubtOf(members, keys, isHidden) };
 }
 
 /** @param {Member[]} people @param {Map<string, import("./keys.js").GroupKey>} keys Of all rosters. @param {boolean} isHidden */

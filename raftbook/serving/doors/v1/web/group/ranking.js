@@ -1,13 +1,15 @@
 // The ranking for a projector: /ranking, or /ranking?in=USD&settled&without=maker&since=2027-02-01. It asks the node again every few seconds.
 
+import { messageOf } from "../basics/checks.js";
 import { byId, element, setText } from "../basics/dom.js";
 import { grouped } from "../basics/format.js";
-import { keyProblem } from "../basics/reasons.js";
+import { keyProblem, sentence } from "../basics/reasons.js";
 import { Api, Refused } from "../connection/api.js";
 import { NodeList } from "../connection/nodes.js";
 import { Credentials } from "../connection/signing.js";
 import { startKeyDialog } from "../frame/key_dialog.js";
 import { takeLink } from "../frame/link.js";
+import { readRoster } from "./roster.js";
 
 const INTERVAL_MS = 3_000;
 const ROWS_PER_TABLE = 15;
@@ -26,11 +28,36 @@ if (asset !== null) query.set("asset", asset);
 const openKeyDialog = startKeyDialog(credentials, KEY, load);
 /** The dialog opens once for each key that is refused. @type {Key | null | undefined} */
 let refusedKey;
+/** The names of the open roster, by account. @type {Map<string, string>} */
+let names = new Map();
+
+const ranking = async () => (await api.get(String(query) === "" ? "/v1/ranking" : `/v1/ranking?${query}`)).document;
+
+async function showNames() {
+  const { key } = credentials;
+  if (key !== null && key.role !== "admin") throw new Error("enter the admin key of the import under Key first; the names stay when you change back to this key");
+  const { people } = await readRoster(api, key, byId("names-file").files?.[0], "", byId("names-columns").value);
+  const [found, now] = [new Map(people.map(({ account, name }) => [account, name])), await ranking()];
+  if (!now.accounts.some(({ account }) => found.has(account))) throw new Error("nobody of this roster is in the ranking; use the same file, columns and admin key as for the import");
+  names = found;
+  show(now);
+  byId("names-dialog").close();
+}
+
+byId("open-names").addEventListener("click", () => {
+  setText(byId("names-error"), "");
+  byId("names-dialog").showModal();
+});
+byId("names-cancel").addEventListener("click", () => byId("names-dialog").close());
+byId("names-form").addEventListener("submit", (event) => {
+  event.preventDefault();
+  showNames().catch((error) => setText(byId("names-error"), sentence(messageOf(error))));
+});
 
 async function load() {
   let problem = "";
   try {
-    show((await api.get(String(query) === "" ? "/v1/ranking" : `/v1/ranking?${query}`)).document);
+    show(await ranking());
   } catch (error) {
     if (!(error instanceof Refused)) problem = "The exchange does not answer, so these figures may be out of date.";
     else if (error.status === 401) problem = keyProblem(error.code, error.key);
@@ -74,14 +101,15 @@ function withoutNeedlessZeros(accounts) {
 
 /** @param {V1.Standing} standing @param {(amount: string) => string} text @param {number} lastRank */
 function row({ rank, account, value, profit, unpriced }, text, lastRank) {
-  const [name, tag = ""] = account.split(TAG);
+  const person = names.get(account);
+  const [name, tag = ""] = person ? [person] : account.split(TAG);
   const sign = profit === null || !/[1-9]/.test(profit) ? "none" : profit.startsWith("-") ? "loss" : "gain";
   const colour = { none: "soft", loss: "sell-text", gain: "buy-text" }[sign];
   return element(
     "tr",
     { class: rank <= LEADING_RANKS && rank < lastRank && "leading" },
     element("td", {}, String(rank)),
-    element("td", { class: "account" }, name, element("small", {}, tag)),
+    element("td", { class: "account" }, element("bdi", {}, name), element("small", {}, tag)),
     element("td", {}, [text(value), ...unpriced].join(" + ")),
     element("td", { class: colour }, profit === null ? "unknown" : `${sign === "gain" ? "+" : ""}${text(profit)}`),
   );
