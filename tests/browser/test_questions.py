@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from contextlib import asynccontextmanager
 from decimal import Decimal
+from random import Random
 
 import pytest
 import pytest_asyncio
@@ -116,6 +117,7 @@ async def test_from_a_card_to_a_bet_in_at_most_four_taps_and_back_in_one(url, pa
     await page.locator("[data-bet=TAPS][data-side=buy]").tap()
     await page.keyboard.type("10,00")
     await expect(page.locator("#bet-summary")).to_have_text("Stake 9.52, get 18.00 if Yes")
+    await expect(page.locator("#bet-warning")).to_contain_text("is 38%, but you pay as if it were 53%")
     assert await violations(page) == []
     await page.tap("#bet-send")
     await page.evaluate("document.forms.bet.requestSubmit()")  # As a second tap would, if the button were still there.
@@ -161,7 +163,7 @@ async def test_answers_rules_a_waiting_order_and_a_corrected_win(url, page):
     await expect(page.locator("#bet-note")).to_contain_text("One person may not bet more")
     await page.tap("#bet-send")
     await told(page, "You staked 12.00 USD, and get 30.00 USD")
-    await page.locator("#trend canvas").first.wait_for()
+    await expect(page.get_by_text("How it has moved")).to_be_hidden()
     assert await violations(page) == []
 
     enter(url, {"op": "settle_question", "question": "CITY", "winner": "NEW_YORK"})
@@ -175,32 +177,70 @@ async def test_answers_rules_a_waiting_order_and_a_corrected_win(url, page):
     await expect(page.locator("#payout-rows")).to_contain_text("at 0.50 (corrected)15.00 USD3.00 USD")
 
 
-@pytest.mark.parametrize("comes_back", [False, pytest.param(True, marks=pytest.mark.long)])
-async def test_a_book_that_changes_under_a_bet_never_raises_its_cost(url, page, comes_back):
-    symbol, wire = f"RACE{comes_back:d}", Wire()
+async def overtaken_bet(url, page, symbol, taken):
+    """Alice bets 10 for 20, and at least 18. Bob takes some of the 10 units at 0.40 before her order arrives."""
+    wire = Wire()
     enter(url, contract(symbol), *quotes(symbol))
     await page.route_web_socket("**/v1/stream", wire.connect)
     await open_with_key(page, f"{url}/questions#{symbol}", "trader")
-    await offer(page, "Yes", "10", "Stake 10.00, get 20.00")
+    await offer(page, "Yes", "10", "Stake 10.00, get 20.00 if YesIf others are faster, you get at least 18.00")
     await page.tap("#bet-send")
-    await until(lambda: len(wire.held) == 2)
-    enter(url, order("bob", "buy", "10", symbol, "0.40"))
+    await until(lambda: wire.held)
+    enter(url, order("bob", "buy", str(taken), symbol, "0.40"))
+    return wire
+
+
+@pytest.mark.parametrize(
+    ("taken", "text", "bet"),
+    [
+        (5, "Bet placedYou staked 9.80 USD, and get 18.00", [(18, Decimal("9.8"))]),
+        pytest.param(8, "Only a part was betYou staked 0.80", [(2, Decimal("0.8"))], marks=pytest.mark.long),
+        pytest.param(10, "Nothing was betThe odds have changed", [], marks=pytest.mark.long),
+    ],
+)
+async def test_an_overtaken_bet_keeps_its_stake_and_its_least_odds(url, page, taken, text, bet):
+    (await overtaken_bet(url, page, f"RACE{taken}", taken)).release()
+    await told(page, text)
+    assert bet_of_alice(url, f"RACE{taken}") == bet
+
+
+@pytest.mark.long
+async def test_a_bet_waits_for_new_quotes_and_counts_a_new_fee(url, page):
+    (await overtaken_bet(url, page, "BACK", 8)).release()
+    await until(lambda: bet_of_alice(url, "BACK"))
+    fee = {"op": "set_fees", "symbol": "BACK", "account": "alice", "taker_fee": "10"}
+    enter(url, fee, order("house", "sell", "50", "BACK", "0.50"))
+    await told(page, "Bet placed")
+    assert bet_of_alice(url, "BACK") == [(18, Decimal("9.6"))]
+
+
+@pytest.mark.long
+async def test_a_closed_ticket_stops_trying_and_tells_what_was_bet(url, page):
+    wire = await overtaken_bet(url, page, "LEFT", 5)
+    await press(page, "Close")
+    await expect(page.locator("#sheet")).to_be_hidden()
     wire.release()
-    if comes_back:
-        await expect(page.locator("#shown")).to_contain_text("Your open bets")
-        enter(url, quotes(symbol)[0])
-    await told(page, "Bet placed" if comes_back else "Only a part was betYou staked 6.00 USD, and get 10.00 USD")
-    assert bet_of_alice(url, symbol) == [(20, 10) if comes_back else (10, 6)]
+    await told(page, "You staked 2.00 USD, and get 5.00 USD if Yes. You closed the ticket")
+    assert bet_of_alice(url, "LEFT") == [(5, 2)]
 
 
-async def test_chances_without_trades_with_wide_quotes_and_with_unquoted_answers(url, page):
+async def test_a_chance_lies_between_its_bid_and_its_ask(url, page):
     await page.goto(f"{url}/assets/vendor/inter.LICENSE.txt")
     code = """const big = (each) => (each === null ? null : BigInt(each));
-        const estimate = ([bid, ask, last]) => odds.estimateOf({bid: big(bid), ask: big(ask), last: big(last)}, 100n);
-        return argument.map((quotes) => odds.percentages(quotes.map(estimate)).join());"""
+        const quote = ([bid, ask, last]) => ({bid: big(bid), ask: big(ask), last: big(last)});
+        return argument.map((quotes) => odds.percentages(quotes.map(quote), 100n).join());"""
     none, high = [None] * 3, [79, 81, None]
     cases = [[none], [[49, 51, 90]], [[10, 90, 30]], [[40, None, 30]], [high, none], [high, high, none], [high] * 3]
-    assert await run(page, "odds", code, cases) == ["", "50", "30", "40", "80,", "50,50,", "34,33,33"]
+    assert await run(page, "odds", code, cases) == ["", "50", "30", "40", "80,", "79,79,", "79,79,79"]
+
+    chance = Random(1)
+    cases = [[[95, 97, 96], *[[None, 1, None]] * 15]]
+    for count in [2, 3, 4, 16] * 50:
+        cases.append([[*sorted(chance.sample(range(1, 200 // count), 2)), chance.randint(1, 99)] for _ in range(count)])
+    for case, text in zip(cases, await run(page, "odds", code, cases), strict=True):
+        shown, bids, asks = json.loads(f"[{text}]"), [each[0] or 0 for each in case], [each[1] for each in case]
+        assert all(bid <= one <= ask for bid, one, ask in zip(bids, shown, asks, strict=True)), case
+        assert sum(shown) == max(sum(bids), min(100, sum(asks))), case
 
 
 @pytest.mark.long
@@ -214,12 +254,12 @@ async def test_a_lost_report_is_neither_a_failure_nor_a_second_bet(tmp_path, pag
         await open_with_key(page, f"{url}/questions#LOST", "trader")
         await offer(page, "Yes", "10", "Stake 10.00, get 20.00")
         await page.tap("#bet-send")
-        await until(lambda: wire.held or bet_of_alice(url, "LOST") == [(20, 10)])
+        await until(lambda: wire.held or bet_of_alice(url, "LOST") == [(10, 4)])
         cluster.kill("n1")
         await expect(page.locator("#told")).to_contain_text("We do not know yet")
         cluster.start("n1")
-        await told(page, "You staked 10.00 USD" if arrives else "Nothing was bet")
-        assert bet_of_alice(url, "LOST") == ([(20, 10)] if arrives else [])
+        await told(page, "Only a part was betYou staked 4.00 USD" if arrives else "Nothing was bet")
+        assert bet_of_alice(url, "LOST") == ([(10, 4)] if arrives else [])
 
 
 @pytest.mark.long
@@ -290,6 +330,7 @@ async def test_a_double_tap_sells_nothing_and_a_new_fee_stops_a_bet(url, page):
     await press(page, "Close")
 
     await offer(page, "Yes", "2", "Stake 2.00, get 5.00")
+    await expect(page.locator("#bet-warning")).to_be_hidden()
     enter(url, {"op": "set_fees", "symbol": "TWICE", "account": "alice", "taker_fee": "10"})
     await page.tap("#bet-send")
     await expect(page.locator("#told")).to_contain_text("Nothing was bet")

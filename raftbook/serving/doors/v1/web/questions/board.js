@@ -3,7 +3,7 @@
 import { Refused } from "../connection/api.js";
 import { LocalBook } from "../market/book.js";
 import { Instrument } from "../market/instrument.js";
-import { estimateOf, percentages } from "./odds.js";
+import { percentages } from "./odds.js";
 
 /** @import { Quote, Step } from "./odds.js" */
 /** `contract` is missing for an answer that was settled long ago. @typedef {{symbol: string, text: string, result?: string, contract?: Contract, percent: bigint | null}} Choice */
@@ -15,11 +15,12 @@ const TEXTS_INTERVAL_MS = 30_000;
 /** A connection may have 64 subscriptions. */
 const MOST_BOOKS = 56;
 /** A maker takes its orders away after each trade. They stay on the screen for this long. */
-export const REQUOTE_MS = 2_500;
+const REQUOTE_MS = 2_500;
+const NO_QUOTE = { bid: null, ask: null, last: null };
 
 export class Contract {
   /** @type {Quote} */
-  quote = { bid: null, ask: null, last: null };
+  quote = NO_QUOTE;
   /** What a buyer and a seller are shown. Null unless the book is followed. @type {Record<Side, Step[]> | null} */
   levels = null;
   /** @type {number | undefined} */
@@ -162,9 +163,10 @@ export class Board {
     const contracts = parts.flatMap(({ contract }) => contract ?? []);
     const first = contracts.find(({ status }) => status === "trading") ?? contracts.find(({ status }) => status !== "ended") ?? contracts.at(0);
     if (first === undefined) return null;
-    const percents = percentages(parts.map(({ result, contract }) => (result !== undefined ? 0n : contract === undefined ? null : estimateOf(contract.quote, contract.instrument.width))));
+    const open = parts.filter(({ result }) => result === undefined);
+    const percents = percentages(open.map(({ contract }) => contract?.quote ?? NO_QUOTE), first.instrument.width);
     const id = group === undefined || this.contracts.has(group.question) ? parts[0].symbol : group.question;
     const detail = this.#details.get(group?.question ?? name);
-    return { id, detail, title: group?.title ?? first.document.title ?? id, first, group, choices: parts.map((each, place) => ({ ...each, percent: percents[place] })) };
+    return { id, detail, title: group?.title ?? first.document.title ?? id, first, group, choices: parts.map((each) => ({ ...each, percent: percents[open.indexOf(each)] ?? null })) };
   }
 }

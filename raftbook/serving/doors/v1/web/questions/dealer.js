@@ -5,17 +5,18 @@ import { clusterClock } from "../basics/cluster_clock.js";
 import { unitsOf } from "../basics/format.js";
 import { Refused } from "../connection/api.js";
 import { LIFETIME_MS, NotTaken } from "../connection/delivery.js";
-import { REQUOTE_MS } from "./board.js";
-import { offerOf, sum } from "./odds.js";
+import { offerOf, safeSteps, sum } from "./odds.js";
 
 /** @import { Offer, Step, Terms } from "./odds.js" */
-/** An `order` waits in the book. @typedef {{kind: "bet" | "sale" | "order", contract: import("./board.js").Contract, terms: Terms, offer: Offer}} Deal */
+/** An `order` waits in the book. Only a bet has a `leastPayout`. @typedef {{kind: "bet" | "sale" | "order", contract: import("./board.js").Contract, terms: Terms, offer: Offer, leastPayout?: bigint}} Deal */
 /**
  * Without `isExact`, a report was lost, and `cost` has the highest possible fee. `reason` is a code that says why something is missing.
  * @typedef {{quantity: bigint, cost: bigint, payout: bigint, isExact: boolean, waits: boolean, metOwn: boolean, reason?: string, detail?: string}} Done
  */
 
-const MOST_ROUNDS = 4;
+/** No try begins after this time. It has always passed when `#findOut` returns. */
+const TRYING_MS = LIFETIME_MS;
+const PAUSE_MS = 100;
 
 /** @param {number} ms */
 const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
@@ -31,10 +32,11 @@ export class Dealer {
   }
 
   /**
-   * Returns only when the outcome is certain. `inDoubt()` is called if that takes long.
-   * @param {Deal} deal @param {import("./wallet.js").Wallet} wallet @param {() => void} inDoubt @returns {Promise<Done>}
+   * Returns only when the outcome is certain. `inDoubt()` is called if that takes long. After `left` is aborted, it does not try again.
+   * A try begins only when the outcome of all earlier orders is known, and uses only the rest of the stake.
+   * @param {Deal} deal @param {import("./wallet.js").Wallet} wallet @param {() => void} inDoubt @param {AbortSignal} left @returns {Promise<Done>}
    */
-  async carryOut({ kind, contract, terms: { side, instrument }, offer }, wallet, inDoubt) {
+  async carryOut({ kind, contract, terms: { side, instrument }, offer, leastPayout = offer.payout }, wallet, inDoubt, left) {
     /** @type {Done} */
     const done = { quantity: 0n, cost: 0n, payout: 0n, isExact: true, waits: false, metOwn: false };
     // The fees may have changed, or another device may have sold the bet.
@@ -43,20 +45,30 @@ export class Dealer {
     const held = unitsOf(now[0].document.find(({ symbol }) => symbol === instrument.symbol)?.quantity ?? "0", instrument.quantityDecimals);
     const against = side === "buy" ? -held : held;
     if (kind === "sale" ? against < offer.quantity : against > 0n) return { ...done, reason: "bet_changed" };
-    const terms = wallet.terms(contract, side);
-    if (terms === null) return { ...done, reason: "instrument_ended" };
     const waits = kind === "order";
-    let [rounds, end] = [0, performance.now() + REQUOTE_MS];
-    while (rounds < MOST_ROUNDS && performance.now() < end) {
-      const quantity = offer.quantity - done.quantity;
-      const rest = offerOf(terms, waits ? offer.steps : wallet.ofOthers(terms, contract.liveLevels(side)), { quantity, money: offer.cost - done.cost, waits });
-      if (rest.quantity === quantity) {
-        await Promise.all(rest.steps.map((step) => this.#enter(wallet.account, terms, step, waits, done, inDoubt)));
-        if (waits || done.quantity === offer.quantity || done.reason !== undefined) break;
-        rounds += 1;
-        end += REQUOTE_MS / MOST_ROUNDS;
+    /** The rest of the deal, if the book has it within the least payout. */
+    const plan = () => {
+      const terms = wallet.terms(contract, side);
+      if (terms === null) return null;
+      const levels = waits ? offer.steps : wallet.ofOthers(terms, contract.liveLevels(side));
+      const rest = offerOf(terms, levels, { quantity: offer.quantity - done.quantity, money: offer.cost - done.cost, waits });
+      return levels.length > 0 && done.payout + rest.payout >= leastPayout ? { terms, ...rest } : null;
+    };
+    if (wallet.terms(contract, side) === null) return { ...done, reason: "instrument_ended" };
+    // Unlike performance.now(), this clock goes on while a phone sleeps.
+    const startMs = Date.now();
+    while (Math.abs(Date.now() - startMs) < TRYING_MS) {
+      const rest = plan();
+      if (rest !== null) {
+        const goal = done.quantity + rest.quantity;
+        const steps = kind === "bet" ? safeSteps(rest.terms, rest.steps, done, { cost: offer.cost, payout: leastPayout }) : rest.steps;
+        await Promise.all(steps.map((step) => this.#enter(wallet.account, rest.terms, step, waits, done, inDoubt)));
+        if (waits || done.quantity === goal || done.reason !== undefined) break;
       }
-      await pause(200);
+      await pause(PAUSE_MS);
+      // Each try reads the fees again, since they are part of the stake.
+      if (plan() !== null && (await wallet.loadTerms().catch(() => null)) === null) return { ...done, reason: "not_sent" };
+      if (left.aborted) return { ...done, reason: "left" };
     }
     return done;
   }

@@ -117,7 +117,8 @@ function draw() {
   const [seenAs, latest] = [`raftbook.result.${wallet.account}`, String(wallet.results?.[0]?.log_index ?? "")];
   if (name === MINE && latest !== "") localStorage.setItem(seenAs, latest);
   byId("news").hidden = latest === "" || localStorage.getItem(seenAs) === latest;
-  trend.show(topic);
+  byId("trend-card").hidden = topic?.group !== undefined;
+  trend.show(topic?.group === undefined ? topic : null);
   sheet.render();
 }
 

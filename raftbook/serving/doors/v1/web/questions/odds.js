@@ -7,6 +7,7 @@
 
 /** A bet is one order for each price. With more prices, it is smaller than was asked. */
 const MOST_STEPS = 50;
+const WHOLE = 1_000_000n;
 
 /** @param {bigint} one @param {bigint} other */
 export const least = (one, other) => (one < other ? one : other);
@@ -15,6 +16,17 @@ export const sizeOf = (units) => (units < 0n ? -units : units);
 /** @param {bigint[]} all */
 export const sum = (all) => all.reduce((total, each) => total + each, 0n);
 
+/** The largest number up to `most` that fits, or 0. @param {bigint} most @param {(number: bigint) => boolean} fits */
+function largest(most, fits) {
+  let [found, tooLarge] = [0n, most + 1n];
+  while (found + 1n < tooLarge) {
+    const middle = (found + tooLarge) / 2n;
+    if (fits(middle)) found = middle;
+    else tooLarge = middle;
+  }
+  return found;
+}
+
 /**
  * The market's estimate, in millionths of `width`: the middle of close quotes, or else the last price within the quotes.
  * @param {Quote} quote @param {bigint} width
@@ -22,21 +34,60 @@ export const sum = (all) => all.reduce((total, each) => total + each, 0n);
 export function estimateOf({ bid, ask, last }, width) {
   if (bid !== null && ask !== null && (last === null || (ask - bid) * 10n <= width)) return ((bid + ask) * 500_000n) / width;
   const price = last === null ? (bid ?? ask) : bid !== null && last < bid ? bid : least(last, ask ?? last);
-  return price === null ? null : (price * 1_000_000n) / width;
+  return price === null ? null : (price * WHOLE) / width;
 }
 
 /**
- * Whole percentages. Those of several answers add up to 100, unless an answer without an estimate can have the rest.
- * @param {(bigint | null)[]} estimates
+ * The chances of a question's open answers, in whole percent. Each lies between its bid and its ask. Within these bounds,
+ * several answers are scaled to add up to 100, unless an answer without an estimate can have the rest.
+ * @param {Quote[]} quotes @param {bigint} width
  */
-export function percentages(estimates) {
-  const total = sum(estimates.map((each) => each ?? 0n));
-  const isWhole = estimates.length > 1 && total > (estimates.includes(null) ? 1_000_000n : 0n);
-  if (!isWhole) return estimates.map((each) => (each === null ? null : (each + 5_000n) / 10_000n));
-  const shares = estimates.map((each) => ({ percent: ((each ?? 0n) * 100n) / total, rest: ((each ?? 0n) * 100n) % total }));
-  const missing = Number(100n - sum(shares.map(({ percent }) => percent)));
+export function percentages(quotes, width) {
+  const estimates = quotes.map((quote) => estimateOf(quote, width));
+  /** @param {bigint} factor In millionths. */
+  const scaled = (factor) => quotes.map(({ bid, ask }, place) => {
+    const [lowest, wanted] = [((bid ?? 0n) * WHOLE) / width, ((estimates[place] ?? 0n) * factor) / WHOLE];
+    return least(wanted < lowest ? lowest : wanted, ((ask ?? width) * WHOLE) / width);
+  });
+  const chances = scaled(largest(quotes.length === 1 || estimates.includes(null) ? WHOLE : WHOLE * WHOLE, (factor) => sum(scaled(factor)) <= WHOLE));
+  const shares = chances.map((each) => ({ percent: each / 10_000n, rest: each % 10_000n }));
+  const missing = Number((sum(shares.map(({ rest }) => rest)) + 5_000n) / 10_000n);
   for (const share of shares.toSorted((one, other) => Number(other.rest - one.rest)).slice(0, missing)) share.percent += 1n;
   return shares.map(({ percent }, place) => (estimates[place] === null ? null : percent));
+}
+
+/**
+ * A bet's average price in percent, with fees, if it is far above `chance`: by over 5 points, or by over a fifth and over 1 point.
+ * @param {Offer} offer @param {bigint} chance
+ */
+export function farPrice({ cost, payout }, chance) {
+  const price = (cost * 200n + payout) / (payout * 2n);
+  const gap = price - chance;
+  return gap > 5n || (gap > 1n && gap * 5n > chance) ? price : null;
+}
+
+/**
+ * The least payout of a bet, in whole lots. It gives up at most a tenth of the expected payout, and at most half of the gain.
+ * @param {Offer} offer @param {Instrument} instrument
+ */
+export function leastPayoutOf({ quantity, cost, payout }, { lot }) {
+  const ofLot = payout / (quantity / lot);
+  return payout - (least(payout / 10n, (payout - least(cost, payout)) / 2n) / ofLot) * ofLot;
+}
+
+/**
+ * The steps that may be sent together. Whichever of them trade, the odds of the bet so far stay at least those of `worst`.
+ * So an expensive step waits until the cheap ones have traded.
+ * @typedef {{cost: bigint, payout: bigint}} Odds
+ * @param {Terms} terms @param {Step[]} steps @param {Odds} done @param {Odds} worst
+ */
+export function safeSteps({ costs, side }, steps, done, worst) {
+  let margin = done.payout * worst.cost - done.cost * worst.payout;
+  return steps.filter(([price, quantity]) => {
+    const { stake, fee, payout } = costs.stakes(side, price * quantity, quantity, true);
+    margin += least(0n, payout * worst.cost - (stake + fee) * worst.payout);
+    return margin >= 0n;
+  });
 }
 
 /**
@@ -53,14 +104,10 @@ export function offerOf({ instrument, costs, side }, levels, { money, quantity: 
   for (const [price, shown] of levels.slice(0, MOST_STEPS)) {
     available += shown;
     const bounds = [available, maxQuantity, maxNotional === null ? null : maxNotional / price, most === undefined ? null : most - offer.quantity];
-    let [lots, tooMany] = [0n, bounds.filter((each) => each !== null).reduce(least) / lot + 1n];
-    while (lots + 1n < tooMany) {
-      const middle = (lots + tooMany) / 2n;
-      const { stake, fee } = costs.stakes(side, price * middle * lot, middle * lot, !waits);
-      if (money === undefined || offer.cost + stake + fee <= money) lots = middle;
-      else tooMany = middle;
-    }
-    const quantity = lots * lot;
+    const quantity = lot * largest(bounds.filter((each) => each !== null).reduce(least) / lot, (lots) => {
+      const { stake, fee } = costs.stakes(side, price * lots * lot, lots * lot, !waits);
+      return money === undefined || offer.cost + stake + fee <= money;
+    });
     if (quantity < (minQuantity ?? lot) || price * quantity < (minNotional ?? 0n)) continue;
     const { stake, fee, payout } = costs.stakes(side, price * quantity, quantity, !waits);
     offer.steps.push([price, quantity]);

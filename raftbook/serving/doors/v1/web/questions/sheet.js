@@ -5,8 +5,8 @@ import { parseUnits } from "../basics/format.js";
 import { inWords } from "../basics/reasons.js";
 import { fits, readNumber } from "../basics/typed_numbers.js";
 import { showAmount } from "../trading/funds.js";
-import { offerOf } from "./odds.js";
-import { labelOf, money, stateOf } from "./views.js";
+import { farPrice, leastPayoutOf, offerOf } from "./odds.js";
+import { chance, labelOf, money, stateOf } from "./views.js";
 
 /** @import { Board, Contract } from "./board.js" */
 /** @import { Deal, Dealer, Done } from "./dealer.js" */
@@ -19,6 +19,7 @@ const FINGER_PX = 24;
 const REASONS = {
   moved: "The odds have changed. Look at the new ones, and try again.",
   bet_changed: "Your bet on this question has changed meanwhile. Look at it, and try again.",
+  left: "You closed the ticket, so the page stopped trying.",
   not_sent: "The exchange could not be reached. Try again in a moment.",
   instrument_halted: "Betting is paused.",
   instrument_closed: "Betting is paused.",
@@ -137,7 +138,7 @@ export class Sheet {
     if (this.contract === null || this.#form.hidden) return;
     const side = this.#form.elements.side.value === "buy" ? "buy" : "sell";
     const word = side === "buy" ? "Yes" : "No";
-    const { deal, note, waits = false } = this.#propose(this.contract, side, this.#wallet());
+    const { deal, note, warning = "", waits = false } = this.#propose(this.contract, side, this.#wallet());
     this.#shown = deal === undefined ? new Shown() : this.#shown.add(deal);
     let [summary, action] = ["", waits ? "Leave an order" : `Bet on ${word}`];
     if (deal !== undefined) {
@@ -149,10 +150,10 @@ export class Sheet {
     this.#form.dataset.side = side;
     byId("bet-waits").hidden = !waits;
     byId("bet-send").disabled = deal === undefined;
-    for (const [name, text] of Object.entries({ summary, note, word, send: action, asset: this.contract.instrument.quoteAsset ?? "" })) setText(byId(`bet-${name}`), text);
+    for (const [name, text] of Object.entries({ summary, note, warning, word, send: action, asset: this.contract.instrument.quoteAsset ?? "" })) setText(byId(`bet-${name}`), text);
   }
 
-  /** @param {Contract} contract @param {Side} side @param {Wallet} wallet @returns {{deal?: Deal, note: string, waits?: boolean}} */
+  /** @param {Contract} contract @param {Side} side @param {Wallet} wallet @returns {{deal?: Deal, note: string, warning?: string, waits?: boolean}} */
   #propose(contract, side, wallet) {
     if (contract.status !== "trading") return { note: `${stateOf(contract)}.` };
     const terms = wallet.terms(contract, side);
@@ -185,7 +186,21 @@ export class Sheet {
     if (offer.quantity === 0n) return { waits, note: "That is too little for a bet here." };
     const limit = offer.quantity === room ? "One person may not bet more here." : offer.quantity === all.quantity ? "Others offer no more right now." : "The stake is rounded down.";
     const notes = ["If you are wrong, you get nothing.", offer.fee > 0n && `The stake includes a fee of ${money(offer.fee, quote)}.`, offer.cost < amount && `${limit} You keep the other ${money(amount - offer.cost, quote)}.`];
-    return { waits, note: notes.filter(Boolean).join(" "), deal: { kind: waits ? "order" : "bet", contract, terms, offer } };
+    const note = notes.filter(Boolean).join(" ");
+    if (waits) return { waits, note, deal: { kind: "order", contract, terms, offer } };
+    const leastPayout = leastPayoutOf(offer, instrument);
+    const promise = `If others are faster, you get at least ${money(leastPayout, quote)}, or keep all or part of your stake.`;
+    return { note: `${promise} ${note}`, warning: this.#warning(terms, offer), deal: { kind: "bet", contract, terms, offer, leastPayout } };
+  }
+
+  /** @param {Deal["terms"]} terms @param {Deal["offer"]} offer */
+  #warning({ instrument: { symbol }, side }, offer) {
+    const ofYes = this.#board.topic(symbol)?.choices.find((each) => each.symbol === symbol)?.percent ?? null;
+    if (ofYes === null) return "";
+    const percent = side === "buy" ? ofYes : 100n - ofYes;
+    const price = farPrice(offer, percent);
+    if (price === null) return "";
+    return `The chance of ${side === "buy" ? "Yes" : "No"} is ${chance(percent)}, but you pay as if it were ${price}%.${offer.steps.length > 1 ? " A smaller bet gets better odds." : ""}`;
   }
 
   /** @param {Deal | undefined} deal */
@@ -194,7 +209,9 @@ export class Sheet {
     const isFromForm = this.#dialog.open;
     const inDoubt = () => this.#tell("wait", "We do not know yet", "The connection broke, and this may have gone through. Do not repeat it. The answer appears here as soon as the exchange is back.");
     await this.run(deal.contract, async () => {
-      const done = await this.#dealer.carryOut(deal, this.#wallet(), inDoubt);
+      const left = new AbortController();
+      this.#dialog.addEventListener("close", () => left.abort(), { once: true });
+      const done = await this.#dealer.carryOut(deal, this.#wallet(), inDoubt, left.signal);
       byId("bet-again").hidden = !isFromForm || (deal.kind !== "sale" && (done.waits || done.quantity > 0n));
       return outcomeOf(deal, done);
     });
@@ -232,7 +249,7 @@ export class Sheet {
 }
 
 /** @param {Deal} deal @param {Done} done @returns {Parameters<Tell>} */
-function outcomeOf({ kind, offer, terms: { side, costs: { quote } } }, { quantity, cost, payout, isExact, waits, metOwn, reason = "moved", detail }) {
+function outcomeOf({ kind, offer, leastPayout = offer.payout, terms: { side, costs: { quote } } }, { quantity, cost, payout, isExact, waits, metOwn, reason = "moved", detail }) {
   const why = REASONS[reason] ?? inWords(reason, detail);
   const own = metOwn ? " Your waiting order on the other side was canceled." : "";
   const traded = kind === "sale"
@@ -240,6 +257,6 @@ function outcomeOf({ kind, offer, terms: { side, costs: { quote } } }, { quantit
     : `You staked ${isExact ? "" : "at most "}${showAmount(cost, quote)}, and get ${showAmount(payout, quote)} if ${side === "buy" ? "Yes" : "No"}.`;
   if (waits) return ["good", "Your order is waiting", `${quantity > 0n ? `${traded} The rest` : "It"} becomes a bet when somebody takes it. You can cancel it in My bets.${own}`];
   if (quantity === 0n) return ["bad", kind === "sale" ? "Nothing was sold" : "Nothing was bet", why + own];
-  if (quantity < offer.quantity) return ["wait", kind === "sale" ? "Only a part was sold" : "Only a part was bet", `${traded} ${why}${own}`];
+  if (payout < leastPayout) return ["wait", kind === "sale" ? "Only a part was sold" : "Only a part was bet", `${traded} ${why}${own}`];
   return ["good", kind === "sale" ? "Sold" : "Bet placed", traded + own];
 }

@@ -1,16 +1,15 @@
-// How the chances of a question have moved: the prices of its trades, without those that were taken back.
+// The chart of a single contract: the prices of its trades, without those that were taken back.
+// Several answers have no chart: a bet on one moves the chances of the others without a trade, and no node keeps past quotes.
 
 import { clusterClock } from "../basics/cluster_clock.js";
-import { byId, element, setText } from "../basics/dom.js";
+import { byId, setText } from "../basics/dom.js";
 import { toCoordinate } from "../basics/format.js";
 import { palette } from "../charts/palette.js";
 import { createChart, LineSeries } from "../vendor/lightweight-charts-5.2.1.js";
-import { leading } from "./views.js";
 
 /** @import { IChartApi, UTCTimestamp } from "../vendor/lightweight-charts-5.2.1.js" */
 /** @import { Topic } from "./board.js" */
 
-const COLOURS = ["accent", "amber", "buy", "sell"];
 /** Before so many trades, the line has one price for each four hours. */
 const TRADES = 500;
 const POINTS = 150;
@@ -66,11 +65,11 @@ export class Trend {
 
   /** @param {Topic} topic */
   async #draw(topic) {
-    const choices = leading(topic, COLOURS.length);
-    const lines = await Promise.all(choices.map(({ symbol }) => this.#prices(symbol)));
+    const [{ symbol, percent }] = topic.choices;
+    const prices = await this.#prices(symbol);
     if (topic.id !== this.#topic?.id) return;
-    const times = lines.flat().map(({ timestamp }) => timestamp / 1e9);
-    this.#clear(times.length === 0 ? "Nobody has bet yet." : "");
+    const times = prices.map(({ timestamp }) => timestamp / 1e9);
+    this.#clear(times.length === 0 ? "Nobody has bet yet." : "The past is drawn from the prices of bets.");
     if (times.length === 0) return;
     const { instrument, status } = topic.first;
     const start = Math.floor(Math.min(...times));
@@ -88,19 +87,15 @@ export class Trend {
     });
     /** @param {bigint} units */
     const height = (units) => toCoordinate(units + instrument.floor, instrument.priceDecimals);
-    for (const [place, prices] of lines.entries()) {
-      // The library spaces its points evenly, so they must be evenly spaced in time.
-      const points = Array.from({ length: Math.ceil(spanS / stepS) + 2 }, (_, step) => {
-        const time = /** @type {UTCTimestamp} */ (start + step * stepS);
-        const price = (prices.findLast(({ timestamp }) => timestamp / 1e9 <= time) ?? prices.find(({ timestamp }) => timestamp / 1e9 <= time + stepS))?.price;
-        return { time, value: price === undefined ? undefined : height(instrument.priceOf(price)) };
-      });
-      const { percent, result, text } = choices[place];
-      if (instrument.isQuestion && result === undefined && percent !== null) points[points.length - 1].value = toCoordinate(percent, 2);
-      const priceRange = { minValue: height(0n), maxValue: height(instrument.width) };
-      this.#chart.addSeries(LineSeries, { color: colours[COLOURS[place]], lineWidth: 2, priceLineVisible: false, autoscaleInfoProvider: () => ({ priceRange }) }).setData(points);
-      if (text !== "") byId("trend-note").append(element("bdi", { class: `line-${COLOURS[place]}` }, text));
-    }
+    // The library spaces its points evenly, so they must be evenly spaced in time.
+    const points = Array.from({ length: Math.ceil(spanS / stepS) + 2 }, (_, step) => {
+      const time = /** @type {UTCTimestamp} */ (start + step * stepS);
+      const { price } = prices.findLast(({ timestamp }) => timestamp / 1e9 <= time) ?? prices[0];
+      return { time, value: height(instrument.priceOf(price)) };
+    });
+    if (instrument.isQuestion && percent !== null) points[points.length - 1].value = toCoordinate(percent, 2);
+    const priceRange = { minValue: height(0n), maxValue: height(instrument.width) };
+    this.#chart.addSeries(LineSeries, { color: colours.accent, lineWidth: 2, priceLineVisible: false, autoscaleInfoProvider: () => ({ priceRange }) }).setData(points);
     this.#chart.timeScale().fitContent();
   }
 }

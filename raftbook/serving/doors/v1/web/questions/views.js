@@ -29,7 +29,7 @@ const signed = (text) => (!/[1-9]/.test(text) ? text : text.startsWith("−") ? 
 /** @param {bigint} units @param {{decimals: number}} asset */
 export const money = (units, { decimals }) => shorter(showUnits(units, decimals)).replace("-", "−");
 /** @param {bigint | null} percent */
-const chance = (percent) => (percent === null ? "–" : percent === 0n ? "<1%" : percent === 100n ? ">99%" : `${percent}%`);
+export const chance = (percent) => (percent === null ? "–" : percent === 0n ? "<1%" : percent === 100n ? ">99%" : `${percent}%`);
 /** @param {Topic} topic */
 export const isDecided = ({ choices }) => choices.every(({ result }) => result !== undefined);
 /** @param {Contract} contract */
@@ -82,7 +82,7 @@ function headline({ first: { instrument, quote }, choices: [{ result, percent }]
 }
 
 /** The likeliest choices, or the winners. They keep their order, so that no button moves under a finger. @param {Topic} topic @param {number} count */
-export function leading({ choices }, count) {
+function leading({ choices }, count) {
   /** @param {Choice} choice */
   const weight = ({ result, percent }) => (result === undefined ? Number(percent ?? 0n) : /[1-9]/.test(result) ? 101 : -1);
   const best = choices.toSorted((one, other) => weight(other) - weight(one)).slice(0, count);
