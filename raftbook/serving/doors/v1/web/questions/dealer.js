@@ -14,8 +14,8 @@ import { offerOf, safeSteps, sum } from "./odds.js";
  * @typedef {{quantity: bigint, cost: bigint, payout: bigint, isExact: boolean, waits: boolean, metOwn: boolean, reason?: string, detail?: string}} Done
  */
 
-/** No try begins after this time. It has always passed when `#findOut` returns. */
-const TRYING_MS = LIFETIME_MS;
+/** No try begins after this time. */
+const TRYING_MS = 5_000;
 const PAUSE_MS = 100;
 
 /** @param {number} ms */
@@ -88,6 +88,7 @@ export class Dealer {
       (error) => {
         if (error instanceof NotTaken && error.code !== "outcome_unknown") return { reason: error.code, detail: error.message };
         inDoubt();
+        done.reason ??= "interrupted";
         return this.#findOut(named, expiredAtMs);
       },
     );

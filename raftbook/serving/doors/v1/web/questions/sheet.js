@@ -19,6 +19,7 @@ const FINGER_PX = 24;
 const REASONS = {
   moved: "The odds have changed. Look at the new ones, and try again.",
   bet_changed: "Your bet on this question has changed meanwhile. Look at it, and try again.",
+  interrupted: "The connection broke, so the page stopped trying.",
   left: "You closed the ticket, so the page stopped trying.",
   not_sent: "The exchange could not be reached. Try again in a moment.",
   instrument_halted: "Betting is paused.",
