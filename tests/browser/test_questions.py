@@ -170,7 +170,7 @@ async def test_answers_rules_a_waiting_order_and_a_corrected_win(url, page):
     await page.get_by_role("link", name="New result").tap()
     await expect(page.locator("#shown")).to_contain_text("YesNew YorkResultYesPayout30.00Profit+18.00")
     enter(url, {"op": "correct_question", "question": "CITY", "winners": ["NEW_YORK", "Rome"], "explanation": "A tie"})
-    await expect(page.locator("#shown")).to_contain_text("Result50% YesPayout15.00Profit+3.00")
+    await expect(page.locator("#shown")).to_contain_text("ResultYes pays 50%Payout15.00Profit+3.00")
     await expect(page.locator("#shown")).to_contain_text("A tie")
     assert await violations(page) == []
     await page.goto(f"{url}/#CITY-NEW_YORK")
@@ -353,7 +353,27 @@ async def test_a_void_question_leaves_a_debt_and_a_damaged_link_is_told(url, pag
     await page.fill("#who-name", "dora")
     await press(page, "Switch")
     await expect(page.locator("#shown")).to_contain_text("You owe money")
+    await expect(page.locator("#shown")).to_contain_text("ResultVoid")
+    await page.get_by_role("link", name="Questions").tap()
+    await expect(page.locator("article:has([href='#VOID']) .headline")).to_have_text("Void result")
     for name, text in (("VOID", "Void: "), ("VOID", "Payout5.00"), ("%E0<b>", "no such question"), ("NEXT", "no bets")):
         await page.goto(f"{url}/questions#{name}")
         await expect(page.locator("#shown")).to_contain_text(text)
     await offer(page, "Yes", "1", "You owe 5.00 USD")
+
+
+@pytest.mark.long
+async def test_a_refunded_question_shows_no_result_and_no_loss(url, page):
+    enter(url, question("OFF"), question("CUP", answers=list("ABC")), *quotes("OFF"), *quotes("CUP-A"))
+    enter(url, order("alice", "buy", "10", "OFF", "0.40"), order("alice", "buy", "5", "CUP-A", "0.40"))
+    enter(url, {"op": "set_status", "symbol": "CUP-A", "status": "halted"})
+    enter(url, {"op": "settle", "symbol": "CUP-A", "price": "0"})
+    await open_with_key(page, f"{url}/questions#/mine", "trader")
+    off, cup = page.locator("article:has([href='#OFF'])"), page.locator("article:has([href^='#CUP'])")
+    await expect(cup).to_contain_text("ResultNoPayout0.00")
+    enter(url, *({"op": "refund_question", "question": name} for name in ("OFF", "CUP")))
+    await expect(off.locator("dl")).to_have_text(["Refunded+4.00"])
+    await expect(cup.locator("dl")).to_have_text(["ResultRefunded", "Refunded+2.00"])
+    await page.get_by_role("link", name="Questions").tap()
+    await expect(off.locator(".headline")).to_have_text("Refunded result")
+    await expect(cup.locator(".choice > b")).to_have_text(["Refunded"] * 3)

@@ -1,5 +1,6 @@
 // The views of the page, as elements. Buttons carry what they do in data attributes, which main.js reads.
 
+import { known } from "../basics/checks.js";
 import { clusterClock } from "../basics/cluster_clock.js";
 import { element } from "../basics/dom.js";
 import { grouped, showUnits, unitsOf } from "../basics/format.js";
@@ -10,6 +11,8 @@ import { estimateOf, sizeOf } from "./odds.js";
 /** @import { Wallet } from "./wallet.js" */
 
 const ANSWERS_ON_A_CARD = 4;
+/** @type {Record<string, string>} */
+const CORRECTIONS = { settlement_correction: "Result corrected", fee_correction: "Fee taken back", refund: "Refunded" };
 const DAY = new Intl.DateTimeFormat("en", { dateStyle: "medium" });
 const MOMENT = new Intl.DateTimeFormat("en", { dateStyle: "medium", timeStyle: "short" });
 const FROM_NOW = new Intl.RelativeTimeFormat("en");
@@ -53,16 +56,23 @@ export function stateOf({ status, document }) {
 }
 
 /** @param {Topic} topic */
+const endOf = ({ group, first }) => group?.status ?? first.document.settled_as;
+
+/** @param {Topic} topic */
 function stateOfTopic(topic) {
   if (!isDecided(topic)) return topic.first.status === "ended" ? "Closed, waiting for the result" : stateOf(topic.first);
-  if (topic.detail?.yes_no && topic.detail.status === "void") return "Void: Yes and No share the payout";
-  return topic.group?.status === "void" ? "Void: the answers share the payout" : (topic.group?.winners?.length ?? 0) > 1 ? "Tied: the winners share the payout" : "Decided";
+  if (endOf(topic) === "refunded") return "Refunded: all stakes, gains and fees went back";
+  if (endOf(topic) === "void") return `Void: ${topic.group === undefined ? "Yes and No" : "the answers"} share the payout`;
+  return (topic.group?.winners?.length ?? 0) > 1 ? "Tied: the winners share the payout" : "Decided";
 }
 
-/** @param {Instrument} instrument @param {string} price */
-function resultOf(instrument, price) {
+/** @param {Topic} topic @param {string} price */
+function resultOf(topic, price) {
+  const { instrument } = topic.first;
   const units = instrument.priceOf(price);
-  return instrument.answerAt(units) ?? (instrument.isQuestion ? `${showUnits(units * 100n, instrument.priceDecimals).replace(/\.?0+$/, "")}% Yes` : instrument.showPrice(units));
+  if (endOf(topic) === "refunded") return "Refunded";
+  if (endOf(topic) === "void" && units > 0n) return "Void";
+  return instrument.answerAt(units) ?? (instrument.isQuestion ? `Yes pays ${showUnits(units * 100n, instrument.priceDecimals).replace(/\.?0+$/, "")}%` : instrument.showPrice(units));
 }
 
 /** @param {Choice} choice @param {string} name */
@@ -73,10 +83,11 @@ function buttons({ symbol, contract }, name) {
 }
 
 /** @param {Topic} topic */
-function headline({ first: { instrument, quote }, choices: [{ result, percent }] }) {
+function headline(topic) {
+  const { first: { instrument, quote }, choices: [{ result, percent }] } = topic;
   const estimate = estimateOf(quote, instrument.width);
   let texts = [chance(percent), estimate === null ? "no bets yet" : "chance"];
-  if (result !== undefined) texts = [resultOf(instrument, result), "result"];
+  if (result !== undefined) texts = [resultOf(topic, result), "result"];
   else if (!instrument.isQuestion && estimate !== null) texts = [instrument.showPrice((estimate * instrument.width + 500_000n) / 1_000_000n), "expected"];
   return box("p", "headline", box("b", "", texts[0]), " ", box("small", "", texts[1]));
 }
@@ -91,13 +102,13 @@ function leading({ choices }, count) {
 
 /** @param {Topic} topic @param {boolean} isAlone */
 function card(topic, isAlone) {
-  const { group, choices, title, first } = topic;
+  const { group, choices, title } = topic;
   const shown = isAlone ? choices : leading(topic, ANSWERS_ON_A_CARD);
   /** @param {Choice} choice */
   const row = (choice) => box(
     "div", "choice",
     box("div", "", box("bdi", "", choice.text), choice.result === undefined && element("progress", { max: 100, value: choice.percent ?? 0, "aria-hidden": "true" })),
-    box("b", "", choice.result === undefined ? chance(choice.percent) : resultOf(first.instrument, choice.result)),
+    box("b", "", choice.result === undefined ? chance(choice.percent) : resultOf(topic, choice.result)),
     buttons(choice, choice.text),
   );
   return box(
@@ -155,7 +166,7 @@ export function mineView(board, wallet) {
   const standing = ranking?.accounts.find((each) => each.account === account);
   const own = ownSections(board, wallet, null);
   const corrections = wallet.corrections.map(({ symbol = "", cause, explanation, amount: moved }) =>
-    ownCard(board, symbol, null, null, figures([cause === "settlement_correction" ? "Result corrected" : cause === "fee_correction" ? "Fee taken back" : "Bet taken back", signed(amount(moved))]), box("bdi", "meta", explanation)));
+    ownCard(board, symbol, null, null, figures([CORRECTIONS[cause] ?? "Bet taken back", signed(amount(moved))]), box("bdi", "meta", explanation)));
   return [
     box(
       "section", "card",
@@ -165,9 +176,9 @@ export function mineView(board, wallet) {
       ranking && standing && figures(["Ranking", element("a", { href: `/ranking?in=${encodeURIComponent(ranking.asset)}` }, `Place ${standing.rank} of ${ranking.accounts.length}`)], ["Profit in the ranking", standing.profit === null ? "unknown" : signed(amount(standing.profit))]),
       box("p", "meta", `Account ${account}`),
     ),
-    ...(own.length > 0 ? own : [notice(wallet.problem ?? (wallet.results === null ? "Loading …" : "You have no bets yet. Choose a question, and tap Yes or No."))]),
+    ...(own.length + corrections.length > 0 ? own : [notice(wallet.problem ?? (wallet.results === null ? "Loading …" : "You have no bets yet. Choose a question, and tap Yes or No."))]),
     ...(wallet.results?.length === wallet.resultsWanted && wallet.resultsWanted < 1_000 ? [element("button", { type: "button", class: "button", "data-more": true }, "Earlier results")] : []),
-    ...section("Corrections", corrections),
+    ...section("Refunds and corrections", corrections),
   ];
 }
 
@@ -210,9 +221,12 @@ function ownSections(board, wallet, within) {
   });
   const sold = cards(wallet.positions.all.filter((each) => !isOpen(each)), ({ profit }) => ["No longer held", figures(["Profit", signed(amount(profit))])]);
   const results = cards(wallet.results ?? [], (settled, { instrument }) => {
+    const [topic, word] = [known(board.topic(settled.symbol)), wordOf(instrument, unitsOf(settled.quantity, instrument.quantityDecimals))];
+    // A refund also undoes the payout of an answer that was ruled out.
+    if (endOf(topic) === "refunded") return [word, figures(["Result", "Refunded"])];
     const { result, isCorrected, payout, profit } = finalPayout(settled);
     const when = `Decided ${DAY.format(settled.timestamp / 1e6)}${isCorrected ? ", and corrected later" : ""}`;
-    return [wordOf(instrument, unitsOf(settled.quantity, instrument.quantityDecimals)), figures(["Result", resultOf(instrument, result)], ["Payout", amount(payout)], ["Profit", signed(amount(profit))]), box("p", "meta", when)];
+    return [word, figures(["Result", resultOf(topic, result)], ["Payout", amount(payout)], ["Profit", signed(amount(profit))]), box("p", "meta", when)];
   });
   return [...section("Your open bets", bets), ...section("Your waiting orders", orders), ...section("Your results", [...results, ...sold])];
 }

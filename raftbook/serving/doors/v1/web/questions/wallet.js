@@ -71,7 +71,7 @@ export class Wallet {
     const { document } = await this.#api.get(`/v1/settlements?${query}&limit=${this.resultsWanted}`);
     if (isWhole) {
       const ledger = await this.#api.get(`/v1/ledger?${query}&limit=200`);
-      this.corrections = ledger.document.filter(({ cause }) => cause.endsWith("_correction"));
+      this.corrections = ledger.document.filter(({ cause }) => cause === "refund" || cause.endsWith("_correction"));
       const named = new Set([...document, ...this.corrections].flatMap(({ symbol }) => symbol ?? []));
       await Promise.all([...named].filter((symbol) => !this.#board.contracts.has(symbol)).map((symbol) => this.#board.load(symbol)));
       const asset = [...this.#board.contracts.values()].at(0)?.instrument.quoteAsset;
