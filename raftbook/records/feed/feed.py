@@ -25,6 +25,7 @@ from raftbook.vocabulary.events import (
     AccountEvent,
     Event,
     FillCorrection,
+    MovementEvent,
     PositionEvent,
     SettlementEvent,
     Trade,
@@ -33,6 +34,7 @@ from raftbook.vocabulary.events import (
 )
 from raftbook.vocabulary.execution import EntryResult, Touched
 from raftbook.vocabulary.records import Instrument
+from raftbook.vocabulary.types import Cause
 
 MOST_EVENTS_TOLD: Final = 65_536
 """An entry with more events is huge, unless the feed keeps that many."""
@@ -136,6 +138,8 @@ class FeedEntry:
             if is_held and (touched.trades or touched.phase == ENDED or self.broken_trades(touched.symbol)):
                 return True
         books, own = exchange.books, self.by_account.get(account, ())
+        if any(isinstance(event, MovementEvent) and event.cause is Cause.REFUND for event in own):
+            return True
         corrected = [books[event.symbol] for event in own if isinstance(event, FillCorrection)]
         return account in self.paid or any(book.listing.contract is not None for book in corrected)
 
