@@ -37,7 +37,8 @@ PUBLIC_NAME: Final = "n5.example.com"
 TRADER: Final = """
 import os, time, raftbook
 
-urls, key, ca_file = (os.environ[f"RAFTBOOK_{name}"] for name in ("URL", "API_KEY", "CA_FILE"))
+urls, ca_file = os.environ["RAFTBOOK_URL"], os.environ["RAFTBOOK_CA_FILE"]
+key = open("admin.key").read().strip()  # Only the command line reads @admin.key.
 with raftbook.connect(urls.split(","), api_key=key, ca_file=ca_file) as exchange:
     while not os.path.exists("enough"):
         report = exchange.buy("ACME", 1, price="1", account="carol")
