@@ -15,6 +15,7 @@ import pytest
 from mkdocs.exceptions import PluginError
 
 from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
+from raftbook.vocabulary.types import Reason
 from tests.binance.clients.environments import CLIENTS
 from tests.support.documented_commands import steps_of
 from tools import references
@@ -148,7 +149,7 @@ def test_every_code_of_a_problem_is_explained():
         (code, status)
         for code, statuses in references.http.problem_codes().items()
         for status in statuses
-        if status != 409
+        if status != 409 or code.upper() not in Reason.__members__
     }
     assert possible - explained == set()
 
