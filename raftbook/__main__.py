@@ -17,7 +17,7 @@ for _place, _folder in enumerate(sys.path):
         sys.path.insert(_place, _OWN)
         break
 
-# In a container, this is process 1, and Linux drops the signals for which that has no handler. So imitate the default
+# In a container, raftbook is process 1. Linux drops a signal that process 1 does not handle, so imitate the default
 # action. Commands that stop gracefully replace this handler.
 if os.getpid() == 1:
     import signal

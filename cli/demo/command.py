@@ -52,7 +52,7 @@ def demo(
 
     One trader uses an instance of its own, which checks every trade. At the end, the demo checks a receipt, and
     compares the answers that the clients got with the logs of all nodes. The exit code is 1 if an order was lost or
-    entered twice, if the nodes or the instance differ, or if the partition went otherwise.
+    entered twice, if the nodes or the instance differ, or if the partition did not go as described.
 
     With --keep it is a sandbox of three nodes, which also trades ACME. It prints the addresses of the trading pages,
     and a command that causes a partition. It stays open until Ctrl-C.

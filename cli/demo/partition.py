@@ -38,11 +38,11 @@ class Partition(NamedTuple):
 
     @property
     def problems(self) -> list[str]:
+        ran_later = (self.accepted_at_index or 0) > self.healed_at_index
         claims = {
             f"{self.cut_off} was cut off, but its answer was not pending": self.answer == "pending",
             "the other nodes did not trade during the partition": self.trades > 0,
-            "the pending order was not accepted after the healing": (self.accepted_at_index or 0)
-            > self.healed_at_index,
+            "the pending order was not accepted after the healing": ran_later,
         }
         return [problem for problem, holds in claims.items() if not holds]
 

@@ -91,7 +91,7 @@ class NodeTls:
         return tls
 
     def reload(self, *, now: datetime) -> bool:
-        """Uses a renewed certificate for new connections. Returns whether the file holds another one than before.
+        """Uses a renewed certificate for new connections. Returns whether the certificate has changed.
 
         If it raises CertificateError, nothing has changed.
         """

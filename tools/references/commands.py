@@ -83,7 +83,8 @@ def _metavar(argument: Any) -> str:
 
 
 def _usage(argument: Any) -> str:
-    return _metavar(argument) if argument.required else f"[{_metavar(argument)}]"
+    name = _metavar(argument)
+    return name if argument.required or name.startswith("[") else f"[{name}]"
 
 
 def _declared(option: Any) -> str:

@@ -1,4 +1,4 @@
-"""Leads the connections of a process through proxies. Its configuration does not change.
+"""Routes the connections of a process through proxies. Its configuration does not change.
 
 As a program, it is `python -m cli` with these routes. The command `raftbook` never installs them.
 This file imports nothing of raftbook, since tests also run earlier releases with it.
