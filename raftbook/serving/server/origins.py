@@ -81,7 +81,8 @@ class AllowedOrigins:
 class OnlyOwnPages:
     """ASGI middleware: only the cluster's pages may read answers. Other pages get 403 for all but a plain GET.
 
-    If the node listens on loopback without TLS, a request for an unknown host name gets 403 too. `refuse` makes these answers.
+    If the node listens on loopback without TLS, a request for an unknown host name gets 403 too.
+    `refuse` makes these answers.
     """
 
     app: ASGIApp
