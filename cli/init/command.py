@@ -130,6 +130,9 @@ def _write(venue: Venue, files: Mapping[str, str]) -> None:
             if not path.exists():
                 make_folder(path)
                 undo.callback(path.rmdir)
+        if venue.runs_here:
+            make_folder(folder / "data")
+            undo.callback((folder / "data").rmdir)
         if venue.hosts:
             certificates, now = CertificateFolder(folder / "certs"), datetime.now(UTC)
             certificates.path.mkdir()

@@ -21,7 +21,7 @@ from raftbook.basics.child_processes import module_command
 from raftbook.cluster.config import cluster
 from raftbook.cluster.config.checks import TLS_FILES
 from raftbook.cluster.config.cluster import Config, NodeConfig
-from raftbook.cluster.config.cluster_file import dumps, parse_config, shipped_configs
+from raftbook.cluster.config.cluster_file import CONFIG_FOLDER, dumps, parse_config, shipped_configs
 from raftbook.formats.json import command_from_fields
 from raftbook.security.client_addresses import is_loopback
 from raftbook.vocabulary.commands import CreateKey
@@ -47,8 +47,7 @@ HEADING: Final = """\
 # Only the first start takes markets, deposits and keys from it. Later, use commands or the page /admin.
 """
 COMMENTS: Final = {
-    "[cluster]": "All orders and balances are in data_dir. If you move that folder, change data_dir too.\n"
-    "# Otherwise the nodes found a new, empty venue.",
+    "[cluster]": "All orders and balances are in data_dir. If the nodes find no data there, they found a new venue.",
     "[[nodes]]": 'Nodes connect to peer_address, and clients to api_address. Behind NAT, set listen_host = "0.0.0.0".',
     "[[instruments]]": "Sample markets. You can change or delete them before the first start.",
     "[[deposits]]": "Play money for `raftbook maker`.",
@@ -137,7 +136,7 @@ class Venue(NamedTuple):
     def configuration(self, keys: Sequence[CreateKey]) -> str:
         """Returns the text of raftbook.toml."""
         shipped = parse_config(shipped_configs()[self.source].read_text("utf-8"), file=self.source, environ={})
-        data_dir = str(self.folder / "data") if self.runs_here else "/var/lib/raftbook"
+        data_dir = f"{CONFIG_FOLDER}/data" if self.runs_here else "/var/lib/raftbook"
         config = Config(
             cluster=cluster.ClusterConfig(name=self.name, data_dir=data_dir),
             nodes=self.nodes,

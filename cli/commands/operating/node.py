@@ -69,7 +69,7 @@ def start(
     with quick_imports():
         from raftbook.serving.process.node import run
 
-    loaded = _loaded(config)
+    loaded = _loaded(config, needs_data_dir=data_dir is None)
     own_id = _only_node(loaded) if node_id is None else node_id
 
     def announce(_: NodeService) -> bool:
@@ -87,10 +87,10 @@ def _only_node(config: Config) -> str:
     return ids[0]
 
 
-def _loaded(config: str | Path) -> Config:
+def _loaded(config: str | Path, *, needs_data_dir: bool = False) -> Config:
     from raftbook.cluster.config.cluster_file import load_config
 
-    return load_config(config, os.environ)
+    return load_config(config, os.environ, needs_data_dir=needs_data_dir)
 
 
 @app.command()
