@@ -11,6 +11,7 @@ import pytest
 
 from raftbook.client import RaftbookClient
 from raftbook.errors import ConfigError, UnreachableError
+from raftbook.security.redaction import redacted
 from raftbook.security.signing import format_key
 from raftbook.security.tls import NodeTls
 from raftbook.trials.processes.local_cluster import free_ports
@@ -65,6 +66,10 @@ async def test_requests_and_websockets_go_through_the_proxy_with_tls_and_a_key(t
         peers = {stream._websocket.remote_address for stream in client._http.streams}
         assert {f"{host}:{port}" for host, port in peers} == {tinyproxy}
         assert "status 407, so give a valid login" in await failure_at(url, proxy=f"http://{tinyproxy}", **options)
+        async with RaftbookClient(url, proxy=f"http://ann:wrong@{tinyproxy}", **options) as mistaken:
+            with pytest.raises(UnreachableError, match=r"give a valid login.*; check the proxy") as caught:
+                await mistaken.book("ACME")
+        assert "USER:PASSWORD@" in redacted(str(caught.value))
 
 
 async def test_the_variable_names_the_proxy_and_errors_hide_its_password(monkeypatch):

@@ -153,6 +153,9 @@ def failure_of_all(failures: Sequence[RaftbookError]) -> RaftbookError:
 def unreachable(reasons: dict[str, str]) -> UnreachableError:
     """The error for nodes that do not answer, with the reason for each URL."""
     where = ", ".join(f"{url} ({reason})" for url, reason in reasons.items())
+    if any(reason.startswith("proxy ") for reason in reasons.values()):
+        advice = "check the proxy (--proxy or RAFTBOOK_PROXY on the command line) and the node's URL"
+        return UnreachableError(f"no node answers at {where}; {advice}", reasons)
     # Choose the advice. At the default URL there may never have been a node. Any other URL may be that of a
     # participant's instance.
     start = (

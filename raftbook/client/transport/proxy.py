@@ -22,9 +22,11 @@ from raftbook.security.client_addresses import is_loopback
 VARIABLE: Final = "RAFTBOOK_PROXY"
 _MAX_HEAD_BYTES: Final = 65_536
 _HEAD: Final = re.compile(rb"HTTP/1\.[01] ([2-5][0-9][0-9]).*?\n\r?\n", re.DOTALL)
+_LOGIN: Final = "as USER:PASSWORD@ before the proxy's host"  # Error messages would hide it in a whole URL.
 _ADVICE: Final = {
+    401: f"give a valid login, {_LOGIN}",  # Tinyproxy answers a wrong password with 401.
     403: "ask its administrator to allow this host and port",
-    407: "give a valid login, as in http://USER:PASSWORD@HOST:PORT",
+    407: f"give a valid login, {_LOGIN}",
 }
 
 
@@ -41,7 +43,7 @@ def dialler_of(proxy: str | None, lookup_timeout_s: float) -> Dialler:
     if address is None or address.scheme != "http" or address.path != "/" or not 0 < (address.port or 80) < 1 << 16:
         raise ConfigError(  # Do not quote the URL, which may hold a password.
             f"{VARIABLE if proxy is None else 'proxy'}: expected the URL of one HTTP proxy, such as "
-            "http://proxy.example.com:3128 or http://USER:PASSWORD@HOST:PORT, with the login percent-encoded"
+            f"http://proxy.example.com:3128; write a login percent-encoded, {_LOGIN}"
         )
     # Reach loopback addresses directly, unless the caller passed a proxy that is on loopback itself. So the user's own
     # instance and sandbox still work with the variable set.
