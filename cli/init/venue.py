@@ -14,6 +14,7 @@ from collections.abc import Iterator, Sequence
 from ipaddress import ip_address
 from pathlib import Path
 from typing import Final, NamedTuple
+from urllib.parse import urlsplit
 
 from msgspec.structs import replace
 
@@ -21,7 +22,7 @@ from raftbook.basics.child_processes import module_command
 from raftbook.cluster.config import cluster
 from raftbook.cluster.config.checks import TLS_FILES
 from raftbook.cluster.config.cluster import Config, NodeConfig
-from raftbook.cluster.config.cluster_file import CONFIG_FOLDER, dumps, parse_config, shipped_configs
+from raftbook.cluster.config.cluster_file import dumps, parse_config, shipped_configs
 from raftbook.formats.json import command_from_fields
 from raftbook.security.client_addresses import is_loopback
 from raftbook.vocabulary.commands import CreateKey
@@ -47,7 +48,7 @@ HEADING: Final = """\
 # Only the first start takes markets, deposits and keys from it. Later, use commands or the page /admin.
 """
 COMMENTS: Final = {
-    "[cluster]": "All orders and balances are in data_dir. If the nodes find no data there, they found a new venue.",
+    "[cluster]": "All orders and balances are in data_dir. If you move or copy the venue, change this path too.",
     "[[nodes]]": 'Nodes connect to peer_address, and clients to api_address. Behind NAT, set listen_host = "0.0.0.0".',
     "[[instruments]]": "Sample markets. You can change or delete them before the first start.",
     "[[deposits]]": "Play money for `raftbook maker`.",
@@ -136,9 +137,9 @@ class Venue(NamedTuple):
     def configuration(self, keys: Sequence[CreateKey]) -> str:
         """Returns the text of raftbook.toml."""
         shipped = parse_config(shipped_configs()[self.source].read_text("utf-8"), file=self.source, environ={})
-        data_dir = f"{CONFIG_FOLDER}/data" if self.runs_here else "/var/lib/raftbook"
+        data_dir = str(self.folder / "data") if self.runs_here else "/var/lib/raftbook"
         config = Config(
-            cluster=cluster.ClusterConfig(name=self.name, data_dir=data_dir),
+            cluster=cluster.ClusterConfig(name=self.name, data_dir=data_dir, require_data_dir=self.runs_here),
             nodes=self.nodes,
             assets=shipped.assets,
             instruments=shipped.instruments,
@@ -191,8 +192,12 @@ class Venue(NamedTuple):
             yield "From here, give each host its own files. Its node starts now and at each boot", self._deliveries()
         yield "Check the venue", [f"raftbook cluster status {admin}"]
         if self.origin is not None:
+            port = urlsplit(self.origin).port or 443
             caddy = ["apt-get install caddy", "tee -a /etc/caddy/Caddyfile < Caddyfile", "systemctl restart caddy"]
-            yield "Serve the public name. It must lead here, with ports 80 and 443", [f"sudo {one}" for one in caddy]
+            yield (
+                f"Serve the public name. It must lead here, with ports 80 and {port}",
+                [f"sudo {one}" for one in caddy],
+            )
         if self.has_maker:
             cards = f"raftbook account import people.csv --pseudonyms --deposit {STAKE}USD {admin}"
             page = f" --page-url {self.origin}" if self.origin else ""

@@ -81,21 +81,12 @@ def test_one_node_keeps_its_data_in_the_folder_whatever_its_name_is(tmp_path, mo
     assert config_in(tmp_path / AWKWARD).cluster.data_dir == str(tmp_path / AWKWARD / "data")
 
 
-@pytest.mark.parametrize("carry", [shutil.move, shutil.copytree])
-def test_a_moved_or_copied_venue_uses_the_data_in_its_new_folder(tmp_path, carry):
+def test_a_moved_venue_founds_no_empty_one_at_its_old_place(tmp_path):
     init(tmp_path / "old")
-    carry(tmp_path / "old", tmp_path / "new")
-    config = load_config(tmp_path / "new/raftbook.toml", {}, needs_data_dir=True)
-    assert config.node_folder("n1") == tmp_path / "new/data/n1"
-
-
-def test_a_configuration_without_its_data_founds_no_empty_venue(tmp_path):
-    init(tmp_path / "venue")
-    result = CliRunner().invoke(
-        app, ["node", "start", "--config", shutil.copy(tmp_path / "venue/raftbook.toml", tmp_path)]
-    )
-    assert (result.exit_code, f"{tmp_path / 'data'} is missing" in result.stderr) == (1, True)
-    assert not (tmp_path / "data").exists()
+    shutil.move(tmp_path / "old", tmp_path / "new")
+    result = CliRunner().invoke(app, ["node", "start", "--config", str(tmp_path / "new/raftbook.toml")])
+    assert (result.exit_code, f"{tmp_path / 'old/data'} is missing" in result.stderr) == (1, True)
+    assert not (tmp_path / "old").exists()
 
 
 @pytest.mark.system

@@ -16,6 +16,7 @@ from cli.common.access import Access, talk
 from cli.common.confirmation import Yes, ask_first
 from cli.display.errors import WrongUsageError, start_command, tell
 from cli.display.output import print_result, wants_table
+from raftbook.errors import ConfigError
 
 if TYPE_CHECKING:
     from raftbook.cluster.config.cluster import Config
@@ -69,8 +70,13 @@ def start(
     with quick_imports():
         from raftbook.serving.process.node import run
 
-    loaded = _loaded(config, needs_data_dir=data_dir is None)
+    loaded = _loaded(config)
     own_id = _only_node(loaded) if node_id is None else node_id
+    if data_dir is None and loaded.cluster.require_data_dir and not Path(loaded.cluster.data_dir).is_dir():
+        raise ConfigError(
+            f"{config}: the venue's data folder {loaded.cluster.data_dir} is missing; if you have moved it, write its "
+            "new path as data_dir. For a new, empty venue, create that folder"
+        )
 
     def announce(_: NodeService) -> bool:
         if wants_table(output):  # Programs find the address in the log, on standard error.
@@ -87,10 +93,10 @@ def _only_node(config: Config) -> str:
     return ids[0]
 
 
-def _loaded(config: str | Path, *, needs_data_dir: bool = False) -> Config:
+def _loaded(config: str | Path) -> Config:
     from raftbook.cluster.config.cluster_file import load_config
 
-    return load_config(config, os.environ, needs_data_dir=needs_data_dir)
+    return load_config(config, os.environ)
 
 
 @app.command()

@@ -61,7 +61,7 @@ class Address(NamedTuple):
 
 class ClusterConfig(Struct, frozen=True, kw_only=True):
     """`data_dir` is relative to the folder in which you start the node. Each node uses a subfolder with its id.
-    `{config_folder}/data` is relative to this file instead, and `raftbook node start` requires that folder to exist.
+    With `require_data_dir`, `raftbook node start` refuses a missing `data_dir`, since the data may have been moved.
 
     A cluster gets a random `id` when it is founded, and `raftbook cluster status` shows it. Write it here then: a node
     with an `id` belongs to that cluster alone, and never founds a new one, even if its folder is empty.
@@ -76,6 +76,7 @@ class ClusterConfig(Struct, frozen=True, kw_only=True):
         ),
     ]
     data_dir: Annotated[str, Meta(min_length=1, max_length=1024)] = "data"
+    require_data_dir: bool = False
     durability: Durability = Durability.FSYNC
     id: Annotated[
         Annotated[str, Meta(pattern=CLUSTER_ID_PATTERN)] | None,

@@ -42,8 +42,6 @@ from raftbook.formats.json import command_from_fields, command_to_json
 from raftbook.vocabulary.commands import Command, SetSchedule
 
 MAX_FILE_BYTES: Final = 1 << 20
-CONFIG_FOLDER: Final = "{config_folder}"
-"""At the start of data_dir, this stands for the folder of the configuration's file."""
 
 _SHIPPED_NAME: Final = re.compile(r"[a-z0-9][a-z0-9-]*", re.ASCII)
 _OPS: Final = {
@@ -65,29 +63,10 @@ _SINGLE: Final[Mapping[str, type[Struct]]] = {
 }
 
 
-def load_config(
-    path_or_name: str | Path,
-    environ: Mapping[str, str],
-    *,
-    defaults: Mapping[str, object] = {},
-    needs_data_dir: bool = False,
-) -> Config:
-    """The configuration in that file, or the shipped one of that name ("local-3"); `environ` is the environment.
-
-    With `needs_data_dir`, a data_dir that begins with CONFIG_FOLDER must exist.
-    """
+def load_config(path_or_name: str | Path, environ: Mapping[str, str], *, defaults: Mapping[str, object] = {}) -> Config:
+    """The configuration in that file, or the shipped one of that name ("local-3"); `environ` is the environment."""
     text, folder = read_named(path_or_name, shipped_configs(), kind="configuration")
-    config = parse_config(text, file=str(path_or_name), environ=environ, folder=folder, defaults=defaults)
-    written = Path(config.cluster.data_dir)
-    if not written.is_relative_to(CONFIG_FOLDER):
-        return config
-    data_dir = folder.absolute() / written.relative_to(CONFIG_FOLDER)
-    if needs_data_dir and not data_dir.is_dir():
-        raise ConfigError(
-            f"{path_or_name}: the venue's data folder {data_dir} is missing; move it there, or write its path as "
-            "data_dir. For a new, empty venue, create that folder"
-        )
-    return msgspec.structs.replace(config, cluster=msgspec.structs.replace(config.cluster, data_dir=str(data_dir)))
+    return parse_config(text, file=str(path_or_name), environ=environ, folder=folder, defaults=defaults)
 
 
 def read_named(path_or_name: str | Path, shipped: Mapping[str, Traversable], *, kind: str) -> tuple[str, Path]:

@@ -65,7 +65,7 @@ def _shared(config: Config, nodes: KnownNodes) -> Config:
     )
     files = TLS_FILES if config.security.has_tls else {}
     security = msgspec.structs.replace(config.security, ca_key_file=None, hmac_master_file=None, **files)
-    cluster = msgspec.structs.replace(config.cluster, data_dir="data", id=nodes.cluster_id)
+    cluster = msgspec.structs.replace(config.cluster, data_dir="data", require_data_dir=False, id=nodes.cluster_id)
     founding = dict.fromkeys(FOUNDING, ())
     return msgspec.structs.replace(config, cluster=cluster, nodes=voters, security=security, **founding)
 
