@@ -13,6 +13,7 @@ from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError
 from raftbook.maker.lease import LEASE_S
 from raftbook.maker.maker import Maker
 from raftbook.security.signing import format_key
+from raftbook.vocabulary.commands import RaiseLevel
 from tests.support.keyed_venue import ADMIN, ALICE, config_with_keys, venue_of
 from tests.support.server import serve
 
@@ -52,6 +53,14 @@ class Network(RaftbookClient):
     delayed = ()
     is_over_rate = False
     executed_at = 0
+    history_from = 0
+
+    async def settlements(self, **options):
+        """Answers as a node does whose history begins at `history_from`."""
+        found = await super().settlements(**options)
+        found[:] = [one for one in found if one["log_index"] >= self.history_from]
+        found.complete_from = self.history_from
+        return found
 
     async def positions(self, **options):
         """Every second read meets the rate limit. That of the node runs in real time."""
@@ -106,8 +115,10 @@ class Venue:
 
 
 @asynccontextmanager
-async def open_venue(fees=None, funds=FUNDS):
-    node, terms = await venue_of(config_with_keys()), {"quote_asset": "USD", **(fees or {})}
+async def open_venue(fees=None, funds=FUNDS, level=None):
+    node, terms = await venue_of(config_with_keys(), is_upgraded=level is None), {"quote_asset": "USD", **(fees or {})}
+    if level is not None:
+        await node.submit(RaiseLevel(level))
     async with (
         running_clock(node.service),
         serve(node.app) as url,
@@ -292,10 +303,31 @@ async def test_it_needs_no_history_for_a_ruled_out_answer_and_gets_all_back_in_a
         assert venue.prices["Q"] == {"Q-B": "0.50", "Q-C": "0.50"}
         (final,) = await admin.positions(account="alice", symbol="Q-A", ruled_out=True)
         assert Decimal(final["profit"]) == await venue.profit() < 0
+        with pytest.raises(ProblemError) as refused:
+            await admin.positions(account="alice", symbol="Q-Z", ruled_out=True)
+        assert refused.value.code == "unknown_symbol"
         await venue.take("Q-B", 50)
         await admin.refund_question("Q")
         await maker.step()
         assert (await venue.profit(), venue.said("Q has ended")) == (0, 1)
+
+
+@pytest.mark.parametrize(
+    ("loser", "history_from", "stop"),
+    [("alice", 0, "can lose the subsidy"), ("alice", 10**6, "history lacks"), ("bob", 1, None)],
+)
+async def test_below_level_8_it_reads_the_payout_of_a_ruled_out_answer_from_the_history(loser, history_from, stop):
+    async with open_venue(level=7) as venue:
+        admin, venue.network.history_from = venue.admin, history_from
+        await admin.deposit("bob", "USD", FUNDS, reference="1")
+        await admin.buy("Q-A", 300, price="0.50", account=loser)
+        await venue.take("Q-A", -300)
+        await admin.set_status("Q-A", "halted")
+        await admin.settle("Q-A", 0)
+        assert await admin.positions(account="alice", symbol="Q-A", ruled_out=True) == []
+        await venue.started("Q")
+        assert bool(await venue.orders()) == (stop is None)
+        assert stop is None or venue.said(stop) == 1
 
 
 async def test_it_starts_although_some_of_its_markets_have_ended():
