@@ -287,7 +287,7 @@ def feed_line(message: Json) -> str:
     if message.get("status") is not None:
         parts.append(str(message["status"]))
     if message.get("settlement_price") is not None:
-        parts.append(f"settled at {message['settlement_price']}")
+        parts.append("refunded" if message.get("settled_as") == "refunded" else f"settled at {settled_at(message)}")
     return f"{words}: {', '.join(parts)}" if parts else words
 
 
@@ -317,6 +317,7 @@ SETTLEMENTS: Final = (
     Column("profit", "profit", right=True),
     Column("in", "asset", rank=1),
     Column("corrected to", "corrected_price", right=True, rare=True),
+    Column("note", lambda payout: "refunded" if payout.get("refunded") else "", rare=True),
 )
 TRADES: Final = (
     Column("trade id", "trade_id", right=True, rank=3),

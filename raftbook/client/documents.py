@@ -1246,6 +1246,7 @@ class Event(TypedDict, total=False):
     offsets: list[Any]
     profit: str
     corrected_price: str
+    refunded: bool
     winner: str
     void: bool
     winners: list[Any]

@@ -6,6 +6,7 @@ from collections.abc import Callable, Container
 from itertools import islice, takewhile
 from typing import NamedTuple
 
+from raftbook.engine.contracts import is_refunded
 from raftbook.engine.schedules import status_after_halt
 from raftbook.engine.state.event_writer import TRADES_KEPT
 from raftbook.engine.state.order_book import BookSide
@@ -159,7 +160,7 @@ def all_corrected(state: State) -> tuple[list[int], list[str]]:
     records = state.exchange.adjustments.records
     questions, symbols = state.exchange.catalog.questions, []
     for one in records:
-        if one.question is not None:
+        if one.question is not None and one.question not in state.exchange.adjustments.refunds:
             symbols += questions[one.question]
         elif one.trade_id is None and one.symbol is not None:
             symbols.append(one.symbol)
@@ -169,6 +170,10 @@ def all_corrected(state: State) -> tuple[list[int], list[str]]:
 def result_of(state: State, symbol: str) -> int | None:
     """The price at which a contract is settled, after all corrections. None if it is not settled."""
     return state.exchange.books[symbol].settlement_price
+
+
+def was_refunded(state: State, symbol: str) -> bool:
+    return is_refunded(state.exchange, state.exchange.books[symbol])
 
 
 def trades_known_until(state: State, symbol: str, assumed: int) -> int:

@@ -377,3 +377,5 @@ async def test_a_refunded_question_shows_no_result_and_no_loss(url, page):
     await page.get_by_role("link", name="Questions").tap()
     await expect(off.locator(".headline")).to_have_text("Refunded result")
     await expect(cup.locator(".choice > b")).to_have_text(["Refunded"] * 3)
+    await page.goto(f"{url}/#CUP-A")
+    await expect(page.locator("#payout-rows tr").filter(has_text="CUP-A")).to_have_text("CUP-A was refunded")

@@ -182,9 +182,10 @@ def test_a_refund_asks_first_and_leaves_each_account_as_before(terminal, monkeyp
         assert ("alice gets 40.80 USD" in asked, "bob gets 60.00 USD" in asked, "0.50" in asked) == (True, True, False)
         monkeypatch.setattr(confirmation, "_is_at_terminal", lambda: False)
         assert (run(line).exit_code, rows(run("question list"))[0]["status"]) == (1, "open")
-        for shown in (f"{line} --yes", "question list -o table", "correct list -o table"):
+        lists = "question list", "correct list", "settlements --account bob", "watch RACE-ANN --no-follow"
+        for shown in (f"{line} --yes", *(f"{one} -o table" for one in lists)):
             text = run(shown).stdout
-            assert ("refunded" in text, "0.50" in text) == (True, False)
+            assert ("refunded" in text, " 0.50" in text) == (True, False)
         assert balances(run) == {"alice": "10000.00", "bob": "90000.00", "fees": "-0.80"}
         assert [one.get("settled_as") for one in rows(run("instruments --all"))][-3:] == ["refunded"] * 3
         ledger = csv.DictReader(run("history export --what ledger --account bob").stdout.splitlines())

@@ -63,7 +63,7 @@ class Printing:
         options = {"limit": None, "follow": True, **options}
         self.task = asyncio.create_task(print_feed(client, subscription, None, self._take, **options))
 
-    def _take(self, message):
+    async def _take(self, message):
         self.messages.append(message)
         self._came.set()
 
@@ -78,8 +78,12 @@ class Printing:
 async def watched(client, subscription, *, from_sequence=None, limit=None, follow=True):
     """The messages that are printed, when it has ended by itself."""
     messages = []
+
+    async def take(message):
+        messages.append(message)
+
     async with asyncio.timeout(PATIENCE_S):
-        await print_feed(client, subscription, from_sequence, messages.append, limit=limit, follow=follow)
+        await print_feed(client, subscription, from_sequence, take, limit=limit, follow=follow)
     return messages
 
 

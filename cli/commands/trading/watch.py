@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import TYPE_CHECKING, Final, Literal, cast
 
 import typer
@@ -106,15 +107,17 @@ def watch(
         market = cast("Literal['book', 'l3', 'trades']", channel)
         return client.feed(market, cast("str", symbol), from_sequence=from_sequence, interval_ms=interval_ms)
 
-    write = _writer(output)
-    talk(access, lambda client: print_feed(client, subscribe, from_sequence, write, limit=limit, follow=follow))
+    async def run(client: RaftbookClient) -> None:
+        await print_feed(client, subscribe, from_sequence, partial(_print, client, output), limit=limit, follow=follow)
+
+    talk(access, run)
 
 
 async def print_feed(
     client: RaftbookClient,
     subscribe: Callable[[RaftbookClient, int | None], Feed],
     from_sequence: int | None,
-    write: Callable[[FeedMessage], None],
+    write: Callable[[FeedMessage], Awaitable[None]],
     *,
     limit: int | None,
     follow: bool,
@@ -125,7 +128,7 @@ async def print_feed(
         async with subscribe(client, None) as feed:
             snapshot = await anext(feed)
         if from_sequence is None:
-            write(snapshot)
+            await write(snapshot)
             return
         newest = newest_sequence(snapshot)
         if newest <= from_sequence:
@@ -137,7 +140,7 @@ async def print_feed(
             if feed.resumptions != resumptions:
                 resumptions = feed.resumptions
                 tell(f"the feed continues at {feed.url} with sequence {message['sequence']}")
-            write(message)
+            await write(message)
             count += 1
             if count == limit or (newest is not None and message["sequence"] >= newest):
                 return
@@ -159,9 +162,15 @@ def newest_sequence(snapshot: FeedMessage) -> int:
     return snapshot["sequence"]
 
 
-def _writer(output: OutputFormat | None) -> Callable[[FeedMessage], None]:
-    if output is OutputFormat.TABLE:
-        from cli.display.render import feed_line
+async def _print(client: RaftbookClient, output: OutputFormat | None, message: FeedMessage) -> None:
+    if output is not OutputFormat.TABLE:
+        print_json(message)  # Also the default on a terminal: a feed is for programs.
+        return
+    from cli.display.render import feed_line
 
-        return lambda message: print(feed_line(message), flush=True)
-    return print_json  # Also the default on a terminal: a feed is for programs.
+    shown = dict(message)
+    if "settlement_price" in message:  # Only the listing says whether the question was refunded.
+        for listed in await client.instruments(symbol=message["symbol"], at_least=message["log_index"]):
+            if listed.get("settlement_price") == message["settlement_price"]:
+                shown["settled_as"] = listed.get("settled_as")
+    print(feed_line(shown), flush=True)

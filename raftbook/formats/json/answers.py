@@ -303,6 +303,7 @@ def _event(kind: EventKind) -> Any:
         fields["corrected"] = (Literal[True], True)
     elif kind is EventKind.POSITION_SETTLED:
         fields["corrected_price"] = (SignedDecimalText, True)
+        fields["refunded"] = (Literal[True], True)
     name = kind.label.title().replace("_", "")
     doc = _TRADE if kind is EventKind.TRADE else event.__doc__
     return struct_of(name, fields, doc, tag_field="event", tag=kind.label)

@@ -14,7 +14,7 @@ from raftbook.formats.json import Json, decimal_text, trade_to_json
 from raftbook.formats.json import answers as documents
 from raftbook.formats.json.numbers import number_text, price_text
 from raftbook.formats.json.report_text import event_text, order_text
-from raftbook.queries.markets import all_corrected, is_corrected, result_of
+from raftbook.queries.markets import all_corrected, is_corrected, result_of, was_refunded
 from raftbook.queries.venue import instruments_of
 from raftbook.records.feed.accounts import without_others
 from raftbook.records.history.extent import Extent
@@ -173,6 +173,8 @@ def _result_text(reads: Reads, symbol: str) -> str | None:
 
 def _settlement_document(answer: FoundItem, reads: Reads) -> Raw:
     payout, text = decode_payout(answer.item), event_text(answer.item, {})
+    if was_refunded(reads.state, payout.symbol):
+        return Raw(b'%s,"refunded":true}' % text[:-1])
     result = _result_text(reads, payout.symbol)
     if result is None or result == number_text(payout.price) or not payout.quantity.mantissa:
         return Raw(text)
@@ -239,6 +241,7 @@ class HistoryHandlers(Handlers):
 
         Without `account`, the answer has the settlements of all accounts that the caller's key is for.
         If a position has got another result since, that is its `corrected_price`. The ledger has the difference.
+        With `refunded`, a refund of the question has undone this payout and its profit.
         """
         accounts = caller_of(request.scope).accounts_for(query["account"])
         write = partial(_settlement_document, reads=self._reads)

@@ -430,7 +430,7 @@ async function loadPayouts(index) {
 /** @param {ApiEvent} event The first that an entry has for the account. */
 function tellAdjustment(event) {
   if (event.event === "fill_corrected") toast("wait", `Your trade in ${event.symbol} was busted (taken back)`, event.explanation, { stays: true });
-  else if (event.event === "money_moved") toast("wait", event.cause === "dividend" ? `Dividend on ${event.dividend_asset}` : event.cause === "payment" ? "Payment" : `Correction in ${event.symbol}`, event.explanation ?? `${grouped(event.amount)} ${event.asset}`);
+  else if (event.event === "money_moved") toast("wait", event.cause === "dividend" ? `Dividend on ${event.dividend_asset}` : event.cause === "payment" ? "Payment" : `${event.cause === "refund" ? "Refund" : "Correction"} in ${event.symbol}`, event.explanation ?? `${grouped(event.amount)} ${event.asset}`);
 }
 
 async function loadEnded() {

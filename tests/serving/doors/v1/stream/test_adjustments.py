@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftbook.engine.adjustments import with_trade
+from raftbook.queries.markets import all_corrected
 from raftbook.vocabulary.commands import CorrectSettlement, CorrectTrade, PayDividend
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.types import Number
@@ -71,6 +72,16 @@ async def test_balances_and_positions_follow_a_corrected_trade(market, channel, 
         await subscribe(stream, channel, account="alice")
         await market.submit(last_trade_back(market))
         assert [one[field] for one in (await stream.hear())[channel]] == [after]
+
+
+async def test_a_refund_takes_a_position_away_and_is_no_corrected_result(market):
+    bet = "question Q answers A B quote=USD", "alice buy 5 Q-A @ 0.40 id=q", "bob sell 5 Q-A @ 0.40 id=q"
+    await market.submit(*map(parse_command, bet))
+    async with stream_of(market, ALICE) as stream:
+        assert len((await subscribe(stream, "positions", account="alice"))["positions"]) == 2
+        await market.submit(parse_command("question Q refund"))
+        assert [one["symbol"] for one in (await stream.hear())["positions"]] == ["RAIN"]
+    assert all_corrected(market.service.state) == ([], [])
 
 
 @pytest.mark.parametrize("channel", ["book", "l3"])

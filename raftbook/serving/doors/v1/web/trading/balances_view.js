@@ -64,6 +64,7 @@ export class BalancesView {
   /** @param {V1.PositionSettled[]} settlements The latest first. */
   showPayouts(settlements) {
     const rows = settlements.map((settled) => {
+      if (settled.refunded) return element("tr", {}, element("td", { colspan: 3 }, `${settled.symbol} was refunded`));
       const { result, isCorrected, payout, profit } = finalPayout(settled);
       const amounts = [payout, profit].map((text) => element("td", { class: "number" }, `${shorter(grouped(text))} ${settled.asset}`));
       return element("tr", {}, element("td", {}, `${settled.symbol} at ${grouped(result)}${isCorrected ? " (corrected)" : ""}`), ...amounts);
