@@ -20,13 +20,18 @@ if TYPE_CHECKING:
 
 _Rows = TypeVar("_Rows", bound=Sized)
 _REMEDIES: Final[Mapping[tuple[object, object], str]] = {
-    (None, "unknown_question"): "`raftbook question list` lists the questions",
+    (None, "unknown_question"): (
+        "`raftbook question list` lists the questions; for an answer such as RACE-A, name its question RACE; "
+        "`raftbook instrument settle` settles a plain contract"
+    ),
     ("add_question", "instrument_exists"): "`raftbook question list` shows the questions that exist",
     ("add_question", "malformed"): "yes/no, free answers, rules and a deadline need nodes of release 0.6.0 or later",
     (None, "position_limit"): "cancel other orders on this side, or order less; `raftbook instruments` has the limit",
     ("settle", "invalid_question"): "use `raftbook question settle`",
     ("settle", "already_settled"): "`raftbook correct settlement` enters another result",
-    ("settle_question", "already_settled"): "`raftbook correct settlement` enters another result",
+    ("settle_question", "already_settled"): (
+        "an answer that was ruled out cannot win; `raftbook correct settlement` enters another result"
+    ),
     ("correct_settlement", "invalid_question"): "name the question, and give --winner or --void",
 }
 """By the `op` of the command, or None for all, and the reason."""

@@ -93,7 +93,7 @@ def event_words(event: Json) -> str | None:
 def subject_lines(tried: Json) -> list[str]:
     """What a dry run is about."""
     lines = [f"{one['symbol']} would be settled at {one['price']}." for one in tried["results"]]
-    if "refund" in tried:
+    if "refund" in tried and tried["outcome"] == "possible":
         lines.append(f"{tried['refund']} would be refunded: its trading ends, and all stakes, gains and fees go back.")
     if "trade" in tried:
         words = "The trade to bust: {buyer} bought {quantity} {symbol} at {price} from {seller}."

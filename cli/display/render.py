@@ -162,6 +162,8 @@ def event_line(event: Json) -> str:
         told["account"] = None
     if told["client_order_id"] is not None:
         told["client_list_id"] = told["list_type"] = None
+    if kind == "adjustment rejected":  # Its fees are amounts, not rates.
+        told["maker_fee"] = told["taker_fee"] = None
     if told["stop_price"] is None:
         told["trigger"] = None
     if kind == "transferred":

@@ -318,6 +318,8 @@ def _plan_of_trade(state: State, command: CorrectTrade) -> Plan | Refusal:
     last_trade_id: int = state.writer.last_trade_id
     if book is None or not book.has_traded or command.trade_id > last_trade_id or command.trade_log_index is None:
         return _NO_SUCH_TRADE
+    if is_refunded(state, book):
+        return REFUNDED
     if book.settlement_price is not None:
         return _too_late(state, Reason.ALREADY_SETTLED, f"{book.symbol} is settled, so its trades stand; use transfers")
     terms = _units_of_trade(book, command)

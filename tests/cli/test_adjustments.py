@@ -186,6 +186,13 @@ def test_a_refund_asks_first_and_leaves_each_account_as_before(terminal, monkeyp
         for shown in (f"{line} --yes", *(f"{one} -o table" for one in lists)):
             text = run(shown).stdout
             assert ("refunded" in text, " 0.50" in text) == (True, False)
+        again = run(line)
+        assert (again.exit_code, "would be refunded" in again.stdout, "--yes" in again.stderr) == (0, False, False)
+        assert "has a debt" in run(f"{line} --yes").stderr
+        assert "would be refunded" not in run("question settle RAIN --refund -o table").stdout
+        assert "instrument settle" in run("question settle RAIN --winner yes -o table").stderr
+        bust = run("correct trade 1 --symbol RACE-ANN --reason x -o table").stdout
+        assert ("was refunded" in bust, "%" in bust) == (True, False)
         assert balances(run) == {"alice": "10000.00", "bob": "90000.00", "fees": "-0.80"}
         assert [one.get("settled_as") for one in rows(run("instruments --all"))][-3:] == ["refunded"] * 3
         ledger = csv.DictReader(run("history export --what ledger --account bob").stdout.splitlines())

@@ -112,8 +112,8 @@ def _with_line_feeds(fields: Json) -> Json:
 
 def _carry_out(
     kind: type[Command], fields: Json, access: Access, output: OutputFormat | None, *, dry_run: bool, yes: bool
-) -> None:
-    """A dry run exits with 1 if the command would be refused."""
+) -> bool:
+    """Returns whether a dry run found something left to do. It exits with 1 if the command would be refused."""
     _check_reason(fields)
     if dry_run or will_ask(yes):
         from raftbook.formats.json import KeptConditions, command_from_fields
@@ -134,10 +134,11 @@ def _carry_out(
             tell(f"it would be refused with {tried['reason']}: {detail}")
             raise typer.Exit(ExitCode.FAILED)
         if dry_run:
-            return
+            return bool(tried["outcome"] == "possible")
         if tried["outcome"] == "possible":
             ask_first(partial(consequences.of_adjusting, tried), access, yes=yes)
     submit_and_report(kind, fields, access=access, output=output)
+    return False
 
 
 @correct_app.command()
@@ -291,8 +292,10 @@ def settle(
         return
     fields = {"question": fields["question"], "allow_debt": allow_debt or None, "valid_for_s": fields["valid_for_s"]}
     cannot_ask = not (dry_run or yes or will_ask(yes))
-    _carry_out(RefundQuestion, fields, access, output, dry_run=dry_run or cannot_ask, yes=yes)
-    if cannot_ask:
+    is_left = _carry_out(RefundQuestion, fields, access, output, dry_run=dry_run or cannot_ask, yes=yes)
+    if allow_debt and yes and not dry_run:
+        tell("note: an account that could not pay now has a debt; `raftbook balances` shows it as a negative amount")
+    if cannot_ask and is_left:
         tell("nothing was changed; a refund cannot be corrected, so confirm it with --yes")
         raise typer.Exit(ExitCode.FAILED)
 
