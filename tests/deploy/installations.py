@@ -13,13 +13,12 @@ from typing import TYPE_CHECKING, Final
 
 from tests.deploy.machines import PACKAGES, Machine, Network, download_wheels, install_debian
 from tests.deploy.manual import ROOT
-from tests.support.earlier_release import WITH_LEVEL_6
+from tests.support.earlier_release import LAST_RELEASE
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
-LAST_RELEASE: Final = WITH_LEVEL_6
 INSTALL_TIMEOUT_S: Final = 1800.0
 _INSTALLED: Final = (
     *("raftbook", "raftbook_bench", "cli", "cluster_configs", "deploy"),
