@@ -492,6 +492,7 @@ class TestCheck:
             ("change('RACE-BEN', question='CUP')", "an answer is a contract that is named after its question"),
             ("exchange.catalog.wordings['RACE'] = yes_no", "the texts of a question fit its contracts"),
             ("ann.settlement_price = 1", "the results add up to 1, or are all 0"),
+            ("exchange.adjustments.refunds[None] = records[0]", "a refunded contract is settled, and has no positions"),
             ("ann.settled_positions.pop()", "the positions of a settlement add up to zero"),
             ("exchange.books['GOLD'].listing.settlement.exposures.clear()", "orders of each account are added up"),
         ],

@@ -193,6 +193,6 @@ def test_it_adds_up_after_corrections_and_dividends():
     for audit in audits:
         audit.finish()
         assert audit.problems == []
-    assert {one.cause for one in moved} > {cause.label for cause in Cause}
+    assert {one.cause for one in moved} > {cause.label for cause in Cause} - {"refund"}  # Level 7 has no refunds.
     instruments = machine.exchange.instruments
     assert {instruments[one.symbol].is_contract for one in moved if one.cause == "trade_correction"} == {True, False}

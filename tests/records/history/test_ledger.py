@@ -114,7 +114,7 @@ def test_a_line_has_the_true_balance_wherever_it_can_be_counted_and_none_elsewhe
     true = true_ledgers(played, tmp_path / "whole")
     assert {line.change.asset for line in true["venue"] if line.change.cause == "fee"} == {"USD", "COIN"}
     causes = {line.change.cause for lines in true.values() for line in lines}
-    assert causes > {"settlement", *(cause.label for cause in Cause)}
+    assert causes > {"settlement", *(cause.label for cause in Cause)} - {"refund"}  # This flow has no refunds.
     assert any(trade.taker_closed_quantity or trade.maker_closed_quantity for trade in played.trades)
     for life in range(lives):
         with closing(live(tmp_path / str(life), played, numbers)) as store:
