@@ -85,3 +85,16 @@ async def test_the_socket_is_not_read_while_nobody_takes_the_messages():
     client.transport.pause_reading.assert_called_once()
     assert [client.take() for _ in range(5)] == ["a"] * 5
     client.transport.resume_reading.assert_called_once()
+
+
+async def test_a_long_message_keeps_the_connection_alive_while_it_arrives():
+    client, server = connected()
+    client.data_received(b"".join(server.data_to_send()) + b"\x81\x7d")
+    client.start_keepalive()
+    for _ in range(100):
+        await asyncio.sleep(1)
+        client.data_received(b"a")
+    assert client.state.name == "OPEN"
+    await asyncio.sleep(client.ping_interval + client.ping_timeout + 1)
+    assert client.protocol.close_sent.reason == "keepalive ping timeout"
+    client.connection_lost(None)

@@ -48,6 +48,12 @@ class WebSocket(ClientConnection):
         self._expected = _FIRST_FRAMES
         self._has_ended = self._is_paused = False
         self._waiter: asyncio.Future[None] | None = None
+        self._pong: asyncio.Future[float] | None = None
+
+    async def ping(self, data: Any = None) -> asyncio.Future[float]:
+        """Sends a ping. A further piece of a long message counts as its answer, since the pong waits behind that."""
+        self._pong = asyncio.ensure_future(await super().ping(data))
+        return self._pong
 
     def take(self) -> str | bytes:
         """Returns the oldest of the `messages`."""
@@ -88,6 +94,8 @@ class WebSocket(ClientConnection):
         if self._partial:
             self._partial += data
             if len(self._partial) < self._needed:
+                if self._pong is not None and not self._pong.done():
+                    self._pong.set_result(0.0)
                 return
             data = bytes(self._partial)
             self._partial.clear()

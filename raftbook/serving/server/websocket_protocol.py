@@ -12,7 +12,7 @@ This file limits the work that a client can cause without the door seeing it:
 | MAX_TINY_FRAGMENTS_PER_S, in the middle of messages | close (1008) |
 | MAX_FRAGMENTS of a message | close (1009) |
 | `max_held_body_bytes`, for incomplete messages | close (1013) |
-| MAX_PONG_BACKLOG_BYTES of unsent output when a ping arrives | abort |
+| MAX_LATE_PONGS in a row, each behind LATE_PONG_BYTES of unsent output | abort |
 | PING_INTERVAL_S of silence, and then PONG_TIMEOUT_S after a ping | close (1011), unless the door pings |
 | `write_timeout_s`, while the client reads nothing | abort |
 | any input that makes the library raise | abort, and log it |
@@ -72,7 +72,9 @@ MAX_TINY_FRAGMENTS_PER_S: Final = 5_000
 first and last fragments do not count, since many libraries leave them empty.
 """
 MAX_FRAGMENTS: Final = 256
-MAX_PONG_BACKLOG_BYTES: Final = 1 << 20
+LATE_PONG_BYTES: Final = 1 << 20
+MAX_LATE_PONGS: Final = 1_000
+"""A client may ping while a large snapshot crosses a slow link. But its pongs must not pile up without a limit."""
 _CONTROL_BIT: Final = 0x08
 """This bit is set in the first byte of a ping, a pong and a close frame."""
 
@@ -93,6 +95,7 @@ class NodeWebSocketProtocol(ClientConnection):
         self._heard_at = self.loop.time()
         self._pinged_at: float | None = None
         self._hear_pings: Callable[[bytes | None], None] | None = None
+        self._late_pongs = 0
         self._cut_at: float | None = None
         self._counts: Counter[str] = Counter()
         """Frames in this second, by their kind."""
@@ -251,8 +254,10 @@ class NodeWebSocketProtocol(ClientConnection):
         """
         if not self._is_open or frame.opcode is Opcode.CLOSE:
             return
-        if frame.opcode is Opcode.PING and self.buffered_bytes > MAX_PONG_BACKLOG_BYTES:
-            self.transport.abort()
+        if frame.opcode is Opcode.PING:
+            self._late_pongs = self._late_pongs + 1 if self.buffered_bytes > LATE_PONG_BYTES else 0
+            if self._late_pongs > MAX_LATE_PONGS:
+                self.transport.abort()
         if frame.opcode in (Opcode.PING, Opcode.PONG):
             self._count("pings and pongs", MAX_CONTROL_FRAMES_PER_S)
             if self._hear_pings is not None:

@@ -9,6 +9,7 @@ import json
 
 import pytest
 from websockets.exceptions import ConnectionClosed
+from websockets.frames import Frame, Opcode
 from websockets.server import ServerProtocol
 
 from raftbook.serving.desk.feeds import delivery
@@ -63,6 +64,19 @@ async def test_a_snapshot_may_be_larger_than_the_bound():
         snapshot = await client.hear()
         assert len(snapshot["bids"]) == 2_000
         assert (await client.hear())["type"] == "update"
+
+
+@pytest.mark.parametrize(("pings", "stays"), [(3, True), (4, False)])
+async def test_a_limited_number_of_pongs_may_wait_behind_a_snapshot(monkeypatch, pings, stays):
+    monkeypatch.setattr(websocket_protocol, "LATE_PONG_BYTES", 4096)
+    monkeypatch.setattr(websocket_protocol, "MAX_LATE_PONGS", 3)
+    async with open_stream_market() as market, open_deaf_stream(market.url) as client:
+        await market.enter(*(order(f"b{number}") for number in range(2_000)))
+        await client.say("subscribe", channel="l3", symbol="ACME")
+        [protocol] = websockets_of_the_node()
+        await until(lambda: protocol.buffered_bytes)
+        protocol.data_received(Frame(Opcode.PING, b"").serialize(mask=True) * pings)
+        assert protocol.is_open == stays
 
 
 async def test_the_server_pings_and_closes_who_does_not_answer():
