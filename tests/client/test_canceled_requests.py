@@ -1,4 +1,4 @@
-"""A request that is canceled at any moment leaves no connection behind. An instance cancels some every day."""
+"""A request leaves no connection behind, even if it is canceled at any moment. An instance cancels some every day."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from raftbook.basics.dialling import Dialler
 from raftbook.client.transport.dialled_http import DialledTransport
 from raftbook.security.tls import NodeTls, client_context
 from tests.support.certificates import files_of, make_certificates
+from tests.support.stream_market import open_stream_market
 from tests.support.waiting import until
 
 
@@ -53,3 +54,13 @@ async def test_its_socket_is_closed_and_leaves_the_pool(tmp_path):
             )
             if silent.has_request:
                 break
+
+
+@pytest.mark.real_loop
+async def test_an_idle_connection_is_closed_without_a_further_request(monkeypatch):
+    monkeypatch.setattr("raftbook.client.transport.dialled_http.IDLE_S", 0.02)
+    dialler = WatchedDialler()
+    async with open_stream_market() as market, httpx.AsyncClient(transport=DialledTransport(dialler, None)) as client:
+        for _ in range(2):
+            assert (await client.get(f"{market.url}/healthz")).is_success
+            await until(lambda: dialler.made.fileno() == -1, "a close", deadline_s=5)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 import httpcore
 import httpx
@@ -17,6 +17,9 @@ from raftbook.client.transport.loops import PerLoop, at_end_of_loop
 
 if TYPE_CHECKING:
     import ssl
+
+IDLE_S: Final = 5.0
+"""A connection is not used again after it was idle for this long. It is closed within the same time again."""
 
 
 class DialledTransport(httpx.AsyncBaseTransport):
@@ -36,7 +39,9 @@ class _LoopTransport(httpx.AsyncHTTPTransport):
     _pool: _Pool
 
     def __init__(self, dialler: Dialler, tls: ssl.SSLContext | None) -> None:
-        self._pool = _Pool(ssl_context=tls, max_connections=16, keepalive_expiry=5.0, network_backend=_Backend(dialler))
+        self._pool = _Pool(
+            ssl_context=tls, max_connections=16, keepalive_expiry=IDLE_S, network_backend=_Backend(dialler)
+        )
         self._ending = at_end_of_loop(self._pool.close_idle)
         self._is_used = False
 
@@ -44,6 +49,7 @@ class _LoopTransport(httpx.AsyncHTTPTransport):
         if not self._is_used:
             self._is_used = True
             await anext(self._ending)
+        self._pool.sweep_later()
         return await super().handle_async_request(request)
 
     async def aclose(self) -> None:
@@ -53,6 +59,21 @@ class _LoopTransport(httpx.AsyncHTTPTransport):
 
 
 class _Pool(httpcore.AsyncConnectionPool):
+    _sweeping: asyncio.TimerHandle | asyncio.Task[None] | None = None
+
+    def sweep_later(self) -> None:
+        """Starts a timer that closes expired connections. httpcore alone would keep them until the next request."""
+        if self._sweeping is None:
+            self._sweeping = asyncio.get_running_loop().call_later(IDLE_S, self._begin_sweep)
+
+    def _begin_sweep(self) -> None:
+        self._sweeping = asyncio.create_task(self._sweep(), name="close idle connections") if self.connections else None
+
+    async def _sweep(self) -> None:
+        await self._close_connections(self._assign_requests_to_connections())
+        self._sweeping = None
+        self.sweep_later()
+
     async def close_idle(self) -> None:
         """Closes each connection as soon as it is idle. The program may still send its last commands."""
         self._max_keepalive_connections = 0
