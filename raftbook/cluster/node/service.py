@@ -43,6 +43,7 @@ from raftbook.cluster.node.measurements import Measurements, NodeFigures
 from raftbook.cluster.node.own_record import OwnRecord
 from raftbook.cluster.node.peer_signatures import PeerSignatures
 from raftbook.cluster.node.pulse import milliseconds
+from raftbook.cluster.node.snapshots import log_may_grow
 from raftbook.cluster.node.status import NodeStatus
 from raftbook.cluster.node.submissions import Submissions
 from raftbook.cluster.node.timers import POLL_S
@@ -151,8 +152,12 @@ class NodeService:
         self.history: HistoryKeeper = host.new_history(
             history, lambda: member.state, lambda: self.log_time_now if self.ready else None, jobs
         )
+
+        def is_in_history(index: int) -> bool:
+            return self.history.has_synced(index, may_wait=log_may_grow(folder, member.space, settings))
+
         self.loop = loop = NodeLoop(
-            member, folder, transport, host, settings, jobs, self._measurements, self.history.has_synced, self._on_step
+            member, folder, transport, host, settings, jobs, self._measurements, is_in_history, self._on_step
         )
         self.cluster = ClusterView(
             config=config,

@@ -21,7 +21,10 @@ from typing import Final
 from structlog import get_logger
 
 from raftbook.basics.jobs import Job, Jobs
+from raftbook.cluster.member.free_space import FreeSpace
 from raftbook.cluster.member.member import Member
+from raftbook.cluster.member.settings import MemberSettings
+from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.node.forked_child import CHILD_DIVERGED, CHILD_DONE, Child, Encode, Fork
 from raftbook.cluster.node.log_writer import LogWriter
 from raftbook.cluster.node.pulse import StallMeter, milliseconds
@@ -39,6 +42,9 @@ RETRY_S: Final = 10.0
 
 TIME_LIMIT_S: Final = 600.0
 """The time limit for writing a snapshot: about a hundred times what a million resting orders take."""
+
+MOST_SKIPPED: Final = 50
+"""The number of snapshots, counted by `snapshot_entries`, that a node may skip while its history fails."""
 
 _LEAVE_INTERVAL_S: Final = 0.05
 _STOP_S: Final = 1.0
@@ -185,6 +191,20 @@ def prepare(installation: Installation, on_done: OnPrepared) -> None:
 
     # A daemon thread, since a node that stops does not wait for it.
     threading.Thread(target=work, name="snapshot-installer", daemon=True).start()
+
+
+def log_may_grow(folder: StorageFolder, space: FreeSpace, settings: MemberSettings) -> bool:
+    """Whether the log can keep its entries for a failing history.
+
+    The log is in memory too, so its size is limited. The disk must keep room for the snapshot that will shorten it.
+    """
+    latest = folder.snapshots.latest()
+    index, size_bytes = (0, 0) if latest is None else (latest.index, latest.size_bytes)
+    return (
+        folder.journal.last_index - index < MOST_SKIPPED * settings.snapshot_entries
+        and folder.journal.size_bytes < 2 * settings.snapshot_log_bytes
+        and space.can_spare(size_bytes + folder.journal.size_bytes)
+    )
 
 
 @dataclass(eq=False)

@@ -20,8 +20,11 @@ from cli.common.diagnosis import advice
 from raftbook.basics.file_names import HISTORY_NAME
 from raftbook.basics.jobs import Jobs
 from raftbook.client import RaftbookClient
+from raftbook.cluster.config.member_settings import member_settings
+from raftbook.cluster.member.free_space import FreeSpace
 from raftbook.cluster.node.history_keeper import HistoryKeeper
 from raftbook.cluster.node.service import NodeService
+from raftbook.cluster.node.snapshots import MOST_SKIPPED, log_may_grow
 from raftbook.cluster.offline import StoredNode
 from raftbook.cluster.offline.history_pages import HistoryPages
 from raftbook.errors import NotReadyError
@@ -239,14 +242,35 @@ async def test_whoever_asks_a_node_that_ends_is_sent_to_another_one(tmp_path):
         await stopping
 
 
-async def test_a_history_that_does_not_work_holds_up_no_snapshot_for_long(tmp_path, monkeypatch):
+async def test_a_restart_loses_nothing_while_the_history_does_not_work(tmp_path, monkeypatch):
+    with monkeypatch.context() as broken:
+        broken.setattr("raftbook.cluster.node.history_keeper._SNAPSHOT_WAITS_S", -1)
+        broken.setattr("sys.executable", "/bin/false")
+        async with market(tmp_path, snapshot_entries=10, log_retain_entries=0) as service:
+            await trade(service, 1, 40)
+            await until(lambda: service.history._snapshot_waits, "a written snapshot")
+            assert service.status().base_index == 0
+    async with market(tmp_path) as service:
+        page = await fills(service)
+        assert (page.complete_from, len(page.answers)) == (0, 80)
+
+
+async def test_the_log_grows_only_within_memory_and_disk(tmp_path):
+    async with market(tmp_path) as service:
+        folder, space, settings = service._folder, service._member.space, member_settings(service.config)
+        tight = FreeSpace("n1", space.figures.free_bytes // 2)
+        tight.measured(space.figures)
+        assert log_may_grow(folder, space, settings)
+        assert not log_may_grow(folder, tight, settings)
+        assert not log_may_grow(folder, space, settings._replace(snapshot_log_bytes=2))
+
+
+async def test_a_log_without_room_does_not_wait_for_a_history_that_does_not_work(tmp_path, monkeypatch):
     monkeypatch.setattr("raftbook.cluster.node.history_keeper._SNAPSHOT_WAITS_S", 0.5)
     monkeypatch.setattr("sys.executable", "/bin/false")
     async with market(tmp_path, snapshot_entries=10, log_retain_entries=0) as service:
-        await trade(service, 1, 20)
-        async with asyncio.timeout(20):
-            while service.status().base_index < 10:  # noqa: ASYNC110 (a node tells this by its status alone)
-                await asyncio.sleep(0.01)
+        await trade(service, 1, 10 * MOST_SKIPPED)
+        await until(lambda: service.status().base_index >= 10, "a shorter log")
 
 
 async def test_a_snapshot_waits_as_long_as_a_repair_makes_progress(tmp_path):
@@ -254,9 +278,9 @@ async def test_a_snapshot_waits_as_long_as_a_repair_makes_progress(tmp_path):
     keeper._loop = SimpleNamespace(time=lambda: now)
     for _ in range(5):
         keeper._hear(Progress())
-        assert not keeper.has_synced(5)
+        assert not keeper.has_synced(5, may_wait=False)
         now += 61
-    assert keeper.has_synced(5)
+    assert keeper.has_synced(5, may_wait=False)
 
 
 async def test_a_history_that_keeps_failing_says_so_everywhere_until_it_works(tmp_path, monkeypatch):
