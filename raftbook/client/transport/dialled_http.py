@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     import ssl
 
 IDLE_S: Final = 5.0
-"""A connection is not used again after it was idle for this long. It is closed within the same time again."""
+"""A connection is not used again after it was idle for this long. It is closed after at most twice this time."""
 
 
 class DialledTransport(httpx.AsyncBaseTransport):
@@ -70,8 +70,10 @@ class _Pool(httpcore.AsyncConnectionPool):
         self._sweeping = asyncio.create_task(self._sweep(), name="close idle connections") if self.connections else None
 
     async def _sweep(self) -> None:
-        await self._close_connections(self._assign_requests_to_connections())
-        self._sweeping = None
+        try:
+            await self._close_connections(self._assign_requests_to_connections())
+        finally:
+            self._sweeping = None
         self.sweep_later()
 
     async def close_idle(self) -> None:

@@ -51,7 +51,7 @@ class WebSocket(ClientConnection):
         self._pong: asyncio.Future[float] | None = None
 
     async def ping(self, data: Any = None) -> asyncio.Future[float]:
-        """Sends a ping. A further piece of a long message counts as its answer, since the pong waits behind that."""
+        """Sends a ping. The pong may be queued behind a long message, so each piece of that counts as the pong."""
         self._pong = asyncio.ensure_future(await super().ping(data))
         return self._pong
 

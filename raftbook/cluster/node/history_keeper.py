@@ -286,12 +286,12 @@ class HistoryKeeper:
             if answer.cancelled():
                 self._write(frame(Forget(number)))
 
-    def has_synced(self, index: int, *, may_wait: bool) -> bool:
+    def has_synced(self, index: int, *, log_has_room: bool) -> bool:
         """Whether the history is on disk up to `index`. If not, this requests a sync; call it again later.
 
         A snapshot waits for this before it replaces log entries, so that a restart from it leaves no gap in the
-        history. If the log has no more room, `may_wait` is false. Then it returns True anyway after `_SNAPSHOT_WAITS_S`
-        without `Progress`: a failing history must not stop trading.
+        history. But a failing history must not stop trading. So without `log_has_room`, this returns True anyway after
+        `_SNAPSHOT_WAITS_S` without `Progress`.
         """
         now = self._loop.time()
         if self._synced_index >= index:
@@ -302,7 +302,7 @@ class HistoryKeeper:
             self._has_asked_to_sync = True
             self._tell()
             self._write(frame(Sync(index, bytes.fromhex(self._state().digest_at(index) or ""))))
-        return not may_wait and now - self._snapshot_waits[1] > _SNAPSHOT_WAITS_S
+        return not log_has_room and now - self._snapshot_waits[1] > _SNAPSHOT_WAITS_S
 
     def supply(self, missing: Missing, items: Items) -> None:
         """Give the process the items that were found for its request `missing`."""

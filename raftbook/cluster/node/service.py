@@ -154,7 +154,7 @@ class NodeService:
         )
 
         def is_in_history(index: int) -> bool:
-            return self.history.has_synced(index, may_wait=log_may_grow(folder, member.space, settings))
+            return self.history.has_synced(index, log_has_room=log_may_grow(folder, member.space, settings))
 
         self.loop = loop = NodeLoop(
             member, folder, transport, host, settings, jobs, self._measurements, is_in_history, self._on_step

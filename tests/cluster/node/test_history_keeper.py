@@ -278,9 +278,9 @@ async def test_a_snapshot_waits_as_long_as_a_repair_makes_progress(tmp_path):
     keeper._loop = SimpleNamespace(time=lambda: now)
     for _ in range(5):
         keeper._hear(Progress())
-        assert not keeper.has_synced(5, may_wait=False)
+        assert not keeper.has_synced(5, log_has_room=False)
         now += 61
-    assert keeper.has_synced(5, may_wait=False)
+    assert keeper.has_synced(5, log_has_room=False)
 
 
 async def test_a_history_that_keeps_failing_says_so_everywhere_until_it_works(tmp_path, monkeypatch):

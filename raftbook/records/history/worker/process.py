@@ -503,7 +503,7 @@ class HistoryProcess:
                 self._asked.clear()  # One of them may meet the damage again. Other work goes on.
                 cause = (
                     f"it is damaged ({error}), and the repair needs {size_bytes:,} more free bytes on the disk; "
-                    "free them soon, since the history may be unable to store new entries"
+                    "free them before any restart, since the history may be unable to store new entries"
                 )
                 self._tell_job(Job.HISTORY_REPAIR, cause)
                 raise OSError(errno.ENOSPC, cause)
