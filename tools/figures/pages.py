@@ -12,7 +12,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, TypeAlias
 
-from raftbook_bench import participants
+from raftbook_bench import instances, participants
 from raftbook_bench.kit.measurement import three_digits
 
 Results: TypeAlias = dict[str, Any]
@@ -30,8 +30,9 @@ _LASTING: Final = ("lasting", "a lasting run at the leader")
 _KILLED: Final = ("failures", "failover under load")
 _COPY: Final = ("copy", "a follower copies trades")
 _CLIENTS, _LIVE_BOOKS, _BOOK_DELAY = (("participants", name) for name in participants.STEPS)
+_INSTANCE_DELAY: Final = ("participants", participants.BETWEEN_INSTANCES)
 _UNITS: Final = {
-    "_per_s$|_to_|elections": "",
+    "_per_s$|_to_|elections|connections": "",
     "_us_": " µs",
     "_ms$": " ms",
     "_s$": " s",
@@ -211,6 +212,18 @@ def _delay_of_books(of: Figures) -> tuple[str, str]:
     return title, of.plain(_BOOK_DELAY, "p50_ms")
 
 
+def _delay_of_instances(of: Figures) -> tuple[str, str]:
+    rate = of.size(_INSTANCE_DELAY, "orders_per_s")
+    title = f"from an order at one instance until another instance shows it, at {rate} orders a second, p50"
+    return title, of.plain(_INSTANCE_DELAY, "p50_ms")
+
+
+def _one_participant(of: Figures) -> str:
+    titles = {"connections": "connections", "cpu_each_second_ms": "processor time a second", "memory_bytes": "memory"}
+    rows = [(name, *(of.plain(("participants", name), figure) for figure in titles)) for name in instances.COSTS]
+    return _table((f"at {instances.SLOW.rate:g} orders a second in one book", *titles.values()), *rows)
+
+
 def _participants(of: Figures) -> str:
     return _table(
         ("", ""),
@@ -218,6 +231,8 @@ def _participants(of: Figures) -> str:
         ("the same, each with a live book and its own orders", of.ranged(_LIVE_BOOKS, "orders_per_s")),
         _delay_of_books(of),
         ("the same, p99", of.plain(_BOOK_DELAY, "p99_ms")),
+        _delay_of_instances(of),
+        ("the same, p99", of.plain(_INSTANCE_DELAY, "p99_ms")),
     )
 
 
@@ -256,7 +271,7 @@ def _readme(of: Figures) -> str:
     others = _table(
         ("", ""),
         (f"{_clients_title(of, _LIVE_BOOKS)}, each with a live book", of.plain(_LIVE_BOOKS, "orders_per_s")),
-        _delay_of_books(of),
+        _delay_of_instances(of),
         ("time without answers after the leader was killed under load", of.plain(_KILLED, "p50_ms")),
     )
     return f"{_machine(of)}\n\n{_beside_etcd(of, of.plain)}\n\n{others}"
@@ -274,6 +289,7 @@ TABLES: Final[Mapping[str, Callable[[Figures], str]]] = {
     "engine": _engine,
     "mass events": _mass_events,
     "participants": _participants,
+    "one participant": _one_participant,
     "age": _age,
     "distance": _distance,
     "readme": _readme,
