@@ -13,6 +13,7 @@ from raftbook.formats.json.fields import expected_of
 from raftbook.formats.json.numbers import MAX_NUMBER_CHARACTERS, parse_number
 from raftbook.formats.json.typed.spellings import value_of
 from raftbook.vocabulary.fields import ANY_NUMBER
+from raftbook.vocabulary.stamps import MAX_NUMBER, MAX_SENDER, STAMP_PATTERN, Stamp
 from raftbook.vocabulary.types import TIME_ZONE_PATTERN, Number
 
 LONGEST_WAIT_S = 0.05
@@ -44,6 +45,8 @@ def before_call(_context: Any, case: Any, _kwargs: Any) -> None:
         return
     if query.keys() & {"symbol", "question", "all"}:
         query.pop("ended", None)
+    if stamp := STAMP_PATTERN.fullmatch(str(query.get("stamp"))):
+        query["stamp"] = stamp_in_range(*map(int, stamp.groups())).text()
     if "at_least" in query:
         query.pop("consistency", None)
     if query.keys() & {"at_least", "cursor"}:
@@ -62,6 +65,12 @@ def before_call(_context: Any, case: Any, _kwargs: Any) -> None:
             del case.body[name]
     if is_long_wait(query.get("wait_s")):
         query["wait_s"] = LONGEST_WAIT_S
+
+
+def stamp_in_range(sender: int, number: int, after: int, until: int) -> Stamp:
+    """A pattern cannot say that `after` is below `number`, or that a batch needs further numbers."""
+    number = 1 + number % (MAX_NUMBER // 2)
+    return Stamp(min(sender, MAX_SENDER), number, after % number, min(until, MAX_SENDER))
 
 
 def is_long_wait(value: Any) -> bool:
