@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections import deque
 from collections.abc import Callable, Coroutine, Iterable
 from email.utils import formatdate
 from functools import cache, lru_cache
@@ -17,6 +18,8 @@ from raftbook.serving.server.formats.problems import problem_response
 from raftbook.serving.server.formats.statuses import phrase_of
 from raftbook.serving.server.quota import Share
 
+WRITES_A_TURN: Final = 4
+"""The number of slices of long messages that all connections together write in one turn of the loop."""
 _CONTROL_CHARACTERS: Final = bytes([*range(0x09), *range(0x0A, 0x20), 0x7F])
 
 
@@ -54,6 +57,20 @@ class ServerState:
         self.limits = limits
         self.connections: set[ClientConnection] = set()
         self.tasks: set[asyncio.Task[None]] = set()
+        self._writes: deque[Callable[[], None]] = deque()
+
+    def write_in_turn(self, write: Callable[[], None]) -> None:
+        """Calls `write` after those that wait already. Hundreds in one turn could cost a node its leadership."""
+        if not self._writes:
+            asyncio.get_running_loop().call_soon(self._write_some)
+        self._writes.append(write)
+
+    def _write_some(self) -> None:
+        due = [self._writes.popleft() for _ in range(min(WRITES_A_TURN, len(self._writes)))]
+        if self._writes:
+            asyncio.get_running_loop().call_soon(self._write_some)
+        for write in due:
+            write()
 
     def run(self, work: Coroutine[None, None, None]) -> asyncio.Task[None]:
         """Starts a task, and keeps a reference to it until it is done. The event loop keeps only a weak one."""

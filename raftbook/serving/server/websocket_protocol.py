@@ -323,7 +323,7 @@ class NodeWebSocketProtocol(ClientConnection):
     def _send_soon(self) -> None:
         if self._backlog and not self._is_sending and self.writable.is_set():
             self._is_sending = True
-            self.loop.call_soon(self._send_backlog)
+            self.state.write_in_turn(self._send_backlog)
 
     def _send_backlog(self) -> None:
         """Writes one slice of the backlog. More could stall the loop, since TLS encrypts all that it gets at once."""
