@@ -43,6 +43,8 @@ REST: Final = 2
 """The pause after a delivery, as a multiple of its duration. So delivery takes at most a third of the loop's time."""
 SLICE_S: Final = 0.005
 """The longest time that a delivery runs at once. It serves the remaining groups in the next turn of the loop."""
+SLICE_WRITES: Final = 100
+"""The most connections that a delivery writes to at once. After a fork, page faults make each write much slower."""
 STEP_EVENTS: Final = 1_000
 """The number of events in one catch-up step. A step never splits a log entry, so it can have more."""
 MERGED_STEP_EVENTS: Final = 10_000
@@ -332,6 +334,8 @@ class Delivery:
         self._alarm = Alarm()
         self._unserved: deque[Group] = deque()
         """The groups that the current delivery has not reached yet."""
+        self._unwritten: deque[Outlet] = deque()
+        """The connections whose frames the current delivery has queued, but not written yet."""
         self._has_news = False
         """Whether the feed has changed during the current delivery."""
         self._is_behind = False
@@ -565,7 +569,7 @@ class Delivery:
         """Starts a delivery of the feed's new updates: now, or after the current delivery and its pause."""
         if not self._groups:
             return
-        if self._unserved:
+        if self._unserved or self._unwritten:
             self._has_news = True
         elif asyncio.get_running_loop().time() >= self._free_at:
             self._deliver()
@@ -586,7 +590,6 @@ class Delivery:
         """
         loop, feed, unserved = asyncio.get_running_loop(), self._feed(), self._unserved
         began_at, until = loop.time(), time.perf_counter() + SLICE_S
-        touched: list[Outlet] = []
         concerned = cache(partial(_accounts_after, feed))
         while unserved:
             group = unserved.popleft()
@@ -603,21 +606,21 @@ class Delivery:
                         for subscription in group.members:
                             subscription.position = max(subscription.position, head)
                     else:
-                        self._deliver_to(group, feed, touched)
+                        self._deliver_to(group, feed)
             if time.perf_counter() >= until:
                 break
-        for outlet in touched:
-            outlet.flush()
+        for _ in range(min(SLICE_WRITES, len(self._unwritten))):
+            self._unwritten.popleft().flush()
         ended_at = loop.time()
         used_s += ended_at - began_at
-        if unserved:
+        if unserved or self._unwritten:
             loop.call_soon(self._deliver_slice, used_s, next_due_at)
             return
         self._free_at = ended_at if self._is_behind else ended_at + REST * used_s
         if self._has_news or next_due_at != inf:
             self._alarm.set(self._free_at if self._has_news else max(next_due_at, self._free_at), self._deliver)
 
-    def _deliver_to(self, group: Group, feed: Feed, touched: list[Outlet]) -> None:
+    def _deliver_to(self, group: Group, feed: Feed) -> None:
         head, figures = group.head, self.figures
         step: tuple[Bundle, int, object] | None = None
         after: int | None = None
@@ -640,7 +643,7 @@ class Delivery:
                 figures.messages_sent += bundle.message_count
                 figures.bytes_sent += len(bundle.frames)
                 if subscription.outlet.queue(bundle.frames):
-                    touched.append(subscription.outlet)
+                    self._unwritten.append(subscription.outlet)
         group.forget_bundles()
 
 

@@ -93,6 +93,25 @@ async def test_only_a_few_connections_write_long_messages_in_one_turn():
         assert [await client.hear() for client in clients] == [{}] * len(clients)
 
 
+async def test_a_delivery_lets_other_work_run_between_its_writes(monkeypatch):
+    monkeypatch.setattr(delivery, "SLICE_WRITES", 2)
+    async with open_stream_market() as market, AsyncExitStack() as stack:
+        clients = [await stack.enter_async_context(open_stream(market.url)) for _ in range(5)]
+        for client in clients:
+            await client.ask("subscribe", **SUBSCRIPTION)
+        story, write = [], NodeWebSocketProtocol.write_frames
+
+        def noted(protocol, frames):
+            story.append("w")
+            protocol.loop.call_soon(story.append, " ")
+            write(protocol, frames)
+
+        monkeypatch.setattr(NodeWebSocketProtocol, "write_frames", noted)
+        await market.enter(order("first"))
+        assert [(await client.hear())["type"] for client in clients] == ["update"] * 5
+        assert "".join(story).split() == ["ww", "ww", "w"]
+
+
 async def test_the_server_pings_and_closes_who_does_not_answer():
     async with open_stream_market() as market, open_stream(market.url, ping_interval=None) as client:
         [protocol] = websockets_of_the_node()
