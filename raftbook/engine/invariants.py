@@ -78,7 +78,7 @@ if TYPE_CHECKING:
     from raftbook.engine.state.level_tree import Node
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.price_level import PriceLevel
-    from raftbook.engine.state.refused_orders import RefusedOrdersOfAccount
+    from raftbook.engine.state.refused_orders import RefusedOrder
     from raftbook.engine.state.registry import OrderRegistry
     from raftbook.engine.state.state import State
     from raftbook.engine.state.trail import Trail
@@ -463,32 +463,30 @@ def _generation(closed: bytes) -> int:
 
 def _check_refused_orders(state: State) -> None:
     refused_orders, registry = state.refused_orders, state.registry
+    for (name, client_order_id), under_id in refused_orders.by_id.items():
+        known = registry.find(name, client_order_id.decode()) or registry.closed.find(name, client_order_id)
+        if known is not None:
+            generation = number_in(known.tail, "generation") if isinstance(known, Order) else _generation(known)
+            require(
+                all((first_order(content).generation or NONE) > generation for content in under_id),
+                f"account {name}: a client order id is an order's or has refusals, not both",
+            )
     remembered = 0
     for name, account in refused_orders.accounts.items():
-        count = len(account.oldest_first)
+        count = len(account)
         require(0 < count <= registry.closed.kept, f"account {name}: a bounded memory of refusals, none empty")
-        require(
-            count == sum(len(under_id) for under_id in account.by_client_order_id.values()),
-            f"account {name}: every refusal is found under its client order id",
-        )
-        for client_order_id, under_id in account.by_client_order_id.items():
-            known = registry.find(name, client_order_id) or registry.closed.find(name, client_order_id.encode())
-            if known is not None:
-                generation = number_in(known.tail, "generation") if isinstance(known, Order) else _generation(known)
-                require(
-                    all((first_order(content).generation or NONE) > generation for content in under_id),
-                    f"account {name}: a client order id is an order's or has refusals, not both",
-                )
         _check_refusals(state, name, account)
         remembered += count
     require(len(refused_orders.by_expiry) == remembered, "every refusal is listed by its expiry")
     require(len(refused_orders.by_generation) == remembered, "every refusal is listed by its generation")
+    found = sum(len(under_id) for under_id in refused_orders.by_id.values())
+    require(found == remembered, "every refusal is found under its client order id")
 
 
-def _check_refusals(state: State, account_name: str, account: RefusedOrdersOfAccount) -> None:
+def _check_refusals(state: State, account_name: str, account: dict[int, RefusedOrder]) -> None:
     refused_orders = state.refused_orders
     previous_number = 0
-    for number, refused in account.oldest_first.items():
+    for number, refused in account.items():
         content = refused.content
         client_order_id = first_order(content).client_order_id
         name = f"refused order {account_name} {client_order_id}"
@@ -497,7 +495,7 @@ def _check_refusals(state: State, account_name: str, account: RefusedOrdersOfAcc
             f"{name}: the account's refusals are listed oldest first",
         )
         previous_number = number
-        under_id = account.by_client_order_id.get(client_order_id, {})
+        under_id = refused_orders.under_id(account_name, client_order_id.encode()) or {}
         require(
             content.account == account_name and under_id.get(content) is refused,
             f"{name}: found under its account, its client order id and its content",

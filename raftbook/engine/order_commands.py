@@ -188,7 +188,7 @@ def register(state: State, request: Request, book: OrderBook, terms: Terms) -> O
     registry = state.registry
     if state.refused_orders.accounts:
         generation = number_in(request.tail, "generation")
-        forgotten = state.refused_orders.forget_id(request.account, request.client_order_id.decode(), generation)
+        forgotten = state.refused_orders.forget_id(request.account, request.client_order_id, generation)
         registry.looks += _LOOKS_OF_FORGETTING * forgotten
     registry.last_order_id += 1
     account = registry.account(request.account) if request.known_account is None else request.known_account
@@ -230,7 +230,7 @@ def is_refused_again(state: State, kind: int, first: Request) -> bool:
 
     Here and below, `first` is the order, or the first order of the list with the `not_after` of the list.
     """
-    under_id = state.refused_orders.under_id(first.account, first.client_order_id.decode())
+    under_id = state.refused_orders.under_id(first.account, first.client_order_id)
     refused = None if under_id is None else under_id.get(_content(state))
     if refused is not None and refused.not_after < state.writer.time:  # No entry has forgotten it yet.
         state.refused_orders.forget(refused)

@@ -777,7 +777,7 @@ def _restore_refused_order(state: State, row: RefusedOrderRow | RefusedListRow) 
     # Sorted, the accounts come one after the other; whichever came before this one is the last to have a number.
     if refused_orders.accounts and content.account < next(reversed(refused_orders.accounts)):
         raise ValueError("snapshot: refused orders must be sorted by account")
-    if content in (refused_orders.under_id(content.account, name) or {}):
+    if content in (refused_orders.under_id(content.account, name.encode()) or {}):
         raise ValueError(f"snapshot: refused order {content.account} {name} occurs twice")
     # A snapshot that lists too many is refused by the check at the end, not cut short here.
     refused_orders.remember(

@@ -92,11 +92,11 @@ class TestCheck:
             ),
             ("exchange.writer.ticked()", "no event is left over"),
             ("book.sequence = 0", "the first event is the instrument's own"),
-            ("refused.accounts['alice'].oldest_first.popitem()", "found under its client order id"),
-            ("refused.accounts['alice'].oldest_first.move_to_end(2)", "listed oldest first"),
+            ("refused.by_id['carol', b'x'] = {None: None}", "found under its client order id"),
+            ("refused.accounts['alice'].move_to_end(2)", "listed oldest first"),
             ("refused.accounts['carol'] = refused.accounts['bob']", "found under its account"),
-            ("refused.accounts['bob'].oldest_first.clear()", "a bounded memory of refusals, none empty"),
-            ("refused.accounts['bob'].oldest_first[1].not_after = 95", "listed by its expiry"),
+            ("refused.accounts['bob'].clear()", "a bounded memory of refusals, none empty"),
+            ("refused.accounts['bob'][1].not_after = 95", "listed by its expiry"),
             ("exchange.writer.time = 81", "forgotten when its time has passed"),
             ("del refused.accounts['bob']", "every refusal is listed by its expiry"),
             ("book.standing.add(1, 7)", "the last trade stands"),
@@ -221,9 +221,12 @@ class TestCheck:
             ("call.asks.level_at(104).rank = 1", "levels are sorted by rank"),
             # Refusals.
             ("refusal.reason = Reason.SUBMISSION_EXPIRED", "only what a copy could overturn"),
-            ("bobs['day'] = bobs.pop('refused')", "an order's or has refusals, not both"),
+            ("by_id['bob', b'day'] = by_id.pop(('bob', b'refused'))", "an order's or has refusals, not both"),
             (
-                "refusal.content = refusal.content._replace(not_after=1); bobs['refused'] = {refusal.content: refusal}",
+                (
+                    "refusal.content = refusal.content._replace(not_after=1);"
+                    "by_id['bob', b'refused'] = {refusal.content: refusal}"
+                ),
                 "the content is what copies have in common",
             ),
             # Groups and counts of live orders.
@@ -297,7 +300,7 @@ class TestCheck:
             "change": partial(change_closed_order, registry),
             "dark_order": registry.find("alice", "dark"),
             "alice": registry.accounts["alice"],
-            "bobs": exchange.refused_orders.accounts["bob"].by_client_order_id,
+            "by_id": exchange.refused_orders.by_id,
             "refusal": next(iter(exchange.refused_orders)),
             "acme": acme,
             "call": exchange.books["CALL"],

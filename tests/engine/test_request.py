@@ -23,9 +23,11 @@ NUMBERS = {NewOrder: NEW_ORDER, CancelOrder: CANCEL_ORDER, ReplaceOrder: REPLACE
 
 
 def read(raw, level, before=b"\x01\x02", after=b"\x18\x19\x1a"):
-    """The bytes before and after the command must not matter."""
+    """Neither the bytes around the command nor the command before it may matter."""
     request = Request(Exchange().catalog, OrderRegistry(1), FeatureLevel(level))
     request.least_price = BELOW_ZERO if level >= VENUE_LEVEL else 1
+    earlier = encode_command(ORDER)
+    request.read(earlier, 0, len(earlier), None)
     try:
         number = request.read(before + raw + after, len(before), len(before) + len(raw), None)
     except (ValueError, IndexError):
@@ -47,9 +49,10 @@ def assert_read_as(raw, command, level=NEWEST_LEVEL):
     if isinstance(command, Malformed):
         # What it is not sure of is left to the general decoder.
         assert number in (None, OTHER)
+        assert request.command() == command
         return
     assert number == NUMBERS.get(type(command), OTHER)
-    assert request.command() == command
+    assert repr(request.command()) == repr(command)  # The types too.
     if number == OTHER:
         return
     assert (request.account, or_none(request.not_after)) == (command.account, command.not_after)

@@ -72,16 +72,6 @@ class RefusedOrder:
         self.number = number
 
 
-class RefusedOrdersOfAccount:
-    """One account's refused orders: by client order id and content, and by number, oldest first."""
-
-    __slots__ = ("by_client_order_id", "oldest_first")
-
-    def __init__(self) -> None:
-        self.by_client_order_id: dict[str, dict[NewOrder | NewList, RefusedOrder]] = {}
-        self.oldest_first: OrderedDict[int, RefusedOrder] = OrderedDict()
-
-
 class SortedByExpiry(Protocol):
     """The methods of sortedcontainers.SortedDict that are used here. That package ships no type information."""
 
@@ -95,10 +85,13 @@ class SortedByExpiry(Protocol):
 class RefusedOrders:
     """All remembered refusals. `accounts` has only accounts with refusals, so it is usually empty."""
 
-    __slots__ = ("accounts", "by_expiry", "by_generation", "last_number")
+    __slots__ = ("accounts", "by_expiry", "by_generation", "by_id", "last_number")
 
     def __init__(self) -> None:
-        self.accounts: dict[str, RefusedOrdersOfAccount] = {}
+        # Each account's refusals by number, oldest first.
+        self.accounts: dict[str, OrderedDict[int, RefusedOrder]] = {}
+        # The refusals by (account, client order id), and then by content. Every new order is looked up here.
+        self.by_id: dict[tuple[str, bytes], dict[NewOrder | NewList, RefusedOrder]] = {}
         # The refusals sorted by (not_after, number). Clients choose `not_after`, so an older one may expire later.
         self.by_expiry: SortedByExpiry = SortedDict()
         # The refusals sorted by (account, client order id, generation, number). So `forget_id` visits only those that
@@ -106,10 +99,9 @@ class RefusedOrders:
         self.by_generation = SortedDict()
         self.last_number = 0
 
-    def under_id(self, account_name: str, client_order_id: str) -> dict[NewOrder | NewList, RefusedOrder] | None:
+    def under_id(self, account_name: str, client_order_id: bytes) -> dict[NewOrder | NewList, RefusedOrder] | None:
         """The account's refusals under this client order id, by their content; None if there are none. O(1)."""
-        account = self.accounts.get(account_name)
-        return None if account is None else account.by_client_order_id.get(client_order_id)
+        return self.by_id.get((account_name, client_order_id))
 
     def remember(
         self,
@@ -124,15 +116,15 @@ class RefusedOrders:
         """Add a refusal that is not remembered yet. If there are too many, another one is forgotten."""
         account = self.accounts.get(content.account)
         if account is None:
-            account = self.accounts[content.account] = RefusedOrdersOfAccount()
+            account = self.accounts[content.account] = OrderedDict()
         self.last_number += 1
         refused = RefusedOrder(content, reason, detail, not_after, self.last_number)
-        account.by_client_order_id.setdefault(first_order(content).client_order_id, {})[content] = refused
-        account.oldest_first[refused.number] = refused
+        self.by_id.setdefault(_id_of(content), {})[content] = refused
+        account[refused.number] = refused
         self.by_expiry[not_after, refused.number] = refused
         self.by_generation[_place(refused)] = refused
-        if len(account.oldest_first) > limit_per_account:
-            self.forget(next(iter(account.oldest_first.values())))
+        if len(account) > limit_per_account:
+            self.forget(next(iter(account.values())))
         elif len(self.by_expiry) > limit:
             self.forget(self.by_expiry.peekitem(0)[1])
 
@@ -143,15 +135,15 @@ class RefusedOrders:
             refused.not_after = not_after
             self.by_expiry[not_after, refused.number] = refused
 
-    def forget_id(self, account_name: str, client_order_id: str, generation: int) -> int:
+    def forget_id(self, account_name: str, client_order_id: bytes, generation: int) -> int:
         """Forget this id's refusals up to `generation`, since an order has taken the id.
 
         Returns how many there were.
         """
         if self.under_id(account_name, client_order_id) is None:
             return 0
-        first, last = (account_name, client_order_id), (account_name, client_order_id, generation, MAX_INTEGER)
-        places = list(self.by_generation.irange(first, last))
+        first = account_name, client_order_id.decode()
+        places = list(self.by_generation.irange(first, (*first, generation, MAX_INTEGER)))
         for place in places:
             self.forget(self.by_generation[place])
         return len(places)
@@ -167,12 +159,13 @@ class RefusedOrders:
     def forget(self, refused: RefusedOrder) -> None:
         content = refused.content
         account = self.accounts[content.account]
-        under_id = account.by_client_order_id[first_order(content).client_order_id]
+        key = _id_of(content)
+        under_id = self.by_id[key]
         del under_id[content]
         if not under_id:
-            del account.by_client_order_id[first_order(content).client_order_id]
-        del account.oldest_first[refused.number]
-        if not account.oldest_first:
+            del self.by_id[key]
+        del account[refused.number]
+        if not account:
             del self.accounts[content.account]
         del self.by_expiry[refused.not_after, refused.number]
         del self.by_generation[_place(refused)]
@@ -180,7 +173,12 @@ class RefusedOrders:
     def __iter__(self) -> Iterator[RefusedOrder]:
         """Every refusal, sorted by account, each account's oldest first. O(n)."""
         for _, account in sorted(self.accounts.items()):
-            yield from account.oldest_first.values()
+            yield from account.values()
+
+
+def _id_of(content: NewOrder | NewList) -> tuple[str, bytes]:
+    """The key in `RefusedOrders.by_id`."""
+    return content.account, first_order(content).client_order_id.encode()
 
 
 def _place(refused: RefusedOrder) -> tuple[str, str, int, int]:

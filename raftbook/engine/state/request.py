@@ -118,6 +118,7 @@ class Request(OrderRequest):
 
     __slots__ = (
         "_catalog",
+        "_is_whole_order",
         "_names",
         "account",
         "at",
@@ -170,6 +171,8 @@ class Request(OrderRequest):
         """The command, if the caller passed it as an object. A Malformed stands for bytes that are not a command."""
         self.plain: i64 = OTHER
         """The command's type if a plain call set the fields (plain_calls.py), else OTHER. A plain call has no bytes."""
+        self._is_whole_order = False
+        """Whether the bytes are a valid new order that `_short_order` can rebuild, which is faster than decoding it."""
         self.book: OrderBook | None = None
         """The book of the command's symbol, or None."""
         self.account = ""
@@ -224,6 +227,7 @@ class Request(OrderRequest):
         self.end = end
         self.original = original
         self.plain = OTHER
+        self._is_whole_order = False
         if self.has_later_terms:
             self._forget_later_terms()
         if end - begin < 4:
@@ -244,6 +248,7 @@ class Request(OrderRequest):
             return self._read_other_form()
         if at != end:
             raise ValueError("the command is cut short, or bytes follow it")
+        self._is_whole_order = number == NEW_ORDER and form == _SHORT_ORDER and self.price != BELOW_ZERO
         return number
 
     def begin_plain(self, number: i64) -> None:
@@ -504,6 +509,8 @@ class Request(OrderRequest):
             return self.original
         if self.plain != OTHER:
             return self._plain_command()
+        if self._is_whole_order:
+            return self._short_order(None if self.price == NONE else Number(self.price, self.price_decimals))
         return decode_command(self.raw[self.begin : self.end], self.level.number)
 
     def encoded(self) -> bytes:
@@ -528,12 +535,26 @@ class Request(OrderRequest):
         floor: int = 0 if listing is None else listing.instrument.floor
         units: int = self.price
         price = None if units == NONE else Number(units + floor, self.price_decimals)
+        if self.plain == NEW_ORDER:
+            return self._short_order(price)
         quantity = None if self.quantity == NONE else Number(self.quantity, self.quantity_decimals)
-        if self.plain == REPLACE_ORDER:
-            return ReplaceOrder(account, or_none(self.order_id), name or None, price, quantity)
-        assert quantity is not None, "a new order has a quantity"
-        side, order_type, time_in_force = Side(self.side), OrderType(self.order_type), TimeInForce(self.time_in_force)
-        return NewOrder(self.symbol, account, name, side, order_type, time_in_force, price, quantity, self.post_only)
+        return ReplaceOrder(account, or_none(self.order_id), name or None, price, quantity)
+
+    def _short_order(self, price: Number | None) -> NewOrder:
+        """Build the new order from the fields of its shortest form."""
+        assert self.quantity != NONE, "a new order has a quantity"
+        return NewOrder(
+            self.symbol,
+            self.account,
+            self.client_order_id.decode(),
+            Side(self.side),
+            OrderType(self.order_type),
+            TimeInForce(self.time_in_force),
+            price,
+            Number(self.quantity, self.quantity_decimals),
+            self.post_only,
+            or_none(self.not_after),
+        )
 
 
 BELOW_ZERO: Final = -2
