@@ -219,7 +219,7 @@ class HistoryKeeper:
         state = self._state()
         digest = state.chain_digest if state.index == self._index else b""
         results, self._results, self._size_bytes = self._results, [], 0
-        events = sum(result.event_count for result in results), b"".join([result.events for result in results])
+        events = sum(result.event_count for result in results), [result.events for result in results]
         filled = sum(result.filled_count for result in results), b"".join([result.filled for result in results])
         message = frame(Told(self._told_index, self._index, digest, *events, *filled, self._has_changes))
         self._told_index = self._index

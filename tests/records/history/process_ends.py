@@ -24,9 +24,9 @@ def digest_at(index: int) -> bytes:
 
 def told_of(played: Played, after: int, index: int) -> Told:
     results = [played.told[at] for at in range(after + 1, index + 1)]
-    events, filled = (b"".join(map(bytes, map(attrgetter(name), results))) for name in ("events", "filled"))
+    events, filled = ([*map(bytes, map(attrgetter(name), results))] for name in ("events", "filled"))
     event_count, filled_count = (sum(map(attrgetter(name), results)) for name in ("event_count", "filled_count"))
-    return Told(after, index, digest_at(index), event_count, events, filled_count, filled)
+    return Told(after, index, digest_at(index), event_count, events, filled_count, b"".join(filled))
 
 
 class Node:
@@ -40,7 +40,7 @@ class Node:
         self._connection.sendall(frame(message))
 
     def told(self, after: int, index: int) -> None:
-        self.say(Told(after, index, b"", 0, b"", 0, b""))
+        self.say(Told(after, index, b"", 0, [], 0, b""))
 
     def hear(self, kind):
         """The next message of this kind. Others are left for later."""

@@ -47,13 +47,15 @@ class Told(Struct, frozen=True, array_like=True, tag=1):
     index: int
     digest: bytes
     event_count: int
-    events: bytes
+    events: list[bytes]
+    """The events of each entry. The node does not join them, which saves it a large copy."""
     filled_count: int
     filled: bytes
     has_changes: bool = False
 
     def items(self) -> list[bytes]:
-        return items_of(self.events, self.event_count, self.filled, self.filled_count, has_changes=self.has_changes)
+        events = b"".join(self.events)
+        return items_of(events, self.event_count, self.filled, self.filled_count, has_changes=self.has_changes)
 
 
 class Ask(Struct, frozen=True, array_like=True, tag=2):
