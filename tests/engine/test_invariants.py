@@ -98,6 +98,7 @@ class TestCheck:
             ("refused.accounts['bob'].clear()", "a bounded memory of refusals, none empty"),
             ("refused.accounts['bob'][1].not_after = 95", "listed by its expiry"),
             ("exchange.writer.time = 81", "forgotten when its time has passed"),
+            ("refused.accounts['alice'].popitem()", "every refusal is listed by its expiry"),
             ("del refused.accounts['bob']", "every refusal is listed by its expiry"),
             ("book.standing.add(1, 7)", "the last trade stands"),
             ("book.standing.add(1, 0); book.standing.add(2, book.last_trade)", "standing trades have valid prices"),

@@ -118,7 +118,7 @@ class Request(OrderRequest):
 
     __slots__ = (
         "_catalog",
-        "_is_whole_order",
+        "_is_short_order",
         "_names",
         "account",
         "at",
@@ -171,7 +171,7 @@ class Request(OrderRequest):
         """The command, if the caller passed it as an object. A Malformed stands for bytes that are not a command."""
         self.plain: i64 = OTHER
         """The command's type if a plain call set the fields (plain_calls.py), else OTHER. A plain call has no bytes."""
-        self._is_whole_order = False
+        self._is_short_order = False
         """Whether the bytes are a valid new order that `_short_order` can rebuild, which is faster than decoding it."""
         self.book: OrderBook | None = None
         """The book of the command's symbol, or None."""
@@ -227,7 +227,7 @@ class Request(OrderRequest):
         self.end = end
         self.original = original
         self.plain = OTHER
-        self._is_whole_order = False
+        self._is_short_order = False
         if self.has_later_terms:
             self._forget_later_terms()
         if end - begin < 4:
@@ -248,7 +248,8 @@ class Request(OrderRequest):
             return self._read_other_form()
         if at != end:
             raise ValueError("the command is cut short, or bytes follow it")
-        self._is_whole_order = number == NEW_ORDER and form == _SHORT_ORDER and self.price != BELOW_ZERO
+        # The fields do not keep a negative price.
+        self._is_short_order = number == NEW_ORDER and form == _SHORT_ORDER and self.price != BELOW_ZERO
         return number
 
     def begin_plain(self, number: i64) -> None:
@@ -509,7 +510,7 @@ class Request(OrderRequest):
             return self.original
         if self.plain != OTHER:
             return self._plain_command()
-        if self._is_whole_order:
+        if self._is_short_order:
             return self._short_order(None if self.price == NONE else Number(self.price, self.price_decimals))
         return decode_command(self.raw[self.begin : self.end], self.level.number)
 
