@@ -19,7 +19,7 @@ from raftbook.serving.server.formats.statuses import phrase_of
 from raftbook.serving.server.quota import Share
 
 WRITES_A_TURN: Final = 4
-"""The number of slices of long messages that all connections together write in one turn of the loop."""
+"""The number of slices of long messages that all WebSockets together write in one turn of the loop."""
 _CONTROL_CHARACTERS: Final = bytes([*range(0x09), *range(0x0A, 0x20), 0x7F])
 
 

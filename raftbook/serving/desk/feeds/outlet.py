@@ -24,6 +24,7 @@ class Outlet:
         self._max_backlog_bytes = max_backlog_bytes
         self._allowed_bytes = max_backlog_bytes
         self._queued: list[bytes] = []
+        self._flushes_soon = False
 
     def say(self, message: Json, encoding: Encoding | None = None) -> None:
         """Writes one message, after all queued frames."""
@@ -35,11 +36,16 @@ class Outlet:
         self.write_soon(encoding.frame(message))
 
     def write_soon(self, frames: bytes) -> None:
-        if self.queue(frames):
+        self._queued.append(frames)
+        if not self._flushes_soon:
+            self._flushes_soon = True
             asyncio.get_running_loop().call_soon(self.flush)
 
     def queue(self, frames: bytes) -> bool:
-        """Queues frames until `flush`. Returns True if nothing was queued before."""
+        """Queues frames until `flush`. Returns True if nothing was queued before.
+
+        A delivery may flush some turns of the loop later. So flush before you write to the connection in another way.
+        """
         self._queued.append(frames)
         return len(self._queued) == 1
 
@@ -70,6 +76,7 @@ class Outlet:
         if not queued:
             return
         self._queued = []
+        self._flushes_soon = False
         if self._has_room():
             self.socket.write_frames(queued[0] if len(queued) == 1 else b"".join(queued))
 

@@ -92,8 +92,8 @@ class MarketData:
         self._reads = desk.reads
         self._most = desk.limits.max_subscriptions_per_connection
         self._connection = connection
-        outlet = Outlet(DeskSink(connection), desk.limits.subscriber_backlog_bytes)
-        self._visit = desk.visit(caller, Client(outlet))
+        self._outlet = Outlet(DeskSink(connection), desk.limits.subscriber_backlog_bytes)
+        self._visit = desk.visit(caller, Client(self._outlet))
         self._slices = desk.slices
         self._wanted: deque[BookChannel] = deque()
         """The snapshots that the latest request still lacks. The next is made when the last one is written."""
@@ -107,7 +107,8 @@ class MarketData:
         return inf
 
     def may_take(self, _message: Message, /) -> bool:
-        """The snapshots of a request come before the answers to later ones."""
+        """Queued updates, and the snapshots of a request, come before the answers to later requests."""
+        self._outlet.flush()
         if self._wanted or any(one.lacks_snapshot for one in self._visit.subscriptions.values()):
             return False
         return count_request(self._visit.caller, self._connection)
@@ -132,7 +133,7 @@ class MarketData:
         while self._wanted and self._writing is None and not connection.session.backlog_bytes:
             size = self._wanted[0].size(feed)
             if self._slices.may_read_now(size):
-                connection.send_long(unpacked_long([*self._wanted.popleft().snapshot(feed)], self._route))
+                self._send_snapshot([*self._wanted.popleft().snapshot(feed)])
             else:
                 self._writing = asyncio.create_task(self._write_snapshot(self._wanted[0], size))
 
@@ -141,11 +142,15 @@ class MarketData:
             pieces = await self._slices.pieces(
                 self._visit.caller.name, size, lambda: channel.snapshot(self._reads.feed)
             )
-            self._connection.send_long(unpacked_long(pieces, self._route))
+            self._send_snapshot(pieces)
         except Exception as error:  # noqa: BLE001 (it ends this session and no other)
             log_out_for(error, "the book", self._connection)
         self._wanted.popleft()
         self._writing = None
+
+    def _send_snapshot(self, pieces: Sequence[bytes]) -> None:
+        self._outlet.flush()
+        self._connection.send_long(unpacked_long(pieces, self._route))
 
     async def close(self) -> None:
         if self._writing is not None:

@@ -76,6 +76,23 @@ async def test_requests_and_their_answers():
         assert both == ["35=W|262=c|55=S1|268=0", "35=W|262=c|55=S2|268=0"]
 
 
+async def test_an_answer_does_not_overtake_an_update_that_waits_for_its_turn(monkeypatch):
+    async with Venue() as venue:
+        client = await venue.log_on()
+        await client.ask("35=e|324=s|55=ACME|263=1")
+        monkeypatch.setattr(delivery, "SLICE_WRITES", 0)
+        venue.node.execute(SetStatus("ACME", TradingStatus.HALTED))
+        while not venue.app.desk.delivery._unwritten:  # noqa: ASYNC110
+            await asyncio.sleep(0)
+        venue.node.execute(SetStatus("ACME", TradingStatus.TRADING))
+        assert await client.ask("35=e|115=third|324=t|55=ACME|263=0") == [
+            "35=f|324=s|55=ACME|326=2",
+            "35=f|128=third|324=t|55=ACME|326=17",
+        ]
+        monkeypatch.setattr(delivery, "SLICE_WRITES", 1)
+        assert await client.next() == "35=f|324=s|55=ACME|326=17"
+
+
 @pytest.mark.parametrize("largest_copy", [100, 0], ids=["by the loop", "by a child"])
 async def test_a_large_book_is_whole_and_comes_before_later_answers(monkeypatch, largest_copy):
     read_by_children(monkeypatch)
