@@ -69,7 +69,7 @@ class TestNodes:
     @pytest.mark.parametrize(
         ("urls", "start"),
         [
-            ([DEFAULT_URL], "`raftbook node start --config single`"),
+            ([DEFAULT_URL], "`raftbook node start --config single` if you have no node yet"),
             (["http://127.0.0.1:8100"], "`raftbook instance start` if you are a participant"),
             (
                 [DEFAULT_URL, "http://127.0.0.1:8102"],

@@ -159,7 +159,7 @@ def unreachable(reasons: dict[str, str]) -> UnreachableError:
     # Choose the advice. At the default URL there may never have been a node. Any other URL may be that of a
     # participant's instance.
     start = (
-        "`raftbook node start --config single`"
+        "the command that you used before, or with `raftbook node start --config single` if you have no node yet"
         if list(reasons) == [DEFAULT_URL]
         else "`raftbook instance start` if you are a participant, or with `raftbook node start --config FILE --id ID` "
         "if you operate the cluster"

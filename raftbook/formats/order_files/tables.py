@@ -201,7 +201,7 @@ class Table:
             if not WAITING.fullmatch(plain_name(status)):
                 self._warn(row, "status", f"the status is {status!r}, but the row is a new order for its full quantity")
         if any(row.cell(place).strip("0.,") for place in self._filled):
-            self._warn(row, "filled", "a part was filled before, but the row is a new order for its full quantity")
+            self._warn(row, "filled", "a part was filled before; if the order is new here, it gets its full quantity")
 
     def _old_date(self, row: Row) -> str:
         return next((text for text in map(row.cell, self._times) if self._today and is_old(text, self._today)), "")
