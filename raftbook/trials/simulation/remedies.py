@@ -304,7 +304,7 @@ def _leads_and_means_to_stay(_: Any, node: LeaderSide) -> bool:
     return node._leads and node._core.noop_index is not None and not node.is_transferring
 
 
-@_remedy("a submission that is logged twice runs once", OWN, Exchange, "execute", _leads_and_means_to_stay)
+@_remedy("a dot that such a leader repeats is executed once", OWN, Exchange, "execute", _leads_and_means_to_stay)
 def _execute_everything(execute: Any, exchange: Exchange, log_index: int, raw_entry: bytes) -> Any:
     """Whatever stands in the log is executed, as often as it stands there."""
     before = dict(exchange.watermarks)
@@ -474,7 +474,7 @@ _FOCUS: Final = {
     "an empty disk does not vote": _focus("empty disk", "isolate", "cut a link", "hand over", "slow link"),
     "every start has an origin of its own": _focus("kill"),
     "a leader proposes when it has applied what it found": _focus(*_MEMBERSHIP, "hand over", "isolate", "slow network"),
-    "a submission that is logged twice runs once": _focus("hand over", "slow disk", "isolate"),
+    "a dot that such a leader repeats is executed once": _focus("hand over", "slow disk", "isolate"),
     "a client order id is one order": _focus("pause", "isolate"),
     "a transfer counts once": _focus("pause", "isolate", features=(Feature.MONEY,)),
     "nothing is executed late": _focus("isolate", "clock jump"),

@@ -31,7 +31,7 @@ SHORT = {
     "a vote outlives its process",
     "records carry checksums",
     "every start has an origin of its own",
-    "a submission that is logged twice runs once",
+    "a dot that such a leader repeats is executed once",
     "a client order id is one order",
     "a transfer counts once",
     "an acknowledgement wakes the leader",
