@@ -80,6 +80,8 @@ async def _serve(control: socket.socket, folder: str) -> None:
     if any(way.has_tls for way in ways):
         tls.load_cert_chain(f"{folder}/server.pem")
         tls.set_alpn_protocols(["http/1.1"])
+        # Session tickets can hang a client that reads and writes in two threads, such as `websockets.sync`.
+        tls.num_tickets = 0
     servers = [
         await asyncio.start_server(functools.partial(_pass_on, way, tls), sock=socket.socket(fileno=one))
         for one, way in zip(descriptors, ways, strict=True)

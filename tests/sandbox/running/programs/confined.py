@@ -17,7 +17,8 @@ def reaches(family, address):
 
 def stream_status(url):
     try:
-        with connect(url, origin="https://stream.binance.com"):
+        with connect(url, origin="https://stream.binance.com") as stream:
+            assert not stream.socket.session.has_ticket, "a ticket can hang this client's handshake"
             return 101
     except InvalidStatus as error:
         return error.response.status_code
