@@ -302,7 +302,7 @@ class Operator:
 
     def upgrade(self) -> None:
         """A rolling upgrade from the last release, while a program of that release trades"""
-        with tempfile.TemporaryDirectory() as folder:  # The last release has no `init`, so this checkout runs it.
+        with tempfile.TemporaryDirectory() as folder:
             init = f"{shlex.quote(sys.executable)} -m {self.manual.block('init').strip()} > /dev/null && tar -c *"
             self.desk.run("tar -x", given=subprocess.check_output(["sh", "-c", init], cwd=folder))
         self.connect()
