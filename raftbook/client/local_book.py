@@ -243,13 +243,15 @@ class LiveBook(LocalBook):
         self._feed._abandon(problem)  # noqa: SLF001 (not for users)
 
     async def __aexit__(self, *_: object) -> None:
-        if self._task is not None and not self._task.get_loop().is_closed():
-            if not self._task.done():
-                self._task.remove_done_callback(self._abandon)
-                self._feed._abandon("it was closed")  # noqa: SLF001 (not for users)
-            self._task.cancel()
-            await asyncio.wait((self._task,))
-        await self._feed.aclose()
+        try:
+            if self._task is not None and not self._task.get_loop().is_closed():
+                if not self._task.done():
+                    self._task.remove_done_callback(self._abandon)
+                    self._feed._abandon("it was closed")  # noqa: SLF001 (not for users)
+                self._task.cancel()
+                await asyncio.wait((self._task,))
+        finally:
+            await self._feed.aclose()
 
     async def changed(self) -> None:
         """Returns after the next change of the book or of `stale_since`. Several changes may be combined."""

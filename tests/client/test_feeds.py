@@ -172,7 +172,7 @@ async def scripted(*answers):
     async def handle(connection):
         async for frame in connection:
             if json.loads(frame)["op"] == "ping":
-                await connection.send('{"type":"pong"}')
+                await connection.send(frame.replace('"op":"ping"', '"type":"pong"'))
                 continue
             subscriptions.append(json.loads(frame))
             for message in next(waiting):

@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import partial
 from itertools import count
+from math import inf
 from typing import Final, TypeAlias
 
 from raftbook.client.transport.loops import Home
@@ -43,7 +44,9 @@ class Subscription:
         self.url = connection.url
         self.names = {name: names[name] for name in ("channel", "account", "symbol") if name in names}
         self.number = number
-        self.on_silence: Callable[[Moment], None] | None = None
+        self.on_late: Callable[[], None] | None = None
+        self.wants_pong_from = inf
+        """The first ping that is sent at or after this time puts a `pong` into the buffer, with its `asked_at`."""
         self._unread: deque[tuple[Message, int]] = deque()
         """The buffered messages, each with the value that `_total_bytes` had after it arrived."""
         self._total_bytes = 0
@@ -108,7 +111,6 @@ class SharedConnection:
         self._stale: dict[object, Message] = {}
         """The notices `stale` in force, by symbol or None. A node does not repeat them for later subscriptions."""
         self._silence: SilenceWatch | None = None
-        self._is_silent = False
         self._task = asyncio.create_task(self._run(streams), name=f"feeds of {url}")
         # Keep asyncio from logging this task as pending: a program may drop an exchange in memory without closing its
         # feeds.
@@ -116,11 +118,19 @@ class SharedConnection:
 
     @property
     def heard(self) -> Moment:
-        """The time of the last data from the node."""
+        """The time up to which all of the node's messages have arrived."""
         return Moment.ago(0) if self._silence is None else self._silence.heard
 
+    @property
+    def is_silent(self) -> bool:
+        return self._silence is not None and self._silence.is_silent
+
+    def ping_at(self, loop_s: float) -> None:
+        assert self._silence is not None, "the connection has a socket"
+        self.home.loop.call_at(loop_s, self._silence.ping)
+
     def has_room(self, place: Place) -> bool:
-        is_usable = not (self.has_ended or self._is_silent)
+        is_usable = not (self.has_ended or self.is_silent)
         return is_usable and place not in self._subscriptions and len(self._subscriptions) < self._limit
 
     async def add(self, names: Mapping[str, object]) -> Subscription:
@@ -166,7 +176,7 @@ class SharedConnection:
                 self.lacks_cluster_id = streams.http.cluster_id is None
                 self.has_socket = stream.home is not None
                 if self.has_socket:
-                    self._silence = stream.watch_silence(self._mark_silent)
+                    self._silence = stream.watch_silence(self._mark_late)
                 self._opening.set_result(None)
                 await self._read(stream)
         except Exception as error:  # noqa: BLE001 (each subscription raises it)
@@ -214,14 +224,18 @@ class SharedConnection:
                 self._stale[symbol] = notice
             case "fresh":
                 self._stale.pop(symbol, None)
-            case "pong":
-                self._is_silent = False
+            case "pong" if self._silence is not None:
+                self._silence.hear_pong()
+                for subscription in self._subscriptions.values():
+                    if self.heard.loop_s >= subscription.wants_pong_from:
+                        subscription.wants_pong_from = inf
+                        subscription.put({**notice, "asked_at": self.heard.loop_s})
+                return
         for subscription in self._subscriptions.values():
             if symbol in (None, subscription.names.get("symbol")):
                 subscription.put(notice)
 
-    def _mark_silent(self, heard: Moment) -> None:
-        self._is_silent = True
+    def _mark_late(self) -> None:
         for subscription in self._subscriptions.values():
-            if subscription.on_silence is not None:
-                subscription.on_silence(heard)
+            if subscription.on_late is not None:
+                subscription.on_late()

@@ -1,22 +1,30 @@
-"""Tells a silent node from a quiet market, by pinging a connection on which nothing arrives."""
+"""Tells a silent or held-up connection from a quiet market, by the time that its pings take.
+
+A pong comes after everything that the node wrote before it. So a late pong means late messages, however many bytes
+arrive. The limits here count checks as well as seconds, since this program may be the one that stood still.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable
+from collections import deque
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
     from raftbook.client.transport.websocket import WebSocket
 
 CHECK_S: Final = 0.5
-PING_AFTER_CHECKS: Final = 2
-"""The node gets a ping after this many checks in a row without data."""
-SILENCE_S: Final = 3.0
-"""A node is silent after this time without data."""
+CHECKS_PER_PING: Final = 2
+LATE_S: Final = 3.0
+LATE_CHECKS: Final = 3
+"""A connection is late when a ping has had no answer for LATE_S, and for this many checks."""
 SETTLE_S: Final = 1.0
-"""A node that was frozen gets this time to catch up, or to notice that it is stale."""
+"""A feed stays stale until a ping is answered that was sent this long after the delay ended. A node that was frozen
+needs the time to notice that it is stale. A gateway, or a node before 0.8.0, needs it to write the missed messages."""
+TIMEOUT_STEPS: Final = 10
 
 
 class Moment(NamedTuple):
@@ -31,38 +39,64 @@ class Moment(NamedTuple):
 
 
 class SilenceWatch:
-    """Calls `on_silence(heard)` at each check while the node is silent. It ends with the connection, and closes none.
+    """Calls `on_late()` at each check while the connection is late. It ends with the connection, and closes none.
 
-    When the node answers again, the watch sends the request `ping`. The connection's reader then gets `pong` after all
-    delayed messages, and after `stale` if the node is stale.
+    It sends the request `ping` without a `request_id`. The connection's reader passes each answer to `hear_pong`.
     """
 
-    def __init__(self, websocket: WebSocket, on_silence: Callable[[Moment], None]) -> None:
+    def __init__(self, websocket: WebSocket, on_late: Callable[[], None]) -> None:
         self.heard = Moment.ago(0)
-        """The time of the last check that found new data."""
+        """The time of the last ping that was answered. All that the node wrote before then has arrived."""
+        self.is_silent = False
+        """Whether the connection is late, and no bytes arrive either."""
         self._websocket = websocket
-        self._on_silence = on_silence
-        self._quiet_checks = 0
-        self._last_silent_at: float | None = None
-        self._check()
+        self._on_late = on_late
+        self._checks = self._arrivals = 0
+        self._pings: deque[tuple[Moment, int]] = deque()
+        """The unanswered pings, each with its time and the number of checks before it."""
+        asyncio.get_running_loop().call_later(CHECK_S, self._check)
+
+    def ping(self) -> None:
+        if self._websocket.state.name == "OPEN":
+            self._pings.append((Moment.ago(0), self._checks))
+            self._websocket.protocol.send_text(b'{"op":"ping"}')
+            self._websocket.send_data()
+
+    def hear_pong(self) -> None:
+        if self._pings:
+            self.heard, self.is_silent = self._pings.popleft()[0], False
 
     def _check(self) -> None:
         websocket, loop = self._websocket, asyncio.get_running_loop()
         if websocket.state.name != "OPEN":
             return
         loop.call_later(CHECK_S, self._check)
-        if websocket.was_active():
-            self.heard, self._quiet_checks = Moment.ago(0), 0
-            if self._last_silent_at is not None and loop.time() - self._last_silent_at >= CHECK_S + SETTLE_S:
-                self._last_silent_at = None
-                websocket.protocol.send_text(b'{"op":"ping"}')
-                websocket.send_data()
-            return
-        self._quiet_checks += 1
-        if self._quiet_checks == PING_AFTER_CHECKS:
-            websocket.protocol.send_ping(b"")
-            websocket.send_data()
-        # Wait at least two checks for the pong, since this process may have been the one that stalled.
-        elif self._quiet_checks >= PING_AFTER_CHECKS + 2 and loop.time() - self.heard.loop_s >= SILENCE_S:
-            self._last_silent_at = loop.time()
-            self._on_silence(self.heard)
+        self._checks += 1
+        arrivals, self._arrivals = self._arrivals, websocket.arrivals
+        if self._pings:
+            asked, checks = self._pings[0]
+            if loop.time() - asked.loop_s >= LATE_S and self._checks - checks >= LATE_CHECKS:
+                self.is_silent = arrivals == websocket.arrivals
+                self._on_late()
+        if self._checks % CHECKS_PER_PING == 0:
+            self.ping()
+
+
+@asynccontextmanager
+async def running_timeout(limit_s: float) -> AsyncIterator[None]:
+    """Like asyncio.timeout, but it counts in steps. A blocked loop uses up only one of them."""
+    loop = asyncio.get_running_loop()
+
+    def step(left: int) -> None:
+        nonlocal timer
+        if left:
+            timer = loop.call_later(limit_s / TIMEOUT_STEPS, step, left - 1)
+        else:
+            timeout.reschedule(loop.time())
+
+    async with asyncio.timeout(None) as timeout:
+        timer = loop.call_later(limit_s / TIMEOUT_STEPS, step, TIMEOUT_STEPS - 1)
+        try:
+            yield
+        finally:
+            timer.cancel()

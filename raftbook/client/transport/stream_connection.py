@@ -21,7 +21,7 @@ from raftbook.client.transport.http import HttpExchange
 from raftbook.client.transport.loops import Home
 from raftbook.client.transport.nodes import Nodes, another_may_serve, failure_of_all, is_https, unreachable
 from raftbook.client.transport.reasons import reason_of
-from raftbook.client.transport.silence import Moment, SilenceWatch
+from raftbook.client.transport.silence import SilenceWatch, running_timeout
 from raftbook.errors import InvalidCommandError, ProblemError, RaftbookError, UnreachableError
 from raftbook.formats.binary import SUBPROTOCOL
 from raftbook.formats.binary.requests import messages_of
@@ -115,9 +115,9 @@ class StreamConnection:
                 raise unexpected_answer(self.url, 101) from error
         return self._unread.popleft()
 
-    def watch_silence(self, on_silence: Callable[[Moment], None]) -> SilenceWatch:
+    def watch_silence(self, on_late: Callable[[], None]) -> SilenceWatch:
         """Starts a SilenceWatch. The connection must have a socket."""
-        return SilenceWatch(self._websocket, on_silence)
+        return SilenceWatch(self._websocket, on_late)
 
     async def close(self) -> None:
         self._http.streams.discard(self)
@@ -229,13 +229,16 @@ async def open_connection(
                 ssl=tls,
                 compression=None,
                 proxy=None,  # Ignore the environment's proxy settings.
-                open_timeout=OPEN_TIMEOUT_S,
+                ssl_shutdown_timeout=None if tls is None else CLOSE_TIMEOUT_S,
+                open_timeout=None,
                 close_timeout=CLOSE_TIMEOUT_S,
                 ping_interval=PING_INTERVAL_S if pings else None,
                 ping_timeout=PING_INTERVAL_S,
                 create_connection=WebSocket,
             )
             opening.process_redirect = lambda exc: exc  # type: ignore[method-assign]  # An error, as over HTTP.
+        # From here on, the loop's transport owns the socket. It closes the socket after an error or a cancel too.
+        async with running_timeout(OPEN_TIMEOUT_S):
             websocket = cast("WebSocket", await opening)
     except TimeoutError as error:
         step = "WebSocket" if tls is None else "TLS or WebSocket"

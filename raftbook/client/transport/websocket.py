@@ -1,18 +1,21 @@
 """A WebSocket client with its own parser for incoming frames (RFC 6455, section 5).
 
-The library takes several times longer to find a small message than the client takes to decode it. It still does all
-else: the handshake, sending, pings and closing. An invalid frame ends the connection.
+The library takes several times longer to find a small message than the client takes to decode it. It still does the
+handshake, sending and closing. An invalid frame ends the connection.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections import deque
+from contextlib import suppress
 from typing import Any, Final
 
 from websockets.asyncio.client import ClientConnection
 from websockets.exceptions import ConcurrencyError
 from websockets.frames import CloseCode
+
+from raftbook.client.transport.silence import TIMEOUT_STEPS
 
 MAX_MESSAGE_BYTES: Final = 64 << 20
 """The size limit of a message. It is far more than a book of a million orders needs."""
@@ -39,7 +42,8 @@ class WebSocket(ClientConnection):
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
         self.messages: deque[str | bytes] = deque()
-        self._has_received = True
+        self.arrivals = 0
+        """The number of times that bytes have arrived."""
         self._partial = bytearray()
         self._needed = 0
         """The size of the incomplete frame in `_partial`, or 0 if it is not known yet."""
@@ -48,12 +52,41 @@ class WebSocket(ClientConnection):
         self._expected = _FIRST_FRAMES
         self._has_ended = self._is_paused = False
         self._waiter: asyncio.Future[None] | None = None
-        self._pong: asyncio.Future[float] | None = None
 
-    async def ping(self, data: Any = None) -> asyncio.Future[float]:
-        """Sends a ping. The pong may be queued behind a long message, so each piece of that counts as the pong."""
-        self._pong = asyncio.ensure_future(await super().ping(data))
-        return self._pong
+    async def keepalive(self) -> None:
+        """Pings, and ends the connection if no bytes follow. The pong itself may be queued behind many messages."""
+        assert self.ping_interval is not None
+        assert self.ping_timeout is not None
+        while True:
+            await asyncio.sleep(self.ping_interval)
+            if self.state.name == "OPEN":
+                self.protocol.send_ping(b"")
+                self.send_data()
+            arrivals = self.arrivals
+            for _ in range(TIMEOUT_STEPS):  # Wait in steps: a blocked loop uses up only one.
+                await asyncio.sleep(self.ping_timeout / TIMEOUT_STEPS)
+                if self.arrivals != arrivals or self._is_paused:
+                    break
+            else:
+                self._fail(CloseCode.INTERNAL_ERROR, "keepalive ping timeout")
+                return
+
+    async def close(self, code: int = CloseCode.NORMAL_CLOSURE, reason: str = "") -> None:
+        """Closes the connection. Drops it if the call is canceled, or if the node does not read or answer in time."""
+        try:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(self.close_timeout):
+                    await super().close(code, reason)
+        finally:
+            if not self.connection_lost_waiter.done():
+                self.transport.abort()
+        await self.wait_closed()
+
+    def _fail(self, code: CloseCode, reason: str) -> None:
+        self._has_ended = True
+        self.protocol.fail(code, reason)
+        self.send_data()
+        self.transport.abort()
 
     def take(self) -> str | bytes:
         """Returns the oldest of the `messages`."""
@@ -73,18 +106,13 @@ class WebSocket(ClientConnection):
                 self._waiter = asyncio.get_running_loop().create_future()
                 await self._waiter
 
-    def was_active(self) -> bool:
-        """Whether data has arrived since the last call. Also true while reading is paused, since data may wait."""
-        has_received, self._has_received = self._has_received, False
-        return has_received or self._is_paused
-
     def connection_lost(self, exc: Exception | None) -> None:
         super().connection_lost(exc)
         self._has_ended, self._is_paused = True, False
         self._wake()
 
     def data_received(self, data: bytes) -> None:
-        self._has_received = True
+        self.arrivals += 1
         # Pass the handshake on line by line, since frames may arrive together with its last line.
         while data and self.response is None:
             line, end, data = data.partition(b"\n")
@@ -94,8 +122,6 @@ class WebSocket(ClientConnection):
         if self._partial:
             self._partial += data
             if len(self._partial) < self._needed:
-                if self._pong is not None and not self._pong.done():
-                    self._pong.set_result(0.0)
                 return
             data = bytes(self._partial)
             self._partial.clear()
@@ -103,10 +129,7 @@ class WebSocket(ClientConnection):
         try:
             self._partial += data[self._read_frames(data) :]
         except (ValueError, OverflowError) as error:
-            self._has_ended = True
-            self.protocol.fail(_CLOSE_CODES[type(error)], str(error))
-            self.send_data()
-            self.transport.abort()
+            self._fail(_CLOSE_CODES[type(error)], str(error))
         if is_behind and not (self._is_paused or self._has_ended):
             self._is_paused = True
             self.transport.pause_reading()

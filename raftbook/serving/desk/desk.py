@@ -234,6 +234,10 @@ class Visit(ABC):
         """Returns the warnings for commands that were rejected or concern order lists. See report_warnings.py."""
         return {}
 
+    def after_catch_up(self, _place: Place, then: Callable[[], None], /) -> None:
+        """Calls `then` when the subscription has been sent all that it missed. A shard gateway calls it at once."""
+        then()
+
     @abstractmethod
     def place_of(self, channel: Channel) -> Place: ...
 

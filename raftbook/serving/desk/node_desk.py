@@ -301,6 +301,12 @@ class NodeVisit(Visit):
     def subscriptions(self) -> Mapping[Place, Subscription]:
         return self._subscriptions
 
+    def after_catch_up(self, place: Place, then: Callable[[], None], /) -> None:
+        if place in self._subscriptions:
+            self._subscriptions[place].after_catch_up(then)
+        else:
+            then()
+
     def place_of(self, channel: Channel) -> Place:
         return channel.key[:2]
 

@@ -11,14 +11,14 @@ import random
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
-from functools import partial
+from math import inf
 from typing import Any, Final, NamedTuple, NoReturn
 
 from structlog import get_logger
 
 from raftbook.client import RaftbookClient
 from raftbook.client.transport.health import is_ready
-from raftbook.client.transport.silence import Moment
+from raftbook.client.transport.silence import SETTLE_S, Moment
 from raftbook.client.transport.stream_connection import StreamConnection, pause, problem_of_message
 from raftbook.cluster.node.freshness import LEAST_STALE_AFTER_S
 from raftbook.engine.exchange import Exchange
@@ -62,6 +62,7 @@ RETURN_S: Final = 60.0
 READY_S: Final = 3.0
 """The time limit for a feed address to say that it is ready."""
 _WATCH_ID: Final = 0
+_TAPE_ID: Final = 1
 """The request id of `watch_checkpoints`. All other ids are names of accounts."""
 
 
@@ -76,7 +77,7 @@ class Fill(NamedTuple):
 class TapeReader:
     """Follows the tape. `feed` and `delivery` serve the `books`, which are None until a majority has confirmed them.
 
-    `url` is the node that sends the tape. Without one, or while it is silent, `lost` is the time from which the books
+    `url` is the node that sends the tape. Without one, or while it is late, `lost` is the time from which the books
     may be out of date, and `problem` says why. `suspects` are own fills that the books lack.
     """
 
@@ -244,7 +245,7 @@ class TapeReader:
         connection = await self._client.at(url)._streams().open()  # noqa: SLF001 (a Feed would choose its own node)
         try:
             position = {} if after is None else {"from_sequence": after}
-            await connection.send({"op": "subscribe", "channel": TAPE, **position, **form})
+            await connection.send({"op": "subscribe", "channel": TAPE, "request_id": _TAPE_ID, **position, **form})
             yield connection
         finally:
             connection.abort()
@@ -267,16 +268,30 @@ class TapeReader:
                     books = await self._adopt(url, connection)
             self._following = asyncio.current_task()
             self._unchecked_fills.clear()  # The new connection sends these fills again.
-            # Ping to learn whether the node is stale: a stale node says so before it answers.
-            await connection.send({"op": "ping"})
+            # The node answers this ping after the missed tape, and after `stale` if it is stale.
+            await connection.send({"op": "ping", "request_id": _TAPE_ID})
             await connection.send({"op": "watch_checkpoints", "request_id": _WATCH_ID})
-            connection.watch_silence(partial(self._mark_silent, url))
+            has_caught_up, late_at = False, -inf
+
+            def mark_late() -> None:
+                nonlocal late_at
+                late_at = asyncio.get_running_loop().time()
+                self.lost = self.lost or watch.heard
+                self.problem = f"{url} does not answer" if watch.is_silent else f"the messages of {url} are late"
+
+            watch = connection.watch_silence(mark_late)
             subscribing = asyncio.create_task(self._subscribe_accounts(connection))
             try:
                 while True:
                     message = await _next(connection)
                     if message.get("type") == "pong":
-                        self.url, self.lost, self.problem = url, None, None
+                        self.url = url
+                        if "request_id" in message:
+                            has_caught_up = True
+                        else:
+                            watch.hear_pong()
+                        if has_caught_up and watch.heard.loop_s >= late_at + SETTLE_S:
+                            self.lost = self.problem = None
                     elif message.get("type") == "watch_checkpoints":
                         self._missed = self._missed or 0
                     elif message.get("type") == "checkpoint":
@@ -298,9 +313,6 @@ class TapeReader:
                     await asyncio.sleep(0)  # Yield, so that local clients are served even while messages queue.
             finally:
                 subscribing.cancel()
-
-    def _mark_silent(self, url: str, heard: Moment) -> None:
-        self.lost, self.problem = self.lost or heard, f"{url} does not answer"
 
     def _take_note(self, note: str) -> None:
         if self.notes.full():
@@ -420,7 +432,7 @@ async def _next(connection: StreamConnection) -> Mapping[str, object]:
     # The node refuses `watch_checkpoints`, as a release before 0.7.0 does.
     if kind == "error" and message.get("request_id") == _WATCH_ID:
         _log.info("the node sends no checkpoints with the tape; asking the voters each second")
-    elif kind == "error" and "request_id" in message:
+    elif kind == "error" and message.get("request_id", _TAPE_ID) != _TAPE_ID:
         _log.warning(
             "the fills of an account are not checked", account=message["request_id"], why=message.get("detail")
         )

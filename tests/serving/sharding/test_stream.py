@@ -88,8 +88,7 @@ async def test_a_live_book_is_stale_throughout_a_long_outage_of_its_shard_and_th
             await asyncio.wait_for(book.changed(), 70)
         for listener in streams.listeners:
             listener.heal()
-        await asyncio.wait_for(book.changed(), 5)
-        assert book.stale_since is None
+        await asyncio.wait_for(book.wait_until(lambda book: book.stale_since is None), 5)
 
 
 async def test_orders_that_a_shard_has_not_canceled_are_logged(streams):

@@ -16,7 +16,7 @@ from raftbook.formats.binary import LEVEL_HEADER, SUBPROTOCOL
 from raftbook.formats.json import Json
 from raftbook.formats.json.decimals import Decimals
 from raftbook.serving.desk.caller import NO_KEY, Caller
-from raftbook.serving.desk.desk import NOT_AUTHENTICATED, Client, Desk, SubscriptionOptions
+from raftbook.serving.desk.desk import NOT_AUTHENTICATED, Client, Desk, Place, SubscriptionOptions
 from raftbook.serving.desk.node_desk import NodeDesk
 from raftbook.serving.desk.request import Request
 from raftbook.serving.desk.stamping import door_refusal
@@ -87,6 +87,8 @@ class _Session(Session):
         super().__init__(stream.desk, socket)
         self._binary = BinaryOrderEntry(self._outlet, partial(_decimals, stream.desk, caller)) if is_binary else None
         self._stream = stream
+        self._subscribed: tuple[object, Place] | None = None
+        """The `request_id` and the place of the latest `subscribe`, until a `ping` has used them."""
         self._visit = stream.desk.visit(caller, Client(self._outlet, self._answer_commands, self._tell_stale))
         self._deadline = asyncio.get_running_loop().call_later(AUTHENTICATION_S, _end_without_key, caller, socket)
         stream.connections += 1
@@ -164,7 +166,7 @@ class _Session(Session):
             case "authenticate":
                 self._answer(frame, {"type": "authenticated", **self._authenticate(fields)})
             case "ping":
-                self._answer(frame, {"type": "pong"})
+                self._answer_ping(frame)
             case "watch_cluster":
                 self._start_watching(frame, "/v1/cluster").cluster.add(self._outlet, visit.caller, frame.encoding)
             case "watch_checkpoints":
@@ -178,15 +180,24 @@ class _Session(Session):
                     self._refuse(frame, error)
 
                 interval_s = (fields["interval_ms"] or 0) / 1000
-                visit.subscribe(
-                    channel_in(fields), SubscriptionOptions(frame.encoding, fields["from_sequence"], interval_s, fail)
-                )
+                channel = channel_in(fields)
+                visit.subscribe(channel, SubscriptionOptions(frame.encoding, fields["from_sequence"], interval_s, fail))
+                self._subscribed = frame.request_id, visit.place_of(channel)
             case "unsubscribe":
                 channel = channel_in(fields)
                 position = visit.unsubscribe(visit.place_of(channel))
                 if position is None:
                     raise ProblemError(409, "not_subscribed", "this connection has no such subscription")
                 self._answer(frame, {**channel.names(), "type": "unsubscribed", "sequence": position})
+
+    def _answer_ping(self, frame: Frame) -> None:
+        """A ping with the `request_id` of the latest `subscribe` waits until that subscription has caught up."""
+        answer = partial(self._answer, frame, {"type": "pong"})
+        if self._subscribed is None or frame.request_id is NO_REQUEST_ID or frame.request_id != self._subscribed[0]:
+            answer()
+        else:
+            (_, place), self._subscribed = self._subscribed, None
+            self._visit.after_catch_up(place, answer)
 
     def _start_watching(self, frame: Frame, path_to_poll: str) -> Watches:
         if self._stream.watches is None:

@@ -1,0 +1,108 @@
+"""A call that opens or closes a WebSocket may be canceled at any turn of the loop. It leaves nothing behind."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+
+import pytest
+
+from raftbook.client import RaftbookClient
+from raftbook.errors import ProblemError
+from tests.client.test_refused_certificates import context_of
+from tests.support.certificates import make_certificates
+from tests.support.raw_http import serving
+from tests.support.sample_orders import ACME
+from tests.support.silent_links import silenced
+
+
+async def cancel_after(turns, work, *, times=1):
+    """Returns whether the work was still running."""
+    task = asyncio.create_task(work)
+    for _ in range(turns):
+        await asyncio.sleep(0)
+    was_running = not task.done()
+    for _ in range(times):
+        task.cancel()
+        await asyncio.sleep(0)
+    await asyncio.wait([task])
+    assert task.cancelled() if was_running else task.exception() is None
+    return was_running
+
+
+def held():
+    """The loop's tasks and the descriptors that it watches, of both the client and the server."""
+    return asyncio.all_tasks(), set(asyncio.get_running_loop()._selector.get_map())
+
+
+async def use_book(client):
+    async with client.local_book("ACME"):
+        pass
+
+
+async def use_feed(client):
+    async with client.feed("book", "ACME") as feed:
+        await anext(feed)
+
+
+@pytest.mark.parametrize(
+    ("scheme", "use", "times"), [("http", use_book, 1), ("http", use_book, 3), ("https", use_feed, 1)]
+)
+async def test_a_canceled_feed_leaves_no_socket_and_no_task(tmp_path, scheme, use, times):
+    make_certificates(tmp_path / "ours", ["n1"])
+    tls = context_of(tmp_path, "ours/n1") if scheme == "https" else None
+    async with serving(tls=tls) as (_, (_, port)):
+        url, ca_file = f"{scheme}://127.0.0.1:{port}", str(tmp_path / "ours/ca.pem")
+        async with RaftbookClient(url, ca_file=ca_file if tls else None) as setup:
+            await setup.add_instrument(ACME)
+        async with RaftbookClient(url, ca_file=ca_file if tls else None) as owner:
+            await use(client := owner.at(url))
+            await asyncio.sleep(0.01)
+            before = held()
+            for turns in itertools.count():
+                if not await cancel_after(turns, use(client), times=times):
+                    break
+                await asyncio.sleep(0.01)
+                assert (held(), client._http.streams) == (before, set()), turns
+
+
+async def test_a_canceled_book_ends_its_subscription_on_a_shared_connection(client):
+    async with client.local_book("ACME", level=3):
+        [connection] = client._feed_pools.get()._connections
+        for turns in itertools.count():
+            if not await cancel_after(turns, use_book(client)):
+                break
+            await asyncio.sleep(0.01)
+            assert (list(connection._subscriptions), connection._leaving) == ([("l3", "ACME")], {}), turns
+
+
+async def test_a_canceled_close_drops_the_connection_to_a_silent_node(client, nodes):
+    connection = await client._streams().open()
+    with silenced(client, nodes.first):
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(connection.close(), 0.1)
+        assert connection._websocket.transport.is_closing()
+
+
+async def test_a_close_ends_although_the_node_reads_nothing(client, nodes):
+    connection = await client._streams().open()
+    nodes.link.hang()
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(connection.send({"op": "x" * 1_000_000}), 1)
+    await asyncio.wait_for(connection.close(), 2)
+    nodes.link.heal()
+
+
+async def test_a_canceled_read_does_not_lose_the_refusal_of_a_feed(client):
+    await client.cluster()
+    for turns in itertools.count():
+        feed = client.feed("book", "NONE")
+        reading = asyncio.create_task(anext(feed))
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        if not reading.cancel():
+            assert isinstance(reading.exception(), ProblemError)
+            break
+        await asyncio.wait([reading])
+        with pytest.raises(ProblemError, match="NONE"):
+            await anext(feed)
