@@ -82,6 +82,11 @@ class StreamConnection:
     def is_open(self) -> bool:
         return self._websocket.state.name == "OPEN"
 
+    @property
+    def pieces(self) -> int:
+        """A number that rises while a long message is arriving."""
+        return self._websocket.pieces
+
     async def send(self, document: Mapping[str, object]) -> None:
         """Sends one message as JSON or CBOR. If it raises StreamEndedError, the message may still have arrived."""
         await self._send(_encoded(document, self._encoding), is_text=self._encoding == "json")

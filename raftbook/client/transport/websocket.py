@@ -44,6 +44,8 @@ class WebSocket(ClientConnection):
         self.messages: deque[str | bytes] = deque()
         self.arrivals = 0
         """The number of times that bytes have arrived."""
+        self.pieces = 0
+        """The number of those times that continued a frame or a message. Pings and short answers do not count."""
         self._partial = bytearray()
         self._needed = 0
         """The size of the incomplete frame in `_partial`, or 0 if it is not known yet."""
@@ -113,6 +115,7 @@ class WebSocket(ClientConnection):
 
     def data_received(self, data: bytes) -> None:
         self.arrivals += 1
+        self.pieces += bool(self._partial or self._fragments)
         # Pass the handshake on line by line, since frames may arrive together with its last line.
         while data and self.response is None:
             line, end, data = data.partition(b"\n")
