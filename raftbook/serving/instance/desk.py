@@ -28,6 +28,7 @@ from raftbook.serving.desk.desk import Client, Place, SubscriptionOptions, Visit
 from raftbook.serving.desk.feeds.delivery import Subscription
 from raftbook.serving.desk.keys import Keys
 from raftbook.serving.instance.auditor import Auditor
+from raftbook.serving.instance.forwarding import Forwarding
 from raftbook.serving.sharding.desk import ShardDesk, ShardVisit
 from raftbook.serving.sharding.shard_map import VENUE, Routed, ShardMap
 from raftbook.serving.sharding.shards import Shards, Upstream
@@ -38,6 +39,8 @@ REVIEW_S: Final = 0.25
 """The interval of `InstanceDesk.review`, which tells subscribers when the books become stale or current."""
 FIND_S: Final = 5.0
 """The time that a subscription waits for a node or the tape, if the instance lacks its symbol."""
+OWN_COMMANDS_S: Final = 1.0
+"""How long after a report a read of a book may wait for the tape to bring that command."""
 
 
 class _NoMap(ShardMap):
@@ -80,6 +83,7 @@ class InstanceDesk(ShardDesk):
         super().__init__(Shards(_NoMap(auditor, key), {VENUE: venue}, VENUE), LimitsConfig(), rules, keys)
         self.venue = venue
         self.auditor = auditor
+        self.forwarding = Forwarding(venue, auditor)
         self.origin = origin
         self.cluster_id = auditor.voters.cluster_id
         self.earlier_cluster_ids = ()
@@ -110,6 +114,13 @@ class InstanceDesk(ShardDesk):
         reader = self.auditor.tape_reader
         if not await reader.reach(lambda: reader.feed.index >= log_index, wait_s):
             raise NotReadyError(f"the books of this instance have not reached log index {log_index}; try again")
+
+    async def await_own_commands(self, wait_s: float) -> None:
+        """Waits briefly until the books have the commands that this instance has reported. Stale books do not wait."""
+        reader, log_index = self.auditor.tape_reader, self.venue.told_index
+        left_s = self.venue.told_at + OWN_COMMANDS_S - asyncio.get_running_loop().time()
+        if left_s > 0 and self.stale_since is None:
+            await reader.reach(lambda: reader.feed.index >= log_index, min(left_s, wait_s))
 
     async def ended_book(self, symbol: str, wait_s: float) -> Answer | None:
         """Fetches an ended book from a node (GET /v1/book). Returns None if the instance has the book itself.

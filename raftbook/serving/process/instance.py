@@ -113,7 +113,8 @@ async def serve(client: RaftbookClient, api_key: str | None, auditor: Auditor, l
     door = door_with(routes, partial(with_node_headers, desk, name))
     app = Entrance([door], partial(admit, desk), AllowedOrigins(lambda: [listen], listen), RequestCounts(), ())
     server = BoundedServer(lambda _: app, desk.limits)
-    auditing, telling = asyncio.create_task(auditor.run()), asyncio.create_task(desk.review())
+    auditing = asyncio.create_task(auditor.run())
+    tasks = auditing, asyncio.create_task(desk.review()), asyncio.create_task(desk.forwarding.watch())
     try:
         give_up_at = asyncio.get_running_loop().time() + FIRST_BOOKS_S
         while not (auditor.has_confirmed or auditing.done()):
@@ -133,9 +134,9 @@ async def serve(client: RaftbookClient, api_key: str | None, auditor: Auditor, l
     finally:
         if server.started:
             await server.shutdown()
-        for task in (auditing, telling):
+        for task in tasks:
             task.cancel()
-        await asyncio.gather(auditing, telling, return_exceptions=True)
+        await asyncio.gather(*tasks, return_exceptions=True)
 
 
 async def _read_voters(auditor: Auditor) -> None:

@@ -133,6 +133,8 @@ class InstanceHandlers(ForwardingHandlers):
     async def _submission(self, request: Request, query: Query) -> HttpAnswer:
         answer = await self._read(None, request, query)
         reports: list[Any] = answer.document if isinstance(answer.document, list) else [answer.document]
+        for report in reports:
+            self._venue.told(report)
         return answer._replace(status=answer_with(reports, None).status)
 
     async def _signed(self, request: Request, _: Query) -> Response:
@@ -159,7 +161,10 @@ class InstanceHandlers(ForwardingHandlers):
         if query["consistency"] == "linearizable":
             asked = {"consistency": "linearizable", "wait_s": str(wait_s)}
             at_least = (await self._venue.read("/v1/cluster", asked, wait_s=wait_s)).log_index
-        await self._instance.reach(at_least or 0, wait_s)
+        if at_least is None:
+            await self._instance.await_own_commands(wait_s)
+        else:
+            await self._instance.reach(at_least, wait_s)
         if (ended := await self._instance.ended_book(query["symbol"], wait_s)) is not None:
             return HttpAnswer(ended.document, ended.log_index)  # It is empty, so level and depth change nothing.
         return read_book(lambda: reader.feed, query)
@@ -175,7 +180,9 @@ class InstanceHandlers(ForwardingHandlers):
     @Endpoint("GET", "/v1/instance", (dict,), _TAG)
     async def status(self, _: Request, __: Query) -> HttpAnswer:
         """What the voters have confirmed, and the periods that the instance has not checked."""
-        return HttpAnswer(self._auditor.status(), self._auditor.tape_reader.feed.index)
+        status = self._auditor.status()
+        status["problem"] = self._instance.forwarding.problem or status["problem"]
+        return HttpAnswer(status, self._auditor.tape_reader.feed.index)
 
     @Endpoint("POST", "/v1/instance/compare", (dict,), _TAG, query=(_CHECKPOINT,))
     async def compare(self, _: Request, query: Query) -> HttpAnswer:

@@ -1,0 +1,75 @@
+"""Tells an instance's log and status whether it can forward to the venue."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Final, NoReturn
+
+from structlog import get_logger
+
+from raftbook.client.transport.nodes import failure_of_all, unreachable
+from raftbook.errors import ProblemError, RaftbookError
+from raftbook.serving.instance.tape_reader import READY_S, problem_text
+
+if TYPE_CHECKING:
+    from raftbook.serving.instance.auditor import Auditor
+    from raftbook.serving.sharding.shards import Upstream
+
+_log = get_logger()
+
+CHECK_S: Final = 1.0
+"""The interval of the checks."""
+WARNING_S: Final = 30.0
+"""The least time between two warnings, so that a link that comes and goes does not flood the log."""
+_CANNOT: Final = "cannot forward to the venue"
+
+
+class Forwarding:
+    """`problem` says why the instance cannot forward, or is None.
+
+    It asks the nodes only after a call has failed, while the books are stale, and while there is a problem.
+    """
+
+    def __init__(self, venue: Upstream, auditor: Auditor) -> None:
+        self._venue = venue
+        self._auditor = auditor
+        self.problem: str | None = None
+
+    async def watch(self) -> NoReturn:
+        """Keeps `problem` up to date, and logs when it begins and ends."""
+        clock, is_logged, quiet_until = asyncio.get_running_loop().time, False, float("-inf")
+        while True:
+            await asyncio.sleep(CHECK_S)
+            ways, self._venue.failed_ways = self._venue.failed_ways, set()
+            is_stale = self._auditor.has_confirmed and self._auditor.stale_since is not None
+            cause = await self._probe(with_session="session" in ways) if ways or is_stale else None
+            if cause is not None:
+                self._venue.failed_ways |= ways or {"http"}
+            self.problem = cause and f"{_CANNOT}: {cause}"
+            if cause is None and is_logged:
+                is_logged = False
+                _log.info("forwarding to the venue again")
+            elif cause is not None and not is_logged and clock() >= quiet_until:
+                is_logged, quiet_until = True, clock() + WARNING_S
+                _log.warning(_CANNOT, problem=cause)
+
+    async def _probe(self, *, with_session: bool) -> str | None:
+        """Returns None if a node is ready, or else the reason. The client stays at its node."""
+        client = self._venue.client
+        failures: list[RaftbookError] = []
+        for url in client.urls:
+            try:
+                async with asyncio.timeout(READY_S):
+                    await client.at(url).get("/readyz")
+                    if with_session:  # A proxy may pass requests, but no WebSockets.
+                        async with client.at(url).session():
+                            pass
+            except TimeoutError:
+                failures.append(unreachable({url: "no answer in time"}))
+            except RaftbookError as error:
+                if isinstance(error, ProblemError) and error.status == 429:
+                    return None  # A rate limit is an answer.
+                failures.append(error)
+            else:
+                return None
+        return problem_text(failure_of_all(failures))

@@ -1,0 +1,111 @@
+"""An instance says when it cannot forward, and its books show the orders that it has forwarded."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+from structlog.testing import capture_logs
+
+from raftbook.client.transport.nodes import unreachable
+from tests.client.commands import new
+
+CANNOT, AGAIN = "cannot forward to the venue", "forwarding to the venue again"
+
+
+def events_of(logs):
+    return [line["event"] for line in logs if "forward" in line["event"]]
+
+
+async def test_an_outage_is_logged_once_and_so_is_its_end(venue):
+    instance = await venue.instance()
+    with capture_logs() as logs:
+        for listener in venue.listeners.values():
+            listener.cut(refuse=True)
+        await asyncio.sleep(12)
+        assert f"{CANNOT}: no node answers at" in (await instance.status())["problem"]
+
+        for listener in venue.listeners.values():
+            listener.heal()
+        await asyncio.sleep(8)
+
+    assert events_of(logs) == [CANNOT, AGAIN]
+    assert (await instance.status())["problem"] is None
+
+
+async def test_it_says_so_although_its_books_are_confirmed_and_does_not_flood_the_log(venue, monkeypatch):
+    """The tape's connection stands, but the instance can open no further WebSocket."""
+    instance = await venue.instance()
+    upstream = instance.auditor.tape_reader._client._http
+
+    async def refuse(url, _):
+        raise unreachable({url: "blocked"})
+
+    with capture_logs() as logs:
+        for number in range(2):
+            stream = await instance.client._streams().open()
+            with monkeypatch.context() as patch:
+                patch.setattr(upstream, "stream_headers", refuse)
+                await stream.send(new(f"a{number}"))
+                await asyncio.sleep(3)
+                await stream.close()
+                status = await instance.status()
+            assert (status["status"], "(blocked)" in status["problem"]) == ("confirmed", True)
+            await asyncio.sleep(2)
+            assert (await instance.status())["problem"] is None
+
+    assert events_of(logs) == [CANNOT, AGAIN]
+
+
+async def order_in(way, client):
+    order = new("mine")
+    if way == "session":
+        async with client.session() as session:
+            return await session.submit(order)
+    if way == "pipeline":
+        return [report async for _, report in client.pipeline([order])][-1]
+    if way == "submit_once":
+        return (await client.submit_once([order], wait_s=5))[0]
+    if way == "pending":
+        (pending,) = await client.submit_once([order])
+        path = f"/v1/submissions/{pending['origin']}/{pending['origin_sequence']}"
+        return (await client.get(path, {"wait_s": "5"}, wait_s=5)).document
+    return await client.submit(order)
+
+
+@pytest.fixture
+async def late_tape(venue):
+    """An instance that does not read its tape, and the transport of that tape."""
+    instance = await venue.instance()
+    await instance.client.book("ACME")
+    (stream,) = instance.auditor.tape_reader._client._http.streams
+    stream._websocket.transport.pause_reading()
+    yield instance, stream._websocket.transport
+    stream._websocket.transport.resume_reading()
+
+
+@pytest.mark.parametrize("way", ["submit", "session", "pipeline", "submit_once", "pending"])
+async def test_a_book_waits_for_the_own_order_and_the_order_does_not_wait(venue, late_tape, way):
+    instance, tape = late_tape
+    venue.leader.cluster_nodes.delay_s = 0.01
+    report = await order_in(way, instance.client)
+    assert report["status"] == "accepted"
+    assert instance.auditor.tape_reader.feed.index < report["log_index"]
+    asyncio.get_running_loop().call_later(0.5, tape.resume_reading)
+
+    assert len((await instance.client.book("ACME"))["bids"]) == 1
+
+
+async def test_a_book_answers_without_the_order_if_the_tape_stays_away(late_tape):
+    client = late_tape[0].client
+    await client.submit(new("mine"))
+
+    assert (await asyncio.wait_for(client.book("ACME"), 1.1))["bids"] == []
+    assert (await asyncio.wait_for(client.book("ACME"), 0.1))["bids"] == []
+
+
+async def test_a_command_that_changes_no_book_holds_up_no_read(venue):
+    client = (await venue.instance()).client
+    for _ in range(3):
+        await client.submit({"op": "cancel_all", "account": "alice"})
+        await asyncio.wait_for(client.book("ACME"), 0.1)
