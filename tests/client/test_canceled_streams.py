@@ -6,13 +6,14 @@ import asyncio
 import itertools
 
 import pytest
+from websockets.asyncio.server import serve
 
+import raftbook
 from raftbook.client import RaftbookClient
 from raftbook.errors import ProblemError
 from tests.client.test_refused_certificates import context_of
+from tests.client.two_nodes import PATIENCE_S
 from tests.support.certificates import make_certificates
-from tests.support.raw_http import serving
-from tests.support.sample_orders import ACME
 from tests.support.silent_links import silenced
 
 
@@ -45,25 +46,33 @@ async def use_feed(client):
         await anext(feed)
 
 
-@pytest.mark.parametrize(
-    ("scheme", "use", "times"), [("http", use_book, 1), ("http", use_book, 3), ("https", use_feed, 1)]
-)
-async def test_a_canceled_feed_leaves_no_socket_and_no_task(tmp_path, scheme, use, times):
+@pytest.mark.parametrize(("use", "times"), [(use_book, 1), (use_book, 3), (use_feed, 3)])
+async def test_a_canceled_feed_leaves_no_socket_and_no_task(client, use, times):
+    await use(client)
+    await asyncio.sleep(0.01)
+    before = held()
+    for turns in itertools.count():
+        if not await cancel_after(turns, use(client), times=times):
+            break
+        await asyncio.sleep(0.01)
+        assert (held(), client._http.streams) == (before, set()), turns
+
+
+@pytest.mark.real_loop
+async def test_a_canceled_tls_handshake_leaves_no_closed_socket_in_the_loop(tmp_path):
+    async def connect():
+        await (await client._streams().connect(url)).close()
+
     make_certificates(tmp_path / "ours", ["n1"])
-    tls = context_of(tmp_path, "ours/n1") if scheme == "https" else None
-    async with serving(tls=tls) as (_, (_, port)):
-        url, ca_file = f"{scheme}://127.0.0.1:{port}", str(tmp_path / "ours/ca.pem")
-        async with RaftbookClient(url, ca_file=ca_file if tls else None) as setup:
-            await setup.add_instrument(ACME)
-        async with RaftbookClient(url, ca_file=ca_file if tls else None) as owner:
-            await use(client := owner.at(url))
-            await asyncio.sleep(0.01)
-            before = held()
+    async with serve(lambda one: one.wait_closed(), "127.0.0.1", 0, ssl=context_of(tmp_path, "ours/n1")) as server:
+        url, before = f"https://127.0.0.1:{server.sockets[0].getsockname()[1]}", held()[1]
+        async with RaftbookClient(url, ca_file=str(tmp_path / "ours/ca.pem")) as client, asyncio.timeout(PATIENCE_S):
             for turns in itertools.count():
-                if not await cancel_after(turns, use(client), times=times):
+                if not await cancel_after(turns, connect()):
                     break
-                await asyncio.sleep(0.01)
-                assert (held(), client._http.streams) == (before, set()), turns
+                while held()[1] != before:  # noqa: ASYNC110 (the loop tells nobody)
+                    await asyncio.sleep(0.001)
+                await connect()
 
 
 async def test_a_canceled_book_ends_its_subscription_on_a_shared_connection(client):
@@ -106,3 +115,18 @@ async def test_a_canceled_read_does_not_lose_the_refusal_of_a_feed(client):
         await asyncio.wait([reading])
         with pytest.raises(ProblemError, match="NONE"):
             await anext(feed)
+
+
+def test_an_exchange_in_memory_ends_the_subscriptions_of_a_canceled_close():
+    async def cancel_each_close(client):
+        for turns in range(4):
+            connection = await client._streams().open()
+            await connection.send({"op": "subscribe", "channel": "orders", "account": "alice"})
+            visit = connection._conversation._visit
+            assert visit.subscriptions
+            await cancel_after(turns + 1, connection.close())
+            await asyncio.sleep(0.01)
+            assert not visit.subscriptions, turns
+
+    with raftbook.in_memory("spot") as exchange:
+        exchange._runner.run(cancel_each_close(exchange._original))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import asynccontextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager, suppress
 from urllib.parse import urlsplit
 
 from tests.support.server import free_listener, url_of
@@ -21,8 +21,10 @@ class SlowLink:
 
     async def relay(self, reader, writer):
         self.tasks.append(asyncio.current_task())
-        far_reader, far_writer = await asyncio.open_connection(self._target.hostname, self._target.port)
-        with suppress(asyncio.CancelledError):
+        with suppress(asyncio.CancelledError), ExitStack() as stack:
+            stack.callback(writer.transport.abort)
+            far_reader, far_writer = await asyncio.open_connection(self._target.hostname, self._target.port)
+            stack.callback(far_writer.transport.abort)
             await asyncio.gather(self._copy(reader, far_writer), self._copy(far_reader, writer, is_slow=True))
 
     async def _copy(self, reader, writer, *, is_slow=False):

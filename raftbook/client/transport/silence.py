@@ -86,6 +86,7 @@ class SilenceWatch:
 async def running_timeout(limit_s: float) -> AsyncIterator[None]:
     """Like asyncio.timeout, but it counts in steps. A blocked loop uses up only one of them."""
     loop = asyncio.get_running_loop()
+    timer: asyncio.TimerHandle
 
     def step(left: int) -> None:
         nonlocal timer
