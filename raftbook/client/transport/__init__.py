@@ -15,7 +15,7 @@ loops.py                keeps the connections of each event loop and process apa
 http.py                 requests to one node, and reads from any that answers
 leader.py               finds the leader among the user's URLs, and moves there
 websocket.py            parses incoming WebSocket frames
-silence.py              tells a silent node from a quiet market
+silence.py              tells a silent or held-up connection from a quiet market
 stream_connection.py    one WebSocket to one node
 shared_connection.py    one WebSocket for many feeds
 feed_streams.py         chooses the node and the connection of a feed

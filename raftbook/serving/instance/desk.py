@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import weakref
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from functools import partial
 from typing import Final, Literal, NoReturn, cast
 
@@ -174,6 +174,12 @@ class _InstanceVisit(ShardVisit):
     @property
     def subscriptions(self) -> Collection[Place]:
         return [*self._local, *self._finding, *super().subscriptions]
+
+    def after_catch_up(self, place: Place, then: Callable[[], None], /) -> None:
+        if place in self._local:
+            self._local[place].after_catch_up(then)
+        else:
+            then()
 
     def place_of(self, channel: Channel) -> Place:
         return channel.key[:2]

@@ -6,7 +6,9 @@ import asyncio
 
 import pytest
 
+from raftbook.serving.desk.feeds.delivery import Delivery
 from tests.support.silent_links import silenced
+from tests.support.slow_link import slow_link
 
 
 @pytest.fixture
@@ -56,3 +58,29 @@ async def test_the_book_returns_after_a_long_outage(venue, book):
         listener.heal()
     await asyncio.sleep(5)
     assert (len(book.bids), book.stale_since) == (1, None)
+
+
+@pytest.mark.parametrize("cut", ["node", "instance"])
+async def test_the_book_stays_stale_until_it_has_what_it_missed(venue, instance, monkeypatch, cut):
+    catch_up = Delivery._catch_up
+
+    async def after_other_reads(delivery, subscription):
+        await asyncio.sleep(2.5)
+        await catch_up(delivery, subscription)
+
+    monkeypatch.setattr(Delivery, "_catch_up", after_other_reads)
+    async with (
+        slow_link(instance.url, 100_000) as link,
+        await venue.client(link.url) as client,
+        client.local_book("ACME") as book,
+    ):
+        listeners = venue.listeners.values() if cut == "node" else [link.listener]
+        for listener in listeners:
+            listener.cut(refuse=True)
+        for number in range(600):
+            venue.enter(f"bob buy 1 ACME @ 99 id=b{number}")
+        await book.wait_until(lambda book: book.stale_since)
+        for listener in listeners:
+            listener.heal()
+        await asyncio.wait_for(book.wait_until(lambda book: book.stale_since is None), 20)
+        assert book.bids[0].quantity == "600"
