@@ -12,12 +12,13 @@ FUZZ_API := --max-examples 200
 INTERPRETED := not long
 MINUTES ?= 30
 MUTANTS :=
+PROGRAMS := --seeds 1-50
 SIMULATE := --seeds 200
 
 # The tests start hundreds of processes. With this variable, each would compile again all that it imports.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: demo test test-failover test-system test-campaigns test-slow test-long soak lint style types check-pages docs docs-serve bench simulate remedies chaos fuzz-api \
+.PHONY: demo test test-failover test-system test-campaigns test-slow test-long soak lint style types check-pages docs docs-serve bench simulate remedies chaos programs fuzz-api \
 	test-deploy figures fix-failover distance mutants compiled interpreted test-compiled test-interpreted format lock clean
 
 # It uses the full environment if there is one, and otherwise installs only what raftbook needs to run.
@@ -116,6 +117,10 @@ remedies: $(VENV)/ready
 # and CHAOS="--scenario main-job" run only participants; see docs/contributing.md.
 chaos: $(VENV)/ready
 	$(BIN)/python -m tests.system.chaos $(CHAOS)
+
+# Plays busy, slow, canceled and forked programs against the client. PROGRAMS="--seeds 7 --story" repeats one.
+programs: $(VENV)/ready
+	$(BIN)/python -m tests.system.chaos.programs $(PROGRAMS)
 
 # QuickFIX trades for ten minutes while its node and the leader are killed. FIX_FAILOVER="--rounds 2 --round-s 10" is shorter.
 fix-failover: $(VENV)/ready

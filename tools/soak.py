@@ -49,6 +49,7 @@ def kinds_of_tests() -> dict[str, list[str]]:
         "simulator": [simulate],
         "accidents": [f"{simulate} --accidents"],
         "engine": [f"{engine}{life}{tight}" for life in ENGINE_LIVES for tight in ("", " --tight")],
+        "programs": [f"{PYTHON} -m tests.system.chaos.programs --seeds {{seed}} --count 10"],
         "parsers": [f"{pytest} {file}" for file in files if file.startswith(PARSER_TESTS)],
         "properties": [f"{pytest} {file}" for file in files if not file.startswith(PARSER_TESTS)],
     }

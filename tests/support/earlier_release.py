@@ -20,7 +20,9 @@ WITH_LEVEL_6: Final = "f5830802c2bb4f42dfa1500bfa8f5e617f241ae4"
 """Release 0.5.0. It keeps the whole book of every instrument that has ended."""
 WITH_LEVEL_7: Final = "3f1162947abab3e8e41e00451d3f3e1b77388f28"
 """Release 0.6.0, the last one without stamps."""
-LAST_RELEASE: Final = WITH_LEVEL_7
+WITH_LEVEL_8: Final = "13d0cbe037bedf97cb78186155bd459a5eac92f1"
+"""Release 0.7.0, the first one with stamps."""
+LAST_RELEASE: Final = WITH_LEVEL_8
 """The chaos compares our client with its client, so update this after each release."""
 
 

@@ -73,7 +73,7 @@ def _parse(arguments: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m tests.system.chaos", description=__doc__.split("\n", 1)[0])
     chosen = parser.add_mutually_exclusive_group()
     chosen.add_argument("--scenario", choices=SCENARIOS, help="participants under fixed faults")
-    chosen.add_argument("--seeds", type=_seeds, default=[1], help="such as 7, or 1-20, or 3,5,9-12")
+    chosen.add_argument("--seeds", type=seeds_of, default=[1], help="such as 7, or 1-20, or 3,5,9-12")
     parser.add_argument(
         "--nodes",
         type=_counts,
@@ -92,7 +92,7 @@ def _parse(arguments: Sequence[str]) -> argparse.Namespace:
     return parser.parse_args(arguments)
 
 
-def _seeds(text: str) -> list[int]:
+def seeds_of(text: str) -> list[int]:
     seeds: list[int] = []
     for part in text.split(","):
         first, _, last = part.partition("-")

@@ -72,7 +72,7 @@ async def _live(
         traders = Traders(venue)
         async with venue.opened() as leader, HttpDoor(venue, traders.ledger, api_key=venue.keys[OPERATOR]) as operator:
             if any("trade" in trader.steps for trader in plan.traders):
-                await _offer_shares(operator, leader)
+                await offer_shares(operator, leader)
             chaos = ParticipantChaos(venue, Observer(leader), capabilities, outcome, traders, is_strict=is_strict)
             try:
                 async with traders.running():
@@ -85,7 +85,7 @@ async def _live(
     return outcome
 
 
-async def _offer_shares(operator: HttpDoor, node_id: str) -> None:
+async def offer_shares(operator: HttpDoor, node_id: str) -> None:
     order = {"symbol": "ACME", "account": HOUSE, "side": "sell", "price": OFFER, "quantity": "1000000"}
     records = operator.ledger.add([command_from_fields("new", {**order, "client_order_id": "offer"})])
     (attempt,) = await operator.send(node_id, records, wait_s=DEADLINE_S)

@@ -40,6 +40,16 @@ class KeyedLedger(Ledger):
         ]
         return super().answer_of({**report, "events": trades})
 
+    def take(self, call: Call) -> None:
+        records = self.add(command_from_fields(command["op"], command) for command in call.commands)
+        for record, report in zip(records, call.reports, strict=True):
+            attempt = self.attempt(record, None)
+            if report is not None:
+                self.reported(attempt, report)
+            elif call.error not in (None, OutcomeUnknownError.code):
+                attempt.outcome = "refused"
+            attempt.sent_at, attempt.answered_at = call.began, call.ended
+
 
 class Traders:
     """`calls` and `looks` are by account. `changes` has the time and log index of answers that changed the book."""
@@ -102,14 +112,7 @@ class Traders:
                 self._record(message)
 
     def _record(self, call: Call) -> None:
-        records = self.ledger.add(command_from_fields(command["op"], command) for command in call.commands)
-        for record, report in zip(records, call.reports, strict=True):
-            attempt = self.ledger.attempt(record, None)
-            if report is not None:
-                self.ledger.reported(attempt, report)
-            elif call.error not in (None, OutcomeUnknownError.code):
-                attempt.outcome = "refused"
-            attempt.sent_at, attempt.answered_at = call.began, call.ended
+        self.ledger.take(call)
         entered = [
             report["log_index"]
             for command, report in zip(call.commands, call.reports, strict=True)

@@ -43,9 +43,11 @@ FAR_DELAY_S: Final = 0.075
 class Venue(ChaosCluster):
     """An instance is started, stopped and cut off by its name, as a node is. Its traders share its key."""
 
-    def __init__(self, folder: Path, plan: Plan, capabilities: Capabilities, release: EarlierRelease) -> None:
+    def __init__(
+        self, folder: Path, plan: Plan, capabilities: Capabilities, release: EarlierRelease, *, node_count: int = 3
+    ) -> None:
         plain_disks = capabilities._replace(lacking_compiler="not needed", lacking_mount="not needed")
-        super().__init__(folder, node_count=3, capabilities=plain_disks, witness=None)
+        super().__init__(folder, node_count=node_count, capabilities=plain_disks, witness=None)
         self.plan, self.release = plan, release
         self._delay_s = FAR_DELAY_S if plan.network == "150 ms" else 0.0
         for proxy in self.network.proxies.values():
