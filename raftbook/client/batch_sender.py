@@ -12,14 +12,14 @@ from raftbook.client.outgoing import Outgoing, runs_of, submission_of, with_not_
 from raftbook.client.sender import (
     ANSWER_S,
     ATTEMPT_WAIT_S,
-    BUSY_PAUSE_S,
     MAX_WAIT_S,
     Context,
     Numbering,
     Sender,
 )
-from raftbook.client.transport.failures import LostAnswerError, would_overtake
+from raftbook.client.transport.failures import HeldUpError, LostAnswerError, would_overtake
 from raftbook.client.transport.nodes import another_may_serve, failure_of_all, is_wrong_cluster
+from raftbook.client.transport.pacing import busy_pause_s
 from raftbook.errors import ProblemError, RaftbookError, UnreachableError
 
 if TYPE_CHECKING:
@@ -32,6 +32,10 @@ PROBE_SIZE: Final = 250
 
 Nodes keep a limited number of reports, so more duplicates would evict the reports of the first copies.
 """
+HELD_UP_S: Final = 0.5
+"""A pipeline's batch gets new time limits if its bytes have not left this long after the limits were set."""
+MAX_RENEWALS: Final = 3
+"""After this many such renewals in a row, the batch is sent as it is. The connection may just be slow to open."""
 
 
 class Mode(Enum):
@@ -69,6 +73,10 @@ class Request(NamedTuple):
     follows: tuple[str, int] | None
     """The origin and the first sequence of the pending copies to ask about. None if the commands are to be sent."""
     round: int
+    patience_s: float = 0.0
+    """The time after which the caller waits no longer for an answer on a WebSocket, even if its bytes still arrive."""
+    leaves_by: float | None = None
+    """If the commands have not begun to leave by this time, the request must end with HeldUpError instead."""
 
     @property
     def may_be_dropped(self) -> bool:
@@ -108,8 +116,9 @@ class BatchSender(Sender):
         self._renews = False
         """Whether the next rewind gives the commands new time limits and stamps, provided that none was taken.
 
-        It is set after a wait for a busy node or for earlier commands, which must not use up the time limits.
+        It is set after a wait for a busy node, earlier commands or the program, which must not use up the time limits.
         """
+        self._renewals = 0
 
     @property
     def is_idle(self) -> bool:
@@ -156,7 +165,11 @@ class BatchSender(Sender):
         is_ahead = self.terms.mode is Mode.PIPELINE and not self._is_probing
         if (self._sent and self._rewind_at is None and not is_ahead) or not (commands := self.take(self.terms.batch)):
             return None
-        return self._request(commands, 0.0 if is_ahead else self.attempt_s, None)
+        request = self._request(commands, 0.0 if is_ahead else self.attempt_s, None)
+        is_renewable = self.terms.mode is Mode.PIPELINE and not any(command.may_be_taken for command in commands)
+        if is_renewable and self._renewals < MAX_RENEWALS:
+            return request._replace(leaves_by=self._context.clock() + HELD_UP_S)
+        return request
 
     def next_follow(self) -> Request | None:
         if not self._sent or not self._awaits_answers():
@@ -171,7 +184,8 @@ class BatchSender(Sender):
         answer_s = self.terms.timeout_s
         if self.terms.mode is Mode.CALL or (wait_s and commands[0].stamp is not None):
             answer_s = min(answer_s, ANSWER_S)
-        return Request(self.url, commands, wait_s, wait_s + answer_s, follows, self._round)
+        patience_s = max(wait_s, self._deadline - self._context.clock()) + self.terms.timeout_s
+        return Request(self.url, commands, wait_s, wait_s + answer_s, follows, self._round, patience_s)
 
     def _may_follow(self, command: Outgoing, previous: Outgoing | None, taken: list[Outgoing], /) -> bool:
         """Returns whether `command` may join the request that holds `taken`.
@@ -190,6 +204,9 @@ class BatchSender(Sender):
         ):
             return False
         return super()._may_follow(command, previous, taken)
+
+    def _could_overtake(self, _command: Outgoing, /) -> bool:
+        return False  # A node takes or refuses a request as a whole, and the next request waits for that answer.
 
     def _prepare(self, command: Outgoing, previous: Outgoing | None, numbering: Numbering | None, now_ns: int) -> None:
         """Gives a command its stamp and, except in Mode.ONCE, its time limit.
@@ -231,6 +248,11 @@ class BatchSender(Sender):
         """Handles the reports or the error of a request. Gives up all open commands if the deadline has passed."""
         if request.round != self._round:
             return
+        if isinstance(answer, HeldUpError):
+            self._renew(request)
+            return
+        if request.follows is None:
+            self._renewals = 0
         # The sender has left the request's node already. Set `leaving`, so that the new node is not blamed.
         if request.url != self.url:
             self.leaving = self.leaving or LostAnswerError(f"{request.url} has failed")
@@ -242,6 +264,14 @@ class BatchSender(Sender):
             self._heard_reports(request, answer)
         if self._busy_since is None and not self.is_idle and self._context.clock() >= self._deadline:
             self.give_up_all(self._cause_of_delay())
+
+    def _renew(self, request: Request) -> None:
+        """Takes back a request that has not left, and plans to make it anew."""
+        for command in request.commands:
+            command.is_in_flight = False
+        self._renewals += 1
+        self._renews = True
+        self._rewind_after(0.0)
 
     def _begin_wait(self, waited_s: float) -> None:
         if self.terms.mode is Mode.PIPELINE and self._deadline == inf:
@@ -295,7 +325,7 @@ class BatchSender(Sender):
             self._count_failure(error)
 
     def _wait_for_room(self, request: Request, problem: ProblemError) -> None:
-        now, pause_s = self._context.clock(), problem.retry_after_s or BUSY_PAUSE_S
+        now, pause_s = self._context.clock(), busy_pause_s(problem)
         self._busy_since = now if self._busy_since is None else self._busy_since
         for command in request.commands:
             self.answered(command, problem)

@@ -20,7 +20,7 @@ import threading
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Sequence
 from concurrent.futures import CancelledError, Future, ThreadPoolExecutor, wait
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, suppress
 from copy import copy
 from functools import wraps
 from itertools import islice
@@ -102,25 +102,35 @@ class LoopThread(Runner):
         self._is_stopped = False
         self._lock = threading.RLock()
         """Prevents `start` from racing with `stop`. Work that started after the stop would never finish."""
+        self._interrupted: list[Future[None]] = []
+        """Has a future for each call that Ctrl-C has canceled, until that call has ended."""
 
     def __reduce__(self) -> NoReturn:
         raise TypeError(CANNOT_COPY)
 
     @property
     def is_running(self) -> bool:
-        return not self._is_stopped and self._thread.is_alive()
+        return not self._is_stopped and self._process_id == os.getpid() and self._thread.is_alive()
 
     def run(self, work: Coroutine[Any, Any, _T]) -> _T:
         if threading.current_thread() is self._thread:
             work.close()
             raise UnusableError("a callback or condition cannot call its own client; call it from another thread")
-        future = self.start(work)
+        future = None
         try:
+            # Wait until interrupted calls have given back their senders, so that this call fences their commands.
+            while self._interrupted and self.is_running:
+                wait(self._interrupted, timeout=0.1)
+                with self._lock:
+                    self._interrupted = [one for one in self._interrupted if not one.done()]
+            future = self.start(work)
             while not (CTRL_C_ENDS_WAITS or future.done()):
                 wait([future], timeout=0.1)
             return future.result()
         except BaseException:
-            future.cancel()
+            if (future is None or not future.done()) and self.is_running:
+                with self._lock, suppress(UnusableError):
+                    self._interrupted.append(self.start(_cancel(work)))
             raise
 
     def start(self, work: Coroutine[Any, Any, _T]) -> Future[_T]:
@@ -146,6 +156,14 @@ class LoopThread(Runner):
 
 async def _next(items: AsyncIterator[_T]) -> _T:
     return await anext(items)
+
+
+async def _cancel(work: Coroutine[Any, Any, object]) -> None:
+    """Cancels the task that runs `work`, and waits up to _CLOSE_S for its end."""
+    if tasks := [task for task in asyncio.all_tasks() if task.get_coro() is work and task.cancel()]:
+        await asyncio.wait(tasks, timeout=_CLOSE_S)
+    else:
+        work.close()
 
 
 async def _end_tasks() -> None:

@@ -35,6 +35,8 @@ _BLOCKED_S: Final = 0.05
 
 The program may have blocked the loop, which then has not noticed that the node closed the connection.
 """
+_ARRIVING_S: Final = 1.0
+"""A late answer counts as still arriving if a piece of a message came within this time."""
 _NEVER: Final = float("inf")
 _T = TypeVar("_T")
 
@@ -136,13 +138,14 @@ class OrderLines:
             await asyncio.wait(tasks)
 
     async def submit(
-        self, url: str, outgoing: Outgoing, wait_s: float, timeout_s: float, *, is_instance: bool
+        self, url: str, outgoing: Outgoing, wait_s: float, timeout_s: float, patience_s: float, *, is_instance: bool
     ) -> Report | None:
         """Submits one command over the WebSocket to `url`, and returns its report.
 
-        Returns None if the node has not taken the command, and it must go over HTTP instead.
+        Returns None if the node has not taken the command, and it must go over HTTP instead. The answer is lost after
+        `timeout_s`. While its bytes are arriving, it gets up to `patience_s`.
 
-        Raises ProblemError if another node may take it, and LostAnswerError if it may have been taken.
+        Raises ProblemError if it may be sent again, and LostAnswerError if it may have been taken.
         """
         command = order_bytes(outgoing.document)
         takes_json = is_instance and outgoing.stamp is not None and wait_s > 0
@@ -150,15 +153,13 @@ class OrderLines:
             return None
         if (line := await self._line_to(url, takes_json=takes_json)) is None:
             return None
-        loop, sent_at_ns = asyncio.get_running_loop(), self._http.clock.now_ns()
-        # The timer outlives a canceled call. Otherwise a caller with short timeouts would keep using a dead line.
-        order = _Order(loop.create_future(), loop.call_later(timeout_s, _give_up, line))
+        order, sent_at_ns = _Order(line, timeout_s, patience_s), self._http.clock.now_ns()
         await line.send(
             [(next(self._ids), order, wait_s, outgoing.document if takes_json else command, outgoing.stamp)]
         )
         outcome = await order.outcome
-        if isinstance(outcome, ProblemError) and not another_may_serve(outcome):
-            return None  # Fall back to HTTP, which gives the error in its own form, or waits for a busy node.
+        if isinstance(outcome, ProblemError) and not _may_be_resent(outcome):
+            return None  # Fall back to HTTP, which gives the error in its own form.
         if isinstance(outcome, RaftbookError):
             raise outcome
         if "timestamp" in outcome:
@@ -215,16 +216,32 @@ class _Keeper(NamedTuple):
     began_at: float
 
 
-class _Order(NamedTuple):
-    outcome: asyncio.Future[Report | RaftbookError]
-    timer: asyncio.TimerHandle
+class _Order:
+    """The wait for one answer. It ends the line if the answer is lost.
+
+    Its timer outlives a canceled call. Otherwise a caller with short timeouts would keep using a dead line.
+    """
+
+    def __init__(self, line: Line[_Order], timeout_s: float, patience_s: float) -> None:
+        self._loop = loop = asyncio.get_running_loop()
+        self.outcome: asyncio.Future[Report | RaftbookError] = loop.create_future()
+        self._line, self._ends_at, self._step_s = line, loop.time() + patience_s, min(_ARRIVING_S, timeout_s / 2)
+        self._timer = loop.call_later(timeout_s - self._step_s, self._check, None)
+
+    def _check(self, pieces: int | None) -> None:
+        """Waits another step if it is the first, or if bytes came in the last. So a blocked loop loses no answer."""
+        connection = self._line.connection
+        if pieces is None or (pieces != connection.pieces and self._loop.time() < self._ends_at):
+            self._timer = self._loop.call_later(self._step_s, self._check, connection.pieces)
+        else:
+            self._line.end("no answer in time")
+            connection.abort()
 
     def answer(self, outcome: Report | RaftbookError) -> None:
-        self.timer.cancel()
+        self._timer.cancel()
         if not self.outcome.done():
             self.outcome.set_result(outcome)
 
 
-def _give_up(line: Line[_Order]) -> None:
-    line.end("no answer in time")
-    line.connection.abort()
+def _may_be_resent(problem: ProblemError) -> bool:
+    return another_may_serve(problem) or problem.status == 429 or problem.code == "stamp_refused"

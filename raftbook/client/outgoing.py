@@ -19,6 +19,8 @@ LIFETIME_S: Final = 5.0
 """The default time limit of a command, as on the nodes."""
 
 _MAY_BE_REPEATED: Final = frozenset(row.op for row in TABLE if row.may_repeat)
+_OF_ORDERS: Final = frozenset({"new", "cancel", "replace"})
+_OF_LISTS: Final = frozenset({"new_list"})
 
 
 def with_not_after(document: Mapping[str, object], now_ns: int) -> Mapping[str, object]:
@@ -65,6 +67,24 @@ def is_definite(report: Report) -> bool:
 
 def is_duplicate(report: Report) -> bool:
     return any(event.get("duplicate") for event in report["events"])
+
+
+def names_another_order(report: Report, document: Mapping[str, object]) -> bool:
+    """Returns whether the report cannot be that of this command, judged by the order that each of them names."""
+    order, orders = report.get("order"), report.get("orders")
+    if orders:
+        order, ops = orders[0], _OF_LISTS
+    elif order:
+        ops = _OF_ORDERS
+    else:
+        return False
+    if isinstance(op := document.get("op"), str) and op not in ops:
+        return True
+    for field in ("client_order_id", "client_list_id", "account", "order_id"):
+        # Skip a value that the node converts, such as a number for a name.
+        if (given := document.get(field)) != (named := order.get(field)) and type(given) is type(named):
+            return True
+    return False
 
 
 def submission_of(report: Report) -> tuple[str, int]:

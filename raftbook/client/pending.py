@@ -12,9 +12,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
 import secrets
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
 from typing import Final, NamedTuple
 
 from raftbook.client.outgoing import Outgoing, submission_of, with_not_after
@@ -23,7 +25,8 @@ from raftbook.client.tables import documents_of
 from raftbook.client.transport.failures import LostAnswerError
 from raftbook.client.transport.health import is_ready
 from raftbook.client.transport.http import FAILOVER_TIMEOUT_S, HttpExchange
-from raftbook.client.transport.loops import process_id
+from raftbook.client.transport.loops import PerLoop
+from raftbook.client.transport.turns import Turns
 from raftbook.errors import NotHeldError, ProblemError, UnreachableError
 from raftbook.formats.json.fields import MAX_VALID_FOR_S
 
@@ -32,6 +35,8 @@ LONGEST_HOLD_S: Final = 10.0
 
 A trader must be able to cancel, even if a lost command is valid for a day.
 """
+MAX_CALLS: Final = 250
+"""The number of a client's calls that may send commands at once. Each has a sender, and a key may have 2,000."""
 _STEP_S: Final = 1.0
 """The interval at which a waiting client checks that its node has a majority."""
 _GOES_ON: Final = (
@@ -59,7 +64,7 @@ class PendingCommands:
     """Tracks a client's pending commands without stamps, so that commands for another node can wait for them.
 
     It holds about one item for each origin and each length of time limit, and none unless `is_enabled`. It also lends
-    each call a Numbering for its stamps.
+    each call a turn, and a Numbering for its stamps.
     """
 
     def __init__(self, http: HttpExchange, *, is_enabled: bool = True) -> None:
@@ -71,18 +76,19 @@ class PendingCommands:
         """The time of the last check, if the node had a majority then."""
         self._idle: dict[int, list[Numbering]] = {}
         """The numberings that no call uses, by process. A forked child must not repeat its parent's numbers."""
+        self.turns = PerLoop(partial(Turns, MAX_CALLS))
 
     @contextmanager
     def numbering(self) -> Iterator[Numbering]:
         """Lends a Numbering for the stamps of one call: the most recently returned one, or a new one if none is idle.
 
-        So concurrent calls have separate numbers, and do not wait for each other.
+        So concurrent calls have separate numbers, and never fence each other.
         """
-        idle = self._idle.setdefault(process_id(), [])
+        idle = self._idle.setdefault(os.getpid(), [])
         try:
             numbering = idle.pop()
         except IndexError:
-            numbering = Numbering(secrets.randbits(62))
+            numbering = Numbering(partial(secrets.randbits, 62))
         try:
             yield numbering
         finally:

@@ -7,9 +7,10 @@ from collections.abc import Callable
 from math import inf
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from raftbook.client.outgoing import Outgoing, submission_of
+from raftbook.client.outgoing import Outgoing, names_another_order, submission_of
 from raftbook.client.transport.failures import LostAnswerError, leaves_doubt
 from raftbook.client.transport.nodes import Nodes, another_may_serve
+from raftbook.client.transport.pacing import Window, busy_pause_s
 from raftbook.errors import ProblemError, RaftbookError, UnreachableError
 from raftbook.formats.json.fields import MAX_VALID_FOR_S
 from raftbook.vocabulary.stamps import MAX_NUMBER, Stamp
@@ -23,8 +24,6 @@ ANSWER_S: Final = 1.5
 """An answer counts as lost if it takes this much longer than the node was asked to wait."""
 MAX_WAIT_S: Final = 60.0
 """The longest wait that a request may ask for."""
-BUSY_PAUSE_S: Final = 0.1
-"""The pause after status 429, unless the node asks for another."""
 UNSTAMPED_S: Final = 10.0
 """Commands get no stamps for this long after a node has refused one."""
 MARGIN_NS: Final = 60 * 10**9
@@ -45,10 +44,14 @@ class Context(NamedTuple):
 
 
 class Numbering:
-    """The source of stamps: a random sender name and a counter. Successive calls reuse it, one at a time."""
+    """The source of stamps: a sender name and a counter. Successive calls reuse it, one at a time.
 
-    def __init__(self, name: int) -> None:
-        self.name = name
+    `new_name` returns a name that no other sender has.
+    """
+
+    def __init__(self, new_name: Callable[[], int]) -> None:
+        self._new_name = new_name
+        self.name = new_name()
         self.number = self.until = 0
         self.unstamped_until = -inf
 
@@ -65,7 +68,7 @@ class Numbering:
         return Stamp(self.name, self.number, after, self.until)
 
     def start_again(self) -> None:
-        self.name += 1
+        self.name = self._new_name()
         self.number = self.until = 0
 
 
@@ -90,6 +93,7 @@ class Sender:
         """The commands that were sent and have no outcome yet, as an ordered set. They precede `_unsent`."""
         self._unsent: deque[Outgoing] = deque()
         self._longest_wait_s = 0.0
+        self._window = Window()
 
     def add(self, command: Outgoing, wait_s: float) -> None:
         """Queues a command. Its stamp outlasts the caller's `wait_s`, but the sender sets no deadline."""
@@ -124,11 +128,16 @@ class Sender:
 
     # Choosing the commands to send next, and rewinding to send them again.
 
-    def take(self, limit: float = inf) -> list[Outgoing]:
-        """Returns the commands to send now, in order. They are in flight until they are answered."""
+    def take(self, limit: float | None = None) -> list[Outgoing]:
+        """Returns the commands to send now, in order. They are in flight until they are answered.
+
+        Without a `limit`, it returns as many as the window has room for.
+        """
         now, taken = self._context.clock(), list[Outgoing]()
         if self.leaving is not None or (self._rewind_at is not None and not self._rewind()) or not self._unsent:
             return taken
+        if limit is None:
+            limit = self._window.size - len(self._sent)
         numbering = self._numbering
         is_refused = numbering is not None and now < numbering.unstamped_until
         if is_refused or not self._context.takes_stamps(self.url):
@@ -169,6 +178,8 @@ class Sender:
         forwarded command may always be sent, and keeps its stamp.
         """
         stamp, after = command.stamp, 0
+        if stamp is None and previous is not None and self._could_overtake(command):
+            return False
         if command.is_forwarded:
             return True
         if previous is not None:
@@ -181,13 +192,27 @@ class Sender:
             command.stamp = stamp._replace(after=after)
         return True
 
-    def _rewind(self) -> bool:
-        """Queues the sent commands that are not in flight again, if the pause is over. Returns whether to send now.
+    def _could_overtake(self, command: Outgoing, /) -> bool:
+        """Returns whether a command without a stamp must wait, since it may concern an order that has no report yet.
 
-        Commands without stamps may overtake one that a busy node has refused.
+        A busy node could refuse that order and take the cancel. The order would then be resent, and stay in the book.
         """
+        op, name = command.document.get("op"), command.document.get("client_order_id")
+        if op == "cancel_all":
+            return any(one.document.get("op") in ("new", "new_list") for one in self._sent)
+        return (
+            op in ("cancel", "replace")
+            and name is not None
+            and any(
+                one.document.get("op") == "new_list" or one.document.get("client_order_id") == name
+                for one in self._sent
+            )
+        )
+
+    def _rewind(self) -> bool:
+        """Queues the sent commands that are not in flight again, if the pause is over. Returns whether to send now."""
         if self.pause_s != 0:
-            return all(command.stamp is None for command in self._sent)
+            return False
         for command in [command for command in reversed(self._sent) if not command.is_in_flight]:
             del self._sent[command]
             self._unsent.appendleft(command)
@@ -222,9 +247,19 @@ class Sender:
         elif command.may_be_taken and command.stamp is None and not (answer.get("log_index") or answer["events"]):
             # The node refused this copy before it reached the log. An earlier copy may still have been executed.
             self.give_up(command, LostAnswerError(f"{self.url} refused a copy: {answer.get('detail')}"))
+        elif command.stamp is not None and not command.is_forwarded and names_another_order(answer, command.document):
+            self._stamp_was_shared(command)
         else:
             command.pending = None
+            self._window.widen()
             self._finish(command, answer, None)
+
+    def _stamp_was_shared(self, command: Outgoing) -> None:
+        """Handles the report of another command with the same stamp, as from a copy of this virtual machine."""
+        if self._numbering is not None and command.stamp is not None and command.stamp.sender == self._numbering.name:
+            self._numbering.start_again()
+        command.may_be_taken = True
+        self.give_up(command, LostAnswerError("a copy of this process has used the same stamp for another command"))
 
     def _on_pending(self, command: Outgoing, _report: Report, /) -> None:
         """Handles a pending report: tries another node, or gives the command up if it is unsafe to resend.
@@ -241,7 +276,8 @@ class Sender:
         command.may_be_taken |= reason != "too_early"
         if reason == "not_held" and command.misses < len(self._context.nodes):
             self._try_elsewhere(command, error)
-        elif reason == "too_early" and not command.is_forwarded:
+        elif reason == "too_early" and (not command.is_forwarded or self._rewind_at is not None):
+            # An instance repeats a forwarded command only together with an earlier one, which may be the missing one.
             self._rewind_after(0.0)
         elif command.is_forwarded and not (reason == "too_early" and command.may_be_taken):
             # Pass the report on to the original sender, who decides. The exception is `too_early` for a command in
@@ -266,7 +302,8 @@ class Sender:
 
     def _on_busy(self, _command: Outgoing, problem: ProblemError, /) -> None:
         if self._rewind_at is None:  # Schedule the rewind only once, or further refusals would put it off for ever.
-            self._rewind_after(problem.retry_after_s or BUSY_PAUSE_S)
+            self._rewind_after(busy_pause_s(problem))
+            self._window.narrow(len(self._sent))
 
     def _stamp_refused(self, command: Outgoing, error: BaseException) -> None:
         if command.may_be_taken:
@@ -295,6 +332,8 @@ class Sender:
         self._sent.pop(command, None)
         while self._unsent and self._unsent[0].is_done:
             self._unsent.popleft()
+        if not self._sent and not self._unsent:
+            self._window.reset()
         self._on_done(command)
 
 

@@ -12,8 +12,10 @@ order. A Sender decides that (SENDING.md).
 from __future__ import annotations
 
 import asyncio
+from collections import OrderedDict
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, nullcontext, suppress
+from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, Final, Self, cast
 
@@ -112,8 +114,8 @@ class Session:
         self._expires_at = inf
         """The time at which the session's one timer fires, to end the commands whose deadline has passed."""
         self._has_work = asyncio.Event()
-        self._has_room = asyncio.Event()
-        self._has_room.set()
+        self._waiting: OrderedDict[asyncio.Future[Report], tuple[CommandLike, float]] = OrderedDict()
+        """The calls of `submit` that wait for room, oldest first, each with its command and `wait_s`."""
         self._line: Line[_Command]
         """The current WebSocket with its unanswered commands, or the previous one while the session reconnects."""
         self._answer_count = 0
@@ -145,26 +147,40 @@ class Session:
         return self
 
     async def __aexit__(self, kind: object, *_: object) -> None:
-        has_unanswered = kind is not None and bool(self._unanswered)
         try:
             if self._home is None or not self._home.is_gone:
                 await self._close(kind)
         finally:
-            if has_unanswered or self._unanswered:
+            if self._unanswered:
                 self._doubt()
             await self._staying.aclose()
 
     async def _close(self, kind: object) -> None:
         assert self._task is not None
         self._check_home()
-        if kind is None:
-            await self.settled()
-        self._is_closed = True
-        tasks = (self._task, *self._fetching)
-        for task in tasks:
-            task.cancel()
-        await asyncio.wait(tasks)
+        tasks = [self._task]
+        try:
+            if kind is None:
+                await self.settled()
+        finally:  # Also end the session if that wait is canceled.
+            self._is_closed = True
+            tasks += self._fetching
+            for task in tasks:
+                task.cancel()
+            try:
+                await asyncio.wait(tasks)
+            finally:
+                self._abandon_commands(kind)
+                await self._line.connection.close()  # A task that is canceled before its first step closes nothing.
+        fault = None if self._task.cancelled() else self._task.exception()
+        # Raise the task's error, unless that would hide an OutcomeUnknownError, which already names it.
+        if fault is not None and kind is not OutcomeUnknownError:
+            raise fault
+
+    def _abandon_commands(self, kind: object) -> None:
         self._set_timer(inf)
+        if self._unanswered:
+            self._doubt()
         for command in list(self._unanswered.values()):
             may_be_taken = command.is_in_doubt or command.report is not None
             if may_be_taken and isinstance(kind, type) and issubclass(kind, Exception):
@@ -172,10 +188,6 @@ class Session:
             # Cancel even a future that has just failed, so that asyncio does not log its error as never retrieved.
             command.future.cancel()
             self._forget(command.future)
-        fault = None if self._task.cancelled() else self._task.exception()
-        # Raise the task's error, unless that would hide an OutcomeUnknownError, which already names it.
-        if fault is not None and kind is not OutcomeUnknownError:
-            raise fault
 
     def _check_home(self) -> None:
         if self._home is not None:
@@ -193,9 +205,9 @@ class Session:
 
     async def settled(self) -> None:
         """Returns when every command sent so far has an answer or has timed out."""
-        if self._unanswered:
+        if futures := [*self._unanswered, *self._waiting]:
             self._check_home()
-            await asyncio.wait(list(self._unanswered))
+            await asyncio.wait(futures)
 
     async def submit(self, command: CommandLike, *, wait_s: float = DEFAULT_WAIT_S) -> Report:
         """Sends one command and returns its definite report. Waits first if too many commands have no answer.
@@ -205,16 +217,33 @@ class Session:
             UnreachableError: no node answered in that time. The command was not sent.
             ProblemError: the node refused the command and did not take it.
         """
-        while self.outstanding >= self._max_outstanding:
-            self._check_home()
-            self._has_room.clear()
-            await self._has_room.wait()
-        return await self.send(command, wait_s=wait_s)
+        if not self._is_full:
+            return await self.send(command, wait_s=wait_s)
+        self._check_home()
+        future: asyncio.Future[Report] = asyncio.get_running_loop().create_future()
+        self._waiting[future] = command, wait_s
+        return await future
+
+    @property
+    def _is_full(self) -> bool:
+        """Whether a new command must wait. It never overtakes one that waits already."""
+        return len(self._unanswered) >= self._max_outstanding or bool(self._waiting)
+
+    def _admit_waiting(self) -> None:
+        while self._waiting and len(self._unanswered) < self._max_outstanding:
+            future, (command, wait_s) = self._waiting.popitem(last=False)
+            if not future.done():
+                try:
+                    self._check_open()
+                    self._add(command, wait_s, future)
+                except Exception as error:  # noqa: BLE001 (`submit` raises it)
+                    future.set_exception(error)
 
     def send(self, command: CommandLike, *, wait_s: float = DEFAULT_WAIT_S) -> asyncio.Future[Report]:
         """Sends one command after all others, without waiting. The future returns or raises what `submit` would.
 
-        If the node is busy, the command is sent again later. Below feature level 8, newer ones may then overtake it.
+        If the node is busy, the command is sent again later. Below feature level 8, newer ones may then overtake it,
+        but no cancel or replace overtakes its order.
 
         Raises:
             BusyError: `max_outstanding` commands have no answer yet. The command was not sent.
@@ -223,21 +252,26 @@ class Session:
         """
         assert self._task is not None, "use the session in an `async with` block"
         self._check_home()
+        self._check_open()
+        if self._is_full:
+            count = len(self._unanswered) + len(self._waiting)
+            raise BusyError(f"{count} commands of this session have no answer yet; wait for some of them")
+        return self._add(command, wait_s, self._task.get_loop().create_future())
+
+    def _check_open(self) -> None:
         if self._failure is not None:
             raise self._failure
         if self._is_closed:
             raise UnreachableError("this session is closed, so the command was not sent; open another one")
-        if len(self._unanswered) >= self._max_outstanding:
-            raise BusyError(
-                f"{len(self._unanswered)} commands of this session have no answer yet; wait for some of them"
-            )
+
+    def _add(self, command: CommandLike, wait_s: float, future: asyncio.Future[Report]) -> asyncio.Future[Report]:
         http = self._streams.http
         entry = _Command(as_document(command, http.new_id))
         entry.document = with_not_after(entry.given, http.clock.now_ns())
         self._streams.check_command(entry.document)
-        loop, wait_s = self._task.get_loop(), max(0.0, float(wait_s))
+        loop, wait_s = future.get_loop(), max(0.0, float(wait_s))
         self._last_request_id += 1
-        entry.request_id, entry.future = self._last_request_id, loop.create_future()
+        entry.request_id, entry.future = self._last_request_id, future
         entry.deadline = loop.time() + wait_s
         if entry.deadline < self._expires_at:
             self._set_timer(entry.deadline)
@@ -357,9 +391,10 @@ class Session:
                 self._abort()
 
     async def _is_silent_for(self, seconds: float, count: int) -> bool:
+        pieces = self._line.connection.pieces
         for _ in range(round(seconds / _WATCH_STEP_S)):
             await asyncio.sleep(_WATCH_STEP_S)
-            if count != self._answer_count or not self._line.waiting:
+            if count != self._answer_count or not self._line.waiting or pieces != self._line.connection.pieces:
                 return False
         return True
 
@@ -436,6 +471,8 @@ class Session:
                 self._on_report(answer)
         elif is_wrong_cluster(answer):
             sender.give_up(command, answer)
+        elif isinstance(answer, ProblemError) and answer.status == 429:
+            self._problem = str(answer)
         if sender.leaving is not None:
             self._line.leave(str(sender.leaving))
         elif sender.has_backlog:
@@ -477,8 +514,12 @@ class Session:
         self._expires_at = deadline
         self._timer = None if deadline == inf else asyncio.get_running_loop().call_at(deadline, self._expire)
 
-    def _expire(self) -> None:
+    def _expire(self, *, may_wait: bool = True) -> None:
         now, commands = max(self._expires_at, asyncio.get_running_loop().time()), list(self._unanswered.values())
+        if may_wait and now > self._expires_at + _WATCH_STEP_S:
+            # The program has blocked the loop. Read the answers that have arrived meanwhile first.
+            self._timer = asyncio.get_running_loop().call_later(_WATCH_STEP_S, partial(self._expire, may_wait=False))
+            return
         for command in commands:
             if command.deadline <= now:
                 was_sent = command.is_in_doubt
@@ -496,12 +537,11 @@ class Session:
         self._report(command)
 
     def _forget(self, future: asyncio.Future[Report]) -> None:
-        """Removes a finished or canceled future from the unanswered commands, and wakes callers that wait for room.
+        """Removes a finished or canceled future from the unanswered commands, and admits a call that waits for room.
 
         The line keeps waiting for an abandoned command, since its answer shows that the node works.
         """
         if (command := self._unanswered.pop(future, None)) is not None and not command.is_done:
             self._sender.give_up(command, asyncio.CancelledError())
-        if not self._has_room.is_set():
-            # Wake those who wait for room in the next turn, so that callers that got an answer run first.
-            future.get_loop().call_soon(self._has_room.set)
+        if self._waiting:
+            future.get_loop().call_soon(self._admit_waiting)

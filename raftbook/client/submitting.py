@@ -16,7 +16,7 @@ from raftbook.client.pending import PendingCommands
 from raftbook.client.sender import Context
 from raftbook.client.tables import documents_of
 from raftbook.client.transport.answers import Answer, unexpected_answer
-from raftbook.client.transport.failures import LostAnswerError, is_cancellation, lost_if_taken
+from raftbook.client.transport.failures import LostAnswerError, is_cancellation, lost_if_taken, no_turn
 from raftbook.client.transport.health import NodeWatch
 from raftbook.client.transport.http import HttpExchange
 from raftbook.client.transport.loops import PerLoop
@@ -71,6 +71,17 @@ class Submitting:
             # Set `not_after` now, since `valid_for_s` counts from the call.
             if terms.mode is Mode.CALL and "valid_for_s" in command.given:
                 command.given = with_not_after(command.given, now_ns)
+        turns, limit_s = self._pending.turns.get(), max(terms.wait_s, terms.busy_s, terms.timeout_s)
+        if not await turns.take(limit_s):
+            raise no_turn(limit_s)
+        try:
+            reports = await self._deliver(commands, terms)
+            turns.window.widen()
+            return reports
+        finally:
+            turns.give_back()
+
+    async def _deliver(self, commands: list[Outgoing], terms: Terms) -> list[Report]:
         with self.sender(terms) as sender:
             sender.extend(commands)
             try:
@@ -115,6 +126,8 @@ class Submitting:
                     reports = await self._ask(request, sender.terms.busy_s)
         except Exception as error:  # noqa: BLE001 (the sender decides)
             sender.heard(request, error)
+            if isinstance(error, ProblemError) and error.status == 429 and (turns := self._pending.turns.get()).running:
+                turns.window.narrow(turns.running)
             if request.follows is not None:
                 await asyncio.sleep(ROUND_PAUSE_S)
         else:
@@ -132,7 +145,7 @@ class Submitting:
         try:
             if self._lines is not None and len(commands) == 1:
                 report = await self._lines.get().submit(
-                    url, commands[0], wait_s, timeout_s, is_instance=self._nodes.is_instance
+                    url, commands[0], wait_s, timeout_s, request.patience_s, is_instance=self._nodes.is_instance
                 )
                 if report is not None:
                     self._nodes.heard(report["log_index"] or 0)
@@ -141,7 +154,9 @@ class Submitting:
             if commands[0].stamp is not None:
                 parameters["stamp"] = commands[0].stamp.text()
             body = encoded([command.document for command in commands])
-            answer = await self._http.request(url, "POST", "/v1/commands", parameters, body, timeout_s=timeout_s)
+            answer = await self._http.request(
+                url, "POST", "/v1/commands", parameters, body, timeout_s=timeout_s, leaves_by=request.leaves_by
+            )
         except ProblemError as problem:
             raise lost_if_taken(url, problem) from problem.__cause__
         return self._reports(answer, len(commands))

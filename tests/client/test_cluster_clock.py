@@ -68,6 +68,15 @@ def test_without_an_answer_that_says_the_time_it_is_this_machine_s():
         assert abs(clock.now_ns() - time.time_ns()) < S
 
 
+def test_an_answer_that_took_long_does_not_set_the_clock_back():
+    clock = ClusterClock()
+    clock.heard({LOG_TIME_HEADER: str(100 * S)})
+    clock.heard({LOG_TIME_HEADER: str(70 * S)}, took_s=40)
+    assert 100 * S <= clock.now_ns() < 105 * S
+    clock.heard({LOG_TIME_HEADER: str(70 * S)}, took_s=1)
+    assert 71 * S <= clock.now_ns() < 76 * S
+
+
 def test_time_goes_on_from_what_was_heard_last_and_never_behind_the_log():
     clock = ClusterClock()
     clock.heard({LOG_TIME_HEADER: str(100 * S)})

@@ -33,6 +33,7 @@ class Connection:
     """Says what is put into `incoming`; an exception there is raised."""
 
     home = None
+    pieces = 0
     is_binary = False
     message_bytes = 0
 

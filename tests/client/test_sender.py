@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from itertools import count
+
 import pytest
 
 from raftbook.client.arguments import Forwarded
-from raftbook.client.batch_sender import BatchSender, Mode, Terms
+from raftbook.client.batch_sender import HELD_UP_S, MAX_RENEWALS, BatchSender, Mode, Terms
 from raftbook.client.outgoing import Outgoing, failure_of
 from raftbook.client.sender import MARGIN_NS, UNSTAMPED_S, Context, Numbering, Sender
-from raftbook.client.transport.failures import LostAnswerError
+from raftbook.client.transport.failures import HeldUpError, LostAnswerError
 from raftbook.client.transport.nodes import Nodes
 from raftbook.errors import OutcomeUnknownError, ProblemError, UnreachableError
 from raftbook.vocabulary.stamps import MAX_NUMBER, Stamp
@@ -34,7 +36,7 @@ def stamps(commands):
 
 class World:
     def __init__(self):
-        self.now, self.has_stamps, self.numbering, self.nodes = 0.0, True, Numbering(1), Nodes(["a", "b", "c"])
+        self.now, self.has_stamps, self.numbering, self.nodes = 0.0, True, Numbering(count(1).__next__), Nodes([*"abc"])
         self.context = Context(self.nodes, lambda: self.now, lambda: int(self.now * 1e9), lambda _: self.has_stamps)
 
     def session(self, *documents):
@@ -158,6 +160,82 @@ def test_a_session_keeps_its_order_at_a_busy_node(world):
     assert sender.take() == []
     world.now += sender.pause_s
     assert stamps(sender.take()) == [(1, 0), (2, 1), (3, 2)]
+
+
+def test_a_busy_node_narrows_the_window_of_a_session_until_the_session_is_idle(world):
+    sender, counts = world.session(*[NEW] * 100), []
+    for answer in (BUSY, BUSY, *[report("accepted")] * 4):
+        world.now += sender.pause_s or 0
+        counts.append(len(commands := sender.take()))
+        for command in commands:
+            sender.answered(command, answer)
+    assert counts == [100, 50, 25, 32, 40, 3]
+    for _ in range(100):
+        sender.add(Outgoing(NEW), 6)
+    assert len(sender.take()) == 100
+
+
+def test_an_instance_repeats_the_commands_that_were_too_early_for_one_that_it_repeats(world):
+    sender = world.session(Forwarded(NEW, Stamp(9, 1, 0, 0)), Forwarded(NEW, Stamp(9, 2, 1, 0)))
+    first, second = sender.take()
+    sender.answered(first, BUSY)
+    sender.answered(second, report("too_early"))
+    world.now += sender.pause_s
+    assert sender.take() == [first, second]
+
+
+@pytest.mark.parametrize("cancel", [{"op": "cancel", "client_order_id": "a1"}, REPLACE, {"op": "cancel_all"}])
+def test_without_stamps_a_cancel_waits_for_the_report_of_its_order(world, cancel):
+    world.has_stamps = False
+    sender = world.session(NEW, other := {"op": "cancel", "client_order_id": "other"}, cancel)
+    first, second = sender.take()
+    assert (first.given, second.given) == (NEW, other)
+    sender.answered(first, BUSY)
+    sender.answered(second, report("accepted"))
+    world.now += sender.pause_s
+    assert sender.take() == [first]
+    sender.answered(first, report("accepted"))
+    assert [one.given for one in sender.take()] == [cancel]
+
+
+@pytest.mark.parametrize(
+    ("document", "named"),
+    [
+        (NEW, {"order": {"client_order_id": "a2"}}),
+        ({**NEW, "account": "ann"}, {"order": {"client_order_id": "a1", "account": "bob"}}),
+        ({"op": "cancel", "order_id": 7}, {"order": {"order_id": 8}}),
+        ({"op": "cancel_all"}, {"order": {"order_id": 8}}),
+        ({"op": "new_list", "account": "ann"}, {"orders": [{"account": "bob"}]}),
+        ({"op": "new_list", "client_list_id": "l1"}, {"orders": [{"client_list_id": "l2"}]}),
+        (NEW, {"orders": [{"client_order_id": "a2"}]}),
+    ],
+)
+def test_the_report_of_another_order_is_not_handed_out_and_the_sender_takes_a_new_name(world, document, named):
+    commands = world.call(document)
+    world.step([report("accepted") | named])
+    assert failure_of(commands, world.sender.failure).reports == (None,)
+    (later,) = world.call(NEW)
+    world.step("accepted")
+    assert later.stamp[:2] == (2, 1)
+
+
+def test_a_batch_that_has_not_left_gets_new_time_limits_but_a_copy_does_not(world):
+    (command,) = world.call(NEW, mode=Mode.PIPELINE)
+    request = world.sender.next_post()
+    assert request.leaves_by == HELD_UP_S
+    world.now = 20
+    world.sender.heard(request, HeldUpError(""))
+    world.step(LOST)
+    world.now = 22
+    assert world.sender.next_post().leaves_by is None
+    assert command.document["not_after"] == 25 * 10**9
+
+
+def test_a_batch_that_is_always_held_up_is_sent_in_the_end(world):
+    world.call(NEW, mode=Mode.PIPELINE)
+    for _ in range(MAX_RENEWALS):
+        world.step(HeldUpError(""))
+    assert world.sender.next_post().leaves_by is None
 
 
 def test_the_first_command_of_a_new_name_waits_for_the_last_of_the_old_one(world):

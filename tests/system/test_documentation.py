@@ -23,6 +23,7 @@ PAGES = {
     (
         "docs/quick-start.md",
         "docs/python-client.md",
+        "docs/retries.md",
         "docs/reference/websocket.md",
         "docs/reference/binary.md",
         "docs/reference/stamps.md",

@@ -55,9 +55,9 @@ class Authenticator:
         self._by_cluster_clock: set[str] = set()
         """The URLs whose requests are signed with the cluster's time. So one node's refusal affects no other node."""
 
-    def heard(self, url: str, headers: Mapping[str, str]) -> None:
-        """Records the node's id and the log time from the headers of an answer from `url`."""
-        self.clock.heard(headers)
+    def heard(self, url: str, headers: Mapping[str, str], took_s: float = 0.0) -> None:
+        """Records the node's id and the log time from the headers of an answer from `url`, which took `took_s`."""
+        self.clock.heard(headers, took_s)
         if NODE_HEADER in headers:
             self._node_ids[url] = headers[NODE_HEADER]
 
@@ -159,10 +159,13 @@ class ClusterClock:
         """The current log time, or slightly less."""
         return time.time_ns() if self._ahead_ns is None else steady_ns() + self._ahead_ns
 
-    def heard(self, headers: Mapping[str, str]) -> None:
+    def heard(self, headers: Mapping[str, str], took_s: float = 0.0) -> None:
+        """Corrects the clock from an answer. Its log time is up to `took_s` old, as on a slow link."""
         told = headers.get(LOG_TIME_HEADER, "")
         if told.isascii() and told.isdigit() and len(told) <= _MOST_DIGITS:
-            self._ahead_ns = int(told) - steady_ns()
+            least_ns = int(told) - steady_ns()
+            known_ns = least_ns if self._ahead_ns is None else self._ahead_ns
+            self._ahead_ns = min(max(known_ns, least_ns), least_ns + int(took_s * 1e9))
 
     def executed(self, sent_at_ns: int, log_time_ns: int) -> None:
         """Corrects the clock from a report: the execution at `log_time_ns` came after the sending at `sent_at_ns`."""

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 import httpcore
 import httpx
@@ -14,6 +14,7 @@ from httpcore._backends.anyio import AnyIOStream
 
 from raftbook.basics.dialling import Dialler, closed_on_error
 from raftbook.client.transport.loops import PerLoop, at_end_of_loop
+from raftbook.client.transport.timeouts import running_timeout
 
 if TYPE_CHECKING:
     import ssl
@@ -39,8 +40,9 @@ class _LoopTransport(httpx.AsyncHTTPTransport):
     _pool: _Pool
 
     def __init__(self, dialler: Dialler, tls: ssl.SSLContext | None) -> None:
+        # HttpExchange limits the requests. The queue of httpcore would take quadratic time.
         self._pool = _Pool(
-            ssl_context=tls, max_connections=16, keepalive_expiry=IDLE_S, network_backend=_Backend(dialler)
+            ssl_context=tls, max_connections=None, keepalive_expiry=IDLE_S, network_backend=_Backend(dialler)
         )
         self._ending = at_end_of_loop(self._pool.close_idle)
         self._is_used = False
@@ -60,6 +62,27 @@ class _LoopTransport(httpx.AsyncHTTPTransport):
 
 class _Pool(httpcore.AsyncConnectionPool):
     _sweeping: asyncio.TimerHandle | asyncio.Task[None] | None = None
+
+    async def handle_async_request(self, request: httpcore.Request) -> httpcore.Response:
+        """Reads the whole answer. httpcore alone keeps a request for ever if it is canceled while its answer closes."""
+        response = await super().handle_async_request(request)
+        try:
+            content = await response.aread()
+            await response.aclose()
+        except BaseException:
+            self._requests[:] = [one for one in self._requests if one.request is not request]
+            await self._close_connections(self._assign_requests_to_connections())
+            raise
+        return httpcore.Response(
+            response.status, headers=response.headers, content=content, extensions=response.extensions
+        )
+
+    async def _close_connections(self, closing: list[httpcore.AsyncConnectionInterface]) -> None:
+        """Closes all of the connections, even if the caller is canceled meanwhile."""
+        if closing:
+            async with AsyncExitStack() as stack:
+                for connection in closing:
+                    stack.push_async_callback(connection.aclose)
 
     def sweep_later(self) -> None:
         """Starts a timer that closes expired connections. httpcore alone would keep them until the next request."""
@@ -95,9 +118,19 @@ class _Pool(httpcore.AsyncConnectionPool):
 
 
 class _Stream(AnyIOStream):
+    async def read(self, max_bytes: int, timeout: float | None = None) -> bytes:  # noqa: ASYNC109 (httpcore names it)
+        """Reads as httpcore does. But if the program has blocked the loop, the node is not blamed for that time."""
+        assert timeout is not None, "every request has a time limit"
+        try:
+            async with running_timeout(timeout):
+                return await super().read(max_bytes)
+        except TimeoutError as error:
+            raise httpcore.ReadTimeout(error) from error
+
     async def start_tls(self, *arguments: Any, **named: Any) -> httpcore.AsyncNetworkStream:
         try:
-            return await super().start_tls(*arguments, **named)
+            secure = cast("AnyIOStream", await super().start_tls(*arguments, **named))
+            return _Stream(secure._stream)  # noqa: SLF001 (see above)
         except asyncio.CancelledError:  # Close the socket, which httpcore would leave open.
             await self.aclose()
             raise

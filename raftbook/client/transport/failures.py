@@ -18,6 +18,10 @@ class LostAnswerError(RaftbookError):
     code = "answer_lost"
 
 
+class HeldUpError(UnreachableError):
+    """A request was not sent, since it was held up inside this program for too long. Internal: it is made anew."""
+
+
 GIVE_UP: Final = "the client has stopped waiting"
 """The message with which the client cancels its own tasks, as when it is closed.
 
@@ -48,6 +52,15 @@ def leaves_doubt(error: BaseException) -> bool:
 def cause_of(error: BaseException) -> str:
     is_worded = isinstance(error, RaftbookError | UnusableError) or error.args == (GIVE_UP,)
     return str(error) if is_worded else f"{type(error).__name__}: {error}"
+
+
+def no_turn(waited_s: float) -> ProblemError:
+    return ProblemError(
+        429,
+        BusyError.code,
+        f"this call has waited {waited_s:g} s for earlier calls of this client, so nothing was sent; make fewer calls "
+        "at once, or use `pipeline` for many commands",
+    )
 
 
 def would_overtake() -> ProblemError:

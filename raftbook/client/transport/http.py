@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+from collections import defaultdict
 from collections.abc import Callable, Mapping
+from contextlib import AsyncExitStack
+from functools import partial
 from typing import TYPE_CHECKING, Final, NoReturn, Protocol
 
 import httpx
@@ -11,9 +14,9 @@ import httpx
 from raftbook.basics.dialling import Dialler
 from raftbook.client.transport.answers import Answer, answer_of
 from raftbook.client.transport.authentication import SIGNING_RETRIES
-from raftbook.client.transport.failures import LostAnswerError, UnusableError, cause_of, leaves_doubt
+from raftbook.client.transport.failures import HeldUpError, LostAnswerError, UnusableError, cause_of, leaves_doubt
 from raftbook.client.transport.ids import random_id
-from raftbook.client.transport.loops import CANNOT_COPY, Home
+from raftbook.client.transport.loops import CANNOT_COPY, Home, PerLoop
 from raftbook.client.transport.nodes import (
     Nodes,
     another_may_serve,
@@ -21,7 +24,9 @@ from raftbook.client.transport.nodes import (
     is_https,
     unreachable,
 )
+from raftbook.client.transport.pacing import busy_pause_s
 from raftbook.client.transport.reasons import reason_of
+from raftbook.client.transport.turns import SharedRequest, Turns
 from raftbook.errors import (
     OutcomeUnknownError,
     ProblemError,
@@ -37,6 +42,17 @@ if TYPE_CHECKING:
 
 _AGED_S: Final = 3.0
 """A request that is refused after this long is signed again. Its signature may have expired at a frozen server."""
+MAX_REQUESTS: Final = 16
+"""The number of requests with commands, and the number of other requests, that may be under way to one node."""
+
+
+class _Traffic:
+    """The requests of one event loop to one node. Reads hold up no command, and neither holds up a health check."""
+
+    def __init__(self) -> None:
+        self.commands, self.reads = Turns(MAX_REQUESTS), Turns(MAX_REQUESTS)
+        self.readiness = SharedRequest[Answer]()
+        self.answers = 0
 
 
 class _Stream(Protocol):
@@ -71,6 +87,7 @@ class HttpExchange:
         self._logins: dict[str, dict[str, str]] = {}
         """URL -> the header with the login for the proxy before the node, if there is one."""
         self._takes_stamps: dict[str, bool] = {}
+        self._traffic = PerLoop(lambda: defaultdict[str, _Traffic](_Traffic))
         self.dialler = dialler or Dialler()
         if transport is None:
             from raftbook.client.transport.dialled_http import DialledTransport  # noqa: PLC0415 (slow to import)
@@ -88,9 +105,10 @@ class HttpExchange:
     async def aclose(self) -> None:
         """Closes all WebSockets and HTTP connections. No new ones can be opened afterwards."""
         self.is_closed = True
-        for stream in list(self.streams):
-            await stream.close()
-        await self._http.aclose()
+        async with AsyncExitStack() as closing:  # It goes on with the rest if one step is canceled.
+            closing.push_async_callback(self._http.aclose)
+            for stream in list(self.streams):
+                closing.push_async_callback(stream.close)
 
     async def request(
         self,
@@ -102,38 +120,51 @@ class HttpExchange:
         *,
         timeout_s: float,
         busy_timeout_s: float = 0.0,
+        leaves_by: float | None = None,
     ) -> Answer:
         """Sends a request. `timeout_s` limits each wait for the network, including the wait for the answer.
 
-        While the node answers 429, which means that it took nothing, tries again for `busy_timeout_s`.
+        It waits for its turn as long as the node answers other requests. While the node answers 429, which means that
+        it took nothing, it tries again for `busy_timeout_s`.
 
         Raises:
+            HeldUpError: nothing was sent, since the loop's time has passed `leaves_by`.
             UnreachableError: nothing was sent.
             LostAnswerError: the request may have been sent.
             ProblemError: the node refused, or the server is not a raftbook node.
         """
-        clock = asyncio.get_running_loop().time
-        deadline = clock() + busy_timeout_s
-        while True:
-            try:
-                return await self._request(url, method, path, parameters, content, timeout_s)
-            except ProblemError as problem:
-                pause_s = problem.retry_after_s or 0.1
-                if problem.status != 429 or clock() + pause_s > deadline:
-                    raise
-                await asyncio.sleep(pause_s)
+        traffic, clock = self._traffic.get()[url], asyncio.get_running_loop().time
+        turns = traffic.commands if path.startswith(("/v1/commands", "/v1/submissions/")) else traffic.reads
+        if not await turns.take(timeout_s, lambda: traffic.answers):
+            raise unreachable({url: "no answer to earlier requests in time"})
+        try:
+            request = self._http.build_request(
+                method,
+                url + path,
+                params=parameters,
+                content=content,
+                headers={} if content is None else {"Content-Type": "application/json"},
+                timeout=httpx.Timeout(timeout_s),
+                extensions={} if leaves_by is None else {"trace": partial(_check_delay, leaves_by)},
+            )
+            deadline = clock() + busy_timeout_s
+            while True:
+                response = await self._send_signed(url, request)
+                traffic.answers += 1
+                try:
+                    return answer_of(url, response.status_code, response.headers, response.content)
+                except ProblemError as problem:
+                    if problem.status != 429 or clock() + (pause_s := busy_pause_s(problem)) > deadline:
+                        raise
+                await asyncio.sleep(pause_s)  # Keep the turn, so that the requests in the queue wait too.
+        finally:
+            turns.give_back()
 
-    async def _request(
-        self, url: str, method: str, path: str, parameters: dict[str, str], content: bytes | None, timeout_s: float
-    ) -> Answer:
-        headers = {} if content is None else {"Content-Type": "application/json"}
-        request = self._http.build_request(
-            method, url + path, params=parameters, content=content, headers=headers, timeout=httpx.Timeout(timeout_s)
-        )
-        target = request.url.raw_path.decode("ascii")
+    async def _send_signed(self, url: str, request: httpx.Request) -> httpx.Response:
+        method, target, content = request.method, request.url.raw_path.decode("ascii"), request.content
         clock = asyncio.get_running_loop().time
         for attempt in range(1 + SIGNING_RETRIES):
-            request.headers.update(await self.authenticator.headers(url, method, target, content or b"", self.ask_who))
+            request.headers.update(await self.authenticator.headers(url, method, target, content, self.ask_who))
             signing = self.authenticator.signing(url)
             signed_at = clock()
             response = await self._send(url, request)
@@ -142,7 +173,7 @@ class HttpExchange:
             if signing is not None and clock() - signed_at > _AGED_S and attempt == 0:
                 # The signature grew old on the way, so just sign again. The refusal says nothing about this machine's
                 # clock.
-                self.authenticator.heard(url, response.headers)
+                self.authenticator.heard(url, response.headers, clock() - signed_at)
             elif not self.authenticator.refused(url, response.headers, signing):
                 break
         else:
@@ -152,8 +183,8 @@ class HttpExchange:
                     "one node (as in deploy/haproxy.cfg; in nginx: `hash raftbook consistent;`, and no `backup`)"
                 )
                 raise ProblemError(401, "signature_invalid", detail)
-        self.authenticator.heard(url, response.headers)
-        return answer_of(url, response.status_code, response.headers, response.content)
+        self.authenticator.heard(url, response.headers, clock() - signed_at)
+        return response
 
     async def stream_headers(self, url: str, target: str) -> dict[str, str]:
         """The headers that authenticate a WebSocket handshake. Raises the errors of `request`."""
@@ -175,6 +206,9 @@ class HttpExchange:
 
         The URL may lead to another cluster, so the client takes neither its cluster nor its time from the answer.
         """
+        return await self._traffic.get()[url].readiness.result(partial(self._ask_ready, url))
+
+    async def _ask_ready(self, url: str) -> Answer:
         if self.is_closed:
             raise UnreachableError("this client is closed")
         try:
@@ -229,6 +263,12 @@ class HttpExchange:
         name = headers.get(CLUSTER_HEADER)
         if name is not None and self._cluster.setdefault(CLUSTER_HEADER, name) == name and CLUSTER_ID_HEADER in headers:
             self._cluster.setdefault(CLUSTER_ID_HEADER, headers[CLUSTER_ID_HEADER])
+
+
+async def _check_delay(leaves_by: float, step: str, _: object) -> None:
+    """Stops a request that is late. httpcore calls this just before it writes the body, without which nothing runs."""
+    if step == "http11.send_request_body.started" and asyncio.get_running_loop().time() > leaves_by:
+        raise HeldUpError("this program has held up the request")
 
 
 FAILOVER_TIMEOUT_S: Final = 3.0

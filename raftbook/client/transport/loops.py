@@ -27,37 +27,26 @@ def elsewhere(what: str) -> UnusableError:
     )
 
 
-class _Process:
-    """Caches the process id, which saves a system call for each message."""
-
-    id = os.getpid()
-
-
-if hasattr(os, "register_at_fork"):  # Windows has no fork.
-    os.register_at_fork(after_in_child=lambda: setattr(_Process, "id", os.getpid()))
-
-
-def process_id() -> int:
-    return _Process.id
-
-
 class Home(NamedTuple):
-    """The process and the event loop that own a connection."""
+    """The process and the event loop that own a connection.
+
+    The process id is never cached: servers such as uWSGI fork without running Python's hooks.
+    """
 
     process_id: int
     loop: asyncio.AbstractEventLoop
 
     @staticmethod
     def here() -> Home:
-        return Home(_Process.id, asyncio.get_running_loop())
+        return Home(os.getpid(), asyncio.get_running_loop())
 
     @property
     def is_gone(self) -> bool:
-        return self.process_id != _Process.id or self.loop.is_closed()
+        return self.process_id != os.getpid() or self.loop.is_closed()
 
     def check(self, what: str) -> None:
         """Raises UnusableError unless the caller runs in this process and on this loop."""
-        if self.loop is not asyncio.get_running_loop() or self.process_id != _Process.id:
+        if self.loop is not asyncio.get_running_loop() or self.process_id != os.getpid():
             raise elsewhere(what)
 
     async def run(self, work: Callable[[], Coroutine[Any, Any, None]]) -> None:

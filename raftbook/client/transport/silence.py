@@ -9,8 +9,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import deque
-from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
@@ -24,7 +23,6 @@ LATE_CHECKS: Final = 3
 SETTLE_S: Final = 1.0
 """A feed stays stale until a ping is answered that was sent this long after the delay ended. A node that was frozen
 needs the time to notice that it is stale. A gateway, or a node before 0.8.0, needs it to write the missed messages."""
-TIMEOUT_STEPS: Final = 10
 
 
 class Moment(NamedTuple):
@@ -80,24 +78,3 @@ class SilenceWatch:
                 self._on_late()
         if self._checks % CHECKS_PER_PING == 0:
             self.ping()
-
-
-@asynccontextmanager
-async def running_timeout(limit_s: float) -> AsyncIterator[None]:
-    """Like asyncio.timeout, but it counts in steps. A blocked loop uses up only one of them."""
-    loop = asyncio.get_running_loop()
-    timer: asyncio.TimerHandle
-
-    def step(left: int) -> None:
-        nonlocal timer
-        if left:
-            timer = loop.call_later(limit_s / TIMEOUT_STEPS, step, left - 1)
-        else:
-            timeout.reschedule(loop.time())
-
-    async with asyncio.timeout(None) as timeout:
-        timer = loop.call_later(limit_s / TIMEOUT_STEPS, step, TIMEOUT_STEPS - 1)
-        try:
-            yield
-        finally:
-            timer.cancel()

@@ -21,7 +21,8 @@ from raftbook.client.transport.http import HttpExchange
 from raftbook.client.transport.loops import Home
 from raftbook.client.transport.nodes import Nodes, another_may_serve, failure_of_all, is_https, unreachable
 from raftbook.client.transport.reasons import reason_of
-from raftbook.client.transport.silence import SilenceWatch, running_timeout
+from raftbook.client.transport.silence import SilenceWatch
+from raftbook.client.transport.timeouts import running_timeout
 from raftbook.errors import InvalidCommandError, ProblemError, RaftbookError, UnreachableError
 from raftbook.formats.binary import SUBPROTOCOL
 from raftbook.formats.binary.requests import messages_of

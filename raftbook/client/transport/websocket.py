@@ -15,7 +15,7 @@ from websockets.asyncio.client import ClientConnection
 from websockets.exceptions import ConcurrencyError
 from websockets.frames import CloseCode
 
-from raftbook.client.transport.silence import TIMEOUT_STEPS
+from raftbook.client.transport.timeouts import TIMEOUT_STEPS
 
 MAX_MESSAGE_BYTES: Final = 64 << 20
 """The size limit of a message. It is far more than a book of a million orders needs."""

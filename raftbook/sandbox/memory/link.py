@@ -123,7 +123,7 @@ class _Link(HttpExchange):
         return self._calls
 
     async def request(
-        self, url: str, method: str, path: str, parameters: dict[str, str], content: bytes | None = None, **_: float
+        self, url: str, method: str, path: str, parameters: dict[str, str], content: bytes | None = None, **_: object
     ) -> Answer:
         texts = tuple(zip(parameters, map(str, parameters.values()), strict=True))
         status, log_index, own, body = await self.calls_at(url).call(method, path, texts, content or b"")
@@ -149,7 +149,7 @@ class _Streams(Streams):
 class _Connection(StreamConnection):
     """Both ends: the client's connection, and the door's Socket. It keeps every message until the client reads it."""
 
-    buffered_bytes = 0
+    buffered_bytes = pieces = 0
     is_binary = False
     _encoding = "json"
 
@@ -189,7 +189,7 @@ class _Connection(StreamConnection):
 
     async def _finish_tasks(self) -> None:
         while self._tasks:
-            await self._tasks.pop(0)
+            await asyncio.shield(self._tasks.pop(0))  # A canceled caller must not cancel the door's work.
 
     # The door's end.
 

@@ -103,7 +103,7 @@ class SimulatedClient:
         self._fault_share = self._random.choice(FAULT_SHARES)
         self._valid_for_s = valid_for_s
         # All clients choose the same name, so only their keys keep them apart.
-        self._numbering = None if self._random.random() < UNSTAMPED_SHARE else Numbering(1)
+        self._numbering = None if self._random.random() < UNSTAMPED_SHARE else Numbering(count(1).__next__)
         self._numbers = count(1)
         self._calls: list[Call] = []
         self._open: Call | None = None

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import count
+
 import pytest
 
 from raftbook.client.batch_sender import Mode, Terms
@@ -25,7 +27,7 @@ def cluster():
 @pytest.fixture
 def commands(cluster):
     """Two commands whose first answer was lost. A call before them has learned that the nodes take stamps."""
-    link, numbering = ClientLink(cluster, "alice"), Numbering(1)
+    link, numbering = ClientLink(cluster, "alice"), Numbering(count(1).__next__)
     for loses_reports in (False, True):
         link.loses_next_reports = loses_reports
         commands = [Traced(name, CancelAll("alice")) for name in ("first", "second")]

@@ -1,0 +1,328 @@
+"""Commands and reads work in a program that is busy, slow, canceled or forked. No node fails here."""
+
+from __future__ import annotations
+
+import asyncio
+import ctypes
+import os
+import signal
+import threading
+from collections import Counter
+from itertools import count
+from random import Random
+
+import pytest
+
+from raftbook.client import RaftbookClient
+from raftbook.client.blocking import LoopThread
+from raftbook.client.outgoing import names_another_order
+from raftbook.client.pending import MAX_CALLS
+from raftbook.client.sender import ANSWER_S, ATTEMPT_WAIT_S
+from raftbook.client.transport import authentication
+from raftbook.client.transport.binary import IS_COMPILED
+from raftbook.client.transport.dialled_http import _Stream
+from raftbook.client.transport.http import MAX_REQUESTS, HttpExchange
+from raftbook.client.transport.turns import Turns
+from raftbook.engine import Entry, Exchange, Run
+from raftbook.errors import BusyError, OutcomeUnknownError, ProblemError, UnreachableError
+from raftbook.formats.json import command_to_json
+from raftbook.formats.json.views import report_to_json
+from raftbook.security.rate_limits import RequestLimit
+from raftbook.serving.desk import caller
+from tests.client.commands import new, numbered
+from tests.client.two_nodes import two_nodes
+from tests.engine.dense_flow import DenseFlow
+from tests.engine.list_flow import ListFlow, ListMoneyFlow
+from tests.support.long_reports import ORDERS, sell_many
+from tests.support.sample_orders import ACME
+from tests.support.slow_link import slow_link
+from tests.support.virtual_loop import virtual_loop
+from tests.tiers import needs_linux
+
+
+async def after_turns(turns):
+    for _ in range(turns):
+        await asyncio.sleep(0)
+
+
+async def is_canceled_after(turns, call):
+    task = asyncio.ensure_future(call)
+    await after_turns(turns)
+    was_running = task.cancel()
+    await asyncio.gather(task, return_exceptions=True)
+    return was_running
+
+
+def statuses(reports):
+    return Counter(report.get("reason", report["status"]) for report in reports)
+
+
+@pytest.fixture
+def requests(monkeypatch):
+    """The path of each HTTP request."""
+    paths, send = [], HttpExchange._send
+
+    async def noted(self, url, request):
+        paths.append(request.url.path)
+        return await send(self, url, request)
+
+    monkeypatch.setattr(HttpExchange, "_send", noted)
+    return paths
+
+
+# Canceled calls.
+
+
+async def test_a_canceled_read_gives_back_its_place(client):
+    await client.book("ACME")
+    pool = client._http._http._transport._transports.get()._pool
+    for turns in count():
+        if not await is_canceled_after(turns, client.book("ACME")):
+            break
+        assert (pool._requests, client._http._traffic.get()[client.url].reads.running) == ([], 0), turns
+    assert turns > 10
+
+
+async def test_a_session_that_is_canceled_at_any_turn_leaves_nothing(client):
+    async def trade(commands):
+        async with client.session() as session:
+            for command in commands:
+                session.send(command)
+
+    await trade([])
+    for turns in count():
+        was_running = await is_canceled_after(turns, trade(numbered(2, 2 * turns)))
+        assert not client._http.streams, turns
+        assert "order entry" not in {task.get_name() for task in asyncio.all_tasks()}, turns
+        if not was_running:
+            break
+
+
+async def test_a_client_that_is_canceled_while_it_closes_closes_everything(nodes):
+    for turns in count(1):
+        client = RaftbookClient(nodes.first)
+        sessions = [await client.session().__aenter__() for _ in range(2)]
+        pool = client._http._http._transport._transports.get()._pool
+        was_running = await is_canceled_after(turns, client.aclose())
+        assert not any(session._line.connection.is_open for session in sessions), turns
+        assert pool.connections == [], turns
+        for session in sessions:
+            await session.__aexit__(None, None, None)
+        if not was_running:
+            break
+
+
+async def test_a_turn_that_comes_together_with_a_cancel_goes_to_the_next_caller():
+    turns = Turns(1)
+    assert await turns.take(1)
+    second, third = (asyncio.create_task(turns.take(1)) for _ in range(2))
+    await after_turns(1)
+    turns.give_back()
+    second.cancel()
+    assert (await third, turns.running, await turns.take(1)) == (True, 1, False)
+
+
+@pytest.fixture
+def thread():
+    before, thread = signal.signal(signal.SIGINT, signal.default_int_handler), LoopThread()
+    yield thread
+    thread.stop()
+    signal.signal(signal.SIGINT, before)
+
+
+async def interrupted(thread_id, ended):
+    """A call that gets Ctrl-C, and needs some time to end."""
+    try:
+        await asyncio.sleep(0.01)
+        signal.pthread_kill(thread_id, signal.SIGINT)
+        await asyncio.Event().wait()
+    finally:
+        await asyncio.sleep(0.05)
+        ended.append(True)
+
+
+def test_after_ctrl_c_the_next_call_begins_when_the_interrupted_one_has_ended(thread):
+    needs_linux("signals to a thread")
+    with pytest.raises(KeyboardInterrupt):
+        thread.run(interrupted(threading.get_ident(), ended := []))
+    assert thread.call(ended.copy) == [True]
+
+
+def test_ctrl_c_in_an_iteration_stays_a_keyboard_interrupt(thread):
+    needs_linux("signals to a thread")
+
+    async def items(thread_id):
+        yield await interrupted(thread_id, [])
+
+    with pytest.raises(KeyboardInterrupt):
+        list(thread.iterate(items(threading.get_ident())))
+
+
+# Forks.
+
+
+def test_a_fork_without_the_hooks_of_python_gets_a_sender_of_its_own(served):
+    needs_linux("fork")
+    client = RaftbookClient(served.first)
+    asyncio.run(client.submit(new("parent", account="forks")))
+    for name in ("first", "second"):
+        if (child := ctypes.PyDLL(None).fork()) == 0:
+            try:
+                asyncio.run(client.submit(new(name, account="forks")))
+            finally:
+                os._exit(0)
+        os.waitpid(child, 0)
+    names = [order["client_order_id"] for order in asyncio.run(client.orders(account="forks"))]
+    assert names == ["parent", "first", "second"]
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_no_true_report_seems_to_name_another_order(seed):
+    numbers, exchange, has_lists = Random(seed), Exchange(), seed % 2 == 1
+    flow, sequence = (ListFlow if has_lists else DenseFlow)(numbers), 1
+    now, commands = flow.first_moment, flow.instruments()
+    if has_lists:
+        commands = ListMoneyFlow(numbers, 0, 1).begin(commands)
+    while sequence < 500:
+        executions = exchange.apply(exchange.log_index + 1, Entry(now, (Run("n1.1", sequence, tuple(commands)),)))
+        for execution in executions:
+            if execution.origin == "n1.1":
+                report = report_to_json("n1.1", 1, execution, exchange.instruments)
+                assert not names_another_order(report, command_to_json(commands[execution.sequence - sequence]))
+        sequence += len(commands)
+        now += flow.elapsed(now)
+        commands = flow.commands(now, exchange.orders(), exchange.statuses)
+
+
+# Many calls at once.
+
+
+async def test_a_new_client_asks_for_the_nodes_once_and_has_few_senders(client, nodes, requests):
+    nodes.service.stall()
+    calls = asyncio.gather(*map(client.submit, numbered(MAX_CALLS + 50)))
+    await asyncio.sleep(0.5)
+    nodes.service.resume()
+    assert statuses(await calls) == {"accepted": MAX_CALLS + 50}
+    assert (requests.count("/v1/cluster"), len(client._pending._idle[os.getpid()])) == (1, MAX_CALLS)
+
+
+async def test_calls_at_a_hanging_node_share_its_failure(client, nodes):
+    nodes.link.hang()
+    began = virtual_loop().time()
+    errors = await asyncio.gather(*(client.book("ACME") for _ in range(50)), return_exceptions=True)
+    assert ({type(error) for error in errors}, virtual_loop().time() - began < 11) == ({UnreachableError}, True)
+
+
+async def test_reads_wait_for_their_turn_while_the_node_answers_and_hold_up_no_command(nodes):
+    async with slow_link(nodes.first, 1_000) as link, RaftbookClient(link.url, timeout_s=1) as client:
+        far = client.at(link.url)
+        reads = asyncio.gather(*(far.book("ACME") for _ in range(6 * MAX_REQUESTS)))
+        await after_turns(2)
+        await far.submit(new("a1"))
+        assert not reads.done()
+        await reads
+
+
+async def test_a_call_that_gets_no_turn_is_not_sent(client, nodes, monkeypatch):
+    monkeypatch.setattr(client._pending.turns.get(), "window", Turns(1).window)
+    nodes.service.stall()
+    first = asyncio.create_task(client.submit(new("a1", valid_for_s=60), wait_s=60))
+    await after_turns(1)
+    with pytest.raises(ProblemError, match="waited 10 s for earlier calls of this client, so nothing was sent"):
+        await client.submit(new("a2"))
+    nodes.service.resume()
+    await first
+    assert [order["client_order_id"] for order in await client.orders()] == ["a1"]
+
+
+@pytest.mark.parametrize(("way", "most_copies"), [("calls", 2_000), ("session", 500)])
+async def test_a_rate_limit_causes_few_copies(way, most_copies, monkeypatch):
+    refusals, refuse = count(), RequestLimit._refusal
+
+    def counted(*arguments):
+        next(refusals)
+        return refuse(*arguments)
+
+    monkeypatch.setattr(caller, "RequestLimit", lambda kind, rate, _: RequestLimit(kind, rate, virtual_loop().time))
+    async with two_nodes(address_requests_per_s=100) as nodes, RaftbookClient(nodes.first) as client:
+        await client.add_instrument(ACME)
+        monkeypatch.setattr(RequestLimit, "_refusal", counted)
+        async with client.session(max_outstanding=200) as session:
+            reports = await asyncio.gather(*map((session if way == "session" else client).submit, numbered(400)))
+    assert statuses(reports) == {"accepted": 400}
+    assert 0 < next(refusals) < most_copies
+
+
+async def test_a_cancel_does_not_overtake_the_calls_that_wait_for_room_in_its_session(client):
+    async with client.session(max_outstanding=2) as session:
+
+        async def stop():
+            await session.submit(new("first"))
+            with pytest.raises(BusyError):
+                session.send({"op": "cancel_all", "account": "alice"})
+            await session.submit({"op": "cancel_all", "account": "alice"})
+
+        await asyncio.gather(stop(), *map(session.submit, numbered(10)))
+    assert await client.orders() == []
+
+
+# A blocked loop, and a slow link.
+
+
+@pytest.mark.parametrize("way", ["http", "line", "session"])
+async def test_an_answer_that_comes_while_the_loop_is_blocked_is_not_lost(client, nodes, way):
+    for command in numbered(2 * (way == "line")):
+        await client.submit(command)
+    async with client.session() as session:
+        taken = nodes.service.taken
+        order = asyncio.ensure_future((session if way == "session" else client).submit(new("b1")))
+        while nodes.service.taken == taken:  # noqa: ASYNC110 (virtual time)
+            await asyncio.sleep(0)
+        virtual_loop().stand_still(20)
+        assert ((await order)["status"], nodes.service.taken) == ("accepted", taken + 1)
+
+
+async def test_the_time_limit_of_a_pipeline_begins_when_its_bytes_leave(client, nodes, monkeypatch):
+    """The program computes for 6 s in one turn of the loop, and in another turn in each round."""
+    monkeypatch.setattr(authentication, "steady_ns", lambda: nodes.service.cluster_nodes.passed_ns)
+    writes, write = [], _Stream.write
+
+    async def noted(self, buffer, timeout=None):  # noqa: ASYNC109
+        writes.append(buffer)
+        await write(self, buffer, timeout)
+
+    async def run(name):
+        return [report async for _, report in client.pipeline([new(name)])]
+
+    monkeypatch.setattr(_Stream, "write", noted)
+    await run("first")
+    for turns in count():
+        pipeline = asyncio.create_task(run(name := f"turn-{turns}"))
+        await after_turns(turns)
+        if name.encode() in b"".join(writes):
+            break
+        virtual_loop().stand_still(6)
+        nodes.service.pass_time(6 * 10**9)
+        assert statuses(await pipeline) == {"accepted": 1}, turns
+    assert (turns > 3, statuses(await pipeline)) == (True, {"accepted": 1})
+
+
+@pytest.mark.parametrize("way", ["line", "session"])
+async def test_an_answer_whose_bytes_are_arriving_is_not_lost_until_the_callers_timeout(nodes, way):
+    async with slow_link(nodes.first, 10**6) as link, RaftbookClient(link.url) as client:
+        far = client.at(link.url)
+        await far.submit_many([new("a0", price="1")])
+        await far.submit(new("a1", price="1"))
+        async with far.session() as session:
+            submit = (session if way == "session" else far).submit
+            sell_many(nodes.service, "b")
+            link.bytes_per_s, taken = 10_000 if way == "session" and not IS_COMPILED else 1_000, nodes.service.taken
+            began = virtual_loop().time()
+            report = await submit(new("sweep", quantity=ORDERS), wait_s=30)
+            assert (report["order"]["status"], nodes.service.taken) == ("filled", taken + 1)
+            assert virtual_loop().time() - began > ATTEMPT_WAIT_S + ANSWER_S
+            sell_many(nodes.service, "c")
+            link.bytes_per_s /= 20
+            with pytest.raises(OutcomeUnknownError):
+                async with asyncio.timeout(18):
+                    await submit(new("late", quantity=ORDERS))
