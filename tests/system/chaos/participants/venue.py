@@ -15,7 +15,7 @@ from raftbook.security.signing import format_key
 from raftbook.trials.processes import peer_routes
 from raftbook.trials.processes.local_cluster import ACME, free_ports, funded_market
 from raftbook.trials.processes.tcp_proxy import TcpProxy
-from raftbook.vocabulary.types import Number, Role
+from raftbook.vocabulary.types import MOST_ACCOUNTS_OF_KEY, Number, Role
 from tests.support.api_keys import creation_of, key_of
 from tests.support.certificates import make_certificates, security_of
 from tests.support.haproxy import behind_haproxy
@@ -55,6 +55,7 @@ class Venue(ChaosCluster):
         accounts: dict[str, list[str]] = {}
         for trader in plan.traders:
             accounts.setdefault(trader.instance or trader.account, []).append(trader.account)
+        accounts |= {name: ["*"] for name, own in accounts.items() if len(own) > MOST_ACCOUNTS_OF_KEY}
         accounts |= {OPERATOR: ["*"], "monitor": ["*"]}
         roles = {OPERATOR: Role.ADMIN, "monitor": Role.READ}
         keys = {name: key_of(roles.get(name, Role.TRADE), f"key{number:06}") for number, name in enumerate(accounts)}

@@ -35,6 +35,8 @@ RELEASES: Final = {"0.6.0": WITH_LEVEL_7, "0.7.0": WITH_LEVEL_8}
 PROGRAMS_PER_ROUND: Final = 30
 LANES: Final = 6
 """Programs that run at the same time. They mostly wait."""
+CASE_LANES: Final = 3
+"""Fewer, since the fixed cases must succeed within the default time limits."""
 VENUE: Final = "the venue"
 
 
@@ -66,8 +68,8 @@ def main(arguments: Sequence[str]) -> int:
 
 
 def _compare_cases(folder: Path, *, tells: bool) -> set[str]:
-    """Returns the cases in which our client fails, although an earlier one succeeds. They run alone, for fairness."""
-    failed = {release: _play(CASES, folder, release, 1, tells=tells) for release in (*RELEASES, None)}
+    """Returns the cases in which our client fails, although an earlier one succeeds."""
+    failed = {release: _play(CASES, folder, release, CASE_LANES, tells=tells) for release in (*RELEASES, None)}
     print(f"{'':30}", *(f"{release or 'ours':>6}" for release in failed))
     for case in CASES:
         print(f"{case.name:30}", *(f"{'FAILS' if case.name in names else 'ok':>6}" for names in failed.values()))

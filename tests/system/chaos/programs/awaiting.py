@@ -16,7 +16,7 @@ from tests.system.chaos.participants.program import LOOK_S, Look, tell
 from tests.system.chaos.programs.plans import FENCED, Step
 from tests.system.chaos.programs.play import (
     DEEP_SYMBOL,
-    EVERY_WAY,
+    LAST_STEPS,
     SETTLING_S,
     SYMBOL,
     Play,
@@ -67,9 +67,9 @@ class AwaitingPlay(Play):
 
     async def _finish(self, watcher: asyncio.Task[None] | None) -> None:
         self.is_afterwards = True
-        for step in EVERY_WAY:
-            await self._judged(step)
-        await self._judged(Step("cancel_all"))
+        for step in LAST_STEPS:
+            if not self.is_broken:
+                await self._judged(step)
         if watcher is not None:
             watcher.cancel()
             await asyncio.wait([watcher])

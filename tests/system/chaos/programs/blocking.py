@@ -10,7 +10,7 @@ from raftbook.client import SyncClient
 from tests.system.chaos.programs.plans import FENCED, Step
 from tests.system.chaos.programs.play import (
     DEEP_SYMBOL,
-    EVERY_WAY,
+    LAST_STEPS,
     SETTLING_S,
     SYMBOL,
     Play,
@@ -36,8 +36,9 @@ class BlockingPlay(Play):
             for step in self.program.steps:
                 self._disturbed(step)
             self.is_afterwards = True
-            for step in (*EVERY_WAY, Step("cancel_all")):
-                self._judged(step)
+            for step in LAST_STEPS:
+                if not self.is_broken:
+                    self._judged(step)
             deadline, pause_s = time.monotonic() + SETTLING_S, 0.01
             while (found := held_by_calls()) and time.monotonic() < deadline:
                 time.sleep(pause_s := 2 * pause_s)

@@ -37,7 +37,7 @@ PATIENCE_S: Final = 60.0
 SETTLING_S: Final = 15.0
 """The time in which the client must give back what a call has held."""
 AFTERWARDS: Final = "afterwards"
-EVERY_WAY: Final = tuple(Step(way, 2) for way in (*SENDING, *READING))
+LAST_STEPS: Final = tuple(Step(way, 2) for way in (*SENDING, *READING, "cancel_all"))
 HELD_BY_CALLS: Final = frozenset({"AsyncPoolRequest", "Session", "Feed", "Subscription", "Pipeline"})
 """No object of these classes may be left when all calls have ended. The first is a place in the pool of httpcore."""
 
@@ -98,6 +98,8 @@ class Play:
         self.job, self.program, self.account = job, job.program, job.program.name
         self.draw = random.Random(self.program.seed)
         self.is_afterwards = False
+        self.is_broken = False
+        """True after a fault in the last steps. The others are then left out, since each could wait for a minute."""
         self.cancels = 0
         self.ids = (f"o{number}" for number in itertools.count())
         self.options = {"api_key": job.access.api_key, "ca_file": job.access.ca_file}
@@ -126,6 +128,7 @@ class Play:
         raise NotImplementedError
 
     def fault(self, what: str, reason: str) -> None:
+        self.is_broken |= self.is_afterwards
         tell(End(self.account, what, reason))
 
     @contextmanager
