@@ -47,6 +47,7 @@ async def proxy():
     server = await asyncio.start_server(proxy.serve, sock=listener)
     yield proxy
     server.close()
+    await asyncio.sleep(5)  # Let the proxy close its connections.
 
 
 @pytest.mark.parametrize("was_valid", [False, True])
