@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("raftbook.client")
 _SIDES = {side.label: side for side in Side}
+_BARE_UPDATE = frozenset({"channel", "type", "symbol", "sequence"})
 
 
 class Level(NamedTuple):
@@ -284,7 +285,14 @@ class LiveBook(LocalBook):
 
     async def _follow(self) -> None:
         self._feed._checks_loop = False  # noqa: SLF001 (not for users)
+        first_held: int | None = None
         async for message in self._feed:
+            if message.keys() == _BARE_UPDATE:
+                # The prices come with the last event of the log entry. Until then, the book keeps its sequence.
+                first_held = first_held or message["sequence"]
+                continue
+            if first_held is not None:
+                message["first_sequence"], first_held = first_held, None
             try:
                 self.apply(message)
             except SequenceGapError:
