@@ -84,7 +84,7 @@ async def play_round(programs: Sequence[Program], folder: Path, release: Earlier
         for one in programs
     ]
     plan = Plan((), (*traders, Trader(OPERATOR, "submit")))
-    release = release or EarlierRelease(sys.executable, environment())
+    is_earlier, release = release is not None, release or EarlierRelease(sys.executable, environment())
     outcome, ledger, result = Outcome(0), KeyedLedger(), Round({}, {}, [])
     with Venue(folder, plan, probe(), release, node_count=1 if is_limited else 3) as venue, judging(venue, outcome):
         limits = replace(venue.config.limits, key_requests_per_s=RATE_LIMIT if is_limited else 0)
@@ -111,7 +111,10 @@ async def play_round(programs: Sequence[Program], folder: Path, release: Earlier
         wanted = {(state.symbol, state.sequence) for seen in result.seen.values() for state in seen.states}
         truth = checks.Truth(entries, wanted)
         for program in programs:
-            result.violations[program.name] = list(checks.violations(program, result.seen[program.name], truth))
+            seen = result.seen[program.name]
+            if is_earlier:  # Its books show sequences from the middle of a log entry. That would fail most programs.
+                seen.states = [state for state in seen.states if (state.symbol, state.sequence) in truth.books]
+            result.violations[program.name] = list(checks.violations(program, seen, truth))
         for name in (*venue.node_ids, *plan.instances):
             if "Traceback" in venue.log_path(name).read_text():
                 result.shared.append(f"{name} has logged a traceback")

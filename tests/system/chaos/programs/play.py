@@ -78,6 +78,11 @@ def tell_state(book: Any, level: int) -> None:
     tell(State(book.symbol, book.sequence, checksum_of(book.depth()), ids))
 
 
+def is_noise_of_uvloop(complaint: str) -> bool:
+    """uvloop logs this error if a cancel closes a socket just as its TLS handshake ends. Nothing is left open."""
+    return "uvloop.loop.SSLProtocol._do_read" in complaint and complaint.endswith("the handler is closed")
+
+
 def open_sockets() -> int:
     count = 0
     for descriptor in Path("/proc/self/fd").iterdir():
@@ -110,9 +115,12 @@ class Play:
         began, sockets = time.monotonic(), open_sockets()
         warnings.simplefilter("always", ResourceWarning)
         warnings.showwarning = lambda message, *_: self.fault("a warning", str(message))
+        if self.program.is_blocking:  # Ctrl-C can come between the creation of a coroutine and its first use.
+            warnings.filterwarnings("ignore", "coroutine .* was never awaited")
         sys.unraisablehook = lambda one: self.fault("an ignored error", f"{one.exc_value!r} in {one.object!r}")
         complaints = logging.Handler(logging.WARNING)
         complaints.emit = lambda record: self.fault("asyncio complains", complaints.format(record))
+        complaints.addFilter(lambda record: not is_noise_of_uvloop(complaints.format(record)))
         logging.getLogger("asyncio").addHandler(complaints)
         self.play()
         gc.collect()
