@@ -32,8 +32,11 @@ PROBE_SIZE: Final = 250
 
 Nodes keep a limited number of reports, so more duplicates would evict the reports of the first copies.
 """
-HELD_UP_S: Final = 0.5
-"""A pipeline's batch gets new time limits if its bytes have not left this long after the limits were set."""
+HELD_UP_S: Final = 1.5
+"""A pipeline's batch gets new time limits if its bytes have not left this long after the limits were set.
+
+A distant node may need a second to open a connection with TLS.
+"""
 MAX_RENEWALS: Final = 3
 """After this many such renewals in a row, the batch is sent as it is. The connection may just be slow to open."""
 

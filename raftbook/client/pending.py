@@ -77,6 +77,7 @@ class PendingCommands:
         self._idle: dict[int, list[Numbering]] = {}
         """The numberings that no call uses, by process. A forked child must not repeat its parent's numbers."""
         self.turns = PerLoop(partial(Turns, MAX_CALLS))
+        self.turns_of_cancels = PerLoop(partial(Turns, MAX_CALLS))
 
     @contextmanager
     def numbering(self) -> Iterator[Numbering]:

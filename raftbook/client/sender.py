@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable
 from math import inf
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -94,6 +94,8 @@ class Sender:
         self._unsent: deque[Outgoing] = deque()
         self._longest_wait_s = 0.0
         self._window = Window()
+        self._unstamped_orders: Counter[str] = Counter()
+        """Counts the new orders in `_sent` that have no stamp, by client order id. Lists count under ""."""
 
     def add(self, command: Outgoing, wait_s: float) -> None:
         """Queues a command. Its stamp outlasts the caller's `wait_s`, but the sender sets no deadline."""
@@ -155,6 +157,8 @@ class Sender:
                 command.is_in_flight = True
                 command.times_sent += 1
                 self._sent[command] = None
+                if command.stamp is None:
+                    self._count_order(command, 1)
                 taken.append(previous := command)
             self._unsent.popleft()
         return taken
@@ -197,24 +201,28 @@ class Sender:
 
         A busy node could refuse that order and take the cancel. The order would then be resent, and stay in the book.
         """
-        op, name = command.document.get("op"), command.document.get("client_order_id")
+        op, name, orders = command.document.get("op"), command.document.get("client_order_id"), self._unstamped_orders
         if op == "cancel_all":
-            return any(one.document.get("op") in ("new", "new_list") for one in self._sent)
-        return (
-            op in ("cancel", "replace")
-            and name is not None
-            and any(
-                one.document.get("op") == "new_list" or one.document.get("client_order_id") == name
-                for one in self._sent
-            )
-        )
+            return bool(orders)
+        return op in ("cancel", "replace") and name is not None and (str(name) in orders or "" in orders)
+
+    def _count_order(self, command: Outgoing, change: int) -> None:
+        if command.document.get("op") in ("new", "new_list"):
+            self._unstamped_orders[name := str(command.document.get("client_order_id", ""))] += change
+            if not self._unstamped_orders[name]:
+                del self._unstamped_orders[name]
+
+    def _remove_sent(self, command: Outgoing) -> None:
+        del self._sent[command]
+        if command.stamp is None:
+            self._count_order(command, -1)
 
     def _rewind(self) -> bool:
         """Queues the sent commands that are not in flight again, if the pause is over. Returns whether to send now."""
         if self.pause_s != 0:
             return False
         for command in [command for command in reversed(self._sent) if not command.is_in_flight]:
-            del self._sent[command]
+            self._remove_sent(command)
             self._unsent.appendleft(command)
         self._rewind_at = None
         return True
@@ -329,7 +337,8 @@ class Sender:
 
     def _finish(self, command: Outgoing, report: Report | None, error: BaseException | None) -> None:
         command.is_done, command.report, command.error = True, report, error
-        self._sent.pop(command, None)
+        if command in self._sent:
+            self._remove_sent(command)
         while self._unsent and self._unsent[0].is_done:
             self._unsent.popleft()
         if not self._sent and not self._unsent:

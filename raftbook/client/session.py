@@ -119,12 +119,16 @@ class Session:
         self._line: Line[_Command]
         """The current WebSocket with its unanswered commands, or the previous one while the session reconnects."""
         self._answer_count = 0
+        self._failed_nodes = 0
+        """The number of times that the session has left a node since its last definite report."""
         self._stalled_at: int | None = None
         """The value of `_answer_count` when the node was found to execute nothing, while another node was ready.
 
         The node counts as stalled as long as the two are equal.
         """
         self._problem = "it is not open"
+        self._busy: ProblemError | None = None
+        """The last refusal with status 429."""
         self._failure: Exception | None = None
         self._task: asyncio.Task[None] | None = None
         self._home: Home | None = None
@@ -222,7 +226,10 @@ class Session:
         self._check_home()
         future: asyncio.Future[Report] = asyncio.get_running_loop().create_future()
         self._waiting[future] = command, wait_s
-        return await future
+        try:
+            return await future
+        finally:
+            self._waiting.pop(future, None)
 
     @property
     def _is_full(self) -> bool:
@@ -296,6 +303,7 @@ class Session:
                 finally:
                     self.url = None
                     await connection.close()
+                self._failed_nodes += self._sender.leaving is not None
                 self._sender.leave(UnreachableError(self._problem))
                 self._line.end(self._problem)
                 self._streams.http.streams.add(search := _Search(self._end))
@@ -327,6 +335,8 @@ class Session:
         There is no time limit here, since each command has its own.
         """
         attempts = 0
+        if self._failed_nodes > len(self._streams.nodes):  # Each node accepts the connection, and refuses commands.
+            await pause(self._failed_nodes - len(self._streams.nodes))
         while True:
             try:
                 return await self._streams.open()
@@ -460,8 +470,10 @@ class Session:
 
     def _answered(self, command: _Command, answer: Report | RaftbookError) -> None:
         sender = self._sender
-        if not isinstance(answer, dict) or is_definite(answer):
+        if not isinstance(answer, dict):
             self._answer_count += 1
+        elif is_definite(answer):
+            self._answer_count, self._failed_nodes = self._answer_count + 1, 0
         # Tell the sender first, so that no later failure makes the command look unsent.
         sender.answered(command, answer)
         if isinstance(answer, dict):
@@ -472,7 +484,7 @@ class Session:
         elif is_wrong_cluster(answer):
             sender.give_up(command, answer)
         elif isinstance(answer, ProblemError) and answer.status == 429:
-            self._problem = str(answer)
+            self._problem, self._busy = str(answer), answer
         if sender.leaving is not None:
             self._line.leave(str(sender.leaving))
         elif sender.has_backlog:
@@ -524,7 +536,9 @@ class Session:
             if command.deadline <= now:
                 was_sent = command.is_in_doubt
                 late = "no answer in time" if was_sent else f"it could not be sent in time: {self._problem}"
-                self._give_up(command, UnreachableError(late))
+                # An instance passes a rate limit on, so that its caller does not take it for an outage.
+                busy = self._busy if command.is_forwarded and self._problem == str(self._busy) else None
+                self._give_up(command, UnreachableError(late) if was_sent or busy is None else busy)
         following = min((command.deadline for command in commands if command.deadline > now), default=inf)
         self._set_timer(max(following, now + _EXPIRY_STEP_S))
 

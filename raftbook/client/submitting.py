@@ -26,6 +26,8 @@ from raftbook.errors import InvalidCommandError, ProblemError, UnreachableError
 if TYPE_CHECKING:
     from raftbook.client.documents import Report
 
+CANCEL_TURN_S: Final = 1.0
+"""The longest time that a call with only cancels waits for other calls. Then it waits only for other cancels."""
 FIRST_COPIES_S: Final = 1.0
 """The time limit for fetching the reports of earlier copies. Without them, the caller gets those of the last copies."""
 
@@ -72,8 +74,11 @@ class Submitting:
             if terms.mode is Mode.CALL and "valid_for_s" in command.given:
                 command.given = with_not_after(command.given, now_ns)
         turns, limit_s = self._pending.turns.get(), max(terms.wait_s, terms.busy_s, terms.timeout_s)
-        if not await turns.take(limit_s):
-            raise no_turn(limit_s)
+        only_cancels = all(document.get("op") in ("cancel", "cancel_all") for document in documents)
+        if not await turns.take(CANCEL_TURN_S if only_cancels else limit_s):
+            turns = self._pending.turns_of_cancels.get()
+            if not (only_cancels and await turns.take(limit_s)):
+                raise no_turn(limit_s)
         try:
             reports = await self._deliver(commands, terms)
             turns.window.widen()

@@ -14,15 +14,17 @@ from random import Random
 import pytest
 
 from raftbook.client import RaftbookClient
+from raftbook.client.arguments import Forwarded
 from raftbook.client.blocking import LoopThread
 from raftbook.client.outgoing import names_another_order
 from raftbook.client.pending import MAX_CALLS
 from raftbook.client.sender import ANSWER_S, ATTEMPT_WAIT_S
+from raftbook.client.submitting import CANCEL_TURN_S
 from raftbook.client.transport import authentication
 from raftbook.client.transport.binary import IS_COMPILED
 from raftbook.client.transport.dialled_http import _Stream
 from raftbook.client.transport.http import MAX_REQUESTS, HttpExchange
-from raftbook.client.transport.turns import Turns
+from raftbook.client.transport.turns import SharedRequest, Turns
 from raftbook.engine import Entry, Exchange, Run
 from raftbook.errors import BusyError, OutcomeUnknownError, ProblemError, UnreachableError
 from raftbook.formats.json import command_to_json
@@ -230,9 +232,28 @@ async def test_a_call_that_gets_no_turn_is_not_sent(client, nodes, monkeypatch):
     await after_turns(1)
     with pytest.raises(ProblemError, match="waited 10 s for earlier calls of this client, so nothing was sent"):
         await client.submit(new("a2"))
+    taken, cancel = nodes.service.taken, asyncio.create_task(client.cancel_all("bob"))
+    await asyncio.sleep(CANCEL_TURN_S + 0.2)
+    assert nodes.service.taken > taken, "a cancel waits only briefly"
     nodes.service.resume()
-    await first
+    await asyncio.gather(first, cancel)
     assert [order["client_order_id"] for order in await client.orders()] == ["a1"]
+
+
+async def test_a_shared_request_goes_on_while_any_caller_waits():
+    shared, asked = SharedRequest(), count()
+
+    async def ask():
+        number = next(asked)
+        await asyncio.sleep(1)
+        return number
+
+    first, second = (asyncio.create_task(shared.result(ask)) for _ in range(2))
+    await asyncio.sleep(0.5)
+    first.cancel()
+    assert await second == 0
+    assert await is_canceled_after(3, shared.result(ask))
+    assert asyncio.all_tasks() == {asyncio.current_task()}
 
 
 @pytest.mark.parametrize(("way", "most_copies"), [("calls", 2_000), ("session", 500)])
@@ -251,6 +272,22 @@ async def test_a_rate_limit_causes_few_copies(way, most_copies, monkeypatch):
             reports = await asyncio.gather(*map((session if way == "session" else client).submit, numbered(400)))
     assert statuses(reports) == {"accepted": 400}
     assert 0 < next(refusals) < most_copies
+
+
+async def test_a_forwarded_command_that_a_rate_limit_holds_up_gets_status_429():
+    async with two_nodes(address_requests_per_s=5) as nodes, RaftbookClient(nodes.first) as client:
+        async with client.session() as session:
+            answers = [session.send(Forwarded(one, None), wait_s=1) for one in numbered(6)]
+        assert answers[-1].exception().code == "rate_limited"
+        await asyncio.gather(*answers, return_exceptions=True)
+
+
+async def test_a_session_pauses_if_every_node_refuses_its_commands(client, nodes):
+    nodes.service.fill_disk()
+    async with client.session() as session:
+        with pytest.raises(UnreachableError):
+            await session.submit(new("a1"))
+        assert 2 < session.reconnections < 30
 
 
 async def test_a_cancel_does_not_overtake_the_calls_that_wait_for_room_in_its_session(client):

@@ -42,6 +42,8 @@ if TYPE_CHECKING:
 
 _AGED_S: Final = 3.0
 """A request that is refused after this long is signed again. Its signature may have expired at a frozen server."""
+_OF_COMMANDS: Final = ("/v1/commands", "/v1/submissions/", "/readyz")
+"""The paths that share the turns of commands. An instance asks /readyz to learn whether it can forward them."""
 MAX_REQUESTS: Final = 16
 """The number of requests with commands, and the number of other requests, that may be under way to one node."""
 
@@ -52,7 +54,6 @@ class _Traffic:
     def __init__(self) -> None:
         self.commands, self.reads = Turns(MAX_REQUESTS), Turns(MAX_REQUESTS)
         self.readiness = SharedRequest[Answer]()
-        self.answers = 0
 
 
 class _Stream(Protocol):
@@ -134,8 +135,9 @@ class HttpExchange:
             ProblemError: the node refused, or the server is not a raftbook node.
         """
         traffic, clock = self._traffic.get()[url], asyncio.get_running_loop().time
-        turns = traffic.commands if path.startswith(("/v1/commands", "/v1/submissions/")) else traffic.reads
-        if not await turns.take(timeout_s, lambda: traffic.answers):
+        turns = traffic.commands if path.startswith(_OF_COMMANDS) else traffic.reads
+        deadline = clock() + busy_timeout_s
+        if not await turns.take(timeout_s):
             raise unreachable({url: "no answer to earlier requests in time"})
         try:
             request = self._http.build_request(
@@ -147,10 +149,9 @@ class HttpExchange:
                 timeout=httpx.Timeout(timeout_s),
                 extensions={} if leaves_by is None else {"trace": partial(_check_delay, leaves_by)},
             )
-            deadline = clock() + busy_timeout_s
             while True:
                 response = await self._send_signed(url, request)
-                traffic.answers += 1
+                turns.progress += 1
                 try:
                     return answer_of(url, response.status_code, response.headers, response.content)
                 except ProblemError as problem:

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Awaitable, Callable
-from typing import Final, Generic, TypeVar
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
+from functools import partial
+from typing import Any, Generic, TypeVar
 
 from raftbook.client.transport.pacing import Window
-from raftbook.errors import RaftbookError
+from raftbook.client.transport.timeouts import running_timeout
 
 _T = TypeVar("_T")
-_CHECKS: Final = 4
-"""A waiting caller counts its time in this many steps. A blocked loop uses up only one of them."""
 
 
 class Turns:
@@ -21,27 +21,25 @@ class Turns:
     def __init__(self, limit: int) -> None:
         self.window = Window(limit)
         self.running = 0
+        self.progress = 0
+        """Raise it to keep callers waiting beyond their limit."""
         self._waiting: deque[asyncio.Future[None]] = deque()
 
-    async def take(self, limit_s: float, progress: Callable[[], int] = int) -> bool:
-        """Waits for a turn, which the caller must give back. Returns False if it got none in `limit_s`.
-
-        That time starts again whenever `progress()` has changed.
-        """
+    async def take(self, limit_s: float) -> bool:
+        """Waits for a turn, which the caller must give back. Returns False after `limit_s` without `progress`."""
         if self.running < self.window.size and not self._waiting:
             self.running += 1
             return True
         self._waiting.append(turn := asyncio.get_running_loop().create_future())
         try:
-            checks, seen = 0, progress()
-            while checks < _CHECKS and not turn.done():
-                await asyncio.wait((turn,), timeout=limit_s / _CHECKS)
-                checks, seen = checks + 1 if seen == progress() else 0, progress()
+            with suppress(TimeoutError):
+                async with running_timeout(limit_s, lambda: self.progress):
+                    await turn
         except BaseException:
-            if not turn.cancel():  # The turn came together with the cancel.
+            if not (turn.cancel() or turn.cancelled()):  # The turn came together with the cancel.
                 self.give_back()
             raise
-        return not turn.cancel()
+        return not turn.cancelled()
 
     def give_back(self) -> None:
         self.running -= 1
@@ -54,24 +52,32 @@ class Turns:
 
 
 class SharedRequest(Generic[_T]):
-    """Lets concurrent callers share one request, with its result or its error. If it is canceled, the next one asks."""
+    """Lets concurrent callers share one request, with its result or its error. It runs while any of them waits."""
 
     def __init__(self) -> None:
-        self._lock = asyncio.Lock()
-        self._count = 0
-        self._outcome: _T | RaftbookError
+        self._task: asyncio.Task[_T] | None = None
+        self._waiting: dict[asyncio.Future[None], None] = {}
+        """The callers, as an ordered set."""
 
-    async def result(self, ask: Callable[[], Awaitable[_T]]) -> _T:
-        count = self._count
-        async with self._lock:
-            if count == self._count:
-                try:
-                    self._outcome = await ask()
-                except RaftbookError as error:
-                    self._outcome = error
-                self._count += 1
-            elif isinstance(self._outcome, RaftbookError):
-                self._outcome.__traceback__ = None  # Otherwise it would grow with each caller.
-        if isinstance(self._outcome, RaftbookError):
-            raise self._outcome
-        return self._outcome
+    async def result(self, ask: Callable[[], Coroutine[Any, Any, _T]]) -> _T:
+        if self._task is None or self._task.done():
+            self._task, self._waiting = asyncio.create_task(ask(), name="shared request"), {}
+            self._task.add_done_callback(partial(_wake, self._waiting))
+        task, waiting = self._task, self._waiting
+        waiting[ended := task.get_loop().create_future()] = None
+        try:
+            await ended
+        finally:
+            del waiting[ended]
+            if not waiting and task.cancel():
+                self._task = None
+                await asyncio.wait((task,))
+        return task.result()
+
+
+def _wake(waiting: dict[asyncio.Future[None], None], task: asyncio.Task[Any]) -> None:
+    if not task.cancelled():
+        task.exception()  # Otherwise asyncio logs the error if all callers have just been canceled.
+    for ended in waiting:
+        if not ended.done():
+            ended.set_result(None)

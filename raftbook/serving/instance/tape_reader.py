@@ -63,7 +63,7 @@ READY_S: Final = 3.0
 """The time limit for a feed address to say that it is ready."""
 _WATCH_ID: Final = 0
 _TAPE_ID: Final = 1
-"""The request id of `watch_checkpoints`. All other ids are names of accounts."""
+"""The request ids of `watch_checkpoints` and of the tape. All other ids are names of accounts."""
 
 
 class Fill(NamedTuple):
@@ -271,7 +271,9 @@ class TapeReader:
             # The node answers this ping after the missed tape, and after `stale` if it is stale.
             await connection.send({"op": "ping", "request_id": _TAPE_ID})
             await connection.send({"op": "watch_checkpoints", "request_id": _WATCH_ID})
-            has_caught_up, late_at = False, -inf
+            # An older node answers at once. So after an outage, the books get SETTLE_S more to catch up.
+            now = asyncio.get_running_loop().time()
+            has_caught_up, late_at = False, now if self.lost and now - self.lost.loop_s > SETTLE_S else -inf
 
             def mark_late() -> None:
                 nonlocal late_at

@@ -127,10 +127,9 @@ async def serve(client: RaftbookClient, api_key: str | None, auditor: Auditor, l
             listener.listen(LISTEN_BACKLOG)
             server.start([listener])
             _log.info("instance ready", page=f"http://{listen}/", cluster=name, voters=list(auditor.voters.names))
-        while not auditing.done():
-            await asyncio.wait([auditing], timeout=1)
+        while not (ended := (await asyncio.wait(tasks, timeout=1, return_when=asyncio.FIRST_COMPLETED))[0]):
             server.close_overdue()
-        auditing.result()
+        ended.pop().result()
     finally:
         if server.started:
             await server.shutdown()
