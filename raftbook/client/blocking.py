@@ -184,14 +184,38 @@ class Blocking(Generic[_Original]):
     def __init__(self, thread: Runner, original: _Original) -> None:
         self._runner = thread
         self._original = original
+        self._must_leave = False
 
     def __enter__(self) -> Self:
-        self._runner.run(self._original.__aenter__())
+        try:
+            self._runner.run(self._enter())
+        except KeyboardInterrupt as interrupt:
+            self._leave_after(interrupt)
+            raise
         return self
 
     def __exit__(self, *details: object) -> None:
-        if self._runner.is_running:
-            self._runner.run(self._original.__aexit__(*details))  # type: ignore[arg-type]
+        try:
+            self._must_leave = True
+            if self._runner.is_running:
+                self._runner.run(self._leave(*details))
+        except KeyboardInterrupt as interrupt:
+            self._leave_after(interrupt)
+            raise
+
+    async def _enter(self) -> None:
+        await self._original.__aenter__()
+        self._must_leave = True
+
+    async def _leave(self, *details: Any) -> None:
+        if self._must_leave:
+            self._must_leave = False
+            await self._original.__aexit__(*details)
+
+    def _leave_after(self, interrupt: KeyboardInterrupt) -> None:
+        """Closes the original if Ctrl-C came just after it was opened, or just before its closing began."""
+        with suppress(UnusableError):
+            self._runner.start(self._leave(type(interrupt), interrupt, None))
 
 
 def made_from(
