@@ -61,6 +61,7 @@ def test_a_generator_sends_its_last_command_while_the_loop_ends(served):
 
 def test_a_forked_child_has_its_own_connections_or_is_refused(served):
     def child():
+        assert book.stale_since is not None
         asyncio.run(buy(client, "fork", 2))
         asyncio.run(client.aclose())
         with pytest.raises(RuntimeError, match="in each process"), blocking:
@@ -69,11 +70,13 @@ def test_a_forked_child_has_its_own_connections_or_is_refused(served):
     client = RaftbookClient(served.first)
     with asyncio.Runner() as runner, raftbook.connect(served.first) as blocking:
         runner.run(buy(client, "fork", 2))
+        book = runner.run(client.local_book("ACME").__aenter__())
         process = multiprocessing.get_context("fork").Process(target=child, daemon=True)
         process.start()
         process.join(PATIENCE_S)
         assert process.exitcode == 0
         runner.run(buy(client, "fork"))
+        runner.run(book.__aexit__(None, None, None))
         assert len(blocking.orders(account="fork")) == 5
 
 
