@@ -222,6 +222,10 @@ class HistoryConfig(Struct, frozen=True, kw_only=True):
     # `raftbook cluster status` warns from 80 % of `max_bytes` on. Turn it off if you accept that the oldest part goes.
     warn_when_filling: bool = True
 
+    # Give up past trades, and go on trading: remove the oldest when the disk is low, and compact the log past a failing
+    # history. Without it, a node that has the only copy refuses new orders instead.
+    prefer_trading: bool = False
+
 
 class RankingConfig(Struct, frozen=True, kw_only=True):
     """The [ranking](../group.md#the-ranking) shows the value and the profit of every account.

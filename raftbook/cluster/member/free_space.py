@@ -34,6 +34,8 @@ class FreeSpace:
         """The latest measurement of this member's disk."""
         self.has_space = True
         """Whether this member's disk has space. True until the first measurement."""
+        self.history_trouble = ""
+        """Why the log has no room for what only this node's history would keep, or "". New orders are refused then."""
         self._full_peers: set[str] = set()
         self._recovering: set[str] = set()
         """The recovering peers. Their space is ignored, since their acknowledgements do not count for a majority."""
