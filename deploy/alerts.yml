@@ -21,7 +21,7 @@ groups:
 
       # Every reason of /v1/needs, except those with a rule of their own. The average also catches one that comes and goes.
       - alert: RaftbookNeedsOperator
-        expr: max by (job, reason) (avg_over_time(raftbook_needs{reason!~"no_leader|disk_full|history_fails|history_filling|wrong_clock"}[5m])) > 0.3
+        expr: max by (job, reason) (avg_over_time(raftbook_needs{reason!~"no_leader|disk_full|orders_refused|history_fails|history_filling|wrong_clock"}[5m])) > 0.3
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -71,6 +71,13 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} takes no orders because its disk is full"
           description: "Free some space on the disk with its data folder. The node then takes orders again by itself."
+
+      - alert: RaftbookOrdersRefused
+        expr: raftbook_needs{reason="orders_refused"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Node {{ $labels.instance }} takes no new orders, to keep its past trades"
+          description: "Its disk is nearly full, or its history fails. `raftbook cluster status` names the cause."
 
       - alert: RaftbookHistoryFails
         expr: raftbook_history_failing == 1

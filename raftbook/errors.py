@@ -8,6 +8,7 @@
     ├── AddressInUseError       another process listens on a configured address
     ├── StorageError            the node's own files
     │   ├── StorageFullError    no room is left, or so little that nothing new is taken
+    │   │   └── OrdersRefusedError  a node takes no new orders, to keep its past trades; cancels still work
     │   ├── DataFolderError     the folder belongs to another node or cluster, or another process uses it
     │   └── DamagedLogError     bytes that were once durable are wrong; the node must be rebuilt from its peers
     ├── StateDivergedError      this node's state is not the majority's; it must be rebuilt from its peers
@@ -99,6 +100,12 @@ class StorageFullError(StorageError):
     def __init__(self, message: str, retry_after_s: float = 5.0) -> None:
         super().__init__(message)
         self.retry_after_s = retry_after_s
+
+
+class OrdersRefusedError(StorageFullError):
+    """A node takes no new orders, since it has no room for them beside its past trades. Other commands still work."""
+
+    code = "orders_refused"
 
 
 class DataFolderError(StorageError):

@@ -861,6 +861,7 @@ class OperatorNeed(TypedDict):
         "vote_pending",
         "disk_full",
         "disk_filling",
+        "orders_refused",
         "connections_filling",
         "certificate_expires",
         "history_fails",

@@ -27,6 +27,7 @@ ClusterReason = Literal[
     "vote_pending",
     "disk_full",
     "disk_filling",
+    "orders_refused",
     "connections_filling",
     "certificate_expires",
     "history_fails",
@@ -50,7 +51,7 @@ OF_VENUE: Final = "the instance keeps trying; if this lasts, check your network,
 _YEAR_NS: Final = 366 * DAY_NS
 _WRONG_CLOCK_S: Final = 1.0
 _FILLING_RESERVES: Final = 4
-"""A disk is filling if less than so many reserves are free. The history stops at two, and orders stop at one."""
+"""A disk is filling if less than so many reserves are free. That is well before a node refuses anything."""
 _MANY_CONNECTIONS: Final = 0.7
 """The share of a limit of connections that raises an alert. deploy/haproxy.cfg refuses WebSockets at 0.8."""
 _HAVE_MOVED: Final = (
@@ -123,6 +124,9 @@ class Condition(NamedTuple):
     `missing_peers` are the nodes to which it should be connected, but is not. Each of the `history_gaps` has its first
     and its last log index. They are None if the history has not answered. `history_filling` says how full it is,
     if that needs an operator.
+
+    `low_disk_bytes` is the free space below which it refuses new orders, if that is above its reserve. `order_refusal`
+    is its message while it refuses them.
     """
 
     node_id: str
@@ -138,6 +142,9 @@ class Condition(NamedTuple):
     failing_jobs: Sequence[str] | None = None
     log_time_ahead_s: float | None = None
     connections_used: float | None = None
+    low_disk_bytes: int | None = None
+    order_refusal: str | None = None
+    prefers_trading: bool | None = None
 
 
 def node_needs(node: Condition, cluster: Json, now_ns: int) -> Iterator[dict[str, str]]:
@@ -149,11 +156,10 @@ def node_needs(node: Condition, cluster: Json, now_ns: int) -> Iterator[dict[str
     if apart := [one["id"] for one in cluster["nodes"] if one["reachable"] and one["id"] in node.missing_peers]:
         yield need("not_connected", f"{name} is not connected to {', '.join(apart)}; check the network", name)
     if node.free_bytes is not None and node.free_bytes < _FILLING_RESERVES * node.reserve_bytes:
-        detail = (
-            f"the disk of {name} has {node.free_bytes >> 20:,} MiB free, and the node takes no orders below "
-            f"{node.reserve_bytes >> 20:,} MiB; free some space"
-        )
+        detail = f"the disk of {name} has {node.free_bytes >> 20:,} MiB free, and {_disk_limits(node)}; free some space"
         yield need("disk_filling", detail, name)
+    if node.order_refusal:
+        yield need("orders_refused", f"{node.order_refusal}; it goes on by itself when that is mended", name)
     if (node.connections_used or 0) >= _MANY_CONNECTIONS:
         detail = (
             f"{name} has {node.connections_used:.0%} of the connections that it allows in all, or from one address "
@@ -176,7 +182,8 @@ def node_needs(node: Condition, cluster: Json, now_ns: int) -> Iterator[dict[str
         (first, last), *others = node.history_gaps
         detail = (
             f"the history of {name} lacks log indexes {first:,} to {last:,}{', and later ones' if others else ''}; "
-            "it gets them from its own log if that reaches back so far; otherwise start a node that has them"
+            "it gets them from its own log if that reaches back so far; otherwise start a node that has them, or copy "
+            "a backup's history.sqlite to history/adopted.sqlite in the node's folder"
         )
         yield need("history_gaps", detail, name)
     if node.history_filling:
@@ -186,6 +193,18 @@ def node_needs(node: Condition, cluster: Json, now_ns: int) -> Iterator[dict[str
             "`raftbook history follow` keeps a copy"
         )
         yield need("history_filling", detail, name)
+
+
+def _disk_limits(node: Condition) -> str:
+    """Says what the node does when its disk gets fuller."""
+    reserve = f"{node.reserve_bytes >> 20:,} MiB"
+    if node.low_disk_bytes is not None:
+        return f"the node takes no new orders below {node.low_disk_bytes >> 20:,} MiB, and no cancels below {reserve}"
+    limits = f"the node takes no orders below {reserve}"
+    if node.prefers_trading is False:
+        return limits
+    # None is from a release before 0.8.0, which always prefers trading.
+    return f"{limits}, and removes its oldest trades below {2 * node.reserve_bytes >> 20:,} MiB"
 
 
 def process_needs(

@@ -18,6 +18,7 @@ from raftbook.cluster.config.cluster import (
     Config,
     Durability,
     FixConfig,
+    HistoryConfig,
     LimitsConfig,
     NodeConfig,
 )
@@ -118,6 +119,7 @@ def plan_of(options: Options, folder: Path, markets: Markets | None = None) -> P
         deposits=() if markets is None else markets.deposits,
         account_limits=account_limits,
         limits=limits,
+        history=HistoryConfig(prefer_trading=True),
         binance=BinanceConfig(enabled=True, strict=True, exchange_info=rules.to_text()),
         fix=replace(fix, enabled=True),
     )

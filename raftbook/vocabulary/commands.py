@@ -764,6 +764,8 @@ COMMANDS: Final = {row.op: row.kind for row in TABLE}
 REFUSALS: Final = {row.kind: row.refusal for row in TABLE}
 FIRST_LEVELS: Final = {row.kind: row.level for row in TABLE if row.level > 1}
 OF_TRADERS: Final[tuple[type[Any], ...]] = tuple(row.kind for row in TABLE if row.role is Role.TRADE)
+OF_NEW_ORDERS: Final = (NewOrder, NewList, ReplaceOrder)
+"""The commands that a node refuses while it has no room for more trades."""
 
 FIELD_COUNTS: Final[dict[type[Command], dict[int, int]]] = {
     NewOrder: {10: 1, 14: 1, FROZEN_FIELDS: 3, **dict(enumerate(TAIL_LEVELS, FROZEN_FIELDS + 1))},

@@ -81,6 +81,11 @@ def test_one_node_keeps_its_data_in_the_folder_whatever_its_name_is(tmp_path, mo
     assert config_in(tmp_path / AWKWARD).cluster.data_dir == str(tmp_path / AWKWARD / "data")
 
 
+def test_a_new_venue_does_not_give_up_past_trades(tmp_path):
+    init(tmp_path / "venue")
+    assert not config_in(tmp_path / "venue").history.prefer_trading
+
+
 def test_a_moved_venue_founds_no_empty_one_at_its_old_place(tmp_path):
     init(tmp_path / "old")
     shutil.move(tmp_path / "old", tmp_path / "new")

@@ -44,6 +44,10 @@ def plan(tmp_path, monkeypatch):
     return lambda **options: plan_of(Options(**options), tmp_path)
 
 
+def test_a_sandbox_prefers_trading_to_its_past(plan):
+    assert plan().config.history.prefer_trading
+
+
 def test_binances_symbols_get_decimals_that_fit(plan):
     config = plan(exchange_info="info.json").config
     assert {asset.asset: asset.decimals for asset in config.assets} == {"SHIB": 4, "USDT": 8, "BTC": 9, "NEW": 8}

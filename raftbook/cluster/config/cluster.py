@@ -183,7 +183,8 @@ class LimitsConfig(Struct, frozen=True, kw_only=True):
     reports_kept: Annotated[int, Meta(ge=1, le=100_000_000)] = 50_000
 
     # If less than this is free on its file system, a node takes no commands (`storage_full`, 507), but still answers
-    # reads. Up to 64 MiB of it are in the file `reserve`, for what the node must write even then.
+    # reads. Up to 64 MiB of it are in the file `reserve`, for what the node must write even then. A single node
+    # refuses new orders below one and a half times as much, unless it has `prefer_trading`.
     storage_reserve_bytes: Annotated[int, Meta(ge=1 << 20, le=1 << 40)] = 256 << 20
 
     # A node writes a snapshot every `snapshot_entries` log entries. It keeps `log_retain_entries` entries from before

@@ -57,4 +57,5 @@ def member_settings(config: Config) -> MemberSettings:
         storage_margin_bytes=limits.storage_reserve_bytes,
         release=Release(__version__, NEWEST_LEVEL),
         cluster_id=config.cluster.id,
+        prefer_trading=config.history.prefer_trading,
     )

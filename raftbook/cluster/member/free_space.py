@@ -7,6 +7,8 @@
 | the leader | the same, and it transfers leadership to a voter that has space; until then it proposes nothing |
 | so many that no majority has space | every node refuses submissions, and no leader proposes anything |
 
+A node that has the only copy of past trades refuses new orders earlier, and still takes cancels (`order_refusal`).
+
 All nodes keep serving reads. Disconnected nodes are not counted, so a lost quorum is never blamed on disk space.
 """
 
@@ -21,7 +23,12 @@ from raftbook.errors import StorageFullError
 
 _MIB: Final = 1024 * 1024
 _HYSTERESIS: Final = 8
-"""A node that was full has space again when an eighth more than the margin is free."""
+"""A disk that was full or low has recovered when an eighth of the margin is free on top of that limit."""
+
+
+def low_disk_bytes(margin_bytes: int) -> int:
+    """The free space below which a single node refuses new orders. The rest above the margin is for cancels."""
+    return margin_bytes + margin_bytes // 2
 
 
 class FreeSpace:
@@ -36,6 +43,9 @@ class FreeSpace:
         """Whether this member's disk has space. True until the first measurement."""
         self.history_trouble = ""
         """Why the log has no room for what only this node's history would keep, or "". New orders are refused then."""
+        self.keeps_only_copy = False
+        """Whether this node is alone in its cluster, and may not give up past trades to go on trading."""
+        self._is_low = False
         self._full_peers: set[str] = set()
         self._recovering: set[str] = set()
         """The recovering peers. Their space is ignored, since their acknowledgements do not count for a majority."""
@@ -44,6 +54,16 @@ class FreeSpace:
     def has_whole_reserve(self) -> bool:
         """Whether the reserve file has its full size. If not, a snapshot would take space that the log needs."""
         return self.figures is None or self.figures.reserve_bytes >= reserve_file_bytes(self._margin_bytes)
+
+    @property
+    def order_refusal(self) -> str:
+        """The message with which this node refuses new orders, or "". With a full disk, `check` refuses instead."""
+        cause = self.history_trouble
+        if not cause and self._is_low and self.keeps_only_copy:
+            cause = "its disk is nearly full"
+        if not cause or not self.has_space:
+            return ""
+        return f"{self._node_id} takes only cancels and no new orders, to keep its past trades: {cause}"
 
     def can_spare(self, size_bytes: int) -> bool:
         """Whether an optional write of `size_bytes` would leave at least twice the margin free."""
@@ -59,6 +79,8 @@ class FreeSpace:
         had_space = self.has_space
         needed_bytes = lacked_bytes + self._margin_bytes + (0 if had_space else self._margin_bytes // _HYSTERESIS)
         self.has_space = self.has_whole_reserve and figures.free_bytes >= needed_bytes
+        low_bytes = low_disk_bytes(self._margin_bytes) + (self._margin_bytes // _HYSTERESIS if self._is_low else 0)
+        self._is_low = figures.free_bytes < low_bytes
         return self.has_space != had_space
 
     def told(self, peer: str, *, storage_full: bool, is_voter: bool) -> None:

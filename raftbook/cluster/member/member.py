@@ -67,6 +67,7 @@ from raftbook.errors import (
     MajorityNeededError,
     NodeRemovedError,
     NotEnabledError,
+    OrdersRefusedError,
     ProtocolError,
     StateDivergedError,
     StorageFullError,
@@ -76,6 +77,7 @@ from raftbook.vocabulary import RawRun, encode_command
 from raftbook.vocabulary.cbor import encode_item
 from raftbook.vocabulary.command_bytes import encode_logged, encode_step, first_level
 from raftbook.vocabulary.commands import (
+    OF_NEW_ORDERS,
     OF_TRADERS,
     AddNode,
     Command,
@@ -98,6 +100,10 @@ READY_LAG_ENTRIES: Final = 64
 _NS: Final = 1_000_000_000
 
 _OF_NODES: Final = (AddNode, PromoteNode, RemoveNode)
+
+
+def _is_new_order(command: Submission) -> bool:
+    return not command.is_cancel if isinstance(command, EncodedOrder) else isinstance(command, OF_NEW_ORDERS)
 
 
 class HeardReport(NamedTuple):
@@ -276,6 +282,11 @@ class Member:
         )
 
     @property
+    def _node_ids(self) -> Sequence[str]:
+        """The ids of the cluster's voters and observers. They are the founders until the log names any."""
+        return [node.node_id for node in self.state.exchange.nodes.values() if node.removed_at is None] or self._members
+
+    @property
     def storage_full(self) -> bool:
         """Whether this member's disk is too full for new commands."""
         return not self.space.has_space
@@ -284,6 +295,7 @@ class Member:
 
     def measured(self, figures: StorageFigures) -> bool:
         """Record a disk measurement. If `storage_full` changes, tell the peers at once and return True."""
+        self.space.keeps_only_copy = len(self._node_ids) == 1 and not self._settings.prefer_trading
         changed = self.space.measured(figures, self.raft.lacks_space_bytes)
         if changed:
             self._transport.send_many(self._transport.connected, self.own_report())
@@ -297,6 +309,7 @@ class Member:
         Raises:
             BusyError: the intake is full, or the log is empty, and so the feature level unknown; nothing was taken.
             StorageFullError: this disk is full, or full disks leave no majority; nothing was taken.
+            OrdersRefusedError: a command is a new order, and this node takes none now; nothing was taken.
             NotEnabledError: a command needs another feature level; nothing was taken.
             MajorityNeededError: a command removes a node that the cluster needs; nothing was taken.
         """
@@ -307,6 +320,9 @@ class Member:
 
         This is a separate step, so that a caller can encode a large batch in slices.
         """
+        refusal = self.space.order_refusal
+        if refusal and any(_is_new_order(command) for command in commands):
+            raise OrdersRefusedError(refusal)
         not_after = self.log_time_now + int(DEFAULT_NOT_AFTER_S * _NS)
         is_newest = self.state.exchange.feature_level == NEWEST_LEVEL
         not_after_bytes = encode_item(not_after)
@@ -339,8 +355,7 @@ class Member:
             raise BusyError("this node does not know the feature level of its cluster yet; try again", REPORT_S)
         check_level(command, exchange.feature_level)
         if isinstance(command, RaiseLevel) and command.level > exchange.feature_level:
-            nodes = [node.node_id for node in exchange.nodes.values() if node.removed_at is None]
-            reason = why_not(command.level, nodes or self._members, self.releases)
+            reason = why_not(command.level, self._node_ids, self.releases)
             if reason is not None:
                 raise NotEnabledError(reason)
         if isinstance(command, _OF_NODES) and self.proposer.lacks_founders:

@@ -45,7 +45,8 @@ class MemberSettings(NamedTuple):
     `retain_log_bytes`, for followers that were away briefly.
 
     A member counts as full with less than `storage_margin_bytes` free on its disk (see free_space.py). It preallocates
-    its log in steps of `zeros_bytes` (see lone_writes.py).
+    its log in steps of `zeros_bytes` (see lone_writes.py). A single node refuses new orders shortly above the margin,
+    unless it has `prefer_trading`.
 
     `release` is the release that the member runs. With a `cluster_id`, it joins only that cluster, and never founds
     one.
@@ -66,3 +67,4 @@ class MemberSettings(NamedTuple):
     release: Release = Release("simulated", NEWEST_LEVEL)
     cluster_id: str | None = None
     zeros_bytes: int = 256 * 1024
+    prefer_trading: bool = False

@@ -57,6 +57,7 @@ class NodeLoop:
         self._on_step = on_step
         self._event_loop = asyncio.get_running_loop()
         self.is_step_scheduled = False
+        self._refuses_orders = False
         self.timers = Timers(host.clock, self.step, settings.raft.election_timeout_min_s)
         self.pulse = Pulse(self._on_beat, host.collect_garbage, self.timers.later)
         watch = DiskWatch(folder.disk, settings.storage_margin_bytes)
@@ -192,6 +193,13 @@ class NodeLoop:
             else:
                 _log.info("storage has room again", **figures._asdict())
             self.schedule_step()
+        refusal = self._member.space.order_refusal
+        if bool(refusal) != self._refuses_orders and not self._member.storage_full:
+            self._refuses_orders = bool(refusal)
+            if refusal:
+                _log.warning("new orders are refused", reason=refusal, **figures._asdict())
+            else:
+                _log.info("new orders are taken again", **figures._asdict())
         self.snapshots.give_up_if_space_is_needed()
 
     # Halting the node after an exception.

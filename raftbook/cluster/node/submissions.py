@@ -61,6 +61,11 @@ class Submissions:
 
     # Putting commands into the intake.
 
+    @property
+    def order_refusal(self) -> str:
+        """The message with which new orders are refused, or "". `enter_for_session` leaves that check to its caller."""
+        return self._member.space.order_refusal
+
     def check_level(self, command: Command) -> None:
         """Raises NotEnabledError if the cluster's feature level is too low for the command.
 

@@ -61,7 +61,11 @@ Origin = Annotated[str, Meta(pattern=r"^[A-Za-z0-9._:\-]{1,64}$", examples=["n1.
 ReasonWord = Annotated[str, Meta(extra_json_schema={"enum": [reason.value for reason in Reason]})]
 ReportReasonWord = Annotated[
     str,
-    Meta(extra_json_schema={"enum": [*(reason.value for reason in Reason), "forbidden", TOO_EARLY, TOO_LATE, PASSED]}),
+    Meta(
+        extra_json_schema={
+            "enum": [*(reason.value for reason in Reason), "forbidden", "orders_refused", TOO_EARLY, TOO_LATE, PASSED]
+        }
+    ),
 ]
 SideWord = Annotated[str, schema(Word(Side))]
 StatusWord = Annotated[str, schema(Word(TradingStatus))]

@@ -15,6 +15,7 @@ from raftbook.errors import (
     NotEnabledError,
     NotHeldError,
     NotReadyError,
+    OrdersRefusedError,
     OutcomeUnknownError,
     ProblemError,
     RaftbookError,
@@ -39,7 +40,15 @@ from raftbook.serving.desk.service import Service
 from raftbook.serving.desk.stamping import Stamping
 from raftbook.serving.desk.trade_terms import with_trade_terms
 from raftbook.time_zones import with_offsets
-from raftbook.vocabulary.commands import CancelAll, Command, CorrectTrade, SessionControl, SessionStep, SetSchedule
+from raftbook.vocabulary.commands import (
+    OF_NEW_ORDERS,
+    CancelAll,
+    Command,
+    CorrectTrade,
+    SessionControl,
+    SessionStep,
+    SetSchedule,
+)
 from raftbook.vocabulary.events import SessionRejection
 from raftbook.vocabulary.execution import Report
 from raftbook.vocabulary.readers.encoded_orders import Submission
@@ -50,6 +59,19 @@ _PAUSES_S: Final = (0.0, 0.1, 0.3, 1.0, 3.0)
 """Pauses before each attempt to cancel a disconnected client's orders. An attempt fails while the intake is full."""
 _CONTROL_S: Final = 2
 """The time limit of an administrator's command for a FIX session. It is short, since the session may change."""
+
+
+def _without_new_orders(
+    allowed: list[Command], errors: dict[int, RaftbookError], refusal: str
+) -> tuple[list[Command], dict[int, RaftbookError]]:
+    """Moves the new orders of a batch to its errors, which stay in rising order."""
+    others = [command for command in allowed if not isinstance(command, OF_NEW_ORDERS)]
+    if allowed and not others:
+        raise OrdersRefusedError(refusal)
+    places = [place for place in range(len(allowed) + len(errors)) if place not in errors]
+    error = OrdersRefusedError(refusal)
+    refused = {at: error for at, command in zip(places, allowed, strict=True) if isinstance(command, OF_NEW_ORDERS)}
+    return others, dict(sorted({**errors, **refused}.items()))
 
 
 class NodeDesk(Desk):
@@ -92,6 +114,11 @@ class NodeDesk(Desk):
         if service.storage_full:
             return "the disk of the node is full"
         return None if service.stale_since is None else "the node is cut off from the majority"
+
+    @property
+    def order_refusal(self) -> str:
+        """The message with which the node refuses new orders, or ""."""
+        return self._service.submissions.order_refusal
 
     async def catch_up(self, at_least: int | None, *, is_linearizable: bool, wait_s: float) -> None:
         """Waits until the node has applied index `at_least` and, if linearizable, all that was ordered before now."""
@@ -153,6 +180,9 @@ class NodeDesk(Desk):
 
         Each element counts as a request. Raises a 429 problem if other batches have overdrawn the caller's rate,
         and NotReadyError if another node must look up a trade.
+
+        While the node refuses new orders, the other commands of a batch pass. If there are none, it raises
+        OrdersRefusedError, since the errors of a stamped batch would make the log grow.
         """
         caller.count_batch(len(elements))
         allowed: list[Command] = []
@@ -176,6 +206,8 @@ class NodeDesk(Desk):
             except RaftbookError as error:
                 # Drop the traceback, which would form a cycle with this frame.
                 errors[place] = error.with_traceback(None)
+        if refusal := self.order_refusal:
+            return _without_new_orders(allowed, errors, refusal)
         return allowed, errors
 
     def submit(

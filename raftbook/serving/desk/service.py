@@ -26,6 +26,8 @@ from raftbook.vocabulary.readers.encoded_orders import Submission
 class Submissions(Reports, Protocol):
     """Takes commands, and returns their reports. See cluster/node/submissions.py."""
 
+    @property
+    def order_refusal(self) -> str: ...
     def check_level(self, command: Command, /) -> None: ...
     async def submit(
         self,

@@ -30,7 +30,15 @@ import msgspec
 
 from raftbook.basics.child_processes import module_command, with_import_path
 from raftbook.basics.systems import END_SIGNALS, PORT_IS_TAKEN, on_signal, prepare_to_bind
-from raftbook.cluster.config.cluster import ClusterConfig, Config, Durability, LimitsConfig, NodeConfig, SecurityConfig
+from raftbook.cluster.config.cluster import (
+    ClusterConfig,
+    Config,
+    Durability,
+    HistoryConfig,
+    LimitsConfig,
+    NodeConfig,
+    SecurityConfig,
+)
 from raftbook.cluster.config.cluster_file import dumps
 from raftbook.errors import NoQuorumError, RaftbookError
 from raftbook.security.tls import client_context
@@ -136,6 +144,7 @@ class LocalCluster:
         limits: LimitsConfig | None = None,
         security: SecurityConfig | None = None,
         ports: Sequence[int] | None = None,
+        history: HistoryConfig | None = None,
     ) -> None:
         """`ports` holds two for each node: for its peers, and for its clients. By default, free ones are chosen."""
         self.folder = folder
@@ -154,6 +163,7 @@ class LocalCluster:
             instruments=tuple(instruments),
             deposits=tuple(deposits),
             limits=limits or LimitsConfig(),
+            history=history or HistoryConfig(),
             security=security or SecurityConfig(),
         )
         self.node_ids = [node.id for node in self.config.nodes]

@@ -70,6 +70,10 @@ class _Socket:
     def exchange(self) -> Exchange:
         return self.node.state.exchange
 
+    @property
+    def order_refusal(self) -> str:
+        return self.node.member.space.order_refusal
+
     def may_ask(self, _outstanding: int, /) -> bool:
         return True
 

@@ -47,6 +47,11 @@ def test_the_defaults_pass_their_own_checks():
     assert parse(dumps(parse(MINIMAL))) == parse(MINIMAL)
 
 
+@pytest.mark.parametrize("name", ["single", "spot", "prediction", "power"])
+def test_a_shipped_venue_does_not_give_up_past_trades(name: str):
+    assert not load_config(name, {}).history.prefer_trading
+
+
 def test_a_path_wins_over_a_shipped_name(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.chdir(tmp_path)
     assert load_config("local-3", {}).cluster.name == "local-3"

@@ -49,6 +49,14 @@ def test_a_member_whose_own_disk_is_full_says_how_full_and_sends_clients_on(spac
     assert refused.value.retry_after_s > 0
 
 
+def test_the_only_copy_refuses_new_orders_below_one_and_a_half_margins_until_an_eighth_more_is_free(space):
+    space.keeps_only_copy = True
+    for free_mib, refuses in ((384, False), (383, True), (415, True), (416, False), (384, False)):
+        fill(space, free_mib * MIB)
+        assert bool(space.order_refusal) is refuses, free_mib
+        space.check((), ("n1",), is_voter=True)
+
+
 def test_a_member_whose_reserve_was_broken_into_says_so(space):
     fill(space, free_bytes=300 * MIB, reserve_bytes=RESERVE_BYTES - 1)
     with pytest.raises(StorageFullError, match="n1 was full, and its reserve has not been restored yet"):

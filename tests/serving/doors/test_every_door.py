@@ -73,6 +73,16 @@ def enter(request):
     return enter
 
 
+async def test_a_single_node_with_a_low_disk_takes_only_cancels_until_it_has_room_again(enter):
+    async with enter() as (service, door):
+        assert await door.buy() == ACCEPTED
+        service.fill_disk(free_bytes=300 << 20)
+        assert (await door.buy(), orders_of(service)) == (REFUSED, 1)
+        assert await door.cancel_all() == 1
+        service.fill_disk(free_bytes=450 << 20)
+        assert await door.buy() == ACCEPTED
+
+
 async def test_an_order_is_entered_once_and_a_refusal_is_told(enter):
     async with enter() as (service, door):
         assert (await door.buy(), orders_of(service)) == (ACCEPTED, 1)

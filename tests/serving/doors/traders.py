@@ -42,7 +42,7 @@ _OF_V1 = {
     **dict.fromkeys(("rate_limited", "busy"), TOO_OFTEN),
     **dict.fromkeys(("draining", "not_caught_up"), NOT_TAKEN),
     **dict.fromkeys(("outcome_unknown", "pending"), UNKNOWN),
-    **dict.fromkeys(("rejected", "account_blocked"), REFUSED),
+    **dict.fromkeys(("rejected", "account_blocked", "orders_refused"), REFUSED),
     "accepted": ACCEPTED,
 }
 _OF_BINANCE = {-2015: NOT_ALLOWED, -1003: TOO_OFTEN, -1001: NOT_TAKEN, -1007: UNKNOWN, -2010: REFUSED, None: ACCEPTED}
@@ -256,7 +256,9 @@ class Fix:
 
     async def cancel_all(self) -> int:
         self._client.send("35=q|11=q|530=7")
-        return int(_field(await self._client.next(), 533))
+        while "|150=4" in (answer := await self._client.next()):
+            pass  # The session's own orders are reported first.
+        return int(_field(answer, 533))
 
 
 def _field(message: str, tag: int) -> str:

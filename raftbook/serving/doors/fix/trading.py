@@ -34,6 +34,10 @@ class _DeskLog:
     def state(self) -> State:
         return self._reads.feed
 
+    @property
+    def order_refusal(self) -> str:
+        return self._desk.order_refusal
+
     def may_ask(self, outstanding: int, /) -> bool:
         caller = self._visit.caller
         return self._visit.has_room(outstanding) and (caller.is_unrestricted or count_request(caller, self._connection))

@@ -16,6 +16,7 @@ from raftbook.errors import (
     NotEnabledError,
     NotHeldError,
     NotReadyError,
+    OrdersRefusedError,
     OutcomeUnknownError,
     ProblemError,
     RaftbookError,
@@ -37,6 +38,7 @@ _STATUS_OF_ERROR: Final[dict[type[RaftbookError], int]] = {
     WrongSymbolError: 409,
     NotEnabledError: 409,
     MajorityNeededError: 409,
+    OrdersRefusedError: 409,  # After a 507, a client would repeat the order, and its cancels would wait behind it.
     NotHeldError: 404,
     BusyError: 429,
     StorageFullError: 507,

@@ -40,6 +40,7 @@ class ClusterSettings(NamedTuple):
     founding_limits: tuple[bytes, ...] = ()
     segment_size_bytes: int = SEGMENT_SIZE_BYTES
     storage_margin_bytes: int = 4_000
+    prefer_trading: bool = False
     release: Release = Release("simulated", NEWEST_LEVEL)
     cluster_id: str | None = None
     zeros_bytes: int = 0

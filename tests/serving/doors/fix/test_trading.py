@@ -58,6 +58,28 @@ async def check(client: Client, requests: list[str], *wanted: str) -> None:
     assert all(map(has, answers, wanted)), answers
 
 
+async def test_a_node_that_refuses_new_orders_rejects_them_and_takes_the_cancel_after_them():
+    async with Venue() as venue:
+        client = await log_on(venue)
+        await expect(client, "35=A")
+        await check(client, [BUY.format("a")], "35=8|150=0")
+        venue.node.fill_disk(free_bytes=300 << 20)
+        text = f"58=orders_refused: {venue.node.submissions.order_refusal}"
+        await check(
+            client,
+            [
+                BUY.format("b"),
+                "35=G|11=c|41=a|55=ACME|54=1|38=6|40=2|44=100",
+                BUY.format("a"),
+                "35=F|11=d|41=a|55=ACME|54=1",
+            ],
+            f"35=8|11=b|150=8|{text}",
+            f"35=9|11=c|{text}",
+            "35=8|11=a|150=I|39=0",  # A copy of an open order gets its status.
+            "35=8|11=d|150=4",
+        )
+
+
 def sell(venue: Venue, count: int) -> None:
     for _ in range(count):
         venue.order(Side.SELL, 100, 1)

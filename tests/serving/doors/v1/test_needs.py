@@ -78,7 +78,31 @@ async def test_what_only_another_node_knows_is_listed(service, http):
     second.fill_disk(free_bytes=600 << 20)
     third.stale_since = 1
     assert await needs(http) == [("disk_filling", "n2"), ("lagging", "n3")]
-    assert "n2 has 600 MiB free, and the node takes no orders below 256 MiB" in (await http.get("/v1/needs")).text
+    assert "n2 has 600 MiB free, and the node takes no orders below 256 MiB; free" in (await http.get("/v1/needs")).text
+
+
+async def test_a_single_node_warns_of_its_disk_before_it_refuses_new_orders():
+    node = MemoryNode()
+    async with open_market(node) as http:
+        node.fill_disk(free_bytes=450 << 20)
+        assert await needs(http) == [("disk_filling", "n1")]
+        assert "no new orders below 384 MiB, and no cancels below 256 MiB" in (await http.get("/v1/needs")).text
+        node.fill_disk(free_bytes=300 << 20)
+        assert await needs(http) == [("disk_filling", "n1"), ("orders_refused", "n1")]
+
+
+async def test_a_node_that_prefers_trading_says_when_it_removes_trades():
+    node = MemoryNode(replace(make_config(), history=HistoryConfig(prefer_trading=True)))
+    async with open_market(node) as http:
+        node.fill_disk(free_bytes=300 << 20)
+        assert await needs(http) == [("disk_filling", "n1")]
+        assert "removes its oldest trades below 512 MiB" in (await http.get("/v1/needs")).text
+
+
+async def test_a_peer_that_refuses_new_orders_is_listed_with_the_cause(service, http):
+    service.cluster_nodes["n2"]._member.space.history_trouble = "its history is locked"
+    assert await needs(http) == [("orders_refused", "n2")]
+    assert "its history is locked" in (await http.get("/v1/needs")).text
 
 
 async def test_a_broken_link_between_two_other_nodes_is_listed(service, http):
@@ -114,6 +138,7 @@ async def test_a_history_with_a_gap_is_listed():
             node.cluster_nodes.run()
         await http.get("/v1/history?wait_s=30")  # It first asks the other nodes for what it has missed.
         assert await needs(http) == [("history_gaps", "n1")]
+        assert "history/adopted.sqlite" in (await http.get("/v1/needs")).text
 
 
 @pytest.mark.parametrize("warns", [True, False])

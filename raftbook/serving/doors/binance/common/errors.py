@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from raftbook.errors import RaftbookError
+from raftbook.errors import OrdersRefusedError, RaftbookError
 from raftbook.formats.json import Json
 from raftbook.serving.server.formats.problems import problem_of, unexpected
 from raftbook.vocabulary.commands import Command, NewList, ReplaceOrder
@@ -214,6 +214,8 @@ def fault_of(error: Exception) -> Fault:
     if not isinstance(error, RaftbookError):
         unexpected(error)
         return INTERNAL
+    if isinstance(error, OrdersRefusedError):
+        return _NO_MARKET._replace(msg=f"Market is closed. {error}.")
     problem = problem_of(error)
     fault = _FAULTS.get(problem.code) or Fault(problem.status, INTERNAL.code, problem.detail)
     return fault._replace(retry_after_s=problem.retry_after_s)

@@ -17,6 +17,7 @@ from functools import partial
 from math import inf
 from typing import Final
 
+from raftbook.errors import OrdersRefusedError
 from raftbook.formats.fix import kinds, tags
 from raftbook.formats.fix.codec import Message
 from raftbook.formats.fix.echoes import short_label
@@ -35,6 +36,7 @@ from raftbook.serving.doors.fix.protocol.status import COMPLETED_TAGS, Completio
 from raftbook.serving.doors.fix.protocol.steps import Steps
 from raftbook.vocabulary.command_bytes import decode_command
 from raftbook.vocabulary.commands import (
+    OF_NEW_ORDERS,
     CancelAll,
     Command,
     NewList,
@@ -125,6 +127,11 @@ def _names_of(command: Command, name: str | None) -> list[str]:
     if isinstance(command, NewList):
         return [order.client_order_id for order in command.orders]
     return [command.client_order_id if isinstance(command, NewOrder) else name or ""]
+
+
+def _has_known_names(request: OrderRequest, kept: KeptSession) -> bool:
+    """Whether the session's orders have all ClOrdIDs of the request. The exchange then answers it as a duplicate."""
+    return all(kept.order_id_of(name) is not None for name in _names_of(request.command, request.name))
 
 
 class LoggedSession:
@@ -337,10 +344,9 @@ class LoggedSession:
 
         The exchange knows the names of orders. It does not compare the name of a mass cancel with any.
         """
-        names = _names_of(request.command, request.name)
-        if not isinstance(request.command, CancelAll) and all(kept.order_id_of(name) is not None for name in names):
+        if not isinstance(request.command, CancelAll) and _has_known_names(request, kept):
             return False
-        return any(name in self._answered.names for name in names)
+        return any(name in self._answered.names for name in _names_of(request.command, request.name))
 
     def take(self, message: Message, next_incoming: int, /) -> bool:
         kept = self._accepted.kept
@@ -392,6 +398,14 @@ class LoggedSession:
             request = refusal_of(message, Reason.DUPLICATE_CLIENT_ORDER_ID, _ANSWERED_BEFORE)
         if isinstance(request, OrderRequest) and (message.has_rare_fields() or message.first_of(COMPLETED_TAGS)):
             request = self._completion.of(request, message, self._log.state, kept)
+        refusal = self._log.order_refusal
+        if (
+            refusal
+            and isinstance(request, OrderRequest)
+            and isinstance(request.command, OF_NEW_ORDERS)
+            and not _has_known_names(request, kept)
+        ):
+            request = refusal_of(message, OrdersRefusedError.code, refusal)
         self._has_routes = self._has_routes or self._session.route != ""
         if self._has_routes:
             name = message.text(tags.LIST_ID if message.kind == kinds.NEW_ORDER_LIST else tags.CL_ORD_ID)

@@ -87,6 +87,10 @@ class Log(Protocol):
     @property
     def state(self) -> State: ...
 
+    @property
+    def order_refusal(self) -> str:
+        """The message with which the node refuses new orders, or ""."""
+
     def may_ask(self, outstanding: int, /) -> bool:
         """Whether the client may send one more message, while so many commands are not executed yet."""
 

@@ -36,7 +36,7 @@ from raftbook.serving.doors.v1.reading.query import (
 )
 from raftbook.serving.server.formats.slices import Items
 from raftbook.vocabulary import execution
-from raftbook.vocabulary.commands import COMMANDS, OF_TRADERS
+from raftbook.vocabulary.commands import COMMANDS, OF_NEW_ORDERS, OF_TRADERS
 from raftbook.vocabulary.readers.encoded_orders import Submission
 from raftbook.vocabulary.types import Role
 
@@ -63,6 +63,7 @@ def _endpoints(command: str, tag: str, description: str, *routes: _Route, exampl
             problems=(
                 problem_codes.SUBMITTING,
                 problem_codes.ONE_COMMAND if is_one else problem_codes.STAMPED,
+                problem_codes.NEW_ORDERS if not is_one or COMMANDS[command] in OF_NEW_ORDERS else {},
                 problem_codes.WITH_BODY,
             ),
             role=Role.ADMIN if is_one and COMMANDS[command] not in OF_TRADERS else Role.TRADE,

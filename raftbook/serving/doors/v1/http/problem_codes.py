@@ -75,6 +75,7 @@ SUBMITTING: Final[Codes] = {
     503: ("draining", "not_caught_up"),
     507: ("storage_full",),
 }
+NEW_ORDERS: Final[Codes] = {409: ("orders_refused",)}
 ONE_COMMAND: Final[Codes] = {409: REFUSALS, 503: ("outcome_unknown",)}
 STAMPED: Final[Codes] = {409: ("stamp_refused",)}
 WITH_BODY: Final[Codes] = {413: ("body_too_large",), 415: ("unsupported_media_type",)}

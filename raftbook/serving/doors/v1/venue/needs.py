@@ -11,6 +11,7 @@ import msgspec
 from starlette.requests import Request
 from starlette.responses import Response
 
+from raftbook.cluster.member.free_space import low_disk_bytes
 from raftbook.cluster.replication.network.messages import SigningQuestion
 from raftbook.errors import BusyError, NoQuorumError, NotReadyError
 from raftbook.queries.accounts import debt_needs
@@ -118,12 +119,17 @@ class NeedHandlers(Handlers):
                 filling = await self._history_filling(wait_s)
                 gaps = [(gap.after + 1, gap.up_to) for gap in extent.gaps[:2]]  # The list names only the first.
         status, tls = service.status(), service.tls
+        reserve_bytes, prefers_trading = (
+            service.config.limits.storage_reserve_bytes,
+            service.config.history.prefer_trading,
+        )
+        keeps_only_copy = len(service.cluster.nodes.members) == 1 and not prefers_trading
         return Condition(
             node_id=status.node_id,
             is_ready=status.ready,
             missing_peers=[peer for peer in service.cluster.nodes.peers if peer not in status.connected_peers],
             free_bytes=None if status.storage_full else status.storage_free_bytes or None,
-            reserve_bytes=service.config.limits.storage_reserve_bytes,
+            reserve_bytes=reserve_bytes,
             certificate_expires_at=None if tls is None else tls.expires_at,
             ca_expires_at=None if tls is None else tls.ca_expires_at,
             history_fault=status.history_fault,
@@ -132,6 +138,9 @@ class NeedHandlers(Handlers):
             failing_jobs=service.jobs.failing(),
             log_time_ahead_s=status.log_time_ahead_s,
             connections_used=self._server().connections_used,
+            low_disk_bytes=low_disk_bytes(reserve_bytes) if keeps_only_copy else None,
+            order_refusal=service.submissions.order_refusal or None,
+            prefers_trading=prefers_trading,
         )
 
     async def _history_filling(self, wait_s: float) -> str | None:

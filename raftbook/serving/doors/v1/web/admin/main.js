@@ -82,7 +82,7 @@ async function load() {
   // The list comes last, since a node that hangs delays it. Halt and Resume must not wait for that.
   const { document: needs } = await api.getFrom(node, `/v1/needs?wait_s=${NEEDS_WAIT_S}`);
   loaded.showHealth?.({ cluster, needs });
-  const isStopped = needs.some(({ reason }) => reason === "no_quorum" || reason === "no_leader");
+  const isStopped = needs.some(({ reason }) => reason === "no_quorum" || reason === "no_leader" || reason === "orders_refused");
   const problem = cluster.quorum ? null : "Most nodes are unreachable. Nothing can change, and these figures may be out of date.";
   if (needs.length === 0) showConnection("live", nameOf(node), problem);
   else showConnection(isStopped ? "unreachable" : "needy", `${nameOf(node)} · ${counted(needs.length, "alert")}`, problem);

@@ -1,0 +1,26 @@
+"""An instance passes on that the venue refuses new orders, and its cancels still run."""
+
+from __future__ import annotations
+
+import asyncio
+
+from tests.serving.instance.conftest import refusal
+from tests.support.sample_orders import order
+
+
+async def test_cancels_pass_an_instance_after_refused_orders(venue):
+    client = (await venue.instance()).client
+    venue.enter(*(f"alice buy 1 ACME @ 100 id=a{number}" for number in range(3)))
+    for node in venue.nodes.values():
+        node._member.space.history_trouble = "its history is locked"
+    new = {"op": "new", **order("b1")}
+    cancels = [{"op": "cancel", "account": "alice", "client_order_id": f"a{number}"} for number in range(3)]
+
+    assert await refusal(client.submit(new)) == (409, "orders_refused")
+    assert (await client.submit(cancels[0]))["status"] == "accepted"
+    assert [report["status"] for report in await client.submit_many([new, cancels[1]])] == ["rejected", "accepted"]
+    async with client.session() as session:
+        refused, canceled = await asyncio.gather(session.send(new), session.send(cancels[2]), return_exceptions=True)
+    assert (refused.code, canceled["status"]) == ("orders_refused", "accepted")
+    assert "its history is locked" in refused.detail
+    assert not venue.leader.state.exchange.orders("alice")
