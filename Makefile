@@ -9,6 +9,7 @@ CHAOS := --seeds 1-20
 FIGURES := measure
 FIX_FAILOVER :=
 FUZZ_API := --max-examples 200
+HISTORIES := --seeds 1-20
 INTERPRETED := not long
 MINUTES ?= 30
 MUTANTS :=
@@ -19,7 +20,7 @@ SIMULATE := --seeds 200
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: demo test test-failover test-system test-campaigns test-slow test-long soak lint style types check-pages docs docs-serve bench simulate remedies chaos programs fuzz-api \
-	test-deploy figures fix-failover distance mutants compiled interpreted test-compiled test-interpreted format lock clean
+	histories test-deploy figures fix-failover distance mutants compiled interpreted test-compiled test-interpreted format lock clean
 
 # It uses the full environment if there is one, and otherwise installs only what raftbook needs to run.
 demo: $(or $(wildcard $(VENV)/ready),$(VENV)/light)
@@ -121,6 +122,10 @@ chaos: $(VENV)/ready
 # Plays busy, slow, canceled and forked programs against the client. PROGRAMS="--seeds 7 --story" repeats one.
 programs: $(VENV)/ready
 	$(BIN)/python -m tests.system.chaos.programs $(PROGRAMS)
+
+# Trades while disks fill, histories are locked or restored, and nodes crash. Needs root. HISTORIES="--seeds 7 --story" repeats one run.
+histories: $(VENV)/ready
+	$(BIN)/python -m tests.system.chaos.histories $(HISTORIES)
 
 # QuickFIX trades for ten minutes while its node and the leader are killed. FIX_FAILOVER="--rounds 2 --round-s 10" is shorter.
 fix-failover: $(VENV)/ready

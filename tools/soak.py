@@ -4,6 +4,7 @@
 
 The simulator gets half of the time, and the other kinds of tests share the rest. Each runs at least once, and a run
 that has begun is finished. Ctrl-C stops early. The exit code is 1 if a run failed, and else 130 after Ctrl-C.
+The faults of histories run only as root, since they mount small disks.
 """
 
 from __future__ import annotations
@@ -45,14 +46,16 @@ def kinds_of_tests() -> dict[str, list[str]]:
     # Hypothesis also draws constants from the imported modules. So a seed repeats a run only with the same files.
     pytest = f"RAFTBOOK_TEST_LONG=1 {PYTHON} -m pytest -q --tb=short -m hypothesis --hypothesis-seed={{seed}}"
     files = files_with_properties()
-    return {
+    kinds = {
         "simulator": [simulate],
         "accidents": [f"{simulate} --accidents"],
         "engine": [f"{engine}{life}{tight}" for life in ENGINE_LIVES for tight in ("", " --tight")],
         "programs": [f"{PYTHON} -m tests.system.chaos.programs --seeds {{seed}} --count 10"],
+        "histories": [f"{PYTHON} -m tests.system.chaos.histories --seeds {{seed}}"] if os.geteuid() == 0 else [],
         "parsers": [f"{pytest} {file}" for file in files if file.startswith(PARSER_TESTS)],
         "properties": [f"{pytest} {file}" for file in files if not file.startswith(PARSER_TESTS)],
     }
+    return {kind: commands for kind, commands in kinds.items() if commands}
 
 
 def failure_of(command: str) -> str | None:
