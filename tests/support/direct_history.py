@@ -43,7 +43,7 @@ class DirectHistory(MemoryHistory):
     async def stop(self) -> None:
         pass
 
-    def has_synced(self, _index: int, **_: bool) -> bool:
+    def has_synced(self, _index: int) -> bool:
         return True
 
     def restored(self) -> None:

@@ -26,6 +26,7 @@ from raftbook.basics.systems import socket_pair
 from raftbook.errors import NotReadyError
 from raftbook.records.history.items import CHANGES_LEVEL
 from raftbook.records.history.money.terms import look_up_terms
+from raftbook.records.history.proofs import Proof
 from raftbook.records.history.questions import Items, Query
 from raftbook.records.history.worker.confirmation import witnesses_in
 from raftbook.records.history.worker.messages import (
@@ -60,6 +61,7 @@ from raftbook.security.logs import cause_of, traceback_of
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.event_bytes import encode_plain
 from raftbook.vocabulary.execution import EntryResult
+from raftbook.vocabulary.types import NO_ORIGIN
 
 _log = get_logger()
 _AnswerT = TypeVar("_AnswerT")
@@ -76,6 +78,13 @@ _RESTART_S: Final = 1.0
 _ENDS_OF_A_FAULT: Final = 2
 """The history counts as failing once its process has exited this many times in a row without storing anything."""
 _SNAPSHOT_WAITS_S: Final = 60.0
+_JOBS_OF_PROCESS: Final = (
+    Job.HISTORY_INDEX,
+    Job.HISTORY_COPY,
+    Job.HISTORY_REPAIR,
+    Job.HISTORY_RESTORING,
+    Job.HISTORY_ADOPTION,
+)
 _READ_BYTES: Final = 1 << 20
 _STOP_S: Final = 5.0
 _WITNESSES: Final = 100
@@ -221,7 +230,8 @@ class HistoryKeeper:
         results, self._results, self._size_bytes = self._results, [], 0
         events = sum(result.event_count for result in results), [result.events for result in results]
         filled = sum(result.filled_count for result in results), b"".join([result.filled for result in results])
-        message = frame(Told(self._told_index, self._index, digest, *events, *filled, self._has_changes))
+        proof = next(_proofs(results), None)
+        message = frame(Told(self._told_index, self._index, digest, *events, *filled, self._has_changes, proof))
         self._told_index = self._index
         self._waiting.append((self._index, message))
         self._waiting_bytes += _counted_bytes(message)
@@ -250,16 +260,16 @@ class HistoryKeeper:
         self._found = None if is_final else found
         digest = state.digest_at(found.index) if found.digest else None
         if digest == found.digest.hex() or (digest is None and is_final and self._is_confirmed):
-            self._write(frame(Confirmed(found)))
+            self._write(frame(Confirmed(found, is_proven=digest is not None)))
         else:
             self._tell()
-            may_have_steps = state.exchange.timetable.is_used
+            may_have_steps, watermarks = state.exchange.timetable.is_used, state.exchange.watermarks
             # A usual start needs no witnesses: a mark confirms the file up to the snapshot, and the log has all that
             # follows.
             is_marked = self._beginnings[-1] in found.marks or not self._beginnings[-1][0]
             needs_none = is_marked and self._is_first_process and not is_final
             witnesses = [] if needs_none else heapq.nlargest(_WITNESSES, _witnesses(state, found.time))
-            self._write(frame(Evidence(found, self._beginnings, witnesses, is_final, may_have_steps)))
+            self._write(frame(Evidence(found, self._beginnings, witnesses, is_final, may_have_steps, watermarks)))
 
     # Querying the history process, and answering its requests.
 
@@ -286,27 +296,26 @@ class HistoryKeeper:
             if answer.cancelled():
                 self._write(frame(Forget(number)))
 
-    def has_synced(self, index: int, *, log_has_room: bool) -> bool:
-        """Whether the history is on disk up to `index`. If not, this requests a sync; call it again later.
-
-        A snapshot waits for this before it replaces log entries, so that a restart from it leaves no gap in the
-        history. But a failing history must not stop trading. So without `log_has_room`, this returns True anyway after
-        `_SNAPSHOT_WAITS_S` without `Progress`.
-        """
-        now = self._loop.time()
+    def has_synced(self, index: int) -> bool:
+        """Whether the history is on disk up to `index`. If not, this requests a sync; call it again later."""
         if self._synced_index >= index:
             return True
         if self._snapshot_waits is None or self._snapshot_waits[0] != index:
-            self._snapshot_waits = index, now
+            self._snapshot_waits = index, self._loop.time()
         if not self._has_asked_to_sync and self._writer is not None:
             self._has_asked_to_sync = True
             self._tell()
             self._write(frame(Sync(index, bytes.fromhex(self._state().digest_at(index) or ""))))
-        return not log_has_room and now - self._snapshot_waits[1] > _SNAPSHOT_WAITS_S
+        return False
+
+    @property
+    def is_overdue(self) -> bool:
+        """Whether `has_synced` has returned False for `_SNAPSHOT_WAITS_S`, without any `Progress`."""
+        return self._snapshot_waits is not None and self._loop.time() - self._snapshot_waits[1] > _SNAPSHOT_WAITS_S
 
     def supply(self, missing: Missing, items: Items) -> None:
         """Give the process the items that were found for its request `missing`."""
-        self._write(frame(Supply(missing, items)))
+        self._write(frame(Supply(missing, items, self._state().exchange.watermarks)))
 
     # Starting the history process, and exchanging messages with it.
 
@@ -336,7 +345,7 @@ class HistoryKeeper:
             self._last_cause = self._cause or f"the process {how_it_ended(self._exit_code)}"
             self._jobs.failed(Job.HISTORY_PROCESS, self._last_cause)
             # Clear the failures of the history's jobs. The next process reports them anew.
-            for job in (Job.HISTORY_INDEX, Job.HISTORY_COPY, Job.HISTORY_REPAIR, Job.HISTORY_RESTORING):
+            for job in _JOBS_OF_PROCESS:
                 self._jobs.succeeded(job)
             _log.error("the process of the history has ended, and is started again", error=failure or self._last_cause)
             await asyncio.sleep(_RESTART_S)
@@ -432,7 +441,7 @@ class HistoryKeeper:
 
     def _hear_of_health(self, message: Notice | Progress | Crashed | JobResult | Trouble) -> None:
         if isinstance(message, Notice):
-            _log.warning(message.event, **message.details)
+            (_log.warning if message.is_warning else _log.info)(message.event, **message.details)
         elif isinstance(message, Progress):
             self._snapshot_waits = None
         elif isinstance(message, Crashed):
@@ -447,7 +456,7 @@ class HistoryKeeper:
         else:
             self._trouble = message.reason
             if message.reason:
-                _log.warning("the history cannot be written; orders are executed all the same", reason=message.reason)
+                _log.warning("the history cannot be written; the log keeps what it lacks", reason=message.reason)
             else:
                 _log.info("the history is written again")
 
@@ -458,6 +467,14 @@ def _counted_bytes(message: bytes) -> int:
     One huge entry must not reach the limit by itself. All nodes would drop it, so none could supply it later.
     """
     return min(len(message), _MOST_WAITING_BYTES // 2)
+
+
+def _proofs(results: list[EntryResult]) -> Iterator[Proof]:
+    """The last command of each run in these entries, newest first."""
+    for result in reversed(results):
+        for run in result.runs:
+            if run.origin != NO_ORIGIN and run.count:
+                yield Proof(run.origin, run.first_sequence + run.count - 1, result.log_index)
 
 
 def _witnesses(state: StateMachine, time: int) -> Iterator[Witness]:

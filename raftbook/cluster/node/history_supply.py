@@ -42,10 +42,21 @@ _log = get_logger()
 ANSWER_TIMEOUT_S: Final = 10.0
 PATIENCE_S: Final = 10.0
 """The time that a node keeps asking its peers for a missing part before it goes on without them."""
+_INQUIRE_S: Final = 2.0
 _SEND_AGAIN_S: Final = 0.05
 _PIECE_BYTES: Final = 256 << 10
 _MOST_REMAINS_BYTES: Final = 256 << 20
 """The size limit of the remains that a peer sends. Further pieces are dropped, so the history refuses those remains."""
+
+
+@dataclass
+class _Inquiry:
+    """The question whether a peer's history has come to `index`."""
+
+    index: int
+    began_at: float
+    asks_at: float = -inf
+    is_confirmed: bool = False
 
 
 @dataclass(eq=False)
@@ -59,6 +70,8 @@ class HistorySupply:
     _state: Callable[[], StateMachine]
     _clock: Callable[[], float]
     _replay: LogReplay
+    _snapshot_index: Callable[[], int]
+    """The index of the node's newest snapshot. The log has all later entries."""
     _awaits_replay: bool = False
     _able: dict[str, int] = field(default_factory=dict)
     """Peers whose release has a history, with their protocol version."""
@@ -75,6 +88,7 @@ class HistorySupply:
     """Peers that do not have the next part, with the log index at which theirs begins. None if they may yet get it."""
     _silent_at: dict[str, float] = field(default_factory=dict)
     """Peers that did not answer the last request. They are asked last."""
+    _inquiry: _Inquiry | None = None
     _answering: dict[str, asyncio.Task[None]] = field(default_factory=dict)
 
     def connected(self, peer: str, hello: Hello) -> None:
@@ -113,6 +127,9 @@ class HistorySupply:
     def answered(self, peer: str, page: HistoryPage) -> None:
         missing = self._missing
         self._silent_at.pop(peer, None)
+        if (inquiry := self._inquiry) is not None and page.after == inquiry.index - 1:
+            has_entry = page.through >= inquiry.index or page.item_count > 0
+            inquiry.is_confirmed |= has_entry and page.complete_from <= min(inquiry.index, self._snapshot_index() + 1)
         if missing is None or self._asked is None or self._asked[0] != peer:
             return
         remains, self._pieces = bytes(self._pieces), bytearray()
@@ -151,6 +168,9 @@ class HistorySupply:
             self._unable.clear()  # Ask these peers again at the next review.
             return
         if self._ask_own_log(missing):
+            return
+        if missing.is_urgent and missing.after >= self._snapshot_index():
+            # The replay has failed, and is tried again. With a gap, the history would let the log drop this part.
             return
         begins = (self._replay.complete_from, *lacking.values())
         complete_from = min([missing.up_to + 1, *(begin for begin in begins if begin > missing.after + 1)])
@@ -195,6 +215,22 @@ class HistorySupply:
         self._missing = self._asked = None
         self._remains.clear()
         self._keeper.supply(missing, items)
+
+    def is_at_a_peer(self, index: int) -> bool | None:
+        """Whether a peer's history has all entries from this node's newest snapshot up to `index`.
+
+        It asks the peers; call it again later. It returns None during the time in which they may first answer.
+        """
+        now = self._clock()
+        if self._inquiry is None or self._inquiry.index != index:
+            self._inquiry = _Inquiry(index, now)
+        inquiry = self._inquiry
+        if not inquiry.is_confirmed and now >= inquiry.asks_at:
+            inquiry.asks_at = now + _INQUIRE_S
+            for peer in self._able.keys() & self._transport.connected:
+                self._transport.send(peer, HistoryRequest(index - 1, index, 0))
+        may_answer = bool(self._peers()) and now - inquiry.began_at < ANSWER_TIMEOUT_S
+        return inquiry.is_confirmed or (None if may_answer else False)
 
     # Answering the peers' requests for pages of the history.
 

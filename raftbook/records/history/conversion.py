@@ -33,7 +33,7 @@ LAST_LARGE_BLOCK: Final = 1 << 31
 FIRST_NEW_BLOCK: Final = 1 << 32
 """New blocks count up from here, and converted ones count down."""
 ITEMS_PER_LARGE_BLOCK: Final = 4_096
-ADDED_PAGES: Final = 17
+ADDED_PAGES: Final = 18
 """The empty tables that this release adds to the file take at most this many pages."""
 _LEVEL: Final = 6
 """Of zlib. Earlier releases use 1, so a copy of their blocks is a little smaller."""

@@ -25,7 +25,7 @@ import msgspec
 from raftbook.errors import SequenceGapError
 from raftbook.market_data.candles import KEPT, MINUTE_NS, Candle, joined, of_length, with_details, without_details
 from raftbook.market_data.minutes import Minutes, minutes_of
-from raftbook.records.history import checksums, conversion, remains, sections
+from raftbook.records.history import checksums, conversion, proofs, remains, sections
 from raftbook.records.history.blocks import (
     FASTEST,
     SMALLER,
@@ -234,7 +234,8 @@ class Store:
             f"PRAGMA synchronous={'NORMAL' if self._is_durable else 'OFF'}; PRAGMA cache_size=-{_CACHE_KIB};"
             f"PRAGMA wal_autocheckpoint={checkpoint_bytes // self.page_bytes};"
             f"PRAGMA journal_size_limit={checkpoint_bytes}; BEGIN; PRAGMA user_version={_VERSION};"
-            f"{conversion.take_over(connection)} {_TABLES} {sections.SECTION_TABLES} {remains.REMAINS_TABLES} COMMIT;"
+            f"{conversion.take_over(connection)} {_TABLES} {sections.SECTION_TABLES} {remains.REMAINS_TABLES}"
+            f"{proofs.PROOFS_TABLE} COMMIT;"
         )
         with self._transaction():
             if connection.is_sealed:
@@ -322,7 +323,7 @@ class Store:
 
     # What comes in.
 
-    def add(self, index: int, items: Sequence[bytes], digest: bytes = b"") -> None:
+    def add(self, index: int, items: Sequence[bytes], digest: bytes = b"", proof: proofs.Proof | None = None) -> None:
         """Take in all items after the present index up to `index`, where the digest chain is `digest`. O(size).
 
         SequenceGapError: trades are missing, or occur twice.
@@ -337,7 +338,7 @@ class Store:
                     f"{len(trades)} trades from {first} to {last} do not follow trade {last_trade_id}"
                 )
             last_trade_id = last
-        self._append(items, _State(self.extent.ending_at(index), last_trade_id, digest))
+        self._append(items, _State(self.extent.ending_at(index), last_trade_id, digest), proof)
 
     def add_candles(self, minutes: dict[str, list[Candle]]) -> None:
         """Take in candles of a minute that have no trades, by symbol. They must be older than all later trades."""
@@ -364,8 +365,10 @@ class Store:
         self._append(items, _State(self.extent.skipped(index), None, b""))
         self.begun = []
 
-    def _append(self, items: Sequence[bytes], state: _State) -> None:
+    def _append(self, items: Sequence[bytes], state: _State, proof: proofs.Proof | None = None) -> None:
         with self._changing(state, items):
+            if proof is not None:
+                proofs.write_proofs(self._connection, [proof])
             is_large = self.index < self._large_up_to
             if items or is_large:
                 rest = [*read_fresh(self._connection), *items]
@@ -385,6 +388,9 @@ class Store:
     def marks(self) -> dict[int, bytes]:
         """The digests that are known, by log index."""
         return {**dict(MARKS.all(self._connection)), self.index: self.digest}
+
+    def read_proofs(self) -> Iterator[proofs.Proof]:
+        return proofs.read_proofs(self._connection)
 
     def read_remains(self) -> remains.Remains:
         return remains.read_remains(self._connection, self.extent.removed_up_to)
@@ -432,7 +438,7 @@ class Store:
         self._connection.execute("REPLACE INTO blocks VALUES (?, ?, ?, ?, ?, ?, ?)", block_row(head, items))
 
     def succeed(self, other: Store, extent: Extent, copied_gaps: Sequence[Span]) -> None:
-        """Take over the state and marks of `other`. This store is a copy of it, and covers `extent`."""
+        """Take over the state, marks and proofs of `other`. This store is a copy of it, and covers `extent`."""
         with self._changing(other._state._replace(extent=extent)) as connection:
             removal = self._removal(extent.removed_up_to)
             # The copy does not know of the gaps that it has copied.
@@ -440,6 +446,7 @@ class Store:
             removal.write(connection, self.terms)
             marks = [mark for mark in other.marks().items() if mark[1]]
             connection.executemany("INSERT OR REPLACE INTO marks VALUES (?, ?)", marks)
+            proofs.write_proofs(connection, other.read_proofs())
 
     def sync(self) -> None:
         """Returns when all that was taken in is on the disk."""
@@ -662,6 +669,7 @@ class Store:
             if since is not None:
                 self._count_candles_again(since, symbols)
             connection.execute("DELETE FROM marks WHERE log_index > ?", (index,))
+            proofs.forget_proofs_after(connection, index)
         self.begun = []
 
     def _time_before(self, number: int) -> int:
@@ -746,6 +754,7 @@ class Store:
             elif self._trimmed_symbols is not None:
                 self._trimmed_symbols.update(symbol for symbol, _ in removal.days)
             self._delete_candles(last.timestamp)
+            proofs.forget_proofs_before(connection, last.log_index)
 
     def _removal(self, index: int) -> remains.Removal:
         """Counts the entries up to `index` that have not been removed yet."""
@@ -811,9 +820,13 @@ class Store:
         """Give up to `pages` spare pages back to the disk. The file gets shorter with the next checkpoint."""
         self._connection.executescript(f"PRAGMA incremental_vacuum({pages})")
 
-    def checkpoint(self) -> None:
-        """Empty the write-ahead file into the database, as far as no reader needs it. It waits for none."""
+    def checkpoint(self) -> bool:
+        """Empty the write-ahead file into the database. Returns False if a reader still needs it; it waits for none.
+
+        Only then does the history survive damage to that file: SQLite drops all that follows a bad frame.
+        """
         try:
-            self._connection.executescript("PRAGMA busy_timeout=0; PRAGMA wal_checkpoint(TRUNCATE)")
+            self._connection.execute("PRAGMA busy_timeout=0")
+            return not self._connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0]
         finally:
             self._connection.execute(f"PRAGMA busy_timeout={_BUSY_MS}")

@@ -10,6 +10,7 @@ from raftbook.records.history.items import CHANGES_LEVEL
 from raftbook.records.history.money.terms import TermGroups, TermsCache, look_up_terms
 from raftbook.records.history.questions import Query
 from raftbook.records.history.search.answering import answer
+from raftbook.records.history.search.scan import result_of
 from raftbook.records.history.selection import items_of
 from raftbook.records.history.store import Reader, Store
 from raftbook.state_machine import StateMachine
@@ -23,12 +24,7 @@ _MOST_WAITING_BYTES: Final = 1 << 20
 
 def answer_of(reader: Reader, question: Query) -> object:
     """Runs the whole search."""
-    steps = answer(reader, question)
-    while True:
-        try:
-            next(steps)
-        except StopIteration as end:
-            return end.value
+    return result_of(answer(reader, question))
 
 
 def _terms_in(state: Callable[[], StateMachine], symbols: list[str]) -> TermGroups:

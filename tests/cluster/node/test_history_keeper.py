@@ -14,17 +14,19 @@ from typing import TYPE_CHECKING
 
 import pytest
 import uvloop
+from msgspec.structs import replace
 
 from cli.commands.operating.cluster import _with_histories
 from cli.common.diagnosis import advice
 from raftbook.basics.file_names import HISTORY_NAME
 from raftbook.basics.jobs import Jobs
 from raftbook.client import RaftbookClient
+from raftbook.cluster.config.cluster import HistoryConfig
 from raftbook.cluster.config.member_settings import member_settings
 from raftbook.cluster.member.free_space import FreeSpace
 from raftbook.cluster.node.history_keeper import HistoryKeeper
 from raftbook.cluster.node.service import NodeService
-from raftbook.cluster.node.snapshots import MOST_SKIPPED, log_may_grow
+from raftbook.cluster.node.snapshots import log_may_grow
 from raftbook.cluster.offline import StoredNode
 from raftbook.cluster.offline.history_pages import HistoryPages
 from raftbook.errors import NotReadyError
@@ -32,7 +34,9 @@ from raftbook.formats.json import command_from_fields
 from raftbook.records.history.blocks import decompress
 from raftbook.records.history.items import CHANGES_LEVEL, decode_order_event, log_index_of
 from raftbook.records.history.money.sums import fees_in
+from raftbook.records.history.proofs import Proof, read_proofs
 from raftbook.records.history.questions import Candles, Find, FindCandles, FindFees, FindItems, Items, Page, Totals
+from raftbook.records.history.store import open_to_read
 from raftbook.records.history.worker.messages import (
     Ask,
     Forget,
@@ -265,12 +269,36 @@ async def test_the_log_grows_only_within_memory_and_disk(tmp_path):
         assert not log_may_grow(folder, space, settings._replace(snapshot_log_bytes=2))
 
 
-async def test_a_log_without_room_does_not_wait_for_a_history_that_does_not_work(tmp_path, monkeypatch):
-    monkeypatch.setattr("raftbook.cluster.node.history_keeper._SNAPSHOT_WAITS_S", 0.5)
-    monkeypatch.setattr("sys.executable", "/bin/false")
-    async with market(tmp_path, snapshot_entries=10, log_retain_entries=0) as service:
-        await trade(service, 1, 10 * MOST_SKIPPED)
-        await until(lambda: service.status().base_index >= 10, "a shorter log")
+@pytest.mark.parametrize("prefers_trading", [False, True])
+async def test_a_single_node_does_not_compact_past_a_failing_history(tmp_path, monkeypatch, prefers_trading):
+    monkeypatch.setattr("raftbook.cluster.node.snapshots.MOST_SKIPPED", 3)
+    with monkeypatch.context() as broken:
+        broken.setattr("sys.executable", "/bin/false")
+        async with market(tmp_path, snapshot_entries=10, log_retain_entries=0) as service:
+            service.config = replace(service.config, history=HistoryConfig(prefer_trading=prefers_trading))
+            await trade(service, 1, 40)
+            await until(lambda: service.history.fault)
+            broken.setattr("raftbook.cluster.node.history_keeper._SNAPSHOT_WAITS_S", -1)
+            space = service._member.space
+            await until(lambda: service.status().base_index or space.history_trouble)
+            assert bool(service.status().base_index) == prefers_trading
+            assert ("times in a row" in space.history_trouble) != prefers_trading
+            broken.undo()
+            await until(lambda: service.status().base_index and not space.history_trouble)
+            assert len((await fills(service)).answers) == 80
+
+
+async def test_a_failed_replay_leaves_no_gap_after_the_snapshot(tmp_path):
+    async with market(tmp_path) as service:
+        await trade(service, 1, 3)
+        await fills(service)
+        service._log_replay._not_before = float("inf")
+        next(tmp_path.rglob(HISTORY_NAME)).unlink()
+        os.kill(service.history._process.pid, signal.SIGKILL)
+        await until(lambda: service._history_supply._missing)
+        service._log_replay._not_before = 0
+        page = await fills(service)
+        assert (page.complete_from, len(page.answers)) == (0, 6)
 
 
 async def test_a_snapshot_waits_as_long_as_a_repair_makes_progress(tmp_path):
@@ -278,9 +306,9 @@ async def test_a_snapshot_waits_as_long_as_a_repair_makes_progress(tmp_path):
     keeper._loop = SimpleNamespace(time=lambda: now)
     for _ in range(5):
         keeper._hear(Progress())
-        assert not keeper.has_synced(5, log_has_room=False)
+        assert (keeper.has_synced(5), keeper.is_overdue) == (False, False)
         now += 61
-    assert keeper.has_synced(5, log_has_room=False)
+    assert (keeper.has_synced(5), keeper.is_overdue) == (False, True)
 
 
 async def test_a_history_that_keeps_failing_says_so_everywhere_until_it_works(tmp_path, monkeypatch):
@@ -372,6 +400,15 @@ async def test_a_lone_node_keeps_its_history_that_ends_before_the_snapshot_and_c
             assert len((await fills(service)).answers) == 60
             days = await service.history.ask(FindCandles("ACME", "1d", 10), Candles, timeout_s=10)
             assert sum(day.trade_count for day in days.candles) == 30
+
+
+async def test_the_node_gives_its_history_a_proof_for_its_last_command(tmp_path):
+    async with market(tmp_path) as service:
+        await trade(service, 1, 2)
+        await fills(service)
+        with contextlib.closing(open_to_read(next(tmp_path.rglob(HISTORY_NAME)))) as file:
+            origin, index = service.origin, service.state.index
+            assert next(read_proofs(file)) == Proof(origin, service.state.exchange.watermarks[origin], index)
 
 
 async def test_the_history_of_another_log_is_not_told_though_it_ends_before_the_snapshot(tmp_path):

@@ -1,4 +1,4 @@
-"""Two nodes pass on the remains of a history."""
+"""Two nodes pass on the remains of a history, and say what they have."""
 
 from __future__ import annotations
 
@@ -8,11 +8,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftbook.cluster.node.history_supply import HistorySupply
+from raftbook.cluster.node.history_supply import ANSWER_TIMEOUT_S, HistorySupply
 from raftbook.cluster.replication.network.messages import (
     REMAINS_VERSION,
     Hello,
     HistoryPage,
+    HistoryRequest,
     RemainsPiece,
     decode,
     encode,
@@ -40,12 +41,28 @@ async def test_large_remains_come_whole_from_a_new_release_unless_an_absent_peer
 
         keeper = SimpleNamespace(ask=ask, supply=lambda _, items: supplied.set_result(items))
         compacted = SimpleNamespace(is_running=False, complete_from=100, may_have=lambda _: False)
-        supply = HistorySupply(
-            keeper, SimpleNamespace(connected=(peer,), send=send), lambda: [peer, *absent], None, loop.time, compacted
-        )
+        transport = SimpleNamespace(connected=(peer,), send=send)
+        supply = HistorySupply(keeper, transport, lambda: [peer, *absent], None, loop.time, compacted, lambda: 100)
         supply.connected(peer, Hello(version, "test", peer, 1, False, 1))
         return supply
 
     nodes = {"n1": node("n1", "n2"), "n2": node("n2", "n1")}
     nodes["n1"].missing(Missing(after, 50, 0, is_urgent=False, removed_up_to=after))
     assert (await supplied).remains == (remains if version == REMAINS_VERSION and (after or not absent) else b"")
+
+
+@pytest.mark.parametrize(
+    ("complete_from", "through", "has_it"),
+    [(0, 200, True), (101, 200, True), (102, 200, False), (0, 199, False)],
+    ids=["all", "all since the snapshot", "a gap of its own", "not yet"],
+)
+def test_the_log_may_drop_only_what_a_peer_says_that_it_has(complete_from, through, has_it):
+    now, sent = 0, []
+    transport = SimpleNamespace(connected=("n2",), send=lambda *message: sent.append(message))
+    supply = HistorySupply(None, transport, lambda: ["n2"], None, lambda: now, None, lambda: 100)
+    supply.connected("n2", Hello(REMAINS_VERSION, "test", "n2", 1, False, 1))
+    assert [supply.is_at_a_peer(200) for _ in range(2)] == [None, None]
+    assert sent == [("n2", HistoryRequest(199, 200, 0))]
+    supply.answered("n2", HistoryPage(199, 0, complete_from, through, 0, compress([])))
+    now += ANSWER_TIMEOUT_S
+    assert supply.is_at_a_peer(200) is has_it

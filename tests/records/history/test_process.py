@@ -125,7 +125,7 @@ def test_what_a_restarted_node_tells_again_counts_once(tmp_path, played, peer):
 
 
 def test_many_questions_that_waited_are_answered_a_few_at_a_time(tmp_path, monkeypatch):
-    monkeypatch.setattr("raftbook.records.history.worker.process._MOST_SEARCHES", 2)
+    monkeypatch.setattr("raftbook.records.history.worker.searches._MOST_SEARCHES", 2)
     with history(tmp_path) as node:
         node.told(300, 300)
         missing = node.hear(Missing)
@@ -161,8 +161,8 @@ def test_a_search_that_nobody_waits_for_ends(tmp_path, monkeypatch):
             yield
         return reader.extent
 
-    monkeypatch.setattr("raftbook.records.history.worker.process._MOST_SEARCHES", 1)
-    monkeypatch.setattr("raftbook.records.history.worker.process.answer", endless)
+    monkeypatch.setattr("raftbook.records.history.worker.searches._MOST_SEARCHES", 1)
+    monkeypatch.setattr("raftbook.records.history.worker.searches.answer", endless)
     with history(tmp_path) as node:
         node.say(Ask(101, Find("trades", 1)))
         node.say(Ask(102, Find("fills", 1)))
@@ -195,6 +195,8 @@ def test_a_conversion_waits_for_room_and_removes_nothing(tmp_path, played, peer,
     monkeypatch.setattr("shutil.disk_usage", lambda _folder: disk)
     with history(tmp_path, most_bytes=1 << 20 if lacking == "limit" else 1 << 30) as node:
         node.say(Confirmed(node.hear(Found)))
+        if lacking == "disk":
+            assert "does not fit" in node.hear(Notice).event
         notice = node.hear(Notice)
         assert "waits for room" in notice.event
         assert_same(node, peer, is_converted=False)
@@ -405,7 +407,7 @@ def busy():
 
 @pytest.mark.xdist_group("busy history")
 def test_the_files_stay_within_their_limit_while_searches_overlap(tmp_path, busy, monkeypatch):
-    monkeypatch.setattr("raftbook.records.history.worker.process._TURN_S", 0.0002)
+    monkeypatch.setattr("raftbook.records.history.worker.searches.TURN_S", 0.0002)
     most_bytes = 400_000
     with history(tmp_path, most_bytes=most_bytes) as node:
         for index in range(0, 3_000, 10):
@@ -494,7 +496,7 @@ def test_a_copy_that_fills_the_disk_goes_before_any_item(tmp_path, played, monke
 @pytest.mark.parametrize("items_per_block", [24, 100_000])
 def test_what_is_too_old_goes_while_nothing_is_traded(tmp_path, played, monkeypatch, items_per_block):
     monkeypatch.setattr(store_module, "ITEMS_PER_BLOCK", items_per_block)
-    monkeypatch.setattr("raftbook.records.history.worker.process._TURN_S", 60.0)
+    monkeypatch.setattr("raftbook.records.history.worker.searches.TURN_S", 60.0)
     monkeypatch.setattr(time, "time_ns", lambda: played.time + 365 * DAY_NS)  # The machine's clock does not count.
     with history(tmp_path, keep_days=2) as node:
         node.say(told_of(played, 0, played.index))

@@ -115,3 +115,13 @@ def pieces_of_order(reader: Reader, order_id: int, fresh: list[bytes], *, newest
     )
     blocks = (read_block(connection, number, [encode_plain(order_id)]) for number in numbers)
     return chain([fresh], blocks) if newest_first else chain(blocks, [fresh])
+
+
+def result_of(steps: Steps[_T]) -> _T:
+    """Runs a whole search."""
+    while True:
+        try:
+            next(steps)
+        except StopIteration as end:
+            result: _T = end.value
+            return result

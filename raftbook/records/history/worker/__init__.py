@@ -7,4 +7,16 @@ limits.py        keeps the files within their limits
 spool.py         messages that wait on the disk
 messages.py      what a node and its process say to each other
 process.py       the process
+
+Only the operator's limits delete past trades. These are all places that delete, cut or replace a part of the history:
+
+| place | why nothing else is lost |
+|---|---|
+| `Limits.enforce`, and a copy that exceeds `max_bytes` | they apply the operator's settings, and the log says so |
+| `_settle` cuts an unconfirmed end, or moves the file | that part is set aside, until the log has confirmed it |
+| `_lose_block`, `_rebuilding` | the damaged bytes are set aside, until the main file has all that they held |
+| `_replace_file` | the copy has all items of the file, and is on the disk |
+| `Store.inherit` | the file has no items |
+| the spool, a write-ahead file, the node's unsent messages | the log keeps these entries until the main file has them |
+| the node compacts its log (`_is_in_history`) | its main file or a peer has the entries, or `prefer_trading` is set |
 """

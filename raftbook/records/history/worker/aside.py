@@ -85,8 +85,8 @@ def delete_restored(folder: Path, store: Store) -> list[Path]:
     """Returns the files that stay. The store must have caught up with its node."""
     kept = []
     for path in sorted(folder.glob("damaged-*")):
-        if (named := _NAME.fullmatch(path.name)) and _is_restored(Span(int(named[2]), int(named[3])), store):
-            store.sync()
+        named = _NAME.fullmatch(path.name)
+        if named and _is_restored(Span(int(named[2]), int(named[3])), store) and store.checkpoint():
             delete(path)
         elif named or path.name.endswith(UNKNOWN):
             kept.append(path)

@@ -1,16 +1,16 @@
 """How much of a file belongs to this node's log, if the log does not confirm the digest at the end of the file.
 
 The file may be ahead of a log that was restored, or that is not applied yet. It may end before the node's snapshot, or
-come from another cluster. Two things show that it is right up to a log index:
+come from another cluster. Three things show that it is right up to a log index:
 
+- A *proof*: a command that the file has noted, and that this log has executed (proofs.py).
 - A *mark*. The file notes the digest at each snapshot, and the node knows that of the snapshot that it started from.
 - A *witness*: an item of this log that the file has too. An item has the time of its entry in nanoseconds. Two logs
   that have the same entry also have the same entries before it. Witnesses come from the entries that the node applies,
   from the trades and transfers in its state, and from the histories of other nodes. An item of a schedule's step is no
   witness: it has the time of the schedule, so a restored log can have the same item after other entries.
 
-What follows the newest mark or witness is dropped. If the log reaches back to that point, nothing that is right gets
-lost, because the node sends it again.
+What follows the newest of these is set aside. If the log reaches back to that point, the node sends it again.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from dataclasses import dataclass
 from itertools import islice
 
 from raftbook.records.history.items import place_of
+from raftbook.records.history.proofs import proven_index
 from raftbook.records.history.store import Store
 from raftbook.records.history.worker.messages import Evidence, Found, Missing, Told, Witness
 from raftbook.vocabulary.codes import TRADE
@@ -66,9 +67,9 @@ class Doubt:
         self._is_held(store, islice(witnesses_in(items, may_have_steps=may_have_steps), 1))
 
     def weigh(self, store: Store, evidence: Evidence) -> None:
-        marks = store.marks()
+        marks, proven = store.marks(), min(store.index, proven_index(store.read_proofs(), evidence.watermarks))
         marked = [index for index, digest in evidence.beginnings if marks.get(index) == digest]
-        self._confirmed = max([self._confirmed, *marked])
+        self._confirmed = max(self._confirmed, proven, *marked)
         self._is_held(store, evidence.witnesses)
         self.evidence = evidence
 

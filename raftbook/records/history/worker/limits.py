@@ -1,4 +1,4 @@
-"""Keeps the files of the history within their limits."""
+"""Keeps the files of the history within their limits. Nothing else deletes past trades."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import shutil
 from typing import Final, NamedTuple
 
 from raftbook.records.history.conversion import ADDED_PAGES
+from raftbook.records.history.extent import Span
 from raftbook.records.history.store import (
     CHECKPOINT_BYTES,
     MOST_WRITE_AHEAD_BYTES,
@@ -18,7 +19,7 @@ from raftbook.records.history.worker.messages import Settings
 from raftbook.vocabulary.types import DAY_NS
 
 _SPARE_PAGES: Final = 256
-"""If the disk is full, this many pages of the file are kept free for new items."""
+"""With `trims_for_room` and a low disk, this many pages of the file are kept free for new items."""
 _PAGES_AT_ONCE: Final = 256
 CONVERSION_STEP_BYTES: Final = 2 << 20
 """One step of a conversion adds less than this."""
@@ -44,6 +45,8 @@ class Limits:
         self.checkpoint_bytes = min(CHECKPOINT_BYTES, self.write_ahead_bytes // 2)
         self._keep_from: int | None = None
         """Everything before this time is to be removed. None if that is done."""
+        self.removals: dict[str, Span] = {}
+        """The log indexes that were removed, by the setting that caused it. The caller reports and clears them."""
 
     def set_time(self, time: int) -> None:
         """Let `enforce` remove what is older than `keep_days` at this time of the cluster.
@@ -55,7 +58,17 @@ class Limits:
 
     def has_room(self, size_bytes: int = 0) -> bool:
         """Whether the disk has room for `size_bytes` more."""
-        return shutil.disk_usage(self._settings.folder).free >= self._settings.room_bytes + size_bytes
+        return shutil.disk_usage(self._settings.folder).free >= self.needed_bytes(size_bytes)
+
+    def needed_bytes(self, size_bytes: int) -> int:
+        """The free space with which the disk has room for `size_bytes` more."""
+        return self._settings.room_bytes + size_bytes
+
+    def fitting_bytes(self, store: Store) -> int | None:
+        """The highest limit that fits on the disk. None if the present one fits, or if the disk is a limit too."""
+        settings = self._settings
+        fitting = max(0, store.file_bytes() + shutil.disk_usage(settings.folder).free - settings.room_bytes)
+        return None if settings.trims_for_room or settings.most_bytes <= fitting else fitting
 
     def database_bytes(self, store: Store) -> int:
         has_large_blocks = not store.is_converted
@@ -85,13 +98,30 @@ class Limits:
         """Its fresh items do not count, since they will soon be compressed."""
         return copy.size_bytes() - copy.fresh_bytes() > self.database_bytes(copy)
 
-    def is_full(self, store: Store) -> bool:
-        is_too_large = store.size_bytes() > self.database_bytes(store)
-        return is_too_large or (store.spare_pages() < _SPARE_PAGES and not self.has_room())
+    def note_removal(self, setting: str, after: int, up_to: int) -> None:
+        if after < up_to:
+            self.removals[setting] = Span(self.removals.get(setting, Span(after, up_to)).after, up_to)
 
     def enforce(self, store: Store) -> bool:
         """Take one step towards the limits. Returns whether there was anything to do."""
-        return (self.is_full(store) and store.remove_oldest()) or self._expire(store) or self._shrink(store)
+        if store.file_bytes() > self.database_bytes(store) and not self.has_room():
+            # Give back space after each step. The write-ahead file may have room for only one.
+            store.checkpoint()
+            if self._shrink(store):
+                return True
+        for setting, remove in (("max_bytes", self._fit), ("prefer_trading", self._spare), ("keep_days", self._expire)):
+            before = store.extent.removed_up_to
+            if remove(store):
+                self.note_removal(setting, before, store.extent.removed_up_to)
+                return True
+        return self._shrink(store)
+
+    def _fit(self, store: Store) -> bool:
+        return store.size_bytes() > self.database_bytes(store) and store.remove_oldest()
+
+    def _spare(self, store: Store) -> bool:
+        is_low = self._settings.trims_for_room and store.spare_pages() < _SPARE_PAGES and not self.has_room()
+        return is_low and store.remove_oldest()
 
     def _expire(self, store: Store) -> bool:
         if self._keep_from is None:

@@ -12,6 +12,7 @@ from raftbook.errors import SequenceGapError
 from raftbook.records.history.extent import Extent, Span, without
 from raftbook.records.history.remains import Remains
 from raftbook.records.history.search.copies import page_of_items
+from raftbook.records.history.search.scan import result_of
 from raftbook.records.history.store import Store
 from raftbook.records.history.worker.messages import Missing
 
@@ -26,8 +27,8 @@ class Mending:
         self.gap = gap
         """What the copy gets from other nodes. It gets shorter if they stop answering."""
         copy.inherit(remains or source.read_remains())
-        self._inherited = Span(0, copy.index)
-        self._first_gaps = without(source.extent.gaps, self._inherited)
+        self.inherited = Span(0, copy.index)
+        self._first_gaps = without(source.extent.gaps, self.inherited)
 
     @property
     def is_overtaken(self) -> bool:
@@ -61,15 +62,10 @@ class Mending:
             return False
         up_to = self.gap.after if copy.index < self.gap.after else source.index
         with closing(source.connect()) as reader:
-            steps = page_of_items(reader, copy.index, up_to, len(copy.begun))
-            try:
-                while True:
-                    next(steps)
-            except StopIteration as end:
-                copy.add_page(*end.value, may_have_gaps=True)
+            copy.add_page(*result_of(page_of_items(reader, copy.index, up_to, len(copy.begun))), may_have_gaps=True)
         if copy.index < source.index or self.missing is not None:
             return False
-        gaps = without(without(source.extent.gaps, self.gap), self._inherited)
+        gaps = without(without(source.extent.gaps, self.gap), self.inherited)
         copied_gaps = (*gaps, *without(self._first_gaps, self.gap))  # The limits may have removed some since.
         extent = Extent(source.index, source.extent.removed_up_to, gaps)
         copy.succeed(source, extent.removed(copy.extent.removed_up_to), copied_gaps)

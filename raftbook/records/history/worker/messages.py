@@ -15,6 +15,7 @@ import msgspec
 from msgspec import Raw, Struct
 
 from raftbook.records.history.money.terms import TermGroups
+from raftbook.records.history.proofs import Proof
 from raftbook.records.history.questions import Items, Query
 from raftbook.records.history.selection import items_of
 
@@ -22,9 +23,10 @@ _LENGTH_BYTES: Final = 4
 
 
 class Settings(Struct, frozen=True):
-    """`folder` is that of the database. It takes up to `most_bytes`, and leaves `room_bytes` free on its disk.
+    """`folder` is that of the database. It takes up to `most_bytes`. Its copies leave `room_bytes` free on the disk.
 
-    What is older than `keep_days` is removed; 0 keeps it.
+    What is older than `keep_days` is removed; 0 keeps it. With `trims_for_room`, so is the oldest part whenever the
+    disk has less free than `room_bytes`.
     """
 
     folder: str
@@ -32,6 +34,7 @@ class Settings(Struct, frozen=True):
     most_bytes: int
     room_bytes: int
     keep_days: int
+    trims_for_room: bool = False
 
 
 # --- From the node ----------------------------------------------------------------------------------------------------
@@ -52,6 +55,8 @@ class Told(Struct, frozen=True, array_like=True, tag=1):
     filled_count: int
     filled: bytes
     has_changes: bool = False
+    proof: Proof | None = None
+    """The last command of these entries."""
 
     def items(self) -> list[bytes]:
         events = b"".join(self.events)
@@ -66,7 +71,7 @@ class Ask(Struct, frozen=True, array_like=True, tag=2):
 
 
 class Sync(Struct, frozen=True, array_like=True, tag=3):
-    """Say `Synced` when all that was told is on the disk. A snapshot is to be used at `index`.
+    """Say `Synced` when all that was told is in the main file. A snapshot is to be used at `index`.
 
     `digest` is the digest chain there; empty if that is not known.
     """
@@ -76,16 +81,21 @@ class Sync(Struct, frozen=True, array_like=True, tag=3):
 
 
 class Supply(Struct, frozen=True, array_like=True, tag=4):
-    """The items that the node has found for the request `missing`."""
+    """The items that the node has found for the request `missing`. `watermarks` check an adopted file's proofs."""
 
     missing: Missing
     items: Items
+    watermarks: dict[str, int] = {}
 
 
 class Confirmed(Struct, frozen=True, array_like=True, tag=5):
-    """The file that was `Found` is the history of this node's log."""
+    """The file that was `Found` is the history of this node's log.
+
+    If this `is_proven`, the log has the file's digest. Otherwise an earlier process has checked the file.
+    """
 
     found: Found
+    is_proven: bool = True
 
 
 class Witness(NamedTuple):
@@ -109,6 +119,8 @@ class Evidence(Struct, frozen=True, array_like=True, tag=6):
     is_final: bool
     may_have_steps: bool = False
     """Whether schedules are in use."""
+    watermarks: dict[str, int] = {}
+    """Those of the state. They check the file's proofs."""
 
 
 class AgreedTime(Struct, frozen=True, array_like=True, tag=7):
@@ -140,7 +152,7 @@ class Kept(Struct, frozen=True, array_like=True, tag=5):
 
 
 class Synced(Struct, frozen=True, array_like=True, tag=2):
-    """All up to `index` is on the disk."""
+    """All up to `index` is on the disk, in SQLite's main file."""
 
     index: int
 
@@ -177,10 +189,11 @@ class Missing(Struct, frozen=True, array_like=True, tag=3):
 
 
 class Notice(Struct, frozen=True, array_like=True, tag=7):
-    """A warning for the node to log."""
+    """A line for the node's log."""
 
     event: str
     details: dict[str, int | str]
+    is_warning: bool = True
 
 
 class Trouble(Struct, frozen=True, array_like=True, tag=4):

@@ -11,10 +11,10 @@ on the index. It ends when the node does.
 | another part stays damaged | it copies the file (mending.py); only the searches that meet the damage wait |
 | that copy or a write meets damage | it builds a new file from what is sound (salvage.py), and sets the old one aside |
 | the file is deleted | it begins a new one |
-| it finds a file | it answers nothing until it knows how much of it is right (confirmation.py) |
+| it finds a file | it answers nothing until it knows how much is right (confirmation.py), and sets the rest aside |
 | an earlier release wrote the file | it converts it whenever no search runs, if all of it has room (conversion.py) |
 | a part of the log is missing | it asks peers, then the own log, and keeps what follows on disk if there is room |
-| none of these has that part | it goes on with a gap, and asks again until the gap is filled (mending.py) |
+| none of these has that part | it goes on with a gap, until a node or an adopted file fills it (mending.py) |
 """
 
 from __future__ import annotations
@@ -30,8 +30,9 @@ from collections import deque
 from collections.abc import Callable, Generator, Iterator
 from contextlib import closing, contextmanager, suppress
 from functools import partial
+from math import inf
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
 import msgspec
 
@@ -40,7 +41,7 @@ from raftbook.basics.file_names import HISTORY_NAME
 from raftbook.basics.jobs import Job
 from raftbook.basics.standard_error import write_or_give_up
 from raftbook.basics.systems import lock, sync_names
-from raftbook.errors import SequenceGapError
+from raftbook.errors import SequenceGapError, StorageError
 from raftbook.records.history.blocks import DamagedBlockError, decompress, inflate
 from raftbook.records.history.checksums import DamagedFileError, refusing_damage
 from raftbook.records.history.extent import Span
@@ -49,19 +50,18 @@ from raftbook.records.history.money.terms import TermGroups, TermsCache, decode_
 from raftbook.records.history.questions import Items
 from raftbook.records.history.remains import Remains
 from raftbook.records.history.salvage import Salvage
-from raftbook.records.history.search.answering import answer
-from raftbook.records.history.search.scan import Steps
-from raftbook.records.history.store import Reader, Store, open_to_read
+from raftbook.records.history.store import Store, open_to_read
 from raftbook.records.history.worker import aside
+from raftbook.records.history.worker.adopted import ADOPTED_NAME, with_adopted
 from raftbook.records.history.worker.confirmation import Doubt
 from raftbook.records.history.worker.limits import Limits
 from raftbook.records.history.worker.mending import Mending
 from raftbook.records.history.worker.messages import (
     AgreedTime,
-    Answered,
     Ask,
     Confirmed,
     Crashed,
+    Evidence,
     Filled,
     Forget,
     Found,
@@ -79,21 +79,18 @@ from raftbook.records.history.worker.messages import (
     Told,
     Trouble,
     decode_from_node,
-    encode,
     frame,
 )
+from raftbook.records.history.worker.searches import TURN_S, Searches
 from raftbook.records.history.worker.spool import Spool
 from raftbook.security.logs import cause_of, traceback_of
 from raftbook.vocabulary.types import MAX_INTEGER
 
 _COPY_NAME: Final = "copy.sqlite"
+_ADOPT: Final = f"if it is this venue's true past, rename it to {ADOPTED_NAME}; it then fills the history's gaps"
 _RECEIVED_BYTES: Final = 1 << 20
 _WAIT_S: Final = 1.0
 """Until the next attempt to use a file that could not be used, and between two looks at whether it is there."""
-_TURN_S: Final = 0.02
-"""For all searches together, until the next look at what has come."""
-_GIVE_UP_S: Final = 60.0
-"""Nobody waits so long for an answer."""
 _AWAIT_LOG_S: Final = 1.0
 """How long a question waits for the log to reach the end of the file. Then the file is cut back to the log."""
 _ASK_AGAIN_S: Final = 2.0
@@ -102,8 +99,9 @@ _MEND_AGAIN_S: Final = 60.0
 """The pause after a copy that has failed or has filled no gap."""
 _TIDY_AGAIN_S: Final = 60.0
 """The pause after work on the index has found no room."""
-_MOST_SEARCHES: Final = 64
-"""At a time, since each takes up to 2 MB for its connection. Further questions wait."""
+_TELL_REMOVALS_S: Final = 60.0
+_SYNC_WAITS_S: Final = 10.0
+"""If searches have prevented a checkpoint for this long, new ones wait until it is done."""
 _MARKS_TOLD: Final = 8
 _READS: Final = 3
 _SUSPECT_S: Final = 60.0
@@ -112,17 +110,6 @@ _READS_OF_FAILING_DISK: Final = 60
 """After so many, an error of the disk counts as a bad sector."""
 _MOST_UNREAD: Final = 100
 """If more messages wait for a repair, their entries go to the disk."""
-
-
-class _Asked(NamedTuple):
-    ask: Ask
-    at: float
-
-
-class _Search(NamedTuple):
-    asked: _Asked
-    steps: Steps[object]
-    reader: Reader
 
 
 class HistoryProcess:
@@ -147,8 +134,7 @@ class HistoryProcess:
         self._frames = Frames()
         self._received: deque[bytes] = deque()
         """Messages that were read, and not carried out yet."""
-        self._asked: deque[_Asked] = deque()
-        self._searches: deque[_Search] = deque()
+        self._searches = Searches(self._send, clock)
         self._told_index = 0
         self._doubt: Doubt | None = None
         self._missing: Missing | None = None
@@ -175,11 +161,16 @@ class HistoryProcess:
         self._tells_progress_at = 0.0
         self._damage = ""
         """The damage that a copy is to repair while the file stays in use."""
-        self._blocked: list[_Asked] = []
-        """Questions that have met this damage."""
         self._kept_aside: list[Path] | None = None
         """None if the folder must be looked at."""
-        self._asks_for_remains_at = 0.0
+        self._asks_for_remains_at = self._tells_removals_at = 0.0
+        self._marked: Sync | None = None
+        self._syncs_by = inf
+        """The time from which a checkpoint that the node waits for comes before all other work."""
+        self._tail: tuple[Found, Path] | None = None
+        """The end of a file that was set aside. The log may yet confirm it."""
+        self._trims_first = False
+        self._adoption_fault = ""
 
     def run(self, connection: socket.socket, before_turn: Callable[[], None]) -> None:
         """Returns when the node has ended. `before_turn` may end it earlier, by raising or exiting."""
@@ -197,6 +188,7 @@ class HistoryProcess:
                     break
                 is_busy = self.take_turn()
         self.close()
+        self._tell_removals()
 
     def receive(self, data: bytes) -> bool:
         """No `data` means that the node has ended. Returns False when the process should end too."""
@@ -228,6 +220,13 @@ class HistoryProcess:
             self._repair.close()
         self._close()
         self._later.close()
+
+    def _tell_removals(self) -> None:
+        for setting, span in self._limits.removals.items():
+            self._tells_removals_at = self._clock() + _TELL_REMOVALS_S
+            details: dict[str, int | str] = {"first_index": span.after + 1, "last_index": span.up_to, "why": setting}
+            self._send(Notice("the oldest part of the history is removed", details, is_warning=False))
+        self._limits.removals.clear()
 
     def _send(self, message: FromHistory) -> None:
         self._write(frame(message))
@@ -271,12 +270,16 @@ class HistoryProcess:
         Whatever raises sqlite3.Error has done nothing, and is done again.
         """
         store = self._opened()
-        if _size_of(f"{self._path}-wal") > self._limits.write_ahead_bytes:
+        if _size_of(f"{self._path}-wal") > self._limits.write_ahead_bytes or self._clock() > self._syncs_by:
             # SQLite keeps all that is written while a search runs. So nothing more is written until they have ended.
-            if self._searches:
-                self._search()
+            if self._searches.running:
+                self._searches.take_turn(is_repairing=bool(self._damage))
                 return True
             store.checkpoint()
+            self._syncs_by = inf
+        if self._trims_first and self._doubt is None:
+            self._trims_first = self._trim(store)
+            return True
         if self._received:
             self._carry_out(store, self._received[0])
             self._received.popleft()
@@ -289,19 +292,17 @@ class HistoryProcess:
         if self._later and not self._is_held_up:
             self._take_later(store)
         elif self._is_held_up:
-            self._search()
-            return is_trimming or bool(self._searches)
+            self._searches.take_turn(is_repairing=bool(self._damage))
+            return is_trimming or bool(self._searches.running)
         else:
-            while self._asked and len(self._searches) < _MOST_SEARCHES:
-                self._begin_search(store, self._asked[0])
-                self._asked.popleft()
-            self._search()
+            self._searches.begin(store)
+            self._searches.take_turn(is_repairing=bool(self._damage))
             if not is_trimming:
                 is_tidying = self._attempt(Job.HISTORY_INDEX, self._tidy, store)
                 return (
                     self._attempt(Job.HISTORY_COPY, self._mend, store)
                     or is_tidying
-                    or bool(self._searches or self._asked)
+                    or bool(self._searches.running or self._searches.waiting)
                 )
         return True
 
@@ -310,10 +311,12 @@ class HistoryProcess:
         if self._mending is not None and not self._limits.has_room():
             self._stop_mending(_MEND_AGAIN_S)  # The copy goes before any item does.
             self._tell_job(Job.HISTORY_COPY, "the disk has no room for the copy; free some space")
-        until = self._clock() + _TURN_S
+        until = self._clock() + TURN_S
         while not self._awaits_gap(store) and self._limits.enforce(store):
             if self._clock() > until:
                 return True
+        if self._clock() >= self._tells_removals_at:
+            self._tell_removals()
         if _size_of(self._path) > self._limits.database_bytes(store) >= store.file_bytes():
             store.checkpoint()
         return False
@@ -334,7 +337,7 @@ class HistoryProcess:
         self._tidies_at = now + _TIDY_AGAIN_S  # If the step fails, other work comes first.
         if not store.is_packed:
             store.pack()
-        elif store.is_converted or self._searches or self._mending is not None:
+        elif store.is_converted or self._searches.running or self._mending is not None:
             if store.is_converted:
                 self._tell_job(Job.HISTORY_INDEX)
             self._tidies_at = now
@@ -387,8 +390,13 @@ class HistoryProcess:
         except BaseException:
             store.close()
             raise
-        self._is_confirmed &= file_id == self._file_id
-        self._store, self._file_id = store, file_id
+        is_first, self._is_confirmed = not self._file_id, self._is_confirmed and file_id == self._file_id
+        self._store, self._file_id, self._marked = store, file_id, None
+        self._trims_first = not self._limits.has_room()  # A lower limit makes the room for what the node sends.
+        if is_first and (fitting_bytes := self._limits.fitting_bytes(store)) is not None:
+            fix = "lower max_bytes in [history], or add space; trading stops before the history fills the disk"
+            details: dict[str, int | str] = {"max_bytes": self._settings.most_bytes, "room_bytes": fitting_bytes}
+            self._send(Notice("the history's limit does not fit on this disk", {**details, "fix": fix}))
         if store.index and not self._is_confirmed:
             self._doubt = Doubt(Found(store.index, store.digest, 0 if last is None else last.timestamp, tuple(marks)))
             self._send(self._doubt.found)
@@ -412,13 +420,7 @@ class HistoryProcess:
         )
 
     def _close(self) -> None:
-        """Searches under way begin again in the next file."""
-        for search in self._searches:
-            search.reader.close()
-            self._asked.append(search.asked)
-        self._searches.clear()
-        self._asked += self._blocked
-        self._blocked.clear()
+        self._searches.interrupt()
         self._stop_mending(0.0)
         if self._store is not None:
             self._closed_at_index = self._store.index
@@ -427,19 +429,33 @@ class HistoryProcess:
 
     def _set_aside_unconfirmed(self) -> None:
         """The file may be the only copy of another log's history."""
-        path = self._path.with_name(f"unconfirmed-{time.time_ns()}.sqlite")
+        path = self._unconfirmed_path()
         self._close()
         aside.leave_to_operator(path.parent, Span(0, MAX_INTEGER))
         aside.move(self._path, path.name)
         event = "nothing confirms that the history belongs to this log; it is set aside, and built anew"
-        self._send(Notice(event, {"file": str(path), "fix": "delete this file if you do not need it"}))
+        self._send(Notice(event, {"file": str(path), "fix": _ADOPT}))
+
+    def _unconfirmed_path(self) -> Path:
+        return self._path.with_name(f"unconfirmed-{time.time_ns()}.sqlite")
+
+    def _set_aside_after(self, store: Store, index: int) -> Path:
+        """Copies all that follows `index` into a file of its own."""
+        aside.delete(self._copy_path)
+        with closing(self._open(self._copy_path, like=store)) as tail:
+            before = Remains(index, [], [], []) if index > store.extent.removed_up_to else None
+            copying = Mending(store, tail, Span(0, 0), before)
+            while not copying.step():
+                pass
+            tail.checkpoint()  # This syncs it.
+        aside.move(self._copy_path, (path := self._unconfirmed_path()).name)
+        sync_names(path.parent)
+        return path
 
     def _settle(self, store: Store, doubt: Doubt) -> bool:
-        """Drop what the log does not confirm. Returns False if it must wait for more evidence."""
-        now = self._clock()
-        while self._asked and now > self._asked[0].at + _GIVE_UP_S:
-            self._asked.popleft()
-        verdict = doubt.verdict(store, is_awaited=bool(self._asked) and now >= self._asked[0].at + _AWAIT_LOG_S)
+        """Set aside what the log does not confirm. Returns False if it must wait for more evidence."""
+        waited_s = self._searches.longest_wait_s()
+        verdict = doubt.verdict(store, is_awaited=waited_s is not None and waited_s >= _AWAIT_LOG_S)
         if verdict is None:
             return False
         last = store.last_place()
@@ -449,10 +465,15 @@ class HistoryProcess:
             self._set_aside_unconfirmed()
         else:
             aside.leave_to_operator(self._path.parent, Span(verdict, MAX_INTEGER))
-            store.cut(verdict)
             if last is not None and last.log_index > verdict:
+                if self._tail is None or self._tail[0] != doubt.found:  # The cut may have failed before.
+                    self._tail = doubt.found, self._set_aside_after(store, verdict)
+                store.cut(verdict)
                 details: dict[str, int | str] = {"index": verdict, "was_at": doubt.found.index}
-                self._send(Notice("the history is cut back to what the log confirms", details))
+                event = "the history is cut back to what the log confirms, and the rest is set aside"
+                self._send(Notice(event, {**details, "file": str(self._tail[1]), "fix": _ADOPT}))
+            else:
+                store.cut(verdict)
             self._go_on(store)
         return True
 
@@ -500,7 +521,7 @@ class HistoryProcess:
                 return
             size_bytes = _size_of(self._path) + 2 * self._limits.checkpoint_bytes
             if not self._limits.has_room(size_bytes):
-                self._asked.clear()  # One of them may meet the damage again. Other work goes on.
+                self._searches.waiting.clear()  # One of them may meet the damage again. Other work goes on.
                 cause = (
                     f"it is damaged ({error}), and the repair needs {size_bytes:,} more free bytes on the disk; "
                     "free them before any restart, since the history may be unable to store new entries"
@@ -575,24 +596,56 @@ class HistoryProcess:
         if isinstance(message, Told):
             self._hear(store, message, body)
         elif isinstance(message, Ask):
-            self._asked.append(_Asked(message, self._clock()))
+            self._searches.add(message)
         elif isinstance(message, Forget):
-            self._forget(message.number)
+            self._searches.forget(message.number)
         elif isinstance(message, AgreedTime):
             self._limits.set_time(message.time)
         elif isinstance(message, Supply):
             if message.missing == self._missing:
-                self._take_supply(store, message.missing, message.items)
+                self._take_supply(store, message.missing, self._with_adopted(message))
         elif isinstance(message, Sync):
-            if doubt is None and message.digest and message.index <= store.index:
-                store.mark(message.index, message.digest)
-            store.sync()
-            self._send(Synced(min(message.index, store.index) if doubt is None else 0))
-        elif doubt is not None and message.found == doubt.found:
-            if isinstance(message, Confirmed):
-                self._go_on(store)
-            else:
+            self._send(Synced(message.index if doubt is None and self._sync(store, message) else 0))
+        else:
+            self._hear_of_file(store, message)
+
+    def _hear_of_file(self, store: Store, message: Confirmed | Evidence) -> None:
+        doubt = self._doubt
+        if doubt is not None and message.found == doubt.found:
+            if isinstance(message, Evidence):
                 doubt.weigh(store, message)
+            else:
+                self._go_on(store)
+        elif self._tail is not None and message == Confirmed(self._tail[0], is_proven=True):
+            aside.delete(self._tail[1])
+            event = "the log has confirmed the part that was set aside, so its file is deleted"
+            self._send(Notice(event, {"file": str(self._tail[1])}, is_warning=False))
+
+    def _sync(self, store: Store, sync: Sync) -> bool:
+        """Returns whether the entries up to the snapshot are in the main file. If not, the node asks again."""
+        if sync.index > store.index:
+            return False
+        if sync != self._marked:
+            if sync.digest:
+                store.mark(sync.index, sync.digest)
+            store.sync()
+            self._marked = sync
+        is_done = store.checkpoint()
+        self._syncs_by = inf if is_done else min(self._syncs_by, self._clock() + _SYNC_WAITS_S)
+        return is_done
+
+    def _with_adopted(self, supply: Supply) -> Items:
+        if supply.missing.is_urgent:
+            return supply.items
+        path, items, fault = self._path.with_name(ADOPTED_NAME), supply.items, ""
+        try:
+            items = with_adopted(path, supply.missing, items, supply.watermarks, self._terms)
+        except StorageError as error:
+            fault = str(error)
+        if fault != self._adoption_fault:
+            self._adoption_fault = fault
+            self._tell_job(Job.HISTORY_ADOPTION, fault)
+        return items
 
     def _hear(self, store: Store, told: Told, body: bytes) -> None:
         if self._doubt is not None:
@@ -622,7 +675,7 @@ class HistoryProcess:
             if told.after < store.index:
                 # The node has started again, and repeats some entries.
                 items = [item for item in items if place_of(item).log_index > store.index]
-            store.add(told.index, items, told.digest)
+            store.add(told.index, items, told.digest, told.proof)
         elif told.after == told.index and told.digest:
             store.mark(told.index, told.digest)
 
@@ -695,6 +748,7 @@ class HistoryProcess:
                 self._begin_mending(store, Span(0, 0))
             elif not gaps:
                 self._tell_job(Job.HISTORY_COPY)
+                self._tell_job(Job.HISTORY_ADOPTION)
             if self._mending is None:
                 self._ask_for_lacking(store)
         elif mending.is_overtaken:
@@ -727,8 +781,9 @@ class HistoryProcess:
         else:
             self._mends_at = self._clock() + _MEND_AGAIN_S
             event = "the history needs room for a copy of its file, to fill a gap or to get smaller"
-            self._send(Notice(event, {"size_bytes": size_bytes, "fix": "free some space on the disk"}))
-            self._tell_job(Job.HISTORY_COPY, f"the disk has no room for {size_bytes:,} more bytes; free some space")
+            needs = f"the disk needs {self._limits.needed_bytes(size_bytes):,} free bytes for that; free some space"
+            self._send(Notice(event, {"size_bytes": size_bytes, "fix": needs}))
+            self._tell_job(Job.HISTORY_COPY, needs)
 
     def _stop_mending(self, pause_s: float) -> None:
         if self._mending is not None:
@@ -743,6 +798,8 @@ class HistoryProcess:
         assert self._store is not None
         mending.copy.checkpoint()  # This syncs it.
         self._store.checkpoint()
+        removed = max(self._store.extent.removed_up_to, mending.inherited.up_to)
+        self._limits.note_removal("max_bytes", removed, mending.copy.extent.removed_up_to)
         mending.copy.close()
         self._mending = None
         self._close()
@@ -758,43 +815,6 @@ class HistoryProcess:
             self._send(Notice("a gap of the history is filled", mending.gap._asdict()))
         else:
             self._mends_at = self._clock() + _MEND_AGAIN_S
-
-    # Searches.
-
-    def _begin_search(self, store: Store, asked: _Asked) -> None:
-        if self._clock() > asked.at + _GIVE_UP_S:
-            return
-        reader = store.connect()
-        self._searches.append(_Search(asked, answer(reader, asked.ask.question), reader))
-
-    def _forget(self, number: int) -> None:
-        self._asked = deque(asked for asked in self._asked if asked.ask.number != number)
-        self._blocked = [asked for asked in self._blocked if asked.ask.number != number]
-        for search in [search for search in self._searches if search.asked.ask.number == number]:
-            self._searches.remove(search)
-            search.reader.close()
-
-    def _search(self) -> None:
-        """Each search has its turn."""
-        until = self._clock() + _TURN_S
-        while self._searches and (now := self._clock()) < until:
-            search = self._searches.popleft()
-            try:
-                with refusing_damage():
-                    next(search.steps)
-            except StopIteration as end:
-                self._send(Answered(search.asked.ask.number, msgspec.Raw(encode(end.value))))
-            except Exception as error:
-                if not (self._damage and isinstance(error, DamagedFileError)):
-                    search.reader.close()
-                    self._asked.append(search.asked)
-                    raise
-                self._blocked.append(search.asked)
-            else:
-                if now < search.asked.at + _GIVE_UP_S:
-                    self._searches.append(search)
-                    continue
-            search.reader.close()
 
 
 def _ask_for_terms(connection: socket.socket, symbols: list[str]) -> TermGroups:

@@ -1,0 +1,56 @@
+"""Fills gaps from a file that the operator has put beside the history, such as that of a backup. It only reads it."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Mapping
+from contextlib import closing
+from pathlib import Path
+from typing import Final
+
+from msgspec.structs import replace
+
+from raftbook.errors import StorageError
+from raftbook.records.history.checksums import DamagedFileError, read_seal, refusing_damage
+from raftbook.records.history.money.terms import TermsCache
+from raftbook.records.history.postings import Postings
+from raftbook.records.history.proofs import proven_index, read_proofs
+from raftbook.records.history.questions import FindItems, Items
+from raftbook.records.history.search.copies import find_items
+from raftbook.records.history.search.scan import result_of
+from raftbook.records.history.store import Reader, open_to_read, read_extent
+from raftbook.records.history.worker.messages import Missing
+
+ADOPTED_NAME: Final = "adopted.sqlite"
+
+
+def with_adopted(path: Path, missing: Missing, items: Items, watermarks: Mapping[str, int], terms: TermsCache) -> Items:
+    """Returns the file's page for `missing`, if it has more than the nodes' answer `items`. Otherwise returns these.
+
+    Raises StorageError if the file cannot be read, or if its proofs show that the missing part is of another log.
+    """
+    if items.complete_from <= missing.after + 1 or items.remains or not path.exists():
+        return items
+    try:
+        with refusing_damage(), closing(open_to_read(path)) as connection:
+            connection.execute("BEGIN")
+            read_seal(connection)
+            extent = read_extent(connection)
+            # A file without proofs is taken on the operator's word.
+            if (newest := next(read_proofs(connection), None)) is not None and not newest.holds(watermarks):
+                extent = extent.ending_at(proven_index(read_proofs(connection), watermarks))
+                if extent.index <= max(missing.after, extent.removed_up_to):
+                    raise StorageError(
+                        f"{path} is from another cluster, or from a past that a restore has abandoned; move it away"
+                    )
+            reader = Reader(connection, extent, Postings(0), False, terms)
+            page = result_of(
+                find_items(reader, FindItems(missing.after, missing.up_to, missing.offset, missing.wants_remains))
+            )
+    except (DamagedFileError, sqlite3.OperationalError) as error:
+        raise StorageError(f"{path} cannot be read ({error}); copy it again, or move it away") from error
+    if page.remains:
+        return page
+    if page.complete_from > missing.after + 1:
+        return replace(items, complete_from=min(items.complete_from, page.complete_from))
+    return page if page.through > missing.after or page.item_count else items

@@ -1,0 +1,99 @@
+"""Answers the node's queries. Each search takes short steps in turn, so that a long one holds up no other."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from typing import Final, NamedTuple
+
+import msgspec
+
+from raftbook.records.history.checksums import DamagedFileError, refusing_damage
+from raftbook.records.history.search.answering import answer
+from raftbook.records.history.search.scan import Steps
+from raftbook.records.history.store import Reader, Store
+from raftbook.records.history.worker.messages import Answered, Ask, encode
+
+TURN_S: Final = 0.02
+"""The time for all searches together, until the process reads its messages again."""
+_GIVE_UP_S: Final = 60.0
+"""The age at which a query is dropped, since no caller waits that long."""
+_MOST_SEARCHES: Final = 64
+"""The limit of running searches, since each takes up to 2 MB for its connection. Further queries wait."""
+
+
+class _Asked(NamedTuple):
+    ask: Ask
+    at: float
+
+
+class _Search(NamedTuple):
+    asked: _Asked
+    steps: Steps[object]
+    reader: Reader
+
+
+class Searches:
+    """The queries that are `waiting`, and the searches that are `running`."""
+
+    def __init__(self, send: Callable[[Answered], None], clock: Callable[[], float]) -> None:
+        self._send = send
+        self._clock = clock
+        self.waiting: deque[_Asked] = deque()
+        self.running: deque[_Search] = deque()
+        self._blocked: list[_Asked] = []
+        """Queries that have met damage. They wait for the repaired file."""
+
+    def add(self, ask: Ask) -> None:
+        self.waiting.append(_Asked(ask, self._clock()))
+
+    def forget(self, number: int) -> None:
+        self.waiting = deque(asked for asked in self.waiting if asked.ask.number != number)
+        self._blocked = [asked for asked in self._blocked if asked.ask.number != number]
+        for search in [search for search in self.running if search.asked.ask.number == number]:
+            self.running.remove(search)
+            search.reader.close()
+
+    def longest_wait_s(self) -> float | None:
+        """Drops the queries that are too old, and returns the age of the oldest other one."""
+        now = self._clock()
+        while self.waiting and now > self.waiting[0].at + _GIVE_UP_S:
+            self.waiting.popleft()
+        return now - self.waiting[0].at if self.waiting else None
+
+    def begin(self, store: Store) -> None:
+        """Begins a search for each waiting query, up to the limit."""
+        while self.longest_wait_s() is not None and len(self.running) < _MOST_SEARCHES:
+            reader, asked = store.connect(), self.waiting.popleft()
+            self.running.append(_Search(asked, answer(reader, asked.ask.question), reader))
+
+    def interrupt(self) -> None:
+        """Closes all readers. The searches begin again in the next file."""
+        for search in self.running:
+            search.reader.close()
+            self.waiting.append(search.asked)
+        self.running.clear()
+        self.waiting += self._blocked
+        self._blocked.clear()
+
+    def take_turn(self, *, is_repairing: bool) -> None:
+        """Runs the searches for up to TURN_S. Raises their errors, except for damage while a copy `is_repairing` it."""
+        until = self._clock() + TURN_S
+        while self.running and (now := self._clock()) < until:
+            search = self.running.popleft()
+            try:
+                with refusing_damage():
+                    next(search.steps)
+            except StopIteration as end:
+                self._send(Answered(search.asked.ask.number, msgspec.Raw(encode(end.value))))
+            except Exception as error:
+                if not (is_repairing and isinstance(error, DamagedFileError)):
+                    search.reader.close()
+                    self.waiting.append(search.asked)
+                    raise
+                self._blocked.append(search.asked)
+            else:
+                if now < search.asked.at + _GIVE_UP_S:
+                    self.running.append(search)
+                    continue
+            search.reader.close()

@@ -1,0 +1,270 @@
+"""Only the operator's limits delete past trades."""
+
+from __future__ import annotations
+
+import shutil
+import sqlite3
+from contextlib import closing
+from types import SimpleNamespace
+
+import pytest
+from msgspec.structs import replace
+
+from raftbook.basics.file_names import HISTORY_NAME
+from raftbook.records.history import store as store_module
+from raftbook.records.history.blocks import compress
+from raftbook.records.history.extent import Extent, Span
+from raftbook.records.history.proofs import Proof
+from raftbook.records.history.questions import Find, Items
+from raftbook.records.history.store import Store, open_to_read, read_extent
+from raftbook.records.history.worker.adopted import ADOPTED_NAME
+from raftbook.records.history.worker.messages import (
+    AgreedTime,
+    Ask,
+    Confirmed,
+    Evidence,
+    Found,
+    Frames,
+    JobResult,
+    Missing,
+    Notice,
+    Settings,
+    Supply,
+    Sync,
+    Synced,
+    decode_from_history,
+    frame,
+)
+from raftbook.records.history.worker.process import HistoryProcess
+from raftbook.vocabulary.types import DAY_NS
+from tests.records.history.played import Played
+from tests.records.history.process_ends import digest_at, told_of
+from tests.support.direct_history import answered
+from tests.support.small_file_system import fill, free_bytes, small_file_system
+
+TRADES = Find("trades", 100_000)
+END = 200
+
+
+@pytest.fixture(autouse=True)
+def small_blocks(monkeypatch):
+    monkeypatch.setattr(store_module, "ITEMS_PER_BLOCK", 24)
+    monkeypatch.setattr(store_module, "BLOCKS_REMOVED_AT_ONCE", 4)
+    monkeypatch.setattr(store_module, "_PAGE_BYTES", 2_048)
+    monkeypatch.setattr("raftbook.records.history.proofs._ENTRIES_PER_PART", 10)
+
+
+@pytest.fixture(scope="module")
+def played():
+    return Played(seed=3, entries=END - 1)
+
+
+class Node:
+    """A single node whose log is compacted. In its log, the entry at each index has the command with that sequence."""
+
+    def __init__(self, folder, played, *, watermarks=None, is_final=True, **settings):
+        self.heard, self.now, self.folder, self.played = [], 0.0, folder, played
+        self.watermarks, self._is_final = {"n1.1": END} if watermarks is None else watermarks, is_final
+        settings = replace(Settings(str(folder), False, 1 << 22, 0, 0), **settings)
+        self.process = HistoryProcess(self._hear, settings, played.terms, lambda: self.now)
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.process.close()
+
+    def _hear(self, data):
+        (message,) = map(decode_from_history, Frames().feed(data))
+        self.heard.append(message)
+        if isinstance(message, Found):
+            beginnings = [(END if self._is_final else 0, b"?")]
+            self.process.receive(frame(Evidence(message, beginnings, [], self._is_final, False, self.watermarks)))
+        elif isinstance(message, Missing):
+            nothing = Items(message.up_to + 1, message.up_to, 0, compress([]))
+            self.process.receive(frame(Supply(message, nothing, self.watermarks)))
+
+    def say(self, *messages, seconds=1):
+        self.process.receive(b"".join(map(frame, messages)))
+        for _ in range(seconds):
+            self.now += 1.1
+            assert any(not self.process.take_turn() for _ in range(10_000)), "the history never rests"
+
+    def trade(self, after, up_to, *, has_proofs=True):
+        for index in range(after + 10, up_to + 1, 10):
+            proof = Proof("n1.1", index, index) if has_proofs else None
+            self.say(replace(told_of(self.played, index - 10, index), proof=proof))
+
+    def start_at_end(self):
+        self.say(told_of(self.played, END, END), seconds=3)
+
+    def last(self, kind):
+        return [message for message in self.heard if isinstance(message, kind)][-1]
+
+    @property
+    def extent(self):
+        return self.process._store.extent
+
+    @property
+    def trade_count(self):
+        return len(answered(self.process._store, TRADES).answers)
+
+
+def trades_up_to(played, index):
+    return sum(trade.log_index <= index for trade in played.trades)
+
+
+def with_free_bytes(monkeypatch, free):
+    monkeypatch.setattr("shutil.disk_usage", lambda _folder: SimpleNamespace(free=free))
+
+
+# The limits.
+
+
+def test_a_low_disk_removes_nothing(tmp_path, played, monkeypatch):
+    with_free_bytes(monkeypatch, 0)
+    with Node(tmp_path, played, room_bytes=1) as node:
+        node.trade(0, END)
+        assert (node.extent, node.trade_count) == (Extent(END), len(played.trades))
+        assert node.last(Notice).event == "the history's limit does not fit on this disk"
+
+
+@pytest.mark.parametrize(
+    ("why", "settings"),
+    [
+        ("prefer_trading", {"trims_for_room": True, "room_bytes": 1 << 60}),
+        ("max_bytes", {"most_bytes": 80_000}),
+        ("keep_days", {"keep_days": 1}),
+    ],
+)
+def test_the_log_says_what_was_removed_and_why(tmp_path, played, why, settings):
+    with Node(tmp_path, played, **settings) as node:
+        node.trade(0, END)
+        node.say(AgreedTime(played.trades[50].timestamp + DAY_NS), seconds=60)
+        told = [message.details for message in node.heard if isinstance(message, Notice)]
+        assert {one["why"] for one in told} == {why}
+        assert [one["first_index"] for one in told] == [1, *(one["last_index"] + 1 for one in told[:-1])]
+        assert (told[-1]["last_index"], len(told) <= 2) == (node.extent.removed_up_to, True)
+
+
+@pytest.mark.system
+def test_a_lower_limit_frees_a_full_disk(tmp_path):
+    played = Played(seed=5, entries=2_999)
+    with small_file_system(tmp_path, 16 << 20):
+        with closing(Store(tmp_path / HISTORY_NAME, is_durable=False)) as store:
+            store.add(played.index, played.items(), proof=Proof("n1.1", 1, played.index))
+        size_bytes = (tmp_path / HISTORY_NAME).stat().st_size
+        fill(tmp_path, spare_bytes=128 << 10)
+        with Node(tmp_path, played, most_bytes=size_bytes // 2, room_bytes=8 << 20) as node:
+            node.say(told_of(played, played.index, played.index), seconds=3)
+            assert node.extent.removed_up_to > 0
+        assert free_bytes(tmp_path) > size_bytes // 2
+
+
+# The write-ahead file.
+
+
+def index_in_main_file(folder):
+    shutil.copy(folder / HISTORY_NAME, folder / "alone.sqlite")
+    with closing(sqlite3.connect(folder / "alone.sqlite")) as alone:
+        return read_extent(alone).index
+
+
+def test_the_log_may_go_only_when_the_main_file_has_its_entries(tmp_path, played):
+    with Node(tmp_path, played) as node:
+        node.trade(0, 100)
+        with closing(open_to_read(tmp_path / HISTORY_NAME)) as reader:
+            reader.executescript("BEGIN; SELECT * FROM head")
+            node.trade(100, END)
+            node.say(Sync(END, digest_at(END)))
+            size_bytes = (tmp_path / f"{HISTORY_NAME}-wal").stat().st_size
+            node.say(Sync(END, digest_at(END)), seconds=20)
+            assert node.last(Synced) == Synced(0)
+            assert (tmp_path / f"{HISTORY_NAME}-wal").stat().st_size == size_bytes, "asking again writes nothing"
+        node.say(Sync(END, digest_at(END)))
+        assert (node.last(Synced), index_in_main_file(tmp_path)) == (Synced(END), END)
+        assert (tmp_path / f"{HISTORY_NAME}-wal").stat().st_size == 0
+
+
+def test_searches_that_overlap_do_not_hold_up_the_log_for_ever(tmp_path, played, monkeypatch):
+    def lasting_three_seconds(_reader, _question):
+        ends_at = node.now + 3
+        while node.now < ends_at:
+            node.now += 0.1
+            yield
+
+    monkeypatch.setattr("raftbook.records.history.worker.searches.answer", lasting_three_seconds)
+    with Node(tmp_path, played) as node:
+        node.trade(0, END)
+        for number in range(400):
+            if number % 10 == 0:
+                node.process.receive(frame(Ask(number, TRADES)) + frame(Sync(END, digest_at(END))) * (number > 10))
+            node.process.take_turn()
+        answers = [message.index for message in node.heard if isinstance(message, Synced)]
+        assert (answers[0], END in answers) == (0, True)
+
+
+# A file that ends early, or belongs to another log.
+
+
+def write_history(folder, played, up_to, *, has_proofs=True):
+    folder.mkdir(exist_ok=True)
+    with Node(folder, played) as node:
+        node.trade(0, up_to, has_proofs=has_proofs)
+    return folder / HISTORY_NAME
+
+
+def test_a_history_of_this_log_that_ends_early_is_kept(tmp_path, played):
+    write_history(tmp_path, played, 150)
+    with Node(tmp_path, played) as node:
+        node.start_at_end()
+        assert (node.extent.gaps, node.trade_count) == ((Span(150, END),), trades_up_to(played, 150))
+    assert not list(tmp_path.glob("unconfirmed-*"))
+
+
+@pytest.mark.parametrize(("watermarks", "confirmed"), [({"n1.1": 105, "n1.2": END}, 100), ({"n1.2": END}, 0)])
+def test_an_abandoned_or_foreign_past_is_set_aside_and_cannot_be_adopted(tmp_path, played, watermarks, confirmed):
+    write_history(tmp_path, played, 150)
+    with Node(tmp_path, played, watermarks=watermarks) as node:
+        node.start_at_end()
+        (aside,) = tmp_path.glob("unconfirmed-*")
+        with closing(Store(aside)) as rest:
+            assert len(answered(rest, TRADES).answers) == trades_up_to(played, 150) - trades_up_to(played, confirmed)
+        aside.rename(tmp_path / ADOPTED_NAME)
+        node.say(seconds=5)
+        assert (node.extent.gaps, node.trade_count) == ((Span(confirmed, END),), trades_up_to(played, confirmed))
+        assert "from another cluster, or from a past that a restore has abandoned" in node.last(JobResult).cause
+
+
+@pytest.mark.parametrize("proven", [0, 100])
+def test_the_operator_may_adopt_what_has_no_proof(tmp_path, played, proven):
+    with Node(tmp_path, played) as node:
+        node.trade(0, proven)
+        node.trade(proven, 150, has_proofs=False)
+    with Node(tmp_path, played) as node:
+        node.start_at_end()
+        assert node.extent.gaps == (Span(proven, END),)
+        next(tmp_path.glob("unconfirmed-*.sqlite")).rename(tmp_path / ADOPTED_NAME)
+        node.say(seconds=5)
+        assert (node.extent.gaps, node.trade_count) == ((Span(150, END),), trades_up_to(played, 150))
+
+
+def test_a_backup_fills_a_gap_and_the_newer_trades_stay(tmp_path, played):
+    backup = write_history(tmp_path / "backup", played, 150)
+    with Node(tmp_path, played) as node:
+        node.trade(120, END)
+        assert node.extent.gaps == (Span(0, 120),)
+        shutil.copy(backup, tmp_path / ADOPTED_NAME)
+        node.say(seconds=5)
+        assert (node.extent, node.trade_count) == (Extent(END), len(played.trades))
+        assert max(proof.log_index for proof in node.process._store.read_proofs()) == END
+
+
+@pytest.mark.parametrize("is_proven", [True, False])
+def test_what_was_set_aside_for_an_early_answer_goes_once_the_log_confirms_it(tmp_path, played, is_proven):
+    write_history(tmp_path, played, END)
+    with Node(tmp_path, played, watermarks={"n1.1": 100}, is_final=False) as node:
+        node.say(told_of(played, 0, 100), Ask(1, TRADES), seconds=3)
+        assert (node.extent.index, len([*tmp_path.glob("unconfirmed-*")])) == (100, 1)
+        node.say(told_of(played, 100, END), Confirmed(node.last(Found), is_proven))
+        assert (node.trade_count, any(tmp_path.glob("unconfirmed-*"))) == (len(played.trades), not is_proven)
