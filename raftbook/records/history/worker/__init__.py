@@ -3,6 +3,8 @@
 confirmation.py  how much of a file belongs to this node's log
 mending.py       fills a gap, in a copy of the file
 aside.py         keeps what is damaged until it is restored
+adopted.py       fills a gap from a file of the operator
+searches.py      answers queries, a step at a time
 limits.py        keeps the files within their limits
 spool.py         messages that wait on the disk
 messages.py      what a node and its process say to each other
