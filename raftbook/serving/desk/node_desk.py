@@ -65,7 +65,7 @@ def _without_new_orders(
     allowed: list[Command], errors: dict[int, RaftbookError], refusal: str
 ) -> tuple[list[Command], dict[int, RaftbookError]]:
     """Moves the new orders of a batch to its errors, which stay in rising order."""
-    others = [command for command in allowed if not isinstance(command, OF_NEW_ORDERS)]
+    others: list[Command] = [command for command in allowed if not isinstance(command, OF_NEW_ORDERS)]
     if allowed and not others:
         raise OrdersRefusedError(refusal)
     places = [place for place in range(len(allowed) + len(errors)) if place not in errors]
