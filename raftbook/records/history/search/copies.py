@@ -48,9 +48,14 @@ def page_of_items(
     reader: Reader, after: int, up_to: int, offset: int, most: int | None = None
 ) -> Steps[tuple[int, list[bytes]]]:
     """Returns the last complete log index of a page, and its items. Unlike FindItems, it reads across gaps."""
-    most = most or PAGE_ITEMS
+    return _page(_pieces_after(reader.connection, after), after, up_to, offset, most or PAGE_ITEMS)
+
+
+def _page(
+    pieces: Iterator[list[bytes]], after: int, up_to: int, offset: int, most: int
+) -> Steps[tuple[int, list[bytes]]]:
     found: list[bytes] = []
-    for items in _pieces_after(reader.connection, after):
+    for items in pieces:
         end = bisect_right(items, up_to, key=log_index_of)
         found += items[offset:end]
         offset = max(0, offset - end)
@@ -90,12 +95,17 @@ def find_items(reader: Reader, question: FindItems) -> Steps[Items]:
         index = max(after, removed)
         if packed := (yield from _packed_remains(reader, index)):
             return Items(index + 1, index, 0, compress([]), packed)
-    part = reader.extent.next_part(question.after)
+    return (yield from items_among(_pieces_after(reader.connection, after), reader.extent, question))
+
+
+def items_among(pieces: Iterator[list[bytes]], extent: Extent, question: FindItems) -> Steps[Items]:
+    """`pieces` has the items after the question's first log index, as far as `extent` covers them."""
+    part = extent.next_part(question.after)
     complete_from = part.after + 1 if part.after else 0
     if part.after > question.after:
         return Items(complete_from, min(part.after, question.up_to), 0, compress([]))
     up_to = min(part.up_to, question.up_to)
-    through, items = yield from page_of_items(reader, question.after, up_to, question.offset)
+    through, items = yield from _page(pieces, question.after, up_to, question.offset, PAGE_ITEMS)
     return Items(complete_from, through, len(items), compress(items))
 
 

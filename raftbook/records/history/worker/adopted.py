@@ -5,6 +5,7 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Mapping
 from contextlib import closing
+from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
@@ -16,12 +17,19 @@ from raftbook.records.history.money.terms import TermsCache
 from raftbook.records.history.postings import Postings
 from raftbook.records.history.proofs import proven_index, read_proofs
 from raftbook.records.history.questions import FindItems, Items
-from raftbook.records.history.search.copies import find_items
+from raftbook.records.history.recovered import Recovered, is_recovered
+from raftbook.records.history.search.copies import find_items, items_among
 from raftbook.records.history.search.scan import result_of
 from raftbook.records.history.store import Reader, open_to_read, read_extent
 from raftbook.records.history.worker.messages import Missing
 
 ADOPTED_NAME: Final = "adopted.sqlite"
+
+
+@lru_cache(maxsize=1)
+def _recovered(path: Path, *_version: int) -> Recovered:
+    with closing(open_to_read(path)) as connection:
+        return Recovered(connection)
 
 
 def with_adopted(path: Path, missing: Missing, items: Items, watermarks: Mapping[str, int], terms: TermsCache) -> Items:
@@ -34,20 +42,26 @@ def with_adopted(path: Path, missing: Missing, items: Items, watermarks: Mapping
     try:
         with refusing_damage(), closing(open_to_read(path)) as connection:
             connection.execute("BEGIN")
-            read_seal(connection)
-            extent = read_extent(connection)
+            if is_recovered(connection):
+                found = path.stat()
+                recovered = _recovered(path, found.st_ino, found.st_size, found.st_mtime_ns)
+                extent, proofs = recovered.extent, recovered.proofs
+            else:
+                read_seal(connection)
+                recovered, extent, proofs = None, read_extent(connection), [*read_proofs(connection)]
             # A file without proofs is taken on the operator's word.
-            if (newest := next(read_proofs(connection), None)) is not None and not newest.holds(watermarks):
-                extent = extent.ending_at(proven_index(read_proofs(connection), watermarks))
+            if proofs and not proofs[0].holds(watermarks):
+                extent = extent.ending_at(min(extent.index, proven_index(proofs, watermarks)))
                 if extent.index <= max(missing.after, extent.removed_up_to):
                     raise StorageError(
                         f"{path} is from another cluster, or from a past that a restore has abandoned; move it away"
                     )
-            reader = Reader(connection, extent, Postings(0), False, terms)
-            page = result_of(
-                find_items(reader, FindItems(missing.after, missing.up_to, missing.offset, missing.wants_remains))
-            )
-    except (DamagedFileError, sqlite3.OperationalError) as error:
+            query = FindItems(missing.after, missing.up_to, missing.offset, missing.wants_remains)
+            if recovered is None:
+                page = result_of(find_items(Reader(connection, extent, Postings(0), False, terms), query))
+            else:
+                page = result_of(items_among(recovered.pieces_after(connection, missing.after), extent, query))
+    except (DamagedFileError, sqlite3.OperationalError, OSError) as error:
         raise StorageError(f"{path} cannot be read ({error}); copy it again, or move it away") from error
     if page.remains:
         return page

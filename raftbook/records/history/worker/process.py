@@ -579,12 +579,13 @@ class HistoryProcess:
             self._tell_job(Job.HISTORY_RESTORING)
         elif kept != self._kept_aside:
             files = f"{kept[0]} and {len(kept) - 1} more beside it" if kept[1:] else kept[0]
-            fix = (
-                "start a node that has the missing part, use the history of a backup (see History in the manual), "
-                "or move the damaged data away to accept the loss"
+            ways = (
+                "start a node that has the missing part, or adopt the history of a backup or the output of SQLite's "
+                ".recover (see History, Damage in the manual)"
             )
+            fix = f"{ways}, or move the damaged data away to accept the loss"
             if kept[0].name.endswith(aside.UNKNOWN):
-                fix = "it may hold entries that the history lacks; check the history, then move the file away"
+                fix = f"it may hold entries that the history lacks; if there is a gap, {ways}; then move the file away"
             self._tell_job(Job.HISTORY_RESTORING, f"the damaged data is kept in {files}; {fix}")
         self._kept_aside = kept
 

@@ -1,0 +1,128 @@
+"""Reads the file that SQLite's `.recover` makes of a damaged history. It never writes to that file.
+
+Any row may be missing there, and deleted rows may be back. Rows whose table SQLite could not name are in
+`lost_and_found`. So a row counts only if it matches a checksum, and entries count as complete only within a run of
+blocks with consecutive numbers. Nothing shows that the last block is the last, so the entries from its end on are lost.
+"""
+
+from __future__ import annotations
+
+from array import array
+from bisect import bisect_right
+from collections.abc import Iterator
+from contextlib import suppress
+from itertools import dropwhile
+from sqlite3 import Connection
+from typing import Final
+
+import msgspec
+
+from raftbook.records.history.blocks import items_in, unpacked
+from raftbook.records.history.checksums import EXTENT, FRESH, HEAD, DamagedFileError, Row, checksum
+from raftbook.records.history.conversion import FIRST_NEW_BLOCK
+from raftbook.records.history.extent import Extent, Span
+from raftbook.records.history.items import log_index_of
+from raftbook.records.history.proofs import Proof
+from raftbook.records.history.selection import items_with
+
+_LOST_AND_FOUND: Final = "lost_and_found"
+_BLOCK_WIDTH: Final = 7
+_CHECKSUM_WIDTH: Final = 5
+"""A proof has as many columns."""
+
+
+def is_recovered(connection: Connection) -> bool:
+    """`.recover` makes the indexes last. A node's file and its backups have tables after the index of the blocks."""
+    names = [name for (name,) in connection.execute("SELECT name FROM sqlite_master ORDER BY rowid")]
+    return _LOST_AND_FOUND in names or "candles" not in dropwhile("blocks_by_index".__ne__, names)
+
+
+def _as_written(found: Row) -> Row:
+    """Turns a row of `lost_and_found` into that of its table. A primary key stands apart, and leaves a NULL."""
+    _, _, width, key, first, *rest = found
+    return (key if first is None else first, *rest)[:width]
+
+
+def _rows(connection: Connection, *tables: str) -> Iterator[tuple[int, Row]]:
+    """Yields the rows of these tables with their first column, and all lost ones with their negative rowid."""
+    present = {name for (name,) in connection.execute("SELECT name FROM sqlite_master")}
+    for table in present.intersection(tables):
+        yield from ((row[0], row) for row in connection.execute(f"SELECT * FROM {table}"))  # noqa: S608
+    if _LOST_AND_FOUND in present:
+        yield from (
+            (-row[0], _as_written(row[1:])) for row in connection.execute("SELECT rowid, * FROM lost_and_found")
+        )
+
+
+def _items(connection: Connection, key: int) -> list[bytes]:
+    if key < 0:
+        return items_in(
+            _as_written(connection.execute("SELECT * FROM lost_and_found WHERE rowid = -?", (key,)).fetchone())
+        )
+    return items_in(connection.execute("SELECT * FROM blocks WHERE number = ?", (key,)).fetchone())
+
+
+class Recovered:
+    """The sound blocks of such a file. It takes O(file) to find them, and 16 bytes for each."""
+
+    def __init__(self, connection: Connection) -> None:
+        """Raises DamagedFileError if the file does not say where the history had gaps."""
+        self.proofs: list[Proof] = []
+        """Newest first."""
+        self._last_indexes, self._keys = array("q"), array("q")
+        checksums: set[Row] = set()
+        connection.execute("CREATE TEMP TABLE sound (key, number, last_index, last_time, first_order_id)")
+        for key, row in _rows(connection, "blocks", "checksums", "proofs"):
+            if len(row) == _BLOCK_WIDTH:
+                with suppress(DamagedFileError):
+                    unpacked(row)
+                    connection.execute("INSERT INTO sound VALUES (?, ?, ?, ?, ?)", (key, *row[:3], row[4]))
+            elif len(row) == _CHECKSUM_WIDTH and checksum(*row[1:4]) == row[4]:
+                self.proofs.append(Proof(*row[1:4]))
+            elif len(row) == _CHECKSUM_WIDTH and row[0] in (HEAD.kind, EXTENT.kind, FRESH.kind):
+                checksums.add((row[0], row[4]))
+        self.proofs.sort(key=lambda proof: -proof.log_index)
+        self.extent = self._extent_of_runs(connection, self._written_extent(connection, checksums))
+
+    @staticmethod
+    def _written_extent(connection: Connection, checksums: set[Row]) -> Extent:
+        """The extent that the history had, up to the end of its blocks at most."""
+        head: Row = ()
+        written, ends = None, []
+        for _, row in _rows(connection, "head", "extent", "fresh"):
+            if (HEAD.kind, checksum(*row)) in checksums:
+                head = row
+            elif (EXTENT.kind, checksum(*row)) in checksums:
+                written = msgspec.msgpack.decode(row[0], type=Extent)
+            elif (FRESH.kind, checksum(*row[:0:-1])) in checksums:
+                ends.append(log_index_of(items_with(row[2], row[1], None)[0]))
+        if not head:
+            raise DamagedFileError("it does not say which entries the history had")
+        index, complete_from = head[:2]
+        if written is None or written.complete_from != complete_from:
+            written = Extent().skipped(max(0, complete_from - 1))
+        return Extent(index, written.removed_up_to, written.gaps).ending_at(min([index, *ends]))
+
+    def _extent_of_runs(self, connection: Connection, extent: Extent) -> Extent:
+        """Notes the blocks in their order. Returns `extent` with a gap wherever one may be missing."""
+        sql = "SELECT min(first_order_id) FROM sound WHERE number >= ?"
+        # Otherwise the limits have removed blocks, or the conversion of an older file has put some before this one.
+        has_beginning = connection.execute(sql, (FIRST_NEW_BLOCK,)).fetchone() == (1,)
+        expected, last, latest = FIRST_NEW_BLOCK if has_beginning else 0, 0, 0
+        sql = "SELECT * FROM sound WHERE last_index > ? AND last_index <= ? ORDER BY number, last_time DESC"
+        for key, number, last_index, time, _ in connection.execute(sql, (extent.removed_up_to, extent.index)):
+            if self._keys and (number < expected or time < latest or last_index < last):
+                continue  # A deleted block is older than the one that has its place.
+            if number != expected:
+                items = _items(connection, key)
+                extent = extent.with_gap(Span(last - 1, log_index_of(items[0]) if items else last_index))
+            expected, last, latest = number + 1, last_index, time
+            self._last_indexes.append(last_index)
+            self._keys.append(key)
+        return extent.ending_at(max(0, last - 1))
+
+    def pieces_after(self, connection: Connection, after: int) -> Iterator[list[bytes]]:
+        """Yields the items after this log index, block by block."""
+        for at in range(bisect_right(self._last_indexes, after), len(self._keys)):
+            items = _items(connection, self._keys[at])
+            yield items[bisect_right(items, after, key=log_index_of) :]
