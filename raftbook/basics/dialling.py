@@ -37,6 +37,9 @@ class Dialler:
         self._lookup_timeout_s = lookup_timeout_s
         self._names: dict[tuple[str, int], _Name] = {}
 
+    def _time_limit(self, timeout_s: float) -> contextlib.AbstractAsyncContextManager[object]:
+        return asyncio.timeout(timeout_s)
+
     async def connect(self, host: str, port: int, timeout_s: float) -> socket.socket:
         """Returns a connected socket, or raises DialError. Each address gets at least `timeout_s`."""
         addresses = _literal(host, port)
@@ -49,7 +52,7 @@ class Dialler:
             if name.failure:
                 where += f", known from an earlier lookup; {name.failure}"
         try:
-            async with asyncio.timeout(timeout_s + HEAD_START_S * (len(addresses) - 1)):
+            async with self._time_limit(timeout_s + HEAD_START_S * (len(addresses) - 1)):
                 return await start_connection(
                     addresses, happy_eyeballs_delay=HEAD_START_S, socket_factory=lambda one: _Socket(*one[:3])
                 )

@@ -10,6 +10,7 @@ import logging
 import os
 import re
 import socket
+from contextlib import AbstractAsyncContextManager
 from typing import Final
 from urllib.request import getproxies_environment, proxy_bypass
 
@@ -17,6 +18,7 @@ import httpx
 
 from raftbook.basics.dialling import DialError, Dialler, closed_on_error
 from raftbook.client.transport.nodes import checked_urls_of
+from raftbook.client.transport.timeouts import running_timeout
 from raftbook.errors import ConfigError
 from raftbook.security.client_addresses import is_loopback
 
@@ -58,7 +60,14 @@ def dialler_of(proxy: str | None, lookup_timeout_s: float) -> Dialler:
     return _Tunnels(address, login, lookup_timeout_s, takes_loopback=proxy is not None and is_loopback(address.host))
 
 
-class _Direct(Dialler):
+class _ClientDialler(Dialler):
+    """Does not count the time in which the program blocks its loop."""
+
+    def _time_limit(self, timeout_s: float) -> AbstractAsyncContextManager[object]:
+        return running_timeout(timeout_s)
+
+
+class _Direct(_ClientDialler):
     """Connects without a proxy. Its errors name the option if other programs on this machine use a proxy."""
 
     async def connect(self, host: str, port: int, timeout_s: float) -> socket.socket:
@@ -120,7 +129,7 @@ def _discard(attempt: asyncio.Task[socket.socket]) -> None:
         attempt.result().close()
 
 
-class _Tunnels(Dialler):
+class _Tunnels(_ClientDialler):
     """Connects through `proxy`. Without `takes_loopback`, it reaches this machine's own addresses directly."""
 
     def __init__(self, proxy: httpx.URL, login: str | None, lookup_timeout_s: float, *, takes_loopback: bool) -> None:
@@ -143,7 +152,7 @@ class _Tunnels(Dialler):
     async def _log_in(self, target: str, timeout_s: float) -> socket.socket:
         """Waits for its turn, and opens a tunnel. The attempt outlasts a cancel, so that no refusal is missed."""
         loop = asyncio.get_running_loop()
-        async with asyncio.timeout(timeout_s):
+        async with self._time_limit(timeout_s):
             while not self._logins.begin(target, loop.time(), timeout_s):  # noqa: ASYNC110 (see Logins)
                 await asyncio.sleep(_POLL_S)
         attempt = asyncio.create_task(self._tunnel(target, timeout_s), name="proxy login")
@@ -158,7 +167,7 @@ class _Tunnels(Dialler):
     async def _tunnel(self, target: str, timeout_s: float) -> socket.socket:
         connection = await super().connect(self._proxy.raw_host.decode(), self._proxy.port or 80, timeout_s)
         with closed_on_error(connection):
-            async with asyncio.timeout(timeout_s):
+            async with self._time_limit(timeout_s):
                 await self._open_tunnel(connection, target)
             return connection
 
