@@ -35,8 +35,8 @@ RELEASES: Final = {"0.6.0": WITH_LEVEL_7, "0.7.0": WITH_LEVEL_8}
 PROGRAMS_PER_ROUND: Final = 30
 LANES: Final = 6
 """Programs that run at the same time. They mostly wait."""
-CASE_LANES: Final = 3
-"""Fewer, since the fixed cases must succeed within the default time limits."""
+CASE_LANES: Final = 1
+"""The fixed cases run alone, since they must succeed within the default time limits."""
 VENUE: Final = "the venue"
 
 
