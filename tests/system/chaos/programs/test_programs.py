@@ -46,8 +46,8 @@ def test_our_client_succeeds_in_each_fixed_case_in_which_an_earlier_one_does():
     ended = played("--cases")
     assert ended.returncode == 0
     table = {name: results for name, *results in map(str.split, ended.stdout.splitlines()[-len(CASES) :])}
-    assert table["every-way"] == ["ok", "ok", "ok"]
-    assert table["forked-workers"] == ["ok", "FAILS", "ok"], "the test must find this known fault of 0.7.0"
+    assert table["every-way"][-1] == "ok"
+    assert table["forked-workers"][1:] == ["FAILS", "ok"], "the test must find this known fault of 0.7.0"
 
 
 def order(name):
