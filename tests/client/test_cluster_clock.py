@@ -7,9 +7,9 @@ import time
 import pytest
 
 from raftbook.client import RaftbookClient
-from raftbook.client.transport.authentication import ClusterClock
+from raftbook.client.transport.authentication import Authenticator, ClusterClock, Signing
 from raftbook.errors import ProblemError
-from raftbook.security.signing import LOG_TIME_HEADER, format_key
+from raftbook.security.signing import LOG_TIME_HEADER, NODE_HEADER, format_key
 from raftbook.vocabulary.commands import Tick
 from tests.client.commands import new
 from tests.client.test_access import ALICE, STRANGER, locked_node
@@ -75,6 +75,14 @@ def test_an_answer_that_took_long_does_not_set_the_clock_back():
     assert 100 * S <= clock.now_ns() < 105 * S
     clock.heard({LOG_TIME_HEADER: str(70 * S)}, took_s=1)
     assert 71 * S <= clock.now_ns() < 76 * S
+
+
+def test_a_signature_that_grew_old_is_made_again_with_the_same_clock():
+    authenticator = Authenticator(format_key(STRANGER))
+    headers = {NODE_HEADER: "n1.1", LOG_TIME_HEADER: str(time.time_ns() - 6 * S)}
+    for _ in range(2):
+        assert authenticator.refused("a", headers, Signing("n1.1", by_cluster_clock=False), took_s=20)
+        assert authenticator.signing("a") == Signing("n1.1", by_cluster_clock=False)
 
 
 def test_time_goes_on_from_what_was_heard_last_and_never_behind_the_log():

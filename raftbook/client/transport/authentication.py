@@ -20,6 +20,8 @@ from raftbook.vocabulary.types import Role
 
 SIGNING_RETRIES: Final = 2
 """A refused request is signed again at most this often: once for another node, and once for another clock."""
+_AGED_S: Final = 3.0
+"""A request that is refused after this long is signed again. This program or the server may have stood still."""
 _CLOCK_DIFFERENCE_NS: Final = 1_000_000_000
 """The smallest difference between the local clock and the cluster's that can explain a refused signature."""
 
@@ -71,21 +73,24 @@ class Authenticator:
             return None
         return Signing(self._node_ids[url], url in self._by_cluster_clock)
 
-    def refused(self, url: str, headers: Mapping[str, str], signing: Signing | None) -> bool:
+    def refused(self, url: str, headers: Mapping[str, str], signing: Signing | None, took_s: float = 0.0) -> bool:
         """Handles status 401 from `url`. Returns True if the request may succeed with a new signature.
 
-        Either a different node answers at this URL, or this machine's clock is wrong. A signature is valid for seconds
-        only, so in the second case the client signs with the cluster's time instead of its own.
+        A signature is valid for one node, and for seconds only. So a different node may answer at this URL, or the
+        request took too long, or this machine's clock is wrong. In the last case the client signs with the cluster's
+        time instead of its own.
 
         It judges by the request's own `signing`, since a concurrent request may have made the same correction already.
         """
-        self.heard(url, headers)
+        self.heard(url, headers, took_s)
         if signing is None:
             return False
         if signing.missed_node(headers):
             return True
         if abs(self.clock.now_ns() - time.time_ns()) < _CLOCK_DIFFERENCE_NS:
-            return False
+            return took_s > _AGED_S
+        if signing.by_cluster_clock and took_s > _AGED_S:
+            return True
         if signing.by_cluster_clock:
             self._by_cluster_clock.discard(url)
             return False
@@ -164,7 +169,9 @@ class ClusterClock:
         told = headers.get(LOG_TIME_HEADER, "")
         if told.isascii() and told.isdigit() and len(told) <= _MOST_DIGITS:
             least_ns = int(told) - steady_ns()
-            known_ns = least_ns if self._ahead_ns is None else self._ahead_ns
+            known_ns = self._ahead_ns
+            if known_ns is None:  # If the first answer took long, this machine's clock is the better guess.
+                known_ns = time.time_ns() - steady_ns() if took_s * 1e9 > _CLOCK_DIFFERENCE_NS else least_ns
             self._ahead_ns = min(max(known_ns, least_ns), least_ns + int(took_s * 1e9))
 
     def executed(self, sent_at_ns: int, log_time_ns: int) -> None:

@@ -40,8 +40,6 @@ if TYPE_CHECKING:
 
     from raftbook.client.transport.authentication import Authenticator
 
-_AGED_S: Final = 3.0
-"""A request that is refused after this long is signed again. Its signature may have expired at a frozen server."""
 _OF_COMMANDS: Final = ("/v1/commands", "/v1/submissions/", "/readyz")
 """The paths that share the turns of commands. An instance asks /readyz to learn whether it can forward them."""
 MAX_REQUESTS: Final = 16
@@ -164,18 +162,13 @@ class HttpExchange:
     async def _send_signed(self, url: str, request: httpx.Request) -> httpx.Response:
         method, target, content = request.method, request.url.raw_path.decode("ascii"), request.content
         clock = asyncio.get_running_loop().time
-        for attempt in range(1 + SIGNING_RETRIES):
+        for _ in range(1 + SIGNING_RETRIES):
             request.headers.update(await self.authenticator.headers(url, method, target, content, self.ask_who))
             signing = self.authenticator.signing(url)
             signed_at = clock()
             response = await self._send(url, request)
-            if response.status_code != 401:
-                break
-            if signing is not None and clock() - signed_at > _AGED_S and attempt == 0:
-                # The signature grew old on the way, so just sign again. The refusal says nothing about this machine's
-                # clock.
-                self.authenticator.heard(url, response.headers, clock() - signed_at)
-            elif not self.authenticator.refused(url, response.headers, signing):
+            took_s = clock() - signed_at
+            if response.status_code != 401 or not self.authenticator.refused(url, response.headers, signing, took_s):
                 break
         else:
             if signing is not None and signing.missed_node(response.headers):
@@ -184,7 +177,7 @@ class HttpExchange:
                     "one node (as in deploy/haproxy.cfg; in nginx: `hash raftbook consistent;`, and no `backup`)"
                 )
                 raise ProblemError(401, "signature_invalid", detail)
-        self.authenticator.heard(url, response.headers, clock() - signed_at)
+        self.authenticator.heard(url, response.headers, took_s)
         return response
 
     async def stream_headers(self, url: str, target: str) -> dict[str, str]:
@@ -193,6 +186,7 @@ class HttpExchange:
         return {**headers, **self._logins.get(url, {}), **self._cluster}
 
     async def ask_who(self, url: str) -> None:
+        began_at = asyncio.get_running_loop().time()
         response = await self._send(url, self._http.build_request("GET", url + "/healthz", timeout=httpx.Timeout(3.0)))
         if NODE_HEADER not in response.headers:
             if LOG_TIME_HEADER in response.headers:
@@ -200,7 +194,7 @@ class HttpExchange:
                 raise ProblemError(200, "unexpected_answer", detail)
             if response.is_server_error:  # Raise the error of a proxy that is full, or that reaches no node.
                 answer_of(url, response.status_code, response.headers, response.content)
-        self.authenticator.heard(url, response.headers)
+        self.authenticator.heard(url, response.headers, asyncio.get_running_loop().time() - began_at)
 
     async def ask_ready(self, url: str) -> Answer:
         """Sends GET /readyz without the key. Raises UnreachableError or ProblemError.

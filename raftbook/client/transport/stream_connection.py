@@ -226,7 +226,7 @@ async def open_connection(
         with closed_on_error(await http.dialler.connect(host, port, OPEN_TIMEOUT_S)) as connection:
             # Sign after the lookup, which may take longer than a signature is valid.
             headers = await http.stream_headers(url, urlsplit(url).path + STREAM_TARGET)
-            signing = http.authenticator.signing(url)
+            signing, signed_at = http.authenticator.signing(url), asyncio.get_running_loop().time()
             opening = connect(
                 f"ws{url.removeprefix('http')}{STREAM_TARGET}",
                 sock=connection,
@@ -251,7 +251,9 @@ async def open_connection(
         raise unreachable({url: f"no answer to the {step} handshake in time"}) from error
     except errors.InvalidStatus as error:
         response = error.response
-        if response.status_code == 401 and http.authenticator.refused(url, response.headers, signing) and retries:
+        took_s = asyncio.get_running_loop().time() - signed_at
+        is_refused = response.status_code == 401
+        if is_refused and http.authenticator.refused(url, response.headers, signing, took_s) and retries:
             return await open_connection(
                 http, url, encoding, wants_binary=wants_binary, pings=pings, retries=retries - 1
             )
