@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from decimal import ROUND_UP, Decimal
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from raftbook.errors import InvalidCommandError, ProblemError, RaftbookError
+from raftbook.errors import InvalidCommandError, OrdersRefusedError, ProblemError, RaftbookError
 from raftbook.maker import rule
 from raftbook.maker.lease import GUARD_S, LEASE_S, Lease
 
@@ -124,7 +124,8 @@ class Maker:
                     is_away = False
                 except RaftbookError as error:
                     if isinstance(error, ProblemError) and (
-                        error.status in _LASTING_STATUSES or error.code == "wrong_cluster"
+                        (error.status in _LASTING_STATUSES and error.code != OrdersRefusedError.code)
+                        or error.code == "wrong_cluster"
                     ):
                         raise
                     if not is_away:

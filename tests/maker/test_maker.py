@@ -85,7 +85,8 @@ class Network(RaftbookClient):
 
 
 class Venue:
-    def __init__(self, admin, network):
+    def __init__(self, node, admin, network):
+        self.node = node
         self.admin, self.network, self.told, self.prices = admin, network, [], {}
 
     def maker(self, *names, subsidy=100):
@@ -131,7 +132,22 @@ async def open_venue(fees=None, funds=FUNDS, level=None):
         await admin.add_instrument(RAIN | terms)
         await admin.add_instrument(TEMP | terms)
         await admin.add_question("Q", ["A", "B", "C"], title="Which?", **terms)
-        yield Venue(admin, network)
+        yield Venue(node.service, admin, network)
+
+
+async def test_it_waits_while_the_node_refuses_new_orders_and_then_quotes():
+    async with open_venue() as venue:
+        maker = venue.maker("RAIN")
+        await maker.check()
+        venue.node.fill_disk(free_bytes=300 << 20)
+        running = asyncio.create_task(maker.run())
+        await asyncio.sleep(LEASE_S)
+        assert venue.said("its disk is nearly full")
+        venue.node.fill_disk(free_bytes=1 << 30)
+        await asyncio.sleep(3 * LEASE_S)
+        assert await venue.orders()
+        running.cancel()
+        await asyncio.wait([running])
 
 
 class KilledError(Exception):
