@@ -18,6 +18,7 @@ have come to the same index give the same answers.
     blocks.py        packs, finds and checks the blocks of items
     store.py         the database
     salvage.py       reads what is sound in a damaged file
+    recovered.py     reads what is sound in the output of SQLite's .recover
     ledger.py        the changes of an account's balances, and the balance after each
     questions.py     what can be asked, and the answers
     search/          finds the answers
