@@ -23,6 +23,7 @@ from structlog import get_logger
 from raftbook.basics.child_processes import how_it_ended, module_command, with_import_path
 from raftbook.basics.jobs import Job, Jobs
 from raftbook.basics.systems import socket_pair
+from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
 from raftbook.errors import NotReadyError
 from raftbook.records.history.items import CHANGES_LEVEL
 from raftbook.records.history.money.terms import look_up_terms
@@ -427,7 +428,7 @@ class HistoryKeeper:
             while self._waiting and self._waiting[0][0] <= message.index:
                 self._waiting_bytes -= _counted_bytes(self._waiting.popleft()[1])
         elif isinstance(message, Synced):
-            self._synced_index = message.index
+            self._synced_index = max(self._synced_index, message.index)
             self._is_confirmed |= message.index > 0
             self._has_asked_to_sync = False
         elif isinstance(message, Found):
@@ -470,10 +471,10 @@ def _counted_bytes(message: bytes) -> int:
 
 
 def _proofs(results: list[EntryResult]) -> Iterator[Proof]:
-    """The last command of each run in these entries, newest first."""
+    """The last command of each node's run, newest first. The two other origins are the same in every cluster."""
     for result in reversed(results):
         for run in result.runs:
-            if run.origin != NO_ORIGIN and run.count:
+            if run.origin not in (NO_ORIGIN, CONFIGURATION_ORIGIN) and run.count:
                 yield Proof(run.origin, run.first_sequence + run.count - 1, result.log_index)
 
 

@@ -169,10 +169,11 @@ class HistorySupply:
             return
         if self._ask_own_log(missing):
             return
-        if missing.is_urgent and missing.after >= self._snapshot_index():
+        logged_from = self._snapshot_index() + 1
+        if missing.is_urgent and missing.after + 1 >= logged_from:
             # The replay has failed, and is tried again. With a gap, the history would let the log drop this part.
             return
-        begins = (self._replay.complete_from, *lacking.values())
+        begins = (self._replay.complete_from, logged_from if missing.is_urgent else 0, *lacking.values())
         complete_from = min([missing.up_to + 1, *(begin for begin in begins if begin > missing.after + 1)])
         trades, remains = [], self._remains.get(complete_from, b"")
         if may_help and missing.after < missing.up_to:

@@ -16,6 +16,7 @@ from raftbook.records.history.checksums import DamagedFileError, Database, Row, 
 from raftbook.records.history.conversion import last_large_index
 from raftbook.records.history.extent import Extent, Span
 from raftbook.records.history.items import log_index_of
+from raftbook.records.history.proofs import read_proofs
 from raftbook.records.history.remains import DAYS, SUMS, Remains
 from raftbook.records.history.store import Store, read_digest, read_extent
 from raftbook.vocabulary.types import MAX_INTEGER
@@ -156,7 +157,8 @@ class Salvage:
                 page = []
                 yield True
         copy.add_page(self.extent.index, page, may_have_gaps=True)
-        copy.conclude(self.extent, self.digest, self._marks)
+        proofs = _tried(lambda: [*read_proofs(self._connection)]) or []
+        copy.conclude(self.extent, self.digest, self._marks, proofs)
 
     def is_sound(self) -> bool:
         """Checks SQLite's structure and all other tables, after `pieces` has checked the blocks. O(file)."""

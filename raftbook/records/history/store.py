@@ -411,10 +411,11 @@ class Store:
         """Put the items up to this log index into large blocks, which take less room."""
         self._large_up_to = up_to
 
-    def conclude(self, extent: Extent, digest: bytes, marks: dict[int, bytes]) -> None:
+    def conclude(self, extent: Extent, digest: bytes, marks: dict[int, bytes], kept: list[proofs.Proof]) -> None:
         """End the copy of a damaged file."""
         with self._changing(_State(extent, None, digest)) as connection:
             connection.executemany("INSERT OR REPLACE INTO marks VALUES (?, ?)", marks.items())
+            proofs.write_proofs(connection, [proof for proof in kept if proof.log_index <= extent.index])
 
     def span_of(self, row: Row) -> Span | None:
         """The entries that may have items in this damaged block. None if it cannot become a gap in place."""

@@ -24,11 +24,13 @@ from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster import HistoryConfig
 from raftbook.cluster.config.member_settings import member_settings
 from raftbook.cluster.member.free_space import FreeSpace
-from raftbook.cluster.node.history_keeper import HistoryKeeper
+from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
+from raftbook.cluster.node.history_keeper import HistoryKeeper, _proofs
 from raftbook.cluster.node.service import NodeService
 from raftbook.cluster.node.snapshots import log_may_grow
 from raftbook.cluster.offline import StoredNode
 from raftbook.cluster.offline.history_pages import HistoryPages
+from raftbook.engine import Entry, Exchange, Run
 from raftbook.errors import NotReadyError
 from raftbook.formats.json import command_from_fields
 from raftbook.records.history.blocks import decompress
@@ -51,7 +53,7 @@ from raftbook.records.history.worker.messages import (
 from raftbook.serving.process.node_app import NodeApp
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.codes import ORDER_REPLACED
-from raftbook.vocabulary.commands import RaiseLevel, ReplaceOrder
+from raftbook.vocabulary.commands import RaiseLevel, ReplaceOrder, Tick
 from raftbook.vocabulary.event_bytes import of_kind
 from raftbook.vocabulary.types import DAY_NS, Number, fine_units
 from tests.engine.script_commands import parse_command
@@ -408,7 +410,9 @@ async def test_the_node_gives_its_history_a_proof_for_its_last_command(tmp_path)
         await fills(service)
         with contextlib.closing(open_to_read(next(tmp_path.rglob(HISTORY_NAME)))) as file:
             origin, index = service.origin, service.state.index
-            assert next(read_proofs(file)) == Proof(origin, service.state.exchange.watermarks[origin], index)
+            assert [*read_proofs(file)] == [Proof(origin, service.state.exchange.watermarks[origin], index)]
+    founding = Exchange().execute_entry(1, Entry(1, (Run(CONFIGURATION_ORIGIN, 1, (Tick(),)),)))
+    assert not [*_proofs([founding])], "every cluster has that origin"
 
 
 async def test_the_history_of_another_log_is_not_told_though_it_ends_before_the_snapshot(tmp_path):

@@ -27,9 +27,13 @@ ADOPTED_NAME: Final = "adopted.sqlite"
 
 
 @lru_cache(maxsize=1)
-def _recovered(path: Path, *_version: int) -> Recovered:
-    with closing(open_to_read(path)) as connection:
-        return Recovered(connection)
+def _recovered(path: Path, *_version: int) -> Recovered | str:
+    """Returns the damage as text, so that a file that is of no use is read only once too."""
+    try:
+        with refusing_damage(), closing(open_to_read(path)) as connection:
+            return Recovered(connection)
+    except DamagedFileError as error:
+        return str(error)
 
 
 def with_adopted(path: Path, missing: Missing, items: Items, watermarks: Mapping[str, int], terms: TermsCache) -> Items:
@@ -45,12 +49,14 @@ def with_adopted(path: Path, missing: Missing, items: Items, watermarks: Mapping
             if is_recovered(connection):
                 found = path.stat()
                 recovered = _recovered(path, found.st_ino, found.st_size, found.st_mtime_ns)
-                extent, proofs = recovered.extent, recovered.proofs
+                if isinstance(recovered, str):
+                    raise DamagedFileError(recovered)  # noqa: TRY301 (it gets the same message)
+                extent, proofs = recovered.extent, iter(recovered.proofs)
             else:
                 read_seal(connection)
-                recovered, extent, proofs = None, read_extent(connection), [*read_proofs(connection)]
+                recovered, extent, proofs = None, read_extent(connection), read_proofs(connection)
             # A file without proofs is taken on the operator's word.
-            if proofs and not proofs[0].holds(watermarks):
+            if (newest := next(proofs, None)) is not None and not newest.holds(watermarks):
                 extent = extent.ending_at(min(extent.index, proven_index(proofs, watermarks)))
                 if extent.index <= max(missing.after, extent.removed_up_to):
                     raise StorageError(

@@ -87,7 +87,7 @@ from raftbook.security.logs import cause_of, traceback_of
 from raftbook.vocabulary.types import MAX_INTEGER
 
 _COPY_NAME: Final = "copy.sqlite"
-_ADOPT: Final = f"if it is this venue's true past, rename it to {ADOPTED_NAME}; it then fills the history's gaps"
+_ADOPT: Final = f"if it is this venue's true past, and only lacks a proof of origin, rename it to {ADOPTED_NAME}"
 _RECEIVED_BYTES: Final = 1 << 20
 _WAIT_S: Final = 1.0
 """Until the next attempt to use a file that could not be used, and between two looks at whether it is there."""
@@ -166,7 +166,7 @@ class HistoryProcess:
         self._asks_for_remains_at = self._tells_removals_at = 0.0
         self._marked: Sync | None = None
         self._syncs_by = inf
-        """The time from which a checkpoint that the node waits for comes before all other work."""
+        """The time from which no search begins, until the checkpoint for the node's snapshot was tried."""
         self._tail: tuple[Found, Path] | None = None
         """The end of a file that was set aside. The log may yet confirm it."""
         self._trims_first = False
@@ -238,7 +238,7 @@ class HistoryProcess:
             self._send(JobResult(job.name, cause))
 
     def _tell_progress(self) -> None:
-        """On a full disk, the log must be compacted, or trading would stop."""
+        """Without room on the disk, the node must not keep waiting for the history."""
         if (now := self._clock()) >= self._tells_progress_at and self._limits.has_room():
             self._tells_progress_at = now + _WAIT_S
             self._send(Progress())
@@ -270,13 +270,15 @@ class HistoryProcess:
         Whatever raises sqlite3.Error has done nothing, and is done again.
         """
         store = self._opened()
-        if _size_of(f"{self._path}-wal") > self._limits.write_ahead_bytes or self._clock() > self._syncs_by:
+        if self._marked is not None and self._clock() > self._syncs_by and not self._searches.running:
+            self._send(Synced(self._marked.index if store.checkpoint() else 0))
+            self._syncs_by = inf
+        if _size_of(f"{self._path}-wal") > self._limits.write_ahead_bytes:
             # SQLite keeps all that is written while a search runs. So nothing more is written until they have ended.
             if self._searches.running:
                 self._searches.take_turn(is_repairing=bool(self._damage))
                 return True
             store.checkpoint()
-            self._syncs_by = inf
         if self._trims_first and self._doubt is None:
             self._trims_first = self._trim(store)
             return True
@@ -295,7 +297,8 @@ class HistoryProcess:
             self._searches.take_turn(is_repairing=bool(self._damage))
             return is_trimming or bool(self._searches.running)
         else:
-            self._searches.begin(store)
+            if self._clock() <= self._syncs_by:
+                self._searches.begin(store)
             self._searches.take_turn(is_repairing=bool(self._damage))
             if not is_trimming:
                 is_tidying = self._attempt(Job.HISTORY_INDEX, self._tidy, store)
@@ -391,7 +394,7 @@ class HistoryProcess:
             store.close()
             raise
         is_first, self._is_confirmed = not self._file_id, self._is_confirmed and file_id == self._file_id
-        self._store, self._file_id, self._marked = store, file_id, None
+        self._store, self._file_id, self._marked, self._syncs_by = store, file_id, None, inf
         self._trims_first = not self._limits.has_room()  # A lower limit makes the room for what the node sends.
         if is_first and (fitting_bytes := self._limits.fitting_bytes(store)) is not None:
             fix = "lower max_bytes in [history], or add space; trading stops before the history fills the disk"
@@ -441,14 +444,17 @@ class HistoryProcess:
 
     def _set_aside_after(self, store: Store, index: int) -> Path:
         """Copies all that follows `index` into a file of its own."""
-        aside.delete(self._copy_path)
-        with closing(self._open(self._copy_path, like=store)) as tail:
-            before = Remains(index, [], [], []) if index > store.extent.removed_up_to else None
-            copying = Mending(store, tail, Span(0, 0), before)
-            while not copying.step():
-                pass
-            tail.checkpoint()  # This syncs it.
-        aside.move(self._copy_path, (path := self._unconfirmed_path()).name)
+        try:
+            with closing(self._open(self._copy_path, like=store)) as tail:
+                before = Remains(index, [], [], []) if index > store.extent.removed_up_to else None
+                copying = Mending(store, tail, Span(0, 0), before)
+                while not copying.step():
+                    if not self._limits.has_room():
+                        raise OSError(errno.ENOSPC, "the disk has no room to set an unconfirmed part aside; free some")
+                tail.checkpoint()  # This syncs it.
+            aside.move(self._copy_path, (path := self._unconfirmed_path()).name)
+        finally:
+            aside.delete(self._copy_path)
         sync_names(path.parent)
         return path
 
@@ -652,7 +658,7 @@ class HistoryProcess:
         if self._doubt is not None:
             self._doubt.told(store, told)
         if self._is_held_up and self._doubt is None and not self._limits.has_room():
-            self._later.clear()  # Other nodes have this as well.
+            self._later.clear()  # The log has these entries too.
         elif self._is_held_up or self._later or told.after > store.index:
             self._later.put(body)
         else:
@@ -750,6 +756,7 @@ class HistoryProcess:
             elif not gaps:
                 self._tell_job(Job.HISTORY_COPY)
                 self._tell_job(Job.HISTORY_ADOPTION)
+                self._adoption_fault = ""
             if self._mending is None:
                 self._ask_for_lacking(store)
         elif mending.is_overtaken:
