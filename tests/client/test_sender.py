@@ -131,6 +131,17 @@ def test_a_command_in_doubt_keeps_its_stamp(world):
     assert [world.step(one)[1] for one in (LOST, NO_STAMP, "accepted")] == [[(1, 0)]] * 3
 
 
+def test_a_command_in_doubt_keeps_its_stamp_when_that_of_another_is_refused(world):
+    sender = world.session(REPLACE, REPLACE)
+    in_doubt, refused = sender.take()
+    stamp = in_doubt.stamp
+    sender.answered(refused, NO_STAMP)
+    sender.answered(in_doubt, LOST)
+    sender.arrive("b")
+    assert sender.take() == [in_doubt]
+    assert (in_doubt.stamp, refused.stamp) == (stamp, None)
+
+
 @pytest.mark.parametrize("answers", [["not_held"] * 3, ["too_late"], [LOST, ProblemError(401, "key_revoked", "")]])
 def test_the_outcome_is_unknown_after(world, answers):
     commands = world.call(REPLACE)

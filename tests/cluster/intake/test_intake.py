@@ -222,6 +222,11 @@ class TestPeersSubmissions:
 
 
 class TestReading:
+    def test_a_late_submission_hides_none_that_follow_it(self):
+        intake = replica([delta_of("a", 3, 4), delta_of("a", 1, 2)])
+        assert intake.newest() == {"a": 4}
+        assert intake.delta({"a": 2}, 10, 1000) == [delta_of("a", 3, 4)]
+
     def test_a_run_stops_at_a_gap_and_at_the_limits(self):
         intake = replica([delta_of("a", 1, 3), delta_of("a", 5, 6)])
         assert len(intake.run("a", 1, 100, 1000)) == 3

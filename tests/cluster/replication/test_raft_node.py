@@ -146,6 +146,21 @@ class TestElections:
             cluster.run_for(1.0)
             assert follower.status.leader is None
 
+    @pytest.mark.parametrize(
+        ("later_term", "longer", "is_granted"),
+        [(-1, 5, False), (0, -1, False), (0, 0, True), (0, 1, True), (1, -1, True)],
+    )
+    def test_a_vote_needs_a_log_that_is_at_least_as_up_to_date(self, later_term, longer, is_granted):
+        with make_cluster() as cluster:
+            voter, candidate = cluster.others(cluster.settle())
+            log, recorder = voter.journal, Recorder(cluster)
+            end = (log.last_index + longer, log.last_term + later_term)
+            request = VoteRequest(log.term + 2, *end, pre_vote=False, handed_over=True)
+            voter.run(lambda: voter.on_message(candidate.node_id, request))
+            cluster.run_for(0.05)
+            vote = VoteReply(request.term, granted=True, pre_vote=False)
+            assert (vote in recorder.of(VoteReply, sender=voter.node_id)) == is_granted
+
     def test_a_vote_counts_once(self):
         def no_votes(_sender: str, _receiver: str, message: Message) -> bool:
             return not (isinstance(message, VoteReply) and not message.pre_vote)
@@ -529,3 +544,24 @@ class TestOutbox:
         self.sync(wal)
         outbox.release()
         assert [peer for peer, _message in wire.sent] == ["n3"]
+
+
+def test_what_a_follower_acknowledged_before_it_connected_again_does_not_count():
+    """It may have come back with another disk."""
+    with make_cluster(member_count=5) as cluster:
+        leader = cluster.settle()
+        first, second, *_ = cluster.others(leader)
+        Recorder(cluster, lambda _sender, _receiver, message: not isinstance(message, AppendReply))
+        index = leader.propose(b"entry")
+        cluster.wait(lambda: all(node.journal.durable_index == index for node in cluster.running))
+
+        def commit_index_after_reply_of(follower):
+            reply = AppendReply(leader.raft.term, index, index + 1, success=True, is_voter=True)
+            leader.raft.received(follower.node_id, reply)
+            leader.raft.tick()
+            return leader.raft.commit_index
+
+        assert commit_index_after_reply_of(first) < index
+        leader.raft.connected(first.node_id, first.hello(leader))
+        assert commit_index_after_reply_of(second) < index
+        assert commit_index_after_reply_of(first) == index
