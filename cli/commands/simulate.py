@@ -66,10 +66,14 @@ def simulate(
     ),
     output: options.Output = None,
 ) -> None:
-    """Runs whole clusters in virtual time, with faults drawn from a seed, and checks every promise.
+    """Runs whole clusters in virtual time, with faults drawn from a seed, and checks Raft's rules and the results.
+
+    It checks each vote, append, truncation and commit, that no acknowledged command is lost or executed twice, and that
+    linearizable reads are not stale. Nodes must agree with each other and with a simple second engine, money must add
+    up, and a healed cluster must trade again. It does not check real sockets, TLS, the parsing of requests, or speed.
 
     Engine, intake, Raft, log and snapshots are those of production; network, disks, clocks and processes are simulated.
-    One seed gives one life of a cluster, the same every time. The exit code is 1 if a promise was broken.
+    One seed gives one life of a cluster, the same every time. The exit code is 1 if a check fails.
     """
     from raftbook.engine import is_compiled
     from raftbook.trials.simulation.life import DEFAULT_STEPS

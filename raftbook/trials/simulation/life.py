@@ -19,6 +19,7 @@ from raftbook.trials.simulation.fix_clients import FixClient, finish, fix_client
 from raftbook.trials.simulation.heavy_trader import HeavyTrader
 from raftbook.trials.simulation.instance import SimulatedInstance
 from raftbook.trials.simulation.mix import NO_FOCUS, Feature, Focus, draw_mix
+from raftbook.trials.simulation.reader import Reader
 from raftbook.trials.simulation.world.cluster import SimulatedCluster
 from raftbook.trials.simulation.world.node import SimulatedNode
 from raftbook.trials.simulation.world.replay import require
@@ -30,6 +31,7 @@ CONVERGENCE_S: Final = 20.0
 """Within this time after everything has healed, all nodes must have the same state and empty intakes."""
 COMMIT_AGAIN_S: Final = 5.0
 """Within this time after everything has healed, whatever came before, some order must be executed."""
+READ_EVERY_STEPS: Final = 4
 PROBE_AGAIN_S: Final = 0.1
 COMMIT_S: Final = 3.0
 """Within this time a healthy cluster must execute an order, wherever it is entered."""
@@ -94,6 +96,8 @@ def live(seed: int, *, steps: int = DEFAULT_STEPS, focus: Focus = NO_FOCUS, stor
         random_source, checks = cluster.random, cluster.checks
         nemesis = Nemesis(cluster, mix)
         checks.wrong_clocks, checks.is_unscripted = nemesis.wrong_clocks, True
+        checks.check_each_step()
+        checks.needs_pre_vote = mix.has_pre_vote
         pause_s = nemesis.pace_s * random_source.choice((1, 4, 12))
         valid_for_s = 60.0 if random_source.random() < 0.5 else None
         clients = [
@@ -106,10 +110,11 @@ def live(seed: int, *, steps: int = DEFAULT_STEPS, focus: Focus = NO_FOCUS, stor
         if random_source.random() < 0.8:
             cluster.settle()
         of_fix = fix_clients(cluster, mix)
-        traders: list[SimulatedClient | HeavyTrader | FixClient] = [*clients, *heavy, *of_fix]
+        reader = Reader(cluster, READ_EVERY_STEPS * nemesis.pace_s)
+        traders: list[SimulatedClient | HeavyTrader | FixClient | Reader] = [*clients, *heavy, *of_fix, reader]
         for trader in traders:
             trader.start()
-        nemesis.act(steps)
+        _act(cluster, nemesis, steps, has_pre_vote=mix.has_pre_vote)
         for trader in traders:
             trader.stop()
         nemesis.heal_everything()
@@ -154,6 +159,16 @@ def live(seed: int, *, steps: int = DEFAULT_STEPS, focus: Focus = NO_FOCUS, stor
             commands=checks.commands,
             events=checks.events,
         )
+
+
+def _act(cluster: SimulatedCluster, nemesis: Nemesis, steps: int, *, has_pre_vote: bool) -> None:
+    """Runs the faults. Only safety is checked meanwhile. Progress is checked later, and needs pre-vote."""
+    if not has_pre_vote:
+        cluster.note("the network grants every pre-vote")
+        cluster.checks.recoveries["a life runs without pre-vote"] += 1
+    cluster.network.grants_pre_votes = not has_pre_vote
+    nemesis.act(steps)
+    cluster.network.grants_pre_votes = False
 
 
 def _live_for_months(cluster: SimulatedCluster, nemesis: Nemesis, clients: list[SimulatedClient], steps: int) -> None:

@@ -22,6 +22,8 @@ from raftbook.vocabulary.types import CLOSED_ORDERS_KEPT, NEWEST_LEVEL
 NEVER: Final = 10**9
 CROWDED_ORDERS_KEPT: Final = 20
 FEW_REPORTS_KEPT: Final = 30
+NO_PRE_VOTE_SHARE: Final = 1 / 3
+"""The share of lives without pre-vote, which keeps most bad candidates from the real vote and so hides its faults."""
 
 
 class Feature(StrEnum):
@@ -57,6 +59,7 @@ class Mix(NamedTuple):
     features: frozenset[Feature]
     exotic_share: float
     faults: tuple[str, ...] | None = None
+    has_pre_vote: bool = True
 
 
 class Focus(NamedTuple):
@@ -95,7 +98,8 @@ def draw_mix(seed: int, focus: Focus = NO_FOCUS) -> Mix:
     settings = _draw_speeds(random_of(seed, "speeds"), draw_writing(draw, settings))
     if random_of(seed, "reports").random() < 0.25:
         settings = settings._replace(reports_kept=FEW_REPORTS_KEPT)
-    return Mix(settings, features, exotic_share, focus.faults)
+    has_pre_vote = focus.faults is not None or random_of(seed, "pre-vote").random() >= NO_PRE_VOTE_SHARE
+    return Mix(settings, features, exotic_share, focus.faults, has_pre_vote)
 
 
 def _draw_speeds(draw: Random, settings: ClusterSettings) -> ClusterSettings:

@@ -149,12 +149,12 @@ def _find_numbered(number: int) -> tuple[int | None, int, str]:
 
 
 def as_markdown(findings: Sequence[Finding]) -> str:
-    """The table of DESIGN.md."""
-    lines = ["| without this remedy | against | seed |", "|---|---|---:|"]
+    """Returns the table of DESIGN.md. It names no seeds, since each change of the workload makes them untrue."""
+    lines = ["| without this remedy | against |", "|---|---|"]
     for finding in findings:
         remedy = finding.remedy
-        seed = f"none of {finding.tried}" if finding.seed is None else finding.seed
-        lines.append(f"| {remedy.name} | {remedy.source} | {seed} |")
+        missed = f" (none of {finding.tried} seeds shows it)" if finding.seed is None else ""
+        lines.append(f"| {remedy.name}{missed} | {remedy.source} |")
     return "\n".join(lines) + "\n"
 
 
@@ -278,6 +278,19 @@ def _campaign_at_once(_: Any, node: VoterSide) -> None:
 def _stubborn_core(begin: Any, core: RaftCore, **arguments: Any) -> None:
     """A leader stays the leader, even if nobody answers."""
     begin(core, **{**arguments, "settings": arguments["settings"]._replace(fallback_timeout_s=1e9)})
+
+
+@_remedy("a vote needs an up-to-date log", OWN, RaftCore, "vote_requested")
+def _vote_for_any_log(vote_requested: Any, core: RaftCore, peer: str, term: int, last_index: int, _: int) -> None:
+    """Takes the candidate's term for that of its last entry."""
+    vote_requested(core, peer, term, last_index, term)
+
+
+@_remedy("a linearizable read goes through the log", OWN, Submissions, "barrier")
+async def _local_read(barrier: Any, submissions: Submissions, *, timeout_s: float) -> None:
+    """A node that knows a leader answers from its own state."""
+    if submissions._member.raft.leader is None:
+        await barrier(submissions, timeout_s=timeout_s)
 
 
 _unconfirmed = _remedy("", ACCIDENT, cluster_identity.ClusterIdentity, "is_confirmed")(lambda *_: True)
@@ -471,6 +484,7 @@ _FOCUS: Final = {
     "a failed sync ends the process": _focus("sync error", "lose power", "lose all power"),
     "pre-vote": _focus("isolate"),
     "a cut-off leader steps down": _focus("isolate"),
+    "a linearizable read goes through the log": _focus("slow link", "isolate", "pause"),
     "an empty disk does not vote": _focus("empty disk", "isolate", "cut a link", "hand over", "slow link"),
     "every start has an origin of its own": _focus("kill"),
     "a leader proposes when it has applied what it found": _focus(*_MEMBERSHIP, "hand over", "isolate", "slow network"),

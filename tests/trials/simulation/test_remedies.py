@@ -1,4 +1,4 @@
-"""Each remedy switched off is found out. The seeds of DESIGN.md only save time: if one misses, the search goes on."""
+"""Each remedy switched off is found out."""
 
 from __future__ import annotations
 
@@ -11,20 +11,36 @@ import pytest
 
 import hatch_build
 import raftbook.trials.simulation
-from raftbook.trials.simulation.remedies import ACCIDENT, REMEDIES, as_markdown, find, without
+from raftbook.trials.simulation.remedies import ACCIDENT, REMEDIES, Finding, as_markdown, find, without
 
 pytestmark = pytest.mark.campaign
 
 DESIGN = Path(raftbook.trials.simulation.__file__).with_name("DESIGN.md")
 COMPILED = hatch_build.sources(Path(hatch_build.__file__).parent)
-
-
-def seeds_of_the_table() -> dict[str, int]:
-    rows = [line.split("|") for line in DESIGN.read_text().splitlines() if line.startswith("| ")]
-    return {cells[1].strip(): int(cells[3]) for cells in rows if cells[3].strip().isdecimal()}
-
-
-SEEDS = seeds_of_the_table()
+FIRST_TRIED = {
+    "damage is no torn tail": 3,
+    "data that no record confirms is written again": 4,
+    "a failed sync ends the process": 4,
+    "an empty disk does not vote": 6,
+    "a leader proposes when it has applied what it found": 6,
+    "a dot that such a leader repeats is executed once": 7,
+    "a transfer counts once": 3,
+    "what is not executed is sent again": 4,
+    "origins take turns": 20,
+    "the voters change one by one": 3,
+    "a node gets its vote last": 8,
+    "a list of voters outlives the log": 3,
+    "each key has its own senders": 3,
+    "no command waits for one that was given up": 3,
+    "a node with an empty log passes no commands on": 6,
+    "a recovered cluster has a new id": 6,
+    "the commands are compared, not only their terms": 3,
+    "a leader has to reach what is committed": 10,
+    "the commit index outlives its process": 8,
+    "a snapshot has to continue the state": 5,
+    "an old copy has no vote": 6,
+}
+"""Seeds with which a search begins, to save time. They need not fail."""
 SHORT = {
     *(remedy.name for remedy in REMEDIES if remedy.source == ACCIDENT),
     "only a conflict truncates",
@@ -42,8 +58,9 @@ SHORT = {
 
 
 @pytest.mark.quick
-def test_the_table_has_a_seed_for_every_remedy():
-    assert SEEDS.keys() == {remedy.name for remedy in REMEDIES} >= SHORT
+def test_the_table_lists_every_remedy():
+    assert as_markdown([Finding(remedy, 1, 1, "") for remedy in REMEDIES]) in DESIGN.read_text()
+    assert {remedy.name for remedy in REMEDIES} >= SHORT | FIRST_TRIED.keys()
 
 
 def case_of(remedy):
@@ -56,7 +73,7 @@ def case_of(remedy):
 
 @pytest.mark.parametrize("remedy", [case_of(remedy) for remedy in REMEDIES])
 def test_some_life_breaks_a_promise_without_it_and_keeps_all_with_it(remedy):
-    assert find(remedy, hint=SEEDS[remedy.name]).seed is not None
+    assert find(remedy, hint=FIRST_TRIED.get(remedy.name, 1)).seed is not None
 
 
 def test_a_remedy_is_off_with_what_would_hide_its_fault_and_both_are_on_again_afterwards():
@@ -71,7 +88,7 @@ def test_a_remedy_is_off_with_what_would_hide_its_fault_and_both_are_on_again_af
 
 def test_the_command_switches_a_remedy_of_the_engine_off_in_both_builds():
     name = "nothing is executed late"
-    command = [sys.executable, "-m", "cli", "simulate", "--seed", str(SEEDS[name]), "--without", name, "-o", "json"]
+    command = [sys.executable, "-m", "cli", "simulate", "--seed", "1", "--without", name, "-o", "json"]
     result = subprocess.run(command, capture_output=True, text=True, check=False)
     assert "broke a promise" in result.stderr
     assert f'--without "{name}" --story' in result.stderr

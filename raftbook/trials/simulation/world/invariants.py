@@ -17,7 +17,7 @@ An order that is reported as accepted is final, wherever and how often it is ent
   minus its withdrawals. Nobody has less than nothing free. What waiting orders hold pays for them.
 - **A minority of wrong clocks** never carries log time ahead.
 
-The rules of Raft, from which this follows, are checked too:
+raft_rules.py checks each vote, append, truncation and commit. These rules of Raft are checked here:
 
 - **One leader**: a term has at most one. One that has heard from no majority for longer than it may does not lead.
 - **Monotony**: a process' term and commit index never fall. A member that reaches no majority does not raise its term.
@@ -52,6 +52,7 @@ from raftbook.errors import DamagedLogError, LogConflictError, RaftbookError
 from raftbook.records.history.items import CHANGES_LEVEL
 from raftbook.records.history.selection import items_of
 from raftbook.trials.simulation.world.machine import MAX_CLOCK_ERROR_NS, Machine
+from raftbook.trials.simulation.world.raft_rules import RaftRules
 from raftbook.trials.simulation.world.replay import Decided, InvariantError, replay, require
 from raftbook.trials.simulation.world.surroundings import Surroundings
 from raftbook.vocabulary import encode_command, split_entry
@@ -106,6 +107,10 @@ class Invariants:
         """By index, the items that every history must have."""
         self.is_unscripted = False
         """No test forges messages, or reaches past the loop of a node. Some checks hold only then."""
+        self.rules: RaftRules | None = None
+        """None until `check_each_step`."""
+        self.needs_pre_vote = True
+        """Whether a node that reaches no majority must keep its term."""
         self.leaders: dict[int, str] = {}
         """By term."""
         self.decided: dict[int, Decided] = {}
@@ -137,10 +142,18 @@ class Invariants:
         self.tainted: set[str] = set()
         """Nodes whose memory was damaged on purpose; their states are not compared until they start again."""
 
+    def check_each_step(self) -> None:
+        """Begins the checks of raft_rules.py. Call it before the first message, and forge none afterwards."""
+        self.rules = RaftRules(self._cluster.member_ids)
+        for node in self._cluster.running:
+            self.rules.started(node)
+
     # What happens.
 
     def node_started(self, node: Machine) -> None:
         journal = node.journal
+        if self.rules:
+            self.rules.started(node)
         ballot = (journal.term, journal.voted_for)
         self._seen[node.node_id] = _Seen(self._all_now(node), ballot, journal.newest_list)
         self.recoveries["a node starts from its snapshot"] += node.state.index > 0
@@ -177,6 +190,8 @@ class Invariants:
     def node_moved(self, node: Machine) -> None:
         raft, name, journal, seen = node.raft, node.node_id, node.journal, self._seen[node.node_id]
         self.checks_made += 1
+        if self.rules:
+            self.rules.check(node)
         now, before = (raft.term, raft.commit_index), seen.progress
         if now != before:
             require(now[0] >= before[0], f"{name} went from term {before[0]} back to {now[0]}")
@@ -197,7 +212,7 @@ class Invariants:
         if raft.term > self._highest_term:
             self._highest_term = raft.term
             # A leader may give its leadership to any follower, also to one that has lost the others.
-            if self._is_alone(node) and (name, raft.term) not in self._transfers:
+            if self.needs_pre_vote and self._is_alone(node) and (name, raft.term) not in self._transfers:
                 raise InvariantError(f"{name} reaches no majority, and yet begins term {raft.term}")
 
     def _voters_changed(self, node: Machine, before: ListedVoters, now: ListedVoters) -> None:
@@ -226,6 +241,8 @@ class Invariants:
             if isinstance(message, AppendEntries) and message.entries and peer not in node.raft.voters:
                 last = message.previous_index + len(message.entries)
                 require(last <= message.commit_index, f"{node.node_id} sends {peer}, which has no vote, entry {last}")
+        if self.rules:
+            self.rules.sends(node, peer, message)
 
     def _check_acknowledgement(self, node: Machine, leader: Machine, reply: AppendReply) -> None:
         index, journal = reply.match_index, node.journal
@@ -309,6 +326,8 @@ class Invariants:
             is_committed = index <= self._committed_index or not self.needs_durability
             require(is_committed, f"{name} applied {index}, which no leader had committed")
             self._check_taken(index, entry)
+        if self.rules:
+            self.rules.check(node)
         known = self.decided.setdefault(index, decided)
         require(known == decided, f"{name} applied another entry at {index}: {decided}, not {known}")
 
@@ -347,6 +366,8 @@ class Invariants:
     def state_restored(self, node: Machine, index: int) -> None:
         self._seen[node.node_id].applied_index = index
         self.tainted.discard(node.node_id)
+        if self.rules:
+            self.rules.log_replaced(node)
         self._check_digest(node, index)
 
     def _check_digest(self, node: Machine, index: int) -> None:

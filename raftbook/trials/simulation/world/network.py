@@ -20,7 +20,7 @@ from random import Random
 from typing import Final
 
 from raftbook.cluster.replication.network.binding import why_apart
-from raftbook.cluster.replication.network.messages import CLUSTER_ID_VERSION, Hello, Message
+from raftbook.cluster.replication.network.messages import CLUSTER_ID_VERSION, Hello, Message, VoteReply, VoteRequest
 from raftbook.trials.simulation.world.machine import Machine
 from raftbook.trials.simulation.world.scheduler import Scheduler
 
@@ -50,6 +50,8 @@ class SimulatedNetwork:
         self.twins_refused = 0
         self.message_filter: Callable[[str, str, Message], bool] | None = None
         """(sender, receiver, message) -> whether to let it pass; for tests that lose single messages."""
+        self.grants_pre_votes = False
+        """Whether the network itself grants every pre-vote. Nodes then campaign as in Raft without pre-vote."""
         self._scheduler = scheduler
         self._random = random_source
         self._nodes: dict[str, Machine] = {}
@@ -83,6 +85,9 @@ class SimulatedNetwork:
         self.messages_sent += 1
         if self.message_filter is not None and not self.message_filter(sender, receiver, message):
             return True
+        if self.grants_pre_votes and type(message) is VoteRequest and message.pre_vote:
+            self._nodes[sender].later(0.0, partial(self._grant_pre_vote, sender, peer, message.term))
+            return True
         waiting = connection.waiting[receiver]
         if len(waiting) >= self.max_waiting_messages:
             self._break(connection, 0.05)
@@ -94,6 +99,10 @@ class SimulatedNetwork:
         waiting.append((arrival, message))
         self._scheduler.after(arrival - self._scheduler.now, lambda: self._deliver(connection, sender, receiver))
         return True
+
+    def _grant_pre_vote(self, candidate: str, peer: str, term: int) -> None:
+        if peer in self._links[candidate]:
+            self._nodes[candidate].on_message(peer, VoteReply(term, granted=True, pre_vote=True))
 
     def reaching(self, node_id: str) -> list[str]:
         """The peers that can hear this node and be heard by it."""

@@ -387,6 +387,8 @@ class SimulatedNode(Machine):
     def on_message(self, peer: str, message: Message) -> None:
         self._cluster.note_message(self.machine, peer, message)
         self.checks.message_received(self, peer)
+        if rules := self.checks.rules:
+            rules.receives(self, peer, message)
         try:
             self.service.on_message(peer, message)
         except ProtocolError as error:
@@ -394,6 +396,8 @@ class SimulatedNode(Machine):
             self._cluster.protocol_errors += 1
             network = self._cluster.network
             network.break_connection(self.machine, network.machine_of(peer, self.machine))
+        if rules:
+            rules.has_received(self)
         self.checks.node_moved(self)
 
     def take_snapshot(self) -> None:
