@@ -27,7 +27,7 @@ def with_not_after(document: Mapping[str, object], now_ns: int) -> Mapping[str, 
     """Returns the command with an absolute `not_after` in place of `valid_for_s`. `now_ns` is log time. O(fields).
 
     All copies then share one time limit. So none is accepted after one was refused (engine/state/refused_orders.py),
-    and none runs after that time. An invalid `valid_for_s` stays, so that the node's answer says what is wrong.
+    and none runs if it reaches the log later. An invalid `valid_for_s` stays, so that the node says what is wrong.
     """
     if (own := value_of_field(document.get("not_after"))) is not None:
         # Raw JSON, from a file or an instance, is replaced by its decoded number.

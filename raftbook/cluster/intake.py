@@ -18,11 +18,14 @@ The intake does not order submissions. The leader's sequencer puts them into the
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
-from typing import NamedTuple, final
+from typing import Final, NamedTuple, final
 
 from raftbook.errors import BusyError
 from raftbook.vocabulary.entry_bytes import RawRun
+
+MAX_ARRIVALS: Final = 16_384
 
 
 class IntakeLimits(NamedTuple):
@@ -134,6 +137,8 @@ class Intake:
         self._peer_bytes = 0
         self.taken = 0
         """The number of submissions ever added. If it is unchanged, nothing new has arrived."""
+        self.arrivals: deque[tuple[str, int]] = deque(maxlen=MAX_ARRIVALS)
+        """The origin and the last sequence of the latest additions, oldest first. They are no part of the CRDT."""
 
     # Queries of the intake's size and contents.
 
@@ -198,6 +203,7 @@ class Intake:
             sequence += 1
         self.taken += len(submissions)
         self._highest[origin] = own.last_sequence
+        self.arrivals.append((origin, own.last_sequence))
         return first_sequence
 
     def merge(self, delta: RawRun) -> int:
@@ -224,6 +230,8 @@ class Intake:
             self._peer_bytes += len(raw)
             taken += 1
         self.taken += taken
+        if taken:
+            self.arrivals.append((delta.origin, self._highest[delta.origin]))
         return taken
 
     def _has_peer_room(self, size_bytes: int) -> bool:

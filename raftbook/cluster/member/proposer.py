@@ -40,7 +40,7 @@ _NS: Final = 1_000_000_000
 
 @dataclass(eq=False, repr=False)
 class Proposer:
-    """Proposes log entries, but only while the member leads and enough voters have disk space."""
+    """Proposes log entries, but only while the member leads, and a majority is connected and has disk space."""
 
     _node_id: str
     _raft: RaftNode
@@ -90,13 +90,20 @@ class Proposer:
 
     @property
     def _may_propose(self) -> bool:
-        is_ready = self._raft.ready_to_propose
-        return is_ready and self._space.may_propose(self._transport.connected, self._raft.voters)
+        """An entry cannot be taken back, and is executed at its own time whenever a majority returns.
+
+        So without a majority, commands stay in the intake. The engine then refuses those that have become late.
+        """
+        if not self._raft.ready_to_propose:
+            return False
+        connected, voters = self._transport.connected, self._raft.voters
+        count = len([voter for voter in voters if voter == self._node_id or voter in connected])
+        return 2 * count > len(voters) and self._space.may_propose(connected, voters)
 
     def order_submissions(self) -> None:
         """Pack pending submissions into entries and propose them. If only timed work is due, propose an empty entry."""
         if self._may_propose:
-            if self._sequencer.begin(self._raft.term, self._replica.state.exchange.watermarks, self._intake.origin):
+            if self._sequencer.begin(self._raft.term, self._replica.state.exchange.watermarks):
                 self._found_cluster()
             if self.is_founding:
                 # Propose the cluster id first: no command may be confirmed before a majority knows it.
@@ -118,6 +125,8 @@ class Proposer:
                 # entry expires all that is due, so one is enough. If work is left unfinished, another follows after
                 # each pause.
                 self._raft.propose(encode_entry(self._agreed_clock_ns(), []))
+        else:
+            self._sequencer.has_paused = True
 
     def _wait_for_empty_entry_s(self, next_work: int) -> float:
         """Return the seconds until an empty entry is due for the work at log time `next_work`.

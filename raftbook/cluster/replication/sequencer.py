@@ -8,10 +8,15 @@ A new leader starts from the watermarks of its applied state: the last executed 
 it has seen every entry of earlier leaders that can still be committed. It proposes each origin's commands in sequence,
 and each command once per term. The exception is a *cut*: if the state machine stops an entry early, the commands that
 were not executed are proposed again. A command that is in the log twice is executed only once.
+
+Commands pile up while there is no leader or no majority. The leader takes such a *backlog* in the order in which it
+learned of the commands, so that its own clients do not go first. No other node's clock counts. If the backlog is too
+large to be in flight at once, the origins take turns, as under any flood.
 """
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
@@ -45,9 +50,12 @@ class Sequencer:
         self._restarts = 0
         """The restarts left after a cut. Each waits until no entry is under way, then packs what was not executed."""
         self._commands_after_cut = 0
+        self.has_paused = False
+        """Whether commands may have piled up since the last `pack`. Set it while the leader cannot propose."""
+        self._backlog: deque[tuple[str, int]] = deque()
 
-    def begin(self, term: int, watermarks: Mapping[str, int], first_origin: str) -> bool:
-        """Starts proposing in `term`, after the executed `watermarks`. `first_origin` comes first in the first entry.
+    def begin(self, term: int, watermarks: Mapping[str, int]) -> bool:
+        """Starts proposing in `term`, after the executed `watermarks`.
 
         Returns False, and changes nothing, if the term was begun before.
         """
@@ -55,7 +63,7 @@ class Sequencer:
             return False
         self._term = term
         self._proposed = dict(watermarks)
-        self._turn = first_origin
+        self.has_paused = True
         self._packed_all_of = -1
         self._restarts = 0
         return True
@@ -68,6 +76,7 @@ class Sequencer:
         """
         self._commands_after_cut = max(MIN_COMMANDS_AFTER_CUT, 2 * executed_count)
         self._restarts = 2
+        self._backlog.clear()  # Its commands are costly, so the origins must take turns.
 
     def restart_if_due(self, watermarks: Mapping[str, int], in_flight: int) -> None:
         """After a cut, rewinds to the state's `watermarks` once no entry is in flight. Call it before `pack`."""
@@ -77,17 +86,24 @@ class Sequencer:
             self._packed_all_of = -1
 
     def pack(self, intake: Intake, in_flight: int) -> list[RawRun]:
-        """Returns the next entry's commands, as one run per origin. Empty if none wait, or too much is in flight.
+        """Returns the next entry's commands, as runs. Empty if none wait, or too much is in flight.
 
         Origins take turns at being first, so that a busy one cannot keep the others out of a full entry. It is O(1) if
         all was packed and nothing new has arrived, as at most steps of a leader.
         """
         most_in_flight = 1 if self._restarts > 0 else self._limits.max_in_flight
-        if in_flight >= most_in_flight or intake.taken == self._packed_all_of:
+        if in_flight >= most_in_flight:
             return []
+        if intake.taken == self._packed_all_of:
+            self.has_paused = False
+            return []
+        if self.has_paused:
+            self._note_backlog(intake)
+        if self._backlog and (runs := self._pack_backlog(intake)):
+            return runs
         origins = intake.origins()
         start = next((place for place, origin in enumerate(origins) if origin >= self._turn), 0)
-        runs: list[RawRun] = []
+        runs = []
         commands_left, bytes_left = self._limits.max_entry_commands, self._limits.max_entry_bytes
         if self._restarts > 0:
             commands_left = min(commands_left, self._commands_after_cut)
@@ -108,4 +124,32 @@ class Sequencer:
             self._turn = runs[0].origin + "\0"
         else:
             self._packed_all_of = intake.taken
+        return runs
+
+    def _note_backlog(self, intake: Intake) -> None:
+        self.has_paused = False
+        self._backlog = deque([one for one in intake.arrivals if one[1] > self._proposed.get(one[0], 0)])
+        if self._backlog:
+            self._turn = self._backlog[0][0]
+        if self._restarts > 0 or len(intake) > self._limits.max_in_flight * self._limits.max_entry_commands:
+            self._backlog.clear()
+
+    def _pack_backlog(self, intake: Intake) -> list[RawRun]:
+        """Returns the oldest arrivals that fit into an entry. An origin may have several runs there."""
+        runs: list[RawRun] = []
+        commands_left, bytes_left = self._limits.max_entry_commands, self._limits.max_entry_bytes
+        while self._backlog and commands_left > 0:
+            origin, last_sequence = self._backlog[0]
+            proposed = self._proposed.get(origin, 0)
+            commands = intake.run(origin, proposed + 1, min(commands_left, last_sequence - proposed), bytes_left)
+            size_bytes = sum(map(len, commands))
+            if not commands:
+                self._backlog.popleft()
+                continue
+            if runs and size_bytes > bytes_left:
+                break
+            self._proposed[origin] = proposed + len(commands)
+            commands_left -= len(commands)
+            bytes_left -= size_bytes
+            runs.append(RawRun(origin, proposed + 1, commands))
         return runs

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections import Counter
+
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -18,7 +20,7 @@ def offer(intake: Intake, origin: str, *raws: bytes, first: int = 1) -> None:
 
 def leader(limits: SequencerLimits | None = None, **watermarks: int) -> Sequencer:
     sequencer = Sequencer(limits or SequencerLimits())
-    assert sequencer.begin(1, watermarks, "")
+    assert sequencer.begin(1, watermarks)
     return sequencer
 
 
@@ -44,9 +46,9 @@ def test_a_new_term_begins_behind_what_is_executed():
     offer(intake, "a", b"1", b"2", b"3")
     sequencer = leader()
     sequencer.pack(intake, 0)
-    assert not sequencer.begin(1, {"a": 1}, "")
+    assert not sequencer.begin(1, {"a": 1})
     assert sequencer.pack(intake, 0) == []
-    assert sequencer.begin(2, {"a": 1}, "")
+    assert sequencer.begin(2, {"a": 1})
     assert sequencer.pack(intake, 0) == [RawRun("a", 2, (b"2", b"3"))]
 
 
@@ -84,16 +86,47 @@ def test_a_busy_origin_keeps_nobody_out():
         offer(intake, origin, *[b"y"] * 20)
     sequencer = leader(SequencerLimits(max_entry_commands=10))
     firsts = [sequencer.pack(intake, 0)[0].origin for _ in range(8)]
-    assert firsts == ["a", "busy", "c", "z", "a", "busy", "c", "z"]
+    assert firsts == ["busy", "c", "z", "a"] * 2
 
 
-def test_the_first_turn_is_the_one_that_was_asked_for():
-    intake = Intake("me")
-    for origin in ("a", "b", "c"):
-        offer(intake, origin, b"x")
-    sequencer = Sequencer(SequencerLimits())
-    sequencer.begin(1, {}, "b")
-    assert [run.origin for run in sequencer.pack(intake, 0)] == ["b", "c", "a"]
+def piled_up(*origins):
+    """An intake in which one command of each of these origins has arrived, in this order."""
+    intake, counts = Intake("me"), Counter()
+    for origin in origins:
+        counts[origin] += 1
+        intake.submit([("ann", b"x")]) if origin == "me" else offer(intake, origin, b"x", first=counts[origin])
+    return intake
+
+
+def packed(sequencer, intake):
+    entries = iter(lambda: sequencer.pack(intake, 0), [])
+    return [[run.origin for run in entry for _ in run.raw_commands] for entry in entries]
+
+
+def test_a_new_leader_takes_what_waits_in_the_order_in_which_it_came():
+    intake = piled_up("z", "me", "a", "z", "z", "me")
+    assert packed(leader(SequencerLimits(max_entry_commands=4)), intake) == [["z", "me", "a", "z"], ["z", "me"]]
+    assert packed(leader(z=2), intake) == [["me", "a", "z", "me"]]
+
+
+def test_so_does_a_leader_whose_majority_returns():
+    sequencer = leader()
+    assert sequencer.pack(Intake("me"), 0) == []
+    sequencer.has_paused = True
+    assert packed(sequencer, piled_up("z", "me", "a", "z")) == [["z", "me", "a", "z"]]
+
+
+def test_a_flood_that_came_first_does_not_hold_up_the_others():
+    entries = packed(leader(SequencerLimits(max_in_flight=2, max_entry_commands=2)), piled_up(*"zzzz", "a"))
+    assert entries[:2] == [["z", "z"], ["a", "z"]]
+
+
+def test_after_a_cut_the_origins_take_turns():
+    intake, sequencer = piled_up(*"zzzz", "a"), leader(SequencerLimits(max_entry_commands=2))
+    sequencer.pack(intake, 0)
+    sequencer.was_cut(1)
+    sequencer.restart_if_due({"z": 1}, 0)
+    assert packed(sequencer, intake)[1] == ["a", "z"]
 
 
 @given(
