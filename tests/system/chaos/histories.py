@@ -203,7 +203,7 @@ async def _suffer(venue: Venue, step: Step) -> None:
         for node_id in step.victims:
             for fault in step.faults:
                 _begin(venue, fault, node_id, ends)
-        pairs = 1 if step.batches >= ENTRIES_BEYOND_THE_ROOM else 40
+        pairs = 12 if step.batches >= ENTRIES_BEYOND_THE_ROOM else 40
         for _ in range(step.batches):
             await venue.send(pairs)
         for _ in range(5):  # Nodes look at their disks and their histories at intervals.
@@ -219,7 +219,7 @@ async def _restore(venue: Venue, step: Step) -> set[str]:
     """Replaces a history with that of an earlier backup. Returns the fills that the backup lacks."""
     (node_id,) = step.victims
     backup, before = await venue.back_up(node_id), set(venue.acknowledged)
-    await venue.trade(step.batches)
+    await venue.trade(step.batches, pairs=250)  # Then the state keeps no trade that could confirm the backup.
     venue.cluster.kill(node_id)
     with venue.history_at_rest(node_id) as path:
         for file in path.parent.glob(f"{path.name}*"):
