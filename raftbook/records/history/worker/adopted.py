@@ -43,6 +43,8 @@ def with_adopted(path: Path, missing: Missing, items: Items, watermarks: Mapping
     """
     if items.complete_from <= missing.after + 1 or items.remains or not path.exists():
         return items
+    if not path.stat().st_size:
+        raise StorageError(f"{path} is empty; if `.recover` has made it, use a build of sqlite3 that can recover")
     try:
         with refusing_damage(), closing(open_to_read(path)) as connection:
             connection.execute("BEGIN")
