@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import ctypes
 import os
 import signal
+import subprocess
+import sys
 import threading
 from collections import Counter
 from itertools import count
@@ -15,7 +16,7 @@ import pytest
 
 from raftbook.client import RaftbookClient
 from raftbook.client.arguments import Forwarded
-from raftbook.client.blocking import LoopThread
+from raftbook.client.blocking import LoopThread, connect
 from raftbook.client.outgoing import names_another_order
 from raftbook.client.pending import MAX_CALLS
 from raftbook.client.sender import ANSWER_S, ATTEMPT_WAIT_S
@@ -163,19 +164,27 @@ def test_ctrl_c_in_an_iteration_stays_a_keyboard_interrupt(thread):
 # Forks.
 
 
+FORKING_SERVER = """
+import asyncio, ctypes, os, sys, raftbook
+client = raftbook.RaftbookClient(sys.argv[1])
+def buy(name):
+    asyncio.run(client.buy("ACME", 1, price=1, account="forks", client_order_id=name))
+buy("parent")
+for name in ("first", "second"):
+    if (child := ctypes.PyDLL(None).fork()) == 0:
+        buy(name)
+        os._exit(0)
+    os.waitpid(child, 0)
+"""
+"""It needs a process of its own: such a fork can hang if the process has other threads."""
+
+
+@pytest.mark.system
 def test_a_fork_without_the_hooks_of_python_gets_a_sender_of_its_own(served):
     needs_linux("fork")
-    client = RaftbookClient(served.first)
-    asyncio.run(client.submit(new("parent", account="forks")))
-    for name in ("first", "second"):
-        if (child := ctypes.PyDLL(None).fork()) == 0:
-            try:
-                asyncio.run(client.submit(new(name, account="forks")))
-            finally:
-                os._exit(0)
-        os.waitpid(child, 0)
-    names = [order["client_order_id"] for order in asyncio.run(client.orders(account="forks"))]
-    assert names == ["parent", "first", "second"]
+    subprocess.run([sys.executable, "-c", FORKING_SERVER, served.first], check=True, timeout=60)
+    with connect(served.first) as client:
+        assert [order["client_order_id"] for order in client.orders(account="forks")] == ["parent", "first", "second"]
 
 
 @pytest.mark.parametrize("seed", range(2))
