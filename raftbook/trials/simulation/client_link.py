@@ -80,6 +80,7 @@ class ClientLink:
         """The chance of each common fault."""
         self.loses_next_reports = False
         self._cluster = cluster
+        self._last_stamped: Message | None = None
         self._delay_s = self.random.choice(DELAYS_S)
         self._caller = Caller(Rules(), name)
         self._caller.sign_in_connection(KeyRecord(name, name, Role.ADMIN, (ALL_ACCOUNTS,), "", 0))
@@ -100,6 +101,8 @@ class ClientLink:
     def send(self, url: str, messages: Sequence[Message]) -> None:
         """The messages travel together."""
         node = self._cluster.nodes[url]
+        if messages and messages[-1].copies and messages[-1].copies[0].stamp and not messages[-1].follows:
+            self._last_stamped = messages[-1]
         if not (node.is_running and node.has_open_doors):
             for message in messages:
                 self.after(0.01, partial(message.answer, unreachable({url: "connection refused"})))
@@ -108,6 +111,11 @@ class ClientLink:
         else:
             node.later(self._delay_s, lambda: self._serve(node, messages))
             self._watch(node, node.life, messages, 0.0)
+
+    def repeat_last(self, node: SimulatedNode, wait_s: float) -> None:
+        """Delivers the last stamped request again, as a proxy may. The client does not get the answer."""
+        if self._last_stamped is not None:
+            node.run(partial(self._serve, node, [replace(self._last_stamped, is_answered=True, wait_s=wait_s)]))
 
     def _watch(self, node: SimulatedNode, life: int, messages: Sequence[Message], waited_s: float) -> None:
         for message in messages:

@@ -99,7 +99,7 @@ class SimulatedClient:
         self._venue = VenueFlow(seed + 1, (name, f"{name}-2"), f"{name}-venue-", exotic_share, clock)
         self._adjustments = AdjustmentFlow(self._random, name)
         self._is_stopped = False
-        self._link = ClientLink(cluster, name)
+        self.link = ClientLink(cluster, name)
         self._fault_share = self._random.choice(FAULT_SHARES)
         self._valid_for_s = valid_for_s
         # All clients choose the same name, so only their keys keep them apart.
@@ -109,12 +109,12 @@ class SimulatedClient:
         self._open: Call | None = None
 
     def start(self) -> None:
-        self._is_stopped, self._link.fault_share = False, self._fault_share
-        self._link.after(self._random.uniform(0.0, self._pause_s), self._send_next)
+        self._is_stopped, self.link.fault_share = False, self._fault_share
+        self.link.after(self._random.uniform(0.0, self._pause_s), self._send_next)
 
     def stop(self) -> None:
         """Begins no new call, and ends the faults of its link. An open call goes on."""
-        self._is_stopped, self._link.fault_share = True, 0.0
+        self._is_stopped, self.link.fault_share = True, 0.0
 
     @property
     def is_idle(self) -> bool:
@@ -125,9 +125,9 @@ class SimulatedClient:
 
     def check_progress(self) -> None:
         """In a healthy cluster, a call gets its reports, whatever was given up before. A lost answer does no harm."""
-        self._link.context = self._link.context._replace(nodes=Nodes(self._urls))
+        self.link.context = self.link.context._replace(nodes=Nodes(self._urls))
         for loses_reports in (False, True):
-            self._link.loses_next_reports = loses_reports
+            self.link.loses_next_reports = loses_reports
             call = self._call(self._random.choice((Mode.CALL, Mode.PIPELINE, None)), [Tick(), Tick()])
             self._cluster.wait(lambda: self.is_idle)
             for one in call.commands:
@@ -139,7 +139,7 @@ class SimulatedClient:
 
     @property
     def _node(self) -> SimulatedNode:
-        return self._cluster.nodes[self._link.context.nodes.current]
+        return self._cluster.nodes[self.link.context.nodes.current]
 
     def _send_next(self) -> None:
         if self.is_idle and not self._is_stopped:
@@ -148,7 +148,7 @@ class SimulatedClient:
             self._call(self._random.choice(MODES), [self._next_command(commands) for _ in range(size)])
 
     def _call(self, mode: Mode | None, commands: list[Command]) -> Call:
-        link, draw = self._link, self._random
+        link, draw = self.link, self._random
         link.context.nodes.learn(self._urls)
         traced = [Traced(f"{self.name}/{next(self._numbers)}", one, self._valid_for_s) for one in commands]
         call = self._open = Call(mode, traced)
@@ -176,10 +176,10 @@ class SimulatedClient:
 
     def _shell(self, mode: Mode | None, size: int, on_idle: Callable[[], None]) -> BatchShell | SessionShell:
         if mode is None:
-            return SessionShell(self._link, self._numbering, WAIT_S, on_idle)
+            return SessionShell(self.link, self._numbering, WAIT_S, on_idle)
         batch = 1 + size // 3 if mode is Mode.PIPELINE else size
         numbering, wait_s = (None, self._random.choice((0.0, 1.0))) if mode is Mode.ONCE else (self._numbering, WAIT_S)
-        return BatchShell(self._link, numbering, Terms(mode, batch, wait_s, TIMEOUT_S, TIMEOUT_S), on_idle)
+        return BatchShell(self.link, numbering, Terms(mode, batch, wait_s, TIMEOUT_S, TIMEOUT_S), on_idle)
 
     def _next_command(self, commands: Iterator[Command]) -> Command:
         if self._wants(Feature.MISTAKES):

@@ -184,9 +184,26 @@ def _live_for_months(cluster: SimulatedCluster, nemesis: Nemesis, clients: list[
         client.stop()
     nemesis.heal_everything()
     recover(cluster, clients)
+    _let_stamps_expire(cluster, clients)
     exchange = cluster.settle().state.exchange
     cluster.wait(lambda: exchange.next_archiving is None or exchange.next_archiving > exchange.time)
     cluster.checks.recoveries["an instrument is archived"] += len(exchange.books) - len(exchange.catalog.unarchived())
+
+
+def _let_stamps_expire(cluster: SimulatedCluster, clients: list[SimulatedClient]) -> None:
+    """A node that is cut off takes copies of requests. Their stamps expire before they reach the leader."""
+    leader = cluster.settle()
+    if len(leader.raft.voters) < 3:
+        return
+    node = next(node for node in cluster.members if node is not leader)
+    cluster.network.cut_off(node.machine)
+    for client in clients:
+        client.link.repeat_last(node, CONVERGENCE_S)
+    later_ns = leader.service.log_time_now + 2 * DAY_NS
+    cluster.scheduler.skipped_ns += 3 * DAY_NS
+    cluster.wait(lambda: leader.service.log_time_now > later_ns)
+    cluster.network.heal_all()
+    come_to_rest(cluster)
 
 
 def recover(cluster: SimulatedCluster, clients: list[SimulatedClient]) -> tuple[float, float]:
