@@ -19,7 +19,7 @@ from raftbook.client.arguments import Forwarded
 from raftbook.client.blocking import LoopThread, connect
 from raftbook.client.outgoing import names_another_order
 from raftbook.client.pending import MAX_CALLS
-from raftbook.client.sender import ANSWER_S, ATTEMPT_WAIT_S
+from raftbook.client.sender import ANSWER_S, ATTEMPT_WAIT_S, Sender
 from raftbook.client.submitting import CANCEL_TURN_S
 from raftbook.client.transport import authentication
 from raftbook.client.transport.binary import IS_COMPILED
@@ -30,8 +30,6 @@ from raftbook.engine import Entry, Exchange, Run
 from raftbook.errors import BusyError, OutcomeUnknownError, ProblemError, UnreachableError
 from raftbook.formats.json import command_to_json
 from raftbook.formats.json.views import report_to_json
-from raftbook.security.rate_limits import RequestLimit
-from raftbook.serving.desk import caller
 from tests.client.commands import new, numbered
 from tests.client.two_nodes import two_nodes
 from tests.engine.dense_flow import DenseFlow
@@ -267,18 +265,24 @@ async def test_a_shared_request_goes_on_while_any_caller_waits():
 
 @pytest.mark.parametrize(("way", "most_copies"), [("calls", 2_000), ("session", 500)])
 async def test_a_rate_limit_causes_few_copies(way, most_copies, monkeypatch):
-    refusals, refuse = count(), RequestLimit._refusal
+    refusals, on_busy = count(), Sender._on_busy
 
     def counted(*arguments):
         next(refusals)
-        return refuse(*arguments)
+        on_busy(*arguments)
 
-    monkeypatch.setattr(caller, "RequestLimit", lambda kind, rate, _: RequestLimit(kind, rate, virtual_loop().time))
+    async def refill():
+        while True:
+            await asyncio.sleep(0.02)
+            nodes.service.wait(0.02)
+
+    monkeypatch.setattr(Sender, "_on_busy", counted)
     async with two_nodes(address_requests_per_s=100) as nodes, RaftbookClient(nodes.first) as client:
+        refilling = asyncio.create_task(refill())
         await client.add_instrument(ACME)
-        monkeypatch.setattr(RequestLimit, "_refusal", counted)
         async with client.session(max_outstanding=200) as session:
             reports = await asyncio.gather(*map((session if way == "session" else client).submit, numbered(400)))
+        refilling.cancel()
     assert statuses(reports) == {"accepted": 400}
     assert 0 < next(refusals) < most_copies
 

@@ -80,8 +80,8 @@ def test_an_answer_that_took_long_does_not_set_the_clock_back():
 def test_a_signature_that_grew_old_is_made_again_with_the_same_clock():
     authenticator = Authenticator(format_key(STRANGER))
     headers = {NODE_HEADER: "n1.1", LOG_TIME_HEADER: str(time.time_ns() - 6 * S)}
-    for _ in range(2):
-        assert authenticator.refused("a", headers, Signing("n1.1", by_cluster_clock=False), took_s=20)
+    for attempt in range(2):
+        assert authenticator.refused("a", headers, Signing("n1.1", by_cluster_clock=False), 20, attempt)
         assert authenticator.signing("a") == Signing("n1.1", by_cluster_clock=False)
 
 

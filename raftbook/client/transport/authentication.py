@@ -73,7 +73,9 @@ class Authenticator:
             return None
         return Signing(self._node_ids[url], url in self._by_cluster_clock)
 
-    def refused(self, url: str, headers: Mapping[str, str], signing: Signing | None, took_s: float = 0.0) -> bool:
+    def refused(
+        self, url: str, headers: Mapping[str, str], signing: Signing | None, took_s: float = 0.0, attempt: int = 0
+    ) -> bool:
         """Handles status 401 from `url`. Returns True if the request may succeed with a new signature.
 
         A signature is valid for one node, and for seconds only. So a different node may answer at this URL, or the
@@ -85,12 +87,11 @@ class Authenticator:
         self.heard(url, headers, took_s)
         if signing is None:
             return False
-        if signing.missed_node(headers):
+        is_aged = took_s > _AGED_S
+        if signing.missed_node(headers) or (is_aged and (attempt == 0 or signing.by_cluster_clock)):
             return True
         if abs(self.clock.now_ns() - time.time_ns()) < _CLOCK_DIFFERENCE_NS:
-            return took_s > _AGED_S
-        if signing.by_cluster_clock and took_s > _AGED_S:
-            return True
+            return is_aged
         if signing.by_cluster_clock:
             self._by_cluster_clock.discard(url)
             return False

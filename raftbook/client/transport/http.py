@@ -162,13 +162,15 @@ class HttpExchange:
     async def _send_signed(self, url: str, request: httpx.Request) -> httpx.Response:
         method, target, content = request.method, request.url.raw_path.decode("ascii"), request.content
         clock = asyncio.get_running_loop().time
-        for _ in range(1 + SIGNING_RETRIES):
+        for attempt in range(1 + SIGNING_RETRIES):
             request.headers.update(await self.authenticator.headers(url, method, target, content, self.ask_who))
             signing = self.authenticator.signing(url)
             signed_at = clock()
             response = await self._send(url, request)
             took_s = clock() - signed_at
-            if response.status_code != 401 or not self.authenticator.refused(url, response.headers, signing, took_s):
+            if response.status_code != 401:
+                break
+            if not self.authenticator.refused(url, response.headers, signing, took_s, attempt):
                 break
         else:
             if signing is not None and signing.missed_node(response.headers):

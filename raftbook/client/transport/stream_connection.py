@@ -252,8 +252,8 @@ async def open_connection(
     except errors.InvalidStatus as error:
         response = error.response
         took_s = asyncio.get_running_loop().time() - signed_at
-        is_refused = response.status_code == 401
-        if is_refused and http.authenticator.refused(url, response.headers, signing, took_s) and retries:
+        is_refused, attempt = response.status_code == 401, SIGNING_RETRIES - retries
+        if is_refused and http.authenticator.refused(url, response.headers, signing, took_s, attempt) and retries:
             return await open_connection(
                 http, url, encoding, wants_binary=wants_binary, pings=pings, retries=retries - 1
             )

@@ -13,6 +13,8 @@ from tests.system.chaos.programs import checks
 from tests.system.chaos.programs.plans import CASES, LARGE, READING, SENDING, draw_program
 from tests.system.chaos.programs.play import State
 
+pytestmark = pytest.mark.quick
+
 SEEDS = (5, 18, 62, 84, 158)
 LONG_DEADLINE_S = 2_400
 
