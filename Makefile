@@ -13,6 +13,7 @@ HISTORIES := --seeds 1-20
 INTERPRETED := not long
 MINUTES ?= 30
 MUTANTS :=
+SAMPLE := --seed 1 --count 300
 PROGRAMS := --seeds 1-50
 SIMULATE := --seeds 200
 
@@ -20,7 +21,8 @@ SIMULATE := --seeds 200
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: demo test test-failover test-system test-campaigns test-slow test-long soak lint style types check-pages docs docs-serve bench simulate remedies chaos programs fuzz-api \
-	histories test-deploy figures fix-failover distance mutants compiled interpreted test-compiled test-interpreted format lock clean
+	histories test-deploy figures fix-failover distance mutants mutants-main-job mutants-engine \
+	compiled interpreted test-compiled test-interpreted format lock clean
 
 # It uses the full environment if there is one, and otherwise installs only what raftbook needs to run.
 demo: $(or $(wildcard $(VENV)/ready),$(VENV)/light)
@@ -140,10 +142,17 @@ distance: $(VENV)/ready
 fuzz-api: $(VENV)/ready
 	$(BIN)/python -m tests.fuzzing $(FUZZ_API)
 
-# Puts one small fault at a time into a copy of the engine (mutants/), and lists the faults that no test notices. Takes an
-# hour on two cores, and continues where it was stopped. MUTANTS="raftbook.engine.trading.auction.*" tries those of one file;
-# `.venv/bin/mutmut show NAME` shows one.
-mutants: $(VENV)/ready interpreted
+# Puts one small fault at a time into the code, and lists the faults that no test notices. With MUTANTS, only the engine's.
+mutants: $(if $(MUTANTS),,mutants-main-job) mutants-engine
+
+# Tries a sample of the faults in Raft's rules, the intake, the sequencer, stamps, the client's sender and the mirror. Takes
+# some minutes. SAMPLE="--seed 2 --count 100" draws another, and SAMPLE="'sequencer.*'" tries all those of one file.
+mutants-main-job: $(VENV)/ready interpreted
+	$(BIN)/python -m tools.mutants $(SAMPLE)
+
+# Tries all faults in a copy of the engine (mutants/). Takes an hour on two cores, and continues where it was stopped.
+# MUTANTS="raftbook.engine.trading.auction.*" tries those of one file; `.venv/bin/mutmut show NAME` shows one.
+mutants-engine: $(VENV)/ready interpreted
 	$(BIN)/mutmut run --max-children 2 $(MUTANTS)
 	$(BIN)/mutmut results
 

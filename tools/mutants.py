@@ -1,0 +1,234 @@
+"""Puts one small fault at a time into the decisions of the main job, and prints the faults that no test notices.
+
+    python -m tools.mutants --seed 1 --count 300
+    python -m tools.mutants --seed 1 --skip 300 --count 100     # the next ones, so none is drawn twice
+    python -m tools.mutants 'sequencer.Sequencer.pack:*'        # by name
+
+mutmut makes the faults, which are called mutants. The tests run once to show which statements each of them reaches.
+Then each mutant gets a forked process, and runs only the tests that reach its statement, cheapest first. No file is
+changed. All limits count processor time, so a busy machine catches no more mutants than an idle one.
+"""
+
+# ruff: noqa: T201
+
+from __future__ import annotations
+
+import argparse
+import ast
+import difflib
+import importlib
+import multiprocessing
+import resource
+import signal
+import sys
+import textwrap
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator
+from fnmatch import fnmatchcase
+from pathlib import Path
+from random import Random
+from typing import Any, Final, NamedTuple
+
+import libcst
+import pytest
+from _pytest.runner import runtestprotocol
+from mutmut.mutation.file_mutation import create_mutations, deep_replace
+
+RAFT: Final = (
+    *("commit_notices", "elections", "electorate", "follower_side", "guard"),
+    *("leader_side", "membership", "outbox", "replicator", "voter_side"),
+)
+MODULES: Final = (
+    *(f"raftbook.cluster.replication.{name}" for name in (*RAFT, "sequencer")),
+    "raftbook.cluster.intake",
+    "raftbook.engine.state.senders",
+    "raftbook.serving.desk.stamping",
+    "raftbook.vocabulary.stamp_bytes",
+    "raftbook.client.sender",
+    "raftbook.tape.mirror",
+)
+TESTS: Final = (
+    "tests/cluster/replication/test_*.py",
+    "tests/cluster/intake/test_*.py",
+    "tests/cluster/member/test_gossip.py",
+    "tests/cluster/member/test_waiting_orders.py",
+    "tests/engine/test_stamps.py",
+    "tests/serving/desk/test_stamping.py",
+    "tests/serving/doors/v1/test_stamps.py",
+    "tests/client/test_sender.py",
+    "tests/tape/test_*.py",
+)
+
+_reached: set[tuple[str, str, int]] = set()
+
+
+class Function(NamedTuple):
+    module: str
+    name: str
+    text: str
+
+    def replace(self, text: str, *, with_probes: bool = False) -> None:
+        """Gives the imported function the code of `text`. Probes record each statement that runs in `_reached`."""
+        module = importlib.import_module(self.module)
+        holder = ast.parse("class Holder:\n" + textwrap.indent(text, " "))  # In a class, so that `super()` compiles.
+        if with_probes:
+            vars(module)["_reach"] = _reached.add
+            for node in list(ast.walk(holder.body[0]))[1:]:
+                for field, block in ast.iter_fields(node):
+                    if isinstance(block, list) and block and isinstance(block[0], ast.stmt):
+                        setattr(node, field, [new for old in block for new in (self._probe(old.lineno - 1), old)])
+        made: dict[str, Any] = {}
+        exec(compile(holder, str(module.__file__), "exec"), vars(module), made)  # noqa: S102
+        owner, _, name = self.name.rpartition(".")
+        old, new = (vars(one)[name] for one in (getattr(module, owner) if owner else module, made["Holder"]))
+        old, new = (getattr(one, "fget", getattr(one, "__func__", one)) for one in (old, new))
+        old.__code__, old.__defaults__, old.__kwdefaults__ = new.__code__, new.__defaults__, new.__kwdefaults__
+
+    def _probe(self, line: int) -> ast.stmt:
+        return ast.parse(f"_reach({(self.module, self.name, line)})").body[0]
+
+
+class Mutant(NamedTuple):
+    name: str
+    function: Function
+    make_text: Callable[[], str]
+
+
+def mutants_of(module: str) -> Iterator[Mutant]:
+    path = Path(module.replace(".", "/") + ".py")
+    source = path.read_text().replace("@property\n", "# property\n")  # mutmut leaves out what has a decorator.
+    tree, mutations, _, _ = create_mutations(str(path), source)
+    owners = {one: f"{top.name.value}." for top in tree.body if type(top) is libcst.ClassDef for one in top.body.body}
+    functions, counts = {}, Counter[str]()
+    for mutation in mutations:
+        node = mutation.contained_by_top_level_function
+        if isinstance(node, libcst.FunctionDef):
+            name = owners.get(node, "") + node.name.value
+            if name not in functions:
+                functions[name] = Function(module, name, tree.code_for_node(node))
+            counts[name] += 1
+            change = node, mutation.original_node, mutation.mutated_node
+            yield Mutant(
+                f"{path.stem}.{name}:{counts[name]}",
+                functions[name],
+                lambda change=change: tree.code_for_node(deep_replace(*change)),
+            )
+
+
+def changed_statement(old: str, new: str) -> int:
+    """Returns the first line of the innermost statement that differs. A changed default counts for the first one."""
+    pairs = zip(old.splitlines(), [*new.splitlines(), ""], strict=False)
+    line = next((number for number, (one, other) in enumerate(pairs, 1) if one != other), 0)
+    statements = [node for node in ast.walk(ast.parse(old)) if isinstance(node, ast.stmt)][1:]
+    around = [node.lineno for node in statements if node.lineno <= line <= node.end_lineno]
+    return max(around, default=statements[0].lineno)
+
+
+def in_fork(work: Callable[[], Any]) -> Any:
+    """Returns the result of `work` in a forked process, or None if that process used up its processor time."""
+    context = multiprocessing.get_context("fork")
+    receiver, sender = context.Pipe(duplex=False)
+    process = context.Process(target=lambda: sender.send(work()))
+    process.start()
+    sender.close()
+    try:
+        return receiver.recv()
+    except EOFError:
+        process.join()
+        if process.exitcode != -signal.SIGPROF:
+            raise
+        return None
+    finally:
+        process.kill()
+        process.join()
+
+
+def run_each(tests: list[pytest.Item]) -> Iterator[tuple[pytest.Item, str]]:
+    """Runs the tests, and yields each with the text of its failure, which is empty if it has passed."""
+    for test, following in zip(tests, [*tests[1:], None], strict=False):
+        reports = runtestprotocol(test, log=False, nextitem=following)
+        yield test, "".join(report.longreprtext or "failed" for report in reports if report.failed)
+
+
+class Trial:
+    """A plugin of pytest, which tries the mutants in place of the usual run."""
+
+    def __init__(self, mutants: list[Mutant], seconds: float) -> None:
+        self._mutants = mutants
+        self._seconds = seconds
+
+    def pytest_runtestloop(self, session: pytest.Session) -> bool:
+        if session.testsfailed:
+            pytest.exit("the tests could not be collected")
+        survey = in_fork(lambda: self._survey(session.items))
+        if isinstance(survey, str):
+            pytest.exit(f"a test fails without a mutant: {survey}")
+        costs = {test: cost for test, (cost, _) in zip(session.items, survey, strict=True)}
+        print(f"{len(costs)} tests of {sys.modules['raftbook'].__path__[0]} take {sum(costs.values()):.0f} s.")
+        survivors = 0
+        for name, function, make_text in self._mutants:
+            text = make_text()
+            place = function.module, function.name, changed_statement(function.text, text)
+            tests = [test for test, (_, reached) in zip(session.items, survey, strict=True) if place in reached]
+            tests.sort(key=costs.__getitem__)
+            verdict = in_fork(lambda: self._try(function, text, tests, costs))  # noqa: B023
+            verdict = verdict or "caught: a test does not end"
+            print(name, verdict, flush=True)
+            if verdict.startswith("SURVIVED"):
+                survivors += 1
+                lines = difflib.unified_diff(function.text.splitlines(), text.splitlines(), n=0)
+                print(*(f"    {line[0]} {line[1:].strip()}" for line in list(lines)[3:]), sep="\n", flush=True)
+        print(f"{survivors} of {len(self._mutants)} mutants survived.")
+        return True
+
+    def _survey(self, tests: list[pytest.Item]) -> list[tuple[float, set[Any]]] | str:
+        """Returns each test's processor time and the statements that it reaches, or else the first failure."""
+        for function in {mutant.function for mutant in self._mutants}:
+            function.replace(function.text, with_probes=True)
+        survey, began_at = [], time.process_time()
+        for test, failure in run_each(tests):
+            if failure:
+                return f"{test.nodeid}\n{failure}"
+            survey.append((time.process_time() - began_at, set(_reached)))
+            _reached.clear()
+            began_at = time.process_time()
+        return survey
+
+    def _try(self, function: Function, text: str, tests: list[pytest.Item], costs: dict[pytest.Item, float]) -> str:
+        resource.setrlimit(resource.RLIMIT_DATA, (4 << 30, 4 << 30))  # An endless loop may also fill the memory.
+        function.replace(text)
+        spent_s = 0.0
+        chosen = [test for test in tests if (spent_s := spent_s + costs[test]) <= self._seconds] or tests[:1]
+        signal.setitimer(signal.ITIMER_PROF, 5 + 3 * sum(costs[test] for test in chosen))
+        for test, failure in run_each(chosen):
+            if failure:
+                return f"caught by {test.nodeid}"
+        return f"SURVIVED {len(chosen)} of the {len(tests)} tests that reach it"
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("names", nargs="*", help="try the mutants with these names or patterns, and no sample")
+    parser.add_argument("--seed", type=int, default=1, help="shuffles the mutants")
+    parser.add_argument("--skip", type=int, default=0, help="leave out so many of the shuffled mutants")
+    parser.add_argument("--count", type=int, default=300, help="the size of the sample")
+    parser.add_argument("--seconds", type=float, default=10, help="each mutant gets tests for so much processor time")
+    parser.add_argument("--tests", nargs="+", help="the files of tests to use in place of the usual ones")
+    options = parser.parse_args()
+    mutants = [mutant for module in MODULES for mutant in mutants_of(module)]
+    if options.names:
+        chosen = [mutant for mutant in mutants if any(fnmatchcase(mutant.name, name) for name in options.names)]
+    else:
+        Random(options.seed).shuffle(mutants)  # noqa: S311
+        chosen = mutants[options.skip : options.skip + options.count]
+    if not chosen:
+        parser.error(f"none of the {len(mutants)} mutants is chosen; a name looks like {mutants[0].name}")
+    print(f"Trying {len(chosen)} of {len(mutants)} mutants.")
+    tests = options.tests or [str(path) for pattern in TESTS for path in sorted(Path().glob(pattern))]
+    arguments = ["-qq", "-m", "quick", "--capture=sys", "--tb=line", "--timeout=0", "-p", "no:cacheprovider", *tests]
+    return pytest.main(arguments, plugins=[Trial(chosen, options.seconds)])
+
+
+if __name__ == "__main__":
+    sys.exit(main())
