@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from itertools import count
+from math import inf
 
 import pytest
 
@@ -13,6 +14,7 @@ from raftbook.client.sender import MARGIN_NS, UNSTAMPED_S, Context, Numbering, S
 from raftbook.client.transport.failures import HeldUpError, LostAnswerError
 from raftbook.client.transport.nodes import Nodes
 from raftbook.errors import OutcomeUnknownError, ProblemError, UnreachableError
+from raftbook.formats.json.fields import MAX_VALID_FOR_S
 from raftbook.vocabulary.stamps import MAX_NUMBER, Stamp
 
 NEW = {"op": "new", "client_order_id": "a1"}
@@ -283,3 +285,160 @@ def test_without_stamps_a_refusal_at_the_door_settles_no_doubt(world):
     world.step(ProblemError(503, "outcome_unknown", "a part was taken"))
     world.step([{"status": "rejected", "reason": "not_enabled", "log_index": None, "events": []}])
     assert isinstance(failure_of(commands, world.sender.failure), OutcomeUnknownError)
+
+
+@pytest.mark.parametrize(
+    ("wait_s", "not_after", "needed_s"),
+    [
+        (0.5, None, 0.5),
+        (6, 5 * 10**9, 6),
+        (6, 20 * 10**9, 10),
+        (inf, None, MAX_VALID_FOR_S),
+        (6, 2**62, MAX_VALID_FOR_S),
+    ],
+)
+def test_a_stamp_outlasts_the_wait_and_the_time_limit_within_what_a_node_accepts(world, wait_s, not_after, needed_s):
+    sender, world.now = world.session(), 10
+    sender.add(Outgoing({**NEW, "not_after": not_after}), wait_s)
+    assert sender.take()[0].stamp.until == (10 + needed_s) * 10**9 + 2 * MARGIN_NS
+
+
+def test_until_rises_only_when_the_margin_is_used_up(world):
+    untils = [world.numbering.next_stamp(needed, 0).until for needed in (0, MARGIN_NS, MARGIN_NS + 1)]
+    assert untils == [2 * MARGIN_NS, 2 * MARGIN_NS, 3 * MARGIN_NS + 1]
+
+
+def test_a_session_tells_what_is_open_and_when_it_sends_again(world):
+    sender = world.session(NEW, NEW, NEW)
+    first, second, third = sender.open_commands
+    sender.give_up(second, DOWN)
+    assert (sender.open_commands, sender.has_backlog, sender.pause_s) == ([first, third], True, None)
+    assert sender.take() == [first, third]
+    assert (sender.has_backlog, first.is_in_flight, first.times_sent, second.error) == (False, True, 1, DOWN)
+    sender.answered(first, BUSY)
+    assert (sender.has_backlog, sender.pause_s) == (True, None), "it waits for the other answer"
+    world.now += 0.5
+    sender.answered(third, BUSY)
+    assert (sender.pause_s, sender.take()) == (0.5, [])
+    world.now += 9
+    assert (sender.pause_s, sender.take(1), first.times_sent) == (0, [first], 2)
+
+
+def test_a_session_leaves_a_node_once_and_sends_nothing_until_it_arrives(world):
+    sender = world.session(NEW, NEW)
+    first, second = sender.take()
+    sender.answered(first, DOWN)
+    sender.answered(second, LOST)
+    assert (sender.leaving, world.nodes.current, sender.take()) == (DOWN, "b", [])
+    sender.arrive("b")
+    assert (sender.url, sender.take()) == ("b", [first, second])
+
+
+def test_a_command_ends_once(world):
+    done = []
+    sender = Sender(world.context, world.numbering, done.append)
+    sender.add(command := Outgoing(NEW), 6)
+    for answer in (report("pending"), report("accepted"), LOST):
+        sender.take()
+        sender.answered(command, answer)
+        sender.arrive("b")
+    sender.give_up(command, DOWN)
+    assert (done, command.report, command.error, command.pending) == ([command], report("accepted"), None, None)
+
+
+FINAL = ProblemError(400, "malformed", "no", members={"is_final": True})
+FORBIDDEN = ProblemError(403, "forbidden", "no")
+UNKNOWN_FIELD = ProblemError(400, "malformed", "no", members={"field": "stamp"})
+AT_THE_DOOR = {"status": "rejected", "detail": "no", "log_index": None, "events": []}
+OF_ANOTHER = report("accepted") | {"order": {"client_order_id": "a2"}}
+FORWARDED = Forwarded(NEW, Stamp(9, 1, 0, 0))
+
+
+@pytest.mark.parametrize(
+    ("document", "has_stamps", "answers", "outcome", "is_in_doubt"),
+    [
+        (NEW, True, [LOST, FINAL], "no", False),
+        (NEW, True, [FORBIDDEN], "no", False),
+        (NEW, True, [LOST, FORBIDDEN], "no", True),
+        (NEW, True, [UNKNOWN_FIELD], "again", False),
+        (NEW, True, [DOWN], "leaves: it is down", False),
+        (NEW, True, [LOST, NO_STAMP], "leaves: too many senders", True),
+        (NEW, True, [report("pending")], "leaves: a did not execute a command in time", True),
+        (NEW, True, [report("too_early")], "again", False),
+        (NEW, True, [LOST, report("too_early")], "again", True),
+        (NEW, True, [report("pending"), report("too_late")], "a answered too_late to a copy", True),
+        (NEW, True, [report("not_held")] * 2, "leaves: a answered not_held to a copy", True),
+        (NEW, True, [LOST, AT_THE_DOOR], "rejected", False),
+        (NEW, True, [OF_ANOTHER], "a copy of this process has used the same stamp for another command", True),
+        (NEW, False, [NO_STAMP], "too many senders", False),
+        (NEW, False, [OF_ANOTHER], "accepted", False),
+        (NEW, False, [AT_THE_DOOR], "rejected", False),
+        (NEW, False, [LOST, AT_THE_DOOR], "a refused a copy: no", True),
+        (NEW, False, [LOST, AT_THE_DOOR | {"log_index": 7}], "rejected", False),
+        (NEW, False, [LOST, AT_THE_DOOR | {"events": [{}]}], "rejected", False),
+        (REPLACE, False, [DOWN], "leaves: it is down", False),
+        (REPLACE, False, [LOST], "it broke", True),
+        (FORWARDED, True, [NO_STAMP], "too many senders", False),
+        (FORWARDED, True, [OF_ANOTHER], "accepted", False),
+        (FORWARDED, True, [report("too_late")], "skipped", False),
+        (FORWARDED, True, [report("too_early")], "skipped", False),
+        (FORWARDED, True, [LOST, report("too_early")], "a answered too_early to a copy", True),
+    ],
+)
+def test_what_each_answer_leads_to(world, document, has_stamps, answers, outcome, is_in_doubt):
+    world.has_stamps, sender = has_stamps, world.session(document)
+    for answer in answers:
+        sender.arrive("a")
+        (command,) = sender.take()
+        sender.answered(command, answer)
+    if command.is_done:
+        assert outcome == (command.report["status"] if command.report else str(command.error))
+        assert command.pending is None
+    else:
+        assert outcome == (f"leaves: {sender.leaving}" if sender.leaving else "again")
+        assert sender.pause_s == 0
+    assert command.is_in_doubt == is_in_doubt
+
+
+@pytest.mark.parametrize(("has_stamps", "copies"), [(True, ()), (False, (("n1.1", 1), ("n1.1", 2)))])
+def test_each_pending_copy_without_a_stamp_is_remembered_once(world, has_stamps, copies):
+    world.has_stamps, sender = has_stamps, world.session(NEW)
+    for sequence in (1, 2, 2):
+        (command,) = sender.take()
+        sender.answered(command, report("pending", sequence))
+        sender.arrive("b")
+    assert (command.copies, command.pending) == (copies, report("pending", 2))
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "waits"),
+    [
+        ({"op": "new_list"}, REPLACE, True),
+        ({"op": "new_list"}, {"op": "cancel", "order_id": 7}, False),
+        (NEW, NEW, False),
+        (REPLACE, REPLACE, False),
+        (REPLACE, {"op": "cancel_all"}, False),
+    ],
+)
+def test_without_stamps_only_what_may_concern_an_open_order_waits(world, first, second, waits):
+    world.has_stamps = False
+    assert len(world.session(first, second).take()) == (1 if waits else 2)
+
+
+def test_without_stamps_a_cancel_waits_for_each_copy_of_its_order_and_no_longer(world):
+    world.has_stamps = False
+    sender = world.session(REPLACE, NEW, NEW, {"op": "cancel_all"})
+    for command in sender.take()[1:]:
+        assert sender.take() == []
+        sender.answered(command, report("accepted"))
+    assert len(sender.take()) == 1
+
+
+@pytest.mark.parametrize("has_stamps", [True, False])
+def test_commands_with_and_without_stamps_are_not_in_flight_together(world, has_stamps):
+    world.has_stamps, sender = has_stamps, world.session(NEW, NEW)
+    (first,) = sender.take(1)
+    world.has_stamps = not has_stamps
+    assert sender.take() == []
+    sender.answered(first, report("accepted"))
+    assert len(sender.take()) == 1

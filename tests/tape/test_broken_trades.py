@@ -9,9 +9,10 @@ from msgspec.structs import replace
 from raftbook.engine import Number
 from raftbook.errors import TapeBreachError
 from raftbook.tape.mirror import Mirror
-from raftbook.tape.records import Copied, decode_tape, encode_books, encode_live_books
+from raftbook.tape.records import Copied, decode_books, decode_tape, encode_books, encode_live_books
 from raftbook.vocabulary.event_bytes import decode_event, decode_trade, encode_event, encode_plain
 from tests.engine.test_broken_trades import correction, trade_at
+from tests.tape.test_mirror import changed
 from tests.tape.venue import Venue
 
 
@@ -78,3 +79,40 @@ def test_a_trade_of_an_ended_book_is_taken_back_whether_or_not_the_mirror_has_th
     follow(without, result)
     follow(with_book, result)
     assert (with_book.exchange.books["ACME"].last_price, [*without.exchange.books]) == (11, [])
+
+
+@pytest.mark.parametrize(
+    ("lie", "breach"),
+    [
+        ({"trade_id": 0}, "trade 0 is taken back twice, or has not happened"),
+        ({"price": 12}, "trade 3 is taken back with other terms than it had"),
+        ({"quantity": 2}, "trade 3 is taken back with other terms than it had"),
+        *(
+            ({"last_trade_id": trade_id, "last_price": price}, "the last price of ACME is not that of the last trade")
+            for trade_id, price in ((0, 12), (2, 11), (3, 13), (4, 12), (None, 12))
+        ),
+    ],
+)
+def test_a_mirror_that_began_after_the_trades_checks_a_bust_against_them(lie, breach):
+    venue = Venue()
+    venue.enter("level 7")
+    trade(venue, 11, 12, 13)
+    mirror, honest, result = venue.mirror(), venue.mirror(), take_back(venue, 3)
+    follow(honest, result, take_back(venue, 1), take_back(venue, 2))
+    assert honest.signed_forms() == [encode_books(venue.machine.exchange)]
+    copied, sequence = decode_tape(result.tape)
+    with pytest.raises(TapeBreachError, match=breach):
+        mirror.apply(result.log_index, result.timestamp, encode_plain([changed(copied, **lie), sequence]))
+
+
+@pytest.mark.parametrize("price", [0, 2**63 - 1])
+def test_a_bust_of_a_trade_that_the_mirror_does_not_keep_may_have_any_price(price):
+    venue = Venue()
+    venue.enter("level 7")
+    trade(venue, 11, 12)
+    books = decode_books(encode_books(venue.machine.exchange))
+    del books.books[0].trades[0]
+    mirror, result = Mirror(encode_plain(books), 0, 0), take_back(venue, 1)
+    copied, sequence = decode_tape(result.tape)
+    mirror.apply(result.log_index, result.timestamp, encode_plain([changed(copied, price=price), sequence]))
+    assert mirror.exchange.adjustments.of_trade(1) is not None

@@ -111,3 +111,34 @@ def test_books_with_impossible_places_are_refused(places):
     books = decode_books(encode_live_books(aged()[1]))
     with pytest.raises(TapeError, match="places"):
         Mirror(encode_plain(replace(books, places=places)), 0, 0)
+
+
+def test_the_last_ended_books_and_those_in_use_are_kept():
+    venue, exchange = aged()
+    venue.enter(*traded_contract("LATE"), "status NEW ended", "status LATE ended")
+    mirror = venue.mirror()
+    assert (mirror.forget_ended(kept=4), mirror.forget_ended(kept=3), mirror.lacks_books) == ([], [], False)
+    assert mirror.forget_ended(kept=1, in_use=lambda: {"OLD"}) == ["NEW"]
+    assert mirror.forget_ended() == ["OLD", "LATE"]
+    assert mirror.signed_forms() == [encode_live_books(exchange)]
+
+
+def test_a_voter_may_sign_a_book_that_has_just_ended_with_or_without_its_trades():
+    venue, exchange = aged()
+    whole, live = venue.mirror(), live_mirror(exchange)
+    assert len(whole.signed_forms()) == 2
+    entry = venue.enter("status NEW ended")
+    for mirror in (whole, live):
+        mirror.apply(entry.log_index, entry.timestamp, entry.tape)
+    assert whole.signed_forms()[1:] == [encode_books(exchange), encode_books(exchange, just_ended={"NEW"})]
+    assert live.signed_forms() == [encode_live_books(exchange)]
+
+
+def test_a_book_that_the_mirror_has_is_settled_in_one_entry_with_one_that_it_lacks():
+    venue, exchange = aged()
+    venue.enter("status NEW ended")
+    mirror = venue.mirror()
+    mirror.forget_ended(kept=1)
+    entry = venue.enter("settle OLD 1", "settle NEW 1")
+    mirror.apply(entry.log_index, entry.timestamp, entry.tape)
+    assert mirror.exchange.books["NEW"].settlement_price == exchange.books["NEW"].settlement_price == 100

@@ -6,6 +6,7 @@ from contextlib import suppress
 from random import Random
 
 import pytest
+from msgspec import Raw
 from msgspec.structs import replace
 
 from raftbook.engine import RaiseLevel, Side
@@ -14,11 +15,22 @@ from raftbook.records.feed import Feed, MarketChannel
 from raftbook.records.feed.channels import MARKET_CHANNELS
 from raftbook.state_machine import StateMachine
 from raftbook.tape.mirror import Mirror
-from raftbook.tape.records import Added, Lowered, Sequence, Traded, decode_tape, encode_books, encode_live_books
-from raftbook.vocabulary.event_bytes import decode_plain, encode_plain
+from raftbook.tape.records import (
+    Added,
+    Copied,
+    Lowered,
+    Sequence,
+    Traded,
+    decode_books,
+    decode_tape,
+    encode_books,
+    encode_live_books,
+)
+from raftbook.vocabulary.event_bytes import decode_event, decode_plain, encode_event, encode_plain
+from raftbook.vocabulary.types import MAX_DECIMALS
 from tests.engine.determinism import raw_entry
 from tests.engine.venue_flow import VenueFlow
-from tests.tape.venue import ACME, Venue
+from tests.tape.venue import ACME, FUNDS, Venue, traded_contract
 from tests.tiers import seeds
 
 
@@ -183,3 +195,101 @@ def test_damaged_books_and_tapes_raise_only_the_errors_of_the_tape(seed):
                 feed.apply(mirror.apply(result.log_index, result.timestamp, result.tape))
                 assert [*messages(feed, positions, feed)]
         books = (encode_live_books if seed % 2 else encode_books)(machine.exchange)
+
+
+def refusal(mirror, *records):
+    """The text of the breach that these records are."""
+    with pytest.raises(TapeBreachError) as caught:
+        mirror.apply(9, 0, encode_plain(records))
+    return str(caught.value).removeprefix("in entry 9, ")
+
+
+def changed(copied, **fields):
+    return Copied(Raw(encode_event(replace(decode_event(bytes(copied.event)), **fields))))
+
+
+@pytest.mark.parametrize(
+    ("record", "breach"),
+    [
+        (Added(0, 1, Side.BUY, 9, 1, 1), "order 1 is in the book already, or is too large"),
+        (Added(0, 5, Side.BUY, 4, 2**62, 2**62), "order 5 is in the book already, or is too large"),
+        (Added(1, 5, Side.BUY, 9, 1, 1), "a record names a book that does not exist, or has ended"),
+        (Lowered(1, 5, 10), "order 1 is lowered, but the book does not show more of it"),
+        (replace(FAIR, trade_id=2), "the id of a trade is not the next one"),
+        (replace(FAIR, auction=True), "a trade does not fit the status of its book"),
+        (replace(FAIR, quantity=2**62), "a trade is too large"),
+        (replace(FAIR, sequence=5), "the sequence of a book goes back"),
+        (replace(FAIR, taker_order_id=4), "the taker of a trade already rests in the book"),
+        (FAIR, "the tape has other records than the books lead to"),
+    ],
+)
+def test_a_breach_says_what_is_wrong(record, breach):
+    venue = Venue()
+    venue.enter(*BOOK)
+    assert refusal(venue.mirror(), record) == breach
+
+
+def test_a_price_level_cannot_overflow():
+    orders = [Added(0, order_id, Side.BUY, 1, 2**62, 2**62) for order_id in (1, 2)]
+    assert refusal(Venue().mirror(), *orders) == "order 2 is in the book already, or is too large"
+
+
+@pytest.mark.parametrize("fields", [{"quantity": 6}, {"price": 102}])
+def test_an_uncross_takes_no_more_and_at_no_worse_price_than_an_order_offers(fields):
+    venue = Venue()
+    venue.enter("status ACME auction", *BOOK, "e buy 5 ACME @ 101 id=5")
+    mirror, (trade, *_) = venue.mirror(), decode_tape(venue.enter("status ACME trading").tape)
+    assert refusal(mirror, replace(trade, **fields)).endswith(" does not accept the price or quantity of trade 1")
+
+
+@pytest.mark.parametrize(
+    ("fields", "breach"),
+    [
+        ({"price_decimals": MAX_DECIMALS + 1}, "an instrument has too many decimals"),
+        ({"symbol": "no symbol"}, "a symbol is not valid"),
+        ({"symbol": "ACME"}, "an instrument has two books"),
+    ],
+)
+def test_books_with_an_impossible_instrument_are_refused(fields, breach):
+    books = decode_books(encode_books(Venue().machine.exchange))
+    instrument = books.books[0].instrument._replace(symbol="OTHER", price_decimals=MAX_DECIMALS)
+    books.books.append(replace(books.books[0], instrument=instrument))
+    Mirror(encode_plain(books), 0, 0)
+    books.books[1] = replace(books.books[1], instrument=instrument._replace(**fields))
+    with pytest.raises(TapeBreachError, match=f"^{breach}$"):
+        Mirror(encode_plain(books), 0, 0)
+
+
+def test_an_event_needs_its_book():
+    venue = Venue()
+    mirror, (event, _) = venue.mirror(), decode_tape(venue.enter("status ACME halted").tape)
+    assert refusal(mirror, changed(event, symbol="OTHER")) == "an event names a book that does not exist, or has ended"
+
+
+def test_what_cannot_be_read_is_named():
+    venue = Venue()
+    venue.enter(*BOOK, "e buy 1 ACME @ 101 id=5")
+    trade = Copied(Raw(venue.machine.exchange.books["ACME"].trades[0]))
+    for tape, text in (
+        (b"\xc1", "the tape of entry 9 cannot be read"),
+        (encode_plain([Copied(Raw(b"\x01"))]), "an event of the tape cannot be read"),
+        (encode_plain([trade]), "the tape has an event of the kind trade"),
+    ):
+        with pytest.raises(UnreadableTapeError, match=text):
+            venue.mirror().apply(9, 0, tape)
+    with pytest.raises(UnreadableTapeError, match="the books cannot be read"):
+        Mirror(b"\xc1", 0, 0)
+
+
+def test_a_mirror_has_the_venues_books_whether_it_followed_or_began_later():
+    venue = Venue()
+    mirror, exchange = venue.mirror(), venue.machine.exchange
+    for line in (
+        *(*FUNDS, *traded_contract("RAIN"), "fees RAIN maker=0.1 taker=0.2", "status RAIN ended", "settle RAIN 1"),
+        *(*BOOK, "a replace 1 quantity=1", "b cancel 2", "status ACME auction", "e buy 2 ACME @ 102 id=5"),
+        *("f buy 1 ACME market id=6", "status ACME trading", "g sell 1 ACME @ 99 id=7"),
+    ):
+        if (result := venue.enter(line, after_s=1)).tape:
+            mirror.apply(result.log_index, result.timestamp, result.tape)
+        assert encode_books(exchange) == mirror.signed_forms()[0] == venue.mirror().signed_forms()[0]
+    assert (venue.mirror().exchange.log_index, venue.mirror().exchange.time) == (exchange.log_index, exchange.time)

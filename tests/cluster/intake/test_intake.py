@@ -337,3 +337,72 @@ def test_batches_have_the_limits_of_own_submissions_and_take_nobodys_room(limit)
     assert intake.merge(delta_of("a", 1, 1)) == 1
     intake.advance(intake.batch_origin, 1)
     assert intake.submit(one, intake.batch_origin) == 3
+
+
+def test_the_newest_submission_is_named_only_if_the_next_one_is_there():
+    intake = replica([delta_of("a", 1, 1), delta_of("b", 2, 3), ("c", 4), delta_of("c", 5, 5)])
+    intake.submit([("x", b"1")] * 2)
+    intake.submit([("x", b"123")], intake.batch_origin)
+    assert intake.newest() == {"a": 1, "c": 5, "me": 2, "me-batch": 1}
+    assert intake.last_sequences == {"me": 2, "me-batch": 1}
+    assert intake.merge(delta_of("me", 3, 3)) == intake.merge(delta_of("a", 1, 1)) == 0
+    assert list(intake.arrivals) == [("a", 1), ("b", 3), ("c", 5), ("me", 2), ("me-batch", 1)]
+    assert intake.taken == 7
+    check(intake)
+
+
+@pytest.mark.parametrize(("max_items", "max_bytes", "counts"), [(2, 99, [2]), (3, 99, [2, 1]), (9, 6, [2])])
+def test_the_origins_of_a_delta_share_its_limits(max_items, max_bytes, counts):
+    intake = replica([delta_of(origin, 1, 2) for origin in ORIGINS])
+    assert [len(run.raw_commands) for run in intake.delta({}, max_items, max_bytes)] == counts
+
+
+@pytest.mark.parametrize(("max_bytes", "counts"), [(5, [1, 1]), (7, [2, 1]), (12, [2, 2]), (13, [2, 2, 1])])
+def test_a_delta_exceeds_its_bytes_by_one_command_at_most(max_bytes, counts):
+    intake = replica([delta_of(origin, 1, 2) for origin in ORIGINS])
+    assert [len(run.raw_commands) for run in intake.delta({}, 99, max_bytes)] == counts
+
+
+def test_a_delta_has_nothing_that_is_executed_and_skips_origins_that_are_known():
+    intake = replica([delta_of("a", 1, 2), delta_of("b", 1, 3), ("b", 1), delta_of("b", 5, 5)])
+    assert intake.delta({"a": 2}, 9, 99) == [delta_of("b", 2, 3)]
+    assert intake.delta({"a": 2, "b": 3}, 9, 99) == [delta_of("b", 5, 5)]
+
+
+@pytest.mark.parametrize(
+    ("held", "offered", "kept"),
+    [
+        ([delta_of("a", 2, 5)], delta_of("b", 1, 1), {"a": [2, 3], "b": [1]}),
+        ([("a", 1), delta_of("a", 2, 5)], delta_of("b", 1, 1), {"a": [2, 3, 4, 5]}),
+        ([("a", 1), delta_of("a", 3, 6)], delta_of("b", 9, 9), {"a": [3, 4], "b": [9]}),
+        ([delta_of("a", 2, 5)], delta_of("a", 6, 6), {"a": [2, 3, 4, 5]}),
+        ([delta_of("a", 1, 3), delta_of("a", 6, 6)], delta_of("a", 4, 4), {"a": [1, 2, 3, 4]}),
+        ([delta_of("a", 1, 2), delta_of("b", 2, 3)], delta_of("a", 3, 3), {"a": [1, 2, 3], "b": [2]}),
+        ([delta_of("a", 1, 3), delta_of("b", 2, 2)], delta_of("a", 4, 4), {"a": [1, 2, 3, 4]}),
+    ],
+)
+def test_a_full_intake_evicts_only_what_cannot_be_executed_yet(held, offered, kept):
+    intake = Intake("me", IntakeLimits(peer_max_items=4))
+    for step in (*held, offered):
+        intake.merge(step) if isinstance(step, RawRun) else intake.advance(*step)
+    assert {origin: sorted(items) for origin, items in intake.state()[0].items()} == kept
+
+
+def test_a_command_that_does_not_fit_ends_its_run():
+    intake = Intake("me", IntakeLimits(peer_max_bytes=3))
+    assert intake.merge(RawRun("a", 1, (b"1", b"long", b"3"))) == 1
+
+
+@pytest.mark.parametrize(
+    ("limit", "text"),
+    [
+        ("max_items", "1 submissions are waiting to be ordered on this node, which is its limit"),
+        ("max_bytes", "1 bytes of submissions are waiting to be ordered on this node, which is its limit"),
+        ("account_max_items", "1 submissions of account x are waiting to be ordered, which is the limit"),
+    ],
+)
+def test_a_refusal_names_the_limit_and_what_to_do(limit, text):
+    intake = Intake("me", IntakeLimits(**{limit: 1}))
+    intake.submit([("x", b"1")])
+    with pytest.raises(BusyError, match=f"^{text}; try again shortly$"):
+        intake.submit([("x", b"2")])

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from math import inf
+
 import pytest
 
+from raftbook.cluster.replication.commit_notices import CommitNotices
 from raftbook.cluster.replication.network.messages import CommitNotice
 from raftbook.trials.simulation.world.cluster import SimulatedCluster
 from raftbook.trials.simulation.world.settings import ClusterSettings
@@ -67,3 +70,28 @@ def test_a_follower_whose_client_waits_is_told_at_once(cluster, notices):
     assert cluster.scheduler.now - began_at < ORDERS * (SETTINGS.sync_s[0] + WAIT_S / 2)
     assert [index for peer, index in notices if peer == waiting.node_id] == indexes
     assert [index for peer, index in notices if peer == other.node_id] == indexes[:1]
+
+
+def test_a_notice_waits_only_if_the_entry_came_within_the_wait_and_never_longer():
+    notices, peers = CommitNotices(wait_s=2), ("n2", "n3")
+    assert (notices.take_due(peers, 0), notices.due_at) == ((), inf)
+    notices.committed(1, now=10)
+    assert (notices.take_due(peers, 10), notices.due_at) == (peers, inf)
+    notices.proposed(2, (), now=12)
+    notices.committed(2, now=12)
+    notices.told("n2", 2)
+    assert notices.take_due(peers, 12) == ("n3",)
+    for index in (3, 4):
+        notices.proposed(index, (), now=10 + index)
+        notices.committed(index, now=10 + index)
+        assert (notices.take_due(peers, 10 + index), notices.due_at) == ((), 15)
+    assert notices.take_due(peers, 15) == peers
+
+
+def test_a_new_peer_is_told_early_only_if_its_client_waits():
+    notices = CommitNotices(wait_s=2)
+    notices.committed(0, now=10)
+    notices.take_due((), 10)
+    notices.proposed(1, ["n3"], now=11)
+    notices.committed(1, now=11)
+    assert notices.take_due(("n2", "n3"), 11) == ("n3",)

@@ -545,3 +545,13 @@ def test_a_ballot_counts_each_voter_once_and_only_for_its_term():
     assert ballot.is_won
     ballot.close()
     assert not ballot.is_won
+
+
+def test_a_closed_ballot_counts_nothing_and_is_not_won():
+    ballot = Ballot()
+    ballot.open(1, "a", ("a", "b", "c"))
+    assert ballot.count("b", 1)
+    assert ballot.is_won
+    ballot.close()
+    assert not ballot.is_won
+    assert not ballot.count("c", 1)

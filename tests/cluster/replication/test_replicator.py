@@ -7,7 +7,7 @@ import pytest
 from raftbook.cluster.replication.journal import Journal
 from raftbook.cluster.replication.network.messages import AppendReply
 from raftbook.cluster.replication.ordered_log import RaftSettings
-from raftbook.cluster.replication.replicator import Replicator
+from raftbook.cluster.replication.replicator import Progress, Replicator
 from raftbook.cluster.replication.storage.write_ahead_log import Identity, WriteAheadLog
 from raftbook.trials.simulation.world.disk import SimulatedDisk
 
@@ -23,6 +23,7 @@ class Leader:
         self.journal = Journal(*WriteAheadLog.open(SimulatedDisk(), Identity("local-3", "n1")))
         self.sent: list[tuple[int, int]] = []
         self.now = 0.0
+        self.is_connected = True
         self.replicator = Replicator(self.journal, self._send, SETTINGS)
         self.replicator.voters = ("n1", "n2", "n3")
         self.replicator.lead(1, ("n2", "n3"), 1)
@@ -31,7 +32,7 @@ class Leader:
 
     def _send(self, _peer, append):
         self.sent.append((append.previous_index, len(append.entries)))
-        return True
+        return self.is_connected
 
     def add(self):
         self.journal.add(bytes(40), self.journal.last_index + 1, 1)
@@ -180,3 +181,61 @@ class TestObservers:
         leader.acknowledge(10)
         assert leader.replicate(commit_index=10) == [(10, 0)]
         assert leader.replicate(commit_index=11) == [(10, 1)]
+
+
+def test_a_heartbeat_leaves_a_little_before_it_is_due(leader):
+    assert [leader.replicate(after_s=share * HEARTBEAT_S) for share in (0.85, 0.1, 0.1)] == [[], [(10, 0)], []]
+
+
+def test_the_window_is_full_at_its_size_and_then_heartbeats_name_what_is_acknowledged(leader):
+    for _ in range(25):
+        leader.add()
+        assert len(leader.replicate(after_s=0)) == 1
+    leader.add()
+    assert leader.replicate() == [(10, 0)]
+    assert leader.acknowledge(11)
+    assert leader.replicate(after_s=0) == [(35, 1)]
+    assert not leader.acknowledge(36), "nothing is left to send"
+    assert leader.replicator.progress("n2").in_flight_bytes == 0
+
+
+def test_an_append_that_cannot_be_sent_is_tried_again_and_no_heartbeat_follows_it(leader):
+    leader.add()
+    leader.is_connected = False
+    assert leader.replicate() == [(10, 1)]
+    leader.is_connected = True
+    assert leader.replicate() == [(10, 1)]
+
+
+def test_only_the_refusal_of_the_latest_probe_starts_another(leader):
+    for _ in range(6):
+        leader.add()
+    leader.replicate()
+    assert not leader.refuse(10, 3)
+    assert leader.refuse(14, 13)
+    assert leader.replicator.progress("n2") == Progress(13, 10, is_voter=True)
+    assert not leader.refuse(14, 11)
+    assert leader.refuse(12, 3)
+    assert leader.replicate(after_s=0) == [(10, 2)]
+
+
+def test_a_late_acknowledgement_does_not_end_a_probe_and_an_impossible_one_is_ignored():
+    leader = Leader()
+    leader.replicator.connected("n2")
+    assert not leader.acknowledge(11)
+    leader.acknowledge(9)
+    assert leader.replicator.progress("n2") == Progress(11, 9, is_voter=True)
+
+
+def test_a_follower_needs_a_snapshot_exactly_if_its_next_entry_is_compacted(leader):
+    leader.journal.committed(10)
+    leader.journal.compact(5)
+    leader.replicator.connected("n2")
+    leader.refuse(10, 6)
+    assert leader.replicate() == [(5, 2)]
+    leader.refuse(5, 5)
+    assert leader.replicate() == [(0, 0)]
+    assert not leader.refuse(4, 1)
+    assert not leader.acknowledge(4)
+    leader.acknowledge(5)
+    assert leader.replicate()[0] == (5, 2)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -174,3 +175,73 @@ def test_a_later_order_passes_a_batch_of_the_largest_commands_on_its_way_to_the_
         assert sum(len(raw) for run in runs for raw in run.raw_commands) <= SequencerLimits().max_entry_bytes
     assert len(intake) == 10_001
     assert runs[0] == RawRun("n2", 1, (b"order",))
+
+
+def running(**limits):
+    """A leader that has no backlog, and its intake."""
+    intake, sequencer = Intake("me"), leader(SequencerLimits(**limits))
+    assert sequencer.pack(intake, 0) == []
+    return sequencer, intake
+
+
+@pytest.mark.parametrize("limit", ["max_entry_commands", "max_entry_bytes"])
+def test_without_a_backlog_the_origins_take_turns_and_fill_each_entry(limit):
+    sequencer, intake = running(**{limit: 3})
+    for origin, count in (("c", 3), ("b", 1), ("A", 1), ("d", 2)):
+        offer(intake, origin, *[b"x"] * count)
+    assert packed(sequencer, intake) == [["A", "b", "c"], ["c", "c", "d"], ["d"]]
+    for origin, first in (("b", 2), ("A", 2)):
+        offer(intake, origin, b"x", first=first)
+    assert packed(sequencer, intake) == [["A", "b"]]
+
+
+def test_without_a_backlog_a_large_command_waits_until_it_is_first():
+    sequencer, intake = running(max_entry_bytes=3)
+    for origin, raw in (("a", b"x"), ("b", b"large"), ("c", b"xx")):
+        offer(intake, origin, raw)
+    assert packed(sequencer, intake) == [["a", "c"], ["b"]]
+
+
+def test_a_backlog_fills_each_entry_to_its_last_byte():
+    assert packed(leader(SequencerLimits(max_entry_bytes=3)), piled_up(*"zazaz")) == [[*"zaz"], [*"az"]]
+
+
+def test_a_backlog_keeps_its_order_if_it_just_fits_in_flight():
+    limits = SequencerLimits(max_in_flight=2, max_entry_commands=2)
+    assert packed(leader(limits), piled_up(*"zzza")) == [["z", "z"], ["z", "a"]]
+
+
+def test_a_pause_in_which_nothing_came_leaves_no_backlog():
+    sequencer, intake = running()
+    sequencer.has_paused = True
+    assert sequencer.pack(intake, 0) == []
+    assert packed(sequencer, piled_up(*"za")) == [["a", "z"]]
+
+
+def test_after_a_cut_two_entries_go_alone_and_then_many_again():
+    sequencer, intake = running(max_entry_commands=1)
+    offer(intake, "a", b"1", b"2", b"3")
+    packed(sequencer, intake)
+    sequencer.was_cut(0)
+    sequencer.restart_if_due({}, in_flight=1)
+    assert sequencer.pack(intake, 0) == []
+    sequencer.restart_if_due({}, in_flight=0)
+    assert [sequencer.pack(intake, in_flight) for in_flight in (0, 1)] == [[RawRun("a", 1, (b"1",))], []]
+    sequencer.restart_if_due({"a": 1}, in_flight=0)
+    assert sequencer.pack(intake, 0) == [RawRun("a", 2, (b"2",))]
+    sequencer.restart_if_due({"a": 1}, in_flight=0)
+    assert sequencer.pack(intake, 1) == [RawRun("a", 3, (b"3",))]
+
+
+def test_a_new_term_forgets_a_cut_and_a_pause_does_not():
+    sequencer, intake = leader(), piled_up(*"zaz")
+    sequencer.was_cut(0)
+    sequencer.restart_if_due({}, 0)
+    assert packed(sequencer, intake) == [[*"zza"]]
+    sequencer.begin(2, {})
+    assert [run.origin for run in sequencer.pack(intake, 1)] == [*"zaz"]
+
+
+def test_in_a_flood_the_first_turn_goes_to_the_oldest_command_that_still_waits():
+    sequencer = leader(SequencerLimits(max_in_flight=1, max_entry_commands=2), z=1)
+    assert packed(sequencer, piled_up(*"zaaz")) == [["a", "a"], ["z"]]

@@ -1,0 +1,527 @@
+"""Raft's rules, message by message. The test plays the peers and the clock of one real member, n1."""
+
+from __future__ import annotations
+
+from math import inf
+from random import Random
+from types import SimpleNamespace
+
+import pytest
+from msgspec.structs import replace
+
+from raftbook.cluster.replication.journal import NO_OP_COMMAND, REGULAR_COMMAND, Journal
+from raftbook.cluster.replication.membership import Follower, encode_voters
+from raftbook.cluster.replication.network.binding import encode_cluster_id
+from raftbook.cluster.replication.network.messages import (
+    AppendEntries,
+    AppendReply,
+    CommitNotice,
+    Hello,
+    SnapshotChunk,
+    SnapshotReply,
+    TermNotice,
+    TimeoutNow,
+    VoteReply,
+    VoteRequest,
+)
+from raftbook.cluster.replication.ordered_log import RaftSettings
+from raftbook.cluster.replication.raft_node import RaftNode
+from raftbook.cluster.replication.storage.snapshot_files import body_digest
+from raftbook.cluster.replication.storage.snapshot_store import SnapshotStore
+from raftbook.cluster.replication.storage.write_ahead_log import Identity, WriteAheadLog
+from raftbook.cluster.replication.syncobj import use_clock
+from raftbook.errors import LogConflictError, ProtocolError
+from raftbook.trials.simulation.world.disk import SimulatedDisk
+
+SETTINGS = RaftSettings(
+    heartbeat_s=0.125, election_timeout_min_s=0.5, election_timeout_max_s=1, fallback_timeout_s=2, founding_wait_s=0
+)
+TIMEOUT_S = 0.75
+VOTERS = ("n1", "n2", "n3")
+ENTRY = REGULAR_COMMAND + b"entry"
+BODY = b"n1 n2 n3 n4"
+
+
+class Middle(Random):
+    def uniform(self, low, high):
+        return (low + high) / 2
+
+
+class Member:
+    """It is also the member's network and its state. The body of a snapshot is just the names of the voters."""
+
+    def __init__(self, voters=VOTERS, peers=("n2", "n3"), *, is_trusted=True, may_found=False):
+        self.now, self.connected, self.sent, self.agreed = 100.0, peers, [], {}
+        self.state, self.restored_at = self.decode(b""), None
+        use_clock(lambda: self.now)
+        self.disk, self.identity = SimulatedDisk(), Identity("test", "n1")
+        self.wal, recovered = WriteAheadLog.open(self.disk, self.identity)
+        self.log, self.snapshots = Journal(self.wal, recovered), SnapshotStore(self.disk, self.identity)
+        self.raft = RaftNode(
+            node_id="n1",
+            founders=voters,
+            journal=self.log,
+            wal=self.wal,
+            snapshots=self.snapshots,
+            is_voter=is_trusted,
+            may_found=may_found,
+            transport=self,
+            replica=self,
+            clock=lambda: self.now,
+            random_source=Middle(),
+            settings=SETTINGS,
+            applied_index=0,
+            agreed_indexes=self.agreed,
+        )
+        for peer in peers:
+            self.connect(peer)
+
+    def send(self, peer, message):
+        self.sent.append((peer, message))
+        return True
+
+    def send_many(self, peers, message):
+        self.sent += [(peer, message) for peer in peers]
+
+    def flush(self, *_):
+        """Nothing is buffered, and the state keeps no entries."""
+
+    apply = advance = flush
+
+    def decode(self, body):
+        return SimpleNamespace(voters=tuple(body.decode().split()), watermarks={})
+
+    def restore(self, index, state):
+        self.restored_at, self.state = index, state
+
+    def connect(self, peer):
+        self.raft.connected(peer, Hello(1, "test", peer, 1, fresh=True, epoch=1))
+
+    def wait(self, seconds=0, *, syncs=True):
+        """Lets the time pass, and returns what was sent since the last call."""
+        self.now += seconds
+        self.raft.tick()
+        while syncs and (batch := self.wal.take_batch()) is not None:
+            self.wal.write_batch(batch)
+            self.wal.mark_durable(batch)
+            self.raft.synced()
+            self.raft.tick()
+        sent, self.sent = self.sent, []
+        return sent
+
+    def hear(self, peer, message, *, syncs=True):
+        self.raft.received(peer, message)
+        return self.wait(syncs=syncs)
+
+    def follow(self):
+        """n2 leads term 2. The log has three entries, and two are committed."""
+        self.hear("n2", AppendEntries(2, 0, 0, 2, ((2, NO_OP_COMMAND), (2, ENTRY), (2, ENTRY))))
+        return self
+
+    def campaign(self):
+        self.wait(TIMEOUT_S)
+        return self.hear("n2", VoteReply(self.raft.term + 1, granted=True, pre_vote=True))
+
+    def lead(self):
+        """This member leads term 1, and all peers have its no-op."""
+        self.campaign()
+        self.hear("n2", VoteReply(1, granted=True, pre_vote=False))
+        for peer in self.connected:
+            self.hear(peer, acknowledgement(1, 1))
+        return self
+
+    def compact(self, index):
+        self.snapshots.write(index, 1, BODY)
+        self.snapshots.accept(index, 1)
+        self.log.compact(index)
+
+    def install(self):
+        self.raft.installation.prepare()
+        self.raft.install(self.raft.installation)
+        return self.wait()
+
+
+def acknowledgement(term, index, *, is_voter=True):
+    return AppendReply(term, index, index + 1, success=True, is_voter=is_voter)
+
+
+def heartbeat(term=2):
+    return AppendEntries(term, 3, 2, 2, ())
+
+
+def snapshot(index=9, term=2, *, data=BODY):
+    return SnapshotChunk(term, index, 2, len(BODY), body_digest(BODY), 0, data)
+
+
+def to_both(message):
+    return [("n2", message), ("n3", message)]
+
+
+def of_kind(kind, sent):
+    return [(peer, message) for peer, message in sent if isinstance(message, kind)]
+
+
+@pytest.fixture
+def follower():
+    return Member().follow()
+
+
+@pytest.fixture
+def leader():
+    return Member().lead()
+
+
+class TestCandidate:
+    def test_it_asks_for_pre_votes_after_each_timeout_and_for_votes_after_a_majority(self, follower):
+        assert follower.wait(TIMEOUT_S - 0.125) == []
+        for seconds in (0.125, TIMEOUT_S):
+            assert follower.wait(seconds) == to_both(VoteRequest(3, 3, 2, pre_vote=True, handed_over=False))
+        assert follower.hear("n3", VoteReply(3, granted=True, pre_vote=True), syncs=False) == []
+        assert follower.wait() == to_both(VoteRequest(3, 3, 2, pre_vote=False, handed_over=False))
+
+    def test_the_first_request_is_no_transfer(self):
+        assert Member().campaign() == to_both(VoteRequest(1, 0, 0, pre_vote=False, handed_over=False))
+
+    @pytest.mark.parametrize("message", [heartbeat(), TermNotice(3)])
+    def test_a_pre_vote_is_too_late_after_a_leader_or_a_later_term(self, follower, message):
+        follower.wait(TIMEOUT_S)
+        follower.hear("n2", message)
+        assert follower.hear("n3", VoteReply(3, granted=True, pre_vote=True)) == []
+
+    @pytest.mark.parametrize(("peer", "term"), [("n4", 1), ("n1", 1), ("n2", 2), ("n2", 0)])
+    def test_only_another_voters_vote_of_this_term_counts(self, peer, term):
+        member = Member()
+        member.campaign()
+        member.hear(peer, VoteReply(term, granted=True, pre_vote=False))
+        assert not member.raft.leads
+
+    def test_a_refusal_teaches_it_a_later_term_and_restarts_its_timer(self, follower):
+        follower.wait(0.25)
+        for term, due_in_s in ((2, 0.5), (5, TIMEOUT_S)):
+            follower.hear("n3", VoteReply(term, granted=False, pre_vote=True))
+            assert (follower.raft.term, follower.raft.due_at) == (term, follower.now + due_in_s)
+
+    def test_a_lost_leader_brings_the_election_forward_and_never_delays_it(self, follower):
+        follower.raft.disconnected("n2")
+        assert follower.raft.due_at == follower.now + 0.125
+        follower.now += 0.0625
+        follower.raft.disconnected("n2")
+        assert follower.raft.due_at == follower.now + 0.0625
+        assert follower.hear("n3", VoteRequest(3, 3, 2, pre_vote=True, handed_over=False))[0][1].granted
+
+    def test_the_time_in_which_it_stood_still_does_not_count(self, follower):
+        request = VoteRequest(3, 3, 2, pre_vote=True, handed_over=False)
+        follower.now += 10
+        follower.raft.stood_still(10)
+        assert (follower.raft.due_at, follower.hear("n3", request)) == (follower.now + TIMEOUT_S, [])
+        follower.wait(0.625)
+        assert follower.hear("n3", request) != []
+
+    def test_patience_outlasts_a_heartbeat(self, follower):
+        follower.raft._as_voter.extend_election_timeout(3)
+        assert follower.raft.due_at == follower.now + 3 + TIMEOUT_S
+        follower.hear("n2", heartbeat())
+        assert follower.raft.due_at == follower.now + 3 + TIMEOUT_S
+
+    def test_it_campaigns_at_once_only_if_its_leader_asks(self, follower):
+        assert follower.hear("n2", TimeoutNow(1)) == [("n2", TermNotice(2))]
+        assert follower.hear("n3", TimeoutNow(2)) == follower.hear("n2", TimeoutNow(3)) == []
+        assert follower.hear("n2", TimeoutNow(2)) == to_both(VoteRequest(3, 3, 2, pre_vote=False, handed_over=True))
+
+    def test_it_does_not_campaign_while_its_disk_stalls(self, follower):
+        follower.hear("n2", AppendEntries(2, 3, 2, 2, ((2, ENTRY),)), syncs=False)
+        assert follower.wait(3, syncs=False) == []
+        follower.hear("n2", heartbeat(), syncs=False)
+        follower.hear("n2", TimeoutNow(2), syncs=False)
+        assert follower.raft.term == 2
+
+
+class TestVoter:
+    @pytest.mark.parametrize(
+        ("asked", "reply"),
+        [
+            ((3, 3, 2, True), (3, True, True)),
+            ((3, 2, 2, True), (2, False, True)),
+            ((3, 9, 1, True), (2, False, True)),
+            ((2, 3, 2, True), (2, False, True)),
+            ((1, 3, 2, False), (2, False, False)),
+            ((2, 3, 2, False), (2, True, False)),
+            ((3, 3, 2, False), (3, True, False)),
+        ],
+    )
+    def test_it_answers_only_when_its_leader_has_been_silent(self, follower, asked, reply):
+        request = VoteRequest(*asked, handed_over=False)
+        follower.wait(0.5)
+        assert follower.hear("n3", request) == []
+        follower.wait(0.125)
+        assert follower.hear("n3", request) == [("n3", VoteReply(*reply))]
+
+    def test_a_pre_vote_is_never_a_transfer(self, follower):
+        assert follower.hear("n3", VoteRequest(3, 3, 2, pre_vote=True, handed_over=True)) == []
+
+    def test_a_leader_answers_only_when_its_majority_has_been_silent(self, leader):
+        request = VoteRequest(2, 1, 1, pre_vote=True, handed_over=False)
+        leader.hear("n2", acknowledgement(1, 1))
+        leader.wait(0.25)
+        leader.hear("n2", acknowledgement(1, 1))
+        leader.wait(0.5)
+        assert leader.hear("n3", request) == []
+        leader.wait(0.125)
+        assert leader.hear("n3", request) == [("n3", VoteReply(2, granted=True, pre_vote=True))]
+
+    def test_a_member_that_recovers_gives_its_vote_of_that_term_to_the_leader(self):
+        member = Member(is_trusted=False).follow()
+        assert member.hear("n3", VoteRequest(3, 3, 2, pre_vote=False, handed_over=True)) == []
+        member.hear("n2", AppendEntries(2, 3, 2, 3, ((2, ENTRY),)))
+        assert not member.raft.is_trusted
+        member.hear("n2", CommitNotice(2, 4))
+        assert (member.raft.is_trusted, member.raft.has_founded, member.log.voted_for) == (True, False, "n2")
+
+    def test_founding_and_an_old_copy_are_both_recorded_on_disk(self):
+        member = Member(is_trusted=False, may_found=True)
+        assert (member.raft.has_founded, member.raft.is_old_copy) == (False, False)
+        member.wait()
+        assert member.raft.has_founded
+        assert WriteAheadLog.open(member.disk, member.identity)[1].voter is True
+        member.raft.reminded(5)
+        member.wait()
+        assert (member.raft.is_old_copy, member.raft.is_trusted) == (True, False)
+        assert WriteAheadLog.open(member.disk, member.identity)[1].voter is False
+
+
+class TestFollower:
+    def test_it_acknowledges_what_fits_and_says_where_to_resume(self, follower):
+        assert follower.hear("n2", AppendEntries(2, 3, 2, 3, ((2, ENTRY),))) == [("n2", acknowledgement(2, 4))]
+        assert follower.log.commit_index == 3
+        assert follower.hear("n2", AppendEntries(2, 7, 2, 3, ())) == [("n2", AppendReply(2, 7, 5, False, True))]
+
+    def test_a_new_connection_is_compared_anew_from_where_the_digests_agreed(self, follower):
+        follower.connect("n2")
+        assert follower.hear("n2", heartbeat()) == [("n2", AppendReply(2, 3, 2, False, True))]
+        follower.agreed["n2"] = 2
+        assert follower.hear("n2", heartbeat()) == [("n2", AppendReply(2, 3, 3, False, True))]
+
+    def test_an_empty_log_agrees_with_nobody(self):
+        assert Member().hear("n2", AppendEntries(2, 1, 2, 0, ())) == [("n2", AppendReply(2, 1, 1, False, True))]
+
+    def test_a_notice_of_its_term_commits_and_counts_as_a_heartbeat(self, follower):
+        follower.wait(TIMEOUT_S)
+        follower.hear("n3", CommitNotice(3, 3))
+        assert (follower.raft.leader, follower.raft.commit_index) == (None, 2)
+        follower.hear("n2", CommitNotice(2, 9))
+        assert (follower.raft.leader, follower.log.commit_index) == ("n2", 3)
+
+    def test_a_malformed_cluster_id_keeps_the_whole_append_out(self, follower):
+        with pytest.raises(ProtocolError):
+            follower.raft.received("n2", AppendEntries(2, 3, 2, 2, ((2, ENTRY), (2, encode_cluster_id("a")[:1]))))
+        assert follower.log.last_index == 3
+
+    def test_a_leader_without_a_vote_is_followed_once_it_has_shown_what_is_committed(self, follower):
+        assert follower.hear("n4", heartbeat(3)) == [("n4", AppendReply(3, 3, 2, False, False))]
+        assert follower.hear("n4", AppendEntries(3, 1, 2, 2, ())) == [("n4", acknowledgement(3, 1, is_voter=False))]
+        assert follower.raft.leader == "n2"
+        assert follower.hear("n4", AppendEntries(3, 1, 2, 2, ((2, ENTRY),))) == [("n4", acknowledgement(3, 2))]
+
+    @pytest.mark.parametrize("message", [AppendEntries(3, 2, 1, 0, ()), replace(snapshot(2, 3), snapshot_term=1)])
+    @pytest.mark.parametrize(
+        ("peer", "is_trusted", "error"),
+        [("n3", True, LogConflictError), ("n4", False, LogConflictError), ("n4", True, ProtocolError)],
+    )
+    def test_another_log_stops_it_unless_the_leader_has_no_vote(self, message, peer, is_trusted, error):
+        with pytest.raises(error, match=f"^{peer} leads with a log that differs from that of n1 at entry 2"):
+            Member(is_trusted=is_trusted).follow().hear(peer, message)
+
+    def test_two_leaders_of_one_term_are_a_conflict(self, leader):
+        with pytest.raises(LogConflictError, match=r"^n2 leads .* at entry 1\."):
+            leader.hear("n2", AppendEntries(1, 0, 0, 0, ()))
+
+
+class TestSnapshotsOfAFollower:
+    def test_one_that_the_log_covers_is_only_committed(self, follower):
+        assert follower.hear("n2", snapshot(3)) == [("n2", acknowledgement(2, 3))]
+        assert follower.raft.commit_index == 3
+
+    def test_a_later_one_replaces_the_log_the_state_and_the_voters(self, follower):
+        assert follower.hear("n2", snapshot(data=BODY[:2])) == [("n2", SnapshotReply(2, 9, 2))]
+        for _ in range(2):
+            assert follower.hear("n2", snapshot()) == [("n2", SnapshotReply(2, 9, len(BODY)))]
+        assert follower.hear("n2", snapshot(10)) == []
+        assert follower.install() == [("n2", acknowledgement(2, 9))]
+        assert (follower.restored_at, follower.log.commit_index, follower.log.term_at(9)) == (9, 9, 2)
+        assert follower.raft.voters == follower.state.voters == (*VOTERS, "n4")
+        assert follower.hear("n2", AppendEntries(2, 9, 2, 9, ())) == [("n2", acknowledgement(2, 9))]
+
+    def test_entries_after_it_are_kept(self, follower):
+        follower.hear("n2", AppendEntries(2, 3, 2, 2, ((2, ENTRY),)))
+        follower.hear("n3", snapshot(3, 3))
+        assert follower.install() == [("n3", acknowledgement(3, 3))]
+        assert (follower.log.base_index, follower.log.last_index) == (3, 4)
+
+    def test_one_that_was_overtaken_is_not_restored(self, follower):
+        follower.hear("n2", snapshot(4))
+        follower.hear("n2", AppendEntries(2, 3, 2, 4, ((2, ENTRY),)))
+        follower.install()
+        assert follower.restored_at is None
+
+    @pytest.mark.parametrize("change", [lambda one: one.connect("n2"), lambda one: one.raft._as_voter.adopt_term(3)])
+    def test_one_that_waits_is_dropped_with_its_connection_or_its_term(self, follower, change):
+        follower.raft.received("n2", CommitNotice(2, 3))
+        follower.raft.received("n2", snapshot())
+        change(follower)
+        follower.wait()
+        assert follower.raft.installation is None
+        assert of_kind(SnapshotReply, follower.hear("n2", snapshot(10, 3))) == [("n2", SnapshotReply(3, 10, len(BODY)))]
+
+    @pytest.mark.parametrize("lacks_space", [False, True])
+    def test_one_that_fails_is_asked_for_again(self, follower, lacks_space):
+        follower.hear("n2", snapshot())
+        follower.raft.installation_failed(follower.raft.installation, lacks_space=lacks_space)
+        assert (follower.wait(), follower.raft.installation) == ([("n2", SnapshotReply(2, 9, 0))], None)
+        follower.hear("n2", heartbeat())
+        assert follower.raft.lacks_space_bytes == lacks_space * len(BODY)
+
+    @pytest.mark.parametrize(("peer", "message"), [("n3", heartbeat(3)), ("n2", snapshot())])
+    def test_missing_space_is_forgotten_with_a_new_leader_or_a_chunk_that_fits(self, follower, peer, message):
+        assert follower.raft.lacks_space_bytes == 0
+        follower.disk.capacity_bytes = 0
+        follower.raft.received("n2", snapshot())
+        assert (follower.sent, follower.raft.lacks_space_bytes) == ([], len(BODY))
+        follower.disk.capacity_bytes = None
+        follower.hear(peer, message)
+        assert follower.raft.lacks_space_bytes == 0
+
+    def test_one_that_is_longer_than_announced_is_refused(self, follower):
+        with pytest.raises(ProtocolError, match="n2 sent a snapshot that differs"):
+            follower.hear("n2", snapshot(data=BODY * 2))
+
+    def test_the_only_voter_takes_none_beyond_its_log(self):
+        with pytest.raises(ProtocolError, match=r"^n2 leads .* at entry 9, .* gives it no vote; stop n2$"):
+            Member(("n1",)).hear("n2", snapshot())
+
+
+class TestLeader:
+    def test_an_entry_is_committed_by_a_voter_and_then_announced(self, leader):
+        assert leader.raft.propose(b"entry") == 2
+        assert leader.wait() == to_both(AppendEntries(1, 1, 1, 1, ((1, ENTRY),)))
+        assert leader.hear("n2", acknowledgement(1, 2, is_voter=False)) == []
+        leader.hear("n3", acknowledgement(1, 2))
+        assert leader.wait(SETTINGS.notice_wait_s) == to_both(CommitNotice(1, 2))
+        leader.raft.show_leadership()
+        assert leader.wait() == to_both(CommitNotice(1, 2))
+
+    def test_an_observer_gets_an_entry_as_soon_as_it_is_committed(self):
+        leader = Member(peers=("n2", "n3", "n4", "n5"))
+        leader.raft.electorate.observers = ("n4",)
+        leader.lead().raft.propose(b"entry")
+        assert [peer for peer, append in leader.wait() if append.entries] == ["n2", "n3"]
+        sent = leader.hear("n2", acknowledgement(1, 2))
+        assert of_kind(AppendEntries, sent) == [("n4", AppendEntries(1, 1, 1, 2, ((1, ENTRY),)))]
+        assert leader.raft.electorate.connected_voters == ("n2", "n3")
+        assert leader.raft.electorate.is_dispensable
+
+    def test_one_change_of_voters_is_committed_before_the_next(self, leader):
+        assert leader.raft.propose_voters(("n1", "n2")) == 2
+        assert leader.wait() == [("n2", AppendEntries(1, 1, 1, 1, ((1, encode_voters(("n1", "n2"))),)))]
+        leader.hear("n3", acknowledgement(1, 2))
+        assert (leader.raft.may_propose_voters, leader.raft.electorate.committed_voters) == (False, VOTERS)
+        leader.hear("n2", acknowledgement(1, 2))
+        assert (leader.raft.may_propose_voters, leader.raft.electorate.committed_voters) == (True, ("n1", "n2"))
+
+    def test_it_knows_how_its_followers_are(self, leader):
+        leader.raft.propose(b"entry")
+        leader.wait(0.25)
+        leader.hear("n2", acknowledgement(1, 2))
+        leader.raft.set_paused("n3", is_paused=True)
+        leader.wait(0.5)
+        assert leader.raft.followers() == {"n2": Follower(True, True, 0, True), "n3": Follower(False, True, 1, False)}
+        assert leader.raft._as_leader.needed_index() == 2
+        leader.raft.set_paused("n3", is_paused=False)
+        assert leader.raft._as_leader.needed_index() == 1
+
+    @pytest.mark.parametrize(
+        ("answer", "stays"),
+        [
+            (acknowledgement(1, 1), True),
+            (SnapshotReply(1, 1, 0), True),
+            (acknowledgement(1, 1, is_voter=False), False),
+            (acknowledgement(0, 1), False),
+            (SnapshotReply(0, 1, 0), False),
+        ],
+    )
+    def test_only_answers_of_voters_in_its_term_keep_it_in_office(self, leader, answer, stays):
+        leader.wait(1.5)
+        leader.hear("n2", answer)
+        leader.wait(1)
+        assert leader.raft.leads == stays
+        assert stays or leader.raft.resignation == "it had no answer from a majority for 2 s"
+
+    def test_it_bears_silence_while_it_is_patient(self, leader):
+        leader.raft._as_voter.extend_election_timeout(4)
+        leader.wait(3)
+        assert leader.raft.leads
+
+    def test_it_resigns_for_a_later_term(self, leader):
+        leader.hear("n2", acknowledgement(2, 1))
+        assert (leader.raft.leads, leader.raft.resignation) == (
+            False,
+            "another node stood for election in a later term",
+        )
+
+    def test_it_resigns_if_its_disk_stalls_even_in_a_pair(self):
+        leader = Member(("n1", "n2"), ("n2",)).lead()
+        leader.raft.propose(b"entry")
+        leader.wait(3, syncs=False)
+        assert leader.raft.resignation == "its disk has not written anything for 2 s"
+
+    def test_a_successor_is_asked_once_when_it_has_the_whole_log(self, leader):
+        leader.raft.propose(b"entry")
+        assert not leader.raft.transfer_leadership(["n4"])
+        assert leader.raft.transfer_leadership(["n3"])
+        assert leader.raft._as_leader.transfer_ends_at == leader.now + 1
+        assert of_kind(TimeoutNow, leader.wait()) == []
+        assert of_kind(TimeoutNow, leader.hear("n3", acknowledgement(1, 2))) == [("n3", TimeoutNow(1))]
+        assert (of_kind(TimeoutNow, leader.wait(0.875)), leader.raft.ready_to_propose) == ([], False)
+        assert leader.raft.resignation == "it handed leadership over to n3"
+        leader.wait(0.125)
+        assert (leader.raft.ready_to_propose, leader.raft._as_leader.transfer_ends_at) == (True, inf)
+        assert leader.raft.resignation == "another node stood for election in a later term"
+
+    @pytest.mark.parametrize(("silent_s", "successor"), [(0.5, "n2"), (0.625, "n3")])
+    def test_a_silent_follower_is_the_last_choice_until_the_chosen_one_is_lost(self, leader, silent_s, successor):
+        leader.wait(silent_s)
+        leader.hear("n3", acknowledgement(1, 1))
+        leader.raft.transfer_leadership()
+        assert leader.wait() == [(successor, TimeoutNow(1))]
+        leader.connected = ()
+        leader.wait()
+        assert not leader.raft.is_transferring
+
+    def test_a_follower_transfers_nothing(self, follower):
+        assert not follower.raft.transfer_leadership()
+
+    def test_a_follower_behind_the_log_gets_a_snapshot_anew_after_a_pause_or_a_reconnect(self, leader):
+        leader.compact(1)
+        leader.connect("n3")
+        chunk = [("n3", replace(snapshot(1, 1), snapshot_term=1))]
+        assert of_kind(SnapshotChunk, leader.hear("n3", AppendReply(1, 1, 1, False, True))) == chunk
+        assert of_kind(SnapshotChunk, leader.wait(0.25)) == []
+        leader.raft.set_paused("n3", is_paused=True)
+        assert of_kind(SnapshotChunk, leader.wait(0.25)) == []
+        leader.raft.set_paused("n3", is_paused=False)
+        assert of_kind(SnapshotChunk, leader.wait(0.25)) == chunk
+        for event in (leader.raft.disconnected, leader.connect):
+            event("n3")
+            sent = leader.hear("n3", AppendReply(1, 1, 1, False, True)) + leader.wait(0.25)
+            assert of_kind(SnapshotChunk, sent) == chunk
+        leader.hear("n3", SnapshotReply(1, 1, 2))
+        assert of_kind(SnapshotChunk, leader.hear("n3", SnapshotReply(1, 1, 0))) == chunk
+
+    def test_a_follower_that_is_still_behind_after_a_snapshot_gets_the_next(self, leader):
+        leader.compact(1)
+        leader.connect("n3")
+        leader.hear("n3", AppendReply(1, 1, 1, False, True))
+        leader.raft.propose(b"entry")
+        leader.hear("n2", acknowledgement(1, 2))
+        leader.compact(2)
+        sent = leader.hear("n3", acknowledgement(1, 1)) + leader.wait(0.25)
+        assert [chunk.index for _, chunk in of_kind(SnapshotChunk, sent)] == [2]

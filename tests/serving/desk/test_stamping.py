@@ -1,0 +1,144 @@
+"""The limits of stamps and senders at one node, each at its very edge."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+import pytest
+
+from raftbook.engine.state.senders import SenderRow, Senders
+from raftbook.errors import ProblemError
+from raftbook.serving.desk import stamping
+from raftbook.serving.desk.caller import Caller, Rules
+from raftbook.serving.desk.stamping import MAX_AHEAD_S, MAX_DETAIL_BYTES, Stamping, door_refusal, with_refusals
+from raftbook.vocabulary.records import KeyRecord
+from raftbook.vocabulary.stamp_bytes import (
+    MINUTE,
+    REFUSED,
+    DoorRefusal,
+    decode_refusal,
+    decode_stamped,
+    encode_stamp,
+    is_stamped,
+)
+from raftbook.vocabulary.stamps import MAX_NUMBER, Stamp
+from raftbook.vocabulary.types import ALL_ACCOUNTS, Role
+
+ANYONE = Caller(Rules(), "10.0.0.1")
+OTHER = Caller(Rules(), "10.0.0.2")
+
+
+def signed_in(*accounts):
+    caller = Caller(Rules(current=lambda record: record), "10.0.0.1")
+    caller.sign_in_connection(KeyRecord("k1", "name", Role.TRADE, accounts, "", 0))
+    return caller
+
+
+class Node:
+    def __init__(self):
+        self.takes_stamps, self.log_time_now = True, 0
+        self.state = SimpleNamespace(exchange=SimpleNamespace(senders=Senders()))
+        self.stamping = Stamping(self)
+
+    def name_of(self, sender, until=None, caller=ANYONE):
+        """The sender's name in the log, or the text of the refusal."""
+        try:
+            stamp = Stamp(sender, 1, 0, self.log_time_now if until is None else until)
+            return decode_stamped(self.stamping.logged(caller, stamp, self.stamping.now())).stamp.sender
+        except ProblemError as problem:
+            return problem.detail.partition(";")[0]
+
+    def takes(self, *arguments, **options):
+        return isinstance(self.name_of(*arguments, **options), int)
+
+
+@pytest.fixture
+def node():
+    return Node()
+
+
+def test_every_release_gives_a_sender_the_same_name(node):
+    assert node.name_of(7) == 2766901399246228806
+
+
+def test_until_lies_between_now_and_the_limit(node):
+    node.log_time_now, last = 5, 5 + MAX_AHEAD_S * 10**9
+    assert [node.takes(1, until) for until in (4, 5, last, last + 1)] == [False, True, True, False]
+    assert node.name_of(1, 4).startswith("until must lie within")
+    node.takes_stamps = False
+    assert "raftbook cluster upgrade" in node.name_of(1)
+
+
+def test_a_batch_may_end_at_the_highest_number(node):
+    stamp = Stamp(1, MAX_NUMBER - 1, 5, MINUTE)
+    logged = [decode_stamped(raw).stamp[1:] for raw in node.stamping.logged_batch(ANYONE, stamp, 2)]
+    assert logged == [(MAX_NUMBER - 1, 5, MINUTE), (MAX_NUMBER, MAX_NUMBER - 1, MINUTE)]
+    with pytest.raises(ProblemError, match="use a new sender") as caught:
+        node.stamping.logged_batch(ANYONE, stamp, 3)
+    assert caught.value.members["field"] == "stamp"
+
+
+@pytest.mark.interpreted
+@pytest.mark.parametrize(("until", "row_until", "last"), [(0, None, 1), (3, None, 4), (3, 5, 6), (5, 3, 6)])
+def test_a_sender_counts_until_a_minute_after_its_stamps_and_its_row(node, monkeypatch, until, row_until, last):
+    monkeypatch.setattr(stamping, "MAX_SENDERS_OF_CALLER", 1)
+    name = node.name_of(1, until * MINUTE)
+    assert node.takes(1)
+    if row_until is not None:
+        node.state.exchange.senders.rows[name] = SenderRow(name, 1, row_until)
+    node.log_time_now = last * MINUTE
+    assert node.name_of(2) == "10.0.0.1 has 1 senders, which is the limit"
+    assert node.takes(3, caller=OTHER)
+    node.log_time_now += MINUTE - 1
+    assert not node.takes(2), "senders are reviewed once a minute"
+    node.log_time_now += 1
+    assert node.takes(2)
+
+
+@pytest.mark.interpreted
+def test_senders_that_have_no_row_yet_count_for_the_cluster(node, monkeypatch):
+    monkeypatch.setattr(stamping, "MAX_SENDERS", 2)
+    assert [node.takes(sender) for sender in (1, 2, 1)] == [True] * 3
+    assert node.name_of(3) == "the cluster has 2 senders, which is the limit"
+
+
+@pytest.mark.parametrize(
+    ("detail", "logged"),
+    [
+        ("x" * MAX_DETAIL_BYTES, "x" * MAX_DETAIL_BYTES),
+        ("x" * (MAX_DETAIL_BYTES + 1), "x" * (MAX_DETAIL_BYTES - 3) + "…"),
+        ("é" * MAX_DETAIL_BYTES, "é" * ((MAX_DETAIL_BYTES - 3) // 2) + "…"),
+        ("a\ud800", "a?"),
+    ],
+    ids=["fits", "too long", "cut within a letter", "no Unicode"],
+)
+def test_a_logged_refusal_is_short_and_valid_text(detail, logged):
+    problem = ProblemError(400, "malformed", detail, members={"field": "price"})
+    assert door_refusal(ANYONE, problem) == DoorRefusal("", ALL_ACCOUNTS, 400, "malformed", logged, "price")
+
+
+def test_a_refusal_is_charged_to_the_first_account_of_the_key():
+    problem = ProblemError(403, "forbidden", "no")
+    refusal = DoorRefusal("k1", "ann", 403, "forbidden", "no", None)
+    assert with_refusals(signed_in("ann", "bob"), ["a", "b"], {1: problem}) == ["a", refusal, "b"]
+    with pytest.raises(ProblemError, match="only commands that they may submit"):
+        with_refusals(signed_in(), [], {0: problem})
+    assert with_refusals(signed_in(), ["a"], {}) == ["a"]
+
+
+@pytest.mark.parametrize(("accounts", "status"), [(["ann"], 503), ([], 400)])
+def test_the_log_gets_no_refusal_about_the_node_or_for_a_key_that_cannot_submit(accounts, status):
+    with pytest.raises(ProblemError, match="not for the log"):
+        door_refusal(signed_in(*accounts), ProblemError(status, "some_code", "not for the log"))
+
+
+def test_a_refusal_that_cannot_be_read_is_still_a_refusal():
+    detail = "a node refused this command, and its reason cannot be read"
+    for raw in (b"", b"\x96\x01\x02\x03\x04\x05\x06"):
+        assert decode_refusal(bytes([REFUSED]) + raw) == DoorRefusal("", "", 400, "malformed", detail, None)
+
+
+def test_a_stamp_needs_a_command_after_it():
+    raw = b"??" + encode_stamp(1, 2, 1, MINUTE + 1) + b"x"
+    assert [is_stamped(raw, 2, end) for end in (len(raw) - 1, len(raw))] == [False, True]
+    assert decode_stamped(raw[2:]) == (Stamp(1, 2, 1, 2 * MINUTE), b"x")
