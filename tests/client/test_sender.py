@@ -442,3 +442,16 @@ def test_commands_with_and_without_stamps_are_not_in_flight_together(world, has_
     assert sender.take() == []
     sender.answered(first, report("accepted"))
     assert len(sender.take()) == 1
+
+
+def test_commands_in_flight_take_up_the_window(world):
+    sender = world.session(*[NEW] * 20)
+    for command in sender.take():
+        sender.answered(command, BUSY)
+    world.now += sender.pause_s
+    assert [len(sender.take()), len(sender.take())] == [10, 0]
+
+
+def test_stamps_depend_on_the_node_that_gets_the_command(world):
+    world.context = world.context._replace(takes_stamps=lambda url: url == "a")
+    assert stamps(world.session(NEW).take()) == [(1, 0)]

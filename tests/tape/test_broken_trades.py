@@ -116,3 +116,4 @@ def test_a_bust_of_a_trade_that_the_mirror_does_not_keep_may_have_any_price(pric
     copied, sequence = decode_tape(result.tape)
     mirror.apply(result.log_index, result.timestamp, encode_plain([changed(copied, price=price), sequence]))
     assert mirror.exchange.adjustments.of_trade(1) is not None
+    assert mirror.exchange.books["ACME"].has_broken_trades

@@ -83,7 +83,7 @@ def test_a_batch_may_end_at_the_highest_number(node):
 def test_a_sender_counts_until_a_minute_after_its_stamps_and_its_row(node, monkeypatch, until, row_until, last):
     monkeypatch.setattr(stamping, "MAX_SENDERS_OF_CALLER", 1)
     name = node.name_of(1, until * MINUTE)
-    assert node.takes(1)
+    assert [node.takes(1), node.takes(2)] == [True, False]
     if row_until is not None:
         node.state.exchange.senders.rows[name] = SenderRow(name, 1, row_until)
     node.log_time_now = last * MINUTE
