@@ -97,3 +97,8 @@ def test_the_engine_agrees_with_the_oracle_also_across_snapshots(seed):
             both.restore()
     both.assert_equal_state()
     assert skipped > 10
+
+
+def test_a_copy_that_is_too_early_or_too_late_names_no_other_command(exchange):
+    result = exchange.execute(1, raw_entry(1, 1, (copy(2, 1), copy(1, until=0))))
+    assert result.runs[0].skips == {0: ("too_early", b""), 1: ("too_late", b"")}
