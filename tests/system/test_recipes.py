@@ -13,6 +13,8 @@ import httpx
 import pytest
 
 from raftbook.trials.processes.local_cluster import PROJECT_FOLDER, LocalCluster
+from raftbook.vocabulary.types import NEWEST_LEVEL
+from tests.support.releases import RELEASES
 from tests.support.sample_orders import order, sell
 from tests.system.raftbook_command import environment
 from tests.system.system_cluster import DEADLINE_S
@@ -223,8 +225,11 @@ def changed_copy(copy: Path) -> Path:
     """The source without its compiled modules, after all recipes."""
     for folder in ("raftbook", "raftbook_bench", "cli", "cluster_configs", "deploy", "docs", "tools", "tests"):
         shutil.copytree(PROJECT_FOLDER / folder, copy / folder, ignore=shutil.ignore_patterns("*.so"))
-    for name in ("pyproject.toml", "CHANGELOG.md"):
-        shutil.copy(PROJECT_FOLDER / name, copy)
+    shutil.copy(PROJECT_FOLDER / "pyproject.toml", copy)
+    # The recipes add to the newest feature level. So the copy must count it as open, even if it has been released.
+    versions = "|".join(re.escape(one.version) for one in RELEASES if one.feature_level == NEWEST_LEVEL)
+    changelog = (PROJECT_FOLDER / "CHANGELOG.md").read_text()
+    (copy / "CHANGELOG.md").write_text(re.sub(rf"(## \[(?:{versions})\] - ).+", r"\1unreleased", changelog))
     for recipe in RECIPES.values():
         for name, insertions in recipe.items():
             text = (copy / name).read_text()
