@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import signal
+import sys
 import time
 from contextlib import closing
 
@@ -31,6 +32,16 @@ class BlockingPlay(Play):
 
     def play(self) -> None:
         signal.signal(signal.SIGALRM, self._interrupt)
+        report_ignored = sys.unraisablehook
+
+        def on_ignored(ignored) -> None:
+            """Python drops a Ctrl-C that comes during a finalizer, in any program."""
+            if isinstance(ignored.exc_value, KeyboardInterrupt):
+                self._is_interrupted = False
+            else:
+                report_ignored(ignored)
+
+        sys.unraisablehook = on_ignored
         self._client = self._new_client()
         with self._client:
             for step in self.program.steps:
