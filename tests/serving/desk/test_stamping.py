@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
-
 import pytest
 
-from raftbook.engine.state.senders import SenderRow, Senders
+from raftbook.engine.state.senders import SenderRow
 from raftbook.errors import ProblemError
 from raftbook.serving.desk import stamping
 from raftbook.serving.desk.caller import Caller, Rules
 from raftbook.serving.desk.stamping import MAX_AHEAD_S, MAX_DETAIL_BYTES, Stamping, door_refusal, with_refusals
+from raftbook.state_machine import StateMachine
+from raftbook.vocabulary.commands import Tick
 from raftbook.vocabulary.records import KeyRecord
 from raftbook.vocabulary.stamp_bytes import (
     MINUTE,
@@ -37,7 +37,7 @@ def signed_in(*accounts):
 class Node:
     def __init__(self):
         self.takes_stamps, self.log_time_now = True, 0
-        self.state = SimpleNamespace(exchange=SimpleNamespace(senders=Senders()))
+        self.state = StateMachine()
         self.stamping = Stamping(self)
 
     def name_of(self, sender, until=None, caller=ANYONE):
@@ -118,12 +118,12 @@ def test_a_logged_refusal_is_short_and_valid_text(detail, logged):
 
 
 def test_a_refusal_is_charged_to_the_first_account_of_the_key():
-    problem = ProblemError(403, "forbidden", "no")
+    problem, first, second = ProblemError(403, "forbidden", "no"), Tick(1), Tick(2)
     refusal = DoorRefusal("k1", "ann", 403, "forbidden", "no", None)
-    assert with_refusals(signed_in("ann", "bob"), ["a", "b"], {1: problem}) == ["a", refusal, "b"]
+    assert with_refusals(signed_in("ann", "bob"), [first, second], {1: problem}) == [first, refusal, second]
     with pytest.raises(ProblemError, match="only commands that they may submit"):
         with_refusals(signed_in(), [], {0: problem})
-    assert with_refusals(signed_in(), ["a"], {}) == ["a"]
+    assert with_refusals(signed_in(), [first], {}) == [first]
 
 
 @pytest.mark.parametrize(("accounts", "status"), [(["ann"], 503), ([], 400)])

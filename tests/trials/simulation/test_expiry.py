@@ -134,8 +134,7 @@ def test_a_member_without_a_majority_logs_an_expiry_once_for_all_the_time_that_i
         leader = settled(cluster)
         enter(cluster, leader, "gtd", 0.2)
         index = leader.status.last_index
-        for node in cluster.others(leader):
-            node.kill()
+        cluster.network.cut_off(leader.node_id)  # In silence: a leader that knows of it logs nothing.
         cluster.wait(lambda: leader.status.last_index > index)
         cluster.run_for(1.0)
         assert leader.status.last_index == index + 1
