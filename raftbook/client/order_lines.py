@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import count
 from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple, TypeVar, cast
@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple, TypeVar, cast
 from raftbook.client.outgoing import Outgoing
 from raftbook.client.transport.binary import order_bytes
 from raftbook.client.transport.failures import LostAnswerError, lost_if_taken
-from raftbook.client.transport.http import HttpExchange
+from raftbook.client.transport.http import MAX_REQUESTS, HttpExchange
 from raftbook.client.transport.nodes import another_may_serve
 from raftbook.client.transport.stream_connection import (
     StreamConnection,
@@ -30,6 +30,8 @@ IDLE_S: Final = 10.0
 """A line without orders is closed after this time. A node gets a new line at most once in this time."""
 OPENING_S: Final = 0.25
 """The longest time that orders wait for a WebSocket to open. After that, they use HTTP until it is open."""
+BURST_OPENING_S: Final = 2.0
+"""The same, once as many orders have waited as HTTP takes at once. The further ones would only queue there."""
 _BLOCKED_S: Final = 0.05
 """The pause between two orders after which the loop must read its sockets before the second is sent.
 
@@ -176,9 +178,10 @@ class OrderLines:
         if keeper is None or (keeper.task.done() and now > keeper.began_at + IDLE_S):
             opened = asyncio.get_running_loop().create_future()
             task = asyncio.create_task(self._keep(url, opened, takes_json=takes_json), name="order line")
-            keeper = self._lines[url] = _Keeper(task, opened, now)
+            keeper = self._lines[url] = _Keeper(task, opened, now, count())
         if not keeper.opened.done():
-            if (left_s := keeper.began_at + OPENING_S - now) > 0:
+            opening_s = OPENING_S if next(keeper.waits) < MAX_REQUESTS else BURST_OPENING_S
+            if (left_s := keeper.began_at + opening_s - now) > 0:
                 await asyncio.wait((keeper.opened, keeper.task), timeout=left_s, return_when=asyncio.FIRST_COMPLETED)
         elif pause_s > _BLOCKED_S:
             await asyncio.sleep(0)  # Yield twice. The loop polls its sockets after this turn,
@@ -214,6 +217,8 @@ class _Keeper(NamedTuple):
     task: asyncio.Task[None]
     opened: asyncio.Future[Line[_Order]]
     began_at: float
+    waits: Iterator[int]
+    """Counts the orders that came before the line was open."""
 
 
 class _Order:

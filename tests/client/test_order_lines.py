@@ -10,6 +10,8 @@ import pytest
 from raftbook.client import RaftbookClient
 from raftbook.client.order_lines import IDLE_S
 from raftbook.client.transport import binary
+from raftbook.client.transport.http import MAX_REQUESTS
+from raftbook.client.transport.stream_connection import open_connection
 from raftbook.errors import OutcomeUnknownError, ProblemError
 from raftbook.security.signing import format_key
 from raftbook.serving.doors.v1.stream import session
@@ -43,6 +45,16 @@ async def trader(client, ways):
     assert ways == ["json", "binary"]
     ways.clear()
     return client
+
+
+async def test_a_burst_waits_for_a_line_that_opens_slowly(client, ways, monkeypatch):
+    async def slowly(*arguments, **options):
+        await asyncio.sleep(1)
+        return await open_connection(*arguments, **options)
+
+    monkeypatch.setattr("raftbook.client.order_lines.open_connection", slowly)
+    await asyncio.gather(*map(client.submit, numbered(50)))
+    assert ways.count("json") == 1 + MAX_REQUESTS
 
 
 async def test_orders_cancels_and_replaces_go_in_binary(trader, ways, nodes):
