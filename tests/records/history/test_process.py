@@ -408,6 +408,7 @@ def busy():
 @pytest.mark.xdist_group("busy history")
 def test_the_files_stay_within_their_limit_while_searches_overlap(tmp_path, busy, monkeypatch):
     monkeypatch.setattr("raftbook.records.history.worker.searches.TURN_S", 0.0002)
+    monkeypatch.setattr("raftbook.records.history.worker.process.TURN_S", 0.0002)
     most_bytes = 400_000
     with history(tmp_path, most_bytes=most_bytes) as node:
         for index in range(0, 3_000, 10):
@@ -496,7 +497,7 @@ def test_a_copy_that_fills_the_disk_goes_before_any_item(tmp_path, played, monke
 @pytest.mark.parametrize("items_per_block", [24, 100_000])
 def test_what_is_too_old_goes_while_nothing_is_traded(tmp_path, played, monkeypatch, items_per_block):
     monkeypatch.setattr(store_module, "ITEMS_PER_BLOCK", items_per_block)
-    monkeypatch.setattr("raftbook.records.history.worker.searches.TURN_S", 60.0)
+    monkeypatch.setattr("raftbook.records.history.worker.process.TURN_S", 60.0)  # Trimming ends before the next answer.
     monkeypatch.setattr(time, "time_ns", lambda: played.time + 365 * DAY_NS)  # The machine's clock does not count.
     with history(tmp_path, keep_days=2) as node:
         node.say(told_of(played, 0, played.index))
