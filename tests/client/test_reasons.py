@@ -3,10 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import select
+import socket
+import struct
 
 import httpx
 import pytest
 
+from raftbook.basics.dialling import Dialler
+from raftbook.client.transport.dialled_http import DialledTransport
 from raftbook.client.transport.reasons import reason_of
 from tests.support.server import free_listener
 
@@ -59,6 +64,22 @@ async def test_nobody_answers():
 )
 async def test_somebody_listens(answer, scheme, words):
     assert await reason_at_server(answer, scheme) == words
+
+
+@pytest.mark.real_loop
+async def test_a_reset_before_the_first_use_counts_as_a_closed_connection():
+    class ResetAtOnce(Dialler):
+        async def connect(self, host, port, timeout_s):
+            connection = await super().connect(host, port, 60)
+            with listener.accept()[0] as accepted:
+                accepted.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            select.select([connection], [], [])
+            return connection
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        url = f"http://127.0.0.1:{listener.getsockname()[1]}"
+        reason = await reason_at(url, transport=DialledTransport(ResetAtOnce(), None))
+    assert reason.startswith("it closed the connection without an answer")
 
 
 def test_what_is_unknown_is_told_as_it_is():

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import re
 import ssl
 from datetime import UTC, datetime
@@ -52,6 +53,7 @@ def _words(error: BaseException, tls: ssl.SSLContext | None) -> str | None:
     if (
         isinstance(error, ConnectionResetError | BrokenPipeError | EOFError)
         or type(error).__name__ == "RemoteProtocolError"
+        or (isinstance(error, OSError) and error.errno == errno.ENOTCONN)  # It was reset before its first use.
     ):
         # Nodes close a connection without an answer if the TLS handshake fails on their side.
         left = "it closed the connection without an answer"
