@@ -36,12 +36,13 @@ def make_cluster(seed: int = 1, **settings: object) -> SimulatedCluster:
 
 
 class Load:
-    """Orders that cross each other, entered at all running nodes in turn, one every 4 ms."""
+    """Orders that cross each other, entered at all running nodes in turn, by default one every 4 ms."""
 
     PERIOD_S = 0.004
 
-    def __init__(self, cluster: SimulatedCluster) -> None:
+    def __init__(self, cluster: SimulatedCluster, period_s: float = PERIOD_S) -> None:
         self._cluster = cluster
+        self._period_s = period_s
         self._entered = 0
         self._is_on = True
         cluster.running[0].submit([encode_command(AddInstrument("ACME", 2, 0, Number(1, 2), Number(1, 0)))])
@@ -54,7 +55,7 @@ class Load:
         self._entered += 1
         if nodes:
             nodes[self._entered % len(nodes)].submit([self._order(self._entered)])
-        self._cluster.scheduler.after(self.PERIOD_S, self._enter)
+        self._cluster.scheduler.after(self._period_s, self._enter)
 
     @staticmethod
     def _order(number: int) -> bytes:
@@ -158,7 +159,7 @@ class TestLeadershipTransfer:
             assert not old.raft.is_transferring
             assert cluster.leaders == [new]
 
-    @pytest.mark.parametrize("member_count", [2, 3, 5])
+    @pytest.mark.parametrize("member_count", [2, 3, pytest.param(5, marks=pytest.mark.campaign)])
     @pytest.mark.parametrize("seed", seeds(4, quick=1))
     def test_under_load_nothing_is_lost_and_the_gap_is_short(self, seed, member_count):
         with make_cluster(seed, member_count=member_count) as cluster:
@@ -331,10 +332,11 @@ class TestWhoCannot:
 
 
 class TestInVain:
-    def test_what_nobody_answers_is_given_up_and_may_be_tried_again(self):
+    @pytest.mark.parametrize("period_s", [0.1, pytest.param(Load.PERIOD_S, marks=pytest.mark.campaign)])
+    def test_what_nobody_answers_is_given_up_and_may_be_tried_again(self, period_s):
         with make_cluster() as cluster:
             leader = cluster.settle()
-            load = Load(cluster)
+            load = Load(cluster, period_s)
             term = leader.raft.term
             Recorder(cluster, losing(TimeoutNow))
             began_at = cluster.scheduler.now
@@ -349,7 +351,7 @@ class TestInVain:
             assert new.raft.term == term + 1
             load.end()
 
-    @pytest.mark.parametrize("member_count", [3, 5])
+    @pytest.mark.parametrize("member_count", [3, pytest.param(5, marks=pytest.mark.campaign)])
     @pytest.mark.parametrize("loses_power", [False, True])
     @pytest.mark.parametrize("seed", seeds(3, quick=1))
     def test_a_successor_that_dies_when_it_is_asked_costs_no_order(self, seed, loses_power, member_count):
@@ -424,11 +426,12 @@ class TestInVain:
             cluster.wait(lambda: bool(cluster.leaders), timeout_s=1.5)
             load.end()
 
+    @pytest.mark.parametrize("period_s", [0.1, pytest.param(Load.PERIOD_S, marks=pytest.mark.campaign)])
     @pytest.mark.parametrize("seed", seeds(3, quick=1))
-    def test_a_leader_that_is_cut_off_while_it_hands_over_loses_nothing(self, seed):
+    def test_a_leader_that_is_cut_off_while_it_hands_over_loses_nothing(self, seed, period_s):
         with make_cluster(seed, member_count=5) as cluster:
             leader = cluster.settle()
-            load = Load(cluster)
+            load = Load(cluster, period_s)
             cluster.run_for(0.1)
             assert leader.raft.transfer_leadership()
             cluster.run_for(0.004 * seed)

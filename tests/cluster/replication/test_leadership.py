@@ -35,7 +35,7 @@ def wait_until_stepped_down(cluster: SimulatedCluster, leader: SimulatedNode) ->
 
 
 class TestComingBack:
-    @pytest.mark.parametrize("member_count", [3, 5])
+    @pytest.mark.parametrize("member_count", [3, pytest.param(5, marks=pytest.mark.campaign)])
     @pytest.mark.parametrize("seed", seeds(4, quick=1))
     def test_however_often_a_member_that_was_cut_off_wished_to_stand(self, seed, member_count):
         with make_cluster(seed, member_count=member_count) as cluster:

@@ -244,20 +244,21 @@ class TestObservers:
             assert voter.leads
             assert {observer.status.role for observer in observers} == {"observer"}
 
-    def test_their_messages_do_not_grow_with_the_load(self):
+    @pytest.mark.parametrize("count", [250, pytest.param(1000, marks=pytest.mark.campaign)])
+    def test_their_messages_do_not_grow_with_the_load(self, count):
         with make_cluster() as cluster:
             leader = cluster.settle()
             observer = cluster.add_node()
             cluster.settle()
             recorder = Recorder(cluster)
-            for number in range(1000):
+            for number in range(count):
                 index = leader.propose(b"%d" % number)
                 cluster.run_for(0.0002)
             cluster.wait_applied(index)
             voter = cluster.others(leader, observer)[0]
             appends = [len(recorder.of(AppendEntries, receiver=node.node_id)) for node in (observer, voter)]
-            assert appends[0] < 100
-            assert appends[1] >= 1000
+            assert appends[0] < count / 10
+            assert appends[1] >= count
 
     @pytest.mark.parametrize("seed", seeds(10, quick=3))
     def test_a_founder_that_lost_its_disk_founds_nothing_with_a_node_that_joins(self, seed):
@@ -277,8 +278,11 @@ class TestObservers:
 
 
 class TestVoters:
+    @pytest.mark.parametrize(
+        ("period_s", "entries"), [(0.03, 30), pytest.param(0.003, 300, marks=pytest.mark.campaign)]
+    )
     @pytest.mark.parametrize("seed", seeds(6, quick=1))
-    def test_from_one_to_five_and_back_under_load(self, seed):
+    def test_from_one_to_five_and_back_under_load(self, seed, period_s, entries):
         with make_cluster(seed, member_count=1) as cluster:
             cluster.settle()
             executed_at: list[float] = []
@@ -290,7 +294,7 @@ class TestVoters:
                         leader.propose(b"%d" % len(executed_at))
                         executed_at.append(cluster.scheduler.now)
                 if is_trading:
-                    cluster.scheduler.after(0.003, trade)
+                    cluster.scheduler.after(period_s, trade)
 
             trade()
             for voters in ("123", "12345", "2345", "24", "4"):
@@ -301,7 +305,7 @@ class TestVoters:
             is_trading = False
             assert cluster.settle().node_id == "n4"
             assert voters_of(cluster) == {("n4",)}
-            assert len(cluster.nodes["n4"].applied) > 300
+            assert len(cluster.nodes["n4"].applied) > entries
             assert max(later - earlier for earlier, later in pairwise(executed_at)) < 0.5
 
     @pytest.mark.parametrize("numbers", ["12", "1234"])
@@ -349,7 +353,7 @@ class TestVoters:
             cluster.network.message_filter = None
             assert cluster.wait_for_leader() is newest
 
-    @pytest.mark.parametrize("seed", seeds(20, quick=2))
+    @pytest.mark.parametrize("seed", [0, pytest.param(1, marks=pytest.mark.campaign), *seeds(20, quick=2)[2:]])
     def test_whenever_nodes_fail_and_write_snapshots_the_list_is_kept(self, seed):
         crash_ms = 21 * seed
         with make_cluster(crash_ms, retain_entries=0, snapshot_entries=3) as cluster:

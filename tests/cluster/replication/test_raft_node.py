@@ -125,9 +125,10 @@ class TestElections:
             cluster.wait(lambda: not old.leads, timeout_s=2.0)
             assert new.raft.term > old.raft.term
 
-    def test_a_leader_that_dies_is_replaced_within_half_a_second_unless_two_stand_at_once(self):
+    @pytest.mark.parametrize(("runs", "in_time"), [(5, 4), pytest.param(20, 18, marks=pytest.mark.campaign)])
+    def test_a_leader_that_dies_is_replaced_within_half_a_second_unless_two_stand_at_once(self, runs, in_time):
         times = []
-        for seed in range(20):
+        for seed in range(runs):
             with make_cluster(seed) as cluster:
                 leader = cluster.settle()
                 leader.kill()
@@ -135,7 +136,7 @@ class TestElections:
                 new = cluster.wait_for_leader(timeout_s=2.0)
                 assert new.raft.term > leader.raft.term
                 times.append(cluster.scheduler.now - died_at)
-        assert sum(time < 0.5 for time in times) >= 18
+        assert sum(time < 0.5 for time in times) >= in_time
 
     def test_a_follower_that_hears_no_leader_names_none(self):
         with make_cluster() as cluster:

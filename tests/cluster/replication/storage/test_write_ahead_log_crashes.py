@@ -13,7 +13,7 @@ from random import Random
 import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
-from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
+from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule, run_state_machine_as_test
 
 from raftbook.cluster.replication.storage.write_ahead_log import Identity, RecoveredLog, WriteAheadLog
 from raftbook.errors import StorageError
@@ -211,8 +211,9 @@ class LogMachine(RuleBasedStateMachine):
         assert self.log.position == len(self.states) - 1
 
 
-LogMachine.TestCase.settings = settings(max_examples=tries(60), stateful_step_count=40)
-test_log_against_the_list_of_its_states = LogMachine.TestCase
+@pytest.mark.parametrize("examples", [12, pytest.param(60, marks=pytest.mark.campaign)])
+def test_log_against_the_list_of_its_states(examples):
+    run_state_machine_as_test(LogMachine, settings=settings(max_examples=tries(examples), stateful_step_count=40))
 
 
 @pytest.mark.campaign
