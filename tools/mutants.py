@@ -3,6 +3,8 @@
     python -m tools.mutants --seed 1 --count 300
     python -m tools.mutants --seed 1 --skip 300 --count 100     # the next ones, so none is drawn twice
     python -m tools.mutants 'sequencer.Sequencer.pack:*'        # by name
+    python -m tools.mutants 'raft_node.*' --count 50 > first    # a sample of one file
+    python -m tools.mutants --seed 2 --count 100 --not-in first # none that an earlier run has tried
 
 mutmut makes the faults, which are called mutants. The tests run once to show which statements each of them reaches.
 Then each mutant gets a forked process, and runs only the tests that reach its statement, cheapest first. No file is
@@ -37,7 +39,7 @@ from mutmut.mutation.file_mutation import create_mutations, deep_replace
 
 RAFT: Final = (
     *("commit_notices", "elections", "electorate", "follower_side", "guard"),
-    *("leader_side", "membership", "outbox", "replicator", "voter_side"),
+    *("leader_side", "membership", "outbox", "raft_core", "raft_node", "replicator", "voter_side"),
 )
 MODULES: Final = (
     *(f"raftbook.cluster.replication.{name}" for name in (*RAFT, "sequencer")),
@@ -45,6 +47,7 @@ MODULES: Final = (
     "raftbook.engine.state.senders",
     "raftbook.serving.desk.stamping",
     "raftbook.vocabulary.stamp_bytes",
+    "raftbook.client.batch_sender",
     "raftbook.client.sender",
     "raftbook.tape.mirror",
 )
@@ -56,7 +59,7 @@ TESTS: Final = (
     "tests/engine/test_stamps.py",
     "tests/serving/desk/test_stamping.py",
     "tests/serving/doors/v1/test_stamps.py",
-    "tests/client/test_sender.py",
+    "tests/client/test_*sender.py",
     "tests/tape/test_*.py",
 )
 
@@ -209,19 +212,22 @@ class Trial:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("names", nargs="*", help="try the mutants with these names or patterns, and no sample")
+    parser.add_argument("names", nargs="*", help="try only the mutants with these names or patterns")
     parser.add_argument("--seed", type=int, default=1, help="shuffles the mutants")
     parser.add_argument("--skip", type=int, default=0, help="leave out so many of the shuffled mutants")
-    parser.add_argument("--count", type=int, default=300, help="the size of the sample")
+    parser.add_argument("--count", type=int, help="the size of the sample; the default is 300, or all that are named")
+    parser.add_argument("--not-in", nargs="+", type=Path, default=[], help="leave out the mutants in these outputs")
     parser.add_argument("--seconds", type=float, default=10, help="each mutant gets tests for so much processor time")
     parser.add_argument("--tests", nargs="+", help="the files of tests to use in place of the usual ones")
     options = parser.parse_args()
     mutants = [mutant for module in MODULES for mutant in mutants_of(module)]
+    tried = {word for path in options.not_in for word in path.read_text().split()}
+    chosen = [mutant for mutant in mutants if mutant.name not in tried]
     if options.names:
-        chosen = [mutant for mutant in mutants if any(fnmatchcase(mutant.name, name) for name in options.names)]
-    else:
-        Random(options.seed).shuffle(mutants)  # noqa: S311
-        chosen = mutants[options.skip : options.skip + options.count]
+        chosen = [mutant for mutant in chosen if any(fnmatchcase(mutant.name, name) for name in options.names)]
+    if options.count is not None or not options.names:
+        Random(options.seed).shuffle(chosen)  # noqa: S311
+        chosen = chosen[options.skip :][: 300 if options.count is None else options.count]
     if not chosen:
         parser.error(f"none of the {len(mutants)} mutants is chosen; a name looks like {mutants[0].name}")
     print(f"Trying {len(chosen)} of {len(mutants)} mutants.")

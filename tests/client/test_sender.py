@@ -37,8 +37,8 @@ def stamps(commands):
 
 
 class World:
-    def __init__(self):
-        self.now, self.has_stamps, self.numbering, self.nodes = 0.0, True, Numbering(count(1).__next__), Nodes([*"abc"])
+    def __init__(self, urls="abc"):
+        self.now, self.has_stamps, self.numbering, self.nodes = 0.0, True, Numbering(count(1).__next__), Nodes([*urls])
         self.context = Context(self.nodes, lambda: self.now, lambda: int(self.now * 1e9), lambda _: self.has_stamps)
 
     def session(self, *documents):
@@ -455,3 +455,22 @@ def test_commands_in_flight_take_up_the_window(world):
 def test_stamps_depend_on_the_node_that_gets_the_command(world):
     world.context = world.context._replace(takes_stamps=lambda url: url == "a")
     assert stamps(world.session(NEW).take()) == [(1, 0)]
+
+
+def test_a_name_that_was_shared_is_replaced_only_once(world):
+    sender = world.session(NEW, NEW)
+    for command in sender.take():
+        sender.answered(command, OF_ANOTHER)
+    assert world.numbering.name == 2
+
+
+def test_the_window_stays_narrow_while_commands_are_in_flight(world):
+    sender = world.session(*[NEW] * 40)
+    for answer in (BUSY, report("accepted")):
+        for command in sender.take():
+            sender.answered(command, answer)
+        world.now += 1
+    sender.answered(sender.take()[0], report("accepted"))
+    for _ in range(40):
+        sender.add(Outgoing(NEW), 6)
+    assert len(sender.take()) == 7

@@ -102,3 +102,15 @@ def test_the_engine_agrees_with_the_oracle_also_across_snapshots(seed):
 def test_a_copy_that_is_too_early_or_too_late_names_no_other_command(exchange):
     result = exchange.execute(1, raw_entry(1, 1, (copy(2, 1), copy(1, until=0))))
     assert result.runs[0].skips == {0: ("too_early", b""), 1: ("too_late", b"")}
+
+
+def test_the_senders_are_swept_only_once_a_minute(exchange):
+    outcomes(exchange, copy(1))
+    rows = exchange.senders.rows
+    outcomes(exchange, copy(2), now=MINUTE)
+    assert exchange.senders.rows is rows
+    assert (rows[7].sender, rows[7].last) == (7, 2)
+
+
+def test_a_stamp_is_in_time_at_the_first_moment_of_the_log(exchange):
+    assert outcomes(exchange, copy(1, until=0), now=0) == ["ran"]

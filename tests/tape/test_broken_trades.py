@@ -12,7 +12,7 @@ from raftbook.tape.mirror import Mirror
 from raftbook.tape.records import Copied, decode_books, decode_tape, encode_books, encode_live_books
 from raftbook.vocabulary.event_bytes import decode_event, decode_trade, encode_event, encode_plain
 from tests.engine.test_broken_trades import correction, trade_at
-from tests.tape.test_mirror import changed
+from tests.tape.test_mirror import changed, refusal
 from tests.tape.venue import Venue
 
 
@@ -117,3 +117,41 @@ def test_a_bust_of_a_trade_that_the_mirror_does_not_keep_may_have_any_price(pric
     mirror.apply(result.log_index, result.timestamp, encode_plain([changed(copied, price=price), sequence]))
     assert mirror.exchange.adjustments.of_trade(1) is not None
     assert mirror.exchange.books["ACME"].has_broken_trades
+
+
+def test_a_bust_cannot_name_a_trade_that_is_missing_between_two_of_its_book():
+    venue = Venue()
+    venue.enter("level 7")
+    trade(venue, 11, 12, 13)
+    books = decode_books(encode_books(venue.machine.exchange))
+    del books.books[0].trades[1]
+    mirror, records = Mirror(encode_plain(books), 0, 0), decode_tape(take_back(venue, 2).tape)
+    assert refusal(mirror, *records) == "trade 2 is taken back with other terms than it had"
+
+
+@pytest.mark.parametrize(
+    ("lie", "breach"), [({"price": 9}, "with other terms"), ({"last_price": 9}, "the last price of ACME")]
+)
+def test_a_bust_is_checked_against_the_trades_of_its_own_entry(lie, breach):
+    venue = Venue()
+    venue.enter("level 7")
+    mirror, (*trades, _) = venue.mirror(), decode_tape(trade(venue, 11, 12).tape)
+    copied, sequence = decode_tape(take_back(venue, 2).tape)
+    assert breach in refusal(mirror, *trades, changed(copied, **lie), sequence)
+
+
+def test_the_newest_trade_before_the_first_public_bust_may_have_been_busted_unseen():
+    venue = Venue()
+    mirror = venue.mirror()
+    follow(mirror, venue.enter("level 7"), trade(venue, 11, 12, 13), take_back(venue, 1))
+    copied, sequence = decode_tape(take_back(venue, 2).tape)
+    mirror.apply(9, 0, encode_plain([changed(copied, log_index=9, last_trade_id=None, last_price=None), sequence]))
+    assert [mirror.exchange.adjustments.of_trade(trade_id).adjustment_id for trade_id in (1, 2)] == [1, 2]
+
+
+def test_a_bust_of_the_newest_trade_brings_back_the_price_before_it():
+    venue = Venue()
+    mirror = venue.mirror()
+    follow(mirror, venue.enter("level 7"), trade(venue, 11), take_back(venue, 1))
+    follow(mirror, trade(venue, 12, 13), take_back(venue, 3))
+    assert mirror.exchange.books["ACME"].last_price == 12

@@ -19,7 +19,7 @@ from raftbook.tape.records import (
     size_of_books,
 )
 from raftbook.vocabulary.event_bytes import encode_plain
-from tests.tape.test_mirror import life
+from tests.tape.test_mirror import changed, life, refusal
 from tests.tape.venue import FUNDS, Venue, traded_contract
 from tests.tiers import seeds
 
@@ -109,7 +109,7 @@ def test_an_ended_book_never_comes_back(line):
 @pytest.mark.parametrize("places", [[0], [0, 0], [2, 0], [0, 3], None])
 def test_books_with_impossible_places_are_refused(places):
     books = decode_books(encode_live_books(aged()[1]))
-    with pytest.raises(TapeError, match="places"):
+    with pytest.raises(TapeError, match=r"^the books do not fit their places$"):
         Mirror(encode_plain(replace(books, places=places)), 0, 0)
 
 
@@ -142,3 +142,39 @@ def test_a_book_that_the_mirror_has_is_settled_in_one_entry_with_one_that_it_lac
     entry = venue.enter("settle OLD 1", "settle NEW 1")
     mirror.apply(entry.log_index, entry.timestamp, entry.tape)
     assert mirror.exchange.books["NEW"].settlement_price == exchange.books["NEW"].settlement_price == 100
+
+
+def test_the_breach_names_what_has_changed_an_ended_book():
+    venue, _ = aged()
+    event, _ = decode_tape(venue.enter("status NEW halted").tape)
+    assert refusal(venue.mirror(), Added(1, 9, Side.BUY, 5, 1, 1)) == "a record changes a book that has ended"
+    assert refusal(venue.mirror(), changed(event, symbol="OLD")) == "an event changes a book that has ended"
+
+
+@pytest.mark.parametrize("lines", [("settle NEW 1",), (*traded_contract("LATE"), "status LATE ended", "settle LATE 1")])
+def test_one_entry_settles_several_books_that_the_mirror_did_not_have(lines):
+    venue, exchange = aged()
+    venue.enter("bob buy 1 NEW @ 0.10 id=x", "status NEW ended")
+    mirror, entry = live_mirror(exchange), venue.enter("settle OLD 1", *lines)
+    mirror.apply(entry.log_index, entry.timestamp, entry.tape)
+    assert mirror.signed_forms() == [encode_live_books(exchange)]
+
+
+def test_the_result_of_a_book_that_the_mirror_lacks_needs_a_sequence_that_the_book_reaches():
+    venue, exchange = aged()
+    result, end = decode_tape(venue.enter("settle OLD 1").tape)
+    live_mirror(exchange).apply(9, 0, encode_plain([changed(result, sequence=1), replace(end, sequence=1)]))
+    assert refusal(live_mirror(exchange), changed(result, sequence=0), end) == "the sequence of a book goes back"
+    assert refusal(live_mirror(exchange), result, replace(end, sequence=1)) == "a result belongs to no book"
+    assert refusal(live_mirror(exchange), end, result) == "the sequences of the books are not in order"
+
+
+def test_the_count_of_books_has_a_limit():
+    books = decode_books(encode_live_books(aged()[1]))
+    assert Mirror(encode_plain(replace(books, count=2**48)), 0, 0).lacks_books
+    with pytest.raises(TapeError, match="places"):
+        Mirror(encode_plain(replace(books, count=2**48 + 1)), 0, 0)
+
+
+def test_it_asks_which_books_are_in_use_only_if_it_has_too_many():
+    assert aged()[0].mirror().forget_ended(kept=1, in_use=pytest.fail) == []

@@ -293,3 +293,28 @@ def test_a_mirror_has_the_venues_books_whether_it_followed_or_began_later():
             mirror.apply(result.log_index, result.timestamp, result.tape)
         assert encode_books(exchange) == mirror.signed_forms()[0] == venue.mirror().signed_forms()[0]
     assert (venue.mirror().exchange.log_index, venue.mirror().exchange.time) == (exchange.log_index, exchange.time)
+
+
+@pytest.mark.parametrize(
+    ("fields", "breach"),
+    [({"sequence": 0}, "the sequence of a book goes back"), ({"timestamp": -1}, "a time is out of range")],
+)
+def test_the_first_event_of_a_book_needs_a_sequence_and_a_time(fields, breach):
+    venue = Venue()
+    mirror, (event, _) = venue.mirror(), decode_tape(venue.enter(ACME.replace("ACME", "OTHER")).tape)
+    assert refusal(mirror, changed(event, **fields)) == breach
+
+
+def test_the_trades_of_one_order_in_an_uncross_cannot_overflow():
+    venue = Venue()
+    venue.enter("status ACME auction", *BOOK)
+    first = replace(FAIR, price=2**62, quantity=1, auction=True)
+    assert refusal(venue.mirror(), first, replace(first, trade_id=2, sequence=9)) == "a trade is too large"
+
+
+def test_an_event_may_have_the_highest_sequence_and_time():
+    venue, highest = Venue(), 2**63 - 1
+    mirror, (event, _) = venue.mirror(), decode_tape(venue.enter("status ACME halted").tape)
+    event = changed(event, log_index=9, sequence=highest, timestamp=highest)
+    mirror.apply(9, 0, encode_plain([event, Sequence(0, highest)]))
+    assert mirror.exchange.books["ACME"].sequence == highest

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftbook.cluster.intake import Intake, IntakeLimits
+from raftbook.cluster.intake import MAX_ARRIVALS, Intake, IntakeLimits
 from raftbook.errors import BusyError
 from raftbook.vocabulary import RawRun
 
@@ -378,6 +378,7 @@ def test_a_delta_has_nothing_that_is_executed_and_skips_origins_that_are_known()
         ([delta_of("a", 2, 5)], delta_of("a", 6, 6), {"a": [2, 3, 4, 5]}),
         ([delta_of("a", 1, 3), delta_of("a", 6, 6)], delta_of("a", 4, 4), {"a": [1, 2, 3, 4]}),
         ([delta_of("a", 1, 2), delta_of("b", 2, 3)], delta_of("a", 3, 3), {"a": [1, 2, 3], "b": [2]}),
+        ([delta_of("a", 2, 3), delta_of("b", 2, 3)], delta_of("a", 4, 4), {"a": [2, 3, 4], "b": [2]}),
         ([delta_of("a", 1, 3), delta_of("b", 2, 2)], delta_of("a", 4, 4), {"a": [1, 2, 3, 4]}),
     ],
 )
@@ -406,3 +407,32 @@ def test_a_refusal_names_the_limit_and_what_to_do(limit, text):
     intake.submit([("x", b"1")])
     with pytest.raises(BusyError, match=f"^{text}; try again shortly$"):
         intake.submit([("x", b"2")])
+
+
+def test_only_the_latest_arrivals_are_remembered():
+    assert Intake("me").arrivals.maxlen == MAX_ARRIVALS
+
+
+def test_a_merge_skips_what_is_executed_or_pending_and_takes_the_rest():
+    assert replica([("a", 1), delta_of("a", 2, 2)]).merge(delta_of("a", 1, 3)) == 1
+
+
+def test_an_executed_submission_frees_its_bytes_and_its_place_in_the_account():
+    intake = Intake("me", IntakeLimits(account_max_items=2))
+    for watermark in (2, 4):
+        intake.submit([("x", b"1")])
+        intake.submit([("x", b"23")])
+        assert intake.size_bytes == 3
+        intake.advance("me", watermark)
+
+
+def test_a_watermark_drops_only_what_it_covers_and_never_falls():
+    intake = Intake("me")
+    intake.submit([("x", b"1")] * 3)
+    for watermark in (2, 1):
+        intake.advance("me", watermark)
+        assert (len(intake), intake.state()[1]) == (1, {"me": 2})
+
+
+def test_the_oldest_submission_of_a_peer_may_arrive_last():
+    assert replica([delta_of("a", 2, 2), delta_of("a", 1, 1)]).oldest() == {"a": 1}

@@ -95,3 +95,10 @@ def test_a_new_peer_is_told_early_only_if_its_client_waits():
     notices.proposed(1, ["n3"], now=11)
     notices.committed(1, now=11)
     assert notices.take_due(("n2", "n3"), 11) == ("n3",)
+
+
+def test_the_first_commit_is_announced_at_once():
+    notices = CommitNotices(1)
+    notices.proposed(1, (), now=0)
+    notices.committed(1, now=0)
+    assert notices.take_due(["n2"], now=0) == ("n2",)

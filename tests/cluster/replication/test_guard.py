@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftbook.cluster.replication.guard import Comparison, Conflict, Mismatch, Verified, log_is_current
+from raftbook.cluster.replication.guard import Comparison, Conflict, Mismatch, Verified, log_conflict, log_is_current
 from raftbook.cluster.replication.journal import NO_OP_COMMAND, REGULAR_COMMAND, Journal
 from raftbook.cluster.replication.storage.write_ahead_log import Identity, WriteAheadLog
 from raftbook.trials.simulation.world.disk import SimulatedDisk
@@ -142,3 +142,10 @@ def test_a_follower_takes_a_leaders_log_if_and_only_if_that_continues_what_is_co
 )
 def test_a_candidates_log_is_compared_by_term_and_then_by_length(last_index, last_term, is_current):
     assert log_is_current(log_of(entries("1a 2b 2c")), last_index, last_term) is is_current
+
+
+def test_a_conflict_tells_the_operator_what_to_do():
+    assert str(log_conflict("The logs differ")).endswith(
+        "of this name. This node stops and keeps its log. Compare the folders with `raftbook log dump`; "
+        "stop the nodes that have the wrong log, and rebuild them with `raftbook node rebuild`"
+    )

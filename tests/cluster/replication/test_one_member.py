@@ -10,7 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from raftbook.cluster.replication.journal import NO_OP_COMMAND, REGULAR_COMMAND, Journal
-from raftbook.cluster.replication.membership import Follower, encode_voters
+from raftbook.cluster.replication.membership import MOST_MISSING_ENTRIES, Follower, encode_voters, obstacle_of
 from raftbook.cluster.replication.network.binding import encode_cluster_id
 from raftbook.cluster.replication.network.messages import (
     AppendEntries,
@@ -25,6 +25,7 @@ from raftbook.cluster.replication.network.messages import (
     VoteRequest,
 )
 from raftbook.cluster.replication.ordered_log import RaftSettings
+from raftbook.cluster.replication.raft_core import FOLLOWER
 from raftbook.cluster.replication.raft_node import RaftNode
 from raftbook.cluster.replication.storage.snapshot_files import body_digest
 from raftbook.cluster.replication.storage.snapshot_store import SnapshotStore
@@ -301,6 +302,9 @@ class TestFollower:
         follower.agreed["n2"] = 2
         assert follower.hear("n2", heartbeat()) == [("n2", AppendReply(2, 3, 3, False, True))]
 
+    def test_it_acknowledges_an_empty_log_once_the_term_is_on_its_disk(self):
+        assert Member().hear("n2", AppendEntries(2, 0, 0, 0, ())) == [("n2", acknowledgement(2, 0))]
+
     def test_an_empty_log_agrees_with_nobody(self):
         assert Member().hear("n2", AppendEntries(2, 1, 2, 0, ())) == [("n2", AppendReply(2, 1, 1, False, True))]
 
@@ -459,6 +463,9 @@ class TestLeader:
         leader.raft._as_voter.extend_election_timeout(4)
         leader.wait(3)
         assert leader.raft.leads
+        leader.wait(1)
+        leader.wait(1)
+        assert not leader.raft.leads, "the silence counts from the last tick at which it was patient"
 
     def test_it_resigns_for_a_later_term(self, leader):
         leader.hear("n2", acknowledgement(2, 1))
@@ -496,6 +503,47 @@ class TestLeader:
         leader.wait()
         assert not leader.raft.is_transferring
 
+    def test_the_only_voter_stays_in_office_while_its_disk_stalls(self):
+        leader = Member(("n1",), ())
+        leader.wait(TIMEOUT_S)
+        leader.raft.propose(b"entry")
+        leader.wait(3, syncs=False)
+        assert leader.raft.leads
+
+    def test_a_busy_leader_announces_a_commit_at_once_only_where_a_client_waits(self, leader):
+        for entered_at, notices in ((["n3"], [("n3", CommitNotice(1, 2))]), ([], [])):
+            index = leader.raft.propose(b"entry", entered_at)
+            leader.wait()
+            assert leader.hear("n2", acknowledgement(1, index)) == notices
+
+    def test_after_it_has_stepped_down_it_keeps_no_entries_for_followers(self, leader):
+        leader.raft.propose(b"entry")
+        leader.hear("n2", acknowledgement(1, 2))
+        leader.wait(3)
+        assert leader.raft.compact(2, 100, 0) == 2
+
+    def test_a_heartbeat_to_a_follower_behind_the_log_names_the_empty_log(self, leader):
+        leader.raft.set_paused("n3", is_paused=True)
+        leader.raft.propose(b"entry")
+        leader.hear("n2", acknowledgement(1, 2))
+        leader.compact(2)
+        assert ("n3", AppendEntries(1, 0, 0, 2, ())) in leader.wait(0.25)
+
+    @pytest.mark.parametrize(
+        "event", [lambda one: one.connect("n3"), lambda one: one.hear("n3", acknowledgement(1, 1))]
+    )
+    def test_a_snapshot_is_abandoned_with_its_connection_or_when_the_log_is_enough(self, leader, event):
+        leader.compact(1)
+        leader.raft.propose(b"entry")
+        leader.hear("n2", acknowledgement(1, 2))
+        leader.snapshots.write(2, 1, BODY)
+        leader.snapshots.accept(2, 1)
+        leader.connect("n3")
+        leader.hear("n3", AppendReply(1, 2, 1, False, True))
+        assert leader.raft._as_leader.needed_index() == 2
+        event(leader)
+        assert leader.raft._as_leader.needed_index() == 1
+
     def test_a_follower_transfers_nothing(self, follower):
         assert not follower.raft.transfer_leadership()
 
@@ -525,3 +573,134 @@ class TestLeader:
         leader.compact(2)
         sent = leader.hear("n3", acknowledgement(1, 1)) + leader.wait(0.25)
         assert [chunk.index for _, chunk in of_kind(SnapshotChunk, sent)] == [2]
+
+
+class TestMajority:
+    @pytest.mark.parametrize(("size", "needed"), [(2, 1), (3, 1), (4, 2), (5, 2)])
+    def test_a_leader_steps_down_when_the_last_answer_of_a_majority_is_too_old(self, size, needed):
+        peers = ("n2", "n3", "n4", "n5")[: size - 1]
+        leader = Member(("n1", *peers), peers)
+        leader.wait(TIMEOUT_S)
+        for pre_vote in (True, False):
+            for peer in peers:
+                leader.hear(peer, VoteReply(1, granted=True, pre_vote=pre_vote))
+        answered_at = []
+        for peer in peers:
+            leader.wait(0.25)
+            leader.hear(peer, acknowledgement(1, 1))
+            answered_at.append(leader.now)
+        ends_at = answered_at[-needed] + SETTINGS.fallback_timeout_s
+        leader.wait(ends_at - 0.0625 - leader.now)
+        assert (leader.raft.leads, leader.raft.due_at) == (True, ends_at)
+        leader.wait(0.0625)
+        assert not leader.raft.leads
+
+    def test_the_only_voter_needs_no_timer_and_commits_only_what_is_on_its_disk(self):
+        leader = Member(("n1",), ())
+        leader.wait(TIMEOUT_S)
+        leader.raft.propose(b"entry")
+        leader.wait(syncs=False)
+        assert (leader.raft._core.commit_index, leader.raft.in_flight) == (1, 1)
+        leader.wait()
+        leader.wait(1)
+        assert (leader.raft.commit_index, leader.raft.due_at) == (2, inf)
+
+    def test_a_new_voter_counts_at_once_and_has_a_whole_timeout_to_answer(self):
+        leader = Member(("n1",), ())
+        leader.wait(TIMEOUT_S)
+        leader.raft.propose_voters(("n1", "n2"))
+        leader.wait(1.875)
+        assert (leader.raft.leads, leader.raft.commit_index) == (True, 1)
+        leader.wait(0.125)
+        assert not leader.raft.leads
+
+    def test_the_last_voter_commits_the_removal_of_the_other_at_once(self):
+        leader = Member(("n1", "n2"), ("n2",)).lead()
+        leader.raft.propose_voters(("n1",))
+        leader.wait()
+        assert leader.raft.commit_index == 2
+
+    def test_only_an_acknowledgement_of_new_entries_needs_a_tick(self, leader):
+        leader.raft.propose(b"entry")
+        leader.wait()
+        for index in (1, 2):
+            leader.raft.received("n2", acknowledgement(1, index))
+            assert leader.raft.awaits_tick == (index == 2)
+
+    def test_a_peer_that_has_never_answered_has_always_been_silent(self, leader):
+        assert leader.raft._core.answered_at("n4") == -inf
+
+    def test_a_long_entry_extends_the_election_timeout(self, follower):
+        def apply_for_a_second(*_):
+            follower.now += 1
+            follower.raft.show_leadership()
+
+        follower.apply, due_at = apply_for_a_second, follower.raft.due_at
+        follower.hear("n2", CommitNotice(2, 3))
+        assert follower.raft.due_at == due_at + 3
+
+
+class TestRoles:
+    def test_the_status_has_the_role_and_the_indexes(self, follower):
+        follower.hear("n2", AppendEntries(2, 3, 2, 2, ((2, ENTRY),)), syncs=False)
+        assert follower.raft.status() == ("follower", "n2", 2, 0, 4, 3, 2, 2)
+        follower.campaign()
+        members = follower, Member().lead(), Member(is_trusted=False), Member(("n2", "n3"))
+        assert [one.raft.status().role for one in members] == ["candidate", "leader", "learner", "observer"]
+        assert [one.raft.is_voter for one in members] == [True, True, False, False]
+
+    def test_a_candidate_follows_the_winner_of_its_term(self, follower):
+        follower.campaign()
+        follower.hear("n3", snapshot(9, 3))
+        assert (follower.raft._core.role, follower.raft.leader) == (FOLLOWER, "n3")
+
+    def test_a_leader_that_was_no_founder_is_known_by_its_name(self):
+        member = Member(is_trusted=False)
+        member.hear("n4", AppendEntries(2, 0, 0, 0, ()))
+        assert member.raft.leader == "n4"
+
+    def test_pysyncobj_never_campaigns_without_a_pre_vote(self, follower):
+        follower.campaign()
+        follower.now += 100
+        follower.raft._core._core.doTick(0.0)
+        assert follower.raft.term == 3
+
+    def test_a_member_that_has_lost_all_peers_does_not_raise_its_term(self, follower):
+        for peer in follower.connected:
+            follower.raft.disconnected(peer)
+        follower.raft._core.campaign()
+        assert follower.raft.term == 2
+
+    @pytest.mark.parametrize(("founders", "may_found"), [(VOTERS, False), (("n2", "n3"), True)])
+    def test_only_a_founder_with_permission_founds_a_cluster(self, founders, may_found):
+        member = Member(founders, is_trusted=False, may_found=may_found)
+        member.wait(TIMEOUT_S)
+        assert not member.raft.has_founded
+
+    def test_a_leader_resigns_if_it_once_had_more_entries(self, leader):
+        leader.raft.reminded(1)
+        assert leader.raft.leads
+        leader.raft.reminded(2)
+        assert (leader.raft.leads, leader.raft.resignation) == (False, "its folder is an old copy")
+
+    def test_an_acknowledgement_that_waits_for_the_disk_is_dropped_with_its_connection(self, follower):
+        follower.hear("n2", AppendEntries(2, 3, 2, 2, ((2, ENTRY),)), syncs=False)
+        follower.raft.disconnected("n2")
+        assert follower.wait() == []
+
+
+@pytest.mark.parametrize(
+    ("acknowledged", "keep_entries", "base"), [(9, 9, 7), (9, 1, 8), (7, 9, 7), (6, 1, 6), (1, 9, 5)]
+)
+def test_compaction_keeps_up_to_twice_the_bytes_for_a_follower_that_lags(leader, acknowledged, keep_entries, base):
+    for _ in range(8):
+        leader.raft.propose(b"entry")
+    leader.hear("n2", acknowledgement(1, 9))
+    leader.hear("n3", acknowledgement(1, acknowledged))
+    assert leader.raft.compact(9, 2 * len(ENTRY), keep_entries) == leader.log.base_index == base
+    assert leader.raft.compact(2, 0, 0) == base, "an older snapshot changes nothing"
+
+
+def test_a_follower_has_caught_up_when_it_lacks_fewer_entries_than_the_limit():
+    assert obstacle_of(Follower(True, True, MOST_MISSING_ENTRIES - 1)) == ""
+    assert obstacle_of(Follower(True, True, MOST_MISSING_ENTRIES)).startswith("it has caught up; it lacks")

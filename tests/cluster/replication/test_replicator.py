@@ -239,3 +239,24 @@ def test_a_follower_needs_a_snapshot_exactly_if_its_next_entry_is_compacted(lead
     assert not leader.acknowledge(4)
     leader.acknowledge(5)
     assert leader.replicate()[0] == (5, 2)
+
+
+def test_a_probe_without_an_answer_is_followed_by_heartbeats():
+    leader = Leader()
+    leader.replicate()
+    assert leader.replicate() == [(0, 0)]
+
+
+def test_a_paused_follower_does_not_even_get_the_first_entry():
+    leader = Leader()
+    leader.acknowledge(0)
+    leader.replicator.paused.add("n2")
+    assert leader.replicate() == [(0, 0)]
+
+
+def test_an_acknowledgement_releases_nothing_if_the_window_had_room():
+    leader = Leader(2)
+    leader.acknowledge(0)
+    leader.replicate()
+    leader.add()
+    assert not leader.acknowledge(2)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import given
@@ -245,3 +246,37 @@ def test_a_new_term_forgets_a_cut_and_a_pause_does_not():
 def test_in_a_flood_the_first_turn_goes_to_the_oldest_command_that_still_waits():
     sequencer = leader(SequencerLimits(max_in_flight=1, max_entry_commands=2), z=1)
     assert packed(sequencer, piled_up(*"zaaz")) == [["a", "a"], ["z"]]
+
+
+def test_the_only_command_is_packed_again_after_a_cut_and_in_a_new_term():
+    sequencer, intake = leader(), piled_up("a")
+    assert packed(sequencer, intake) == [["a"]]
+    sequencer.was_cut(0)
+    sequencer.restart_if_due({}, 0)
+    assert packed(sequencer, intake) == [["a"]]
+    sequencer.begin(2, {})
+    assert packed(sequencer, intake) == [["a"]]
+
+
+def test_a_backlog_keeps_its_order_after_a_full_entry():
+    assert packed(leader(SequencerLimits(max_entry_commands=2)), piled_up(*"zzaz")) == [[*"zz"], [*"az"]]
+
+
+@pytest.mark.interpreted
+def test_an_idle_leader_does_not_search_the_intake():
+    sequencer, intake = running()
+    assert sequencer.pack(SimpleNamespace(taken=intake.taken), 0) == []
+
+
+def test_an_origin_takes_turns_with_its_own_batches():
+    sequencer, intake = running(max_entry_commands=1)
+    for origin in ("a", "a-batch"):
+        offer(intake, origin, b"1", b"2")
+    assert packed(sequencer, intake) == [["a"], ["a-batch"]] * 2
+
+
+def test_a_full_entry_takes_no_empty_command():
+    sequencer, intake = running(max_entry_bytes=1)
+    offer(intake, "a", b"1")
+    offer(intake, "b", b"")
+    assert packed(sequencer, intake) == [["a"], ["b"]]

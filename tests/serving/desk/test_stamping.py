@@ -121,7 +121,7 @@ def test_a_refusal_is_charged_to_the_first_account_of_the_key():
     problem, first, second = ProblemError(403, "forbidden", "no"), Tick(1), Tick(2)
     refusal = DoorRefusal("k1", "ann", 403, "forbidden", "no", None)
     assert with_refusals(signed_in("ann", "bob"), [first, second], {1: problem}) == [first, refusal, second]
-    with pytest.raises(ProblemError, match="only commands that they may submit"):
+    with pytest.raises(ProblemError, match=r"^a key without accounts .* only commands that they may submit"):
         with_refusals(signed_in(), [], {0: problem})
     assert with_refusals(signed_in(), [first], {}) == [first]
 
@@ -142,3 +142,9 @@ def test_a_stamp_needs_a_command_after_it():
     raw = b"??" + encode_stamp(1, 2, 1, MINUTE + 1) + b"x"
     assert [is_stamped(raw, 2, end) for end in (len(raw) - 1, len(raw))] == [False, True]
     assert decode_stamped(raw[2:]) == (Stamp(1, 2, 1, 2 * MINUTE), b"x")
+
+
+@pytest.mark.interpreted
+def test_each_sender_counts_once_for_its_caller(node, monkeypatch):
+    monkeypatch.setattr(stamping, "MAX_SENDERS_OF_CALLER", 2)
+    assert [node.takes(sender) for sender in (1, 1, 2, 3)] == [True, True, True, False]

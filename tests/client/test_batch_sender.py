@@ -1,0 +1,280 @@
+"""The HTTP requests that a call plans, without a network. Each call waits 6 s for reports and 10 s for a busy node."""
+
+from __future__ import annotations
+
+from math import inf
+
+import pytest
+
+from raftbook.client.arguments import Forwarded
+from raftbook.client.batch_sender import MAX_RENEWALS, ROUND_PAUSE_S, Mode
+from raftbook.client.sender import MARGIN_NS
+from raftbook.client.transport.failures import HeldUpError, would_overtake
+from raftbook.errors import ProblemError, UnreachableError
+from raftbook.vocabulary.stamps import Stamp
+from tests.client.test_sender import AT_THE_DOOR, BUSY, DOWN, FORBIDDEN, LOST, NEW, NO_STAMP, REPLACE, World, report
+
+CALL, ONCE, PIPELINE = Mode.CALL, Mode.ONCE, Mode.PIPELINE
+DRAINING = ProblemError(503, "draining", "it stops")
+NO_NODE = ProblemError(503, UnreachableError.code, "the instance reaches no node")
+FULL = ProblemError(507, "disk_full", "no space")
+FOREIGN = ProblemError(421, "wrong_cluster", "another cluster")
+HELD_UP = HeldUpError("")
+BUG = ValueError("a bug")
+NO_LEADER = "no command was executed in 6 s; is there a leader?"
+SECOND = 10**9
+
+
+def after(mode, *answers, documents=(NEW,), has_stamps=True, urls="abc", batch=100):
+    """Returns a world in which a call has got these answers. A number among them lets so many seconds pass."""
+    world = World(urls)
+    world.has_stamps = has_stamps
+    world.commands = world.call(*documents, mode=mode, batch=batch)
+    for answer in answers:
+        if isinstance(answer, int | float):
+            world.now += answer
+        else:
+            world.step(answer)
+    return world
+
+
+def next_request(world):
+    world.now += world.sender.pause_s or 0
+    return world.sender.next_post() or world.sender.next_follow()
+
+
+def next_move(world):
+    """Returns what the sender does next, or the text of the error with which it has given up."""
+    if world.sender.is_idle:
+        return str(world.sender.failure or "done")
+    request = next_request(world)
+    return f"{'ask' if request.follows else 'post'} {request.url}"
+
+
+class TestRequests:
+    @pytest.mark.parametrize(
+        ("mode", "has_stamps", "answers", "times_s", "may_be_dropped"),
+        [
+            (CALL, True, [], (2, 3.5, 16), True),
+            (CALL, False, [], (2, 3.5, 16), False),
+            (CALL, True, [5.5], (0.5, 2, 10.5), True),
+            (CALL, True, [7], (0, 1.5, 10), True),
+            (ONCE, True, [], (6, 7.5, inf), True),
+            (ONCE, False, [], (6, 16, inf), False),
+            (PIPELINE, True, [], (0, 10, inf), True),
+            (PIPELINE, True, ["pending"], (2, 3.5, inf), True),
+            (PIPELINE, False, ["pending"], (2, 12, inf), True),
+        ],
+    )
+    def test_the_wait_the_timeout_and_the_patience(self, mode, has_stamps, answers, times_s, may_be_dropped):
+        request = next_request(after(mode, *answers, has_stamps=has_stamps))
+        assert (request.wait_s, request.timeout_s, request.patience_s) == times_s
+        assert request.may_be_dropped == may_be_dropped
+
+    @pytest.mark.parametrize("mode", [CALL, PIPELINE])
+    def test_an_instance_gets_the_whole_wait_except_to_ask_for_reports(self, mode):
+        world = after(mode, [report("pending")], documents=[REPLACE], has_stamps=False, urls="a")
+        world.nodes.learn([])
+        assert (world.sender.attempt_s, next_request(world).wait_s) == (6, 2)
+
+    @pytest.mark.parametrize("mode", Mode)
+    def test_only_a_pipeline_sends_ahead_and_renews_time_limits(self, mode):
+        sender = after(mode, documents=[NEW, NEW], batch=1).sender
+        assert (sender.next_post().leaves_by is not None) == (mode is PIPELINE)
+        assert (sender.next_post() is not None) == (mode is PIPELINE)
+
+    @pytest.mark.parametrize(("number", "until", "size"), [(2, 0, 2), (3, 0, 1), (2, 1, 1)])
+    def test_a_request_has_consecutive_numbers_and_one_until(self, number, until, size):
+        documents = Forwarded(NEW, Stamp(9, 1, 0, 0)), Forwarded(NEW, Stamp(9, number, 1, until))
+        assert len(next_request(after(CALL, documents=documents)).commands) == size
+
+    @pytest.mark.parametrize(("mode", "needed_s"), [(CALL, 3600), (PIPELINE, 16), (ONCE, 16)])
+    def test_only_the_first_stamp_of_a_call_covers_later_time_limits(self, mode, needed_s):
+        world = after(mode, 10, documents=[NEW, {**NEW, "not_after": 3600 * SECOND}])
+        assert next_request(world).commands[0].stamp.until == needed_s * SECOND + 2 * MARGIN_NS
+
+    def test_a_command_that_was_not_sent_before_a_failure_still_gets_its_stamp(self):
+        assert after(CALL, LOST, "accepted", documents=[NEW, NEW], batch=1).step("accepted") == ("b", [(2, 0)])
+
+    def test_it_asks_for_the_reports_of_one_batch_at_a_time(self):
+        world = after(PIPELINE, [report("pending", 1)], [report("pending", 2)], documents=[NEW, NEW], batch=1)
+        request = world.sender.next_follow()
+        assert (request.follows, request.commands) == (("n1.1", 1), world.commands[:1])
+
+    def test_it_does_not_ask_about_a_command_that_it_sends_again(self):
+        sender = after(CALL, "pending").sender
+        assert sender.next_follow() is None
+        assert sender.next_post() is not None
+        assert sender.next_follow() is None
+
+    @pytest.mark.parametrize(("answers", "move"), [([], "post b"), (["pending"], "ask a")])
+    def test_it_moves_with_its_client_only_while_no_sent_command_is_open(self, answers, move):
+        world = after(PIPELINE, *answers)
+        world.nodes.move_on("a")
+        assert next_move(world) == move
+
+    def test_an_answer_needs_a_report_for_each_command(self):
+        with pytest.raises(ValueError, match="shorter"):
+            after(CALL, "accepted", documents=[NEW, NEW])
+
+    @pytest.mark.parametrize(
+        ("has_stamps", "answer", "wait_s"),
+        [(False, report("accepted"), 0), (False, AT_THE_DOOR, 2), (True, AT_THE_DOOR, 0)],
+    )
+    def test_after_a_failure_a_pipeline_sends_ahead_once_a_command_is_executed(self, has_stamps, answer, wait_s):
+        world = after(PIPELINE, DOWN, [answer], documents=[NEW, NEW], has_stamps=has_stamps, batch=1)
+        assert next_request(world).wait_s == wait_s
+
+
+class TestFailures:
+    @pytest.mark.parametrize(
+        ("mode", "has_stamps", "answers", "move"),
+        [
+            # All nodes fail.
+            (CALL, True, [FULL, DOWN], "post c"),
+            (CALL, True, [FULL, DOWN, DOWN], FULL),
+            (CALL, True, [NO_NODE] * 3, NO_NODE),
+            (CALL, True, [DRAINING, DOWN, DOWN], "post a"),
+            (CALL, False, [DRAINING, DOWN, DOWN], DRAINING),
+            (CALL, True, [LOST, DOWN, DOWN], "post a"),
+            (CALL, True, [NO_STAMP, DOWN, DOWN], "post c"),
+            (ONCE, True, [DRAINING] * 3, DRAINING),
+            (PIPELINE, True, [DOWN] * 3, "post a"),
+            (PIPELINE, True, [FULL, FOREIGN, FOREIGN], "post a"),
+            (PIPELINE, True, [FULL, FOREIGN, FOREIGN, FOREIGN], FOREIGN),
+            # A command is pending or in doubt.
+            (ONCE, True, [LOST], "post b"),
+            (ONCE, False, [LOST], LOST),
+            (ONCE, False, [DOWN], "post b"),
+            (CALL, False, ["pending"], "post b"),
+            (PIPELINE, True, ["pending", "pending"], "post b"),
+            (PIPELINE, False, ["pending", "pending"], "ask a"),
+            (PIPELINE, False, [DOWN, "pending"], "ask b"),
+            (PIPELINE, True, [[report("pending") | {"origin": None}]], "post b"),
+            (PIPELINE, True, ["pending", DRAINING], "post b"),
+            (PIPELINE, True, ["pending", BUSY], "post b"),
+            (PIPELINE, True, ["pending", BUG], BUG),
+            # The time is over.
+            (CALL, True, [5.5, DOWN], "post b"),
+            (CALL, True, [6, DOWN], DOWN),
+            (CALL, True, ["pending", 4, LOST], LOST),
+            (CALL, True, ["pending", FULL, DOWN, 4, DOWN], FULL),
+            (ONCE, True, [DOWN, 100, DOWN], "post c"),
+            (PIPELINE, True, [100, DOWN, 5.5, FULL], "post c"),
+            (PIPELINE, True, [100, DOWN, 6, FULL], FULL),
+            (PIPELINE, True, ["pending", DOWN, 5.5, LOST], "post c"),
+            (PIPELINE, True, ["pending"] * 4, NO_LEADER),
+            (PIPELINE, False, ["pending", 100, "pending"], "ask a"),
+            (PIPELINE, False, [DOWN, "pending", 1, "pending"], "ask b"),
+            (PIPELINE, False, [DOWN, "pending", 1.5, "pending"], "their node has failed"),
+            # A node is busy.
+            (CALL, True, [BUSY] * 10, "post a"),
+            (CALL, True, [BUSY] * 11, BUSY),
+            (CALL, True, [BUSY, 8, BUSY, 2.5, DOWN], "post b"),
+            (CALL, True, [BUSY, 8, BUSY, 3, DOWN], DOWN),
+            (CALL, True, [BUSY, 4, DOWN], "post b"),
+            (CALL, True, [BUSY, 4, "pending"], NO_LEADER),
+            (PIPELINE, True, [BUSY, 100, "pending"], "ask a"),
+        ],
+    )
+    def test_what_the_answers_lead_to(self, mode, has_stamps, answers, move):
+        assert next_move(after(mode, *answers, has_stamps=has_stamps)) == str(move)
+
+    @pytest.mark.parametrize(("mode", "move"), [(CALL, "it is down"), (PIPELINE, "post c")])
+    def test_a_report_restarts_only_the_timeout_of_a_pipeline(self, mode, move):
+        assert next_move(after(mode, DOWN, 5, "accepted", 5, DOWN, documents=[NEW, NEW], batch=1)) == move
+
+    def test_a_caller_that_accepts_a_pending_report_gets_it(self):
+        (command,) = after(ONCE, "pending").commands
+        assert (command.report, command.error, command.document) == (report("pending"), None, NEW)
+
+    @pytest.mark.parametrize(("urls", "move"), [("a", "ask a"), ("ab", "post b")])
+    def test_without_stamps_a_pending_command_is_repeated_only_at_another_node(self, urls, move):
+        assert next_move(after(CALL, "pending", has_stamps=False, urls=urls)) == move
+
+    @pytest.mark.parametrize(
+        ("answer", "move"), [(DRAINING, "ask b"), (DOWN, "post b"), ("too_early", "post a"), (BUSY, "ask a")]
+    )
+    def test_after_a_refusal_it_waits_for_the_pending_commands(self, answer, move):
+        assert next_move(after(PIPELINE, "pending", answer, documents=[NEW, NEW], batch=1)) == move
+
+    @pytest.mark.parametrize(("answers", "pause_s"), [([DOWN] * 3, ROUND_PAUSE_S), ([BUSY], 1)])
+    def test_nothing_is_sent_during_a_pause(self, answers, pause_s):
+        sender = after(PIPELINE, *answers, documents=[NEW, NEW], batch=1).sender
+        assert (sender.pause_s, sender.next_post()) == (pause_s, None)
+
+    def test_an_answer_from_before_a_rewind_is_ignored(self):
+        world = after(PIPELINE, LOST)
+        world.sender.heard(old := next_request(world), LOST)
+        next_request(world)
+        world.sender.heard(old, FORBIDDEN)
+        assert world.sender.failure is None
+
+    def test_a_late_error_of_the_old_node_does_not_blame_the_new_node(self):
+        world = after(PIPELINE, "pending", documents=[NEW, NEW], batch=1)
+        post, follow = world.sender.next_post(), world.sender.next_follow()
+        world.sender.heard(follow, DOWN)
+        assert world.sender.choose_node() == "b"
+        world.sender.heard(post, LOST)
+        assert (str(world.sender.leaving), next_move(world)) == ("a has failed", "post b")
+
+
+class TestTimeLimits:
+    @pytest.mark.parametrize(
+        ("mode", "answers", "limit_s"),
+        [
+            (PIPELINE, [DOWN, 1], 5),
+            (PIPELINE, [HELD_UP], 5),
+            (PIPELINE, [BUSY], 6),
+            (PIPELINE, [BUSY, DOWN, 1], 6),
+            (PIPELINE, [LOST, BUSY], 5),
+            (CALL, [BUSY], 5),
+        ],
+    )
+    def test_a_pipeline_renews_them_after_a_wait_if_no_node_has_the_command(self, mode, answers, limit_s):
+        assert next_request(after(mode, *answers)).commands[0].document["not_after"] == limit_s * SECOND
+
+    @pytest.mark.parametrize("before", [[], [HELD_UP, BUSY]])
+    def test_only_renewals_in_a_row_count(self, before):
+        assert next_request(after(PIPELINE, *before, *[HELD_UP] * (MAX_RENEWALS - 1))).leaves_by is not None
+
+
+class TestWaitForEarlierCommands:
+    def test_it_lasts_one_attempt_unless_the_call_has_no_other(self):
+        assert [after(mode).sender.hold_s for mode in (CALL, PIPELINE, ONCE)] == [2, 2, 10]
+
+    @pytest.mark.parametrize(
+        ("mode", "waited_s", "outcome", "has_majority", "move"),
+        [
+            (CALL, 6, True, False, "post a"),
+            (CALL, 2, False, True, "post a"),
+            (CALL, 2, False, False, "post b"),
+            (CALL, 6, False, True, would_overtake()),
+            (ONCE, 2, False, True, would_overtake()),
+            (CALL, 2, DOWN, True, "post b"),
+            (CALL, 6, DOWN, True, DOWN),
+            (CALL, 2, FORBIDDEN, True, FORBIDDEN),
+        ],
+    )
+    def test_what_its_end_leads_to(self, mode, waited_s, outcome, has_majority, move):
+        world = after(mode, waited_s)
+        world.sender.was_held(outcome, has_majority=has_majority)
+        assert next_move(world) == str(move)
+
+    def test_a_node_without_a_majority_is_left_with_a_reason(self):
+        sender = after(CALL).sender
+        sender.was_held(False, has_majority=False)
+        assert str(sender.leaving) == str(would_overtake())
+
+    def test_its_error_counts_as_a_failure_of_the_node(self):
+        sender = after(CALL, urls="a").sender
+        sender.was_held(DOWN, has_majority=True)
+        assert sender.leaving is sender.failure is DOWN
+
+    def test_it_starts_the_timeout_of_a_pipeline_and_uses_up_no_time_limit(self):
+        world = after(PIPELINE)
+        world.sender.was_held(True, has_majority=True)
+        assert next_request(world).patience_s == 16
+        world = after(CALL, DOWN, 2)
+        world.sender.was_held(True, has_majority=True)
+        assert next_request(world).commands[0].document["not_after"] == 7 * SECOND
