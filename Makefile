@@ -20,7 +20,7 @@ SIMULATE := --seeds 200
 # The tests start hundreds of processes. With this variable, each would compile again all that it imports.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: demo test test-failover test-system test-campaigns test-slow test-long soak lint style types check-pages docs docs-serve bench simulate remedies chaos programs fuzz-api \
+.PHONY: demo test test-wide test-failover test-system test-campaigns test-slow test-long soak lint style types check-pages docs docs-serve bench simulate remedies chaos programs fuzz-api \
 	histories test-deploy figures fix-failover distance mutants mutants-main-job mutants-engine \
 	compiled interpreted test-compiled test-interpreted format lock clean
 
@@ -28,12 +28,15 @@ unexport PYTHONDONTWRITEBYTECODE
 demo: $(or $(wildcard $(VENV)/ready),$(VENV)/light)
 	$(BIN)/raftbook demo
 
-# The four tiers of tests; see tests/tiers.py. The numbers of processes are for two cores.
+# The tiers of tests; see tests/tiers.py. The numbers of processes are for two cores.
 PYTEST := $(BIN)/python -m pytest --dist loadgroup
 
 # By default, xdist runs the smallest groups last. Here those are the tests with real nodes, which take longest.
-test: $(VENV)/collected
+test: $(VENV)/collected-quick
 	$(PYTEST) --numprocesses 2 --no-loadscope-reorder -m quick
+
+test-wide: $(VENV)/collected
+	$(PYTEST) --numprocesses 2 -m wide
 
 # Real nodes are cut off, killed and paused while clients trade.
 test-failover: $(VENV)/ready
@@ -45,9 +48,9 @@ test-system: $(VENV)/collected
 test-campaigns: $(VENV)/collected
 	$(PYTEST) --numprocesses 2 -m campaign
 
-# Both in one run, which is faster: some tests wait, while others compute.
+# The last three in one run, which is faster: some tests wait, while others compute.
 test-slow: $(VENV)/collected
-	$(PYTEST) --numprocesses 3 -m "system or campaign"
+	$(PYTEST) --numprocesses 3 -m "wide or system or campaign"
 
 # The storm runs alone, since its three nodes and its thousand subscribers need both cores.
 test-long: $(VENV)/collected
@@ -63,8 +66,8 @@ soak: $(VENV)/ready
 	$(BIN)/python -m tools.soak --minutes $(MINUTES)
 
 # pytest compiles the tests when it first sees them. Without this step, each of its processes would do so.
-$(VENV)/collected: $(VENV)/ready
-	$(BIN)/python -m pytest --collect-only --quiet --quiet > $@.log || { cat $@.log; exit 1; }
+$(VENV)/collected $(VENV)/collected-quick: $(VENV)/ready
+	$(BIN)/python -m pytest --collect-only --quiet --quiet $(if $(filter %-quick,$@),-m quick) > $@.log || { cat $@.log; exit 1; }
 	@touch $@
 
 lint: style
@@ -166,7 +169,7 @@ interpreted:
 	find raftbook -name "*.so" -delete
 
 test-compiled: compiled
-	$(MAKE) test
+	$(MAKE) test test-wide
 
 # Runs the tests that cannot run compiled. INTERPRETED=long runs the long ones among them.
 test-interpreted: $(VENV)/collected interpreted

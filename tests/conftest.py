@@ -20,7 +20,7 @@ from tests.support.effort import IS_LONG, tries
 from tests.support.memory_node import halts
 from tests.support.prepared_processes import prepare_histories
 from tests.support.virtual_loop import VirtualLoop
-from tests.tiers import NEEDS_LINUX, leave_one_tier_each, tier_of
+from tests.tiers import NEEDS_LINUX, PLAIN_TIERS, leave_one_tier_each, may_have_quick_tests, tier_of
 
 PROJECT_ROOT = Path(__file__).resolve().parent.parent
 
@@ -65,22 +65,28 @@ def pytest_configure(config: pytest.Config) -> None:
         settings.load_profile("seeded")
 
 
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    if config.option.markexpr == "quick" and collection_path.match("test_*.py"):
+        return not may_have_quick_tests(PROJECT_ROOT, collection_path.resolve()) or None
+    return None
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Marks each test with its tier, before `-m` selects, and gives the quick tests of a file to one process.
+    """Marks each test with its tier, before `-m` selects, and gives the quick or wide tests of a file to one process.
 
     The file's fixtures are then made once. And xdist's work grows with the square of the number of groups, where each
     test without a group counts as one.
     """
     leave_one_tier_each(items)
     for item in items:
-        if tier_of(item) == "quick" and item.get_closest_marker("xdist_group") is None:
+        if tier_of(item) in PLAIN_TIERS and item.get_closest_marker("xdist_group") is None:
             item.add_marker(pytest.mark.xdist_group(item.nodeid.partition("::")[0]))
 
 
 def pytest_asyncio_loop_factories(item: pytest.Item):
-    """Quick tests and campaigns in `IN_VIRTUAL_TIME` run in virtual time, unless they have the marker `real_loop`."""
-    is_virtual = item.nodeid.startswith(IN_VIRTUAL_TIME) and tier_of(item) in ("quick", "campaign")
+    """Tests in `IN_VIRTUAL_TIME` run in virtual time, unless they are marked `system`, `long` or `real_loop`."""
+    is_virtual = item.nodeid.startswith(IN_VIRTUAL_TIME) and tier_of(item) in (*PLAIN_TIERS, "campaign")
     if is_virtual and item.get_closest_marker("real_loop") is None:
         return {"virtual": _seeded_virtual_loop}
     return {"real": asyncio.new_event_loop}
@@ -102,9 +108,9 @@ def pytest_runtest_makereport(item: pytest.Item):
     """`make test` is the same on every Linux machine, so a quick test that skips has failed."""
     report = yield
     has_skipped = report.skipped and not hasattr(report, "wasxfail") and NEEDS_LINUX not in report.longrepr[2]
-    if has_skipped and tier_of(item) == "quick" and not _needs_sources(item):
+    if has_skipped and tier_of(item) in PLAIN_TIERS and not _needs_sources(item):
         report.outcome = "failed"
-        report.longrepr = f"{report.longrepr[2]}. A quick test may not skip: mark it `system`."
+        report.longrepr = f"{report.longrepr[2]}. A quick or wide test may not skip: mark it `system`."
     return report
 
 

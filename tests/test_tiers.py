@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import re
 from pathlib import Path
 
 import pytest
 
-from tests.tiers import TIERS
+from tests.tiers import FILE_MARKER, OPTIONAL, TIERS, may_have_quick_tests
 
 TESTS = Path(__file__).parent
-FILE_MARKER = re.compile(rf"^pytestmark = (\[[^]]*)?pytest\.mark\.({'|'.join(TIERS)})\b", re.MULTILINE)
 
 
 @pytest.mark.parametrize(
@@ -30,3 +28,21 @@ class TestInAnotherTier:
     @pytest.mark.quick
     def test_only_the_nearest_marker_counts(self, request):
         assert [marker.name for marker in request.node.iter_markers() if marker.name in TIERS] == ["quick"]
+
+
+def test_each_optional_path_exists():
+    assert [path for path in OPTIONAL if not (TESTS.parent / path).exists()] == []
+
+
+@pytest.mark.parametrize(
+    ("file", "is_read"),
+    [
+        ("test_codec.py", True),
+        ("system/test_failover.py", True),
+        ("system/test_partitions.py", True),
+        ("system/test_storm.py", False),
+        ("maker/test_maker.py", False),
+    ],
+)
+def test_make_test_reads_only_files_with_quick_tests(file, is_read):
+    assert may_have_quick_tests(TESTS.parent, TESTS / file) is is_read

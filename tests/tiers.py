@@ -1,21 +1,36 @@
 """Each test is in one tier, which has a marker and a command.
 
 quick       `make test`            needs only Python, and never skips on Linux
+wide        `make test-wide`       like quick: optional products, and slow cases of the main job
 system      `make test-system`     needs processes, root, a browser or other programs
 campaign    `make test-campaigns`  the simulator, recorded markets, chaos, fuzzing, benchmarks and slow sweeps
 long        `make test-long`       more of the same, for which `.ci/run` has no time
 
 The nearest marker decides: that of the test, of its class, or of its file (`pytestmark`). A test without one is quick.
+A quick test counts as wide if its file is in `OPTIONAL`. With the marker `sweep`, so do all its cases but the first.
 """
 
 from __future__ import annotations
 
+import re
 import sys
+from pathlib import Path
 from typing import Final
 
 import pytest
 
-TIERS: Final = ("quick", "system", "campaign", "long")
+TIERS: Final = ("quick", "wide", "system", "campaign", "long")
+PLAIN_TIERS: Final = ("quick", "wide")
+"""The tiers that need only Python."""
+OPTIONAL: Final = (
+    *(f"tests/{folder}/" for folder in ("binance", "fuzzing", "maker", "sandbox", "trials")),
+    *(f"tests/formats/{folder}/" for folder in ("fix", "order_files", "price_files")),
+    *(f"tests/serving/{folder}/" for folder in ("doors/fix", "group", "sharding")),
+    *(f"tests/cli/test_{name}.py" for name in ("bench", "demo", "follow", "simulate", "top")),
+    *(f"tests/cli/test_{name}.py" for name in ("dry_run_of_files", "match", "order_file", "own_ids", "spreadsheet")),
+)
+"""The tests of what a node, an instance and a client run without."""
+FILE_MARKER: Final = re.compile(rf"^pytestmark = (\[[^]]*)?pytest\.mark\.({'|'.join(TIERS)})\b", re.MULTILINE)
 NEEDS_LINUX: Final = "needs Linux for"
 
 
@@ -30,6 +45,13 @@ def tier_of(item: pytest.Item) -> str:
     return next((marker.name for marker in item.iter_markers() if marker.name in TIERS), "quick")
 
 
+def may_have_quick_tests(root: Path, file: Path) -> bool:
+    """Decides from the text, so that `make test` need not import the other files."""
+    text = file.read_text("utf-8")
+    is_optional = file.relative_to(root).as_posix().startswith(OPTIONAL)
+    return not is_optional and ("mark.quick" in text or not FILE_MARKER.search(text))
+
+
 def leave_one_tier_each(items: list[pytest.Item]) -> None:
     """Gives each test the marker of its tier, and removes those of files and classes.
 
@@ -38,8 +60,13 @@ def leave_one_tier_each(items: list[pytest.Item]) -> None:
     tiers = [tier_of(item) for item in items]
     for node in {node for item in items for node in item.listchain()}:
         node.own_markers[:] = [marker for marker in node.own_markers if marker.name not in TIERS]
+    begun_sweeps = set()
     for item, tier in zip(items, tiers, strict=True):
-        item.add_marker(tier)
+        test = item.nodeid.partition("[")[0]
+        is_wide = tier == "quick" and (test in begun_sweeps or test.startswith(OPTIONAL))
+        if tier == "quick" and item.get_closest_marker("sweep"):
+            begun_sweeps.add(test)
+        item.add_marker("wide" if is_wide else tier)
 
 
 def seeds(count: int, *, quick: int, first: int = 0) -> list[object]:

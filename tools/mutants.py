@@ -232,7 +232,17 @@ def main() -> int:
         parser.error(f"none of the {len(mutants)} mutants is chosen; a name looks like {mutants[0].name}")
     print(f"Trying {len(chosen)} of {len(mutants)} mutants.")
     tests = options.tests or [str(path) for pattern in TESTS for path in sorted(Path().glob(pattern))]
-    arguments = ["-qq", "-m", "quick", "--capture=sys", "--tb=line", "--timeout=0", "-p", "no:cacheprovider", *tests]
+    arguments = [
+        "-qq",
+        "-m",
+        "quick or wide",
+        "--capture=sys",
+        "--tb=line",
+        "--timeout=0",
+        "-p",
+        "no:cacheprovider",
+        *tests,
+    ]
     return pytest.main(arguments, plugins=[Trial(chosen, options.seconds)])
 
 

@@ -142,6 +142,7 @@ def test_what_is_restored_is_never_looked_at():
     assert set(map(id, restored)).isdisjoint(map(id, gc.get_objects())), "no generation has any of them"
 
 
+@pytest.mark.wide
 @pytest.mark.parametrize("traffic", [http_traffic, stream_traffic])
 def test_connections_requests_subscriptions_and_refusals_leave_no_cycles(tmp_path, traffic):
     """On the loop of a node: asyncio's own leaves one behind each connection."""

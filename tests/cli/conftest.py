@@ -6,6 +6,7 @@ import asyncio
 
 import pytest
 
+from cli.root_group import RootGroup
 from tests.cli.command_line import PROJECT_ROOT, SMALL_RESERVE, Finished, environment
 from tests.support.prepared_processes import PreparedCluster, run_prepared
 
@@ -14,6 +15,20 @@ from tests.support.prepared_processes import PreparedCluster, run_prepared
 def _own_state_folder(tmp_path_factory, monkeypatch):
     """What the command line remembers of a user is each test's own."""
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path_factory.mktemp("state")))
+
+
+@pytest.fixture(autouse=True, scope="module")
+def _commands_are_built_once():
+    """Typer needs longer to build a command than most tests need to run it."""
+    load, built = RootGroup._load, {}
+
+    def load_once(group, name):
+        key = name, group.rich_markup_mode
+        return built.get(key) or built.setdefault(key, load(group, name))
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(RootGroup, "_load", load_once)
+        yield
 
 
 @pytest.fixture

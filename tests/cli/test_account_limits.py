@@ -152,6 +152,7 @@ class TestUpgrade:
         again = run(url, "cluster upgrade")
         assert (again.exit_code, again.stderr) == (0, "")
 
+    @pytest.mark.sweep
     @pytest.mark.parametrize("commands", range(1, 6))
     def test_an_interrupted_one_refuses_no_order_and_can_be_finished(
         self, url: str, commands: int, monkeypatch: pytest.MonkeyPatch

@@ -34,6 +34,7 @@ def run(terminal):  # noqa: F811
         yield run
 
 
+@pytest.mark.wide
 def test_each_step_shows_what_it_would_do_asks_and_happens_once(run):
     for line, asked, done in STEPS:
         assert json.loads(run(f"{line} --dry-run").stdout)["outcome"] == "possible"
@@ -166,6 +167,7 @@ def rows(result):
     return json.loads(result.stdout)
 
 
+@pytest.mark.wide
 def test_a_refund_asks_first_and_leaves_each_account_as_before(terminal, monkeypatch):  # noqa: F811
     ruled_out = (
         {"op": "set_status", "symbol": "RACE-CAT", "status": "halted"},
@@ -199,6 +201,7 @@ def test_a_refund_asks_first_and_leaves_each_account_as_before(terminal, monkeyp
         assert [one["amount"] for one in ledger if one["cause"] == "refund"] == ["70.00", "-10.00"]
 
 
+@pytest.mark.wide
 def test_all_trades_of_an_order_are_busted_or_none(terminal):  # noqa: F811
     offers = [trade("RAIN", price, "10")[0] for price in ("0.50", "0.60", "0.70")]
     with terminal(*CONTRACTS, *offers, trade("RAIN", "0.70", "30")[1], offers[0]) as (run, _):

@@ -231,6 +231,7 @@ class TestWhatItSays:
         assert not any("order_id" in part or "taker_order_id" in part for part in told)
 
 
+@pytest.mark.wide
 @pytest.mark.parametrize("seed", seeds(6, quick=1))
 async def test_what_it_says_is_what_then_happens(client, seed):
     """Random flow by three accounts, without what others cannot see: each command is tried out, then submitted."""

@@ -55,6 +55,7 @@ def terminal(tmp_path, monkeypatch):
     return at_node
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize(
     ("before", "line", "words"),
     [
@@ -80,6 +81,7 @@ def test_a_step_waits_for_a_yes(terminal, before, line, words):
         assert look() != venue
 
 
+@pytest.mark.wide
 def test_a_step_that_does_what_its_name_says_does_not_ask(terminal):
     lines = (
         "instrument schedule ACME --file auction.toml",

@@ -163,6 +163,7 @@ def test_match_runs_a_schedule_and_pays_a_contract():
     assert "alice got 1000.00 USD, profit 40.00" in told
 
 
+@pytest.mark.wide
 def test_commands_reach_an_ended_instrument_without_the_list_of_all(run, monkeypatch):
     run("instrument add OLD,price_decimals=2,quantity_decimals=0,quote_asset=USD,floor_price=-5,cap_price=5")
     run("submit --side buy --quantity 1 --symbol OLD --price -1 --account alice --client-order-id old")

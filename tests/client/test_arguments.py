@@ -31,6 +31,7 @@ async def in_a_pipeline(client, command):
 WAYS = pytest.mark.parametrize("submit", [over_http, over_websocket, in_a_pipeline])
 
 
+@pytest.mark.sweep
 @WAYS
 @pytest.mark.parametrize("encoding", ["json", "cbor"])
 async def test_an_order_in_the_words_of_another_exchange_is_taken(nodes, submit, encoding):
@@ -53,6 +54,7 @@ def test_a_command_in_other_words_may_be_sent_again_when_its_answer_is_lost(comm
     assert may_be_repeated(as_document(command))
 
 
+@pytest.mark.sweep
 @WAYS
 @pytest.mark.parametrize("command", ["buy", None, 7, ["buy"], ("new", "ACME")])
 async def test_what_is_no_command_is_refused_with_an_example(client, submit, command):

@@ -185,6 +185,7 @@ def test_a_fork_without_the_hooks_of_python_gets_a_sender_of_its_own(served):
         assert [order["client_order_id"] for order in client.orders(account="forks")] == ["parent", "first", "second"]
 
 
+@pytest.mark.wide
 @pytest.mark.parametrize("seed", range(2))
 def test_no_true_report_seems_to_name_another_order(seed):
     numbers, exchange, has_lists = Random(seed), Exchange(), seed % 2 == 1
@@ -222,6 +223,7 @@ async def test_calls_at_a_hanging_node_share_its_failure(client, nodes):
     assert ({type(error) for error in errors}, virtual_loop().time() - began < 11) == ({UnreachableError}, True)
 
 
+@pytest.mark.wide
 async def test_reads_wait_for_their_turn_while_the_node_answers_and_hold_up_no_command(nodes):
     async with slow_link(nodes.first, 1_000) as link, RaftbookClient(link.url, timeout_s=1) as client:
         far = client.at(link.url)
@@ -263,6 +265,7 @@ async def test_a_shared_request_goes_on_while_any_caller_waits():
     assert asyncio.all_tasks() == {asyncio.current_task()}
 
 
+@pytest.mark.wide
 @pytest.mark.parametrize(("way", "most_copies"), [("calls", 2_000), ("session", 500)])
 async def test_a_rate_limit_causes_few_copies(way, most_copies, monkeypatch):
     refusals, on_busy = count(), Sender._on_busy

@@ -46,6 +46,7 @@ async def use_feed(client):
         await anext(feed)
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize(("use", "times"), [(use_book, 1), (use_book, 3), (use_feed, 3)])
 async def test_a_canceled_feed_leaves_no_socket_and_no_task(client, use, times):
     await use(client)
@@ -58,6 +59,7 @@ async def test_a_canceled_feed_leaves_no_socket_and_no_task(client, use, times):
         assert (held(), client._http.streams) == (before, set()), turns
 
 
+@pytest.mark.wide
 @pytest.mark.real_loop
 async def test_a_canceled_tls_handshake_leaves_no_closed_socket_in_the_loop(tmp_path):
     async def connect():

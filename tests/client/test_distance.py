@@ -56,6 +56,7 @@ async def test_a_batch_leaves_its_node_at_once_and_as_a_whole(leader, client):
     assert len(leader.state.exchange.orders()) == len(BATCH)
 
 
+@pytest.mark.wide
 async def test_commands_keep_their_order_before_and_after_a_batch(leader, follower, client):
     crowd = [Tick()] * (leader.config.limits.max_in_flight_entries + 1) * MAX_ENTRY_COMMANDS
     await follower.submissions.submit(crowd, wait_s=0)
@@ -65,6 +66,7 @@ async def test_commands_keep_their_order_before_and_after_a_batch(leader, follow
     assert [one.client_order_id for one in leader.state.exchange.orders()] == [f"a{n}" for n in range(PART)]
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("way", ["submit", "submit_once", "session", "pipeline"])
 async def test_it_does_not_overtake_a_pending_order_at_another_node(leader, follower, client, way):
     leader.disconnect("n2")
@@ -105,6 +107,7 @@ async def test_a_lost_order_holds_the_client_for_ten_seconds_and_then_it_warns(l
     assert [one.client_order_id for one in leader.state.exchange.orders()] == ["urgent", "later"]
 
 
+@pytest.mark.wide
 async def test_time_without_a_majority_does_not_count_towards_that_wait(leader, follower, client):
     for node in leader.cluster_nodes.values():
         node.lose_majority()
@@ -130,6 +133,7 @@ async def test_without_keep_order_a_lost_order_holds_nothing(leader, follower):
         assert (await client.submit(new("a1")))["status"] == "accepted"
 
 
+@pytest.mark.wide
 @pytest.mark.parametrize("node_id", ["n1", "n2"])
 async def test_a_node_that_stops_waits_for_all_that_it_holds_while_that_is_executed(leader, follower, node_id):
     count = 2 * leader.config.limits.max_in_flight_entries * MAX_ENTRY_COMMANDS + 1

@@ -131,6 +131,7 @@ async def test_a_history_goes_on_only_at_a_node_that_has_come_as_far(lagging_and
     assert (trade_ids, first.state.index < second.state.index) == ([1, 2], True)
 
 
+@pytest.mark.wide
 async def test_where_all_refuse_the_reason_is_told(lagging_and_ready):
     client, first, second = lagging_and_ready
     first.draining = second.draining = True

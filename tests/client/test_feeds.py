@@ -94,6 +94,7 @@ async def test_a_feed_that_is_read_ends_with_its_client(nodes):
     assert not client._http.streams
 
 
+@pytest.mark.wide
 async def test_a_quiet_market_outlives_one_node_after_the_other(client, nodes):
     """What it took to find a node is counted anew each time, also where nothing happened in between."""
     feed = client.feed("book", "ACME")

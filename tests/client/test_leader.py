@@ -116,6 +116,7 @@ async def test_a_new_client_reads_where_the_last_one_wrote(venue):
     assert venue.asked("/v1/orders") == ["n1"]
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize(("names", "settings"), [("n2", {}), ("n2 n3", {}), ("n2 n1", {"prefer_leader": False})])
 async def test_it_stays_if_the_leader_was_not_given_or_is_not_wanted(venue, names, settings):
     client = venue.client(names, **settings)
@@ -185,6 +186,7 @@ async def test_after_a_move_it_reads_its_own_writes_at_a_node_that_lags(venue):
     assert venue.asked("/v1/orders")[0] == leader
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize(
     "under_way",
     ["session", "session left early", "timed out in a session", "canceled in a session", "pending", "unanswered"],
@@ -224,6 +226,7 @@ async def test_it_stays_while_a_command_may_be_under_way(venue, under_way):
     assert taker_of(await client.submit(new("a3"))) == leader
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("count", [0, 1])
 @pytest.mark.parametrize("way", ["session", "pipeline"])
 async def test_only_a_report_settles_a_doubt(venue, way, count):
@@ -243,6 +246,7 @@ async def test_only_a_report_settles_a_doubt(venue, way, count):
     assert taker_of(await client.submit(new("a2"))) == (leader if count else "n1")
 
 
+@pytest.mark.wide
 async def test_a_leader_that_refuses_orders_is_left_alone_for_a_while(venue):
     refusal = JSONResponse({"status": 507, "code": "storage_full"}, 507)
     venue.instead["n1", "/v1/commands"] = venue.cluster.instead["n1"]["/v1/commands"] = refusal

@@ -41,6 +41,7 @@ def test_its_document_is_complete_and_does_not_follow_the_orders_of_the_caller()
     assert list(raised.value.client_order_ids) == [f"{name}-1", f"{name}-2", f"{name}-3"]
 
 
+@pytest.mark.wide
 async def test_after_a_lost_answer_every_way_to_submit_says_what_is_safe(client, monkeypatch):
     async def lose(*_, **__):
         raise LostAnswerError("it broke")

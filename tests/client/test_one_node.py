@@ -275,7 +275,7 @@ async def test_a_cluster_that_executes_nothing_ends_in_outcome_unknown(client, s
 
 async def test_a_node_that_drains_refuses_the_rest_and_answers_what_it_took(client, service):
     answered = []
-    stream = client.pipeline(numbered(100), window=10, batch=5)
+    stream = client.pipeline(numbered(100), window=10, batch=5, stall_timeout_s=3)
     answered.append((await anext(stream))[0])
     service.draining = True
     with pytest.raises(ProblemError) as caught:
@@ -295,6 +295,7 @@ async def test_a_batch_must_fit_the_window(client, window, batch):
 # ---------------------------------------------------------------- real sockets
 
 
+@pytest.mark.wide
 async def test_all_of_it_over_a_real_server(service):
     async with serve(NodeApp(service)) as url, RaftbookClient(url) as client:
         await client.add_instrument(ACME)
@@ -368,7 +369,7 @@ async def test_a_connection_lost_in_the_middle_of_a_pipeline_names_the_inputs_wi
     async with RaftbookClient(url_of(server_socket), timeout_s=5) as client:
         async with serve(NodeApp(service), server_socket):
             await client.add_instrument(ACME)
-            stream = client.pipeline(numbered(100), window=20, batch=10)
+            stream = client.pipeline(numbered(100), window=20, batch=10, stall_timeout_s=3)
             async for position, _ in stream:
                 answered.append(position)
                 if len(answered) == 30:

@@ -47,6 +47,7 @@ async def trader(client, ways):
     return client
 
 
+@pytest.mark.wide
 async def test_a_burst_waits_for_a_line_that_opens_slowly(client, ways, monkeypatch):
     async def slowly(*arguments, **options):
         await asyncio.sleep(1)

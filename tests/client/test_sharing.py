@@ -161,6 +161,7 @@ async def half(response):
     return httpx.Response(200, content=response.content[:20])
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("spoil", [fault, half])
 @pytest.mark.parametrize("method", ["submit_many", "submit_once", "pipeline"])
 async def test_any_failure_after_the_send_is_an_unknown_outcome(nodes, method, spoil):

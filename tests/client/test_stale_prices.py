@@ -39,6 +39,7 @@ async def test_a_new_book_is_not_taken_from_a_node_that_is_cut_off(client, nodes
         assert (book.url, book.stale_since) == (nodes.second, None)
 
 
+@pytest.mark.wide
 async def test_where_every_node_is_cut_off_the_last_book_stays_and_says_so(client, nodes, book):
     await client.submit(new("a1"))
     await book.wait_until(lambda book: book.top.bid is not None)
@@ -109,6 +110,7 @@ async def test_a_connection_that_breaks_after_a_silence_does_not_delay_the_mark(
         assert book.stale_since is not None
 
 
+@pytest.mark.wide
 async def test_a_book_returns_after_a_long_outage(client, nodes):
     async with client.at(nodes.first).local_book("ACME") as book:
         nodes.kill_first()

@@ -52,6 +52,7 @@ async def _apply(service, instrument, *commands):
             await client.submit(command)
 
 
+@pytest.mark.wide
 async def test_nodes_that_agree_are_found_to_agree(three_nodes):
     url, services = three_nodes
     await _apply(services[1], None, new("later"))  # One is ahead; they are compared where all have been.
@@ -66,6 +67,7 @@ async def test_nodes_that_agree_are_found_to_agree(three_nodes):
     assert result.nodes[0].state_digest == result.nodes[2].state_digest != result.nodes[1].state_digest
 
 
+@pytest.mark.wide
 async def test_a_large_state_is_compared_although_its_digest_takes_longer_than_the_timeout(three_nodes, monkeypatch):
     url, services = three_nodes
     state_digest = type(services[0]).state_digest
@@ -157,6 +159,7 @@ async def test_the_history_that_differs_is_named(three_nodes, monkeypatch, check
     assert advice_after(result)[0].startswith("the history of n3 differs")
 
 
+@pytest.mark.wide
 async def test_a_gap_fails_only_where_another_node_has_none(three_nodes):
     url, services = three_nodes
     rewrite(services[1], after=FOUNDED_AT + 3)
@@ -168,6 +171,7 @@ async def test_a_gap_fails_only_where_another_node_has_none(three_nodes):
     assert (await verified(url)).agree
 
 
+@pytest.mark.wide
 async def test_a_history_that_is_catching_up_fails(three_nodes):
     async def catching_up(*_, **__):
         raise NotReadyError("it is still catching up")

@@ -64,6 +64,7 @@ async def test_a_node_signs_alone_and_answers_with_plain_text(cluster):
     assert Voters.parse(answer.document).signers(Note.parse(answer.document)) == ("n2",)
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize(
     "fault",
     [

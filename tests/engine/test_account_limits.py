@@ -46,6 +46,7 @@ def test_a_negative_limit_is_malformed():
     assert outcome.reason is Reason.MALFORMED
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("seed", seeds(60, quick=10))
 def test_what_a_failed_fok_pays_does_not_tell_what_icebergs_hide(seed):
     """Two books look the same. An own order, a price band or too large a notional stops the order in one of them."""
@@ -85,6 +86,7 @@ def test_an_order_that_is_tried_uses_no_allowance_and_looks_only_so_far():
     assert exchange.to_snapshot() == before
 
 
+@pytest.mark.wide
 def test_the_times_of_accounts_that_have_their_allowance_back_are_dropped():
     exchange = exchange_after(*MONEY, "account_limits allowance=1", "maker sell 1 ACME @ 10 id=m")
     for second in range(5):
@@ -101,6 +103,7 @@ def test_from_level_6_on_an_entry_always_executes_its_first_command(level, execu
     assert exchange.watermarks.get("later", 0) == executed
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize(
     ("order", "command"),
     [

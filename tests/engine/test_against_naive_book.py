@@ -330,6 +330,7 @@ def crowded_life(seed: int) -> Counter[str]:
     return both.reached
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("seed", range(1, 6))
 def test_both_forget_the_same_references_and_invitations(seed):
     assert crowded_life(seed)["node_rejected: node_exists"]
@@ -347,6 +348,7 @@ def test_both_have_the_same_schedules_and_contracts_and_no_trade_lowers_what_is_
     assert live_at_a_venue(seed).reached["schedule_changed"]
 
 
+@pytest.mark.wide
 def test_both_make_the_same_corrections_and_pay_the_same_dividends():
     assert live_with_adjustments(1).reached["fill_corrected"]
 
@@ -397,6 +399,7 @@ def test_both_count_the_same_looks_where_the_notional_of_a_fok_order_nears_64_bi
     assert min(both.reached["order_canceled: fok"], both.reached["trade"]) > 5
 
 
+@pytest.mark.wide
 @pytest.mark.interpreted
 def test_both_agree_when_dictionaries_have_many_parts(monkeypatch):
     monkeypatch.setattr("raftbook.engine.state.steady_dict.PART", 4)
@@ -517,6 +520,7 @@ def test_copies_of_refused_orders_are_answered_as_the_naive_book_answers_them(ti
             both.restore()
 
 
+@pytest.mark.wide
 @given(timed_order_commands)
 def test_once_refused_no_copy_is_accepted_whose_not_after_is_no_later(timed_commands):
     """The guarantee itself, for whoever does not exceed the bounds of memory."""
@@ -549,6 +553,7 @@ runs = st.builds(
 )
 
 
+@pytest.mark.wide
 @pytest.mark.filterwarnings("ignore:the run of .* is not executed")
 @given(st.lists(st.tuples(st.integers(0, 50), st.lists(runs, max_size=3)), max_size=8))
 def test_each_submission_is_executed_once_and_in_its_origins_order(entries):
@@ -567,6 +572,7 @@ def test_each_submission_is_executed_once_and_in_its_origins_order(entries):
     }
 
 
+@pytest.mark.wide
 @pytest.mark.parametrize("seed", seeds(4, quick=1))
 def test_the_engine_does_what_the_naive_book_does_on_realistic_flow(seed):
     flow = OrderFlow(seed, symbols=("ACME", "BTC"), accounts=("alice", "bob", "carol"))

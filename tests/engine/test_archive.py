@@ -96,6 +96,7 @@ def test_a_book_is_archived_30_days_after_its_end():
     assert [*restored(exchange).instruments.items()] == [*venue(6).instruments.items()]
 
 
+@pytest.mark.wide
 def test_a_contract_is_live_until_its_last_holder_is_paid():
     exchange = venue()
     buyers = [f"a{n} deposits 1 USD ref=d\na{n} buy 1 LIVE @ 1 id=b" for n in range(PAYOUTS_PER_ENTRY)]

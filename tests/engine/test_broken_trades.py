@@ -45,6 +45,7 @@ steps = st.one_of(
 )
 
 
+@pytest.mark.wide
 @settings(max_examples=tries(5))
 @given(st.lists(steps, min_size=25, max_size=40), st.integers(0, 3))
 def test_the_oracle_has_the_same_prices_and_stops(steps, old_trades):

@@ -77,6 +77,7 @@ def changed(logs) -> list[str]:
     return [log.name for log in logs if "\n" + lines_of(log) not in kept]
 
 
+@pytest.mark.wide
 def test_the_logs_of_released_levels_keep_their_digests(all_logs):
     assert not changed(log for log in all_logs.values() if is_released(log.name)), (
         "the code is wrong: it changes the events or the state of logs that a release has written, so its nodes would "

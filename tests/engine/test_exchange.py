@@ -126,6 +126,7 @@ class TestLevelOfLater:
 
 
 class TestMemory:
+    @pytest.mark.wide
     def test_ten_thousand_closed_orders_are_remembered_per_account(self):
         closing = [limit("alice", f"c{n}", Side.BUY, 1, 1, TimeInForce.IOC) for n in range(CLOSED_ORDERS_KEPT + 1)]
         exchange = exchange_with(limit("bob", "kept", Side.BUY, 1, 1, TimeInForce.IOC), *closing)

@@ -155,6 +155,7 @@ steps = st.one_of(
 )
 
 
+@pytest.mark.wide
 @given(st.lists(steps, min_size=10, max_size=30))
 def test_plain_calls_give_the_events_and_the_state_that_apply_gives(steps):
     twins = Twins()

@@ -86,6 +86,7 @@ def test_an_order_for_an_amount_has_no_quantity(amount):
     assert_read_as(encode_command(order), order)
 
 
+@pytest.mark.wide
 @settings(max_examples=tries(200))
 @given(commands, st.data())
 def test_it_takes_what_the_general_decoder_takes(command, data):

@@ -291,6 +291,7 @@ class TestSnapshot:
         assert [book[3] for book in exchange.to_snapshot()[7]] == [0] * len(exchange.statuses), "no order is forgotten"
         assert Exchange.from_snapshot(exchange.to_snapshot()).to_snapshot() == exchange.to_snapshot()
 
+    @pytest.mark.wide
     @pytest.mark.parametrize(
         "exchange",
         [

@@ -7,6 +7,7 @@ import pytest
 from raftbook.engine.state.steady_dict import PART, SteadyDict
 
 
+@pytest.mark.wide
 def test_it_acts_like_a_dict_across_its_parts():
     steady, plain, draw = SteadyDict(), {}, Random(1)
     for key in range(3 * PART):

@@ -104,6 +104,7 @@ def reworded(kept: Counter[str], found: Counter[str]) -> list[str]:
     return [text for text in kept - found if text not in found or found - kept]
 
 
+@pytest.mark.wide
 def test_released_texts_stay_as_they_are(request):
     rows = [line.split(" ", 2) for line in KEPT.read_text().splitlines()]
     levels = {json.loads(text): int(level) for level, _, text in rows}

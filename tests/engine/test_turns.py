@@ -7,6 +7,7 @@ from itertools import islice
 from types import FunctionType
 
 import cbor2
+import pytest
 
 from raftbook.engine import Entry, Exchange, Run
 from raftbook.engine.state.order import Order
@@ -47,6 +48,7 @@ def live_orders(exchange: Exchange) -> int:
     return sum(isinstance(order, Order) for order in exchange.registry.orders.values())
 
 
+@pytest.mark.wide
 def test_a_check_of_the_state_leaves_turns_for_every_account_every_order_and_every_one_that_waits():
     exchange = exchange_with_orders()
     sides = [side for book in exchange.books.values() for side in (book.bids, book.asks)]
@@ -62,6 +64,7 @@ def turns_for_orders(exchange: Exchange) -> int:
     return 2 * len(exchange.registry.orders) + 3 * live_orders(exchange) + 1
 
 
+@pytest.mark.wide
 def test_a_restore_leaves_turns_for_every_order():
     exchange = exchange_with_orders()
     snapshot = exchange.to_snapshot()

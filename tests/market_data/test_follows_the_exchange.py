@@ -101,6 +101,7 @@ def realistic_entries(seed: int, count: int, step_ns: int = 50_000_000):
         commands = tuple(islice(flow, numbers.choice((0, 1, 1, 1, 1, 5))))
 
 
+@pytest.mark.wide
 @pytest.mark.parametrize("seed", seeds(3, quick=1))
 def test_realistic_flow_of_every_kind_of_order(seed):
     seen = live(realistic_entries(seed, 600), Exchange(), Random(seed))

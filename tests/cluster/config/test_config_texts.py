@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import string
+
 import msgspec
 import pytest
 from hypothesis import given
@@ -25,6 +27,10 @@ decimals_of_a_price = st.integers(0, 18)
 percents = st.none() | st.integers(1, 1_000_000).map(lambda hundredths: Number(hundredths, 2))
 
 
+def names(pattern):
+    return st.from_regex(pattern, fullmatch=True, alphabet=string.printable)  # All of Unicode takes seconds to index.
+
+
 @st.composite
 def configs(draw: st.DrawFn) -> Config:
     ports = draw(
@@ -33,7 +39,7 @@ def configs(draw: st.DrawFn) -> Config:
     hosts = st.sampled_from(["localhost", "127.0.0.1", "[::1]"])
     ids = draw(
         st.lists(
-            st.from_regex(r"[a-z0-9][a-z0-9-]{0,31}", fullmatch=True),
+            names(r"[a-z0-9][a-z0-9-]{0,31}"),
             min_size=len(ports) // 2,
             max_size=len(ports) // 2,
             unique=True,
@@ -45,7 +51,7 @@ def configs(draw: st.DrawFn) -> Config:
         )
         for n, node_id in enumerate(ids)
     )
-    symbols = draw(st.lists(st.from_regex(r"[A-Za-z0-9._\-]{1,24}", fullmatch=True), max_size=3, unique=True))
+    symbols = draw(st.lists(names(r"[A-Za-z0-9._\-]{1,24}"), max_size=3, unique=True))
     price_decimals = draw(decimals_of_a_price)
     instruments = tuple(
         AddInstrument(
@@ -63,7 +69,7 @@ def configs(draw: st.DrawFn) -> Config:
     heartbeat_s = draw(st.floats(0.01, 1))
     return Config(
         cluster=ClusterConfig(
-            name=draw(st.from_regex(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}", fullmatch=True)),
+            name=draw(names(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")),
             # Any text that a path may be; lone surrogates cannot be written as UTF-8.
             data_dir=draw(st.text(st.characters(exclude_categories=["Cs"]), min_size=1, max_size=50)),
             durability=draw(st.sampled_from(Durability)),

@@ -147,6 +147,7 @@ def test_no_node_starts_from_an_interrupted_restore(backup, tmp_path, monkeypatc
         restore_same_cluster(backup, THREE, "n1", tmp_path)
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("manifest", ["backup.json", "backup.unfinished"])
 @pytest.mark.parametrize("data_dir", [".", "n1"])
 @pytest.mark.parametrize("use", [run, set_aside, lambda *where: vote_alone(*where, accept_loss=True)])

@@ -264,6 +264,7 @@ def test_a_recovered_node_goes_on_if_it_meets_an_old_node_that_it_has_never_hear
         assert cluster.nodes["n1"].leads
 
 
+@pytest.mark.wide
 def test_an_empty_node_that_installs_a_snapshot_joins_no_other_cluster_meanwhile():
     """It would have the id of one cluster and the state of the other, and confirm entries that it does not store."""
     with make_cluster(5, has_id=False, snapshot_entries=10, retain_entries=0, longest_installation_s=20.0) as cluster:

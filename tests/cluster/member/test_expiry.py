@@ -222,6 +222,7 @@ def test_a_leader_whose_clock_is_behind_log_time_logs_nothing_before_it_gets_to_
     assert node.statuses() == {"gone": OrderStatus.EXPIRED}
 
 
+@pytest.mark.wide
 @pytest.mark.parametrize("log_time_ahead_s", [0, 3600])
 def test_entries_that_only_pay_holders_leave_pauses_for_orders(make_node, log_time_ahead_s):
     node = make_node()

@@ -62,6 +62,7 @@ def test_a_large_batch_is_left_to_the_thread():
         assert order(cluster, warmed_up(cluster), bytes(SMALL_BATCH_BYTES)) == set()
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize(("members", "down", "on_loop"), [(1, 0, 0), (2, 0, 0), (3, 1, 0), (5, 1, 4), (5, 2, 0)])
 def test_a_node_that_the_cluster_needs_leaves_all_to_the_thread(members, down, on_loop):
     with make_cluster(member_count=members) as cluster:

@@ -45,6 +45,7 @@ def test_one_is_due_when_the_commands_since_the_last_exceed_the_limit_and_its_si
         cluster.wait(lambda: node.status.base_index == index + 1)
 
 
+@pytest.mark.wide
 def test_members_write_them_in_turns():
     """So that never more than one of them is held up by its fork, and shares its processor with a child."""
     entries = 150

@@ -195,6 +195,7 @@ def test_a_node_that_was_removed_and_added_again_while_it_was_away_goes_on():
         assert node.life == 1
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("snapshot_entries", [10**9, 10])
 @pytest.mark.parametrize("entries", [1, 5])
 def test_a_node_that_has_founded_another_cluster_by_mistake_stops(entries, snapshot_entries, monkeypatch):

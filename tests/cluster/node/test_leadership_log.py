@@ -25,6 +25,7 @@ def raise_term(cluster, leader):
     leader.run(lambda: leader.raft._as_voter.adopt_term(leader.raft.term + 1))
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize(
     ("happens", "reason"),
     [

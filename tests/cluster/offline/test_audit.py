@@ -177,6 +177,7 @@ def test_sums_in_the_units_from_before_a_correction_are_left_out():
     assert audit_to_json(audit, exchange)["assets"][0]["deposits"] == "0.00"
 
 
+@pytest.mark.wide
 def test_it_adds_up_after_corrections_and_dividends():
     """The log is drawn from tests/engine/adjustment_flow.py. A new audit also begins in the middle of it."""
     (log,) = (log for log in logs() if log.name == "level-7-adjustments")

@@ -94,6 +94,7 @@ def test_all_is_synced_before_the_manifest_gets_its_name(node, target, monkeypat
     assert {path.stat().st_ino for path in (target.parent, target, *target.rglob("*"))} <= synced
 
 
+@pytest.mark.wide
 async def test_a_running_node_is_copied_with_its_history(tmp_path):
     async with single_node(tmp_path, snapshot_entries=5, log_retain_entries=2) as service:
         await service.submissions.submit([ACME], wait_s=10)
@@ -273,6 +274,7 @@ def change_manifest(target, change):
     (target / "backup.json").write_text(json.dumps(manifest))
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize(
     ("spoil", "words"),
     [

@@ -123,6 +123,7 @@ class TestWhileItIsWritten:
         assert failures == []
         assert written.log.last_index > 41 + MOMENTS
 
+    @pytest.mark.wide
     async def test_a_running_node_s_folder_is_what_the_node_says(self, tmp_path):
         async with single_node(tmp_path, snapshot_entries=10, log_retain_entries=5) as service:
             await service.submissions.submit([AddInstrument("ACME", 2, 0, Number(1, 2), Number(1, 0))], wait_s=10)

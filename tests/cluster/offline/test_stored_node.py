@@ -294,6 +294,7 @@ class TestDamage:
         assert lasts == sorted(lasts, reverse=True)
         assert lasts[-1] < 42
 
+    @pytest.mark.sweep
     @pytest.mark.parametrize("position", [0, 1, -1])
     def test_a_flipped_byte_is_named_and_what_stands_in_front_is_read(self, trading, position):
         path = trading.path("log", position)

@@ -64,6 +64,7 @@ def expire(store: Store, time: int) -> None:
     store.remove_candles(time)
 
 
+@pytest.mark.wide
 @pytest.mark.parametrize("lives", [8, pytest.param(30, marks=pytest.mark.campaign)])
 def test_the_totals_are_those_of_the_ledgers_whatever_was_removed(tmp_path, lives):
     played, numbers = adjusted_market(), Random(lives)
@@ -80,6 +81,7 @@ def test_the_totals_are_those_of_the_ledgers_whatever_was_removed(tmp_path, live
             assert totals_of(store, index) == (fees if store.is_converted else None, came_in), life
 
 
+@pytest.mark.wide
 def test_days_and_totals_outlive_the_limits_and_shorter_candles_do_not(tmp_path):
     played = weeks()
     with closing(filled(tmp_path / "a", played)) as store:
@@ -92,6 +94,7 @@ def test_days_and_totals_outlive_the_limits_and_shorter_candles_do_not(tmp_path)
         assert store._connection.execute("SELECT * FROM candles").fetchall() == []
 
 
+@pytest.mark.wide
 def test_they_outlive_a_copy_while_both_files_are_trimmed(tmp_path, monkeypatch):
     monkeypatch.setattr("raftbook.records.history.search.copies.PAGE_ITEMS", 100)
     with closing(filled(tmp_path / "a", weeks())) as store:
@@ -144,6 +147,7 @@ def test_totals_that_have_missed_something_are_unknown(tmp_path, loss):
         assert charts[0].known_from
 
 
+@pytest.mark.wide
 def test_the_sections_of_an_earlier_release_give_the_same_answers_while_they_are_folded(tmp_path):
     played = adjusted_market()
     with closing(Store(tmp_path / "a", is_durable=False)) as store:
@@ -176,6 +180,7 @@ def products(path, count: int, asked: list[str]) -> Store:
     return Store(path, is_durable=False, terms=TermsCache(cache._ask_node))
 
 
+@pytest.mark.wide
 def test_nine_times_the_instruments_cost_no_more(tmp_path):
     def work(count: int) -> tuple[int, int, int]:
         asked, sizes, instructions = [], [], []

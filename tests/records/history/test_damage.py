@@ -434,6 +434,8 @@ from raftbook.records.history.questions import Find, FindChecksum, FindRoom
 from raftbook.records.history.store import Store
 from raftbook.sandbox.memory.history import answer_of
 
+
+pytestmark = pytest.mark.wide
 store = Store(sys.argv[1])
 for question in FindRoom(1 << 30, 0), FindChecksum(store.extent.removed_up_to, store.index):
     answer_of(store.connect(), question)

@@ -106,6 +106,7 @@ def live(path, played: Played, numbers: Random, losses=("remove", "expire", "gap
     return store
 
 
+@pytest.mark.wide
 @pytest.mark.parametrize(
     ("seed", "lives"), [(1, 2), *(pytest.param(seed, 25, marks=pytest.mark.campaign) for seed in (2, 3))]
 )
@@ -137,6 +138,7 @@ def test_a_line_has_the_true_balance_wherever_it_can_be_counted_and_none_elsewhe
                 assert found == expected, (life, account, extent)
 
 
+@pytest.mark.wide
 @pytest.mark.parametrize(
     ("seed", "lives"), [(1, 4), *(pytest.param(seed, 25, marks=pytest.mark.campaign) for seed in (2, 3))]
 )

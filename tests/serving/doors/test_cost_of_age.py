@@ -11,6 +11,7 @@ from contextlib import asynccontextmanager
 from typing import NamedTuple
 
 import httpx
+import pytest
 
 from raftbook.serving.doors.binance.handlers.requests import REQUESTS
 from raftbook.serving.doors.binance.streams import _KINDS
@@ -127,6 +128,7 @@ async def work_with(ended: int) -> dict[str, Work]:
     return works
 
 
+@pytest.mark.wide
 async def test_only_full_lists_look_at_all_ended_instruments_and_they_take_turns():
     few, many = await work_with(FEW), await work_with(10 * FEW)
     assert {name for name in few if many[name].visits > few[name].visits} - WHOLE_BLOCKS == FULL_LISTS

@@ -241,6 +241,7 @@ async def test_the_work_of_a_read_grows_no_faster_than_the_market_and_only_with_
     assert (faster_than_the_market, without_the_answer) == (set(), set(SEARCHES))
 
 
+@pytest.mark.wide
 async def test_a_child_gives_the_same_answers_as_the_loop(monkeypatch):
     service = await market(SIZE)
     service.execute(parse_command("alice oto S0 id=other [buy 1 @ 1, sell @ 999]"))

@@ -114,6 +114,7 @@ def timeless(document):
     return document | dict.fromkeys(moving) if isinstance(document, dict) else document
 
 
+@pytest.mark.wide
 async def test_every_read_about_an_instrument_is_the_same_after_it_is_archived():
     of_each = (
         *("trades/{}", "trades/{}?limit=1", "trades/{}?from_trade_id=2", "trades?symbol={}", "fills?symbol={}"),

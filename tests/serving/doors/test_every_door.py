@@ -177,6 +177,7 @@ async def test_an_order_that_is_not_executed_in_time_has_an_unknown_outcome_and_
         assert orders_of(service) == 1
 
 
+@pytest.mark.sweep
 async def test_a_large_mass_cancel_is_one_command_and_its_answer_has_every_order(enter):
     async with enter() as (service, door):
         service.execute(command(op="deposit", account="alice", asset="USD", amount="1000000", reference="more"))

@@ -35,6 +35,7 @@ async def test_a_burst_of_more_events_than_a_node_keeps_is_checked(tmp_path, sta
     assert await after_burst(tmp_path, stack, 30) == ([], ["some fills of an account are not checked"])
 
 
+@pytest.mark.wide
 async def test_a_burst_of_more_tape_than_a_node_keeps_brings_warnings(tmp_path, stack):
     unchecked, warnings = await after_burst(tmp_path, stack, 100)
     assert len(unchecked) == 1

@@ -53,6 +53,7 @@ def forge_checkpoints(monkeypatch, node, forge):
     monkeypatch.setattr(CheckpointWatch, "_collect", forged)
 
 
+@pytest.mark.wide
 @pytest.mark.parametrize("has_one_address", [False, True])
 async def test_a_node_gets_at_most_7_requests_in_20_s_and_each_voter_signs_two_nonces(venue, has_one_address):
     if has_one_address:
@@ -78,6 +79,7 @@ FORGERIES = {
 }
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("forgery", FORGERIES)
 async def test_a_node_that_withholds_checkpoints_is_left_and_no_check_is_missed(venue, monkeypatch, forgery):
     instance = await venue.instance()
@@ -117,6 +119,7 @@ async def test_an_instance_closes_connections_that_send_nothing(venue):
     writer.close()
 
 
+@pytest.mark.wide
 async def test_if_no_node_sends_checkpoints_the_instance_moves_less_and_less_often(venue, monkeypatch):
     instance = await venue.instance()
     monkeypatch.setattr(CheckpointWatch, "_collect", lambda *_: asyncio.sleep(0))
@@ -126,6 +129,7 @@ async def test_if_no_node_sends_checkpoints_the_instance_moves_less_and_less_oft
     await assert_sound(instance, venue)
 
 
+@pytest.mark.wide
 async def test_an_old_checkpoint_does_not_hide_a_withheld_tape_until_the_next_nonce(venue, monkeypatch):
     instance = await venue.instance()
     liar = instance.source
@@ -136,6 +140,7 @@ async def test_an_old_checkpoint_does_not_hide_a_withheld_tape_until_the_next_no
     assert instance.source != liar
 
 
+@pytest.mark.wide
 async def test_books_that_lack_blocks_are_replaced_in_a_quiet_market(venue):
     instance = await venue.instance()
     forge_tapes(venue.nodes[instance.source], lambda _: b"")
@@ -144,6 +149,7 @@ async def test_books_that_lack_blocks_are_replaced_in_a_quiet_market(venue):
     await assert_sound(instance, venue)
 
 
+@pytest.mark.wide
 async def test_at_nodes_that_lack_the_operation_the_instance_stays_and_asks_each_second(venue, monkeypatch):
     read = session.read_frame
     monkeypatch.setattr(session, "read_frame", lambda data, form: read(data.replace(b"watch_check", b"unknown_"), form))

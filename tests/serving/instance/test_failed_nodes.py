@@ -53,6 +53,7 @@ async def sending(way, client, stack):
     return {"submit": client.submit, "pipeline": pipeline, "submit_once": submit_once}[way]
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("fault", FAULTS)
 @pytest.mark.parametrize("way", ["submit", "session", "pipeline", "submit_once"])
 @pytest.mark.usefixtures("without_stamps")
@@ -67,6 +68,7 @@ async def test_without_stamps_the_second_call_at_the_latest_is_answered(venue, f
     assert (await send(CANCEL_ALL))["status"] == "accepted"
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("fault", FAULTS)
 @pytest.mark.parametrize("way", ["submit", "session"])
 @pytest.mark.usefixtures("without_stamps")
@@ -96,6 +98,7 @@ async def test_a_session_keeps_its_reports_while_the_whole_venue_pauses(venue, c
     assert canceled["status"] == "accepted"
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("fault", FAULTS)
 @pytest.mark.parametrize("way", ["submit", "session", "pipeline"])
 async def test_with_stamps_the_trader_notices_nothing(venue, follower, client, stack, way, fault):
@@ -112,6 +115,7 @@ async def test_with_stamps_the_trader_notices_nothing(venue, follower, client, s
     assert (await send(CANCEL_ALL))["status"] == "accepted"
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("fault", FAULTS)
 async def test_a_pipeline_goes_through_whole_and_in_order(venue, follower, client, fault):
     commands = [one for order in numbered(20) for one in (order, {"op": "nwe"}, new("b", account="bob"), CANCEL_ALL)]

@@ -17,6 +17,7 @@ def events_of(logs):
     return [line["event"] for line in logs if "forward" in line["event"]]
 
 
+@pytest.mark.wide
 async def test_an_outage_is_logged_once_and_so_is_its_end(venue):
     instance = await venue.instance()
     with capture_logs() as logs:
@@ -33,6 +34,7 @@ async def test_an_outage_is_logged_once_and_so_is_its_end(venue):
     assert (await instance.status())["problem"] is None
 
 
+@pytest.mark.wide
 async def test_it_says_so_although_its_books_are_confirmed_and_does_not_flood_the_log(venue, monkeypatch):
     """The tape's connection stands, but the instance can open no further WebSocket."""
     instance = await venue.instance()
@@ -84,6 +86,7 @@ async def late_tape(venue):
     stream._websocket.transport.resume_reading()
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("way", ["submit", "session", "pipeline", "submit_once", "pending"])
 async def test_a_book_waits_for_the_own_order_and_the_order_does_not_wait(venue, late_tape, way):
     instance, tape = late_tape

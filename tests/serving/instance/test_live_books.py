@@ -22,6 +22,7 @@ async def book(instance):
         yield book
 
 
+@pytest.mark.wide
 @pytest.mark.parametrize("silent", ["node", "instance"])
 async def test_a_silence_marks_the_book_and_closes_no_connection(instance, book, silent):
     source = instance.source
@@ -34,6 +35,7 @@ async def test_a_silence_marks_the_book_and_closes_no_connection(instance, book,
     assert (book.stale_since, book.resumptions, instance.source) == (None, 0, source)
 
 
+@pytest.mark.wide
 async def test_the_instance_leaves_a_node_that_stays_silent(instance, book):
     source = instance.source
     with silenced(instance.auditor._client, source):
@@ -48,6 +50,7 @@ async def test_the_book_is_marked_as_soon_as_the_nodes_say_that_they_are_stale(v
     assert book.stale_since is not None
 
 
+@pytest.mark.wide
 async def test_the_book_returns_after_a_long_outage(venue, book):
     for listener in venue.listeners.values():
         listener.cut(refuse=True)
@@ -60,6 +63,7 @@ async def test_the_book_returns_after_a_long_outage(venue, book):
     assert (len(book.bids), book.stale_since) == (1, None)
 
 
+@pytest.mark.wide
 @pytest.mark.parametrize("cut", ["node", "instance"])
 async def test_the_book_stays_stale_until_it_has_what_it_missed(venue, instance, monkeypatch, cut):
     catch_up = Delivery._catch_up

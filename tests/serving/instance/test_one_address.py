@@ -48,12 +48,14 @@ async def client(venue):
     return await venue.client(hide_others(venue)[0])
 
 
+@pytest.mark.wide
 async def test_receipts_come_with_all_signatures(client):
     voters = await client.voters()
     for receipt in (await client.fill_receipt(1), await client.balance_receipt()):
         assert check_receipt(receipt, voters).signers == ("n1", "n2", "n3")
 
 
+@pytest.mark.wide
 async def test_an_instance_does_not_wait_for_silent_addresses_again_and_again(venue):
     _, asked = hide_others(venue, silently=True)
     began_at = asyncio.get_running_loop().time()
@@ -66,6 +68,7 @@ async def test_an_instance_does_not_wait_for_silent_addresses_again_and_again(ve
     assert await refusal(instance.client.get(*FILL)) == (400, "malformed")
 
 
+@pytest.mark.wide
 async def test_an_instance_goes_back_to_the_voters_when_it_reaches_them(venue):
     public, _ = hide_others(venue)
     instance = await venue.instance()
@@ -194,6 +197,7 @@ async def test_the_fastest_node_cannot_keep_an_instance_stale_with_old_checkpoin
     await assert_sound(instance, venue)
 
 
+@pytest.mark.wide
 async def test_an_instance_does_not_return_to_the_fastest_node_after_its_lie(venue):
     fastest = slow_down_others(venue)
     instance = await venue.instance()

@@ -38,6 +38,7 @@ def body(receipt):
     return receipt.partition("\n\n")[0].splitlines()[2:]
 
 
+@pytest.mark.wide
 async def test_a_fill_receipt_has_the_fields_of_the_fill(venue, client):
     venue.enter(*TRADE)
     exchange = venue.leader.state.exchange
@@ -72,6 +73,7 @@ async def test_a_voter_that_lags_does_not_sign_a_corrected_fill_as_standing(venu
     assert body(answer.document)[-1] == "corrected true"
 
 
+@pytest.mark.wide
 async def test_an_instance_raises_no_alarm_at_adjustments(venue, client):
     instance = await venue.instance()
     contract = "instrument RAIN price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1 quote=USD floor=0 cap=9"
@@ -99,6 +101,7 @@ async def test_a_trade_with_oneself_has_both_fills(venue, client):
     assert sides == ["side sell", "liquidity maker", "side buy", "liquidity taker"]
 
 
+@pytest.mark.wide
 async def test_a_balance_receipt_counts_what_happened_before_its_time(venue, client):
     venue.enter(*TRADE)
     traded_at = venue.leader.state.exchange.time

@@ -20,6 +20,7 @@ from tests.support.keyed_venue import ALICE, ALICES_READER, BOB
 from tests.support.long_reports import KEPT, ORDERS, sell_many, shorten_reports
 
 
+@pytest.mark.wide
 async def test_two_participants_trade_through_their_instances_and_have_the_books_of_the_venue(venue):
     venue.enter("carol buy 9 ACME @ 99 display=3 id=before")
     alice, bob = await venue.instance("alice", ALICE), await venue.instance("bob", BOB)
@@ -45,6 +46,7 @@ async def test_two_participants_trade_through_their_instances_and_have_the_books
     assert alice.client.urls == (alice.url,), "its clients do not leave it for a node"
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("channel", ["book", "l3", "trades", "orders"])
 async def test_the_stream_has_the_messages_of_a_node(venue, channel):
     instance = await venue.instance()
@@ -86,6 +88,7 @@ async def test_its_last_price_and_its_feed_follow_a_broken_trade(venue):
     assert [one["last_price"] for one in (await instance.client.tickers(symbol="ACME"))["tickers"]] == ["100.00"]
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize(
     ("form", "kind"), [({}, "snapshot"), ({"books": "all"}, "update"), ({"books": "live"}, "update")]
 )
@@ -110,6 +113,7 @@ async def test_a_reader_of_an_earlier_release_gets_new_books_in_place_of_a_bust(
     assert await next_kind() == kind
 
 
+@pytest.mark.wide
 async def test_it_can_do_and_learn_only_what_its_key_can_and_only_for_whoever_has_that_key(venue):
     instance, reader = await venue.instance(), await venue.instance("reader", ALICES_READER)
     assert await refusal(instance.client.orders(account="bob")) == (403, "forbidden")
@@ -133,6 +137,7 @@ async def test_a_receipt_from_an_instance_has_the_signatures_of_a_majority(venue
     assert len(instance.auditor.voters.check(Note.parse(answer.document))) >= 2
 
 
+@pytest.mark.wide
 async def test_it_goes_on_at_another_node_without_a_gap(venue):
     instance = await venue.instance()
     lost = instance.source
@@ -144,6 +149,7 @@ async def test_it_goes_on_at_another_node_without_a_gap(venue):
     assert status["confirmed"]["size"] == venue.leader.state.blocks.tree.size
 
 
+@pytest.mark.wide
 async def test_it_counts_each_confirmed_trade_and_own_fill_once(venue):
     async def counts():
         status = await instance.status()
@@ -160,6 +166,7 @@ async def test_it_counts_each_confirmed_trade_and_own_fill_once(venue):
     assert (await instance.status())["confirmed"]["checkpoint"] == (instance.path / "checkpoint").read_text()
 
 
+@pytest.mark.wide
 async def test_a_participant_is_never_told_to_start_a_node(venue):
     instance = await venue.instance()
     for listener in venue.listeners.values():
@@ -172,6 +179,7 @@ async def test_a_participant_is_never_told_to_start_a_node(venue):
     assert "no node answers" in told[0]
 
 
+@pytest.mark.wide
 async def test_without_a_link_the_books_are_stale_and_commands_are_not_taken(venue):
     instance = await venue.instance()
     feed = instance.client.feed("book", "ACME")
@@ -192,6 +200,7 @@ async def test_without_a_link_the_books_are_stale_and_commands_are_not_taken(ven
     reading.cancel()
 
 
+@pytest.mark.wide
 async def test_without_a_majority_the_books_are_stale_after_ten_seconds(venue):
     instance = await venue.instance()
     for url, listener in venue.listeners.items():
@@ -205,6 +214,7 @@ async def test_without_a_majority_the_books_are_stale_after_ten_seconds(venue):
     assert (status["status"], "no majority" in status["problem"]) == ("stale", True)
 
 
+@pytest.mark.wide
 async def test_a_command_without_an_answer_has_an_unknown_outcome(venue):
     instance = await venue.instance()
     for node in venue.nodes.values():
@@ -226,6 +236,7 @@ async def test_it_stops_when_its_key_is_revoked(venue):
     assert (await instance.fault()).code == "key_revoked"
 
 
+@pytest.mark.wide
 async def test_the_trades_that_a_long_report_omits_are_read_at_the_instance(venue):
     shorten_reports(venue.leader)
     sell_many(venue.leader)

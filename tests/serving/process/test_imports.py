@@ -25,6 +25,7 @@ def test_a_sandbox_loads_no_colours():
     assert {"httpx", "pygments", "rich"} & set(loaded.stdout.split()) == {"httpx"}
 
 
+@pytest.mark.wide
 def test_a_node_loads_no_client_no_colours_no_certificates_and_no_door_that_is_off():
     loaded = subprocess.run([sys.executable, "-c", CODE], capture_output=True, text=True, check=True, timeout=60)
     unwanted = {

@@ -6,6 +6,7 @@ import asyncio
 from itertools import pairwise
 from typing import NamedTuple
 
+import pytest
 from hypothesis import assume, example, given, settings
 from hypothesis import strategies as st
 from websockets.frames import Frame, Opcode
@@ -180,6 +181,7 @@ def in_pieces(stream, cuts):
     return [stream[begin:end] for begin, end in pairwise(edges) if begin < end]
 
 
+@pytest.mark.wide
 @settings(max_examples=tries(60))
 @example(FRAGMENT + frame(Opcode.TEXT, b"amidst"), [], [8])
 @given(streams, st.lists(st.integers(0, 4_000), max_size=8), st.lists(st.integers(1, 8), min_size=1, max_size=12))

@@ -265,6 +265,7 @@ async def test_a_batch_cannot_go_beyond_the_highest_number(alice):
     assert (await post(alice, [new()], stamp(MAX_NUMBER))).json()[0]["status"] == "accepted"
 
 
+@pytest.mark.wide
 async def test_a_key_has_a_limited_number_of_senders_however_long_they_live():
     venue = await venue_of(config_with_keys(key_requests_per_s=0, address_requests_per_s=0))
     until = START_TIME + 600 * MINUTE

@@ -169,6 +169,7 @@ async def test_every_route_has_its_line_in_the_table(venue):
     assert routes_of(venue.app) == sorted(NEEDED)
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize(
     ("key", "role"),
     [(None, None), (READER, Role.READ), (ALICE, Role.TRADE), (ADMIN, Role.ADMIN)],

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.support.money import fund
 from tests.support.sample_orders import order, sell
 
@@ -154,6 +156,7 @@ async def test_candles_go_back_in_pages(http, service):
     assert (len(found), found) == (5, at_once)
 
 
+@pytest.mark.wide
 async def test_a_ledger_ends_with_the_balance_and_fees_name_their_asset(venue, alice, admin):
     fund(venue.service)
     for command in (sell(symbol="SPOT"), order(symbol="SPOT")):

@@ -53,6 +53,7 @@ async def http(market):
         yield client
 
 
+@pytest.mark.wide
 async def test_others_come_between_its_parts_and_its_reports_keep_their_order(http, market):
     others = iter(["other-1", "other-2", "other-3", "other-4"])
     market.before = lambda: market.execute(command_from_fields("new", order(next(others))))
@@ -117,6 +118,7 @@ async def test_another_client_overtakes_it():
     assert node.state.exchange.order_by_client_id("bob", "b1").order_id <= MAX_ENTRY_COMMANDS + 1
 
 
+@pytest.mark.wide
 async def test_its_reports_are_found_by_their_numbers(venue, alice):
     first = (await alice.post("/v1/commands", json=BATCH, params=PENDING)).json()[0]
     await venue.service.submissions.settle(timeout_s=1)
@@ -125,6 +127,7 @@ async def test_its_reports_are_found_by_their_numbers(venue, alice):
     assert_refused(await alice.get(first["next"], params={"count": ORDERS + 1}), 404, "not_held")
 
 
+@pytest.mark.wide
 async def test_it_overtakes_nothing_that_the_node_took_before(venue, alice, bob):
     venue.service.stall()
     for part in range(3):
@@ -136,6 +139,7 @@ async def test_it_overtakes_nothing_that_the_node_took_before(venue, alice, bob)
     assert [one.account for one in venue.service.state.exchange.orders()] == ["bob"] * 3 * PART + ["alice"] * ORDERS
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("way", ["request", "small batch", "large batch", "stream", "linearizable read"])
 async def test_what_its_client_sends_next_comes_after_it(venue, alice, way):
     cancel = {"op": "cancel", "account": "alice", "client_order_id": LAST}
@@ -164,6 +168,7 @@ async def test_a_command_that_waits_for_it_in_vain_is_not_taken(venue, alice):
     assert len(venue.service.state.exchange.orders()) == ORDERS
 
 
+@pytest.mark.wide
 async def test_a_cancel_on_disconnect_follows_it_however_long_that_takes(venue, alice):
     async with stream_of(venue, ALICE) as stream:
         await stream.ask("cancel_on_disconnect", account="alice")
@@ -183,6 +188,7 @@ async def test_it_is_taken_as_a_whole_or_not_at_all():
     assert venue.service.taken == taken
 
 
+@pytest.mark.wide
 async def test_a_follower_passes_it_on_in_order_although_it_loses_its_leader_for_a_while():
     leader = MemoryNode(make_config("a:1", "b:2", "c:3"))
     leader.execute(command_from_fields("add_instrument", ACME))

@@ -88,6 +88,7 @@ async def test_a_market_order_may_say_what_it_spends(service, http):
     assert (report["order"]["filled_quantity"], report["order"]["status"]) == ("3", "filled")
 
 
+@pytest.mark.wide
 async def test_the_balances_of_all_are_those_of_one_log_index_though_the_node_goes_on(service):
     """While they are read, money moves between accounts, and once the node takes in a snapshot."""
     fund(service)

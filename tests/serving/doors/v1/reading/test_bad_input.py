@@ -448,6 +448,7 @@ QUERIES = st.dictionaries(
 )
 
 
+@pytest.mark.wide
 @settings(max_examples=tries(60), suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(PATHS, BODIES_OF_ANY_KIND, QUERIES, st.sampled_from([JSON, CBOR, {}]))
 async def test_no_request_whatsoever_is_answered_with_a_500(http, service, endpoint, body, query, headers):

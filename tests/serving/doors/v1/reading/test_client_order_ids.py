@@ -52,6 +52,7 @@ async def transport(service):
     return httpx.ASGITransport(NodeApp(service))
 
 
+@pytest.mark.wide
 @nasty_examples
 @settings(max_examples=tries(15), suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(client_order_ids)

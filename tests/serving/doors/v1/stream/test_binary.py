@@ -225,6 +225,7 @@ async def test_every_command_of_a_damaged_message_gets_one_answer_and_no_junk_en
             assert all(one[7][0][6] != "malformed" for one in answers if one[0] == REJECTED)
 
 
+@pytest.mark.wide
 @pytest.mark.parametrize("key", [ADMIN, BOTH], ids=["all accounts", "two of four accounts"])
 @pytest.mark.parametrize("seed", seeds(4, quick=1))
 async def test_the_client_makes_the_same_reports_of_binary_answers_as_the_node_sends_in_json(key, seed):

@@ -71,6 +71,7 @@ async def test_a_snapshot_that_nobody_waits_for_any_more_is_given_up(deep_market
     assert (await client.ask("subscribe", **DEEP_BOOK))["type"] == "snapshot"
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("is_cached", [False, True])
 async def test_subscribers_get_a_large_snapshot_in_turn_and_a_deaf_one_only_delays_them(
     deep_market, client, monkeypatch, is_cached
