@@ -15,6 +15,7 @@ from typing import Final, final
 
 from raftbook.errors import ProblemError, RaftbookError
 from raftbook.formats.json.fields import MAX_VALID_FOR_S
+from raftbook.security.redaction import redacted
 from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.service import Service
 from raftbook.serving.server.formats.problems import malformed, problem_of, stamp_refused
@@ -49,9 +50,9 @@ def door_refusal(caller: Caller, error: RaftbookError) -> DoorRefusal:
         raise error
     account = caller.record.accounts[0] if caller.record is not None and caller.record.accounts else ALL_ACCOUNTS
     named = problem.members.get("field")
-    field = _cut(named, _MAX_FIELD_BYTES) if isinstance(named, str) else None
+    field = _loggable(named, _MAX_FIELD_BYTES) if isinstance(named, str) else None
     return DoorRefusal(
-        caller.key_id, account, problem.status, problem.code, _cut(problem.detail, MAX_DETAIL_BYTES), field
+        caller.key_id, account, problem.status, problem.code, _loggable(problem.detail, MAX_DETAIL_BYTES), field
     )
 
 
@@ -65,8 +66,9 @@ def with_refusals(
     return [door_refusal(caller, errors[place]) if place in errors else next(rest) for place in range(count)]
 
 
-def _cut(text: str, max_bytes: int) -> str:
-    raw = text.encode("utf-8", "replace")
+def _loggable(text: str, max_bytes: int) -> str:
+    """Returns the text without secrets, cut to size. It may quote an API key that a client put into a wrong field."""
+    raw = redacted(text).encode("utf-8", "replace")
     return raw.decode() if len(raw) <= max_bytes else raw[: max_bytes - 3].decode("utf-8", "ignore") + "…"
 
 

@@ -117,6 +117,13 @@ def test_a_logged_refusal_is_short_and_valid_text(detail, logged):
     assert door_refusal(ANYONE, problem) == DoorRefusal("", ALL_ACCOUNTS, 400, "malformed", logged, "price")
 
 
+def test_a_logged_refusal_has_no_secret_of_a_key():
+    public = "rb_trade_7627d8b794ca27dc_"
+    key = public + "s" * 43
+    refusal = door_refusal(ANYONE, ProblemError(400, "malformed", f"'{key[:40]}' is wrong", members={"field": key}))
+    assert (refusal.detail, refusal.field) == (f"'{public}…' is wrong", f"{public}…")
+
+
 def test_a_refusal_is_charged_to_the_first_account_of_the_key():
     problem, first, second = ProblemError(403, "forbidden", "no"), Tick(1), Tick(2)
     refusal = DoorRefusal("k1", "ann", 403, "forbidden", "no", None)
