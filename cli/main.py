@@ -20,7 +20,7 @@ app = typer.Typer(
     pretty_exceptions_enable=False,
     # Frames and colours only on a terminal: the library for them takes longer to load than all the rest.
     rich_markup_mode="markdown" if sys.stdout.isatty() else None,
-    epilog="Start with `raftbook sandbox`, or run your own node: `raftbook node start --config single`.",
+    epilog="Start with `raftbook demo`, or run your own node: `raftbook node start --config single`.",
 )
 
 

@@ -57,7 +57,14 @@ def read_values_plainly() -> None:
         setattr(kind, "get_runtime_param", lambda parameter: PlainValue(parameter, general))  # noqa: B010 (see mypy)
 
 
+def show_flags_plainly() -> None:
+    """On a terminal, Typer's help would show `<bool>` after each flag, although a flag takes no value."""
+    if general := getattr(TyperOption, "display_type_rich", None):
+        setattr(TyperOption, "display_type_rich", lambda one, ctx: None if one.is_flag else general(one, ctx))  # noqa: B010
+
+
 read_values_plainly()
+show_flags_plainly()
 
 WHOLE_SENTENCE: Final = 1_000
 """The list of commands cuts a first sentence above this length. None is so long."""
@@ -81,10 +88,12 @@ class Place(NamedTuple):
 
 PANELS: Final[Mapping[str, Mapping[str, Place]]] = {
     "Start here": {
+        "node": Place("cli.commands.operating.node", is_group=True),
+        "instance": Place("cli.commands.trading.instance", is_group=True),
+        "submit": Place("cli.commands.trading.orders"),
+        "book": Place("cli.commands.trading.market"),
         "demo": Place("cli.demo.command"),
         "init": Place("cli.init.command"),
-        "node": Place("cli.commands.operating.node", is_group=True),
-        "submit": Place("cli.commands.trading.orders"),
         **dict.fromkeys(("sandbox", "sandbox run"), Place("cli.commands.sandbox")),
     },
     "Trade": {
@@ -95,10 +104,9 @@ PANELS: Final[Mapping[str, Mapping[str, Place]]] = {
         **dict.fromkeys(("fills", "settlements"), Place("cli.commands.trading.history")),
         **dict.fromkeys(("balances", "positions"), Place("cli.commands.trading.money")),
         "receipt": Place("cli.commands.trading.receipts", is_group=True),
-        "instance": Place("cli.commands.trading.instance", is_group=True),
     },
     "Follow the market": {
-        **dict.fromkeys(("book", "trades", "instruments"), Place("cli.commands.trading.market")),
+        **dict.fromkeys(("trades", "instruments"), Place("cli.commands.trading.market")),
         "watch": Place("cli.commands.trading.watch"),
         "top": Place("cli.top.command"),
         "history": Place("cli.commands.trading.history", "history_app", is_group=True),

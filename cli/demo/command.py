@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import errno
 import math
+import shlex
+import shutil
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -47,6 +50,8 @@ def demo(
 ) -> None:
     """Runs three nodes on this machine, trades at all of them, cuts the leader off, and kills it again and again.
 
+    Example: `raftbook demo --seconds 10`
+
     The node that is cut off takes an order as pending, while the others trade on. After the healing, that order runs
     once. With --data there is no partition, since its orders would change the recorded market.
 
@@ -83,6 +88,15 @@ def demo(
             tell(problem)
         if outcome.problems:
             raise typer.Exit(ExitCode.FAILED)
+    tell(f"next, trade in such a market yourself: {next_command()}")
+
+
+def next_command() -> str:
+    """Names the program as it was started, since `make demo` does not put it on the PATH."""
+    program = ["raftbook" if shutil.which("raftbook") == sys.argv[0] else sys.argv[0]]
+    if program[0].endswith(".py"):
+        program = [sys.executable, "-m", "raftbook"]
+    return shlex.join([*program, "demo", "--keep"])
 
 
 @contextmanager
@@ -91,7 +105,6 @@ def temporary_folder() -> Iterator[Path]:
 
     It is deleted if the terminal or pipe of the demo has closed, since nobody would learn where it is.
     """
-    import shutil
     import tempfile
 
     folder = Path(tempfile.mkdtemp(prefix="raftbook-demo-"))

@@ -24,6 +24,8 @@ if TYPE_CHECKING:
     from cli.demo.scenario import Outcome, Run
 
 LINE_INTERVAL_S: Final = 2.0
+WHY_REFUSED: Final = ", as expected: the traders are random, and also cancel filled orders"
+"""It holds only for generated orders, which are the runs with a partition."""
 NODES: Final = (
     Column("node", "node"),
     Column("role", lambda node: node["role"] or ("down", "bold red")),
@@ -120,7 +122,7 @@ def _checks_table(outcome: Outcome) -> Table:
         "orders": f"{check.orders:,}",
         "trades": f"{check.trades:,}",
         "commands": f"{ledger.commands:,} in {outcome.seconds:.1f} s",
-        "refused": f"{check.refused:,}",
+        "refused": f"{check.refused:,}{WHY_REFUSED if check.refused and outcome.partition else ''}",
         "resubmitted": f"{ledger.resubmitted:,}",
         "failovers": f"{len(outcome.failovers)}: {', '.join(f'{old} to {new}' for old, new, *_ in outcome.failovers)}",
         "longest gap": f"{outcome.longest_gap_s:.2f} s between two commits around a kill",

@@ -133,6 +133,7 @@ class TestWithRealNodes:
         assert process.returncode == 0, stderr
         outcome = json.loads(stdout)
         assert outcome["ok"] is True
+        assert stderr.endswith(" demo --keep\n")
         assert outcome["failovers"] >= 2
         assert (outcome["lost"], outcome["duplicated"]) == (0, 0)
         assert len(outcome["digests"]) == 3

@@ -81,7 +81,7 @@ class TestHelp:
         assert (result.exit_code, result.stdout) == (0, f"raftbook {__version__}\n")
 
     @pytest.mark.parametrize(
-        ("words", "next_step"), [((), "raftbook sandbox"), (("node",), "rebuild")], ids=["root", "group"]
+        ("words", "next_step"), [((), "raftbook demo"), (("node",), "rebuild")], ids=["root", "group"]
     )
     def test_without_a_command_is_shown_as_it_is(self, words, next_step):
         result = run(*words)
@@ -223,7 +223,6 @@ class TestWrongUsage:
                 ("cluster", "add-node", "N4", "--peer-address", "n4:7101", "--api-address", "n4:8101"),
                 ["ID: 'N4' is not valid", "1 to 32 of a-z 0-9 -"],
             ),
-            (("node", "start", "--id", "n1"), ["--config"]),
             (("node", "start", "--config", "local-3"), ["n1, n2, n3", "--id"]),
             (("demo", "--seconds", "-3"), ["--seconds"]),
             (("match", "--instrument", "ACME,price_decimals=99,quantity_decimals=0"), ["price_decimals", "18"]),

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
     from pathlib import Path
 
-PORTS: Final = (7101, 7102, 7103, 8101, 8102, 8103, 9101, 9102, 9103, 8100)
+PORTS: Final = (7101, 7102, 7103, 8101, 8102, 8103, 9101, 9102, 9103, 8100, 8200)
 SHIPPED: Final = ("local-3", "power", "prediction", "spot", "tls-3")
 BLOCK_TIMEOUT_S: Final = 60.0
 SMALL_RESERVE_BYTES: Final = 1 << 20

@@ -17,7 +17,7 @@ from tests.support.documented_commands import reader, steps_of
 pytestmark = pytest.mark.system
 
 NODES_READY = "for port in 8101 8102 8103; do curl -sf http://127.0.0.1:$port/readyz; done"
-INSTANCE_READY = "curl -sf http://127.0.0.1:8100/readyz"
+INSTANCE_READY = "for port in 8100 {}; do curl -sf http://127.0.0.1:$port/readyz; done"
 PAGES = {
     ("README.md",): NODES_READY,
     (
@@ -51,9 +51,13 @@ def test_pages_do_what_they_say(pages, ready, tmp_path):
         assert found, f"{page} has no marked block; were its markers lost?"
     with reader(tmp_path / "reader") as reading:
         for how, following in itertools.groupby(itertools.chain(*steps.values()), lambda step: step.how):
-            reading.follow_all(alike := list(following))
-            if how == "in the background":
-                reading.wait_until(INSTANCE_READY if "instance start" in alike[0].text else ready)
+            if how != "in the background":
+                reading.follow_all(list(following))
+                continue
+            for step in following:
+                reading.follow(step)
+                ports = " ".join(re.findall(r"--listen \S+:(\d+)", step.text))
+                reading.wait_until(INSTANCE_READY.format(ports) if "instance start" in step.text else ready)
     if pages == ("docs/group.md",):
         check_that_the_node_has_no_names(tmp_path / "reader")
 

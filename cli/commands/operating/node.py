@@ -6,7 +6,7 @@ import os
 import time
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
@@ -24,24 +24,47 @@ if TYPE_CHECKING:
     from raftbook.cluster.node.service import NodeService
 
 app = typer.Typer(
-    help="Run a node with `node start`, add one to a cluster, or rebuild one from its peers.", no_args_is_help=True
+    help="Run a node with `node start`, add one to a cluster, or rebuild one from its peers.\n\n"
+    "Example: `raftbook node start --config single`",
+    no_args_is_help=True,
 )
 
 
-ConfigFile = Annotated[
-    str,
-    options.text(
-        "--config",
-        "FILE",
-        "The cluster's TOML file, or the name of an included one, such as local-3.",
-        autocompletion=completion.configs,
-        default=...,
-    ),
-]
+WAYS_TO_START: Final = """--config is missing, so no node was started. Choose one of these ways.
+
+One node, to try raftbook:
+    raftbook node start --config single
+
+Three nodes on this machine, each in its own terminal:
+    raftbook node start --config local-3 --id n1
+    raftbook node start --config local-3 --id n2
+    raftbook node start --config local-3 --id n3
+
+A venue of your own, with keys. This writes its files, and prints the next commands:
+    raftbook init my-venue"""
+
+_CONFIG: Final = options.text(
+    "--config",
+    "FILE",
+    "The cluster's TOML file, or the name of an included one, such as local-3.",
+    autocompletion=completion.configs,
+    default=...,
+)
+ConfigFile = Annotated[str, _CONFIG]
 NodeId = Annotated[
     str,
     options.text(
         "--id", "ID", "The id of this node in the configuration.", autocompletion=completion.node_ids, default=...
+    ),
+]
+OptionalNodeId = Annotated[
+    str | None,
+    options.text(
+        "--id",
+        "ID",
+        "The id of this node in the configuration. Not needed if it has only one node.",
+        autocompletion=completion.node_ids,
+        default=...,
     ),
 ]
 DataDir = Annotated[
@@ -54,24 +77,24 @@ DataDir = Annotated[
 
 @app.command()
 def start(
-    config: ConfigFile,
-    node_id: str | None = options.text(
-        "--id",
-        "ID",
-        "The id of this node in the configuration. Not needed if it has only one node.",
-        autocompletion=completion.node_ids,
-    ),
+    config: Annotated[str | None, _CONFIG] = None,
+    node_id: OptionalNodeId = None,
     data_dir: DataDir = None,
     output: options.Output = None,
 ) -> None:
-    """Runs one node until SIGTERM or Ctrl-C. It answers all open requests before it stops."""
+    """Runs one node until SIGTERM or Ctrl-C. It answers all open requests before it stops.
+
+    Example: `raftbook node start --config local-3 --id n1`
+    """
+    if config is None:
+        raise WrongUsageError(WAYS_TO_START)
     from raftbook.serving.process.imports import quick_imports
 
     with quick_imports():
         from raftbook.serving.process.node import run
 
     loaded = _loaded(config)
-    own_id = _only_node(loaded) if node_id is None else node_id
+    own_id = only_node(loaded) if node_id is None else node_id
     if data_dir is None and loaded.cluster.require_data_dir and not Path(loaded.cluster.data_dir).is_dir():
         raise ConfigError(
             f"{config}: the venue's data folder {loaded.cluster.data_dir} is missing; if you have moved it, write its "
@@ -86,7 +109,7 @@ def start(
     raise typer.Exit(run(loaded, own_id, data_dir, until=announce, stays=True, config_folder=Path(config).parent))
 
 
-def _only_node(config: Config) -> str:
+def only_node(config: Config) -> str:
     ids = [node.id for node in config.nodes]
     if len(ids) > 1:
         raise WrongUsageError(f"cluster {config.cluster.name} has the nodes {', '.join(ids)}; name this one with --id")

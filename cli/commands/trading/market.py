@@ -34,7 +34,10 @@ def book(
     access: Access,
     output: options.OutputOrCsv = None,
 ) -> None:
-    """Shows the order book of an instrument."""
+    """Shows the order book of an instrument.
+
+    Example: `raftbook book ACME --watch`
+    """
     if watch:
         if read != options.Read():
             raise WrongUsageError("--watch always shows the latest book; leave out --consistency and --at-least")

@@ -11,6 +11,7 @@ from cli.common import options
 from cli.common.access import Access, talk
 from cli.common.diagnosis import of_account
 from cli.common.linked_orders import Links, list_of
+from cli.common.order_words import BOTH_FORMS, with_words
 from cli.common.submission import WAIT_S, submit_and_report, submits
 from cli.display.errors import WrongUsageError, option_of
 from cli.display.output import OutputFormat, print_result
@@ -22,7 +23,7 @@ from raftbook.vocabulary.types import OrderStatus, Side
 
 app = typer.Typer()
 
-WITH_FILE: Final = ("file", "batch", "from_line", "sheet", "named", "dry_run", "output", *Access._fields)
+WITH_FILE: Final = ("words", "file", "batch", "from_line", "sheet", "named", "dry_run", "output", *Access._fields)
 """Parameters of `submit` that go with --file."""
 CHANGES: Final = ("price", "quantity", "stop_price", "display_quantity", "expire_time")
 """What `replace` can change."""
@@ -54,6 +55,17 @@ Replacement = Annotated[Any, options.fields_of_command(ReplaceOrder, **ORDER_NAM
 def submit(
     *,
     context: typer.Context,
+    words: list[str] | None = typer.Argument(None, metavar="ORDER", help="SIDE QUANTITY SYMBOL @ PRICE, or options."),
+    order: Order,
+    links: Links,
+    wait: str = options.choice(
+        "--wait",
+        ["committed", "pending"],
+        "committed: wait for the result. pending: return as soon as the node has the order.",
+        default="committed",
+    ),
+    timeout_s: float = options.duration("--timeout", "How many seconds to wait for the result.", default=WAIT_S),
+    dry_run: bool = options.flag("--dry-run", "Submit nothing. Estimate what would happen with the book as it is."),
     file: str | None = options.text(
         "--file", "FILE", "Submit the orders in this file: JSON lines, CSV, Excel, FIX. - reads standard input."
     ),
@@ -65,20 +77,12 @@ def submit(
     from_line: int = options.number("--from-line", "With --file: skip the lines before this one.", default=1),
     sheet: str | None = options.text("--sheet", "NAME", "With --file: the sheet of the workbook to read."),
     named: list[str] | None = options.text("--column", "FIELD=COLUMN", "With --file: such as price=Bid or skip=3."),
-    order: Order,
-    links: Links,
-    wait: str = options.choice(
-        "--wait",
-        ["committed", "pending"],
-        "committed: wait for the result. pending: return as soon as the node has the order.",
-        default="committed",
-    ),
-    timeout_s: float = options.duration("--timeout", "How many seconds to wait for the result.", default=WAIT_S),
-    dry_run: bool = options.flag("--dry-run", "Submit nothing. Estimate what would happen with the book as it is."),
     access: Access,
     output: options.OutputOrCsv = None,
 ) -> None:
     """Submits one order, or all orders of a file with --file.
+
+    Example: `raftbook submit buy 10 ACME @ 100 --account alice`
 
     For one order, it prints the report. The exit code is 1 if the order was refused and 3 if the outcome is unknown.
     In that case submit the order again with the same client order id: it is executed only once.
@@ -89,6 +93,10 @@ def submit(
     """
     if dry_run and output is OutputFormat.CSV:
         raise WrongUsageError("--dry-run has no csv output; use -o json or -o table")
+    if words and file is not None:
+        raise WrongUsageError("give either an order or --file, but not both")
+    if words:
+        order = with_words(order, words)
     if file is not None:
         _check_options_with_file(context)
         if dry_run:
@@ -109,7 +117,7 @@ def submit(
     has_amount = order["spend"] is not None or order["proceeds"] is not None
     for name in ("symbol", "side") if has_amount else ("symbol", "side", "quantity"):
         if order[name] is None:
-            raise WrongUsageError(f"--{name} is missing; add it, or submit a file of orders with --file")
+            raise WrongUsageError(f"--{name} is missing; {BOTH_FORMS}, or give a --file of orders")
     from cli.common.decimals import NodeDecimals
 
     linked = list_of(order, links, NodeDecimals(access))
