@@ -92,6 +92,8 @@ class HandoverKeeper:
         """Peers whose release knows handovers."""
         self._awaited: dict[str, float] = {}
         """The texts that lack signatures, each with the loop's time at which this node executed its change."""
+        self._inherited_keys: set[Verifier] = set()
+        """The voters' keys from before a restore or recovery. Most are lost, so they cannot sign a handover."""
         self.restored(state)
 
     @property
@@ -109,18 +111,22 @@ class HandoverKeeper:
         self.table: _Table = state.exchange.nodes
         """The node records seen last. Call `changed` after each entry that replaces them."""
         self._signing_table = self.table if _can_sign(self.table) else None
+        self._signing_index = state.index
 
     def changed(self, state: StateMachine, log_time_now: int) -> None:
         exchange, binding, before = state.exchange, self._folder.binding, self._signing_table
         self.table = exchange.nodes
         if not _can_sign(self.table):
             return
-        self._signing_table = self.table
+        index_before = self._signing_index
+        self._signing_table, self._signing_index = self.table, state.index
         cluster_id = state.cluster_id if binding is None else binding.cluster_id
-        is_of_earlier_cluster = binding is not None and binding.is_recovered and state.index <= binding.since_index
-        if before is None or cluster_id is None or is_of_earlier_cluster:
+        recovered_at = binding.since_index if binding is not None and binding.is_recovered else 0
+        if before is None or cluster_id is None or state.index <= recovered_at:
             return
         old, new = _list_of(before, cluster_id), _list_of(self.table, cluster_id)
+        if index_before <= recovered_at:
+            self._inherited_keys = {*old.verifiers}
         if old.version < new.version:
             text = handover_text(old, new, End(exchange.time, state.index, exchange.writer.last_trade_id))
             # Await signatures only for a recent entry. An older one is only being replayed.
@@ -208,8 +214,9 @@ class HandoverKeeper:
             if asyncio.get_running_loop().time() - since > AWAITED_S:
                 del self._awaited[text]
                 old, new = self._by_text[text][:2]
-                # Warn only if the change does more than add a voter's first key.
-                if old.names != new.names or not {*old.verifiers} <= {*new.verifiers}:
+                dropped = {*old.verifiers} - {*new.verifiers}
+                # Do not warn if the change only adds a voter's first key, or drops an inherited key.
+                if (old.names != new.names or dropped) and not dropped & self._inherited_keys:
                     self._overdue = text
                     cause = "too few voters have signed; start them, or publish the output of `raftbook cluster voters`"
                     self._jobs.failed(Job.HANDOVER, cause)
