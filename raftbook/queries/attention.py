@@ -29,6 +29,7 @@ ClusterReason = Literal[
     "disk_filling",
     "orders_refused",
     "connections_filling",
+    "keys_not_required",
     "certificate_expires",
     "history_fails",
     "history_gaps",
@@ -47,6 +48,10 @@ ClusterReason = Literal[
 EXPIRES_SOON: Final = timedelta(days=30)
 RUNS_ALONE: Final = "is running, but its peers cannot reach it"
 OF_VENUE: Final = "the instance keeps trying; if this lasts, check your network, and tell the venue's operator"
+OPEN_TO_PROXY: Final = (
+    "is set up for a proxy, but requires no keys, so everybody who reaches the proxy is an administrator"
+)
+REQUIRE_KEYS: Final = "set require_keys = true in [security]; `raftbook node new-admin-key` replaces a lost admin key"
 
 _YEAR_NS: Final = 366 * DAY_NS
 _WRONG_CLOCK_S: Final = 1.0
@@ -145,11 +150,14 @@ class Condition(NamedTuple):
     low_disk_bytes: int | None = None
     order_refusal: str | None = None
     prefers_trading: bool | None = None
+    is_open_to_proxy: bool | None = None
 
 
 def node_needs(node: Condition, cluster: Json, now_ns: int) -> Iterator[dict[str, str]]:
     """Yields what one node needs. It leaves out what only follows from a need of the `cluster`."""
     name = node.node_id
+    if node.is_open_to_proxy:
+        yield need("keys_not_required", f"{name} {OPEN_TO_PROXY}; {REQUIRE_KEYS}", name)
     if not node.is_ready and cluster["quorum"] and cluster["leader"] is not None:
         detail = f"{name} is behind the leader, so its books are out of date; if it does not catch up, read its log"
         yield need("lagging", detail, name)

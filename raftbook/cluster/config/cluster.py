@@ -344,6 +344,12 @@ class SecurityConfig(Struct, frozen=True, kw_only=True):
     def has_tls(self) -> bool:
         return self.ca_file is not None
 
+    @property
+    def is_open_to_proxy(self) -> bool:
+        """Whether the node requires no keys, although it trusts a proxy or answers to a public name."""
+        hosts = (re.sub(r"^.*//|:[0-9]+$", "", origin).strip("[]") for origin in self.allowed_origins)
+        return not self.require_keys and (bool(self.trusted_proxies) or not all(map(is_loopback, hosts)))
+
     def tls_files(self, node_id: str) -> TlsFiles | None:
         """The files of that node, or None without TLS."""
         if self.ca_file is None or self.certificate_file is None or self.key_file is None:

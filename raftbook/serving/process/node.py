@@ -33,6 +33,7 @@ from raftbook.cluster.node.service import NodeService
 from raftbook.cluster.offline.node_folder import refuse_backup
 from raftbook.cluster.replication.network.transport import TcpPeerTransport, TlsContexts
 from raftbook.errors import ConfigError, RaftbookError
+from raftbook.queries.attention import OPEN_TO_PROXY, REQUIRE_KEYS
 from raftbook.security.logs import configure_logs, traceback_of
 from raftbook.security.tls import NodeTls
 from raftbook.serving.process.node_app import open_fix_door, server_of
@@ -86,6 +87,8 @@ def run(
     tls = load_tls(config.security, node_id, [node.api.host] if fix_address is None else node.client_hosts)
     if warning := loopback_warning(node, f'listen_host = "0.0.0.0" in the [[nodes]] table of {node_id}'):
         _log.warning("the node listens on a loopback address", reason=warning)
+    if config.security.is_open_to_proxy:
+        _log.warning("the node requires no keys", reason=f"it {OPEN_TO_PROXY}", fix=REQUIRE_KEYS)
     raise_descriptor_limit()
     with contextlib.ExitStack() as opened:
         # Before the folder, which a node that cannot listen must leave as it is.
@@ -273,6 +276,17 @@ async def _log_differences(service: NodeService) -> None:
             limits_of=differing,
             fix="only a new cluster takes them from the file; to change them, use `raftbook account limits`",
         )
+    for key in service.config.keys:
+        # Never add such a key. It may have been revoked, and the cluster forgets revoked keys when it needs the room.
+        record = service.state.exchange.api_keys.records.get(key.key_id)
+        if record is None or record.public_key != key.public_key:
+            _log.warning(
+                "a key of the configuration does not work, since the cluster lacks it",
+                name=key.name,
+                key_id=key.key_id,
+                fix="only a new cluster takes keys from the file; use `raftbook account create`, or "
+                "`raftbook node new-admin-key` if the admin key is lost",
+            )
 
 
 async def _wait_for_end(

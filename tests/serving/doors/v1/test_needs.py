@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from cli.common.diagnosis import needs_at
 from raftbook.basics.jobs import Job, Jobs
 from raftbook.client import RaftbookClient
-from raftbook.cluster.config.cluster import HistoryConfig, LimitsConfig
+from raftbook.cluster.config.cluster import HistoryConfig, LimitsConfig, SecurityConfig
 from raftbook.security.tls import NodeTls
 from raftbook.serving.process.node_app import NodeApp
 from raftbook.serving.process.running import reload_tls
@@ -97,6 +97,17 @@ async def test_a_node_that_prefers_trading_says_when_it_removes_trades():
         node.fill_disk(free_bytes=300 << 20)
         assert await needs(http) == [("disk_filling", "n1")]
         assert "removes its oldest trades below 512 MiB" in (await http.get("/v1/needs")).text
+
+
+async def test_a_node_without_keys_is_listed_if_it_is_set_up_for_a_proxy(service, http):
+    for security, is_listed in (
+        (SecurityConfig(trusted_proxies=("127.0.0.1",)), True),
+        (SecurityConfig(allowed_origins=("http://localhost", "https://game.example.edu")), True),
+        (SecurityConfig(allowed_origins=("http://localhost:3000", "http://[::1]", "http://[::1]:3000")), False),
+        (SecurityConfig(trusted_proxies=("127.0.0.1",), require_keys=True), False),
+    ):
+        service.cluster_nodes["n2"].config = replace(service.config, security=security)
+        assert await needs(http) == [("keys_not_required", "n2")] * is_listed
 
 
 async def test_a_peer_that_refuses_new_orders_is_listed_with_the_cause(service, http):

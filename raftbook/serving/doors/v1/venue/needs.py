@@ -141,6 +141,7 @@ class NeedHandlers(Handlers):
             low_disk_bytes=low_disk_bytes(reserve_bytes) if keeps_only_copy else None,
             order_refusal=service.submissions.order_refusal or None,
             prefers_trading=prefers_trading,
+            is_open_to_proxy=service.config.security.is_open_to_proxy,
         )
 
     async def _history_filling(self, wait_s: float) -> str | None:
