@@ -20,8 +20,9 @@ from raftbook.formats.json.typed.typed_numbers import CURRENCY_SIGNS, doubt_abou
 from raftbook.formats.json.typed.units import are_alike, is_currency, is_measure, split_name
 from raftbook.formats.order_files.columns import SKIP, Named, places_named, plain_name, read_as
 from raftbook.formats.order_files.lines import Line, command_line
-from raftbook.formats.order_files.market_data import advice_on_prices, refuse_by_cells, refuse_by_names
+from raftbook.formats.order_files.market_data import advice_on_prices, has_sides, refuse_by_cells, refuse_by_names
 from raftbook.formats.order_files.order_columns import AT_MARKET, WORDS, Obstacle, advice, holds, side_in
+from raftbook.formats.order_files.other_engines import is_comment, read_type
 from raftbook.formats.order_files.own_orders import CHANGES, IDS, OwnOrders
 from raftbook.formats.order_files.past import COLUMNS_OF_RECORDS, ENDED, WAITING, is_old, nanoseconds
 from raftbook.formats.order_files.rows import (
@@ -40,6 +41,7 @@ from raftbook.formats.order_files.split_numbers import SplitNumbers
 _STATE_OF_ORDER: Final = frozenset({"filledquantity", "leavesquantity", "visiblequantity", "notional", "status"})
 """Columns in which `raftbook orders -o csv` shows the state of an order. A new order has none of them."""
 _TIMES: Final = frozenset({"date", "time", "datetime"})
+_CLOCKS: Final = ("timestamp", "ts")
 _PROSE: Final = frozenset({"name", "description", "comment", "comments", "note", "notes", "remark", "remarks"})
 _WITHOUT_MEANING: Final = _TIMES | _PROSE | _STATE_OF_ORDER | {"exch", "exchange", "currency", "sectype", "baskettag"}
 """Columns that match no field of a command. They are skipped."""
@@ -77,15 +79,18 @@ class Table:
         self._defaults = defaults
         self._today = today
         self._obstacle = obstacle
+        self._is_replay = is_replay
         self._own = OwnOrders(self._warn, is_replay=is_replay)
         self._warnings: dict[str, tuple[str, list[int]]] = {}
         """A kind of doubt -> the sentence about its first line, and all its lines."""
         self._names_at, self._names = self._find_names(named)
         self._given = places_named(self._names, named)
+        self._types_with_ops: list[int] = []
+        """The places of columns that hold cancels or replaces among the types of orders."""
         if is_replay:
             self._find_ops(dict(named))
         self._columns = self._usual_columns(dict(named))
-        self._has_ops = "op" in self._columns.values()
+        self._has_ops = "op" in self._columns.values() or bool(self._types_with_ops)
         self._clock = self._find_clock() if is_replay else None
         self._is_list_of_orders = _STATE_OF_ORDER.issubset(map(plain_name, self._names))
         self._statuses = self._places("status")
@@ -106,8 +111,8 @@ class Table:
                 yield self._line(row)
             except InvalidCommandError as error:
                 # A later cancel of this row must not hit the exchange's order with the same number.
-                if (ids := self._ids(row)).get("op") not in CHANGES:
-                    self._own.add(row, ids)
+                if self._op(row) not in CHANGES:
+                    self._own.add(row, self._ids(row))
                 yield Line(row.number, None, str(error))
         self._notes += [f"{lines_named(numbers)}: warning: {text}" for text, numbers in self._warnings.values()]
 
@@ -127,34 +132,52 @@ class Table:
         line = command_line(row.number, fields, self._defaults)
         return line._replace(order_line=order_line) if order_line else line
 
+    def _op(self, row: Row) -> str:
+        """Returns what the row does. The column `op` counts first, then the type."""
+        ops = [value_of("op", row.cell(at)) for at, field in self._columns.items() if field == "op"]
+        ops += [op for at in self._types_with_ops if (op := value_of("op", row.cell(at))) in CHANGES]
+        return next(filter(None, ops), "new")
+
     def _ids(self, row: Row) -> dict[str, object]:
         """The fields that tell which order a row is about."""
         cells = {field: row.cell(at) for at, field in self._columns.items()}
-        wanted = ("op", "order_id", "account", "symbol")
+        wanted = ("order_id", "account", "symbol")
         return {field: _typed(field, value_of(field, cells[field])) for field in wanted if cells.get(field)}
 
     def _find_ops(self, closed: Collection[str]) -> None:
         """`Action` or `Type` may say new and cancel. Beside such a column, `id` is that of an order, not of a trade."""
+
+        def ops(place: int) -> Iterator[str]:
+            rows = (row for row in self._sheet.rows() if row.number > self._names_at and not self._is_comment(row))
+            return (value_of("op", row.cell(place)) for row in rows)
+
         fields = {at: column_named(name)[0] for at, name in enumerate(self._names) if at not in self._given}
         taken, found = {*closed, *fields.values()}, {}
         for at, field in fields.items():
-            if field in ("side", "order_type") and "op" not in taken:
-                cells = (row.cell(at) for row in self._sheet.rows() if row.number > self._names_at)
-                if value_of("op", next(cells, "")) == "new":
-                    found[at] = "op"
-                    taken.add("op")
-        if "op" in taken and taken.isdisjoint(IDS):
+            if field in ("side", "order_type") and "op" not in taken and next(ops(at), "") == "new":
+                found[at] = "op"
+                taken.add("op")
+        types = [at for at in range(len(self._names)) if at not in found and self._meaning(at) == "order_type"]
+        self._types_with_ops = [at for at in types if any(op in CHANGES for op in ops(at))]
+        if ("op" in taken or self._types_with_ops) and taken.isdisjoint(IDS):
             found |= dict.fromkeys(self._places("id"), "order_id")
         self._given |= found
         self._notes += read_as(self._names, found)
 
+    def _meaning(self, place: int) -> str:
+        """Returns the field that the user or the name gives to a column, or else its plain name."""
+        name = self._names[place]
+        if self._given.get(place, SKIP) != SKIP:
+            return self._given[place]
+        return (place not in self._given and (column_named(name)[0] or WORDS.field_of(name))) or plain_name(name)
+
     def _find_clock(self) -> int | None:
         """The place of the timestamps. Without ops or ids of orders, the table may be a list of trades."""
-        places = self._places("timestamp", "ts")
-        if not places or {"op", *IDS}.isdisjoint(self._columns.values()):
+        places = self._places(*_CLOCKS)
+        if not places or not any(row.cell(places[0]) for row in self._orders()):
             return None
-        if not any(row.cell(places[0]) for row in self._orders()):
-            return None
+        if {"op", *IDS}.isdisjoint(self._columns.values()):
+            self._notes.append("the table has timestamps and no ids; each row is an order, even if it records a trade")
         for at in (at for at, field in self._columns.items() if field in IDS and not self._has_ops):
             ids = Counter(filter(None, (row.cell(at) for row in self._orders())))
             if len(ids) < ids.total():
@@ -193,6 +216,8 @@ class Table:
         if not account and "account" in self._columns.values():
             default = self._defaults.get("account", DEFAULT_ACCOUNT)
             self._warn(row, "no account", f"the account is empty, so the order is for the account {default!r}")
+        if self._is_replay and row.cell(0).startswith("# "):
+            self._warn(row, "comment", "the row begins with #, but is read as an order; to leave it out, delete it")
         if _LOST_NAME.fullmatch(account):
             self._warn(row, "account", f"the account {account!r} looks like a lost value, but is taken as a name")
         if self._times and (old := self._old_date(row)):
@@ -209,17 +234,21 @@ class Table:
     def _ended_status(self, row: Row) -> str:
         """Empty unless the row would enter an order that has ended. In a cancel, `Cancelled` may be the aim."""
         status = next((text for text in map(row.cell, self._statuses) if ENDED.fullmatch(plain_name(text))), "")
-        ops = (value_of("op", row.cell(place)) for place, field in self._columns.items() if field == "op")
-        return status if status and all(op in ("", "new") for op in ops) else ""
+        return status if status and self._op(row) == "new" else ""
 
     def _orders(self) -> Iterator[Row]:
         return (row for row in self._sheet.rows() if row.number > self._names_at and not self._why_skipped(row))
 
     def _why_skipped(self, row: Row) -> str:
         """Empty if the row is meant as an order."""
+        if self._is_comment(row):
+            return "a comment"
         if self._is_total(row):
             return "a total"
         return "no values of an order" if (row.merged or row.faults) and self._is_blank(row) else ""
+
+    def _is_comment(self, row: Row) -> bool:
+        return self._is_replay and row.has_hash and is_comment(row, self._meaning(0), self._sheet.delimiter)
 
     def _is_blank(self, row: Row) -> bool:
         """The lower part of merged cells is no second order. Nor is a row with failed lookups and no side."""
@@ -294,7 +323,8 @@ class Table:
                 del values[at]
             # In exercises, a timestamp only counts the steps.
             elif COLUMNS_OF_RECORDS.fullmatch(name) and not (name == "timestamp" and cells[0] in ("0", "1")):
-                raise _refusal_of_records(f"it has the column {names[at]!r}", names)
+                can_replay = name in _CLOCKS and has_sides(names) and not self._is_replay
+                raise _refusal_of_records(f"it has the column {names[at]!r}", names, can_replay=can_replay)
         repeated = {field for at in values if at not in columns and (field := column_named(names[at])[0])}
         taken = {*columns.values(), *closed}
         found = WORDS.recognise(
@@ -383,7 +413,7 @@ class Table:
     def _skip_labels(self) -> None:
         """At Interactive Brokers, `OrderRef` is free text that a basket repeats. Elsewhere it is the order's id."""
         names = [plain_name(name) for name in self._names]
-        for place in self._columns.keys() & self._places("orderref") if "op" not in self._columns.values() else ():
+        for place in self._columns.keys() & self._places("orderref") if not self._has_ops else ():
             labels = [label for row in self._orders() if (label := row.cell(place))]
             if labels and ("baskettag" in names or len(set(labels)) < len(labels)):
                 del self._columns[place]
@@ -417,6 +447,8 @@ class Table:
                 has_units = has_units or (field in NUMBERS and " " in str(fields[field]))
         if has_units:
             self._check_measures(row, fields)
+        if self._is_replay:
+            read_type(fields, self._op(row))
         is_at_market = fields["op"] == "new" and str(fields.get("price")).casefold() in AT_MARKET
         if is_at_market and fields.setdefault("order_type", "market") == "market":
             del fields["price"]
@@ -472,9 +504,10 @@ def _is_plainly_thousands(text: str, delimiter: str) -> bool:
     return "," in text and text[-1].isdecimal() and (delimiter == "," or text.startswith(("$", "£", "¥")))
 
 
-def _refusal_of_records(evidence: str, names: list[str]) -> InvalidCommandError:
+def _refusal_of_records(evidence: str, names: list[str], *, can_replay: bool = False) -> InvalidCommandError:
     return InvalidCommandError(
         f"this file looks like a record of trades or of past orders ({evidence}); such a record cannot be entered"
+        + "; to replay its rows as orders, use `raftbook match`" * can_replay
         + advice_on_prices(names)
     )
 

@@ -1,0 +1,57 @@
+"""`match` reads tables with the habits of other matching engines. All samples are made up."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftbook.errors import InvalidCommandError
+from tests.cli.test_own_ids import lines, match
+
+TYPES = "type,order_id,side,qty,price,tif,op\nLIMIT,2,B,1,50\nLIMIT,1,B,1,51\n"
+IDS = "#order_id,side,qty,price\n#1,B,1,50\n"
+TIMES = "timestamp,side,qty,price\n1700000000,B,1,50\n"
+
+
+@pytest.mark.parametrize(
+    ("text", "left", "words"),
+    [
+        (TYPES + "IOC,3,S,2,51", [50], '"ioc"'),
+        (TYPES + "FOK,3,S,2,51,FOK", [51, 50], '"fok"'),
+        (TYPES + "IOC,3,S,2,MKT", [], '"market"'),
+        (TYPES + "MARKET,3,S,1,0.00", [50], '"market"'),
+        (TYPES + "CANCEL,1,B,0,0", [50], ""),
+        ("type,id,side,qty,price\nlimit,2,B,1,50\nlimit,1,B,1,51\ncancel,1,,,\nmodify,2,,,49", [49], ""),
+        (TYPES + "# Then buy, sell, cancel\n#LIMIT,3,B,1,52\n####", [51, 50], "lines 4, 5, 6 skipped: a comment"),
+        ("# action,side,price,qty\naction,side,qty,price\n# First\nNEW,B,1,50", [50], "line 3 skipped: a comment"),
+        ("order_id side qty price\n# buy 1 at 50\n#1 B 1 50", [50], "line 2 skipped: a comment"),
+        (IDS + "# Rests at 50, 51\n#2,B,1,51", [51, 50], "line 3 skipped: a comment"),
+        (IDS + "# 2,B,1,51", [51, 50], "is read as an order"),
+        (TIMES, [50], "1700000000000000000"),
+    ],
+)
+def test_every_row_is_read(text, left, words):
+    bids, output = match(text)
+    assert bids == left
+    assert words in output
+    assert "rejected" not in output
+
+
+@pytest.mark.parametrize(
+    ("row", "words"),
+    [
+        ("IOC,3,S,1,51,GTC", "contradicts the time_in_force 'gtc'"),
+        ("CANCEL,1,,,,,new", "contradicts the op 'new'"),
+        *((row, "rejected") for row in ("LIMIT,3,S,1,0", "IOC,3,S,1,0", "IOC,3,S,1,", "MARKET,3,S,1,0.5")),
+        ("#N/A,3,S,1,51", "holds the error #N/A"),
+        ('# One, "two\nLIMIT,3,S,1,51\n# three"', "could not be read"),
+    ],
+)
+def test_a_doubtful_row_is_refused(row, words):
+    bids, output = match(TYPES + row)
+    assert bids == [51, 50]
+    assert words in output
+
+
+def test_submit_refuses_timestamps_and_points_to_match():
+    with pytest.raises(InvalidCommandError, match=r"a record of trades.*`raftbook match`"):
+        lines(TIMES)
