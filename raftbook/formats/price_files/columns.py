@@ -114,7 +114,8 @@ def _usual(head: Batch, rows: list[tuple[int, list[str]]]) -> tuple[Columns, int
         # If the first row is damaged, the second one shows the shape, and the message can name the cell.
         is_values = cells[0][:1].isdigit() or looks_like_time(cells[0])
         if may_lack_names and is_values and (columns := _by_shape(cells) or _by_shape(below[0])):
-            return columns, index
+            # Kraken writes no blanks, and `20240313 0930 99.5` has no price in column 2.
+            return None if head.delimiter == " " and _AS_KRAKEN in columns.notes else (columns, index)
         if (cells[0], below[0][0]) == ("Price", "Ticker") and below[1][0] in ("Date", "Datetime"):
             # yfinance writes three rows of names.
             cells[0], last = "Date", rows[at + 2][0]
@@ -219,7 +220,9 @@ def _by_names(cells: list[str], first_row: list[str]) -> Columns | None:
 
 
 def _named(cells: list[str], names: list[str], first_row: list[str]) -> Columns | None:
-    if _OF_ORDERS.intersection(names):
+    values = dict(zip(names, first_row, strict=False))
+    is_databento_trade = (values.get("rtype"), values.get("action")) == ("0", "T")  # Its books have other rtypes.
+    if _OF_ORDERS.intersection(names) and not is_databento_trade:
         return None
 
     def place(*wanted: str) -> int | None:
@@ -232,6 +235,8 @@ def _named(cells: list[str], names: list[str], first_row: list[str]) -> Columns 
         return first_row[at] if at < len(first_row) else ""
 
     time, date, of_day = place(*TIME_NAMES), place("date"), place("time")
+    if time is None and is_databento_trade:
+        time = place("tsrecv", "tsevent")  # The rows are sorted by ts_recv.
     if time is None and not names[0] and looks_like_time(first(0)):
         time = 0  # pandas writes its index without a name.
     if time is None:

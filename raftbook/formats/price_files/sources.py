@@ -102,7 +102,8 @@ def _unpacked(file: IO[bytes]) -> Iterator[bytes]:
 def _delimiter(head: bytes) -> str:
     lines = [line for line in head.split(b"\n", 2 * MOST_ROWS_BEFORE_NAMES)[: 2 * MOST_ROWS_BEFORE_NAMES] if line]
     below_titles = lines[max(len(lines) // 2 - 1, 0) :]
-    return max(_DELIMITERS, key=lambda delimiter: sum(delimiter.encode() in line for line in below_titles))
+    best = max(_DELIMITERS, key=lambda delimiter: sum(delimiter.encode() in line for line in below_titles))
+    return best if any(best.encode() in line for line in lines if not line.startswith(b"#")) else " "
 
 
 def _of_text(chunks: Iterator[bytes], delimiter: str) -> Batches:
@@ -122,7 +123,9 @@ def _of_text(chunks: Iterator[bytes], delimiter: str) -> Batches:
 
 def _split(text: str, first: int, delimiter: str) -> Batch:
     lines = text.split("\n")
-    if '"' not in text:
+    if delimiter == " ":
+        lines = [re.sub("^# +", "#", line.strip()) for line in lines]  # In `# time price`, the # is not a column.
+    elif '"' not in text:
         return Batch(range(first, first + len(lines)), [line.split(delimiter) for line in lines], delimiter)
     reader = csv.reader(lines, delimiter=delimiter, skipinitialspace=True, strict=True)
     numbers, rows = [first], []

@@ -126,6 +126,8 @@ class Table:
                     most = len(self.columns.names or batch.rows[0])
                     used = (*self.columns.time, *self.columns.prices, self.columns.symbol or 0, self._only_at or 0)
                     least = max(min(_filled_width(batch.rows[0]), most), max(used) + 1)
+                    if batch.delimiter == " ":  # Blanks do not show which cell is missing.
+                        least = max(least, most)
                 if not all(least <= width <= most for width in set(map(len, batch.rows))):
                     _check_widths(batch, least, most)
                 if (at := self._only_at) is not None:
@@ -298,4 +300,5 @@ def _check_widths(batch: Batch, least: int, most: int) -> None:
     for index, row in enumerate(batch.rows):
         if len(row) < least or _filled_width(row) > most:
             cells = "1 cell" if len(row) == 1 else f"{len(row)} cells"
-            raise batch.fault(index, f"the row has {cells} instead of {most}; correct it, or fetch the file again")
+            advice = "put quotes around each cell with a blank" if batch.delimiter == " " else "fetch the file again"
+            raise batch.fault(index, f"the row has {cells} instead of {most}; correct it, or {advice}")

@@ -69,6 +69,9 @@ LAYOUTS = {
     "Kaggle": (60, "Timestamp,Open,High,Low,Close,Volume_(BTC)\n" + rows("{at:%s}.0,{p},7", 60)),
     "a time of day called timestamp": (60, "Date,Timestamp,Open,High,Low,Close\n" + rows("{at:%Y%m%d,%T},{p}", 60)),
     "units": (DAY_S, "Date,Open in CHF,High CHF,Low [CHF],Close (CHF)\n" + rows("{at:%F},{p}", DAY_S)),
+    "dates that end with T": (DAY_S, rows("{at:%Y%m%d}T,{p},7", DAY_S)),
+    "blanks": (60, "# date time open high low close\n" + rows(" {at:%F %T}  {o}0 {h} {l} {c} \r", 60)),
+    "blanks without names": (60, rows('"{at:%F %T}" {o}0 {h} {l} {c}', 60)),
     "serial numbers": (60, HEAD + rows("{serial:.5f},{p}", 60)),
     "serial numbers without names": (DAY_S, rows("{serial:.0f},{p}", DAY_S)),
     **{

@@ -58,6 +58,17 @@ def test_the_prices_of_databento_are_scaled(read, price):
     assert read("ts_event,open,high,low,close", "17000000#0000000000" + f",{price}" * 4).first_price == 5012
 
 
+@pytest.mark.parametrize(
+    ("time", "price"), [("171740000#000000000", "530#250000000"), ("2024-06-03T07:00:0#.000000000Z", "530#.250000000")]
+)
+def test_the_trades_of_databento_are_prices_but_its_books_are_not(read, time, price):
+    names = "ts_recv,ts_event,rtype,publisher_id,instrument_id,action,side,depth,price,size"
+    trades = f"{time},{time},0,1,5,T,A,0,{price},1"
+    assert list(read(names, trades).points()) == [(step, 5301.25 + step) for step in range(6)]
+    with pytest.raises(PriceFileError, match="not a file of prices"):
+        read(names, trades.replace(",0,1,5,", ",10,1,5,"))
+
+
 @pytest.mark.parametrize(("other", "price"), [("volume", "95000000"), ("rtype", "0.095")])
 def test_a_price_below_a_billion_is_scaled_only_beside_the_columns_of_databento(read, other, price):
     rows = "17000000#0000000000" + ",95000000" * 4 + ",32"
