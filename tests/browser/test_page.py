@@ -356,14 +356,14 @@ async def test_a_phone_shows_one_view_at_a_time_and_never_scrolls_sideways(pages
 
 
 @pytest.mark.parametrize("size", [DESK, PHONE])
-async def test_notices_cover_no_part_of_the_ticket(pages: Pages, size: tuple[int, int]):
+async def test_notices_are_whole_and_cover_no_part_of_the_ticket(pages: Pages, size: tuple[int, int]):
     page = await pages.open("n3", account="noticed", size=size)
     if size == PHONE:
         await page.locator("#bottom-tabs [data-tab=trade]").click()
     covered = """async () => {
       const { toast } = await import("/assets/basics/toasts.js");
       const text = "A reason of some length, and what to do. ".repeat(2);
-      for (const title of ["one", "two", "three", "four"]) toast("bad", title, text);
+      for (const kind of ["good", "bad", "wait", "plain"]) toast(kind, kind, text, { stays: true });
       const ticket = document.getElementById("ticket").getBoundingClientRect();
       const shown = [...document.querySelectorAll(".toast")].map((each) => each.getBoundingClientRect());
       const over = ({ left, right, top, bottom }) =>
@@ -371,6 +371,8 @@ async def test_notices_cover_no_part_of_the_ticket(pages: Pages, size: tuple[int
       return [shown.filter(({ height }) => height > 0).length > 0, shown.filter(({ height }) => height > 0).some(over)];
     }"""
     assert await page.evaluate(covered) == [True, False]
+    cut_off = "all => all.filter((each) => each.scrollHeight > each.clientHeight + 1).length"
+    assert await page.locator(".toast").evaluate_all(cut_off) == 0
 
 
 CONTRASTS = """() => {

@@ -11,7 +11,7 @@ const MOST = 4;
  */
 export function toast(kind, title, text = "", { stays = false } = {}) {
   const close = element("button", { type: "button", "aria-label": "Dismiss" }, icon("close"));
-  const shown = element("div", { class: `toast ${kind}` }, element("strong", {}, title), close, element("p", {}, text));
+  const shown = element("div", { class: "toast", "data-kind": kind }, element("strong", {}, title), close, element("p", {}, text));
   close.addEventListener("click", () => shown.remove());
   /** @type {number | undefined} */
   let timer;
