@@ -293,7 +293,7 @@ def feed_line(message: Json) -> str:
     return f"{words}: {', '.join(parts)}" if parts else words
 
 
-_CORRECTED: Final = Column("note", lambda trade: "corrected" if trade.get("corrected") else "", rare=True)
+_UNDONE: Final = Column("note", lambda row: next(filter(row.get, ("corrected", "refunded")), ""), rare=True)
 FILLS: Final = (
     Column("trade", "trade_id", right=True),
     Column("time (UTC)", "timestamp", rank=1),
@@ -305,7 +305,7 @@ FILLS: Final = (
     Column("fee", "fee", right=True, rank=1, rare=True),
     Column("in", "fee_asset", rank=1, rare=True),
     Column("", "liquidity", rank=2),
-    _CORRECTED,
+    _UNDONE,
     Column("order", "order_id", right=True, rank=1),
     Column("client order id", "client_order_id", rank=3),
 )
@@ -319,14 +319,14 @@ SETTLEMENTS: Final = (
     Column("profit", "profit", right=True),
     Column("in", "asset", rank=1),
     Column("corrected to", "corrected_price", right=True, rare=True),
-    Column("note", lambda payout: "refunded" if payout.get("refunded") else "", rare=True),
+    _UNDONE,
 )
 TRADES: Final = (
     Column("trade id", "trade_id", right=True, rank=3),
     Column("price", "price", right=True),
     Column("quantity", "quantity", right=True),
     Column("taker", lambda trade: _styled("auction" if trade.get("auction") else trade["taker_side"]), rank=1),
-    _CORRECTED,
+    _UNDONE,
     Column("maker order", "maker_order_id", right=True, rank=4),
     Column("taker order", "taker_order_id", right=True, rank=5),
     Column("log index", "log_index", right=True, rank=6),

@@ -45,6 +45,7 @@ TRADE_COLUMNS: Final = (
 FILL_COLUMNS: Final = (
     *("trade_id", "timestamp", "account", "symbol", "side", "price", "quantity", "fee", "liquidity", "order_id"),
     *("client_order_id", "closes_order", "auction", "log_index", "fee_asset", "closed_quantity", "corrected"),
+    "refunded",
 )
 ENDED_ORDER_COLUMNS: Final = (
     *(*_FIRST_ORDER_COLUMNS, "average_price", "accepted_at", "ended_at", "reason"),
@@ -56,16 +57,8 @@ LEDGER_COLUMNS: Final = (
     *("other_account", "log_index", "adjustment_id", "explanation", "dividend_asset"),
 )
 SETTLEMENT_COLUMNS: Final = (
-    "timestamp",
-    "account",
-    "symbol",
-    "quantity",
-    "price",
-    "asset",
-    "amount",
-    "profit",
-    "log_index",
-    "corrected_price",
+    *("timestamp", "account", "symbol", "quantity", "price", "asset", "amount", "profit", "log_index"),
+    *("corrected_price", "refunded"),
 )
 BALANCE_COLUMNS: Final = ("account", "asset", "balance", "held", "credit_limit", "free")
 POSITION_COLUMNS: Final = ("account", "symbol", "quantity", "paid", "value", "profit")

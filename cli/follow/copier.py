@@ -145,10 +145,10 @@ class Copier:
         if committed.log_index < position.log_index - 1:
             raise self._restored()
         if position.version < VERSION:
-            self._database.upgrade()
+            self._database.upgrade(position.version)
             tell(
-                f"the tables in {self._database.name} have new columns for corrections and dividends; in SQLite, they "
-                "also have views such as trades_numeric"
+                f"the tables in {self._database.name} have new columns; in your sums, leave out the rows that are "
+                "`corrected` or `refunded`"
             )
             return await self._begin()
         self._database.restore_views()

@@ -16,6 +16,10 @@ def _quoted(columns: Iterable[str]) -> str:
     return ", ".join(f'"{name}"' for name in columns)
 
 
+def _added_after(version: int, table: str) -> list[str]:
+    return [column for column, since in ADDED.get(table, {}).items() if since > version]
+
+
 class Database:
     """Every method raises DatabaseAwayError or DatabaseError."""
 
@@ -43,13 +47,13 @@ class Database:
             raise DatabaseError(
                 f"{POSITION} in {name} has {len(versions)} rows, not one; restore it, or {driver.elsewhere}"
             )
-        if versions[0] not in (1, VERSION):
+        if versions[0] not in range(1, VERSION + 1):
             raise DatabaseError(
                 f"the tables in {name} have version {versions[0]}, and this release writes version {VERSION}; "
                 "use the release that made them"
             )
         for table, wanted in TABLES.items():
-            later = ADDED.get(table, ()) if versions[0] == 1 else ()
+            later = _added_after(versions[0], table)
             if taken := [column for column in later if column in found.get(table, ())]:
                 raise DatabaseError(f"this release adds the column {taken[0]} to {table} in {name}; rename yours first")
             if lacking := [column for column in wanted.columns if column not in (*found.get(table, ()), *later)]:
@@ -78,24 +82,26 @@ class Database:
                 driver.execute(f"CREATE TABLE {name} ({columns}, PRIMARY KEY ({_quoted(table.key.split())}))")
                 for index in map(str.split, table.indexes):
                     driver.execute(f"CREATE INDEX {name}_by_{'_'.join(index)} ON {name} ({_quoted(index)})")
-            self._add_to_version_1()
+            self._add_to_version(1)
             driver.insert(POSITION, _quoted(Position._fields), [[*position]])
         return position
 
-    def upgrade(self) -> None:
-        """Converts the tables of version 1, unless another follower has just done so. It rewrites no row."""
+    def upgrade(self, version: int) -> None:
+        """Converts the tables of that version, unless another follower has just done so. It marks past refunds."""
         with self._driver.transaction():
             # This comes first, so that the follower of the earlier release has ended its write, and begins no other.
-            if self._driver.update(f"UPDATE {POSITION} SET version = {VERSION} WHERE version = 1"):
-                self._add_to_version_1()
+            if self._driver.update(f"UPDATE {POSITION} SET version = {VERSION} WHERE version = ?", [version]):
+                self._add_to_version(version)
+                refunds = self._driver.execute("SELECT DISTINCT symbol FROM ledger WHERE cause = 'refund'")
+                self._mark_refunded(symbol for (symbol,) in refunds)
 
-    def _add_to_version_1(self) -> None:
-        for table, columns in ADDED.items():
-            for column in columns:
+    def _add_to_version(self, version: int) -> None:
+        for table in ADDED:
+            for column in _added_after(version, table):
                 kind = TABLES[table].columns[column]
                 default = " DEFAULT false" if kind == "flag" else ""
                 self._driver.execute(f'ALTER TABLE {table} ADD COLUMN "{column}" {self._driver.types[kind]}{default}')
-        self._driver.add_views(are_new=True)
+        self._driver.add_views(are_new=version == 1)
 
     def restore_views(self) -> None:
         """Makes the views again that somebody has dropped."""
@@ -160,3 +166,14 @@ class Database:
                 "WHERE symbol = ? AND CAST(quantity AS numeric) <> 0 AND coalesce(corrected_price, price) <> ?",
                 [price, symbol, price],
             )
+        self._mark_refunded({line["symbol"] for line in stretch["ledger"] if line["cause"] == "refund"})
+
+    def _mark_refunded(self, symbols: Iterable[str]) -> None:
+        """Marks the rows of these contracts. Fills have no index by symbol, so they are found through their trades."""
+        conditions = {
+            "fills": "trade_id IN (SELECT trade_id FROM trades WHERE symbol = ?)",
+            "settlements": "symbol = ?",
+        }
+        for symbol in symbols:
+            for table, condition in conditions.items():
+                self._driver.execute(f"UPDATE {table} SET refunded = true WHERE {condition} AND NOT refunded", [symbol])

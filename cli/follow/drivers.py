@@ -180,11 +180,13 @@ class Sqlite:
             if _IN_VIEWS.keys().isdisjoint(kinds.values()):
                 continue
             view = f"{table}_numeric"
-            if self.columns_of(view):
+            names = [name for name in self.columns_of(table) if name in kinds]
+            if found := self.columns_of(view):
                 if are_new:
                     raise DatabaseError(f"this release adds the view {view} to {self.name}; rename yours first")
-                continue
-            names = [name for name in self.columns_of(table) if name in kinds]
+                if [*found, "refunded"] != names:
+                    continue
+                self.execute(f"DROP VIEW {view}")  # It is the view of version 2.
             columns = ", ".join((_IN_VIEWS.get(kinds[name], '"{}"') + ' AS "{}"').format(name, name) for name in names)
             self.execute(f"CREATE VIEW {view} AS SELECT {columns} FROM {table}")  # noqa: S608
 

@@ -14,15 +14,15 @@ from typing import Any, Final, NamedTuple
 from cli.display.spreadsheet import COLUMNS, Kind, kinds_of_columns
 from cli.display.tables import Json
 
-VERSION: Final = 2
+VERSION: Final = 3
 """Of the tables. A release that changes them raises it, and converts those of earlier versions."""
 ADDED: Final = {
-    "trades": ("corrected",),
-    "fills": ("corrected",),
-    "settlements": ("corrected_price",),
-    "ledger": ("adjustment_id", "explanation", "dividend_asset"),
+    "trades": {"corrected": 2},
+    "fills": {"corrected": 2, "refunded": 3},
+    "settlements": {"corrected_price": 2, "refunded": 3},
+    "ledger": {"adjustment_id": 2, "explanation": 2, "dividend_asset": 2},
 }
-"""The columns that version 1 lacks. They are the last ones of their tables. It lacks the views of SQLite too."""
+"""The last columns of each table, with the version that added them. Version 2 also added the views of SQLite."""
 POSITION: Final = "raftbook_position"
 GAPS: Final = "raftbook_gaps"
 BALANCES: Final = "balances"

@@ -33,8 +33,8 @@ from raftbook.trials.simulation.venue_workload import VenueFlow
 from raftbook.trials.simulation.workload import OrderFlow
 from tests.cli.served_node import served_node
 from tests.support.api_keys import creation_of
-from tests.support.contracts import CONTRACTS, trade
-from tests.support.database_copy import as_last_release, assert_equals_exports
+from tests.support.contracts import CONTRACTS, RACE, trade
+from tests.support.database_copy import as_last_release, as_version_2, assert_equals_exports
 from tests.support.keyed_venue import ADMIN, ALICES_READER, READER
 from tests.support.money import MONEY, take_back
 
@@ -51,6 +51,14 @@ PAST = (
     {"op": "settle", "symbol": "RAIN", "price": "1"},
 )
 MORE = trade("SPOT", "12", "2")
+BETS = (
+    {**RACE, "taker_fee": "2"},
+    *trade("RACE-ANN", "0.30", "10"),
+    *trade("RACE-CAT", "0.40", "10"),
+    {"op": "set_status", "symbol": "RACE-CAT", "status": "halted"},
+    {"op": "settle", "symbol": "RACE-CAT", "price": "0"},
+)
+REFUND = {"op": "refund_question", "question": "RACE"}
 MANUAL = (PROJECT_FOLDER / "docs/operating/database.md").read_text()
 VOLUME, FEES, PROOF, LAST_HOUR = re.findall(r"```sql\n(.*?)```", MANUAL, re.DOTALL)
 
@@ -156,6 +164,27 @@ def test_a_copy_gets_corrections_and_dividends(file, monkeypatch, copied_by):
         ("settlement_correction", "-0.80"),
         ("dividend", "2.50"),
     ]
+
+
+@pytest.mark.parametrize("make_older", [None, as_version_2, as_last_release])
+def test_a_refund_marks_its_rows_and_leaves_the_fees_as_before(file, make_older):
+    def fees_after(*commands):
+        client.submit_many(commands)
+        assert follow(url, file).exit_code == 0
+        return run(file, FEES.replace("fills", "fills_numeric"))
+
+    with served_node(*PAST) as url, connect(url) as client:
+        before = fees_after()
+        assert fees_after(*BETS) != before == fees_after(REFUND)
+        if make_older:
+            with closing(sqlite3.connect(file)) as database, database:
+                make_older(database)
+            assert fees_after() == before
+        else:
+            compared(url, file)
+            shown = CliRunner().invoke(app, ["settlements", "-o", "csv", "--url", url]).stdout
+            assert [row[-1] for row in csv.reader(shown.splitlines())] == ["refunded", "true", "true", "", ""]
+    assert run(file, "SELECT symbol FROM settlements_numeric WHERE refunded") == [("RACE-CAT",)] * 2
 
 
 def test_lists_and_exports_show_corrections_and_dividends():
@@ -349,6 +378,11 @@ def test_a_key_for_some_accounts_copies_only_these(file):
     with served_node(*PAST, admin=ADMIN, prepare=lambda node: node.execute(creation_of(ALICES_READER, "alice"))) as url:
         assert json.loads(follow(url, file, "--api-key", key).stdout)["accounts"] == ["alice"]
         assert compared(url, file, key)["fills"] == 7
+        with connect(url, api_key=format_key(ADMIN)) as client:
+            for commands in (BETS, [REFUND]):
+                client.submit_many(commands)
+                assert follow(url, file, "--api-key", key).exit_code == 0
+        assert run(file, "SELECT sum(refunded) FROM fills") == [(2,)]
         for table in ("fills", "orders", "ledger", "settlements", "balances"):
             assert run(file, f"SELECT DISTINCT account FROM {table}") == [("alice",)]
         assert "use a key for the same accounts" in follow(url, file, "--api-key", format_key(ADMIN)).stderr
@@ -362,7 +396,7 @@ def test_a_key_for_some_accounts_copies_only_these(file):
         ("ALTER TABLE fills RENAME COLUMN fee TO cost", "lacks the column fee of the table fills"),
         ("UPDATE raftbook_position SET version = 1", "adds the column corrected to trades .* rename yours"),
         ("DELETE FROM raftbook_position", "has 0 rows"),
-        ("UPDATE raftbook_position SET version = 3", "have version 3.* use the release that made them"),
+        ("UPDATE raftbook_position SET version = 4", "have version 4.* use the release that made them"),
         ("UPDATE raftbook_position SET cursor = rtrim(cursor, '0')", "has rows that the cluster does not have"),
         ("UPDATE raftbook_position SET cluster = 'other'", "is a copy of the cluster other.* Check --url"),
     ],

@@ -24,8 +24,20 @@ def _exact(what, rows):
     )
 
 
+def as_version_2(database):
+    """Makes the copy one that releases 0.5.0 to 0.7.0 wrote."""
+    for table in ("fills", "settlements"):
+        if isinstance(database, sqlite3.Connection):
+            ((view,),) = database.execute(f"SELECT sql FROM sqlite_master WHERE name = '{table}_numeric'")
+            database.execute(f"DROP VIEW {table}_numeric")
+            database.execute(view.replace(', "refunded" AS "refunded"', ""))
+        database.execute(f"ALTER TABLE {table} DROP COLUMN refunded")
+    database.execute("UPDATE raftbook_position SET version = 2")
+
+
 def as_last_release(database):
     """Makes the copy one of version 1, which release 0.4.0 wrote."""
+    as_version_2(database)
     if isinstance(database, sqlite3.Connection):
         for (view,) in database.execute("SELECT name FROM sqlite_master WHERE type = 'view'").fetchall():
             database.execute(f"DROP VIEW {view}")

@@ -149,15 +149,17 @@ async def test_a_wrong_password_and_tables_of_others_stop_it(make_cluster, tmp_p
 
 
 def assert_an_earlier_copy_is_converted(server):
-    """The follower of the last release has passed the corrections."""
-    commands = (*in_process.PAST, *trade("ACME", "5", "1"))
+    """The follower of the last release has passed the corrections and a refund."""
+    commands = (*in_process.PAST, *trade("ACME", "5", "1"), *in_process.BETS, in_process.REFUND)
     with served_node(*commands, prepare=in_process.adjust) as url, opened(server) as database:
         assert in_process.follow(url, server.url, "--schema", SCHEMA).exit_code == 0
         as_last_release(database)
         assert in_process.follow(url, server.url, "--schema", SCHEMA).exit_code == 0
         corrected = database.execute("SELECT trade_id FROM fills WHERE corrected ORDER BY 1").fetchall()
         assert corrected == [(2,), (2,), (8,), (8,)]
-        assert database.execute("SELECT corrected_price FROM settlements").fetchall() == [(Decimal("0.9"),)] * 2
+        prices = database.execute("SELECT corrected_price FROM settlements WHERE NOT refunded").fetchall()
+        assert prices == [(Decimal("0.9"),)] * 2
+        assert database.execute("SELECT count(*) FROM fills WHERE refunded").fetchall() == [(4,)]
         assert database.execute(VOLUME.replace("now()", "'2023-11-14'")).fetchall()[-1][:2] == ("SPOT", 5)
         assert database.execute(PROOF).fetchall() == []
 

@@ -362,7 +362,7 @@ class Fill(Struct, kw_only=True, forbid_unknown_fields=True):
 
     `fee` is in `fee_asset`. If it is negative, the account got it. With `closes_order`, the order ended as `filled`.
     In a contract, `closed_quantity` is how much of the account's position the fill has closed.
-    It is `corrected` if the operator has taken the trade back.
+    It is `corrected` if the operator has taken the trade back, and `refunded` if its question was refunded.
     """
 
     trade_id: OrderId
@@ -382,6 +382,7 @@ class Fill(Struct, kw_only=True, forbid_unknown_fields=True):
     closes_order: Literal[True] | UnsetType = UNSET
     closed_quantity: DecimalText | UnsetType = UNSET
     corrected: Literal[True] | UnsetType = UNSET
+    refunded: Literal[True] | UnsetType = UNSET
 
 
 class LedgerLine(Struct, kw_only=True, forbid_unknown_fields=True):

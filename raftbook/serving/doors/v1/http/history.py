@@ -355,6 +355,8 @@ def fill_document(answer: FoundItem, reads: Reads) -> Json:
         json["closed_quantity"] = decimal_text(closed, instrument.quantity_decimals)
     if is_corrected(reads.state, trade.trade_id):
         json["corrected"] = True
+    if was_refunded(reads.state, trade.symbol):
+        json["refunded"] = True
     return json
 
 
