@@ -88,3 +88,12 @@ def test_a_configuration_with_the_old_id_is_accepted(node, backup, raftbook, tmp
     assert (refused.exit_code, "first remove those that are lost" in refused.stderr) == (2, True)
     failed = raftbook("node", "recover", "--accept-loss", "--data-dir", str(tmp_path / "none"), *where)
     assert (failed.exit_code, "participants" in failed.stderr) == (1, False)
+
+
+def test_only_a_single_node_needs_no_id(node, raftbook, tmp_path):
+    file = tmp_path / "cluster.toml"
+    command = ("backup", str(tmp_path / "copy"), "--config", write_config(file), "--data-dir", str(tmp_path))
+    assert "--id" in raftbook(*command).stderr
+    three = load_config(file, {})
+    file.write_text(dumps(replace(three, nodes=three.nodes[:1])))
+    assert raftbook(*command, "-o", "json").json["digest"] == node.digests[11]

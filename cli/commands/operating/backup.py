@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from cli.commands.operating.consequences import OF_NEW_CLUSTER_ID
-from cli.commands.operating.node import ConfigFile, DataDir, NodeId
+from cli.commands.operating.node import ConfigFile, DataDir, OptionalNodeId, only_node
 from cli.common import completion, options
 from cli.display.errors import WrongUsageError, start_command, tell
 from cli.display.output import error_console, print_result
@@ -34,7 +34,7 @@ PRACTICE_FOLDER: Final = Path("practice")
 def backup(
     folder: Annotated[Path, typer.Argument(metavar="DIR", help="A new or empty folder for the copy.")],
     config: ConfigFile,
-    node_id: NodeId,
+    node_id: OptionalNodeId = None,
     data_dir: DataDir = None,
     output: options.Output = None,
 ) -> None:
@@ -54,6 +54,7 @@ def backup(
     from raftbook.cluster.offline.backup import create_backup
 
     loaded = load_config(config, os.environ)
+    node_id = only_node(loaded) if node_id is None else node_id
     source = loaded.node_folder(node_id, data_dir)
     progress = Progress(0, (), None)
 
