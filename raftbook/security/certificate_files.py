@@ -6,6 +6,7 @@ Only the owner of a private key can read its file, and no command overwrites one
 from __future__ import annotations
 
 import os
+import shlex
 from collections.abc import Sequence
 from datetime import datetime
 from pathlib import Path
@@ -48,6 +49,17 @@ class CertificateFolder:
     def key_file(self, name: str) -> Path:
         return self.path / f"{name}.key"
 
+    def command(self, *words: str) -> str:
+        """Returns a `raftbook certs` command for this folder, as a message shows it."""
+        return f"`raftbook certs {shlex.join([*words, '--folder', str(self.path)])}`"
+
+    def signing_command(self, verb: str, name: str, hosts: Sequence[str] = ()) -> str:
+        """As `command`, for one that needs the CA's key. That key is often on another machine."""
+        words = [verb, name, *(word for host in dict.fromkeys(hosts) for word in ("--host", host))]
+        if os.path.exists(self.key_file(AUTHORITY_NAME)):  # noqa: PTH110 (it never raises)
+            return self.command(*words)
+        return f"`raftbook certs {shlex.join(words)}` in the folder that has certs/ca.key, and copy its result here"
+
     def init(self, *, now: datetime, days: int) -> Written:
         """Makes the CA. Raises CertificateError if there is one already, or the folder cannot be written."""
         self._check_new(
@@ -77,7 +89,7 @@ class CertificateFolder:
     def renew(self, name: str, *, hosts: Sequence[str] | None, now: datetime, days: int | None) -> Written:
         """Writes a new certificate for the same key. It is valid from now on, for the usual time if `days` is None."""
         authority, file = self.authority(is_known=True), self.certificate_file(name)
-        (old, *_) = read_certificates(file, remedy=f"create it with `raftbook certs node {name} --folder {self.path}`")
+        (old, *_) = read_certificates(file, remedy=f"create it with {self.signing_command('node', name, hosts or ())}")
         if name != AUTHORITY_NAME:
             if not certificates.is_signed_by(old, [authority.certificate]):
                 raise CertificateError(f"{file}: it was not created by the CA in {self.path}")
@@ -104,7 +116,7 @@ class CertificateFolder:
 
     def authority(self, *, is_known: bool = False) -> Issued:
         """The CA with its key. If a CA `is_known` to exist, an error does not advise creating another one."""
-        remedy = f"create a CA with `raftbook certs init --folder {self.path}`, or give the folder of an existing one"
+        remedy = f"create a CA with {self.command('init')}, or give the folder of an existing one"
         if is_known or os.path.exists(self.certificate_file(AUTHORITY_NAME)):  # noqa: PTH110 (it never raises)
             remedy = "run this on the machine that has the cluster's ca.key, and give its folder with --folder"
         return read_authority(self.certificate_file(AUTHORITY_NAME), self.key_file(AUTHORITY_NAME), remedy=remedy)
@@ -113,14 +125,14 @@ class CertificateFolder:
         """The certificates in the folder, the CA first."""
         files = sorted(self.path.glob("*.pem"))
         if not files:
-            raise CertificateError(f"there are no certificates in {self.path}; create a CA with `raftbook certs init`")
+            raise CertificateError(f"there are no certificates in {self.path}; create a CA with {self.command('init')}")
         return sorted(files, key=lambda file: file.stem != AUTHORITY_NAME)
 
     def _check_new(self, name: str, remedy: str | None = None) -> None:
         for file in (self.key_file(name), self.certificate_file(name)):
             if file.exists():
                 remedy = remedy or (
-                    f"to renew its certificate, run `raftbook certs renew {name} --folder {self.path}`; for a new "
+                    f"to renew its certificate, run {self.signing_command('renew', name)}; for a new "
                     f"key, first move {name}.key and {name}.pem away"
                 )
                 raise CertificateError(f"{file} already exists and is not overwritten; {remedy}")

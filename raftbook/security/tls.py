@@ -143,7 +143,7 @@ def files_of_client(context: ssl.SSLContext) -> ClientFiles:
 def cure_of_refusal(files: ClientFiles) -> str:
     """What to do if a node demands a client certificate and refused this client."""
     from raftbook.security import certificates  # noqa: PLC0415 (as in check_node_files)
-    from raftbook.security.certificate_files import read_certificates  # noqa: PLC0415 (as in check_node_files)
+    from raftbook.security.certificate_files import CertificateFolder, read_certificates  # noqa: PLC0415 (likewise)
 
     if files.certificate_file is None:
         return "give yours with --cert-file and --cert-key-file (`raftbook certs client NAME` creates one)"
@@ -151,7 +151,7 @@ def cure_of_refusal(files: ClientFiles) -> str:
     make_another = "use one that `raftbook certs client NAME` created with the CA of this cluster"
     try:
         certificate = read_certificates(file, remedy=make_another)[0]
-        renew = f"`raftbook certs renew {certificates.common_name(certificate)} --folder {file.parent}`"
+        renew = CertificateFolder(file.parent).signing_command("renew", certificates.common_name(certificate))
         _check_time(file, certificate, renew, datetime.now(UTC))
     except CertificateError as error:
         return f"your client certificate is not accepted: {error}"
@@ -165,19 +165,18 @@ def check_node_files(files: TlsFiles, node_id: str, hosts: Sequence[str], *, now
     """
     # Imported here, so that clients and nodes without TLS do not load cryptography.
     from raftbook.security import certificates  # noqa: PLC0415 (see above)
-    from raftbook.security.certificate_files import read_certificates, read_key  # noqa: PLC0415 (see above)
+    from raftbook.security.certificate_files import CertificateFolder, read_certificates, read_key  # noqa: PLC0415
 
+    folder, ca_folder = CertificateFolder(files.certificate_file.parent), CertificateFolder(files.ca_file.parent)
     authorities = read_certificates(
-        files.ca_file,
-        remedy="copy the ca.pem of the cluster there, or create a CA with `raftbook certs init --folder "
-        f"{files.ca_file.parent}`",
+        files.ca_file, remedy=f"copy the ca.pem of the cluster there, or create a CA with {ca_folder.command('init')}"
     )
-    folder = files.certificate_file.parent
-    make = f"`raftbook certs node {node_id} --folder {folder}`"
-    renew = f"`raftbook certs renew {node_id} --folder {folder}`"
-    chain = read_certificates(files.certificate_file, remedy=f"create it with {make}")
+    # Without --host, a certificate is for all names of loopback.
+    create = folder.signing_command("node", node_id, () if {*hosts} <= {*certificates.LOOPBACK_HOSTS} else hosts)
+    make = f"move any old {node_id}.pem and {node_id}.key away, then run {create}"
+    chain = read_certificates(files.certificate_file, remedy=make)
     certificate = chain[0]
-    key = read_key(files.key_file, remedy=f"create it, and a certificate, with {make}")
+    key = read_key(files.key_file, remedy=make)
 
     def fault(what: str, remedy: str) -> NoReturn:
         raise CertificateError(f"{files.certificate_file}: {what}; {remedy}")
@@ -185,28 +184,28 @@ def check_node_files(files: TlsFiles, node_id: str, hosts: Sequence[str], *, now
     if not certificates.key_fits(certificate, key):
         fault(
             f"the key in {files.key_file} is not the key of this certificate",
-            f"put a certificate and its own key there, or remove both files and run {make}",
+            f"put a certificate and its own key there, or {make}",
         )
     names = certificates.dns_names(certificate)
     if node_id not in names:
         fault(
             f"it is for {', '.join(names) or 'no node'}, not for node {node_id}, so no peer would accept it",
-            f"use the certificate of {node_id}, created with {make}",
+            f"use the certificate of {node_id}, or {make}",
         )
     missing = [host for host in hosts if not certificates.names_host(certificate, host)]
     if missing:
-        options = " ".join(f"--host {host}" for host in (*certificates.hosts_of(certificate), *missing))
+        renew = folder.signing_command("renew", node_id, [*certificates.hosts_of(certificate), *missing])
         fault(
             f"it does not contain {missing[0]}, the address at which clients reach node {node_id}",
-            f"renew it with `raftbook certs renew {node_id} --folder {folder} {options}`",
+            f"renew it with {renew}",
         )
     if not certificates.serves_as_node(certificate):
-        fault("it must be valid both for servers and for clients, because a node is both", f"create one with {make}")
+        fault("it must be valid both for servers and for clients, because a node is both", make)
     if not certificates.leads_to(chain, authorities):
-        fault(f"it is not signed by the CA in {files.ca_file}", f"remove it and its key, then run {make}")
-    _check_time(files.certificate_file, certificate, renew, now)
+        fault(f"it is not signed by the CA in {files.ca_file}", make)
+    _check_time(files.certificate_file, certificate, folder.signing_command("renew", node_id), now)
     authority = next((one for one in authorities if certificates.is_signed_by(chain[-1], [one])), authorities[0])
-    _check_time(files.ca_file, authority, f"`raftbook certs renew ca --folder {files.ca_file.parent}`", now)
+    _check_time(files.ca_file, authority, ca_folder.signing_command("renew", "ca"), now)
     return Expiry(certificate.not_valid_after_utc, authority.not_valid_after_utc)
 
 

@@ -312,8 +312,8 @@ async def test_without_the_key_of_the_ca_it_says_where_to_run_what(tmp_path):
     new = tmp_path / "new"
     new.mkdir()
     message = await refusal(service, Wish(new))
-    assert "Where the CA's key is, run `raftbook certs node n4 --host 127.0.0.1`" in message
-    assert f"copy ca.pem, n4.pem and n4.key to {new / 'certs'}" in message
+    assert "In the folder that has certs/ca.key, run `raftbook certs node n4 --host 127.0.0.1`" in message
+    assert f"Create {new / 'certs'} on this machine, copy ca.pem, n4.pem and n4.key into it" in message
 
 
 async def test_a_wrong_clock_is_told(tmp_path):

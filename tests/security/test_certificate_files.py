@@ -250,7 +250,7 @@ def take_the_place_of_n1(name: str) -> Callable[[CertificateFolder], object]:
         break_by(
             lambda folder: folder.renew("n1", hosts=["10.0.0.9"], now=NOW, days=5),
             "it does not contain 127.0.0.1, the address at which clients reach node n1",
-            "certs renew n1 --folder", "--host 10.0.0.9 --host 127.0.0.1",
+            "certs renew n1 --host 10.0.0.9 --host 127.0.0.1 --folder",
         ),
     ],
 )  # fmt: skip

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
@@ -45,7 +46,7 @@ def init(folder: Folder = DEFAULT_FOLDER, days: Days = None, output: options.Out
     from raftbook.security.certificates import AUTHORITY_DAYS
 
     written = CertificateFolder(folder).init(now=datetime.now(UTC), days=days or AUTHORITY_DAYS)
-    _tell([written], output, f"next: raftbook certs node ID --folder {folder}")
+    _tell([written], output, f"next: raftbook certs node ID --host HOST --folder {shlex.quote(str(folder))}")
 
 
 @app.command()
@@ -63,7 +64,9 @@ def node(
     made = CertificateFolder(folder)
     now = datetime.now(UTC)
     written = [made.new_node(one, hosts or LOOPBACK_HOSTS, now=now, days=days or LEAF_DAYS) for one in ids]
-    _tell(written, output, "next: copy ca.pem and the two files of each node to its machine, and start the node")
+    _tell(
+        written, output, "next: copy ca.pem and the two files of each node to its machine, and start or join the node"
+    )
 
 
 @app.command()
@@ -78,8 +81,8 @@ def client(
     from raftbook.security.certificates import LEAF_DAYS
 
     written = CertificateFolder(folder).new_client(name, now=datetime.now(UTC), days=days or LEAF_DAYS)
-    files = f"--cert-file {written.certificate_file} --cert-key-file {written.key_file}"
-    _tell([written], output, f"next: raftbook cluster status --ca-file {folder}/ca.pem {files}")
+    files = "--ca-file", folder / "ca.pem", "--cert-file", written.certificate_file, "--cert-key-file", written.key_file
+    _tell([written], output, f"next: raftbook cluster status {shlex.join(map(str, files))}")
 
 
 @app.command()

@@ -363,9 +363,9 @@ class _Certificates:
         if not invitation["signs_certificates"]:
             options = " ".join(f"--host {host}" for host in dict.fromkeys((*node.client_hosts, *wish.hosts)))
             raise CertificateError(
-                "no node of the cluster can sign a certificate. Where the CA's key is, run `raftbook certs node "
-                f"{node_id} {options}`, copy ca.pem, {node_id}.pem and {node_id}.key to {path} on this "
-                f"machine, and run this again with --id {node_id}"
+                "no node of the cluster can sign a certificate. In the folder that has certs/ca.key, run "
+                f"`raftbook certs node {node_id} {options}`. Create {path} on this machine, copy ca.pem, "
+                f"{node_id}.pem and {node_id}.key into it, and run this again with --id {node_id}"
             )
         if wish.hosts and wish.invitation is not None:
             raise CertificateError("a join token cannot choose the hosts of a certificate; --host needs an admin key")

@@ -68,7 +68,8 @@ def _log_expiry(tls: NodeTls) -> None:
         _log.warning(
             "the certificate expires soon",
             expires=f"{tls.expires_at:%Y-%m-%d}",
-            fix="run `raftbook certs renew ID`, then send SIGHUP to this process; under systemd or Compose, restart it",
+            fix=f"run `raftbook certs renew {tls.files.certificate_file.stem}`, then send SIGHUP to this process; "
+            "under systemd or Compose, restart it",
         )
 
 
