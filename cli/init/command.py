@@ -6,26 +6,29 @@ import os
 import re
 import shutil
 from collections.abc import Mapping, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import typer
 
 from cli.common import options
 from cli.display.errors import WrongUsageError, tell
 from cli.display.output import print_json, wants_table
-from raftbook.errors import CertificateError, ConfigError, RaftbookError
+from raftbook.errors import AddressInUseError, CertificateError, ConfigError, RaftbookError
 
 if TYPE_CHECKING:
     from cli.init.venue import Venue
 
 app = typer.Typer()
 
+_PORT: Final = options.whole_number(1, 65535)
+
 
 @app.command()
 def init(
+    *,
     folder: str = typer.Argument(metavar="FOLDER", help="The folder for the venue's files. It may exist."),
     source: str = options.text(
         "--from", "CONFIG", "Take the markets of this built-in configuration, such as prediction.", default="single"
@@ -35,6 +38,13 @@ def init(
     ),
     public_url: str | None = options.text(
         "--public-url", "URL", "In place of --host: write a Caddyfile that serves one node at this https address."
+    ),
+    port: int = options.text("--port", "PORT", "The port for clients.", default=8101, parser=_PORT),
+    peer_port: int | None = options.text(
+        "--peer-port",
+        "PORT",
+        "The port for other nodes. Default: --port minus 1000, or 7101 if that is below 1024.",
+        parser=_PORT,
     ),
     output: options.Output = None,
 ) -> None:
@@ -46,9 +56,10 @@ def init(
     from raftbook.cluster.config.cluster_file import parse_config
     from raftbook.security.signing import format_key
 
+    peer_port = peer_port or (port - 1000 if port - 1000 >= 1024 else 7101)
     keys = [new_key("admin", "admin", None)]
     try:
-        venue = _checked_venue(Path(os.path.realpath(folder)), source, hosts or [], public_url)
+        venue = _checked_venue(Path(os.path.realpath(folder)), source, hosts or [], public_url, (port, peer_port))
         if venue.has_maker:
             keys.append(new_key("maker", "trade", "maker"))
         configuration = venue.configuration([command for command, _ in keys])
@@ -62,6 +73,8 @@ def init(
         raise RaftbookError(f"cannot write to {folder}: {error.strerror}; mend that, or name another folder") from error
     if len(venue.hosts) == 2:
         tell("warning: two nodes stop trading when either fails; three survive the loss of one")
+    if venue.runs_here:
+        _warn_of_taken_ports(venue)
     written = sorted([*files, *(["certs"] if venue.hosts else [])])
     if not wants_table(output):
         steps = [{"step": step, "commands": commands} for step, commands in venue.next_steps()]
@@ -73,7 +86,24 @@ def init(
     print(f"\nThe operator's page is {venue.origin or venue.urls[0]}/admin. It takes the text of admin.key.")
 
 
-def _checked_venue(folder: Path, source: str, hosts: Sequence[str], public_url: str | None) -> Venue:
+def _warn_of_taken_ports(venue: Venue) -> None:
+    from raftbook.basics.listening import ListenAddress
+
+    (node,) = venue.nodes
+    for option, address in (("--port", node.api), ("--peer-port", node.peer)):
+        with suppress(ConfigError):  # The machine may get its address later.
+            try:
+                ListenAddress.for_clients(node.id, address, node.listen_host).bind().close()
+            except AddressInUseError:
+                tell(
+                    f"warning: port {address.port} is in use, so this venue cannot start yet; stop the program that "
+                    f"uses it, or run init for a new folder with another {option}"
+                )
+
+
+def _checked_venue(
+    folder: Path, source: str, hosts: Sequence[str], public_url: str | None, ports: tuple[int, int]
+) -> Venue:
     from cli.init.venue import Venue
     from raftbook.cluster.config.cluster_file import shipped_configs
     from raftbook.security.certificates import node_names
@@ -95,12 +125,12 @@ def _checked_venue(folder: Path, source: str, hosts: Sequence[str], public_url: 
             "--public-url serves one node on this machine, which needs no --host; leave out one of the two. "
             "For a proxy in front of several nodes, see docs/operating/reverse-proxy.md"
         )
-    return Venue(folder, source, hosts, None if public_url is None else _origin(public_url))
+    return Venue(folder, source, hosts, None if public_url is None else _origin(public_url, ports), *ports)
 
 
-def _origin(url: str) -> str:
+def _origin(url: str, node_ports: Sequence[int]) -> str:
     """Returns the URL as browsers write it in the header Origin."""
-    from cli.init.venue import API_PORT, PEER_PORT, is_name
+    from cli.init.venue import is_name
     from raftbook.basics.host_names import HOST_NAME_PATTERN
 
     match = re.fullmatch(r"https://([^:/]+)(?::([0-9]{1,5}))?/?", url.lower())
@@ -110,7 +140,9 @@ def _origin(url: str) -> str:
             "for an IP address, use --host"
         )
     port = int(match[2] or 443)
-    if port in (0, 80, PEER_PORT, API_PORT) or port > 65535:
+    if taken := {80, 443}.intersection(node_ports):
+        raise WrongUsageError(f"Caddy needs port {min(taken)}; give the node another one, such as --port 8201")
+    if port in (0, 80, *node_ports) or port > 65535:
         raise WrongUsageError(f"--public-url: Caddy cannot serve https on port {port}; leave out the port")
     return f"https://{match[1]}" + (f":{port}" if port != 443 else "")
 

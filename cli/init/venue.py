@@ -10,6 +10,7 @@ import json
 import os
 import re
 import shlex
+import zlib
 from collections.abc import Iterator, Sequence
 from ipaddress import ip_address
 from pathlib import Path
@@ -27,8 +28,6 @@ from raftbook.formats.json import command_from_fields
 from raftbook.security.client_addresses import is_loopback
 from raftbook.vocabulary.commands import CreateKey
 
-PEER_PORT: Final = 7101
-API_PORT: Final = 8101
 STAKE: Final = 1_000
 SUBSIDY: Final = 3 * STAKE
 MAKER_MONEY: Final = 1_000_000
@@ -105,6 +104,8 @@ class Venue(NamedTuple):
     source: str
     hosts: Sequence[str]
     origin: str | None
+    port: int
+    peer_port: int
 
     @property
     def name(self) -> str:
@@ -120,7 +121,18 @@ class Venue(NamedTuple):
 
     @property
     def nodes(self) -> tuple[NodeConfig, ...]:
-        return tuple(_node(f"n{number}", host) for number, host in enumerate(self.hosts or ["127.0.0.1"], 1))
+        return tuple(self._node(f"n{number}", host) for number, host in enumerate(self.hosts or ["127.0.0.1"], 1))
+
+    def _node(self, node_id: str, host: str) -> NodeConfig:
+        # A machine often resolves its own name to a loopback address, where nobody else would reach the node.
+        listen_host = "0.0.0.0" if is_name(host) and not is_loopback(host) else None  # noqa: S104
+        host = f"[{host}]" if ":" in host else host
+        return NodeConfig(
+            id=node_id,
+            peer_address=f"{host}:{self.peer_port}",
+            api_address=f"{host}:{self.port}",
+            listen_host=listen_host,
+        )
 
     @property
     def urls(self) -> list[str]:
@@ -148,6 +160,8 @@ class Venue(NamedTuple):
             keys=tuple(keys),
             security=replace(cluster.SecurityConfig(require_keys=True), **(TLS_FILES if self.hosts else {})),
         )
+        if self.hosts and self.runs_here:  # The key is in the node's folder anyway. With it, others can join.
+            config = replace(config, security=replace(config.security, ca_key_file="certs/ca.key"))
         if self.origin is not None:
             security = replace(config.security, trusted_proxies=("127.0.0.1",), allowed_origins=(self.origin,))
             limits = cluster.LimitsConfig(
@@ -166,7 +180,7 @@ class Venue(NamedTuple):
 
     def service_files(self) -> dict[str, str]:
         """Returns the files for systemd and Caddy, by name."""
-        caddy = {"Caddyfile": CADDYFILE.format(origin=self.origin, port=API_PORT)} if self.origin else {}
+        caddy = {"Caddyfile": CADDYFILE.format(origin=self.origin, port=self.port)} if self.origin else {}
         return self._units() | caddy if self.runs_here else {}
 
     def _units(self) -> dict[str, str]:
@@ -174,8 +188,9 @@ class Venue(NamedTuple):
         program, *options = module_command("raftbook")
         python = " ".join([json.dumps(program, ensure_ascii=False), *options])
         shared = {"name": self.name, "user": os.getuid(), "folder": self.folder, "python": python}
+        path_hash = zlib.crc32(bytes(self.folder)) >> 8  # Two venues may have folders of the same name.
         return {
-            f"raftbook-{self.name}-{role}.service": UNIT.format(
+            f"raftbook-{self.name}-{path_hash:06x}-{role}.service": UNIT.format(
                 role=role, arguments=arguments, settings=UNIT_SETTINGS[role], **shared
             ).replace("%", "%%")
             for role, arguments in programs.items()
@@ -224,12 +239,3 @@ def is_name(host: str) -> bool:
     except ValueError:
         return True
     return False
-
-
-def _node(node_id: str, host: str) -> NodeConfig:
-    # A machine often resolves its own name to a loopback address, where nobody else would reach the node.
-    listen_host = "0.0.0.0" if is_name(host) and not is_loopback(host) else None  # noqa: S104
-    host = f"[{host}]" if ":" in host else host
-    return NodeConfig(
-        id=node_id, peer_address=f"{host}:{PEER_PORT}", api_address=f"{host}:{API_PORT}", listen_host=listen_host
-    )

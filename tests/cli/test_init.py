@@ -6,6 +6,7 @@ import errno
 import re
 import shlex
 import shutil
+import socket
 import subprocess
 
 import pytest
@@ -15,10 +16,13 @@ from cli.init.venue import MAKER_MONEY, SUBSIDY
 from cli.main import app
 from raftbook.basics import durable_files
 from raftbook.cluster.config.cluster_file import load_config
+from raftbook.cluster.maintenance.joining import authority_of
+from raftbook.errors import CertificateError
 from raftbook.maker.rule import money_needed
 from raftbook.security.certificate_files import read_certificates
 from raftbook.security.certificates import hosts_of
 from raftbook.security.signing import derive_public_key, parse_key
+from raftbook.serving.process.running import load_tls
 from tests.cli.command_line import PROJECT_ROOT, Finished
 from tests.deploy.manual import Manual
 
@@ -81,6 +85,46 @@ def test_one_node_keeps_its_data_in_the_folder_whatever_its_name_is(tmp_path, mo
     assert config_in(tmp_path / AWKWARD).cluster.data_dir == str(tmp_path / AWKWARD / "data")
 
 
+def test_a_second_venue_has_its_own_ports_and_units(tmp_path):
+    game = "--from prediction --public-url https://game.example.edu"
+    first, second = init(tmp_path / "a/game", game), init(tmp_path / "b/game", f"{game} --port 8201")
+    assert not [name for name in second.json["files"] if name.endswith(".service") and name in first.json["files"]]
+    texts = [second.stdout, *((tmp_path / "b/game" / name).read_text() for name in second.json["files"])]
+    assert set(re.findall(r"127\.0\.0\.1:(\d+)", "".join(texts))) == {"7201", "8201"}
+
+
+@pytest.mark.parametrize("option", ["--port", "--peer-port"])
+def test_it_warns_of_a_taken_port_if_the_node_runs_here(tmp_path, option):
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        port = other.getsockname()[1]
+        here, elsewhere = init(tmp_path / "a", f"{option} {port}"), init(tmp_path / "b", f"{option} {port} {THREE}")
+    assert re.search(f"port {port} is in use.* another {option}", here.stderr)
+    assert (here.exit_code, elsewhere.stderr) == (0, "")
+
+
+def test_a_node_signs_for_new_nodes_only_if_it_has_the_key_of_the_ca(tmp_path):
+    init(tmp_path / "one", "--host 10.0.0.1")
+    init(tmp_path / "three", THREE)
+    assert authority_of(config_in(tmp_path / "one").security)
+    assert config_in(tmp_path / "three").security.ca_key_file is None
+
+
+@pytest.mark.parametrize("is_elsewhere", [False, True])
+@pytest.mark.parametrize("node_id", ["n1", "n2"])
+def test_the_hint_for_a_wrong_or_missing_certificate_works_as_typed(tmp_path, monkeypatch, node_id, is_elsewhere):
+    def load():
+        if is_elsewhere:
+            shutil.copytree(venue, tmp_path / "host", ignore=shutil.ignore_patterns("ca.key"), dirs_exist_ok=True)
+        return load_tls(config_in(tmp_path / "host" if is_elsewhere else venue).security, node_id, ["10.0.0.2"])
+
+    init(venue := tmp_path / AWKWARD, "--host 10.0.0.1")
+    monkeypatch.chdir(venue if is_elsewhere else tmp_path)
+    with pytest.raises(CertificateError) as refusal:
+        load()
+    assert CliRunner().invoke(app, shlex.split(str(refusal.value).split("`")[1])[1:]).exit_code == 0
+    assert load()
+
+
 def test_a_new_venue_does_not_give_up_past_trades(tmp_path):
     init(tmp_path / "venue")
     assert not config_in(tmp_path / "venue").history.prefer_trading
@@ -130,6 +174,9 @@ def test_nothing_is_overwritten(tmp_path, name):
 @pytest.mark.parametrize(
     ("options", "words"),
     [
+        ("--port 65536", "at most 65535"),
+        ("--port 9000 --peer-port 9000", "its own port"),
+        ("--port 443 --public-url https://a.example", "Caddy needs port 443"),
         ("--from nothing", "choose one of"),
         ("--host 10.0.0.1:8101", "without a port"),
         ("--host 0.0.0.0", "not the address of one machine"),
