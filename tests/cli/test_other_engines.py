@@ -55,3 +55,8 @@ def test_a_doubtful_row_is_refused(row, words):
 def test_submit_refuses_timestamps_and_points_to_match():
     with pytest.raises(InvalidCommandError, match=r"a record of trades.*`raftbook match`"):
         lines(TIMES)
+
+
+def test_submit_enters_no_order_that_is_commented_out():
+    order, comment = lines("side,qty,price\nbuy,1,50\n#buy,5,60\n")
+    assert ("may be a comment" in str(order), "may be a comment" in str(comment)) == (False, True)

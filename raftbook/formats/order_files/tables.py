@@ -118,6 +118,8 @@ class Table:
 
     def _line(self, row: Row) -> Line:
         fields, order_line = self._fields(row), 0
+        if row.has_hash and self._columns.get(0) in ("op", "side", "order_type", "time_in_force"):
+            raise InvalidCommandError("the row begins with #, so it may be a comment; delete the row, or its #")
         if fields["op"] in CHANGES:
             order_line = self._own.link(row, fields)
         elif self._has_ops:
