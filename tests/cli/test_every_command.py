@@ -128,6 +128,7 @@ ELSEWHERE = {
     "node join": "tests/system/test_joining.py, with a cluster to join",
     "cluster token": "as well, with TLS and keys",
     "node rebuild": "tests/system/test_divergence.py, with a node to rebuild",
+    "node new-admin-key": "tests/system/test_lost_admin_key.py, with a stopped node",
     "node recover": "tests/system/test_joining.py, with lost disks",
 }
 """Where the JSON of the others is looked at, and why not here."""

@@ -59,7 +59,10 @@ def create(
     access: Access,
     output: options.Output = None,
 ) -> None:
-    """Creates an API key and shows it. It cannot be shown again, since no node stores the secret."""
+    """Creates an API key and shows it. It cannot be shown again, since no node stores the secret.
+
+    If you have lost your only admin key, use `raftbook node new-admin-key`.
+    """
     from raftbook.cluster.config.toml_tables import format_value
     from raftbook.security.signing import format_key, secret_as_pem
 
@@ -90,6 +93,7 @@ def create(
         f"It cannot be shown again; keep it like a password:\n\n    export RAFTBOOK_API_KEY={key}\n"
     )
     if offline:
+        print("An existing cluster ignores this key. If its admin key is lost, use `raftbook node new-admin-key`.")
         print("Add this to the configuration of every node before the cluster starts for the first time:\n")
         print(document["founding_table"])
     else:

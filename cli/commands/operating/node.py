@@ -16,7 +16,7 @@ from cli.common.access import Access, talk
 from cli.common.confirmation import Yes, ask_first
 from cli.display.errors import WrongUsageError, start_command, tell
 from cli.display.output import print_result, wants_table
-from raftbook.errors import ConfigError
+from raftbook.errors import ConfigError, RaftbookError
 
 if TYPE_CHECKING:
     from raftbook.cluster.config.cluster import Config
@@ -308,3 +308,40 @@ def recover(
     )
     found = {"node": node_id, "last_index": last_index, "cluster_id": cluster_id, "next": again}
     print_result(found, output, lambda _: told)
+
+
+@app.command("new-admin-key")
+def new_admin_key(
+    config: ConfigFile,
+    node_id: OptionalNodeId = None,
+    data_dir: DataDir = None,
+    timeout_s: float = options.duration("--timeout-s", "Give up after this many seconds.", default=60.0),
+    output: options.Output = None,
+) -> None:
+    """Creates an admin key with the files of a stopped node, if yours is lost.
+
+    Stop one node, and leave the others running. The node runs inside this command until the cluster has the key.
+    Keys stay required, and the lost key stays valid until you revoke it.
+    """
+    from cli.commands.operating.account import new_key
+    from raftbook.cluster.maintenance.lost_key import KeyEntry, check_stopped_node
+    from raftbook.security.logs import LEVEL_VARIABLE
+    from raftbook.security.signing import format_key
+    from raftbook.serving.process.node import run
+
+    loaded = _loaded(config)
+    own_id = only_node(loaded) if node_id is None else node_id
+    check_stopped_node(loaded, own_id, data_dir)
+    command, made = new_key(f"recovered@{own_id}", "admin", None)
+    entry = KeyEntry(command, timeout_s=timeout_s)
+    os.environ.setdefault(LEVEL_VARIABLE, "warning")
+    run(loaded, own_id, data_dir, until=entry.watch, config_folder=Path(config).parent)
+    if not entry.is_done:
+        raise RaftbookError(f"{own_id} was stopped before the cluster confirmed a key; run this again")
+    key, again = format_key(made), start_command(config, own_id, data_dir)
+    told = (
+        f"The admin key {command.key_id} of {command.name}. It cannot be shown again; keep it like a password:\n\n"
+        f"    export RAFTBOOK_API_KEY={key}\n\nStart the node, or let its supervisor do that:\n  {again}\n"
+        "Then find the lost key with `raftbook account list`, and revoke it with `raftbook account revoke`."
+    )
+    print_result({"key": key, "key_id": command.key_id, "name": command.name, "next": again}, output, lambda _: told)
