@@ -268,7 +268,7 @@ class Fill(TypedDict):
 
     `fee` is in `fee_asset`. If it is negative, the account got it. With `closes_order`, the order ended as `filled`.
     In a contract, `closed_quantity` is how much of the account's position the fill has closed.
-    It is `corrected` if the operator has taken the trade back.
+    It is `corrected` if the operator has taken the trade back, and `refunded` if its question was refunded.
     """
 
     trade_id: int
@@ -288,6 +288,7 @@ class Fill(TypedDict):
     closes_order: NotRequired[bool]
     closed_quantity: NotRequired[str]
     corrected: NotRequired[bool]
+    refunded: NotRequired[bool]
 
 
 class LedgerLine(TypedDict):
@@ -863,6 +864,7 @@ class OperatorNeed(TypedDict):
         "disk_filling",
         "orders_refused",
         "connections_filling",
+        "keys_not_required",
         "certificate_expires",
         "history_fails",
         "history_gaps",

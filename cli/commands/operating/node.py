@@ -191,6 +191,9 @@ def join(
         if config.node(node.node_id).joins:
             where = ", where you have an admin key" if config.security.require_keys else ""
             told += f"\nGive it a vote{where}:\n  {promote}"
+            if config.security.require_keys and config.security.ca_file:
+                files = "--ca-file certs/ca.pem --api-key @admin.key"
+                told += f"\nIn the folder that `raftbook init` wrote, that is:\n  {promote} {files}"
         if cluster_id is not None:
             told += (
                 "\nAdd this to [cluster] in the configuration of the founders, so that none founds another cluster "
