@@ -61,7 +61,7 @@ def accounts_of(trader: int) -> list[str]:
 
 
 class Failover(NamedTuple):
-    """Times are in seconds, monotonic."""
+    """The times of one failover, in monotonic seconds."""
 
     killed: str
     successor: str
@@ -71,7 +71,7 @@ class Failover(NamedTuple):
 
 @dataclass
 class Run:
-    """`phase` says what is going on."""
+    """The state of a running demo. `phase` names its current step."""
 
     cluster: LocalCluster
     network: PeerNetwork

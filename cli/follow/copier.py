@@ -35,7 +35,7 @@ _MOST_BALANCES: Final = 200_000
 
 
 class Copier:
-    """With `is_once`, it ends when it has all that was committed at its start. `on_trades` hears of their number."""
+    """Copies the history, and passes trade counts to `on_trades`. With `is_once`, it ends after catching up."""
 
     def __init__(
         self,

@@ -28,7 +28,7 @@ class Database:
         self.name, self.elsewhere = driver.name, driver.elsewhere
 
     def position(self) -> Position | None:
-        """None if there is no copy yet. Raises DatabaseError if the tables are not those of a copy."""
+        """Returns the stored position, or None without a copy. Raises DatabaseError for foreign tables."""
         with self._driver.transaction():
             return self._position()
 
@@ -36,7 +36,7 @@ class Database:
         driver, name = self._driver, self.name
         if not any(map(driver.columns_of, TABLES)):
             return None
-        # A second look, since another follower may have made all tables during the first one.
+        # Check again: another copier may have created the tables meanwhile.
         found = {table: columns for table in TABLES if (columns := driver.columns_of(table))}
         if "version" not in found.get(POSITION, ()):
             raise DatabaseError(
@@ -104,7 +104,7 @@ class Database:
         self._driver.add_views(are_new=version == 1)
 
     def restore_views(self) -> None:
-        """Makes the views again that somebody has dropped."""
+        """Recreates any dropped views."""
         with self._driver.transaction():
             self._driver.add_views(are_new=False)
 

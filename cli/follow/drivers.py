@@ -1,4 +1,4 @@
-"""What differs between PostgreSQL and SQLite."""
+"""The database drivers for PostgreSQL and SQLite."""
 
 from __future__ import annotations
 
@@ -88,7 +88,7 @@ class Driver(Protocol):
     def execute_many(self, sql: str, rows: Sequence[Row]) -> None: ...
     def insert(self, table: str, columns: str, rows: Sequence[Row]) -> None: ...
     def columns_of(self, table: str) -> list[str]:
-        """Empty if there is no such table."""
+        """Returns the table's columns, or none if it does not exist."""
 
     def begin_creation(self) -> None:
         """Waits for others who make the tables, and keeps them away until the transaction ends."""
@@ -261,7 +261,7 @@ class Postgres:
         self._has_connected = True
 
     def _set_up_transaction(self) -> None:
-        """A follower that hangs loses its locks. A database that its owner has made read-only stays so."""
+        """Sets a timeout, so that a hung copier loses its locks. A read-only database stays read-only."""
         defaults = "".join(f"SET LOCAL {name} TO DEFAULT; " for name in _OF_THE_USER)
         # A pooler would pass a name of the connection on to programs that have none.
         name = "" if self._is_named else "SET LOCAL application_name = raftbook; "

@@ -108,7 +108,7 @@ def _rows(what: str, documents: Iterable[Json]) -> list[Row]:
 
 
 def holdings_in(stretch: Json) -> dict[Holding, Json]:
-    """What its ledger lines are about, each with its first line."""
+    """Returns the first ledger line of each account and asset."""
     return {(line["account"], line["asset"]): line for line in reversed(stretch["ledger"])}
 
 

@@ -317,7 +317,7 @@ class Maker:
         return sum((self._profits[symbol] for symbol in paid_out), Decimal(0))
 
     async def _final_profit(self, symbol: str) -> Decimal | None:
-        """Asks the state. Only the history knows an answer that was ruled out before feature level 8."""
+        """Reads the profit from the state. For an answer ruled out before feature level 8, it asks the history."""
         client = self._client
         try:
             if known := await self._read(client.positions, account=self._account, symbol=symbol, ruled_out=True):
@@ -382,7 +382,7 @@ class Maker:
         return Decimal(str(need)).quantize(self._subsidy, ROUND_UP)
 
     def _report(self, market: _Market, troubles: dict[str, str]) -> None:
-        """Tells each trouble when it begins."""
+        """Reports each problem once, when it begins."""
         for cause, sentence in troubles.items():
             if cause not in market.troubles:
                 self._tell(f"{market.name}: {sentence}")

@@ -51,7 +51,7 @@ _MOST_REMAINS_BYTES: Final = 256 << 20
 
 @dataclass
 class _Inquiry:
-    """The question whether a peer's history has come to `index`."""
+    """A request that asks whether a peer's history has reached `index`."""
 
     index: int
     began_at: float

@@ -1,4 +1,4 @@
-"""Reads the habits of other matching engines' tables. Only a replay accepts them."""
+"""Reads the conventions of other matching engines' tables. Only a replay accepts them."""
 
 from __future__ import annotations
 

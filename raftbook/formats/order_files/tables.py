@@ -194,7 +194,7 @@ class Table:
         return place
 
     def _drop_results(self, row: Row, fields: dict[str, object]) -> None:
-        """`raftbook orders -o csv` also shows values that the exchange has worked out. They cannot be entered."""
+        """Drops the computed values that `raftbook orders -o csv` shows. They cannot be entered."""
         if fields.get("time_in_force") == "day":
             fields.pop("expire_time", None)
         if fields.get("order_type") == "stop" and fields.get("side") == "buy" and fields.pop("price", None):
@@ -214,7 +214,7 @@ class Table:
             numbers.append(row.number)
 
     def _warn_of_order(self, row: Row, account: str) -> None:
-        """Notes what may be meant, but is often a mistake."""
+        """Warns of input that is valid, but often a mistake."""
         if not account and "account" in self._columns.values():
             default = self._defaults.get("account", DEFAULT_ACCOUNT)
             self._warn(row, "no account", f"the account is empty, so the order is for the account {default!r}")
@@ -242,7 +242,7 @@ class Table:
         return (row for row in self._sheet.rows() if row.number > self._names_at and not self._why_skipped(row))
 
     def _why_skipped(self, row: Row) -> str:
-        """Empty if the row is meant as an order."""
+        """Returns why the row is skipped, or "" for an order."""
         if self._is_comment(row):
             return "a comment"
         if self._is_total(row):
@@ -253,12 +253,12 @@ class Table:
         return self._is_replay and row.has_hash and is_comment(row, self._meaning(0), self._sheet.delimiter)
 
     def _is_blank(self, row: Row) -> bool:
-        """The lower part of merged cells is no second order. Nor is a row with failed lookups and no side."""
+        """Whether the row only continues merged cells, or has failed lookups and no side."""
         own = self._columns.keys() - row.merged
         return not any(row.cell(place) or (place in row.faults and place in self._sides) for place in own)
 
     def _is_total(self, row: Row) -> bool:
-        """A row with a side is an order, even if its symbol is SUM."""
+        """Whether the row is a total. With a side, even the symbol SUM is an order."""
         first = next((cell for cell in row.cells if cell), "")
         is_named = first.casefold().rstrip(":") in _TOTALS
         return is_named and all(row.cell(place) in ("", first) for place in self._sides)
@@ -371,7 +371,7 @@ class Table:
         return units
 
     def _check_measures(self, row: Row, fields: dict[str, object]) -> None:
-        """Most instruments do not say what they measure. The numbers of one order must at least agree."""
+        """Checks that an order's units agree with each other. Most instruments name no unit."""
         units = [unit for field in NUMBERS.intersection(fields) for unit in str(fields[field]).split()[1:]]
         measures = sorted({measure for unit in units if is_measure(measure := unit.rpartition("/")[2])})
         if not all(are_alike(measures[0], other) for other in measures[1:]):
@@ -406,7 +406,7 @@ class Table:
         return {field: frozenset(of_column - {""}) for field, of_column in marks.items()}
 
     def _refuse_records(self) -> None:
-        """Advice on columns would turn a record of the past into new orders."""
+        """Refuses a table of past orders. Advice on its columns could get them entered again."""
         for row in self._orders():
             if sign := self._ended_status(row) or self._old_date(row):
                 evidence = f"line {row.number} has {sign!r}, and some columns are not those of orders"
@@ -502,7 +502,7 @@ def _unit(name: str, field: str) -> str:
 
 
 def _is_plainly_thousands(text: str, delimiter: str) -> bool:
-    """Those who put commas between cells, or a dollar sign before a number, also put commas between thousands."""
+    """Whether a comma separates thousands, as it does in a comma-separated file or after a dollar sign."""
     return "," in text and text[-1].isdecimal() and (delimiter == "," or text.startswith(("$", "£", "¥")))
 
 

@@ -152,7 +152,7 @@ def _layout(rows: list[tuple[int, list[str]]], named: Named) -> tuple[int, list[
 
 
 def _by_words(head: Batch, rows: list[tuple[int, list[str]]], named: Named) -> tuple[Columns, int]:
-    """By the user's choice, the usual names, and then by words and values."""
+    """Finds columns by the user's choice, the usual names, and then words and values."""
     index, cells, first = _layout(rows, named)
     given = places_named(cells, named)
     closed = {name for field, _ in named for name in _RIVALS.get(field, (field,))}

@@ -246,7 +246,7 @@ class Table:
         self._tail = batch.part(-_TAIL_ROWS), times[-_TAIL_ROWS:], prices[-_TAIL_ROWS:]
 
     def _check_end(self, batch: Batch, prices: list[float]) -> None:
-        """A download may break off in the last cell of a line."""
+        """Refuses a last price that a broken download seems to have cut off."""
         *before, price = self._last_price + prices[-2:]
         self._last_price = [price]
         ends_with_price = self.columns.prices[-1] == len(batch.rows[-1]) - 1

@@ -124,7 +124,7 @@ def looks_like_time(text: str) -> bool:
 
 
 def _rewritten(text: str) -> str:
-    """In a form that `_DATES` has, or as a number."""
+    """Rewrites a time as a number, or in a form of `_DATES`."""
     for form, usual in _REWRITES:
         if form.match(text):
             return form.sub(usual, text)
@@ -161,14 +161,14 @@ def serial_number(text: str) -> str:
 
 
 def _seconds_of_days(number: str) -> float:
-    """A file has only some decimals of a day. This takes the whole minute or second that they can stand for."""
+    """Converts days to seconds. Rounds to a whole minute or second if the file's precision allows it."""
     seconds = float(number) * _DAY_S
     error_s = max(_DAY_S / 10 ** len(number.partition(".")[2]), 1e-3)
     return next((near for step in (60, 1) if abs((near := round(seconds / step) * step) - seconds) <= error_s), seconds)
 
 
 def _unit(number: float) -> float:
-    """How many of its unit make a second; 0 if the number is not a time."""
+    """Returns the timestamp's units per second, or 0 if it is not a time."""
     return next((unit for unit in _UNITS if _EARLIEST_S <= number / unit < _LATEST_S), 0)
 
 
@@ -215,7 +215,7 @@ class TimeReader:
         )
 
     def seconds(self, cell: object) -> float:
-        """Since 1970. Raises ValueError, whose text is for the user."""
+        """Returns seconds since 1970. Raises ValueError with a text for the user."""
         text = text_of(cell)
         if text[4:5] == "-" and text[13:14] not in ("-", "."):  # Python would take 09-15-00 for an hour and a zone.
             with suppress(ValueError):
@@ -271,7 +271,7 @@ class TimeReader:
         return None
 
     def _short_clock(self, digits: str) -> str:
-        """930 is 09:30. In a column that also has 93000, a spreadsheet has made it of 000930."""
+        """Reads 930 as 09:30, or as 00:09:30 if the column also has 93000."""
         if self._has_seconds is None:
             self._has_seconds = any(re.search(r" (?!00:00:00)[0-9]{2}:", text_of(cell)) for cell in self._all_cells())
         return f"{'00:' * self._has_seconds}{digits[:-2]:0>2}:{digits[-2:]}"

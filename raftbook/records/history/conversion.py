@@ -1,4 +1,4 @@
-"""What is different in a file that an earlier release wrote. Nothing else knows that layout.
+"""Handles the file layout of earlier releases. No other module knows that layout.
 
 Such a file has blocks of 4,096 items, and no sections. Its table `places` says which accounts and symbols occur in
 each block. The file is converted in place, from its newest block to its oldest: one transaction replaces a few large

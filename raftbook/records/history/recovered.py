@@ -32,7 +32,7 @@ _CHECKSUM_WIDTH: Final = 5
 
 
 def is_recovered(connection: Connection) -> bool:
-    """`.recover` makes the indexes last. A node's file and its backups have tables after the index of the blocks."""
+    """Whether `.recover` made this file. It creates indexes last, while a node creates some tables after them."""
     names = [name for (name,) in connection.execute("SELECT name FROM sqlite_master ORDER BY rowid")]
     return _LOST_AND_FOUND in names or "candles" not in dropwhile("blocks_by_index".__ne__, names)
 

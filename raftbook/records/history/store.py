@@ -101,7 +101,7 @@ def database_share(max_bytes: int, *, has_large_blocks: bool) -> int:
 
 
 def size_of(connection: sqlite3.Connection) -> int:
-    """The bytes that the history takes of the file. The rest is free for what comes."""
+    """The bytes in use in the file, without its free pages."""
     names = ("page_count", "freelist_count", "page_size")
     pages, spare, page_bytes = (connection.execute(f"PRAGMA {name}").fetchone()[0] for name in names)
     return int((pages - spare) * page_bytes)
@@ -173,7 +173,7 @@ class Reader(NamedTuple):
 
 
 class Store:
-    """sqlite3.Error where the file cannot be used. Nothing was changed then."""
+    """The history's database. A method that raises sqlite3.Error has changed nothing."""
 
     def __init__(
         self,
@@ -283,7 +283,7 @@ class Store:
         self._connection.close()
 
     def connect(self) -> Reader:
-        """The history as it is now, whatever comes in later. A store in memory has only one connection for all."""
+        """Returns a reader that sees no later writes. In memory, all readers share one connection."""
         newest, has_large_blocks = self._postings(), not self.is_converted
         if self.is_in_memory:
             return Reader(self._connection, self.extent, newest, has_large_blocks, self.terms)
@@ -321,7 +321,7 @@ class Store:
                 connection.execute("UPDATE extent SET extent = ?", (msgspec.msgpack.encode(extent),))
         self._state = state._replace(extent=extent)
 
-    # What comes in.
+    # Adding items.
 
     def add(self, index: int, items: Sequence[bytes], digest: bytes = b"", proof: proofs.Proof | None = None) -> None:
         """Take in all items after the present index up to `index`, where the digest chain is `digest`. O(size).
@@ -644,7 +644,7 @@ class Store:
         places = (place_of(item) for item in items if part in item)
         return next((place.log_index for place in places if place.timestamp == time), 0)
 
-    # What leaves.
+    # Removing items.
 
     def cut(self, index: int) -> None:
         """Forget what came after `index`. O(what is removed, and the minute and the section before it)."""
@@ -785,7 +785,7 @@ class Store:
         else:
             self._connection.execute("DELETE FROM blocks WHERE number = ?", (number,))
 
-    # Room.
+    # Disk space.
 
     def size_bytes(self) -> int:
         return size_of(self._connection)

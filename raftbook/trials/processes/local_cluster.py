@@ -392,7 +392,7 @@ class LocalCluster:
     async def wait_until(
         self, condition: Callable[[Statuses], Found | None], *, deadline_s: float, awaited: str
     ) -> Found:
-        """Asks all nodes for their status again and again, until `condition` finds something in the answers.
+        """Polls the status of all nodes until `condition` returns a result.
 
         Time in which this process was suspended does not count.
         """

@@ -1,4 +1,4 @@
-"""The way from a client to the nodes and back: a network with faults, and a door before the node's real stamping."""
+"""Links a client to the nodes: a faulty network, and a simulated door to the real stamping code."""
 
 from __future__ import annotations
 

@@ -79,7 +79,7 @@ ODD_SHARE: Final = 0.03
 
 
 class SimulatedClient:
-    """`name` is its account's too. It starts to trade when `start` is called, and stops after `stop`."""
+    """A client that trades for the account `name`, from `start` until `stop`."""
 
     def __init__(
         self, cluster: SimulatedCluster, name: str, pause_s: float, mix: Mix, valid_for_s: float | None
@@ -233,7 +233,7 @@ def careful(commands: Iterable[Command], node: SimulatedNode, draw: Random) -> I
 
 
 def hand_in(node: SimulatedNode, commands: list[Command]) -> int | None:
-    """In the node's process: its desk takes all of these commands, and numbers them from the result on, or none."""
+    """Submits all commands or none, and returns the first sequence. Runs in the node's process."""
     node.checks.submissions += len(commands)
     try:
         return node.enter(commands)

@@ -131,7 +131,7 @@ class _Socket:
             self.node.later(POLL_S, self._poll)
 
     def _check_meanings(self, data: bytes) -> None:
-        """Also of messages that the client never reads."""
+        """Checks that no sequence number has two meanings, even in unread messages."""
         for message in _messages(data):
             first, meaning = message.whole(34), _report_in(message, self._cluster)
             self._unanswered -= meaning is not None

@@ -40,7 +40,7 @@ PROBE: Final = CancelAll("client-1")
 
 @dataclass(slots=True, kw_only=True)
 class Figures:
-    """What happened in a life, or in several."""
+    """Statistics of one or more lives."""
 
     virtual_s: float = 0.0
     entries: int = 0

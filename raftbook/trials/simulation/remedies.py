@@ -110,7 +110,7 @@ def without(remedy: Remedy) -> Iterator[None]:
 
 
 def shows(remedy: Remedy, seed: int) -> str | None:
-    """What breaks in the life of that seed without the remedy; None if nothing does."""
+    """Returns the failure of this seed without the remedy, or None."""
     with without(remedy):
         try:
             remedy.life(seed, steps=REMEDY_STEPS, focus=remedy.focus)
@@ -244,7 +244,7 @@ _remedy("damage is no torn tail", PYSYNCOBJ, SegmentReader, "contradiction")(lam
 
 @_remedy("the log is compacted only after a durable snapshot", PYSYNCOBJ, NodeSnapshots, "review")
 def _compact_first(review: Any, snapshots: NodeSnapshots) -> None:
-    """The log goes before the snapshot that covers it is on disk."""
+    """Compacts the log before its snapshot is on disk."""
     if (child := snapshots.writer._child) is not None:
         snapshots.log_writer.compact(snapshots.member.snapshot_written(child.index))
     review(snapshots)
@@ -252,7 +252,7 @@ def _compact_first(review: Any, snapshots: NodeSnapshots) -> None:
 
 @_remedy("data that no record confirms is written again", PYSYNCOBJ, write_ahead_log, "rewrite_segment")
 def _trusting_rewrite(_: Any, disk: Any, image: LogImage) -> None:
-    """What can be read is taken to be on the disk."""
+    """Assumes that all readable data is durable."""
     disk.truncate(segment_name(image.number), image.size_bytes)
     image.is_vouched_for = True
 
@@ -453,7 +453,7 @@ def _believing_review(review_append: Any, comparison: Comparison, previous: tupl
 
 @_remedy("a leader has to reach what is committed", ACCIDENT, Comparison, "__init__")
 def _any_length(begin: Any, comparison: Comparison, *arguments: Any) -> None:
-    """So entries that a snapshot covers are confirmed, though they are those of another cluster."""
+    """Confirms entries that a snapshot covers, even those of another cluster."""
     begin(comparison, *arguments)
     comparison._has_seen_end = True
 

@@ -40,7 +40,7 @@ def _pieces_after(connection: Connection, after: int) -> Iterator[list[bytes]]:
 
 
 def first_place_after(reader: Reader, after: int) -> Place | None:
-    """Of the first item after this log index."""
+    """Returns the place of the first item after this log index."""
     return next((place_of(items[0]) for items in _pieces_after(reader.connection, after)), None)
 
 

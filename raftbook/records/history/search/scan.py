@@ -94,7 +94,7 @@ def pieces_for(reader: Reader, question: Find) -> Iterator[list[bytes]]:
 
 
 def _names(question: Find) -> Sequence[str] | None:
-    """The names of which one occurs in every wanted item. None if the question names nothing."""
+    """Returns the query's names, or None. Every matching item contains one of them."""
     if question.accounts is not None:
         return question.accounts
     return None if question.symbol is None else (question.symbol,)

@@ -28,7 +28,7 @@ ADOPTED_NAME: Final = "adopted.sqlite"
 
 @lru_cache(maxsize=1)
 def _recovered(path: Path, *_version: int) -> Recovered | str:
-    """Returns the damage as text, so that a file that is of no use is read only once too."""
+    """Returns damage as text instead of raising, so that an unusable file is read only once."""
     try:
         with refusing_damage(), closing(open_to_read(path)) as connection:
             return Recovered(connection)

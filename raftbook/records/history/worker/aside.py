@@ -62,7 +62,7 @@ def finish_replacing(path: Path) -> None:
 
 
 def keep_block(folder: Path, raw: bytes, gap: Span) -> None:
-    """A second attempt writes the same file."""
+    """Saves a damaged block. A retry writes the same file."""
     write_whole(folder / f"damaged-{checksum(raw)}-{gap.after}-{gap.up_to}.block", raw)
 
 

@@ -1,4 +1,4 @@
-"""How much of a file belongs to this node's log, if the log does not confirm the digest at the end of the file.
+"""Finds how much of a file belongs to this node's log, if the log does not confirm the file's last digest.
 
 The file may be ahead of a log that was restored, or that is not applied yet. It may end before the node's snapshot, or
 come from another cluster. Three things show that it is right up to a log index:
@@ -38,7 +38,7 @@ def witnesses_in(items: Iterable[bytes], *, may_have_steps: bool) -> Iterator[Wi
 
 @dataclass
 class Doubt:
-    """What is known about a file that is not confirmed yet."""
+    """The evidence about an unconfirmed file."""
 
     found: Found
     evidence: Evidence | None = None

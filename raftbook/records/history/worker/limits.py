@@ -95,7 +95,7 @@ class Limits:
         return needs.max_bytes <= settings.most_bytes and needs.free_bytes <= shutil.disk_usage(settings.folder).free
 
     def is_copy_full(self, copy: Store) -> bool:
-        """Its fresh items do not count, since they will soon be compressed."""
+        """Whether the copy exceeds the limit, not counting items that await compression."""
         return copy.size_bytes() - copy.fresh_bytes() > self.database_bytes(copy)
 
     def note_removal(self, setting: str, after: int, up_to: int) -> None:

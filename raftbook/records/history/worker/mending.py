@@ -32,7 +32,7 @@ class Mending:
 
     @property
     def is_overtaken(self) -> bool:
-        """The limits have removed something that is not copied yet. The copy is of no use then."""
+        """Whether the limits have removed uncopied items, which makes the copy useless."""
         return self._source.extent.removed_up_to > self.copy.index
 
     @property

@@ -1,4 +1,4 @@
-"""What a node and the process of its history say to each other.
+"""The messages between a node and its history process.
 
 A frame is the length of a message, in four bytes, and the message as MessagePack.
 
@@ -41,7 +41,7 @@ class Settings(Struct, frozen=True):
 
 
 class Told(Struct, frozen=True, array_like=True, tag=1):
-    """What the entries after log index `after` and up to `index` led to (vocabulary.execution.EntryResult).
+    """The results of the entries after log index `after`, up to `index` (vocabulary.execution.EntryResult).
 
     `digest` is the digest chain at `index`. `has_changes` says that the entries have items.CHANGES_LEVEL.
     """
@@ -64,14 +64,14 @@ class Told(Struct, frozen=True, array_like=True, tag=1):
 
 
 class Ask(Struct, frozen=True, array_like=True, tag=2):
-    """The answer has the same `number`. It knows all that was told before."""
+    """A query. Its answer has the same `number`, and covers all entries sent before."""
 
     number: int
     question: Query
 
 
 class Sync(Struct, frozen=True, array_like=True, tag=3):
-    """Say `Synced` when all that was told is in the main file. A snapshot is to be used at `index`.
+    """Requests `Synced` once all entries sent are in the main file, for a snapshot at `index`.
 
     `digest` is the digest chain there; empty if that is not known.
     """
@@ -130,7 +130,7 @@ class AgreedTime(Struct, frozen=True, array_like=True, tag=7):
 
 
 class Forget(Struct, frozen=True, array_like=True, tag=8):
-    """Nobody waits for the answer with this `number` any more."""
+    """Cancels the query with this `number`."""
 
     number: int
 
@@ -146,7 +146,7 @@ class Answered(Struct, frozen=True, array_like=True, tag=1):
 
 
 class Kept(Struct, frozen=True, array_like=True, tag=5):
-    """The node need not tell again what it told up to `index`."""
+    """Acknowledges the entries up to `index`. The node need not resend them."""
 
     index: int
 
@@ -171,9 +171,9 @@ class Found(Struct, frozen=True, array_like=True, tag=6):
 
 
 class Missing(Struct, frozen=True, array_like=True, tag=3):
-    """The history wants what came after `after` and up to `up_to`. It has the first `offset` items.
+    """Requests the items after log index `after`, up to `up_to`, except the first `offset`.
 
-    If this `is_urgent`, it answers nothing until it gets a `Supply`. Otherwise it has gone on without it.
+    If this `is_urgent`, the history answers nothing until it gets a `Supply`. Otherwise it goes on with a gap.
     """
 
     after: int
@@ -203,7 +203,7 @@ class Trouble(Struct, frozen=True, array_like=True, tag=4):
 
 
 class Filled(Struct, frozen=True, array_like=True, tag=8):
-    """The history takes this share of the room that its limit gives it."""
+    """The share of its size limit that the history uses."""
 
     ratio: float
 

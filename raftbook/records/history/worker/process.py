@@ -1,4 +1,4 @@
-"""The process that keeps a node's history. The node's loop only hands over what its log led to.
+"""The process that keeps a node's history. The node's loop only sends it applied events.
 
 It reads all that comes at once, and does the rest a little at a time: searching, removing what is too old, and work
 on the index. It ends when the node does.
@@ -181,7 +181,7 @@ class HistoryProcess:
                 before_turn()
                 if self._trouble:
                     self._path.parent.stat()  # If the folder is gone, the next process makes and locks a new one.
-                    time.sleep(_WAIT_S)  # The node keeps what it says meanwhile.
+                    time.sleep(_WAIT_S)  # The node buffers its messages meanwhile.
                 elif selector.select(0.0 if is_busy else _WAIT_S) and not self.receive(
                     connection.recv(_RECEIVED_BYTES)
                 ):
@@ -238,7 +238,7 @@ class HistoryProcess:
             self._send(JobResult(job.name, cause))
 
     def _tell_progress(self) -> None:
-        """Without room on the disk, the node must not keep waiting for the history."""
+        """Reports progress, unless the disk is full: then the node must not keep waiting."""
         if (now := self._clock()) >= self._tells_progress_at and self._limits.has_room():
             self._tells_progress_at = now + _WAIT_S
             self._send(Progress())
@@ -312,7 +312,7 @@ class HistoryProcess:
     def _trim(self, store: Store) -> bool:
         """Work towards the limits for a while. Returns whether there is more to do."""
         if self._mending is not None and not self._limits.has_room():
-            self._stop_mending(_MEND_AGAIN_S)  # The copy goes before any item does.
+            self._stop_mending(_MEND_AGAIN_S)  # Delete the copy before any item.
             self._tell_job(Job.HISTORY_COPY, "the disk has no room for the copy; free some space")
         until = self._clock() + TURN_S
         while not self._awaits_gap(store) and self._limits.enforce(store):
@@ -431,7 +431,7 @@ class HistoryProcess:
         self._store = self._missing = self._doubt = None
 
     def _set_aside_unconfirmed(self) -> None:
-        """The file may be the only copy of another log's history."""
+        """Sets the file aside. It may be the only copy of another log's history."""
         path = self._unconfirmed_path()
         self._close()
         aside.leave_to_operator(path.parent, Span(0, MAX_INTEGER))
@@ -493,7 +493,7 @@ class HistoryProcess:
     # Damage.
 
     def _meet_damage(self, error: DamagedFileError) -> None:
-        """SQLite reports a failed read as damage. So the work is done again first, without SQLite's cache."""
+        """Retries without SQLite's cache before any repair, since SQLite reports a failed read as damage."""
         now = self._clock()
         self._failed_reads = 1 + (self._failed_reads if now < self._failed_at + _SUSPECT_S else 0)
         self._failed_at = now
@@ -562,7 +562,7 @@ class HistoryProcess:
         return False
 
     def _rebuilding(self) -> Generator[bool]:
-        """The damaged file stays in its place until the new one is on the disk."""
+        """Builds a new file. The damaged one stays until that is on the disk."""
         aside.delete(self._copy_path)
         with closing(open_to_read(self._path)) as damaged, closing(self._open(self._copy_path)) as copy:
             salvage = Salvage(damaged)
@@ -595,7 +595,7 @@ class HistoryProcess:
             self._tell_job(Job.HISTORY_RESTORING, f"the damaged data is kept in {files}; {fix}")
         self._kept_aside = kept
 
-    # What the node says.
+    # Messages from the node.
 
     def _carry_out(self, store: Store, body: bytes) -> None:
         message = decode_from_node(body)
@@ -686,7 +686,7 @@ class HistoryProcess:
         elif told.after == told.index and told.digest:
             store.mark(told.index, told.digest)
 
-    # What other nodes have.
+    # Fetching from peers.
 
     def _ask_for(self, missing: Missing) -> None:
         self._missing = missing
@@ -842,9 +842,9 @@ def _size_of(path: Path | str) -> int:
 
 
 def end_if_orphaned(node_process_id: int) -> None:
-    """If the node was killed, leave its folder as it is: it may be removed, or another node's already.
+    """Exits if the node was killed. Its folder may be gone, or belong to another node.
 
-    The node tells everything again that the history does not hold.
+    The node resends all that the history lacks.
     """
     if os.getppid() != node_process_id:
         os._exit(0)

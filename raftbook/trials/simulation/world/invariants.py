@@ -68,7 +68,7 @@ STEP_DOWN_SLACK_S: Final = 0.6
 
 @dataclass(slots=True)
 class _Seen:
-    """How a process was when it was last looked at."""
+    """The state of a process at the last check."""
 
     heard: dict[str, float]
     """When it last heard from each member, or could be sure to."""
@@ -148,7 +148,7 @@ class Invariants:
         for node in self._cluster.running:
             self.rules.started(node)
 
-    # What happens.
+    # Events.
 
     def node_started(self, node: Machine) -> None:
         journal = node.journal
@@ -174,7 +174,7 @@ class Invariants:
             )
 
     def files_opened(self, node: Machine, before: Journal, now: Journal, all_was_durable: bool) -> None:
-        """A process has read what the one before it left. `all_was_durable`: nothing waited for the disk then."""
+        """Checks the files after a restart. `all_was_durable` means that no write was pending."""
         name, index = node.node_id, before.durable_index
         require(now.last_index >= index, f"{name} forgot what was on its disk: entries {now.last_index + 1} to {index}")
         same = now.term_at(index) in (None, before.term_at(index)) or index <= now.base_index
@@ -182,7 +182,7 @@ class Invariants:
         if all_was_durable:
             found, written = (now.term, now.voted_for), (before.term, before.voted_for)
             require(found == written, f"{name} finds term and vote {found} on its disk, where it wrote {written}")
-        # What waited may have got there, so the term may be a later one, and where there was no vote there may be one.
+        # A pending write may have reached the disk, with a later term or a new vote.
         term, vote = self._seen[name].durable_ballot if name in self._seen else (0, None)
         kept = now.term > term or (now.term == term and vote in (None, now.voted_for))
         require(kept, f"{name} forgot term {term} and its vote for {vote}: it finds {now.term} and {now.voted_for}")
@@ -255,7 +255,7 @@ class Invariants:
             require(is_same, f"{node.node_id} acknowledges an entry {index} that its leader does not have")
 
     def _committed(self, node: Machine, commit_index: int) -> None:
-        """A leader says, or acts on it, that its log is committed up to there."""
+        """Checks a commit index that a leader announces or acts on."""
         for index in range(self._committed_index + 1, commit_index + 1):
             term, voters = node.journal.term_at(index), node.raft.voters
             nodes = self._cluster.nodes.values()
@@ -276,7 +276,7 @@ class Invariants:
             require(is_new, f"{node.node_id} has heard from no majority for long and still leads")
 
     def node_sleeps(self, node: Machine) -> None:
-        """It has no step to come, except by a timer or a message."""
+        """Checks a node that only a timer or a message will wake."""
         if self.is_unscripted and not node.is_stopping and not node.service.loop.writer.is_busy:
             raft = node.raft
             can_commit = raft.leads and raft.awaits_tick and len(raft.voters) > 1 and not raft.is_transferring
@@ -284,10 +284,10 @@ class Invariants:
                 raise InvariantError(f"{node.node_id} sleeps, though it has work: {node.status}")
 
     def _is_alone(self, node: Machine) -> bool:
-        """For longer than a leader may go without a majority, it has not heard from one."""
+        """Whether the node has heard from no majority for longer than a leader may."""
         now = self._cluster.scheduler.now
         heard, voters = self._seen[node.node_id].heard, node.raft.voters
-        # Whoever has just got a vote has answered lately.
+        # A newly promoted voter has answered recently.
         times = sorted([now if voter == node.node_id else heard.setdefault(voter, now) for voter in voters])
         return self._is_long_ago(node, times[(len(voters) - 1) // 2])
 
@@ -319,7 +319,7 @@ class Invariants:
         seen.applied_index = index
         decided = _decided(node.journal, index)
         require(decided.entry == entry, f"{name} applied another entry at {index} than it has in its log")
-        # It may have committed the entry and lost its office in the same step.
+        # The leader may have committed the entry and stepped down in one step.
         if node.raft.leads or self.leaders.get(node.raft.term) == name:
             self._committed(node, index)
         if index not in self.decided:
@@ -385,7 +385,7 @@ class Invariants:
         ahead_ns = node.state.exchange.time - latest_ns
         require(ahead_ns <= 0, f"log time is {ahead_ns} ns ahead, though only {self.wrong_clocks} have wrong clocks")
 
-    # What must hold when all is over.
+    # Final checks.
 
     def finished(self) -> None:
         """Every member has everything that was ever applied anywhere, and nothing else."""

@@ -30,7 +30,7 @@ REDIAL_S: Final = (0.05, 0.5)
 
 @dataclass(slots=True, eq=False)
 class _Connection:
-    """`up` holds the ends that were told of it and not yet of its end."""
+    """A connection. `up` holds the ends that consider it open."""
 
     ends: tuple[str, str]
     waiting: dict[str, deque[tuple[float, Message]]]
@@ -67,14 +67,14 @@ class SimulatedNetwork:
         self._nodes[node.machine] = node
         self._links[node.machine] = {}
 
-    # What a node asks for.
+    # Calls from nodes.
 
     def connected(self, node_id: str) -> tuple[str, ...]:
         """The peers that it can send to, sorted."""
         return tuple(sorted(self._links[node_id]))
 
     def machine_of(self, peer: str, seen_from: str) -> str:
-        """Where a peer that is connected runs."""
+        """Returns the machine of a connected peer."""
         return _other(self._links[seen_from][peer].ends, seen_from)
 
     def send(self, sender: str, peer: str, message: Message) -> bool:
@@ -114,7 +114,7 @@ class SimulatedNetwork:
         are_awake = all(self._nodes[end].is_running and not self._nodes[end].is_silent for end in (one, other))
         return are_awake and (one, other) not in self._cut and (other, one) not in self._cut
 
-    # What a test does.
+    # Calls from tests.
 
     def cut(self, sender: str, receiver: str) -> None:
         """Nothing passes from `sender` to `receiver`, until `heal`."""
@@ -137,7 +137,7 @@ class SimulatedNetwork:
                 self._deliver(connection, sender, receiver)
 
     def cut_off(self, node_id: str, *others: str) -> None:
-        """Cut both directions between `node_id` and `others`, without which all."""
+        """Cut both directions between `node_id` and `others` (by default, all nodes)."""
         for other in others or [other for other in self._nodes if other != node_id]:
             self.cut(node_id, other)
             self.cut(other, node_id)
@@ -151,13 +151,13 @@ class SimulatedNetwork:
         return not self._cut
 
     def break_connection(self, first: str, second: str, *, within_s: float = 0.5) -> None:
-        """What is under way is lost but for a part; the ends learn of it within `within_s`."""
+        """Drops part of the messages in flight. Both ends notice within `within_s`."""
         connection = self._connections.get(_pair(first, second))
         if connection is not None:
             self._break(connection, within_s)
 
     def node_died(self, node_id: str, *, silently: bool) -> None:
-        """Peers learn at once that a process died, but of a machine only because it is silent."""
+        """Peers notice a dead process at once, and a dead machine only by its silence."""
         self._links[node_id].clear()
         for connection in self._connections.values():
             if node_id in connection.ends:
@@ -165,7 +165,7 @@ class SimulatedNetwork:
                 self._break(connection, 0.02, after_s=IDLE_TIMEOUT_S if silently else 0.0)
 
     def silence(self, node_id: str) -> None:
-        """The node has said nothing for a while: whoever is connected to it gives up."""
+        """Times out the connections to a silent node."""
         for connection in self._connections.values():
             if node_id in connection.ends:
                 self._break(connection, 0.1)
@@ -195,7 +195,7 @@ class SimulatedNetwork:
         return is_older
 
     def _later(self, node: Machine, delay_s: tuple[float, float], action: Callable[[], None]) -> None:
-        """It happens to the node's process."""
+        """Schedules a call in the node's process."""
         self._scheduler.after(self._random.uniform(*delay_s), lambda: node.run(action))
 
     def _connect(self, connection: _Connection, node: Machine, hello: Hello) -> None:

@@ -307,7 +307,7 @@ class SimulatedNode(Machine):
         elif self.is_running and not self.is_blocked:
             self.later(0.0, self._worker.resume)
 
-    # What a client, a test or the network does to it.
+    # Calls from clients, tests and the network.
 
     def enter(
         self, commands: Sequence[Command | DoorRefusal], origin: str | None = None, stamps: Sequence[bytes] = ()
@@ -401,7 +401,7 @@ class SimulatedNode(Machine):
         self.checks.node_moved(self)
 
     def take_snapshot(self) -> None:
-        """As when one is due."""
+        """Takes a snapshot as if one were due."""
         point, writer = self.member.snapshot_point(), self.service.loop.snapshots.writer
         if point is not None and self.member.has_space_for_snapshots and not (writer.is_busy or self.is_stopping):
             with contextlib.suppress(StorageError):

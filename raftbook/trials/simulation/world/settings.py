@@ -1,4 +1,4 @@
-"""What a seed or a test chooses about a cluster."""
+"""The settings of a simulated cluster."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ class ClusterSettings(NamedTuple):
 
 
 def add_node(node_id: str, port: int = 0, *, is_voter: bool = False) -> AddNode:
-    """`port` makes another address of it."""
+    """Returns an AddNode. `port` offsets its ports."""
     return AddNode(node_id, f"{node_id}:{7000 + port}", f"{node_id}:{8000 + port}", is_voter=is_voter)
 
 
