@@ -182,7 +182,8 @@ async def measure_lasting(bench: Bench, folder: Path, *, has_short_runs: bool = 
     how = (
         f"Three nodes get 512 outstanding orders in {bench.turns} turns. Each has {turn_s:g} s of load, and lasts "
         "until all work is done. Then the nodes are killed and started, and then stopped and started. A start lasts "
-        "until all nodes are ready and an order is accepted"
+        "until all nodes are ready and an order is accepted. The first start turns off `founding_wait_s`, which is 2 s "
+        "by default"
     )
     ratios = {}
     if has_short_runs:

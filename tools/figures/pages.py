@@ -28,6 +28,7 @@ _RATE: Final = {name: ("rate", f"512 outstanding at the leader{end}, to etcd") f
 _LATENCY: Final = {name: ("latency", f"one at a time at the leader{end}, to etcd") for name, end in _FORMATS.items()}
 _LASTING: Final = ("lasting", "a lasting run at the leader")
 _KILLED: Final = ("failures", "failover under load")
+_SILENT: Final = ("failures", "failover, leader hangs")
 _COPY: Final = ("copy", "a follower copies trades")
 _CLIENTS, _LIVE_BOOKS, _BOOK_DELAY = (("participants", name) for name in participants.STEPS)
 _INSTANCE_DELAY: Final = ("participants", participants.BETWEEN_INSTANCES)
@@ -145,12 +146,15 @@ def _failures(of: Figures) -> str:
     return _table(
         ("", ""),
         ("the leader is killed under load: until the next answer", of.ranged(_KILLED, "p50_ms")),
-        ("the leader hangs: until the next answer", of.ranged(("failures", "failover, leader hangs"), "p50_ms")),
+        ("the leader hangs: until the next answer", of.ranged(_SILENT, "p50_ms")),
         (
             f"a node starts, and catches up by a snapshot of {of.size(behind, 'commands_behind')} resting orders",
             of.plain(behind, "caught_up_s"),
         ),
-        ("three new nodes start: until an order is accepted", of.plain(_LASTING, "start_s")),
+        (
+            "three new nodes start, without the default `founding_wait_s` of 2 s: until an order is accepted",
+            of.plain(_LASTING, "start_s"),
+        ),
         ("the same after the lasting run and a kill", of.ranged(_LASTING, "restart_after_kill_s")),
         ("the same after the lasting run, a rest and a clean stop", of.ranged(_LASTING, "restart_s")),
         ("that stop, with its snapshot", of.plain(_LASTING, "first_stop_s")),
@@ -268,11 +272,14 @@ def _distance(of: Figures) -> str:
 
 
 def _readme(of: Figures) -> str:
+    lasting = f"orders a second in JSON over {of.size(_LASTING, 'load_s')} s, with snapshots"
     others = _table(
         ("", ""),
+        (lasting, of.plain(_LASTING, "orders_per_s")),
         (f"{_clients_title(of, _LIVE_BOOKS)}, each with a live book", of.plain(_LIVE_BOOKS, "orders_per_s")),
         _delay_of_instances(of),
         ("time without answers after the leader was killed under load", of.plain(_KILLED, "p50_ms")),
+        ("the same if the leader falls silent, as when its machine hangs", of.plain(_SILENT, "p50_ms")),
     )
     return f"{_machine(of)}\n\n{_beside_etcd(of, of.plain)}\n\n{others}"
 
