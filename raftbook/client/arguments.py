@@ -74,7 +74,7 @@ def as_document(command: CommandLike, new_id: Callable[[], str] = random_id) -> 
         document = _in_own_names(command)
         if (field := missing_id(document)) is not None:
             return {**document, field: new_id()}
-        return document
+        return {**document}  # A copy: the caller may reuse its dict while this command waits.
     if isinstance(command, Command):
         return command_to_json(command)
     raise TypeError(f"command: expected a mapping such as {_EXAMPLE}; got {shortened(command)}")

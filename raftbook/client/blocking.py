@@ -18,24 +18,26 @@ import inspect
 import os
 import threading
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Sequence
+from collections import deque
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
 from concurrent.futures import CancelledError, Future, ThreadPoolExecutor, wait
-from contextlib import AbstractAsyncContextManager, suppress
+from contextlib import AbstractAsyncContextManager, aclosing, suppress
 from copy import copy
 from functools import wraps
-from itertools import islice
+from itertools import takewhile
 from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, NoReturn, ParamSpec, Self, TypeVar
 
 from raftbook.basics.systems import CTRL_C_ENDS_WAITS
-from raftbook.client.arguments import CommandLike, checked_commands
+from raftbook.client.arguments import CommandLike, as_document, checked_commands
 from raftbook.client.client import RaftbookClient
 from raftbook.client.feed import Feed
 from raftbook.client.local_book import Level, LiveBook, Top, same_as
+from raftbook.client.pipelining import Pipeline
 from raftbook.client.session import DEFAULT_WAIT_S, Session
 from raftbook.client.tables import MOST_SHOWN, book_html
 from raftbook.client.transport.failures import GIVE_UP, UnusableError
 from raftbook.client.transport.loops import CANNOT_COPY
-from raftbook.errors import OutcomeUnknownError
+from raftbook.errors import BusyError, OutcomeUnknownError
 
 if TYPE_CHECKING:
     from raftbook.client.documents import BookOrder, FeedMessage, Indication, Report, TradingStatusName
@@ -68,6 +70,10 @@ class Runner(ABC):
     @abstractmethod
     def stop(self) -> None:
         """Ends everything on the loop. A second call does nothing."""
+
+    def wait_for_turn(self) -> None:
+        """Returns when `run` would start its work, or raises as `run` would."""
+        self.call(lambda: None)
 
     def call(self, function: Callable[[], _T]) -> _T:
         """Calls `function` on the loop, so that nothing changes while it reads."""
@@ -111,6 +117,10 @@ class LoopThread(Runner):
     @property
     def is_running(self) -> bool:
         return not self._is_stopped and self._process_id == os.getpid() and self._thread.is_alive()
+
+    def wait_for_turn(self) -> None:
+        if self._interrupted or not self.is_running or threading.current_thread() is self._thread:
+            super().wait_for_turn()
 
     def run(self, work: Coroutine[Any, Any, _T]) -> _T:
         if threading.current_thread() is self._thread:
@@ -369,8 +379,18 @@ class SyncSession(Blocking[Session]):
     """The number of times that the session has reconnected."""
     has_ended: bool = same_as("_original")
     """True if the session has failed for good. New commands are then refused with the reason."""
-    outstanding: int = same_as("_original")
-    """The number of commands without an answer."""
+
+    def __init__(self, thread: Runner, original: Session) -> None:
+        super().__init__(thread, original)
+        self._queued: set[object] = set()
+        """Has a token for each command that `send` has accepted, until the loop takes it."""
+        self._lock = threading.RLock()
+
+    @property
+    def outstanding(self) -> int:
+        """The number of commands without an answer."""
+        with self._lock:
+            return self._original.outstanding + len(self._queued)
 
     settled = blocking(Session.settled)
     submit = blocking(Session.submit)
@@ -380,15 +400,28 @@ class SyncSession(Blocking[Session]):
 
         Raises as `Session.send` does.
         """
-        answer = self._runner.call(lambda: self._original.send(command, wait_s=wait_s))
-
-        async def wait() -> Report:
-            return await answer
-
+        self._runner.wait_for_turn()
+        token, wait_s = object(), float(wait_s)
         try:
-            return self._runner.start(wait())
-        except UnusableError as error:  # Another thread has just closed the client.
-            raise _closed_meanwhile(range(1)) from error
+            with self._lock:
+                document = self._original._checked(command, len(self._queued))  # noqa: SLF001 (it needs no loop)
+                self._queued.add(token)
+            future = self._runner.start(self._send(token, document, wait_s))
+        except BaseException:
+            self._queued.discard(token)
+            raise
+        future.add_done_callback(lambda _: self._queued.discard(token))  # It may be canceled before `_send` begins.
+        return future
+
+    async def _send(self, token: object, command: CommandLike, wait_s: float) -> Report:
+        answer: Awaitable[Report]
+        with self._lock:
+            self._queued.discard(token)
+            try:
+                answer = self._original.send(command, wait_s=wait_s)
+            except BusyError:  # Another thread's `submit` has taken the last place meanwhile.
+                answer = self._original.submit(command, wait_s=wait_s)
+        return await answer
 
 
 def _closed_meanwhile(positions: range) -> OutcomeUnknownError:
@@ -399,20 +432,43 @@ def _closed_meanwhile(positions: range) -> OutcomeUnknownError:
     )
 
 
-async def _off_loop(commands: Iterable[CommandLike]) -> AsyncIterator[CommandLike]:
+async def _off_loop(commands: Iterable[CommandLike], pipeline: Pipeline) -> AsyncGenerator[CommandLike]:
     """Yields `commands`. Unless they are a list, another thread reads them, since they may block or use the client."""
     commands = checked_commands(commands)
     if isinstance(commands, Sequence):
         for command in commands:
             yield command
         return
-    loop = asyncio.get_running_loop()
-    iterator = iter(commands)
-    reader = ThreadPoolExecutor(1, "raftbook input")
+    loop, has_news, ready = asyncio.get_running_loop(), asyncio.Event(), deque[CommandLike]()
+    iterator, reader, wants_more = iter(commands), ThreadPoolExecutor(1, "raftbook input"), True
+
+    def read(room: int) -> bool:
+        """Passes each command on at once, and returns whether more may follow. Wakes the loop only if it has none."""
+        for count, command in enumerate(iterator, 1):
+            if not wants_more:
+                break
+            ready.append(as_document(command))
+            if len(ready) == 1:
+                loop.call_soon_threadsafe(has_news.set)
+            if count >= room:
+                return True
+        return False
+
+    reading = None
     try:
-        while some := await loop.run_in_executor(reader, lambda: list(islice(iterator, 1))):
-            yield some[0]
+        while wants_more:
+            reading = loop.run_in_executor(reader, read, pipeline.room)
+            reading.add_done_callback(lambda _: has_news.set())
+            while ready or not reading.done():
+                await has_news.wait()
+                has_news.clear()
+                while ready:
+                    yield ready.popleft()
+            wants_more = reading.result()
     finally:
+        wants_more = False
+        if reading is not None:
+            reading.cancel()
         reader.shutdown(wait=False)
 
 
@@ -475,17 +531,26 @@ class SyncClient(Blocking[RaftbookClient]):
         """Submits any number of commands in order, as RaftbookClient.pipeline does, and yields their reports."""
         taken = answered = 0
 
-        async def read() -> AsyncIterator[CommandLike]:
+        async def counted(unread: AsyncIterator[CommandLike]) -> AsyncIterator[CommandLike]:
             nonlocal taken
-            async for command in _off_loop(commands):
+            async for command in unread:
                 taken += 1
                 yield command
 
-        reports = self._original.pipeline(read(), window=window, batch=batch, stall_timeout_s=stall_timeout_s)
+        async def run() -> AsyncIterator[list[tuple[int, Report]]]:
+            """Yields whole lists, since each change of threads costs more than an order."""
+            await self._original._choose_node()  # noqa: SLF001 (as RaftbookClient.pipeline does)
+            with self._original._pipeline(window, batch, stall_timeout_s) as pipeline:  # noqa: SLF001
+                unread = _off_loop(commands, pipeline)
+                async with aclosing(unread), aclosing(pipeline.run(counted(unread))) as lists:
+                    async for answers in lists:
+                        yield answers
+
         try:
-            for answer in self._runner.iterate(reports):
-                answered += 1
-                yield answer
+            for answers in self._runner.iterate(run()):
+                for answer in takewhile(lambda _: self._runner.is_running, answers):
+                    answered += 1
+                    yield answer
         except (UnusableError, CancelledError) as error:
             if taken == answered:
                 raise

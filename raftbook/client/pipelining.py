@@ -34,11 +34,14 @@ def check_window(window: int, batch: int) -> None:
 class Pipeline:
     """Runs one call of RaftbookClient.pipeline, with up to `window` commands outstanding."""
 
-    def __init__(self, submitting: Submitting, sender: BatchSender, window: int) -> None:
+    def __init__(
+        self, submitting: Submitting, sender: BatchSender, window: int, on_report: Callable[[Report], None]
+    ) -> None:
         check_window(window, sender.terms.batch)
         self._submitting = submitting
         self._sender = sender
         self._window = window
+        self._on_report = on_report
         self._unanswered: deque[Outgoing] = deque()
         self._changed = asyncio.Event()
         self._is_posting = False
@@ -47,10 +50,16 @@ class Pipeline:
         The user's code must wait meanwhile: if it blocked the loop, the batch could expire before it is sent.
         """
 
+    @property
+    def room(self) -> int:
+        """The number of commands that can be queued now. At most two batches wait unsent, since quotes go stale."""
+        sender = self._sender
+        return min(self._window - len(self._unanswered), 2 * sender.terms.batch - sender.unsent_count)
+
     async def run(
         self, commands: Iterable[CommandLike] | AsyncIterable[CommandLike]
-    ) -> AsyncGenerator[tuple[int, Report]]:
-        """Yields (position, report) in the order of `commands`."""
+    ) -> AsyncGenerator[list[tuple[int, Report]]]:
+        """Yields lists of (position, report) in the order of `commands`."""
         feeder = asyncio.create_task(self._feed(checked_commands(commands)))
         feeder.add_done_callback(lambda _: self._wake())
         tasks = [asyncio.create_task(self._repeat(step)) for step in (self._post, self._submitting.follow)]
@@ -62,12 +71,12 @@ class Pipeline:
                     await self._changed.wait()
                 elif reported := list(takewhile(lambda command: command.report is not None, oldest)):
                     await self._submitting.fetch_earlier_copies(reported)
-                    for _ in reported:
-                        unanswered.popleft()
+                    reports = [_report_of(unanswered.popleft()) for _ in reported]
+                    for report in reports:
+                        self._on_report(report)
                     self._wake()
-                    for command in reported:
-                        yield position, _report_of(command)
-                        position += 1
+                    yield list(enumerate(reports, position))
+                    position += len(reports)
                 elif unanswered and (error := unanswered[0].error) is not None:
                     raise _failure(position, list(unanswered), error)
                 else:
@@ -93,9 +102,9 @@ class Pipeline:
                     await self._changed.wait()
 
     async def _add(self, given: CommandLike) -> None:
-        """Queues a command once there is room. At most two batches wait unsent, since live quotes would go stale."""
+        """Queues a command once there is room."""
         command, sender = Outgoing(as_document(given)), self._sender
-        while len(self._unanswered) >= self._window or sender.unsent_count >= 2 * sender.terms.batch or sender.failure:
+        while self.room <= 0 or sender.failure:
             await self._changed.wait()
         self._unanswered.append(command)
         sender.add(command, sender.terms.wait_s)

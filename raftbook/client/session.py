@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import OrderedDict
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, nullcontext, suppress
 from functools import partial
 from math import inf
@@ -257,13 +257,24 @@ class Session:
             InvalidCommandError: the command has a value that cannot be sent.
             RaftbookError: the session has failed for good; this is the reason.
         """
-        assert self._task is not None, "use the session in an `async with` block"
         self._check_home()
+        loop = self._check_room(0)
+        return self._add(command, wait_s, loop.create_future())
+
+    def _check_room(self, queued: int) -> asyncio.AbstractEventLoop:
+        """Raises unless a command can follow the `queued` ones of other threads. Returns the session's loop."""
+        assert self._task is not None, "use the session in an `async with` block"
         self._check_open()
-        if self._is_full:
-            count = len(self._unanswered) + len(self._waiting)
+        count = len(self._unanswered) + len(self._waiting) + queued
+        if count >= self._max_outstanding or self._waiting:
             raise BusyError(f"{count} commands of this session have no answer yet; wait for some of them")
-        return self._add(command, wait_s, self._task.get_loop().create_future())
+        return self._task.get_loop()
+
+    def _checked(self, command: CommandLike, queued: int) -> Mapping[str, object]:
+        """Returns a copy of the command, or raises as `send` would. Any thread may call it."""
+        self._check_room(queued)
+        self._streams.check_command(document := as_document(command, self._streams.http.new_id))
+        return document
 
     def _check_open(self) -> None:
         if self._failure is not None:

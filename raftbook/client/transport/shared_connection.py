@@ -18,6 +18,7 @@ from typing import Final, TypeAlias
 from raftbook.client.transport.loops import Home
 from raftbook.client.transport.silence import Moment, SilenceWatch
 from raftbook.client.transport.stream_connection import FELL_BEHIND, StreamConnection, StreamEndedError, Streams
+from raftbook.formats.json.market import AT_ONCE_MS
 
 MAX_SUBSCRIPTIONS: Final = 64
 """The most subscriptions on one connection, as a node allows by default. A node with a lower limit refuses more."""
@@ -165,6 +166,9 @@ class SharedConnection:
 
     async def send(self, request: Mapping[str, object]) -> None:
         assert self._stream is not None, "`add` waits for the connection"
+        if request.get("interval_ms") == AT_ONCE_MS and not self._stream.merges_at_once:
+            # Do not just try it: an older node closes the connection after 16 refusals.
+            request = {name: value for name, value in request.items() if name != "interval_ms"}
         with suppress(StreamEndedError):  # Ignore a lost connection: the reading task tells all subscriptions.
             await self._stream.send(request)
 

@@ -26,6 +26,7 @@ from raftbook.client.transport.timeouts import running_timeout
 from raftbook.errors import InvalidCommandError, ProblemError, RaftbookError, UnreachableError
 from raftbook.formats.binary import SUBPROTOCOL
 from raftbook.formats.binary.requests import messages_of
+from raftbook.formats.json.market import AT_ONCE_HEADER
 from raftbook.security.signing import STREAM_TARGET
 
 if TYPE_CHECKING:
@@ -62,6 +63,7 @@ class StreamConnection:
     """The event loop and process that own the socket. None without a socket."""
     message_bytes = 0
     """The size of the last received message. 0 without a socket."""
+    merges_at_once = False
 
     def __init__(self, url: str, websocket: WebSocket, encoding: Encoding, http: HttpExchange) -> None:
         from websockets.exceptions import ConnectionClosed  # noqa: PLC0415 (HTTP requests do not need it)
@@ -69,6 +71,7 @@ class StreamConnection:
         assert websocket.response is not None, "the handshake is done"
         self.url = url
         self.is_binary = speaks_binary(websocket.response.headers)
+        self.merges_at_once = AT_ONCE_HEADER in websocket.response.headers
         self._http = http
         self.home = Home.here()
         http.streams -= {one for one in list(http.streams) if one.home is not None and one.home.loop.is_closed()}

@@ -23,6 +23,11 @@ from raftbook.vocabulary.types import Side, TradingStatus
 if TYPE_CHECKING:
     from raftbook.engine.state.order_book import OrderBook
 
+AT_ONCE_MS: Final = 1
+"""The shortest `interval_ms`. It never waits, and merges only the updates that would be sent together anyway."""
+AT_ONCE_HEADER: Final = "Raftbook-Merges-At-Once"
+"""A server that takes AT_ONCE_MS has this header in its WebSocket handshake. Before 0.8.0, intervals begin at 50."""
+
 BOOK: Final = "book"
 LEVEL3: Final = "l3"
 TRADES: Final = "trades"

@@ -15,6 +15,7 @@ from raftbook.errors import InvalidCommandError, ProblemError, RaftbookError
 from raftbook.formats.binary import LEVEL_HEADER, SUBPROTOCOL
 from raftbook.formats.json import Json
 from raftbook.formats.json.decimals import Decimals
+from raftbook.formats.json.market import AT_ONCE_HEADER
 from raftbook.serving.desk.caller import NO_KEY, Caller
 from raftbook.serving.desk.desk import NOT_AUTHENTICATED, Client, Desk, Place, SubscriptionOptions
 from raftbook.serving.desk.node_desk import NodeDesk
@@ -50,7 +51,8 @@ PATH: Final = "/v1/stream"
 AUTHENTICATION_S: Final = 10.0
 """How long a client may take to authenticate, if it did not do so in its handshake."""
 _SUBPROTOCOL_HEADER: Final = "Sec-WebSocket-Protocol"
-_BINARY_HEADERS: Final = {_SUBPROTOCOL_HEADER: SUBPROTOCOL, LEVEL_HEADER: str(NEWEST_LEVEL)}
+_HEADERS: Final = {AT_ONCE_HEADER: "1"}
+_BINARY_HEADERS: Final = {**_HEADERS, _SUBPROTOCOL_HEADER: SUBPROTOCOL, LEVEL_HEADER: str(NEWEST_LEVEL)}
 
 
 class Watches(NamedTuple):
@@ -77,7 +79,7 @@ class Stream:
             caller.sign_in_connection(record)
         offered = list_header_of(request.scope, _SUBPROTOCOL_HEADER.lower().encode()).split(",")
         is_binary = isinstance(self.desk, NodeDesk) and SUBPROTOCOL in map(str.strip, offered)
-        return Upgrade(partial(_Session, self, caller, is_binary=is_binary), _BINARY_HEADERS if is_binary else None)
+        return Upgrade(partial(_Session, self, caller, is_binary=is_binary), _BINARY_HEADERS if is_binary else _HEADERS)
 
 
 class _Session(Session):

@@ -1,0 +1,130 @@
+"""Live books and the blocking client save work, and a program notices nothing else."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import queue
+import threading
+from contextlib import contextmanager
+
+import pytest
+
+import raftbook
+from raftbook.client import LiveBook
+from raftbook.client.transport.stream_connection import StreamConnection
+from raftbook.errors import BusyError, InvalidCommandError, UnreachableError
+from tests.client.commands import new, numbered
+from tests.client.test_shared_feeds import check_each_follows_its_symbol, live_books
+from tests.client.two_nodes import PATIENCE_S
+
+
+def noted(monkeypatch, owner, name):
+    """Returns a list that gets the argument of each call of this method."""
+    arguments, method = [], getattr(owner, name)
+    monkeypatch.setattr(owner, name, lambda self, one: arguments.append(one) or method(self, one))
+    return arguments
+
+
+async def test_a_live_book_gets_one_message_for_an_entry_and_a_feed_gets_all(client):
+    async with client.local_book("ACME") as book, client.feed("book", "ACME") as feed:
+        first = (await anext(feed))["sequence"] + 1
+        with pytest.MonkeyPatch.context() as patch:
+            received = noted(patch, type(book._feed._continuity), "judge")
+            await client.submit_many(numbered(30))
+            await book.wait_until(lambda book: book.bids == [("100.25", "150")])
+        assert len(received) == 1
+        assert [(await anext(feed))["sequence"] for _ in range(30)] == list(range(first, first + 30))
+
+
+async def test_a_live_book_waits_for_no_interval(client, monkeypatch):
+    applied = noted(monkeypatch, LiveBook, "apply")
+    async with client.local_book("ACME") as book, client.session() as session:
+        began_at = asyncio.get_running_loop().time()
+        for count, order in enumerate(numbered(10), 2):
+            await session.submit(order)
+            await book.wait_until(lambda _, count=count: len(applied) == count)
+        assert asyncio.get_running_loop().time() - began_at < 0.005, "virtual time passes only for turns and timers"
+
+
+async def test_an_older_node_is_not_asked_to_merge(client, nodes, monkeypatch):
+    monkeypatch.setattr("raftbook.serving.doors.v1.stream.session._HEADERS", {})
+    sent = noted(monkeypatch, StreamConnection, "send")
+    async with live_books(client, 2) as books:
+        await check_each_follows_its_symbol(nodes.second, books)
+    assert ["interval_ms" in one for one in sent if one.get("op") == "subscribe"] == [False, False]
+
+
+def in_one_dict(prefix, count):
+    order = new("")
+    for number in range(count):
+        order["client_order_id"] = f"{prefix}{number}"
+        yield order
+
+
+async def test_the_input_of_a_pipeline_may_reuse_one_dict(client):
+    ids = [report["order"]["client_order_id"] async for _, report in client.pipeline(in_one_dict("r", 3))]
+    assert ids == ["r0", "r1", "r2"]
+
+
+def test_a_blocking_pipeline_changes_threads_for_each_batch_and_not_for_each_order(served, monkeypatch):
+    with raftbook.connect(served.first) as client:
+        waits = noted(monkeypatch, type(client._runner), "run")
+        assert len(list(client.pipeline([new(f"list{number}") for number in range(200)]))) == 200
+        assert len(waits) < 10
+        ids = [report["order"]["client_order_id"] for _, report in client.pipeline(in_one_dict("g", 50), batch=7)]
+        assert ids == [f"g{number}" for number in range(50)]
+
+
+def test_a_generator_may_wait_for_each_report_and_then_fail(served):
+    answered, threads = queue.SimpleQueue(), set()
+
+    def quotes():
+        for number in range(3):
+            threads.add(threading.current_thread())
+            yield new(f"w{number}")
+            assert answered.get(timeout=PATIENCE_S) == number
+        yield new("last")
+        raise KeyError
+
+    with raftbook.connect(served.first) as client, pytest.raises(KeyError):
+        [answered.put(position) for position, _ in client.pipeline(quotes())]
+    assert answered.get_nowait() == 3
+    assert [thread.name for thread in threads] == ["raftbook input_0"]
+
+
+def test_a_generator_is_read_only_one_command_beyond_the_window(served):
+    numbers = itertools.count()
+    with raftbook.connect(served.first) as client:
+        reports = client.pipeline((new(f"e{number}") for number in numbers), window=10, batch=5)
+        next(reports)
+        client.book("ACME")
+        reports.close()
+    assert next(numbers) <= 5 + 10 + 1
+
+
+@contextmanager
+def held_loop(client):
+    free = threading.Event()
+    client._runner._loop.call_soon_threadsafe(free.wait, PATIENCE_S)
+    try:
+        yield
+    finally:
+        free.set()
+
+
+def test_send_keeps_its_limit_and_its_errors_without_waiting_for_the_loop(served):
+    with raftbook.connect(served.first) as client:
+        with client.session(max_outstanding=3) as session, held_loop(client):
+            with pytest.raises(InvalidCommandError):
+                session.send(new("bad", price=object()))
+            sent = [*map(session.send, in_one_dict("s", 3))]
+            with pytest.raises(BusyError):
+                session.send(new("s3"))
+            assert sent.pop().cancel()
+            assert session.outstanding == 2
+        assert [one.result()["order"]["client_order_id"] for one in sent] == ["s0", "s1"]
+        with pytest.raises(UnreachableError, match="session is closed"):
+            session.send(new("late"))
+    with pytest.raises(RuntimeError, match="client is closed"):
+        session.send(new("later"))
