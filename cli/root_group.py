@@ -286,6 +286,8 @@ def _tell_usage_error(error: typer.TyperException) -> int:
     message = error.format_message().strip().rstrip(".")
     if getattr(error, "option_name", "")[1:2].isdigit():  # No option begins with a digit, so -5 was meant as a value.
         message = "A number cannot be negative here; write -- before a name that begins with -"
+        if context is not None and context.command.name == "submit":
+            message = "Only a price can be negative; write it as @-5 without a blank, or as --price -5"
     if not message or message.startswith("Usage: "):
         # No command was named, so the message is the help. On a terminal it has been shown already.
         print(message, file=sys.stderr, end="\n" if message else "")

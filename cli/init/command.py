@@ -81,6 +81,8 @@ def init(
         print_json({"folder": str(venue.folder), "files": written, "urls": venue.urls, "next": steps})
         return
     print(f"Wrote {', '.join(written)}.\nKeep the .key files secret, and make a backup of them.")
+    if venue.hosts and venue.runs_here:
+        print("With ca_key_file, an admin key gets certificates for any name. Delete that line if no node will join.")
     for step, commands in venue.next_steps():
         print(f"\n{step}:", *commands, sep="\n    ")
     print(f"\nThe operator's page is {venue.origin or venue.urls[0]}/admin. It takes the text of admin.key.")

@@ -50,6 +50,7 @@ def test_words_with_two_meanings_show_both_forms(words):
     ("words", "advice"),
     [
         ("buy 10 ACME", "--type market"),
+        ("buy 10 ACME @ -5", "@-5 without a blank"),
         ("buy 10 ACME --tif ioc", "--type market"),
         ("buy 10 ACME --stop-price 5", "--type stop"),
         ("buy 10 ACME @ 100 --file -", "either an order or --file"),

@@ -57,6 +57,7 @@ def test_submit_refuses_timestamps_and_points_to_match():
         lines(TIMES)
 
 
-def test_submit_enters_no_order_that_is_commented_out():
-    order, comment = lines("side,qty,price\nbuy,1,50\n#buy,5,60\n")
+@pytest.mark.parametrize(("name", "cell"), [("", ""), ("date,", "2099-01-02,"), ("symbol,", "A,")])
+def test_submit_enters_no_order_that_is_commented_out(name, cell):
+    order, comment = lines(f"{name}side,qty,price\n{cell}buy,1,50\n#{cell}buy,5,60\n")
     assert ("may be a comment" in str(order), "may be a comment" in str(comment)) == (False, True)

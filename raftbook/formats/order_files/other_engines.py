@@ -12,7 +12,9 @@ from raftbook.formats.order_files.order_columns import AT_MARKET
 from raftbook.formats.order_files.own_orders import CHANGES
 from raftbook.formats.order_files.rows import ERROR_TEXT, Row
 
-_NO_FREE_TEXT: Final = NUMBERS | {"op", "side", "order_type", "time_in_force", "timestamp", "ts", "time", "date"}
+_NO_FREE_TEXT: Final = NUMBERS.union(
+    ("op", "symbol", "account", "side", "order_type", "time_in_force"), ("timestamp", "ts", "time", "date")
+)
 """No value in these columns begins with #."""
 _ZERO: Final = re.compile(r"0(\.0*)?")
 

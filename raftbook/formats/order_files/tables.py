@@ -118,7 +118,7 @@ class Table:
 
     def _line(self, row: Row) -> Line:
         fields, order_line = self._fields(row), 0
-        if row.has_hash and self._columns.get(0) in ("op", "side", "order_type", "time_in_force"):
+        if row.has_hash and is_comment(row, self._meaning(0), self._sheet.delimiter):  # A replay has skipped it.
             raise InvalidCommandError("the row begins with #, so it may be a comment; delete the row, or its #")
         if fields["op"] in CHANGES:
             order_line = self._own.link(row, fields)
@@ -218,7 +218,7 @@ class Table:
         if not account and "account" in self._columns.values():
             default = self._defaults.get("account", DEFAULT_ACCOUNT)
             self._warn(row, "no account", f"the account is empty, so the order is for the account {default!r}")
-        if self._is_replay and row.cell(0).startswith("# "):
+        if row.cell(0).startswith("# "):
             self._warn(row, "comment", "the row begins with #, but is read as an order; to leave it out, delete it")
         if _LOST_NAME.fullmatch(account):
             self._warn(row, "account", f"the account {account!r} looks like a lost value, but is taken as a name")

@@ -16,6 +16,7 @@ have come to the same index give the same answers.
     remains.py       what outlives the limits: daily candles, and totals
     conversion.py    the files of earlier releases
     blocks.py        packs, finds and checks the blocks of items
+    proofs.py        shows which log a file belongs to
     store.py         the database
     salvage.py       reads what is sound in a damaged file
     recovered.py     reads what is sound in the output of SQLite's .recover
