@@ -177,6 +177,7 @@ def restore(
     told = (
         f"{node_id} is restored, with the log up to entry {checked.log_index} of {made_at} UTC.\n"
         f"History: {_history_text(checked)}.\n"
+        "An API key that was revoked after that time works again, until you revoke it again.\n"
         f"The cluster has the new id {restored.cluster_id}.\n{_advice(restored, node_id)}\n"
         f"Start the node, which answers at {found['url']}:\n  {found['next']}"
     )

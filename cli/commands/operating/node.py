@@ -33,7 +33,7 @@ app = typer.Typer(
 WAYS_TO_START: Final = """--config is missing, so no node was started. Choose one of these ways.
 
 One node, to try raftbook:
-    raftbook node start --config single
+    raftbook node start --config single --data-dir data/single
 
 Three nodes on this machine, each in its own terminal:
     raftbook node start --config local-3 --id n1
@@ -41,7 +41,10 @@ Three nodes on this machine, each in its own terminal:
     raftbook node start --config local-3 --id n3
 
 A venue of your own, with keys. This writes its files, and prints the next commands:
-    raftbook init my-venue"""
+    raftbook init my-venue
+
+A venue that you have already, in its folder:
+    raftbook node start --config raftbook.toml"""
 
 _CONFIG: Final = options.text(
     "--config",
