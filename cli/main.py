@@ -15,7 +15,7 @@ sys.modules.setdefault("httpx._main", None)  # type: ignore[arg-type]  # None: t
 app = typer.Typer(
     name="raftbook",
     cls=RootGroup,
-    help="A small, highly available exchange: one order book with a live copy on every node.",
+    help="A highly available exchange for small venues: one order book with a live copy on every node.",
     no_args_is_help=True,
     pretty_exceptions_enable=False,
     # Frames and colours only on a terminal: the library for them takes longer to load than all the rest.

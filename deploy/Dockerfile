@@ -20,7 +20,7 @@ RUN /opt/raftbook/bin/pip install --no-deps dist/*.whl && /opt/raftbook/bin/pyth
 
 FROM python:3.13.5-slim-bookworm
 LABEL org.opencontainers.image.title="raftbook" \
-      org.opencontainers.image.description="A small, highly available exchange" \
+      org.opencontainers.image.description="A highly available exchange for small venues" \
       org.opencontainers.image.licenses="MIT"
 RUN useradd --system --uid 10001 --home-dir /var/lib/raftbook --create-home raftbook
 COPY --from=build /opt/raftbook /opt/raftbook

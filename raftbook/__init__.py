@@ -1,4 +1,4 @@
-"""raftbook: a small, highly available exchange. Every node has the whole live order book.
+"""raftbook: a highly available exchange for small venues. Every node has the whole live order book.
 
 `raftbook.connect(url)` returns a client for scripts and notebooks. `raftbook.RaftbookClient` is the asynchronous one.
 `raftbook.in_memory()` returns an exchange inside your program. All are loaded on first use, since nodes need none.

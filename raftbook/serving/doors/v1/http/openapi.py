@@ -123,7 +123,7 @@ class OpenApiHandlers:
             "info": {
                 "title": "raftbook",
                 "version": raftbook.__version__,
-                "summary": "A small, highly available exchange.",
+                "summary": "A highly available exchange for small venues.",
                 "description": f"{_ABOUT}\nRequests that match no operation are answered with {outside}.\n",
                 "license": {"name": "MIT", "identifier": "MIT"},
             },
