@@ -16,9 +16,10 @@ from typing import Any, Final, NamedTuple
 import httpx
 
 from raftbook.basics.file_names import HISTORY_FOLDER
+from raftbook.basics.listening import free_ports
 from raftbook.client import RaftbookClient
 from raftbook.errors import ConfigError
-from raftbook.trials.processes.local_cluster import LocalCluster, free_ports
+from raftbook.trials.processes.local_cluster import LocalCluster
 from raftbook.trials.simulation.workload import OrderFlow
 from raftbook.vocabulary import encode_command
 from raftbook_bench.kit.load import Load, Result, run_load, run_turn

@@ -14,9 +14,9 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from raftbook.basics.child_processes import module_command
+from raftbook.basics.listening import free_ports
 from raftbook.client import RaftbookClient
 from raftbook.errors import RaftbookError
-from raftbook.trials.processes.local_cluster import free_ports
 from raftbook_bench.kit.load import Load, Result, run_turn
 from raftbook_bench.kit.measurement import Bench, Measurement, over_turns, percentiles
 from raftbook_bench.kit.processes import DEADLINE_S, Node, nodes_of, started, three_nodes

@@ -32,6 +32,8 @@ def read_tree() -> dict[str, str]:
 TREE = read_tree()
 UNITS = list(TREE)
 ENGINE = "raftbook.engine"
+DOORS = "raftbook.serving.doors"
+DOOR_UNITS = (DOORS, "raftbook.instance.endpoints")
 STOCK_NODE = "raftbook_bench.kit.stock_node"
 
 KEPT_APART = (
@@ -199,7 +201,7 @@ def test_a_door_looks_past_the_desk_only_to_tell_about_the_node_itself():
     reaching = {
         name.removeprefix("raftbook.serving.doors.")
         for name, imported in own_imports()
-        if within(name, ["raftbook.serving.doors"])
+        if within(name, DOOR_UNITS)
         and within(imported, ["raftbook.cluster.node", "raftbook.cluster.member", "raftbook.serving.desk.service"])
     }
     signing = {"v1.signed.notes", "v1.signed.relay", "v1.stream.checkpoint_watch"}
@@ -227,14 +229,11 @@ def looks_at_the_engine(tree: ast.Module) -> list[str]:
     return imported + [f".{name}" for name in attributes if name.lstrip("_") in ("exchange", "books")]
 
 
-DOORS = "raftbook.serving.doors"
-
-
 def test_a_door_asks_queries_and_never_looks_at_the_engine():
     found = {
         module.name.removeprefix(f"{DOORS}."): looks
         for module in MODULES
-        if within(module.name, [DOORS]) and (looks := looks_at_the_engine(module.tree))
+        if within(module.name, DOOR_UNITS) and (looks := looks_at_the_engine(module.tree))
     }
     assert found == {}
 
@@ -268,7 +267,7 @@ def test_a_file_of_the_engine_imports_only_those_below_it_in_the_list():
 
 
 def test_every_unit_that_is_named_exists():
-    assert {*UNITS, *PYSYNCOBJ_IMPORTERS} <= NAMES
+    assert {*UNITS, *DOOR_UNITS, *PYSYNCOBJ_IMPORTERS} <= NAMES
     assert {name for unit, others in KEPT_APART for name in (unit, *others)} <= NAMES
 
 

@@ -8,21 +8,29 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import secrets
 import socket
 import ssl
-from collections.abc import Callable, Iterator
+from collections import deque
+from collections.abc import Callable, Collection, Iterator
 from functools import cache
 from typing import Any, Final, NamedTuple
 
 from structlog import get_logger
 
 from raftbook.basics.jobs import Job, Jobs
-from raftbook.basics.systems import prepare_to_bind
+from raftbook.basics.systems import PORT_IS_TAKEN, prepare_to_bind
 from raftbook.errors import AddressInUseError, ConfigError, RaftbookError
+
+LISTENING_PORTS: Final = range(20_000, 32_000)
+"""The range of `free_ports`. Outgoing connections get higher ports: from 32768 on Linux, from 49152 elsewhere."""
+_MAX_CLAIMS: Final = 128
+_claims: Final[deque[int]] = deque()
+"""The descriptors of the UDP sockets that claim this process's latest ports. A new claim displaces the oldest."""
 
 
 class ListenAddress(NamedTuple):
-    """An address, and how an operator knows it."""
+    """An address to listen on, with the names that error messages use for it."""
 
     host: str
     port: int
@@ -30,7 +38,7 @@ class ListenAddress(NamedTuple):
     configured_as: str
     """Key and node, as in `peer_address of node n1`, or the option."""
     process: str
-    """Which process it is of."""
+    """The process that listens, such as `node n1`."""
     host_setting: str | None = None
     """The key or option that can give another host to listen on."""
     listen_host: str | None = None
@@ -81,7 +89,7 @@ class ListenAddress(NamedTuple):
             raise self.failure(error) from error
 
     def failure(self, error: OSError) -> RaftbookError:
-        """What to tell the operator when binding or listening failed."""
+        """Returns the error for the operator when binding or listening failed."""
         place = f"cannot listen for {self.callers} on {self.listen_host or self.host}:{self.port}"
         if error.errno == errno.EADDRINUSE:
             return AddressInUseError(
@@ -123,20 +131,47 @@ def _bound(family: int, address: tuple[Any, ...], port: int) -> socket.socket:
     return listener
 
 
+def free_ports(count: int, *, besides: Collection[int] = ()) -> list[int]:
+    """Different loopback ports that are free now. Leaves out `besides`, which are chosen but not in use yet.
+
+    Systems take the ports of outgoing connections from another range. So no connection takes the port of a node that is
+    down for a moment. Nor does another caller, in any process: this process claims each port by holding the UDP port
+    of the same number.
+    """
+    ports: list[int] = []
+    while len(ports) < count:
+        port = secrets.choice(LISTENING_PORTS)  # A caller may have seeded `random`.
+        if port in ports or port in besides:
+            continue
+        with socket.socket(type=socket.SOCK_DGRAM) as claim, socket.socket() as probe:
+            try:
+                claim.bind(("127.0.0.1", port))  # First, since the probe could disturb a node that binds just now.
+                probe.bind(("127.0.0.1", port))
+            except OSError as error:
+                if error.errno not in PORT_IS_TAKEN:
+                    raise
+                continue
+            _claims.append(claim.detach())
+        if len(_claims) > _MAX_CLAIMS:
+            socket.close(_claims.popleft())
+        ports.append(port)
+    return ports
+
+
 _log = get_logger()
 
 _ACCEPTED_AT_ONCE: Final = 64
-"""After so many, the loop does its other work."""
+"""The most connections that one turn of the loop accepts."""
 HANDSHAKES_AT_ONCE: Final = 4
-"""Each takes a few milliseconds."""
+"""The most TLS handshakes that begin in one turn of the loop. Each takes a few milliseconds."""
 _PAUSE_S: Final = 0.5
-"""When the system has no descriptor or memory for another connection, until it is asked again."""
+"""The pause in accepting after the system has run out of descriptors or memory."""
 
 
 class Acceptor:
     """Hands each connection of `listener`, and the address of its other end, to `take`, which must not raise.
 
-    The socket is the taker's to close.
+    `take` must close the socket when it is done.
     """
 
     def __init__(
@@ -161,7 +196,7 @@ class Acceptor:
         return int(self._listener.getsockname()[1])
 
     def close(self) -> None:
-        """Listen no more. Those that the system has accepted and this loop has not are taken: they may have sent."""
+        """Stops listening. It first takes the connections in the backlog, since they may have sent requests."""
         if not self._is_open:
             return
         self._stop_accepting()

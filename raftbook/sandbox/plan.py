@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
+from raftbook.basics.listening import free_ports
 from raftbook.cluster.config.binance_rules import Rules, SymbolRules
 from raftbook.cluster.config.cluster import (
     BinanceConfig,
@@ -41,7 +42,7 @@ from raftbook.sandbox.market.markets import (
 )
 from raftbook.sandbox.market.rate_limits import USUAL_LIMITS, Limit
 from raftbook.sandbox.options import Options
-from raftbook.trials.processes.local_cluster import are_free, free_ports
+from raftbook.trials.processes.local_cluster import are_free
 from raftbook.vocabulary.commands import AddInstrument, SetAccountLimits
 
 MOST_SYMBOLS: Final = 50

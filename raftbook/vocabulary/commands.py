@@ -4,7 +4,7 @@ Each command is a NamedTuple of plain values. command_bytes.py writes them in th
 nanoseconds) is the last moment at which the command may be executed. Later it is rejected with `submission_expired`.
 None means that it never expires.
 
-Decoding checks the types and ranges of all fields (command_bytes.py for the log, json_format for JSON). Bytes that are
+Decoding checks the types and ranges of all fields (command_bytes.py for the log, formats/json for JSON). Bytes that are
 not a command become a `Malformed`. The engine checks what needs its state: whether the symbol exists, and whether the
 price is on its tick.
 """
@@ -759,7 +759,7 @@ assert [row.number for row in TABLE] == list(range(1, len(TABLE) + 1)), "a new c
 assert {*get_args(Command)} == {Malformed, *(row.kind for row in TABLE)}, "Command names the class of every row"
 
 COMMAND_CLASSES: Final[tuple[type[Command], ...]] = (Malformed, *(row.kind for row in TABLE))
-"""By their number. Malformed stands only in events: it is never encoded as a command."""
+"""The classes, by type number. Malformed stands only in events: it is never encoded as a command."""
 COMMANDS: Final = {row.op: row.kind for row in TABLE}
 REFUSALS: Final = {row.kind: row.refusal for row in TABLE}
 FIRST_LEVELS: Final = {row.kind: row.level for row in TABLE if row.level > 1}
@@ -800,7 +800,7 @@ def field_counts(kind: type[Command], feature_level: int = NEWEST_LEVEL) -> tupl
 
 
 UNKNOWN_TYPE: Final = Malformed("unknown command type")
-"""What a command is to an exchange below its level."""
+"""An exchange treats a command of a higher feature level as this value."""
 
 
 # --- The commands of sessions ----------------------------------------------------------------------------------------
@@ -901,7 +901,10 @@ SESSION_COMMANDS: Final[dict[str, type[SessionCommand]]] = {
     "session_logoff": SessionLogoff,
     "session_control": SessionControl,
 }
-"""By their names in `raftbook log dump`. Their types in the log count up from FIRST_SESSION_TYPE, and never change."""
+"""The session commands, by their names in `raftbook log dump`.
+
+Their types in the log count up from FIRST_SESSION_TYPE, and never change.
+"""
 FIRST_SESSION_TYPE: Final = 101
 
 NOT_OF_SESSION: Final = Malformed("only a trading session takes requests, and only about orders of its own account")
@@ -909,7 +912,10 @@ NOT_OF_SESSION: Final = Malformed("only a trading session takes requests, and on
 LoggedCommand = Command | SessionCommand | Stamped
 
 SessionStep = tuple[SessionCommand, Command | None]
-"""What a door gives to its node. The second becomes the `command` of a SessionRequest, when it has its time limit."""
+"""A session command, and the client's command in it, as a door passes them to its node.
+
+The node gives the client's command a time limit, and then puts it into the SessionRequest.
+"""
 
 
 # --- Entries ---------------------------------------------------------------------------------------------------------

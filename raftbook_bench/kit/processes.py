@@ -17,10 +17,11 @@ import msgspec
 import uvloop
 
 from raftbook.basics.child_processes import spawning, with_import_path
+from raftbook.basics.listening import free_ports
 from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster import BinanceConfig, FixConfig, LimitsConfig
 from raftbook.engine import Command
-from raftbook.trials.processes.local_cluster import ACME, LocalCluster, free_ports
+from raftbook.trials.processes.local_cluster import ACME, LocalCluster
 from raftbook.vocabulary.commands import AddAsset, Deposit
 from raftbook.vocabulary.types import Number
 from raftbook_bench.kit.measurement import BenchmarkFailedError

@@ -8,7 +8,7 @@ import shutil
 import pytest
 from playwright.async_api import expect
 
-from raftbook.trials.processes.local_cluster import free_ports
+from raftbook.basics.listening import free_ports
 from tests.browser.conftest import PATIENCE_MS
 from tests.browser.test_keys import use_key
 from tests.support.documented_commands import Step, reader

@@ -23,12 +23,13 @@ from cli.follow.database import Database
 from cli.follow.drivers import Sqlite
 from cli.follow.lag import Lag
 from cli.main import app
+from raftbook.basics.listening import free_ports
 from raftbook.client import connect
 from raftbook.engine import CorrectSettlement, Number, PayDividend
 from raftbook.errors import DatabaseAwayError, DatabaseError, DatabaseRefusalError
 from raftbook.security.signing import format_key
 from raftbook.serving.doors.v1.http import history
-from raftbook.trials.processes.local_cluster import PROJECT_FOLDER, free_ports
+from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
 from raftbook.trials.simulation.venue_workload import VenueFlow
 from raftbook.trials.simulation.workload import OrderFlow
 from tests.cli.served_node import served_node

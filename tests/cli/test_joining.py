@@ -15,6 +15,7 @@ import pytest
 from cli.commands.operating import cluster, joining
 from cli.commands.operating.joining import Wish, first_contact, join_cluster, read_authority
 from cli.common.access import Access
+from raftbook.basics.listening import free_ports
 from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster import BinanceConfig
 from raftbook.cluster.config.cluster_file import load_config
@@ -23,7 +24,6 @@ from raftbook.security.join_tokens import create_token
 from raftbook.security.signing import ApiKey
 from raftbook.security.tls import check_node_files
 from raftbook.serving.process.node_app import NodeApp
-from raftbook.trials.processes.local_cluster import free_ports
 from raftbook.vocabulary.commands import AddNode, Tick
 from raftbook.vocabulary.types import Role
 from tests.support.certificates import make_certificates

@@ -9,8 +9,8 @@ import typer
 
 from cli.common import access, local_nodes, options
 from cli.common.access import Access, talk
+from raftbook.basics.listening import free_ports
 from raftbook.errors import UnreachableError
-from raftbook.trials.processes.local_cluster import free_ports
 from tests.system.system_cluster import SystemCluster
 
 pytestmark = pytest.mark.system

@@ -9,12 +9,12 @@ from datetime import UTC, datetime
 
 import pytest
 
+from raftbook.basics.listening import free_ports
 from raftbook.client import RaftbookClient
 from raftbook.errors import ConfigError, UnreachableError
 from raftbook.security.redaction import redacted
 from raftbook.security.signing import format_key
 from raftbook.security.tls import NodeTls
-from raftbook.trials.processes.local_cluster import free_ports
 from tests.client.commands import new
 from tests.client.test_access import ALICE, first_of, locked_node
 from tests.support.certificates import files_of, make_certificates

@@ -6,11 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from raftbook.trials.processes.local_cluster import are_free, free_ports
+from raftbook.basics.listening import free_ports
+from raftbook.trials.processes.local_cluster import are_free
 
 DRAW = """
 import itertools, secrets, sys
-from raftbook.trials.processes.local_cluster import LISTENING_PORTS, free_ports
+from raftbook.basics.listening import LISTENING_PORTS, free_ports
 draws = itertools.chain([int(sys.argv[1])], LISTENING_PORTS)
 secrets.choice = lambda _: next(draws)
 print(*free_ports(1))

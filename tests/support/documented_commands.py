@@ -23,7 +23,8 @@ import textwrap
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from raftbook.trials.processes.local_cluster import PROJECT_FOLDER, free_ports
+from raftbook.basics.listening import free_ports
+from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
 from tests.support.waiting import block_until
 
 if TYPE_CHECKING:

@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from raftbook.trials.processes.local_cluster import PROJECT_FOLDER, free_ports
+from raftbook.basics.listening import free_ports
+from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
 from tests.support.waiting import until
 
 if TYPE_CHECKING:

@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from raftbook.trials.processes.local_cluster import PROJECT_FOLDER, free_ports
+from raftbook.basics.listening import free_ports
+from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence

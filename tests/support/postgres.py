@@ -12,7 +12,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from raftbook.trials.processes.local_cluster import free_ports
+from raftbook.basics.listening import free_ports
 from tests.support.waiting import block_until
 
 PASSWORD = "never-in-a-log"

@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager
 from functools import partial
 from typing import TYPE_CHECKING
 
+from raftbook.basics.listening import free_ports
 from raftbook.cluster.config.cluster import (
     ClusterConfig,
     Config,
@@ -21,7 +22,6 @@ from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.node.host import Host
 from raftbook.cluster.node.service import NodeService
 from raftbook.serving.process.node import transport_of
-from raftbook.trials.processes.local_cluster import free_ports
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from raftbook import RaftbookClient
-from raftbook.trials.processes.local_cluster import free_ports
+from raftbook.basics.listening import free_ports
 from tests.support.waiting import until
 from tests.system.system_cluster import DEADLINE_S
 from tests.system.test_restore import done, open_orders, order, run, wait_for_log

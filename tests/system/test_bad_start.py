@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import pytest
 
-from raftbook.trials.processes.local_cluster import free_ports
+from raftbook.basics.listening import free_ports
 from tests.system.clients import Clients
 from tests.system.raftbook_command import command_of, environment, raftbook
 from tests.system.stopped_nodes import check_against_logs

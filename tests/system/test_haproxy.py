@@ -9,11 +9,11 @@ from functools import partial
 import pytest
 from msgspec.structs import replace
 
+from raftbook.basics.listening import free_ports
 from raftbook.client import RaftbookClient
 from raftbook.client.transport.stream_connection import open_connection
 from raftbook.errors import ProblemError, RaftbookError
 from raftbook.security.signing import format_key
-from raftbook.trials.processes.local_cluster import free_ports
 from tests.client.test_access import ALICE, locked_node
 from tests.support.certificates import make_certificates, security_of
 from tests.support.haproxy import behind_haproxy

@@ -196,9 +196,9 @@ def _practice_config(source: Backup, live: Config | None, node_id: str, data_dir
     """One node on free loopback ports, without TLS. The limits and the need for keys are those of `live`."""
     from msgspec.structs import replace
 
+    from raftbook.basics.listening import free_ports
     from raftbook.cluster.config.cluster import ClusterConfig, Config, NodeConfig, SecurityConfig
     from raftbook.cluster.config.cluster_file import FOUNDING
-    from raftbook.trials.processes.local_cluster import free_ports
 
     live = live or Config(cluster=ClusterConfig(name=source.manifest.checked.cluster), nodes=())
     addresses = [address for node in source.members.values() for address in (node.peer_address, node.api_address)]

@@ -18,17 +18,12 @@ from collections.abc import Sequence
 from typing import Final
 
 from raftbook.cluster.replication.membership import Voters
-from raftbook.cluster.replication.storage.storage_space import StorageFigures, reserve_file_bytes
+from raftbook.cluster.replication.storage.storage_space import StorageFigures, low_disk_bytes, reserve_file_bytes
 from raftbook.errors import StorageFullError
 
 _MIB: Final = 1024 * 1024
 _HYSTERESIS: Final = 8
 """A disk that was full or low has recovered when an eighth of the margin is free on top of that limit."""
-
-
-def low_disk_bytes(margin_bytes: int) -> int:
-    """The free space below which a single node refuses new orders. The rest above the margin is for cancels."""
-    return margin_bytes + margin_bytes // 2
 
 
 class FreeSpace:

@@ -1,4 +1,4 @@
-"""Entries, replayed states and a whole folder as JSON objects, ready for `json_format.dumps`."""
+"""Entries, replayed states and a whole folder as JSON objects, ready for `formats.json.dumps`."""
 
 from __future__ import annotations
 

@@ -12,6 +12,7 @@
     pieces       numbers and texts as JSON, and JSON that is remembered
     shapes       how each of their fields looks in JSON
     views        events, orders, reports, trades, instruments, books and commands -> JSON objects
+    listing      an instrument's current state -> a JSON object; only this file loads the engine
     market       snapshots and updates of feeds, and candles -> JSON objects
     answers      the types of all these objects, for their JSON Schema
 

@@ -12,6 +12,7 @@ from datetime import date
 from itertools import takewhile
 from typing import Final
 
+from raftbook.basics.line_numbers import lines_named
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.json.fields import DEFAULT_ACCOUNT
 from raftbook.formats.json.typed.iso_times import parse_time
@@ -32,7 +33,6 @@ from raftbook.formats.order_files.rows import (
     below_titles,
     cell_name,
     error_fault,
-    lines_named,
     no_names,
     skipped,
 )

@@ -1,5 +1,6 @@
 """A group of people who trade against each other, such as a class.
 
+people.py      the types of a roster, and its checks against the exchange
 roster.py      reads the list of people, and names their accounts and deposits
 columns.py     which of its columns say who a person is
 gradebooks.py  the rows of such a list that are not people

@@ -1,13 +1,13 @@
-"""Several Raft groups behind one address: a gateway that knows which shard an instrument belongs to, and nothing else.
+"""The shard gateway: it puts several clusters behind one address, and routes commands by their instrument.
 
-A shard is an ordinary raftbook cluster with its own configuration, processes and log. The gateway is one more client
-of each: it holds no state that matters, so any number of them may run side by side, and one that dies takes nothing
-with it. What it promises is what each shard promises; between shards there is no order and no atomicity.
+A shard is an ordinary cluster with its own configuration, processes and log. The gateway is a client of each shard.
+It keeps no lasting state, so several gateways may run side by side, and a crash loses nothing. Each shard's guarantees
+hold through the gateway. Between shards there is no order and no atomicity.
 
     shard_map       PURE: which shard has which symbol; commands split by shard, and reports put back in their places
-    map_file        the TOML file that says which shards there are
-    shards          the clients of all shards: commands on their way there, and reports back
-    endpoints       HTTP: the endpoints of a node, as far as they mean something across shards
-    stream          the WebSocket /v1/stream
-    gateway         the application, whose map may change while it runs, and its process
+    map_file        the TOML file that lists the shards
+    shards          sends commands to the shards, and joins their reports
+    desk            forwards the commands and subscriptions of each connection
+
+Its endpoints are in doors/v1/shards/, and its process is process/gateway.py.
 """

@@ -14,14 +14,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import secrets
 import signal
 import socket
 import subprocess
 import sys
 import time
-from collections import deque
-from collections.abc import Callable, Collection, Coroutine, Iterable, Iterator, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final, Self, TypeAlias, TypeVar
 
@@ -29,7 +27,8 @@ import httpx
 import msgspec
 
 from raftbook.basics.child_processes import module_command, with_import_path
-from raftbook.basics.systems import END_SIGNALS, PORT_IS_TAKEN, on_signal, prepare_to_bind
+from raftbook.basics.listening import free_ports
+from raftbook.basics.systems import END_SIGNALS, on_signal, prepare_to_bind
 from raftbook.cluster.config.cluster import (
     ClusterConfig,
     Config,
@@ -55,11 +54,6 @@ JOIN_DEADLINE_S: Final = 60.0
 LONGEST_ROUND_S: Final = 3.0
 """If it takes longer to ask all nodes for their status, this process was suspended."""
 LOG_TAIL_LINES: Final = 12
-LISTENING_PORTS: Final = range(20_000, 32_000)
-"""Below those that systems choose for outgoing connections: from 32768 on Linux, from 49152 elsewhere."""
-_MAX_CLAIMS: Final = 128
-_claims: Final[deque[int]] = deque()
-"""The descriptors of the UDP sockets that claim this process's latest ports. A new claim displaces the oldest."""
 FOUNDS_AT_ONCE: Final = {"RAFTBOOK_RAFT_FOUNDING_WAIT_S": "0"}
 """The cluster is new, so its founders need not listen for an older one."""
 
@@ -84,33 +78,6 @@ class NodeFailedError(RaftbookError):
     """A node's process ended by itself; the message holds the end of its log."""
 
     code = "node_failed"
-
-
-def free_ports(count: int, *, besides: Collection[int] = ()) -> list[int]:
-    """Different loopback ports that are free now. Leaves out `besides`, which are chosen but not in use yet.
-
-    Systems take the ports of outgoing connections from another range. So no connection takes the port of a node that is
-    down for a moment. Nor does another caller, in any process: this process claims each port by holding the UDP port
-    of the same number.
-    """
-    ports: list[int] = []
-    while len(ports) < count:
-        port = secrets.choice(LISTENING_PORTS)  # A caller may have seeded `random`.
-        if port in ports or port in besides:
-            continue
-        with socket.socket(type=socket.SOCK_DGRAM) as claim, socket.socket() as probe:
-            try:
-                claim.bind(("127.0.0.1", port))  # First, since the probe could disturb a node that binds just now.
-                probe.bind(("127.0.0.1", port))
-            except OSError as error:
-                if error.errno not in PORT_IS_TAKEN:
-                    raise
-                continue
-            _claims.append(claim.detach())
-        if len(_claims) > _MAX_CLAIMS:
-            socket.close(_claims.popleft())
-        ports.append(port)
-    return ports
 
 
 def are_free(ports: Iterable[int]) -> bool:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import itertools
 from collections.abc import Callable, Sequence
 
+from raftbook.basics.listening import free_ports
 from raftbook.cluster.config.cluster import NodeConfig
 from raftbook.trials.processes import peer_routes
-from raftbook.trials.processes.local_cluster import free_ports
 from raftbook.trials.processes.tcp_proxy import TcpProxy
 
 
@@ -16,7 +16,7 @@ class PeerNetwork:
 
     def __init__(self, nodes: Sequence[NodeConfig], new_proxy: Callable[..., TcpProxy] = TcpProxy) -> None:
         self.proxies: dict[tuple[str, str], TcpProxy] = {}
-        """By the node that dials and the node that is dialled."""
+        """The proxy of each link, by the node that dials and the node that is dialled."""
         pairs = list(itertools.permutations(nodes, 2))
         addresses = (one for node in nodes for one in (node.peer_address, node.api_address, node.fix_address) if one)
         taken = {int(address.rpartition(":")[2]) for address in addresses}

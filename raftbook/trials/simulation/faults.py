@@ -11,9 +11,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, NamedTuple
 
-from raftbook.basics.file_names import NODES_NAME
+from raftbook.basics.file_names import NODES_NAME, SIGNING_KEY_NAME
 from raftbook.cluster.member.member import DEFAULT_NOT_AFTER_S
-from raftbook.cluster.member.signing_key import SIGNING_KEY_NAME
 from raftbook.cluster.replication.journal import ListedVoters
 from raftbook.cluster.replication.membership import is_majority
 from raftbook.cluster.replication.storage.log_records import SegmentReader

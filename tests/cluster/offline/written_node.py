@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
+from raftbook.basics.listening import free_ports
 from raftbook.cluster.config.cluster_file import dumps, load_config
 from raftbook.cluster.replication.journal import REGULAR_COMMAND
 from raftbook.cluster.replication.membership import decode_voters
@@ -16,7 +17,6 @@ from raftbook.cluster.replication.storage.snapshot_store import SnapshotStore
 from raftbook.cluster.replication.storage.write_ahead_log import Identity, WriteAheadLog
 from raftbook.records.history.store import Store
 from raftbook.state_machine import StateMachine
-from raftbook.trials.processes.local_cluster import free_ports
 from raftbook.vocabulary import RawRun, encode_entry
 from raftbook.vocabulary.command_bytes import encode_logged
 from raftbook.vocabulary.commands import AddInstrument, NewOrder

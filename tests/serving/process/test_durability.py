@@ -6,10 +6,10 @@ from contextlib import nullcontext
 
 import pytest
 
+from raftbook.basics.listening import free_ports
 from raftbook.cluster.config.cluster import ClusterConfig, Config, Durability, NodeConfig
 from raftbook.cluster.replication.storage import disk
 from raftbook.serving.process import node as runner
-from raftbook.trials.processes.local_cluster import free_ports
 
 
 @pytest.mark.interpreted

@@ -13,11 +13,11 @@ from pathlib import Path
 import httpx
 import pytest
 
+from raftbook.basics.listening import free_ports
 from raftbook.errors import StorageError
 from raftbook.serving.process import node as runner
 from raftbook.serving.process.node_app import server_of
 from raftbook.serving.server import server as http_server
-from raftbook.trials.processes.local_cluster import free_ports
 from tests.support.memory_node import MemoryNode
 from tests.support.server import free_listener, url_of
 

@@ -15,8 +15,8 @@ import pytest
 from msgspec.structs import replace
 
 import raftbook
+from raftbook.basics.listening import free_ports
 from raftbook.security.signing import format_key
-from raftbook.trials.processes.local_cluster import free_ports
 from raftbook.vocabulary.types import Role
 from tests.cli.command_line import PROJECT_ROOT, environment
 from tests.support.api_keys import creation_of, key_of

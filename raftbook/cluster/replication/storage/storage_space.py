@@ -31,6 +31,11 @@ class StorageFigures(NamedTuple):
     reserve_bytes: int
 
 
+def low_disk_bytes(margin_bytes: int) -> int:
+    """The free space below which a single node refuses new orders. The rest above the margin is for cancels."""
+    return margin_bytes + margin_bytes // 2
+
+
 def reserve_file_bytes(margin_bytes: int) -> int:
     """Returns the target size of the reserve file."""
     return min(margin_bytes, MAX_RESERVE_FILE_BYTES)

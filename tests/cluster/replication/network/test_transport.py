@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 import pytest
 from structlog.testing import capture_logs
 
+from raftbook.basics.listening import free_ports
 from raftbook.cluster.replication.network import transport as transport_module
 from raftbook.cluster.replication.network.frames import HANDSHAKE_EPOCH, KEEP_ALIVE, FrameDecoder, encode_frame
 from raftbook.cluster.replication.network.inquiry import Greeting, inquire
@@ -38,7 +39,6 @@ from raftbook.cluster.replication.network.peer_connection import TransportLimits
 from raftbook.cluster.replication.network.transport import TcpPeerTransport
 from raftbook.cluster.replication.storage.log_segments import Identity
 from raftbook.errors import AddressInUseError, ConfigError, ProtocolError
-from raftbook.trials.processes.local_cluster import free_ports
 from raftbook.trials.processes.tcp_proxy import TcpProxy
 from tests.support.waiting import until
 

@@ -9,11 +9,12 @@ from urllib.parse import urlsplit
 
 from msgspec.structs import replace
 
+from raftbook.basics.listening import free_ports
 from raftbook.client import RaftbookClient
 from raftbook.errors import RaftbookError
 from raftbook.security.signing import format_key
 from raftbook.trials.processes import peer_routes
-from raftbook.trials.processes.local_cluster import ACME, free_ports, funded_market
+from raftbook.trials.processes.local_cluster import ACME, funded_market
 from raftbook.trials.processes.tcp_proxy import TcpProxy
 from raftbook.vocabulary.types import MOST_ACCOUNTS_OF_KEY, Number, Role
 from tests.support.api_keys import creation_of, key_of

@@ -11,8 +11,8 @@ import msgspec
 from starlette.requests import Request
 from starlette.responses import Response
 
-from raftbook.cluster.member.free_space import low_disk_bytes
 from raftbook.cluster.replication.network.messages import SigningQuestion
+from raftbook.cluster.replication.storage.storage_space import low_disk_bytes
 from raftbook.errors import BusyError, NoQuorumError, NotReadyError
 from raftbook.queries.accounts import debt_needs
 from raftbook.queries.attention import Condition, cluster_needs, need, node_needs

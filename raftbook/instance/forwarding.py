@@ -9,11 +9,11 @@ from structlog import get_logger
 
 from raftbook.client.transport.nodes import failure_of_all, unreachable
 from raftbook.errors import ProblemError, RaftbookError
-from raftbook.serving.instance.tape_reader import READY_S, problem_text
+from raftbook.instance.tape_reader import READY_S, problem_text
 
 if TYPE_CHECKING:
-    from raftbook.serving.instance.auditor import Auditor
-    from raftbook.serving.sharding.shards import Upstream
+    from raftbook.instance.auditor import Auditor
+    from raftbook.instance.venue import Venue
 
 _log = get_logger()
 
@@ -30,7 +30,7 @@ class Forwarding:
     It asks the nodes only after a call has failed, while the books are stale, and while there is a problem.
     """
 
-    def __init__(self, venue: Upstream, auditor: Auditor) -> None:
+    def __init__(self, venue: Venue, auditor: Auditor) -> None:
         self._venue = venue
         self._auditor = auditor
         self.problem: str | None = None

@@ -15,7 +15,7 @@ from raftbook.vocabulary.codes import TRADE_BROKEN
 from raftbook.vocabulary.commands import CorrectTrade, RevokeKey
 from raftbook.vocabulary.event_bytes import array_head, decode_trade
 from raftbook.vocabulary.events import TradeBroken
-from tests.serving.instance.conftest import refusal
+from tests.instance.conftest import refusal
 from tests.support.keyed_venue import ALICE, ALICES_READER, BOB
 from tests.support.long_reports import KEPT, ORDERS, sell_many, shorten_reports
 

@@ -9,7 +9,7 @@ from structlog.testing import capture_logs
 
 from raftbook.serving.desk.feeds import delivery
 from raftbook.tape.records import encode_books
-from tests.serving.instance.conftest import Venue
+from tests.instance.conftest import Venue
 
 pytestmark = pytest.mark.quick
 

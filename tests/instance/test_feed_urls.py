@@ -8,8 +8,8 @@ import pytest
 from structlog.testing import capture_logs
 
 from raftbook.errors import UnreachableError
-from raftbook.serving.instance import tape_reader
-from tests.serving.instance.test_lies import assert_sound, forge_tapes
+from raftbook.instance import tape_reader
+from tests.instance.test_lies import assert_sound, forge_tapes
 
 
 @pytest.fixture(autouse=True)

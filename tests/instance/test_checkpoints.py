@@ -13,8 +13,8 @@ from raftbook.notary.notes import Note
 from raftbook.serving.doors.v1.signed.tape import DATED_PATH
 from raftbook.serving.doors.v1.stream import session
 from raftbook.serving.doors.v1.stream.checkpoint_watch import CheckpointWatch
-from tests.serving.instance.test_lies import assert_sound, forge_tapes
-from tests.serving.instance.test_one_address import hide_others
+from tests.instance.test_lies import assert_sound, forge_tapes
+from tests.instance.test_one_address import hide_others
 from tests.support.server import connected_to
 
 

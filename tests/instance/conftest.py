@@ -13,10 +13,10 @@ from msgspec.structs import replace
 from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster import SecurityConfig
 from raftbook.errors import ProblemError, RaftbookError
+from raftbook.instance.auditor import Auditor
+from raftbook.instance.folder import InstanceFolder
+from raftbook.instance.process import serve as serve_instance
 from raftbook.security.signing import format_key
-from raftbook.serving.instance.auditor import Auditor
-from raftbook.serving.instance.folder import InstanceFolder
-from raftbook.serving.process.instance import serve as serve_instance
 from raftbook.serving.process.node_app import NodeApp
 from tests.engine.script_commands import parse_command
 from tests.support.keyed_venue import ACME, ALICE, KEYS

@@ -12,7 +12,7 @@ from raftbook.notary.notes import Signer
 from raftbook.notary.receipts import check_receipt
 from raftbook.notary.voters import Voters
 from raftbook.serving.server.formats.slices import SMALL_READING
-from tests.serving.instance.conftest import Venue, refusal
+from tests.instance.conftest import Venue, refusal
 from tests.support.contracts import CONTRACTS, trade
 from tests.support.keyed_venue import ADMIN
 from tests.support.money import take_back

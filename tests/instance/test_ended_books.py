@@ -8,14 +8,14 @@ import pytest
 from structlog.testing import capture_logs
 
 from raftbook.errors import ProblemError
+from raftbook.instance import tape_reader
+from raftbook.instance.tape_reader import TapeReader
 from raftbook.notary.checkpoints import Checkpoint, digest_text
 from raftbook.serving.doors.v1.stream import requests
-from raftbook.serving.instance import tape_reader
-from raftbook.serving.instance.tape_reader import TapeReader
 from raftbook.tape.mirror import Mirror
 from raftbook.tape.records import encode_books
-from tests.serving.instance.conftest import Venue, refusal
-from tests.serving.instance.test_lies import answer_for_all, assert_sound
+from tests.instance.conftest import Venue, refusal
+from tests.instance.test_lies import answer_for_all, assert_sound
 from tests.support.large_reads import read_by_children
 from tests.tape.venue import FUNDS, traded_contract
 

@@ -14,8 +14,8 @@ from raftbook.errors import NoQuorumError
 from raftbook.notary.notes import Note
 from raftbook.notary.receipts import check_receipt
 from raftbook.vocabulary.commands import RemoveNode, RevokeKey
-from tests.serving.instance.conftest import refusal
-from tests.serving.instance.test_lies import answer_for_all, assert_sound, assert_stalled
+from tests.instance.conftest import refusal
+from tests.instance.test_lies import answer_for_all, assert_sound, assert_stalled
 from tests.support.keyed_venue import ALICE
 
 pytestmark = pytest.mark.quick

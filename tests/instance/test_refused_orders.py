@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from tests.serving.instance.conftest import refusal
+from tests.instance.conftest import refusal
 from tests.support.sample_orders import order
 
 

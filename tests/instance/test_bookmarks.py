@@ -9,11 +9,11 @@ from hashlib import sha256
 import pytest
 
 from raftbook.errors import StorageError
+from raftbook.instance import folder as folders
+from raftbook.instance.folder import InstanceFolder, Record
 from raftbook.notary.checkpoints import Checkpoint, checkpoint_text
 from raftbook.notary.notes import Signer
 from raftbook.notary.voters import Voters
-from raftbook.serving.instance import folder as folders
-from raftbook.serving.instance.folder import InstanceFolder, Record
 from raftbook.tape.blocks import Tree
 from tests.tiers import needs_linux
 

@@ -14,13 +14,13 @@ from raftbook.cluster.node import handover_keeper
 from raftbook.cluster.node.handover_keeper import HANDOVERS_NAME, HandoverKeeper
 from raftbook.cluster.replication.network.messages import SIGNING_VERSION, HandoverNotice, Hello, KeyNotice
 from raftbook.errors import FormerVotersError, InvalidNoteError, StorageError, VotersChangedError
+from raftbook.instance.folder import InstanceFolder
 from raftbook.notary.handovers import End, Handover, handover_text, handovers_in, with_chain
 from raftbook.notary.notes import Note, Signer
 from raftbook.notary.receipts import balance_text, check_receipt
 from raftbook.notary.voters import Voters
-from raftbook.serving.instance.folder import InstanceFolder
 from raftbook.vocabulary.commands import AddNode, RemoveNode
-from tests.serving.instance.test_lies import assert_sound
+from tests.instance.test_lies import assert_sound
 from tests.support import signers
 
 pytestmark = pytest.mark.quick

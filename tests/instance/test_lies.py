@@ -12,12 +12,12 @@ from starlette.responses import JSONResponse
 from structlog.testing import capture_logs
 
 from raftbook.errors import NoQuorumError, ProblemError, StorageError, VenueFaultError
+from raftbook.instance import auditor
+from raftbook.instance.folder import InstanceFolder
+from raftbook.instance.tape_reader import Fill
 from raftbook.notary.checkpoints import Checkpoint
 from raftbook.notary.notes import Signer
 from raftbook.notary.voters import Voters
-from raftbook.serving.instance import auditor
-from raftbook.serving.instance.folder import InstanceFolder
-from raftbook.serving.instance.tape_reader import Fill
 from raftbook.tape.blocks import Blocks, tree_of
 from raftbook.tape.records import Traded, decode_tape, encode_books
 from raftbook.vocabulary.event_bytes import encode_plain

@@ -1,1 +1,0 @@
-"""The endpoints of a participant's instance."""

@@ -1,0 +1,61 @@
+"""If the venue's answer is lost, the instance's 504 names the orders in doubt."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from raftbook.client import Session
+from raftbook.errors import OutcomeUnknownError, ProblemError
+from raftbook.formats.json import dumps
+from tests.client.commands import new
+
+
+@pytest.mark.parametrize(
+    ("path", "body", "positions", "ids", "reasons"),
+    [
+        ("/v1/orders", new("a"), [0], ["a"], [None]),
+        ("/v1/commands", [new("a"), {"op": "buy"}, new("b")], [0, 2], ["a", "b"], [None, "malformed", None]),
+    ],
+    ids=["one order", "a batch with an invalid element"],
+)
+async def test_over_http(venue, path, body, positions, ids, reasons):
+    instance = await venue.instance()
+    await instance.client.submit(new("first"))
+    for listener in venue.listeners.values():
+        listener.hang()
+
+    with pytest.raises(ProblemError) as raised:
+        await instance.client._http.request(instance.url, "POST", path, {"wait_s": "2"}, dumps(body), timeout_s=60)
+
+    members = raised.value.members
+    assert (raised.value.status, members["positions"], members["client_order_ids"]) == (504, positions, ids)
+    assert [report and report["reason"] for report in members["reports"]] == reasons
+
+
+async def test_over_the_stream(venue):
+    stream = await (await venue.instance()).client._streams().open()
+    await stream.send(new("first"))
+    await stream.receive()
+    for listener in venue.listeners.values():
+        listener.hang()
+
+    await stream.send(new("a"))
+    answer = await stream.receive()
+    await stream.close()
+
+    assert (answer["error"]["code"], answer["error"]["client_order_ids"]) == ("outcome_unknown", ["a"])
+
+
+async def test_an_order_that_is_known_to_be_pending_gets_that_report(venue, monkeypatch):
+    stream = await (await venue.instance()).client._streams().open()
+    lost = asyncio.get_running_loop().create_future()
+    lost.set_exception(OutcomeUnknownError("lost", [0], ["a"], [{"status": "pending"}]))
+    monkeypatch.setattr(Session, "send", lambda *_, **__: lost)
+
+    await stream.send(new("a"))
+    answer = await stream.receive()
+    await stream.close()
+
+    assert answer["report"]["status"] == "pending"
