@@ -1,4 +1,4 @@
-"""What a node imports at its start."""
+"""A client, an instance and a node load nothing that ARCHITECTURE.md marks OPTIONAL, nor what only the others need."""
 
 from __future__ import annotations
 
@@ -7,8 +7,14 @@ import sys
 
 import pytest
 
-CODE = """
-import gc, sys
+from tests.test_architecture import TREE
+
+OPTIONAL = [name for name, words in TREE.items() if "OPTIONAL:" in words]
+RAFT = ["pysyncobj", "raftbook.cluster.member", "raftbook.cluster.replication.raft_node"]
+CLIENT = "import sys; from raftbook.client import *; print(*sys.modules)"
+INSTANCE = "import sys, cli.main, cli.commands.trading.instance, raftbook.instance.process; print(*sys.modules)"
+NODE = """
+import gc, sys, cli.main, cli.commands.operating.node
 from raftbook.serving.process.imports import quick_imports
 with quick_imports():
     import raftbook.serving.process.node
@@ -26,14 +32,16 @@ def test_a_sandbox_loads_no_colours():
 
 
 @pytest.mark.wide
-def test_a_node_loads_no_client_no_colours_no_certificates_and_no_door_that_is_off():
-    loaded = subprocess.run([sys.executable, "-c", CODE], capture_output=True, text=True, check=True, timeout=60)
-    unwanted = {
-        "cryptography.x509",
-        "httpx",
-        "rich",
-        "raftbook.client",
-        "raftbook.serving.doors.binance.door",
-        "raftbook.serving.doors.fix.door",
-    }
-    assert not unwanted & set(loaded.stdout.split())
+@pytest.mark.parametrize(
+    ("code", "unwanted"),
+    [
+        (CLIENT, ["raftbook.engine", "raftbook.cluster", "raftbook.serving"]),
+        (INSTANCE, RAFT),
+        (NODE, ["cryptography.x509", "httpx", "rich", "raftbook.client", "raftbook.instance"]),
+    ],
+    ids=["client", "instance", "node"],
+)
+def test_a_program_loads_only_its_own_parts(code, unwanted):
+    assert "raftbook.serving.doors.fix" in OPTIONAL, "the marks were read"
+    loaded = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, timeout=60)
+    assert not {*OPTIONAL, *unwanted} & set(loaded.stdout.split())
