@@ -19,7 +19,7 @@ import os
 import threading
 from abc import ABC, abstractmethod
 from collections import deque
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Iterable, Iterator, Sequence
 from concurrent.futures import CancelledError, Future, ThreadPoolExecutor, wait
 from contextlib import AbstractAsyncContextManager, aclosing, suppress
 from copy import copy
@@ -37,7 +37,7 @@ from raftbook.client.session import DEFAULT_WAIT_S, Session
 from raftbook.client.tables import MOST_SHOWN, book_html
 from raftbook.client.transport.failures import GIVE_UP, UnusableError
 from raftbook.client.transport.loops import CANNOT_COPY
-from raftbook.errors import BusyError, OutcomeUnknownError
+from raftbook.errors import OutcomeUnknownError
 
 if TYPE_CHECKING:
     from raftbook.client.documents import BookOrder, FeedMessage, Indication, Report, TradingStatusName
@@ -382,15 +382,16 @@ class SyncSession(Blocking[Session]):
 
     def __init__(self, thread: Runner, original: Session) -> None:
         super().__init__(thread, original)
-        self._queued: set[object] = set()
-        """Has a token for each command that `send` has accepted, until the loop takes it."""
-        self._lock = threading.RLock()
+        self._sent_ahead: set[Future[Report]] = set()
+        """The unanswered commands for which `send` has not waited. The session may not have them yet."""
 
     @property
     def outstanding(self) -> int:
         """The number of commands without an answer."""
-        with self._lock:
-            return self._original.outstanding + len(self._queued)
+        if self._sent_ahead:
+            with suppress(UnusableError, CancelledError):
+                return self._runner.call(lambda: self._original.outstanding)
+        return self._original.outstanding
 
     settled = blocking(Session.settled)
     submit = blocking(Session.submit)
@@ -401,27 +402,22 @@ class SyncSession(Blocking[Session]):
         Raises as `Session.send` does.
         """
         self._runner.wait_for_turn()
-        token, wait_s = object(), float(wait_s)
-        try:
-            with self._lock:
-                document = self._original._checked(command, len(self._queued))  # noqa: SLF001 (it needs no loop)
-                self._queued.add(token)
-            future = self._runner.start(self._send(token, document, wait_s))
-        except BaseException:
-            self._queued.discard(token)
-            raise
-        future.add_done_callback(lambda _: self._queued.discard(token))  # It may be canceled before `_send` begins.
-        return future
+        document = self._original._checked_ahead(command, len(self._sent_ahead) + 1)  # noqa: SLF001 (not for users)
+        if document is not None:
+            future = self._runner.start(self._original.submit(document, wait_s=float(wait_s)))
+            self._sent_ahead.add(future)
+            future.add_done_callback(self._sent_ahead.discard)
+            return future
+        # Wait for the loop, which also reads answers meanwhile. So a long burst does not run into the limit.
+        answer = self._runner.call(lambda: self._original.send(command, wait_s=wait_s))
 
-    async def _send(self, token: object, command: CommandLike, wait_s: float) -> Report:
-        answer: Awaitable[Report]
-        with self._lock:
-            self._queued.discard(token)
-            try:
-                answer = self._original.send(command, wait_s=wait_s)
-            except BusyError:  # Another thread's `submit` has taken the last place meanwhile.
-                answer = self._original.submit(command, wait_s=wait_s)
-        return await answer
+        async def wait() -> Report:
+            return await answer
+
+        try:
+            return self._runner.start(wait())
+        except UnusableError as error:  # Another thread has just closed the client.
+            raise _closed_meanwhile(range(1)) from error
 
 
 def _closed_meanwhile(positions: range) -> OutcomeUnknownError:
@@ -450,7 +446,7 @@ async def _off_loop(commands: Iterable[CommandLike], pipeline: Pipeline) -> Asyn
             ready.append(as_document(command))
             if len(ready) == 1:
                 loop.call_soon_threadsafe(has_news.set)
-            if count >= room:
+            if count >= room or pipeline.has_failed:
                 return True
         return False
 

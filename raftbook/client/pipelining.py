@@ -56,6 +56,10 @@ class Pipeline:
         sender = self._sender
         return min(self._window - len(self._unanswered), 2 * sender.terms.batch - sender.unsent_count)
 
+    @property
+    def has_failed(self) -> bool:
+        return self._sender.failure is not None
+
     async def run(
         self, commands: Iterable[CommandLike] | AsyncIterable[CommandLike]
     ) -> AsyncGenerator[list[tuple[int, Report]]]:
@@ -104,7 +108,7 @@ class Pipeline:
     async def _add(self, given: CommandLike) -> None:
         """Queues a command once there is room."""
         command, sender = Outgoing(as_document(given)), self._sender
-        while self.room <= 0 or sender.failure:
+        while self.room <= 0 or self.has_failed:
             await self._changed.wait()
         self._unanswered.append(command)
         sender.add(command, sender.terms.wait_s)

@@ -257,22 +257,22 @@ class Session:
             InvalidCommandError: the command has a value that cannot be sent.
             RaftbookError: the session has failed for good; this is the reason.
         """
-        self._check_home()
-        loop = self._check_room(0)
-        return self._add(command, wait_s, loop.create_future())
-
-    def _check_room(self, queued: int) -> asyncio.AbstractEventLoop:
-        """Raises unless a command can follow the `queued` ones of other threads. Returns the session's loop."""
         assert self._task is not None, "use the session in an `async with` block"
+        self._check_home()
         self._check_open()
-        count = len(self._unanswered) + len(self._waiting) + queued
-        if count >= self._max_outstanding or self._waiting:
+        if self._is_full:
+            count = len(self._unanswered) + len(self._waiting)
             raise BusyError(f"{count} commands of this session have no answer yet; wait for some of them")
-        return self._task.get_loop()
+        return self._add(command, wait_s, self._task.get_loop().create_future())
 
-    def _checked(self, command: CommandLike, queued: int) -> Mapping[str, object]:
-        """Returns a copy of the command, or raises as `send` would. Any thread may call it."""
-        self._check_room(queued)
+    def _checked_ahead(self, command: CommandLike, under_way: int) -> Mapping[str, object] | None:
+        """Makes the checks of `send` in another thread, and returns a copy of the command.
+
+        Returns None if the session may be half full with the commands `under_way`. Only its loop can count exactly.
+        """
+        if self._task is None or 2 * max(under_way, self.outstanding + 1) > self._max_outstanding:
+            return None
+        self._check_open()
         self._streams.check_command(document := as_document(command, self._streams.http.new_id))
         return document
 

@@ -6,12 +6,14 @@ import asyncio
 import itertools
 import queue
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 import pytest
 
 import raftbook
 from raftbook.client import LiveBook
+from raftbook.client.sender import Sender
 from raftbook.client.transport.stream_connection import StreamConnection
 from raftbook.errors import BusyError, InvalidCommandError, UnreachableError
 from tests.client.commands import new, numbered
@@ -20,9 +22,9 @@ from tests.client.two_nodes import PATIENCE_S
 
 
 def noted(monkeypatch, owner, name):
-    """Returns a list that gets the argument of each call of this method."""
+    """Returns a list that gets the first argument of each call of this method."""
     arguments, method = [], getattr(owner, name)
-    monkeypatch.setattr(owner, name, lambda self, one: arguments.append(one) or method(self, one))
+    monkeypatch.setattr(owner, name, lambda self, one, *rest: arguments.append(one) or method(self, one, *rest))
     return arguments
 
 
@@ -72,7 +74,9 @@ def test_a_blocking_pipeline_changes_threads_for_each_batch_and_not_for_each_ord
         waits = noted(monkeypatch, type(client._runner), "run")
         assert len(list(client.pipeline([new(f"list{number}") for number in range(200)]))) == 200
         assert len(waits) < 10
-        ids = [report["order"]["client_order_id"] for _, report in client.pipeline(in_one_dict("g", 50), batch=7)]
+        jobs = noted(monkeypatch, ThreadPoolExecutor, "submit")
+        ids = [report["order"]["client_order_id"] for _, report in client.pipeline(in_one_dict("g", 50))]
+        assert len(jobs) < 10
         assert ids == [f"g{number}" for number in range(50)]
 
 
@@ -113,17 +117,22 @@ def held_loop(client):
         free.set()
 
 
-def test_send_keeps_its_limit_and_its_errors_without_waiting_for_the_loop(served):
+def test_send_keeps_its_limit_and_its_errors_without_waiting_for_the_loop(served, monkeypatch):
     with raftbook.connect(served.first) as client:
-        with client.session(max_outstanding=3) as session, held_loop(client):
-            with pytest.raises(InvalidCommandError):
-                session.send(new("bad", price=object()))
-            sent = [*map(session.send, in_one_dict("s", 3))]
+        with client.session(max_outstanding=6) as session:
+            with held_loop(client):
+                with pytest.raises(InvalidCommandError):
+                    session.send(new("bad", price=object()))
+                sent = [*map(session.send, in_one_dict("s", 3))]
+                assert session._original.outstanding == 0
+                monkeypatch.setattr(Sender, "take", lambda _: [])
+            assert session.outstanding == 3
+            sent += map(session.send, in_one_dict("t", 3))
             with pytest.raises(BusyError):
-                session.send(new("s3"))
-            assert sent.pop().cancel()
-            assert session.outstanding == 2
-        assert [one.result()["order"]["client_order_id"] for one in sent] == ["s0", "s1"]
+                session.send(new("t3"))
+            monkeypatch.undo()
+            client._runner.call(session._original._has_work.set)
+        assert [one.result()["order"]["client_order_id"] for one in sent] == ["s0", "s1", "s2", "t0", "t1", "t2"]
         with pytest.raises(UnreachableError, match="session is closed"):
             session.send(new("late"))
     with pytest.raises(RuntimeError, match="client is closed"):

@@ -166,8 +166,8 @@ class SharedConnection:
 
     async def send(self, request: Mapping[str, object]) -> None:
         assert self._stream is not None, "`add` waits for the connection"
-        if request.get("interval_ms") == AT_ONCE_MS and not self._stream.merges_at_once:
-            # Do not just try it: an older node closes the connection after 16 refusals.
+        if not self._stream.merges_at_once and request.get("interval_ms") in range(AT_ONCE_MS, 50):
+            # Take single updates. An older node refuses these intervals, and closes the connection after 16 refusals.
             request = {name: value for name, value in request.items() if name != "interval_ms"}
         with suppress(StreamEndedError):  # Ignore a lost connection: the reading task tells all subscriptions.
             await self._stream.send(request)
