@@ -93,9 +93,11 @@ def demo(
 
 def next_command() -> str:
     """Names the program as it was started, since `make demo` does not put it on the PATH."""
+    from raftbook.basics.child_processes import module_command
+
     program = ["raftbook" if shutil.which("raftbook") == sys.argv[0] else sys.argv[0]]
     if program[0].endswith(".py"):
-        program = [sys.executable, "-m", "raftbook"]
+        program = module_command("raftbook")
     return shlex.join([*program, "demo", "--keep"])
 
 
