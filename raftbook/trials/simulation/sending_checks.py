@@ -81,10 +81,17 @@ def _check_answer(one: Traced, dots: list[tuple[str, int]]) -> None:
         require(is_own, f"{one.name} ran as {dots}, but got the report of {submission_of(report)}")
 
 
+def _has_restarted(earlier: Traced, later: _Run) -> bool:
+    """Whether a node has restarted between two requests. Without stamps, a sender learns that too late (retries.md)."""
+    origin, pending_at = later.dot[0], [origin for origin, _ in earlier.copies]
+    return origin not in pending_at and any(one.partition(".")[0] == origin.partition(".")[0] for one in pending_at)
+
+
 def _check_order(checks: Invariants, call: Call, firsts: Mapping[Traced, _Run]) -> None:
     """Nothing overtakes a command that its caller waits for. A stamped batch also has no holes."""
     for earlier, later in combinations(firsts, 2):
-        is_promised = firsts[earlier].stamp or firsts[later].stamp or (call.mode and not earlier.was_left_out)
+        keeps_order = call.mode and not earlier.was_left_out and not _has_restarted(earlier, firsts[later])
+        is_promised = firsts[earlier].stamp or firsts[later].stamp or keeps_order
         if is_promised and earlier.report is not None:
             require(firsts[earlier].place < firsts[later].place, f"{later.name} has overtaken {earlier.name}")
     for earlier, later in pairwise(call.commands if call.mode else ()):

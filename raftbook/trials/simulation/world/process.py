@@ -222,6 +222,7 @@ class SimulatedChild:
         if node.fork_fault == "refused":
             raise StorageError("cannot start a process")
         self.process_id = os.getpid()
+        self._disk = node.disk
         self._code: int | None = -signal.SIGKILL if node.fork_fault == "killed" else None
         if node.fork_fault is None:
             try:
@@ -233,6 +234,9 @@ class SimulatedChild:
         if self._code is None:
             self._code = CHILD_FAILED
             with contextlib.suppress(StorageError):
+                # Unlike real children, these share a process id. So a failed one's file could have the same name.
+                for name in [name for name in self._disk.names() if name.endswith(f".{self.process_id}.tmp")]:
+                    self._disk.remove(name)
                 for write in writes:
                     write()
                 self._code = CHILD_DONE
