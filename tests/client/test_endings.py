@@ -34,7 +34,7 @@ class Connection:
 
     home = None
     pieces = 0
-    is_binary = False
+    is_binary = merges_at_once = False
     message_bytes = 0
 
     def __init__(self, *messages):
