@@ -48,7 +48,12 @@ def served_node(*commands, entry_takes_s=0, is_upgraded=True, signs=False, admin
             service.entry_takes_ns = entry_takes_s * 10**9
             urls.append(url)
             ready.set()
-            await asyncio.to_thread(done.wait)
+            clock = asyncio.get_running_loop().time
+            last_s = clock()
+            while not await asyncio.to_thread(done.wait, 0.01 if signs else None):
+                # A receipt for "now" waits until the node's clock reaches the client's, which runs on.
+                service.pass_time(int(((now_s := clock()) - last_s) * 1e9))
+                last_s = now_s
 
     thread = threading.Thread(target=asyncio.run, args=[run()])
     with capture_logs():  # The command runs in this process too, and its output must not contain the node's log.
