@@ -30,6 +30,7 @@ def users_folder(tmp_path, monkeypatch):
     assert not (tmp_path / "was-run").exists()
 
 
+@pytest.mark.wide
 async def test_the_history_runs_none(users_folder, monkeypatch):
     monkeypatch.setattr("raftbook.cluster.node.history_keeper.subprocess", subprocess)  # A real start, not a fork.
     monkeypatch.syspath_prepend(users_folder)  # As in a program that was started with `python -m`.

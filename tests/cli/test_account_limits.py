@@ -134,6 +134,7 @@ class TestUpgrade:
         with served_node({"op": "raise_level", "level": 5}, *book, is_upgraded=False, limits=self.CONFIGURED) as url:
             yield url
 
+    @pytest.mark.wide
     def test_it_names_the_accounts_near_a_limit_and_gives_them_room(
         self, url: str, monkeypatch: pytest.MonkeyPatch
     ) -> None:

@@ -49,6 +49,7 @@ def test_each_step_shows_what_it_would_do_asks_and_happens_once(run):
     assert "RACE, void: Who wins?" in run("question list -o table").stdout
 
 
+@pytest.mark.wide
 def test_a_dry_run_of_a_file_agrees_with_the_real_run(run, tmp_path):
     why = {"explanation": "A typo"}
     dividend = {"op": "pay_dividend", "asset": "USD", "amount": "0.01", "paid_asset": "USD", "from_account": "bob"}
@@ -98,6 +99,7 @@ def test_a_mistyped_payer_of_a_debt_is_named(run, tmp_path):
     assert "did you mean bob?" in run("dividend USD 0.01 USD --from bobb --reference q --allow-debt --yes").stderr
 
 
+@pytest.mark.wide
 def test_mistakes_are_told_in_the_words_of_the_command_line(run):
     for line, code, words in (
         ("correct trade 9 --reason x", 1, "the latest trade has the id 2"),
@@ -134,6 +136,7 @@ def test_a_limit_on_positions_is_set_and_shown(run):
     assert json.loads(run("instruments").stdout)[-1]["max_position"] == "7"
 
 
+@pytest.mark.wide
 def test_questions_in_free_text_are_added_edited_and_settled_by_their_words(run):
     rules = "[b]" + "é" * 1_490
     for line in (

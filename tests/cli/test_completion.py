@@ -94,6 +94,7 @@ class TestScripts:
         assert sign in result.stdout
         assert "_RAFTBOOK_COMPLETE" in result.stdout
 
+    @pytest.mark.wide
     def test_one_is_installed_for_the_shell_in_use(self, tmp_path):
         """Bash is asked for completions with the very function that was installed."""
         command = f"{sys.executable} -m cli"

@@ -175,6 +175,7 @@ def test_prints_json_at_a_node(tmp_path, monkeypatch):
             printed_json(words, arguments, RAFTBOOK_URL=url)
 
 
+@pytest.mark.wide
 def test_prints_json_alone(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     node = WrittenNode(tmp_path / "n1")

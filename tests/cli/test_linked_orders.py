@@ -39,6 +39,7 @@ def terms(result):
     return [" ".join(order[name] for name in fields if name in order) for order in report["orders"]]
 
 
+@pytest.mark.wide
 def test_options_make_a_bracket_or_a_pair(run):
     line = f"{BUY} --account a --client-order-id b --take-profit 1,100 --stop-loss 95"
     assert run(f"{line} --dry-run -o table").stdout.strip().split("; ")[::2] == [
@@ -117,6 +118,7 @@ def test_the_warning_about_a_list_in_a_file_names_its_line(run, tmp_path):
     assert "warning: the stop t-2" in run("replace --account bob --client-order-id t-1 --price 39").stderr
 
 
+@pytest.mark.wide
 def test_conditional_orders_are_entered_shown_and_exported(run, tmp_path):
     trailing = f"{SELL} --account c --type stop --stop-price 110 --trigger above --trailing-percent 5"
     assert "would trail by 5 %, and now wait for a trade at 114.00" in run(f"{trailing} --dry-run -o table").stdout

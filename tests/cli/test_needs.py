@@ -19,6 +19,7 @@ def run(url: str, line: str):
     return CliRunner().invoke(app, line.split(), env={"RAFTBOOK_URL": url})
 
 
+@pytest.mark.wide
 def test_the_check_fails_while_a_market_needs_the_operator():
     with served_node() as url:
         well = run(url, "cluster status --check")

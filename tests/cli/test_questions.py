@@ -115,6 +115,7 @@ def test_changes_of_the_cluster_say_what_they_replace(terminal):
     assert "This adds no node: it changes these addresses" in moved.stderr
 
 
+@pytest.mark.wide
 def test_the_dry_run_of_a_settlement_says_what_the_real_one_does(terminal):
     with terminal(*CONTRACTS, *trade("RAIN", "0.70", "10"), trade("RAIN", "0.10", "1")[0]) as (run, _):
         early = run("instrument settle RAIN --price 1 --dry-run")

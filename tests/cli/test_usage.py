@@ -314,6 +314,7 @@ class TestFailures:
         assert "no-such-file.csv.gz" in result.stderr
 
 
+@pytest.mark.wide
 def test_ctrl_c_ends_quietly():
     needs_linux("env --default-signal")
     process = subprocess.Popen(

@@ -84,6 +84,7 @@ async def test_a_canceled_read_gives_back_its_place(client):
     assert turns > 10
 
 
+@pytest.mark.wide
 async def test_a_session_that_is_canceled_at_any_turn_leaves_nothing(client):
     async def trade(commands):
         async with client.session() as session:
@@ -207,6 +208,7 @@ def test_no_true_report_seems_to_name_another_order(seed):
 # Many calls at once.
 
 
+@pytest.mark.wide
 async def test_a_new_client_asks_for_the_nodes_once_and_has_few_senders(client, nodes, requests):
     nodes.service.stall()
     calls = asyncio.gather(*map(client.submit, numbered(MAX_CALLS + 50)))
@@ -234,6 +236,7 @@ async def test_reads_wait_for_their_turn_while_the_node_answers_and_hold_up_no_c
         await reads
 
 
+@pytest.mark.wide
 async def test_a_call_that_gets_no_turn_is_not_sent(client, nodes, monkeypatch):
     monkeypatch.setattr(client._pending.turns.get(), "window", Turns(1).window)
     nodes.service.stall()

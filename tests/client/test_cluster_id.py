@@ -22,6 +22,7 @@ def recover(view):
     view.cluster_id, view.earlier_cluster_ids = NEW_ID, (OLD_ID,)
 
 
+@pytest.mark.wide
 @pytest.mark.parametrize("other_id", [NEW_ID, None])
 async def test_it_goes_on_with_the_nodes_of_its_own_cluster(client, nodes, other_id):
     await client.book("ACME")

@@ -34,6 +34,7 @@ async def fill_beta(client, count):
     await client.submit_many([new(f"b{number}", symbol="BETA") for number in range(count)])
 
 
+@pytest.mark.wide
 @pytest.mark.parametrize("ahead", ["one snapshot", "many updates"])
 async def test_a_book_behind_its_neighbour_is_stale_until_it_has_caught_up(client, far, ahead):
     await client.add_instrument({**ACME, "symbol": "BETA"})
@@ -64,7 +65,7 @@ async def test_books_that_load_slowly_still_share_a_connection(client, far):
         await deep.wait_until(lambda book: book.stale_since is None)
 
 
-@pytest.mark.sweep
+@pytest.mark.wide
 @pytest.mark.parametrize(("is_old", "node_needs_s"), [(False, 2.5), (False, 8), (True, 0.5)])
 async def test_a_book_stays_stale_until_it_has_what_it_missed(client, link, far, monkeypatch, is_old, node_needs_s):
     catch_up = Delivery._catch_up

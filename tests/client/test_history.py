@@ -60,6 +60,7 @@ async def test_answers_are_plain_values_and_show_as_tables(traded):
         assert live._repr_html_() == book._repr_html_()
 
 
+@pytest.mark.wide
 async def test_data_frames_have_numbers_and_times(traded):
     await traded.submit({"op": "new", **order("77", price="99.00", quantity="3")})
     fills = (await traded.fills(account="bob")).to_pandas()

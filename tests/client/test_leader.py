@@ -93,6 +93,7 @@ async def timed(work):
     return await work, clock() - began
 
 
+@pytest.mark.wide
 async def test_the_first_order_goes_to_the_leader_without_another_round_trip(venue):
     _, alone_s = await timed(venue.client("n1").submit(new("a0")))
     report, took_s = await timed(venue.client().submit(new("a1")))
@@ -172,6 +173,7 @@ async def test_after_a_move_a_read_with_a_consistency_names_no_log_index(venue):
     assert asked == [(leader, False), (leader, True)]
 
 
+@pytest.mark.wide
 async def test_after_a_move_it_reads_its_own_writes_at_a_node_that_lags(venue):
     client = venue.client()
     await client.submit(new("a1"))

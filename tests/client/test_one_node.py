@@ -185,6 +185,7 @@ async def follow(stream, positions):
         positions.append(position)
 
 
+@pytest.mark.wide
 async def test_a_pipeline_yields_every_report_in_the_order_of_the_input(client):
     commands = numbered(1003)
     commands[17] = {"op": "new", "side": "up"}

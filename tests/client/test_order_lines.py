@@ -58,6 +58,7 @@ async def test_a_burst_waits_for_a_line_that_opens_slowly(client, ways, monkeypa
     assert ways.count("json") == 1 + MAX_REQUESTS
 
 
+@pytest.mark.wide
 async def test_orders_cancels_and_replaces_go_in_binary(trader, ways, nodes):
     reports = [
         await trader.submit(new("a1", side="SELL", quantity=7)),

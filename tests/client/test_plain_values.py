@@ -87,6 +87,7 @@ def test_a_value_is_never_guessed(given, problem):
         as_document({"op": "cancel", "not_after": given})
 
 
+@pytest.mark.wide
 def test_no_value_of_pandas_is_guessed(pd, later):
     test_a_value_is_never_guessed(pd.NA, "<NA> is not a number")
     test_a_value_is_never_guessed(pd.NaT, "'NaT' is not a time")

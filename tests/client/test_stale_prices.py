@@ -74,6 +74,7 @@ async def test_a_book_that_no_node_feeds_is_stale_after_a_while(client, nodes, b
         assert alone.url == nodes.first
 
 
+@pytest.mark.wide
 async def test_a_quiet_market_is_never_stale_even_if_the_program_stands_still(book):
     changed = asyncio.create_task(book.changed())
     for step in range(10):

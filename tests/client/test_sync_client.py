@@ -16,6 +16,7 @@ from tests.client.two_nodes import PATIENCE_S
 from tests.support.sample_orders import sell
 
 
+@pytest.mark.wide
 def test_a_day_of_one_order(served):
     with raftbook.connect(served.first) as client:
         assert client.urls == served.urls

@@ -83,6 +83,7 @@ async def test_a_large_state_is_compared_although_its_digest_takes_longer_than_t
     assert (result.agree, result.missing) == (True, ())
 
 
+@pytest.mark.wide
 async def test_the_node_that_differs_is_named(three_nodes):
     url, services = three_nodes
     await _apply(services[0], None, new("same"), new("same too"))
@@ -147,6 +148,7 @@ async def verified(url):
         return await client.verify()
 
 
+@pytest.mark.wide
 @pytest.mark.parametrize("checksum_items", [1, 1_000])
 async def test_the_history_that_differs_is_named(three_nodes, monkeypatch, checksum_items):
     monkeypatch.setattr("raftbook.records.history.search.copies.CHECKSUM_ITEMS", checksum_items)
@@ -182,6 +184,7 @@ async def test_a_history_that_is_catching_up_fails(three_nodes):
     assert (result.agree, result.histories[1].state) == (False, "catching_up")
 
 
+@pytest.mark.wide
 async def test_a_limit_that_removes_the_beginning_meanwhile_is_no_difference(three_nodes, monkeypatch):
     url, services = three_nodes
     history, ask = services[1].history, services[1].history.ask

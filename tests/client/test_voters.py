@@ -153,6 +153,7 @@ async def test_without_handovers_a_newer_list_is_followed_while_most_trusted_key
         await client.voters(trusted)
 
 
+@pytest.mark.wide
 async def test_a_trusted_voter_that_is_only_down_leaves_the_newer_list_undecided(cluster):
     trusted = await cluster.client().voters()
     give_new_keys(cluster, "n3")

@@ -58,6 +58,7 @@ def test_a_marker_without_its_block_is_found_out(tmp_path):
         steps_of(page)
 
 
+@pytest.mark.wide
 def test_what_fails_or_shows_something_else_is_found_out(tmp_path):
     with reader(tmp_path / "reader") as reading:
         assert reading.follow(Step(1, "", "echo one\n", ("one",))) == "one\n"

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import re
 
+import pytest
+
 from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
 
 BY_NAME = re.compile(r"""(?:pipx?|uv tool) install\s+(?:-\S+\s+)*["'`]?raftbook|raftbook\[""")
 
 
+@pytest.mark.wide
 def test_nothing_says_to_install_raftbook_by_name():
     folders = ("docs", "deploy", "examples", "cli", "raftbook", "raftbook_bench")
     suffixes = (".md", ".py", ".yml")

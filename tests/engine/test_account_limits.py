@@ -103,7 +103,7 @@ def test_from_level_6_on_an_entry_always_executes_its_first_command(level, execu
     assert exchange.watermarks.get("later", 0) == executed
 
 
-@pytest.mark.sweep
+@pytest.mark.wide
 @pytest.mark.parametrize(
     ("order", "command"),
     [

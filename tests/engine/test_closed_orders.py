@@ -76,6 +76,7 @@ def test_refused_orders_beyond_the_limit_when_the_level_is_raised_stay_until_the
     assert not list(both.exchange.refused_orders)
 
 
+@pytest.mark.wide
 def test_an_account_that_has_nothing_left_takes_no_memory():
     exchange = Exchange(closed_orders_kept=1, feature_level=2)
     exchange.apply(1, Entry(0, (Run("n1.1", 1, (ACME,)),)))

@@ -168,6 +168,7 @@ pairs = st.builds(Number, integers, integers) | st.tuples(integers, integers) | 
 junk = st.none() | st.booleans() | integers | st.floats() | st.text(max_size=3) | pairs
 
 
+@pytest.mark.wide
 @given(
     st.sampled_from([ORDER, CANCEL, ReplaceOrder("bob", None, "b1", None, Number(2, 0)), CancelAll("bob")]), st.data()
 )

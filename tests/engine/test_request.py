@@ -75,6 +75,7 @@ def assert_read_as(raw, command, level=NEWEST_LEVEL):
             assert number == (expected and (expected[0] if expected[0] >= 0 else BELOW_ZERO, expected[1]))
 
 
+@pytest.mark.wide
 @given(commands)
 def test_every_field_is_read(command):
     assert_read_as(encode_command(command), command)

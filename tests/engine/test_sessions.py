@@ -205,6 +205,7 @@ def test_a_mark_gives_numbers_to_a_limited_count_of_reports_from_level_5_on():
     assert (outbox.mark_number, outbox.waiting_count) == (4, 2)
 
 
+@pytest.mark.wide
 def test_a_flood_of_logons_replaces_its_own_sessions():
     exchange = exchange_after("logon alice seen=0", "1.1 logoff", feature_level=5)
     for number in range(2, MOST_SESSIONS + 50):

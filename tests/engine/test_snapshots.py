@@ -315,6 +315,7 @@ class TestSnapshot:
             place[position] = value
         assert refusals > 50
 
+    @pytest.mark.wide
     @given(data=st.data())
     def test_a_snapshot_altered_anywhere_is_refused_or_restores_to_what_it_says(self, data):
         snapshot = copy.deepcopy(

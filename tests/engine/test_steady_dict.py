@@ -31,6 +31,7 @@ def test_it_acts_like_a_dict_across_its_parts():
         steady.pop(-1)
 
 
+@pytest.mark.wide
 def test_parts_that_keep_one_item_each_do_not_pile_up():
     steady = SteadyDict()
     for first in range(0, 4 * PART, PART):

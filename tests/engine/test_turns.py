@@ -84,6 +84,7 @@ def test_a_restore_leaves_turns_for_every_balance_and_every_transfer():
     )
 
 
+@pytest.mark.wide
 def test_the_decoding_of_a_snapshot_leaves_a_turn_for_every_piece():
     raw = cbor2.dumps([0] * 1_000_000)
     assert turns_of(lambda: load_in_pieces(raw, max_depth=2)) > 10

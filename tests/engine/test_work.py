@@ -86,7 +86,7 @@ def most_work(seed, size, limits=LIMITS):
     return max(costs)
 
 
-@pytest.mark.sweep
+@pytest.mark.wide
 @pytest.mark.parametrize("seed", seeds(12, quick=3))
 def test_at_level_5_the_longest_entry_costs_little_more_in_a_book_that_is_ten_times_as_large(seed):
     """The indication of an auction grows most, with the square of a logarithm."""

@@ -79,7 +79,7 @@ FORGERIES = {
 }
 
 
-@pytest.mark.sweep
+@pytest.mark.wide
 @pytest.mark.parametrize("forgery", FORGERIES)
 async def test_a_node_that_withholds_checkpoints_is_left_and_no_check_is_missed(venue, monkeypatch, forgery):
     instance = await venue.instance()
@@ -92,6 +92,7 @@ async def test_a_node_that_withholds_checkpoints_is_left_and_no_check_is_missed(
     assert (await assert_sound(instance, venue))["node_url"] != liar
 
 
+@pytest.mark.wide
 async def test_a_false_log_time_does_not_hide_a_growing_delay(venue, monkeypatch):
     await venue.instance()
     monkeypatch.setattr(RaftbookClient, "log_time_now", 0)
@@ -111,6 +112,7 @@ async def test_a_false_log_time_does_not_hide_a_growing_delay(venue, monkeypatch
     assert sum("/v1/checkpoint?" in targets for targets in asked.values()) == 3
 
 
+@pytest.mark.wide
 async def test_an_instance_closes_connections_that_send_nothing(venue):
     instance = await venue.instance()
     reader, writer = await asyncio.open_connection(sock=connected_to(int(instance.url.rpartition(":")[2])))
@@ -170,6 +172,7 @@ async def test_a_voter_does_not_sign_for_a_future_second(venue):
     assert (await status(now), await status(now + 1)) == (200, 503)
 
 
+@pytest.mark.wide
 async def test_a_node_stops_collecting_when_the_last_instance_is_gone(venue):
     def collecting():
         return sum(task.get_name() == "checkpoints" for task in asyncio.all_tasks())

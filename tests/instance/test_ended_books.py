@@ -72,6 +72,7 @@ async def test_an_instance_answers_for_an_ended_instrument_as_a_node_does(venue)
     assert (await assert_sound(instance, venue))["unchecked"] == []
 
 
+@pytest.mark.wide
 async def test_it_keeps_the_last_ended_books_and_those_with_subscribers(venue, monkeypatch):
     monkeypatch.setattr(tape_reader, "ENDED_KEPT", 3)
     monkeypatch.setattr(tape_reader, "EVENTS_KEPT", 1)
@@ -147,6 +148,7 @@ async def test_voters_sign_the_books_of_an_earlier_instance_which_drops_no_trade
     }
 
 
+@pytest.mark.wide
 async def test_it_starts_at_nodes_that_know_no_live_books_and_goes_on_at_level_7(at_level_6, monkeypatch):
     monkeypatch.delitem(requests._PARAMETERS["subscribe"], "books")
     with capture_logs() as logs:

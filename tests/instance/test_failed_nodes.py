@@ -138,6 +138,7 @@ async def test_an_invalid_command_in_a_session_is_an_error_and_holds_up_no_other
     assert ([error.code for error in errors], report["status"]) == (["malformed"] * 2, "accepted")
 
 
+@pytest.mark.wide
 async def test_no_stamp_drops_a_pending_order(venue, follower, client):
     venue.nodes[follower].lose_majority()
     (pending,) = await client.submit_once([new("late", valid_for_s=60)], wait_s=2)
@@ -151,6 +152,7 @@ async def test_no_stamp_drops_a_pending_order(venue, follower, client):
     assert [order.client_order_id for order in venue.leader.state.exchange.orders()] == ["next", "late"]
 
 
+@pytest.mark.wide
 async def test_a_request_that_waited_at_a_frozen_instance_is_signed_again(venue, monkeypatch):
     instance, loop = await venue.instance(), asyncio.get_running_loop()
     await instance.client.submit(CANCEL_ALL)

@@ -35,6 +35,7 @@ async def test_it_tries_each_feed_address_then_the_others_and_returns_without_a_
     assert (status["node_url"], status["unchecked"], status["found_fills"]) == (sources[1], [], 3)
 
 
+@pytest.mark.wide
 async def test_it_starts_while_its_feed_address_is_down(venue):
     *_, for_feeds = venue.listeners
     venue.listeners[for_feeds].cut(refuse=True)

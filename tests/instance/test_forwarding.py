@@ -86,7 +86,7 @@ async def late_tape(venue):
     stream._websocket.transport.resume_reading()
 
 
-@pytest.mark.sweep
+@pytest.mark.wide
 @pytest.mark.parametrize("way", ["submit", "session", "pipeline", "submit_once", "pending"])
 async def test_a_book_waits_for_the_own_order_and_the_order_does_not_wait(venue, late_tape, way):
     instance, tape = late_tape
@@ -99,6 +99,7 @@ async def test_a_book_waits_for_the_own_order_and_the_order_does_not_wait(venue,
     assert len((await instance.client.book("ACME"))["bids"]) == 1
 
 
+@pytest.mark.wide
 async def test_a_book_answers_without_the_order_if_the_tape_stays_away(late_tape):
     client = late_tape[0].client
     await client.submit(new("mine"))
@@ -107,6 +108,7 @@ async def test_a_book_answers_without_the_order_if_the_tape_stays_away(late_tape
     assert (await asyncio.wait_for(client.book("ACME"), 0.1))["bids"] == []
 
 
+@pytest.mark.wide
 async def test_a_command_that_changes_no_book_holds_up_no_read(venue):
     client = (await venue.instance()).client
     for _ in range(3):

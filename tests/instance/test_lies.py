@@ -84,7 +84,7 @@ def with_other_taker(tape):
     )
 
 
-@pytest.mark.sweep
+@pytest.mark.wide
 @pytest.mark.parametrize("forge", [with_other_maker, with_other_taker, lambda _: b"nonsense", lambda _: b""])
 async def test_a_false_tape_of_one_node_brings_a_warning_and_new_books(venue, forge):
     venue.enter(*QUEUE)
@@ -104,7 +104,7 @@ async def test_a_false_tape_of_one_node_brings_a_warning_and_new_books(venue, fo
     assert encode_books(instance.auditor.tape_reader.feed.exchange) == encode_books(venue.leader.state.exchange)
 
 
-@pytest.mark.sweep
+@pytest.mark.wide
 @pytest.mark.parametrize("trade_id", [7, "9" * 5000, "one"], ids=["unknown", "huge", "no number"])
 async def test_a_fill_that_only_one_node_tells_brings_a_warning(venue, trade_id):
     instance = await venue.instance()
@@ -248,7 +248,7 @@ def go_back(venue, blocks):
         node.state.blocks = Blocks.from_snapshot(blocks)
 
 
-@pytest.mark.sweep
+@pytest.mark.wide
 @pytest.mark.parametrize(
     ("later_blocks", "words"), [(0, "a majority has only"), (2, "signs another root"), (5, "do not continue")]
 )
@@ -306,6 +306,7 @@ async def test_other_voters_than_the_published_ones_are_refused(venue):
     assert (await instance.fault()).code == "voters_changed"
 
 
+@pytest.mark.wide
 async def test_a_recovered_cluster_needs_a_new_folder(venue):
     instance = await venue.instance()
     venue.leader.recover()
@@ -333,6 +334,7 @@ async def test_after_a_restart_the_missed_blocks_must_fit_and_count_as_unchecked
     assert [(period["from_block"], period["to_block"]) for period in status["unchecked"]] == [(size, size + 3)]
 
 
+@pytest.mark.wide
 async def test_if_the_hashes_are_gone_it_begins_a_new_record_and_keeps_the_old_one(venue, monkeypatch):
     monkeypatch.setattr(auditor, "HASHES_KEPT", 2)
     instance = await venue.instance()

@@ -44,6 +44,7 @@ async def test_the_instance_leaves_a_node_that_stays_silent(instance, book):
         assert book.stale_since is None
 
 
+@pytest.mark.wide
 async def test_the_book_is_marked_as_soon_as_the_nodes_say_that_they_are_stale(venue, book, monkeypatch):
     monkeypatch.setattr(type(venue.leader), "stale_since", property(lambda _: 1))
     await asyncio.sleep(0.6)

@@ -148,6 +148,7 @@ async def test_a_node_of_an_older_release_leaves_the_matter_undecided(venue, cli
         await client.fill_receipt(1)
 
 
+@pytest.mark.wide
 async def test_a_node_that_signs_in_place_of_the_voters_is_no_majority(venue, client):
     voters, own = await client.voters(), (await client.get(FILL[0], {"trade_id": "1"})).document
     for forged in (own, own + own.splitlines(keepends=True)[-1].replace("n1", "n2")):

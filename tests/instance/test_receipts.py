@@ -53,6 +53,7 @@ async def test_a_fill_receipt_has_the_fields_of_the_fill(venue, client):
     assert [line.split()[0] for line in body(receipt)] == list(fill)
 
 
+@pytest.mark.wide
 async def test_a_new_receipt_of_a_corrected_fill_says_so_and_the_old_one_stays_valid(venue, client):
     venue.enter(*TRADE)
     before, voters = await client.fill_receipt(1), await client.voters()
@@ -115,6 +116,7 @@ async def test_a_balance_receipt_counts_what_happened_before_its_time(venue, cli
         assert len(check_receipt(receipt, await client.voters()).signers) >= 2
 
 
+@pytest.mark.wide
 async def test_no_voter_signs_a_balance_across_a_gap_of_its_history(venue, client):
     before_gap = venue.leader.state.exchange.time + 1
     first, second, third = venue.nodes.values()
@@ -133,12 +135,14 @@ async def test_no_voter_signs_a_fill_of_a_gap_though_it_has_the_trade(venue, cli
     assert await refusal(client.fill_receipt(1)) == (404, "not_held")
 
 
+@pytest.mark.wide
 async def test_a_voter_waits_for_a_time_that_is_just_ahead(venue, client):
     before = venue.leader.log_time_now + 600_000_000
     asyncio.get_running_loop().call_later(0.1, venue.enter, "alice deposits 5 USD ref=meanwhile")
     assert body(await client.balance_receipt(before=before))[1:] == [f"before {before}", "balance USD 1005.0000"]
 
 
+@pytest.mark.wide
 async def test_the_fill_of_a_contract_has_its_real_price_and_any_client_order_id_stays_on_its_line(venue, client):
     name = '"\\+%~'
     sell, buy = trade("POWER", "-12.50", "1")
@@ -149,6 +153,7 @@ async def test_the_fill_of_a_contract_has_its_real_price_and_any_client_order_id
     assert {"price -12.50", f"client_order_id {name}"} <= {*body(await client.fill_receipt(1))}
 
 
+@pytest.mark.wide
 async def test_what_has_not_happened_or_is_anothers_is_refused(venue, client):
     venue.enter(*TRADE, "carol sell 1 ACME @ 10 id=1", "bob buy 1 ACME @ 10 id=2")
     assert await refusal(client.fill_receipt(1, "bob")) == (403, "forbidden")
@@ -157,6 +162,7 @@ async def test_what_has_not_happened_or_is_anothers_is_refused(venue, client):
     assert await refusal(client.balance_receipt(before=2**62)) == (400, "malformed")
 
 
+@pytest.mark.wide
 async def test_a_receipt_needs_a_majority(venue, client):
     venue.enter(*TRADE)
     _, second, third = venue.listeners.values()

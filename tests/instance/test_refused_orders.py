@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from tests.instance.conftest import refusal
 from tests.support.sample_orders import order
 
 
+@pytest.mark.wide
 async def test_cancels_pass_an_instance_after_refused_orders(venue):
     client = (await venue.instance()).client
     venue.enter(*(f"alice buy 1 ACME @ 100 id=a{number}" for number in range(3)))

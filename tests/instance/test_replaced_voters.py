@@ -68,6 +68,7 @@ async def test_after_all_disks_were_replaced_an_old_receipt_is_valid_and_an_inst
         assert [check_receipt(receipt, voters).signers for receipt in receipts] == [("n1", "n3")] * 2  # By version 4.
 
 
+@pytest.mark.wide
 async def test_a_running_instance_follows_changes_without_a_pause_between_them(venue):
     instance = await venue.instance()
     replace_disks(venue, "n2", "n3")
@@ -90,6 +91,7 @@ async def test_the_chain_skips_a_list_that_could_sign_nothing(venue, client):
     assert versions(await client.voters())[:2] == [(5, 7), (4, 5)]
 
 
+@pytest.mark.wide
 async def test_removed_keys_cannot_sign_a_later_fill(venue, client):
     lost = replace_disks(venue, "n2", "n3")
     await venue.trade(1)

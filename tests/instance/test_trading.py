@@ -46,7 +46,7 @@ async def test_two_participants_trade_through_their_instances_and_have_the_books
     assert alice.client.urls == (alice.url,), "its clients do not leave it for a node"
 
 
-@pytest.mark.sweep
+@pytest.mark.wide
 @pytest.mark.parametrize("channel", ["book", "l3", "trades", "orders"])
 async def test_the_stream_has_the_messages_of_a_node(venue, channel):
     instance = await venue.instance()
@@ -59,6 +59,7 @@ async def test_the_stream_has_the_messages_of_a_node(venue, channel):
         assert await anext(feeds[0]) == await anext(feeds[1])
 
 
+@pytest.mark.wide
 async def test_a_corrected_fill_reaches_the_owner_and_raises_no_alarm(venue):
     instance = await venue.instance()
     await venue.trade(1)
@@ -130,6 +131,7 @@ async def test_it_can_do_and_learn_only_what_its_key_can_and_only_for_whoever_ha
     assert not venue.leader.state.exchange.orders()
 
 
+@pytest.mark.wide
 async def test_a_receipt_from_an_instance_has_the_signatures_of_a_majority(venue):
     instance = await venue.instance()
     await venue.trade(1)
@@ -230,6 +232,7 @@ async def test_a_command_without_an_answer_has_an_unknown_outcome(venue):
         node.resume()
 
 
+@pytest.mark.wide
 async def test_it_stops_when_its_key_is_revoked(venue):
     instance = await venue.instance()
     venue.leader.execute(RevokeKey(ALICE.key_id))
@@ -253,6 +256,7 @@ async def test_its_owner_reads_what_its_account_uses(venue):
     assert [(row["account"], row["allowance_held"]) for row in await instance.client.usage()] == [("alice", 2)]
 
 
+@pytest.mark.wide
 async def test_single_orders_reach_an_instance_over_a_websocket_from_the_second_on(venue, monkeypatch):
     client, methods = (await venue.instance()).client, []
     request = client._http.request

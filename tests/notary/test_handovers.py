@@ -116,6 +116,7 @@ def test_removed_voters_cannot_move_the_end_of_their_list_beyond_that_of_a_later
         check_receipt(fill("b c", timestamp=201), published([longer, CHAIN[1]]))
 
 
+@pytest.mark.wide
 def test_a_long_chain_loses_its_oldest_handovers():
     lists = [voters("a b c", version) for version in range(60)]
     chain = [handover(old, new, "a b c") for old, new in pairwise(lists)]

@@ -91,6 +91,7 @@ def knowledge_of_bytes(source: str, tree: ast.Module) -> list[str]:
     return found
 
 
+@pytest.mark.wide
 @pytest.mark.xdist_group("sources")
 def test_only_the_vocabulary_and_the_engine_know_the_bytes_of_commands_and_events():
     others = [module for module in MODULES if not within(module.name, OWNERS)]

@@ -56,6 +56,7 @@ def test_the_rules_between_fields_hold(items):
     assert read_like_the_decoder(encode_item(items)) is Malformed
 
 
+@pytest.mark.wide
 @pytest.mark.parametrize("seed", seeds(10, quick=1))
 def test_damaged_orders_are_read_like_the_decoder_reads_them(seed):
     random = Random(seed)

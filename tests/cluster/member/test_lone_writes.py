@@ -82,6 +82,7 @@ def test_a_slow_disk_is_left_to_the_thread_until_it_is_fast_again():
         assert [leader.node_id in order(cluster, leader) for _ in range(20)][::19] == [False, True]
 
 
+@pytest.mark.wide
 def test_a_sync_that_nearly_caused_an_election_is_remembered_for_a_minute():
     with make_cluster() as cluster:
         leader = warmed_up(cluster)

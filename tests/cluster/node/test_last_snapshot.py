@@ -76,6 +76,7 @@ async def test_the_next_start_executes_nothing_again_and_has_the_reports_the_fee
     assert not failures
 
 
+@pytest.mark.wide
 async def test_the_log_that_several_stops_have_kept_can_still_be_replayed(tmp_path):
     service, _failures = await after_a_trade(tmp_path, log_retain_entries=0)
     service.loop.snapshots.writer.start(*service._member.snapshot_point(), service._member.encode_state)

@@ -743,6 +743,7 @@ def test_random_fields_are_a_command_or_an_error(fields):
 # --- Commands out ----------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.wide
 @given(commands)
 def test_a_command_comes_back_from_its_json(command):
     command = command._replace(**dict.fromkeys(OF_NODES.get(type(command), ())))

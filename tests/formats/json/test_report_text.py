@@ -123,7 +123,7 @@ def told(value, instruments, symbol=None, is_in_list=False):
     return json
 
 
-@pytest.mark.sweep
+@pytest.mark.wide
 @pytest.mark.parametrize("seed", range(LIVES))
 def test_it_says_what_the_objects_say(seed):
     seen = Counter()

@@ -220,6 +220,7 @@ def test_subscribers_of_either_node_know_what_the_exchange_knows(seed: int):
     assert seen["updates"] > 10 * seen["snapshots"]
 
 
+@pytest.mark.wide
 def test_a_position_that_is_held_is_continued_by_any_node_with_the_same_messages():
     """Byte for byte, from every sequence, also in the middle of an entry, and also where nobody listened."""
     numbers = Random("every position")

@@ -82,6 +82,7 @@ def made(monkeypatch) -> list[int]:
     return sequences
 
 
+@pytest.mark.wide
 def test_no_update_is_made_for_nobody_however_large_the_book_is(venue, made):
     venue.apply(*(venue.order() for _ in range(5_000)))
     venue.come_and_go(KEPT)

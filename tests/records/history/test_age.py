@@ -206,6 +206,7 @@ def test_nine_times_the_instruments_cost_no_more(tmp_path):
     assert many[2] < 1.5 * few[2]
 
 
+@pytest.mark.wide
 def test_the_days_that_are_left_come_from_the_last_week(tmp_path):
     with closing(products(tmp_path / "a", 24 * 28, [])) as store:
         limit = store.size_bytes() * 4 // 3 * 1_000 // 845  # The write-ahead file gets a quarter.

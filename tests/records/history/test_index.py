@@ -71,6 +71,7 @@ def pack(store: Store) -> None:
         store.pack()
 
 
+@pytest.mark.wide
 def test_the_market_has_every_kind_of_item():
     oracle = Oracle(market().items())
     assert all(oracle.find(Find("orders", 0, statuses=(status,))) for status in ENDED[:2])

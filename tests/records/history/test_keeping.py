@@ -121,6 +121,7 @@ def with_free_bytes(monkeypatch, free):
 # The limits.
 
 
+@pytest.mark.wide
 def test_a_low_disk_removes_nothing(tmp_path, played, monkeypatch):
     with_free_bytes(monkeypatch, 0)
     with Node(tmp_path, played, room_bytes=1) as node:

@@ -50,6 +50,7 @@ def test_a_walk_reads_any_fee(fee, monkeypatch):
     assert (fields.is_settled, fields.maker_fee, fields.fee) == (True, fee, 7)
 
 
+@pytest.mark.wide
 @pytest.mark.interpreted
 @pytest.mark.parametrize("has_contracts", [False, True])
 def test_a_walk_reads_what_msgspec_reads(monkeypatch, has_contracts):

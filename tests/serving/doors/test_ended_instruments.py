@@ -43,6 +43,7 @@ async def fail(*_, **__):
     raise NotReadyError("it is still catching up")
 
 
+@pytest.mark.wide
 @pytest.mark.parametrize("knows_filters", [True, False])
 async def test_all_lists_have_the_same_filters_even_if_the_node_is_too_old_for_them(monkeypatch, knows_filters):
     read_values = query.read_values
@@ -78,6 +79,7 @@ async def test_filters_that_contradict_each_other_are_refused():
             assert (await http.get(f"/v1/{target}&ended=1")).json()["detail"].startswith("ended: cannot be combined")
 
 
+@pytest.mark.wide
 async def test_a_long_list_is_the_same_in_chunks(monkeypatch):
     async with served(await old_venue(26)) as (_, http):
         whole = {target: await http.get(target) for target in (*FULL_LISTS, "/api/v3/ticker/24hr")}

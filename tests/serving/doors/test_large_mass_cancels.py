@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 
+import pytest
+
 from tests.binance.conftest import open_market
 from tests.binance.signing import Trader, done, refused
 from tests.engine.script_commands import parse_command
@@ -41,6 +43,7 @@ async def test_at_level_5_a_client_of_binance_gets_no_list_that_lacks_orders():
     assert status >= 500
 
 
+@pytest.mark.wide
 async def test_a_fix_client_gets_the_count_and_a_report_for_each_order():
     async with Venue() as venue:
         client = await venue.log_on(target="RAFTBOOK")

@@ -266,6 +266,7 @@ async def test_what_is_no_http_is_refused():
     assert dict(zip(NO_HTTP, answers, strict=True)) == dict.fromkeys(NO_HTTP, (400, "malformed_request"))
 
 
+@pytest.mark.wide
 async def test_random_bytes_stop_nothing():
     randomness = random.Random(20261122)
     upgrade = b"upgrade: websocket\r\nconnection: upgrade\r\n"
@@ -427,6 +428,7 @@ async def test_a_header_that_only_one_of_two_parsers_takes_opens_nothing(fields)
         assert faults == []
 
 
+@pytest.mark.wide
 @pytest.mark.parametrize("opcode", [PING, PONG])
 async def test_who_only_pings_is_sent_away(opcode):
     async with serving() as (_, address):

@@ -170,6 +170,7 @@ async def test_what_a_client_had_sent_before_it_knew_is_answered():
         await leaving
 
 
+@pytest.mark.wide
 async def test_a_subscriber_that_does_not_read_does_not_hold_the_node():
     service = MemoryNode()
     await service.submissions.submit([command_from_fields("add_instrument", ACME)], wait_s=1.0)

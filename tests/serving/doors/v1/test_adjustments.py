@@ -91,6 +91,7 @@ async def test_a_node_that_cannot_catch_up_does_not_deny_a_trade(monkeypatch):
     assert (answer.status_code, answer.json()["code"]) == (503, "not_caught_up")
 
 
+@pytest.mark.wide
 @pytest.mark.parametrize("largest_copy", [0, slices.LARGEST_COPY])
 async def test_a_dry_run_shows_what_the_command_then_does(http, monkeypatch, largest_copy):
     await enter(http, *CONTRACTS, RACE, *trade("RACE-ANN", "0.30", "100"), *trade("RAIN", "0.70", "10"))

@@ -197,6 +197,7 @@ async def test_a_copy_of_a_shortened_report_is_shortened_too(venue, alice):
     assert again == first
 
 
+@pytest.mark.wide
 async def test_another_node_answers_a_large_batch_with_the_first_reports():
     leader = MemoryNode(make_config("a:1", "b:2"))
     leader.execute(ACME)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from decimal import Decimal
 
+import pytest
+
 from raftbook.formats.json import command_from_fields
 from raftbook.queries.contracts import Positions
 from raftbook.serving.doors.v1.venue import pages
@@ -83,6 +85,7 @@ async def test_the_stream_adds_offsets_too(client):
     assert (await client.hear())["error"]["code"] == "malformed"
 
 
+@pytest.mark.wide
 async def test_a_contract_from_its_first_trade_to_its_payout(http):
     terms = {"op": "new", "symbol": "POWER", "quantity": "1", "account": "alice"}
     trailing = {**terms, "client_order_id": "t", "side": "sell", "order_type": "stop", "trailing_percent": "10"}

@@ -24,6 +24,7 @@ from tests.support.keyed_venue import (
 from tests.support.sample_orders import order
 
 
+@pytest.mark.wide
 async def test_an_admin_makes_keys_lists_them_and_revokes_them(venue, admin):
     new = key_of(Role.TRADE, "newkey01")
     command = creation_of(new, "carol")

@@ -38,6 +38,7 @@ async def test_a_key_for_some_accounts_is_refused_a_digest_and_gets_the_rest_of_
     assert history["gaps"] == []
 
 
+@pytest.mark.wide
 async def test_no_read_shows_a_digest_to_a_key_for_some_accounts(venue):
     async with venue.unchecked_client(ALICE) as http:
         paths = (await http.get("/openapi.json")).json()["paths"]

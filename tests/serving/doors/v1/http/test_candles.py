@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from raftbook.vocabulary.commands import Tick
 from tests.support.memory_node import START_TIME, STEP
 from tests.support.sample_orders import order, sell
@@ -17,6 +19,7 @@ async def trade(http, number, price, quantity):
         assert response.status_code == 200, response.text
 
 
+@pytest.mark.wide
 async def test_the_trades_of_a_minute_are_one_candle(http):
     for number, (price, quantity) in enumerate([("10.00", "1"), ("11.50", "2"), ("9.25", "3"), ("10.75", "4")]):
         await trade(http, number, price, quantity)

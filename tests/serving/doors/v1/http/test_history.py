@@ -25,6 +25,7 @@ async def pages(http, path, **params):
         params["cursor"] = response.headers["Raftbook-Next-Cursor"]
 
 
+@pytest.mark.wide
 async def test_a_fill_is_what_an_order_traded(http):
     await trade(http, 1, quantity="2")
     response = await http.get("/v1/fills", params={"account": "bob"})

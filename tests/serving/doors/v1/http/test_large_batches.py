@@ -65,6 +65,7 @@ async def test_others_come_between_its_parts_and_its_reports_keep_their_order(ht
     assert reports[PART]["order"]["order_id"] == PART + 3
 
 
+@pytest.mark.wide
 async def test_who_does_not_wait_gets_consecutive_numbers(http, market):
     reports = (await http.post("/v1/commands", json=BATCH, params={"wait": "pending"})).json()
 
@@ -72,6 +73,7 @@ async def test_who_does_not_wait_gets_consecutive_numbers(http, market):
     assert [report["origin_sequence"] for report in reports] == list(range(1, 1 + ORDERS))
 
 
+@pytest.mark.wide
 async def test_when_the_node_leaves_the_rest_is_entered_at_once(http, market):
     def leave():
         market.draining = bool(market.sizes)
@@ -83,6 +85,7 @@ async def test_when_the_node_leaves_the_rest_is_entered_at_once(http, market):
     assert all(report["status"] == "accepted" for report in reports)
 
 
+@pytest.mark.wide
 @pytest.mark.parametrize("error", [BusyError, MajorityNeededError])
 async def test_a_node_that_refuses_a_later_part_says_that_some_was_taken(http, market, error):
     def fill():
@@ -103,6 +106,7 @@ async def test_a_node_that_refuses_a_later_part_says_that_some_was_taken(http, m
 # --- Batches that were answered with `pending` ---
 
 
+@pytest.mark.wide
 async def test_another_client_overtakes_it():
     venue = await venue_of(config_with_keys(max_in_flight_entries=1))
     node = venue.service
@@ -139,7 +143,7 @@ async def test_it_overtakes_nothing_that_the_node_took_before(venue, alice, bob)
     assert [one.account for one in venue.service.state.exchange.orders()] == ["bob"] * 3 * PART + ["alice"] * ORDERS
 
 
-@pytest.mark.sweep
+@pytest.mark.wide
 @pytest.mark.parametrize("way", ["request", "small batch", "large batch", "stream", "linearizable read"])
 async def test_what_its_client_sends_next_comes_after_it(venue, alice, way):
     cancel = {"op": "cancel", "account": "alice", "client_order_id": LAST}
@@ -160,6 +164,7 @@ async def test_what_its_client_sends_next_comes_after_it(venue, alice, way):
         assert (await alice.get(path, params={"consistency": "linearizable"})).json()["status"] == "canceled"
 
 
+@pytest.mark.wide
 async def test_a_command_that_waits_for_it_in_vain_is_not_taken(venue, alice):
     venue.service.stall()
     await alice.post("/v1/commands", json=BATCH, params=PENDING)

@@ -87,6 +87,7 @@ async def test_requests_are_counted_by_route_and_status_and_not_by_what_clients_
     assert found['raftbook_http_request_seconds_count{"route": "/v1/book/{symbol}"}'] == 22
 
 
+@pytest.mark.wide
 async def test_the_first_fault_of_a_node_is_an_increase():
     """Of a counter that is there before it: Prometheus sees no increase in one that begins at 1."""
     service = MemoryNode()

@@ -55,6 +55,7 @@ async def test_every_route_is_described_but_the_pages_and_the_stream(document):
     assert described == {(route.path, route.declared.method) for route in routes if isinstance(route, EndpointRoute)}
 
 
+@pytest.mark.wide
 def test_every_problem_that_is_raised_anywhere_is_named():
     """The stream's own errors are its protocol's, and not answers of the HTTP interface."""
     tables = [table for name, table in vars(problem_codes).items() if name.isupper() and isinstance(table, dict)]

@@ -209,6 +209,7 @@ async def test_sixteen_messages_in_a_row_without_a_valid_command_end_the_connect
         assert door.stream.connection.close_code == 1008
 
 
+@pytest.mark.wide
 @pytest.mark.parametrize("seed", seeds(6, quick=1))
 async def test_every_command_of_a_damaged_message_gets_one_answer_and_no_junk_enters_the_log(seed):
     random, commands = Random(seed), OrderFlow(seed, exotic_share=0.3)

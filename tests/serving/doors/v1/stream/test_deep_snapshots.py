@@ -49,6 +49,7 @@ async def test_orders_are_answered_while_a_snapshot_is_written_and_the_book_is_w
     assert len(book["bids"]) == ORDER_COUNT + 3
 
 
+@pytest.mark.wide
 async def test_one_snapshot_is_written_for_all_who_wait_for_it(deep_market, client, monkeypatch):
     taken = []
     snapshot = stream_delivery.Group.snapshot
@@ -64,6 +65,7 @@ async def test_one_snapshot_is_written_for_all_who_wait_for_it(deep_market, clie
         assert (await leaving.ask("ping")) == {"type": "pong"}
 
 
+@pytest.mark.wide
 async def test_a_snapshot_that_nobody_waits_for_any_more_is_given_up(deep_market, client):
     await client.say("subscribe", **DEEP_BOOK)
     assert (await client.ask("unsubscribe", **DEEP_BOOK))["sequence"] == 0, "nothing was told"
@@ -71,7 +73,7 @@ async def test_a_snapshot_that_nobody_waits_for_any_more_is_given_up(deep_market
     assert (await client.ask("subscribe", **DEEP_BOOK))["type"] == "snapshot"
 
 
-@pytest.mark.sweep
+@pytest.mark.wide
 @pytest.mark.parametrize("is_cached", [False, True])
 async def test_subscribers_get_a_large_snapshot_in_turn_and_a_deaf_one_only_delays_them(
     deep_market, client, monkeypatch, is_cached

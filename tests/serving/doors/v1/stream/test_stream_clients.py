@@ -52,6 +52,7 @@ async def test_a_subscriber_that_does_not_read_is_closed_and_the_others_do_not_n
         assert "subscriber_backlog_bytes" in reason
 
 
+@pytest.mark.wide
 async def test_a_snapshot_may_be_larger_than_the_bound():
     async with open_stream_market(subscriber_backlog_bytes=4096) as market, open_deaf_stream(market.url) as client:
         await market.enter(*(order(f"b{number}") for number in range(2_000)))
@@ -68,6 +69,7 @@ async def test_a_snapshot_may_be_larger_than_the_bound():
         assert (await client.hear())["type"] == "update"
 
 
+@pytest.mark.wide
 @pytest.mark.parametrize(("pings", "stays"), [(3, True), (4, False)])
 async def test_a_limited_number_of_pongs_may_wait_behind_a_snapshot(monkeypatch, pings, stays):
     monkeypatch.setattr(websocket_protocol, "LATE_PONG_BYTES", 4096)

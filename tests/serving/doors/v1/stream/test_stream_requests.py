@@ -43,6 +43,7 @@ around = st.fixed_dictionaries(
 )
 
 
+@pytest.mark.wide
 @given(commands | new_orders, around)
 def test_what_is_read_quickly_is_what_is_read_with_care(command, fields):
     data = dumps(command_to_json(command) | fields)
