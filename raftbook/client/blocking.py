@@ -439,7 +439,7 @@ async def _off_loop(commands: Iterable[CommandLike], pipeline: Pipeline) -> Asyn
     iterator, reader, wants_more = iter(commands), ThreadPoolExecutor(1, "raftbook input"), True
 
     def read(room: int) -> bool:
-        """Passes each command on at once, and returns whether more may follow. Wakes the loop only if it has none."""
+        """Passes each command on at once, and returns whether more may follow. Wakes only an idle loop."""
         for count, command in enumerate(iterator, 1):
             if not wants_more:
                 break

@@ -1,6 +1,6 @@
 """Enters a new admin key through a node itself, for `raftbook node new-admin-key`.
 
-Whoever can run a node can write to the log, so this needs no API key. No door offers it.
+The user who runs a node can write to its log, so this needs no API key. No door offers it.
 """
 
 from __future__ import annotations
