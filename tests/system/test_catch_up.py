@@ -69,7 +69,8 @@ async def test_all_nodes_stop_under_load_and_start_from_the_snapshots_that_they_
                 assert await cluster.terminate(*stopping, timeout_s=DEADLINE_S) == dict.fromkeys(stopping, 0)
                 assert any(cluster.data_folder(leader).glob("snapshot-*[0-9]"))
                 cluster.start(*stopping)
-                await cluster.wait_for_leader(deadline_s=DEADLINE_S)
+                for node_id in stopping:  # A node handles SIGTERM only once it has started.
+                    await cluster.wait_for_ready(node_id, deadline_s=DEADLINE_S)
                 await clients.progress()
         logs = await check_against_logs(cluster, clients)
     assert all(log.is_whole for log in logs)
