@@ -323,6 +323,26 @@ def lower_priority(niceness: int) -> None:
             file.write(b"1000")
 
 
+def tie_to_this_process() -> Callable[[], None]:
+    """Returns a function for a forked child. It ends the child if this process has ended.
+
+    Linux also kills the child later, when the calling thread ends. Call this before the fork, since it loads a library.
+    """
+    parent_id, prctl = os.getpid(), None
+    with suppress(ImportError, AttributeError, OSError):  # Python may lack ctypes, and only Linux has prctl.
+        import ctypes
+
+        prctl = ctypes.pythonapi.prctl
+
+    def tie() -> None:
+        if prctl is not None:
+            prctl(1, ctypes.c_ulong(KILL))  # PR_SET_PDEATHSIG
+        if os.getppid() != parent_id:
+            os._exit(1)
+
+    return tie
+
+
 def start_python(
     command: list[str], environment: dict[str, str], connection: socket.socket, **options: Any
 ) -> Popen[bytes]:

@@ -16,7 +16,7 @@ from structlog import get_logger
 
 from raftbook.basics.child_processes import how_it_ended, yield_to_parent
 from raftbook.basics.standard_error import write_or_give_up
-from raftbook.basics.systems import CAN_FORK
+from raftbook.basics.systems import CAN_FORK, tie_to_this_process
 from raftbook.errors import NotReadyError, StateDivergedError, StorageError
 from raftbook.security.logs import cause_of, traceback_of
 
@@ -110,6 +110,8 @@ def fork_child(work: Callable[[], object], *, keep: int | None = None) -> int:
 
     `work` must not use SQLite, threads or name lookups. On macOS, they can crash a fork.
     """
+    # The child must not outlive a killed node. The node's folder may then be restored, or used by its next start.
+    tie = tie_to_this_process()
     # Disable garbage collection for the child. It would run the finalizers of the parent's objects, and copy every
     # shared page.
     collects = gc.isenabled()
@@ -117,7 +119,7 @@ def fork_child(work: Callable[[], object], *, keep: int | None = None) -> int:
     try:
         process_id = _fork()
         if process_id == 0:
-            _work_and_exit(work, keep)
+            _work_and_exit(work, keep, tie)
     finally:
         if collects:
             gc.enable()
@@ -137,13 +139,13 @@ def _fork() -> int:
             raise StorageError(f"cannot start a process: {error}; {fix}") from error
 
 
-def _work_and_exit(work: Callable[[], object], keep: int | None) -> NoReturn:
+def _work_and_exit(work: Callable[[], object], keep: int | None, tie: Callable[[], None]) -> NoReturn:
     def prepare_and_work() -> None:
+        tie()
         # The parent handles a signal sent to the whole process group, and ends this child. Without this line, Python
         # would also write to the parent loop's wakeup socket, which is closed below, and print an error.
         signal.set_wakeup_fd(-1)
-        # Close the inherited descriptors. A child that outlives a killed parent must not keep its sockets: the
-        # restarted node needs the ports.
+        # Close the inherited descriptors. A child must not keep its parent's sockets: a restarted node needs the ports.
         first_closed = KEPT_DESCRIPTOR
         if keep is not None:
             os.dup2(keep, KEPT_DESCRIPTOR)

@@ -6,6 +6,8 @@ import asyncio
 import gc
 import os
 import signal
+import subprocess
+import sys
 import time
 from contextlib import suppress
 from pathlib import Path
@@ -14,6 +16,7 @@ import pytest
 
 from raftbook.cluster.node.forked_child import computed_by_child
 from raftbook.errors import NotReadyError, StorageError
+from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
 from tests.tiers import needs_linux
 
 
@@ -116,3 +119,33 @@ async def test_one_that_is_killed_is_named_so(monkeypatch, kills, words):
     monkeypatch.setattr("raftbook.basics.child_processes._kills_for_memory", lambda: kills)
     with pytest.raises(NotReadyError, match=words):
         await computed_by_child(lambda: os.kill(os.getpid(), signal.SIGKILL), timeout_s=60)
+
+
+NODE = """
+import os, sys
+from raftbook.cluster.node.forked_child import fork_child
+
+def wait():
+    os.write(1, b"waits\\n")
+    os.read(0, 1)
+
+def work():
+    wait()
+    os.write(1, b"writes into the folder\\n")
+
+if sys.argv[1] == "before it begins":
+    os.register_at_fork(after_in_child=wait)
+os.waitpid(fork_child(work), 0)
+"""
+
+
+@pytest.mark.parametrize("when", ["before it begins", "while it works"])
+def test_a_child_does_nothing_more_when_its_node_is_killed(when):
+    needs_linux("PR_SET_PDEATHSIG")
+    command = [sys.executable, "-c", NODE, when]
+    with subprocess.Popen(command, cwd=PROJECT_FOLDER, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as node:
+        assert node.stdout.readline() == b"waits\n"
+        node.kill()
+        node.wait()
+        node.stdin.close()
+        assert node.stdout.read() == b""
