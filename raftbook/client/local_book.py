@@ -7,16 +7,17 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterable
 from itertools import islice
 from typing import TYPE_CHECKING, Any, NamedTuple, Self
+
+from sortedcontainers import SortedList
 
 from raftbook.client.tables import MOST_SHOWN, book_html
 from raftbook.client.transport.loops import elsewhere
 from raftbook.errors import SequenceGapError, UnreachableError
 from raftbook.formats.json import decimal_text
-from raftbook.market_data import Level2Book, Level3Book, OrderChange
-from raftbook.market_data.values import PriceLevel
+from raftbook.market_data import Level3Book, OrderChange
 from raftbook.vocabulary.types import Side
 
 if TYPE_CHECKING:
@@ -40,6 +41,33 @@ class Top(NamedTuple):
 
     bid: Level | None
     ask: Level | None
+
+
+class _TextSide:
+    """One side of a level 2 book. It keeps the feed's text, and parses only the price of a level that comes or goes."""
+
+    def __init__(self, sign: int) -> None:
+        self._sign = sign
+        self._quantities: dict[str, str] = {}
+        self._prices = SortedList()
+        """(rank, price), best first."""
+
+    def change(self, levels: Iterable[tuple[str, str]]) -> None:
+        quantities = self._quantities
+        for price, quantity in levels:
+            if quantity.strip("0."):
+                if price not in quantities:
+                    self._prices.add((self._sign * int(price.replace(".", "")), price))
+                quantities[price] = quantity
+            elif quantities.pop(price, None):
+                self._prices.remove((self._sign * int(price.replace(".", "")), price))
+
+    @property
+    def best(self) -> Level | None:
+        return Level(price := self._prices[0][1], self._quantities[price]) if self._quantities else None
+
+    def depth(self, limit: int | None) -> list[Level]:
+        return [Level(price, self._quantities[price]) for _, price in islice(self._prices, limit)]
 
 
 class LocalBook:
@@ -71,7 +99,7 @@ class LocalBook:
         self.status = "trading"
         self.indication = None
         self.last_price = None
-        self._level2 = Level2Book()
+        self._bids, self._asks = _TextSide(-1), _TextSide(1)
         self._level3: Level3Book | None = None
         self._price_decimals = 0
         self._quantity_decimals = 0
@@ -88,13 +116,17 @@ class LocalBook:
 
     def depth(self, limit: int | None = None) -> tuple[list[Level], list[Level]]:
         """The bids and the asks, best first: the best `limit` levels, or all. O(levels returned)."""
-        bids, asks = self._level2.depth(limit)
+        if self._level3 is None:
+            return self._bids.depth(limit), self._asks.depth(limit)
+        bids, asks = self._level3.level2.depth(limit)
         return [self._level(*level[:2]) for level in bids], [self._level(*level[:2]) for level in asks]
 
     @property
     def top(self) -> Top:
         """The best bid and the best ask. O(1)."""
-        bid, ask = self._level2.top
+        if self._level3 is None:
+            return Top(self._bids.best, self._asks.best)
+        bid, ask = self._level3.level2.top
         return Top(bid and self._level(*bid[:2]), ask and self._level(*ask[:2]))
 
     def _repr_html_(self) -> str:
@@ -120,7 +152,7 @@ class LocalBook:
         """
         if message["type"] == "snapshot":
             self._level3 = Level3Book() if message["channel"] == "l3" else None
-            self._level2 = Level2Book() if self._level3 is None else self._level3.level2
+            self._bids, self._asks = _TextSide(-1), _TextSide(1)
             self.last_price = self.indication = None
             self.status = "trading"
         else:
@@ -147,13 +179,10 @@ class LocalBook:
     def _change(self, message: Any) -> None:
         """Applies the levels or orders of a snapshot or update."""
         if self._level3 is None:
-            for name, levels in (("bids", self._level2.bids), ("asks", self._level2.asks)):
-                for price, quantity in message.get(name, ()):
-                    if levels.best is None:  # Take the decimals from the first level: all levels have the same.
-                        self._price_decimals, self._quantity_decimals = _decimals(price), _decimals(quantity)
-                    units = int(quantity.replace(".", ""))
-                    # The feed does not count the orders of a level: 1 stands for any number.
-                    levels.set(PriceLevel(int(price.replace(".", "")), units, 1 if units else 0))
+            for name, half in (("bids", self._bids), ("asks", self._asks)):
+                if levels := message.get(name):
+                    self._quantity_decimals = _decimals(levels[0][1])
+                    half.change(levels)
             return
         sides = [(Side.BUY, message.get("bids", ())), (Side.SELL, message.get("asks", ()))]
         orders = [(order, side, True) for side, orders in sides for order in orders]

@@ -1,6 +1,6 @@
 """Market data: books as a subscriber keeps them, and candles. Pure: no clock, I/O or randomness.
 
-A node makes a `MarketUpdate` from the changes that the engine's book records. The Python client applies
+A node makes a `MarketUpdate` from the changes that the engine's book records. A subscriber can apply
 such updates to a `Level2Book` or a `Level3Book`.
 
     values.py           what updates and books are made of

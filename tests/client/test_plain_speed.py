@@ -57,6 +57,14 @@ async def test_an_older_node_is_not_asked_to_merge(client, nodes, monkeypatch):
     assert ["interval_ms" in one for one in sent if one.get("op") == "subscribe"] == [False, False]
 
 
+@pytest.mark.parametrize(("interval_ms", "asked"), [(49, None), (50, 50)])
+async def test_an_older_node_is_asked_only_for_an_interval_that_it_allows(client, monkeypatch, interval_ms, asked):
+    monkeypatch.setattr("raftbook.serving.doors.v1.stream.session._HEADERS", {})
+    sent = noted(monkeypatch, StreamConnection, "send")
+    async with client.local_book("ACME", interval_ms=interval_ms):
+        assert [one.get("interval_ms") for one in sent if one.get("op") == "subscribe"] == [asked]
+
+
 def in_one_dict(prefix, count):
     order = new("")
     for number in range(count):

@@ -102,7 +102,7 @@ def subscribers(numbers: Random) -> list[Subscriber]:
     for symbol in SYMBOLS:
         for name, watcher in (("book", BookWatcher), ("l3", Level3Watcher), ("trades", TradesWatcher)):
             for encoding in Encoding:
-                for interval_s in (0.0, 0.1):
+                for interval_s in (0.0, 0.001, 0.1):
                     laziness = numbers.choice((0.0, 0.5, 0.9))
                     channel = MarketChannel(name, symbol)
                     found.append(Subscriber(channel, watcher(), encoding, interval_s, laziness))
