@@ -158,7 +158,7 @@ class MemoryExchange(SyncClient):
         """Submits any number of commands in order, `batch` at a time, and yields their positions and reports."""
         check_window(window, batch)
         unread, position = iter(checked_commands(commands)), 0
-        while some := list(islice(unread, batch)):
+        while some := self._original._documents(islice(unread, batch)):  # noqa: SLF001 (copies a reused dict)
             yield from enumerate(self.submit_many(some), position)
             position += len(some)
 

@@ -342,3 +342,9 @@ def test_accounts_have_no_limits_since_time_may_stand_still():
         reports = [exchange.buy("ACME", 100, price=10, display_quantity=1, account="alice") for _ in range(102)]
         assert {report["status"] for report in reports} == {"accepted"}
         assert exchange.usage(account="alice")[0]["allowance_held"] > 10_000
+
+
+def test_the_input_of_a_pipeline_may_reuse_one_dict(exchange):
+    order = dict(ORDER)
+    answers = exchange.pipeline(order.update(price=price) or order for price in (101, 102, 103))
+    assert [report["order"]["price"] for _, report in answers] == ["101.00", "102.00", "103.00"]
