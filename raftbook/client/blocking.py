@@ -524,7 +524,10 @@ class SyncClient(Blocking[RaftbookClient]):
     def pipeline(
         self, commands: Iterable[CommandLike], *, window: int = 4_000, batch: int = 250, stall_timeout_s: float = 60.0
     ) -> Iterator[tuple[int, Report]]:
-        """Submits any number of commands in order, as RaftbookClient.pipeline does, and yields their reports."""
+        """Submits any number of commands in order, as RaftbookClient.pipeline does, and yields their reports.
+
+        Another thread reads `commands`, unless they are a sequence such as a list.
+        """
         taken = answered = 0
 
         async def counted(unread: AsyncIterator[CommandLike]) -> AsyncIterator[CommandLike]:

@@ -166,6 +166,9 @@ class Session:
         try:
             if kind is None:
                 await self.settled()
+                # Other tasks may have sent commands during that wait. Take no more, and wait for those too.
+                self._is_closed = True
+                await self.settled()
         finally:  # Also end the session if that wait is canceled.
             self._is_closed = True
             tasks += self._fetching
@@ -257,7 +260,7 @@ class Session:
             InvalidCommandError: the command has a value that cannot be sent.
             RaftbookError: the session has failed for good; this is the reason.
         """
-        assert self._task is not None, "use the session in an `async with` block"
+        assert self._task is not None, "use the session in an `async with` block, or `with` if the client blocks"
         self._check_home()
         self._check_open()
         if self._is_full:

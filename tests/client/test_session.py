@@ -169,6 +169,24 @@ async def test_leaving_waits_for_all_answers(client, nodes):
     assert [answer.result()["status"] for answer in answers] == ["accepted"] * 10
 
 
+async def test_leaving_answers_or_refuses_what_another_task_sends_meanwhile(client):
+    answers = []
+
+    async def keep_sending():
+        for command in numbered(400):
+            answers.append(entry.send(command))
+            await asyncio.sleep(0)
+
+    async with client.session() as entry:
+        entry.send(new("first"))
+        sending = asyncio.create_task(keep_sending())
+    with pytest.raises(UnreachableError, match="session is closed"):
+        await sending
+    assert not any(answer.cancelled() for answer in answers)
+    assert {answer.result()["status"] for answer in answers} == {"accepted"}
+    assert len(await client.orders()) == 1 + len(answers)
+
+
 @pytest.mark.parametrize("kind", [RuntimeError, asyncio.CancelledError, KeyboardInterrupt])
 async def test_leaving_with_an_error_waits_for_nothing(client, nodes, kind):
     nodes.service.stall()
