@@ -67,6 +67,9 @@ def leave_one_tier_each(items: list[pytest.Item]) -> None:
         if tier == "quick" and item.get_closest_marker("sweep"):
             begun_sweeps.add(test)
         item.add_marker("wide" if is_wide else tier)
+    for file in {item.path for item in items if tier_of(item) == "quick"}:
+        if not may_have_quick_tests(items[0].config.rootpath, file):
+            raise pytest.UsageError(f"no tier would run the quick tests of {file}; is its `pytestmark` in a string?")
 
 
 def seeds(count: int, *, quick: int, first: int = 0) -> list[object]:

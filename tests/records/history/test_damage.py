@@ -58,6 +58,8 @@ from tests.records.history.process_ends import told_of
 from tests.support.direct_history import answered
 from tests.support.earlier_release import WITH_LEVEL_7, install_earlier_release
 
+pytestmark = pytest.mark.wide
+
 TRADES = Find("trades", 100_000)
 BLOCK = f"SELECT items FROM blocks WHERE number = {FIRST_NEW_BLOCK + 9}"
 KINDS = {Find: Page, FindCandles: Candles, FindFees: Totals, FindCameIn: Totals, FindLedger: Lines, FindExtent: Extent}
@@ -434,8 +436,6 @@ from raftbook.records.history.questions import Find, FindChecksum, FindRoom
 from raftbook.records.history.store import Store
 from raftbook.sandbox.memory.history import answer_of
 
-
-pytestmark = pytest.mark.wide
 store = Store(sys.argv[1])
 for question in FindRoom(1 << 30, 0), FindChecksum(store.extent.removed_up_to, store.index):
     answer_of(store.connect(), question)
