@@ -171,6 +171,14 @@ def test_order_files(edits, chunk_bytes, is_live):
         read_orders(edited(sample, edits), chunk_bytes, is_live=is_live)
 
 
+def test_an_order_id_of_thousands_of_digits_refuses_only_its_row():
+    reader = OrderFileReader({"symbol": "ACME"})
+    rows = b"op,account,order_id\ncancel,alice,%s\ncancel,alice,7\n" % (b"9" * 5_000)
+    faults = [line.fault for line in (*reader.feed(rows), *reader.finish())]
+    assert faults[0] == "order_id: expected at most 64 digits; got 5000"
+    assert not faults[1]
+
+
 @pytest.mark.campaign
 @given(edit_lists)
 def test_workbooks(edits):

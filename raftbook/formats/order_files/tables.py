@@ -15,6 +15,7 @@ from typing import Final
 from raftbook.basics.line_numbers import lines_named
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.json.fields import DEFAULT_ACCOUNT
+from raftbook.formats.json.numbers import MAX_NUMBER_CHARACTERS
 from raftbook.formats.json.typed.iso_times import parse_time
 from raftbook.formats.json.typed.spellings import FLAGS, INTEGERS, NUMBERS, column_named, is_money_as_quantity, value_of
 from raftbook.formats.json.typed.typed_numbers import CURRENCY_SIGNS, doubt_about, is_number, shown_mark, split_units
@@ -526,6 +527,9 @@ def _typed(field: str, text: str) -> object:
     if field in FLAGS:
         return {"true": True, "false": False}.get(text.casefold(), text)
     if field in INTEGERS and text.isdecimal():
+        if len(text) > MAX_NUMBER_CHARACTERS:
+            detail = f"expected at most {MAX_NUMBER_CHARACTERS} digits; got {len(text)}"
+            raise InvalidCommandError(f"{field}: {detail}", field)
         return int(text)
     if field != "expire_time":
         return text
