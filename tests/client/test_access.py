@@ -27,6 +27,7 @@ from tests.support.certificates import files_of, make_certificates
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.sample_orders import ACME
 from tests.support.server import free_listener
+from tests.support.virtual_loop import virtual_loop
 
 READER = key_of(Role.READ, "reader01")
 ALICE = key_of(Role.TRADE, "alice001")
@@ -171,6 +172,22 @@ async def test_a_node_that_asks_for_the_client_s_certificate_gets_it(certificate
         async with RaftbookClient(url, **options) as client:
             with pytest.raises(UnreachableError):
                 await client.submit(new("a2"))
+
+
+@pytest.mark.wide
+@pytest.mark.parametrize("way", ["read", "feed"])
+async def test_a_program_may_block_its_loop_for_longer_than_a_node_waits_for_tls(certificates, way):
+    options = {"api_key": format_key(ALICE), "ca_file": certificates.certificate_file("ca")}
+    for turns in range(30):
+        async with locked_node(tls=node_tls(certificates)) as (url, _), RaftbookClient(url, **options) as client:
+            if way == "feed":
+                await client._streams().learn()
+            async with client.feed("book", "ACME") as feed:
+                asking = asyncio.ensure_future(client.book("ACME") if way == "read" else anext(feed))
+                for _ in range(turns):
+                    await asyncio.sleep(0)
+                virtual_loop().stand_still(6)
+                assert (await asking)["bids"] == []
 
 
 async def test_no_client_speaks_tls_without_looking_at_certificates():

@@ -14,13 +14,16 @@ from httpcore._backends.anyio import AnyIOStream
 
 from raftbook.basics.dialling import Dialler, closed_on_error
 from raftbook.client.transport.loops import PerLoop, at_end_of_loop
-from raftbook.client.transport.timeouts import running_timeout
+from raftbook.client.transport.timeouts import again_if_blocked, running_timeout
 
 if TYPE_CHECKING:
     import ssl
 
 IDLE_S: Final = 5.0
 """A connection is not used again after it was idle for this long. It is closed after at most twice this time."""
+_NOT_SENT: Final = (httpx.ConnectError, httpx.ConnectTimeout)
+_BROKEN: Final = (httpx.NetworkError, httpx.RemoteProtocolError)
+"""The request may have arrived, so only a read can be repeated here."""
 
 
 class DialledTransport(httpx.AsyncBaseTransport):
@@ -30,7 +33,8 @@ class DialledTransport(httpx.AsyncBaseTransport):
         self._transports = PerLoop(partial(_LoopTransport, dialler, tls))
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
-        return await self._transports.get().handle_async_request(request)
+        attempt = partial(self._transports.get().handle_async_request, request)
+        return await again_if_blocked(attempt, *_NOT_SENT, *(_BROKEN if request.method == "GET" else ()))
 
     async def aclose(self) -> None:
         await self._transports.close(_LoopTransport.aclose)

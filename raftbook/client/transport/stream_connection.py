@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
 from typing import TYPE_CHECKING, Final, Literal, TypeAlias, TypeVar, cast
 from urllib.parse import urlsplit
 
@@ -22,7 +23,7 @@ from raftbook.client.transport.loops import Home
 from raftbook.client.transport.nodes import Nodes, another_may_serve, failure_of_all, is_https, unreachable
 from raftbook.client.transport.reasons import reason_of
 from raftbook.client.transport.silence import SilenceWatch
-from raftbook.client.transport.timeouts import running_timeout
+from raftbook.client.transport.timeouts import again_if_blocked, running_timeout
 from raftbook.errors import InvalidCommandError, ProblemError, RaftbookError, UnreachableError
 from raftbook.formats.binary import SUBPROTOCOL
 from raftbook.formats.binary.requests import messages_of
@@ -200,7 +201,8 @@ class Streams:
         raise failure_of_all(failures)
 
     async def connect(self, url: str) -> StreamConnection:
-        return await open_connection(self.http, url, self._encoding, wants_binary=self._wants_binary)
+        attempt = partial(open_connection, self.http, url, self._encoding, wants_binary=self._wants_binary)
+        return await again_if_blocked(attempt, UnreachableError)
 
 
 async def open_connection(

@@ -1,13 +1,18 @@
-"""A timeout that does not blame a node for the time in which the program has blocked the event loop."""
+"""Keeps the client from blaming a node for the time in which the program has blocked the event loop."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
-from typing import Final
+from typing import Final, TypeVar
+
+_T = TypeVar("_T")
 
 TIMEOUT_STEPS: Final = 10
+_LOOK_S: Final = 1.0
+_BLOCKED_S: Final = 2.0
+"""A timer that is this late shows a blocked loop. A node waits 5 s for a TLS handshake by default."""
 
 
 @asynccontextmanager
@@ -32,3 +37,30 @@ async def running_timeout(limit_s: float, progress: Callable[[], int] = int) -> 
             yield
         finally:
             timer.cancel()
+
+
+async def again_if_blocked(attempt: Callable[[], Awaitable[_T]], *failures: type[Exception]) -> _T:
+    """Repeats `attempt` once if it raises one of `failures` after the loop was blocked.
+
+    A node closes a new connection if the client does not go on with its handshake.
+    """
+    loop = asyncio.get_running_loop()
+    due_at = loop.time() + _LOOK_S
+    timer: asyncio.TimerHandle
+
+    def look() -> None:
+        """Keeps `due_at` ahead of the clock, until this timer comes too late."""
+        nonlocal due_at, timer
+        if loop.time() < due_at + _BLOCKED_S:
+            due_at = loop.time() + _LOOK_S
+            timer = loop.call_at(due_at, look)
+
+    timer = loop.call_at(due_at, look)
+    try:
+        return await attempt()
+    except failures:
+        if loop.time() < due_at + _BLOCKED_S:
+            raise
+    finally:
+        timer.cancel()
+    return await attempt()
