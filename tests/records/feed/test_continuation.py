@@ -216,7 +216,7 @@ def test_subscribers_of_either_node_know_what_the_exchange_knows(seed: int):
     # The life had what it is about: nobody is told everything by snapshots, and some have to be.
     assert seen["restart"]
     assert seen["cut off"] > 20
-    assert seen["snapshots"] > seen["begun"] == len(SYMBOLS) * 12 + len(ACCOUNTS)
+    assert seen["snapshots"] > seen["begun"] == len(SYMBOLS) * 18 + len(ACCOUNTS)
     assert seen["updates"] > 10 * seen["snapshots"]
 
 
