@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from raftbook.client import RaftbookClient, SyncClient, connect
     from raftbook.sandbox.memory.exchange import in_memory
 
-__version__ = "0.8.0"
+__version__ = "0.9.0"
 
 __all__ = ["RaftbookClient", "SyncClient", "__version__", "connect", "in_memory"]
 
