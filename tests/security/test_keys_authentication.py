@@ -13,6 +13,7 @@ from raftbook.vocabulary.records import KeyRecord
 from raftbook.vocabulary.types import Role
 
 NOW = 1_700_000_000_000_000_000
+HOUR = 3_600 * 10**9
 SECRET = bytes(range(32))
 READ = ApiKey(Role.READ, "read0001", SECRET)
 TRADE = ApiKey(Role.TRADE, "trade001", SECRET[::-1])
@@ -79,15 +80,73 @@ class TestAuthenticator:
     def authenticator(self, keys):
         return Authenticator("n1.7", keys.get)
 
-    def signed(self, **changes):
+    def signed(self, node="n1.7", **changes):
         given = claim(**changes)
-        text = text_to_sign("n1.7", "GET", "/v1/orders", given.timestamp, given.nonce, b"")
+        text = text_to_sign(node, "GET", "/v1/orders", given.timestamp, given.nonce, b"")
         return given._replace(signature=sign(TRADE.secret, text))
 
-    def check(self, authenticator, signed, now=NOW):
-        record = authenticator.check_claim(signed, now)
-        authenticator.check_signature(signed, record, method="GET", target="/v1/orders", body=b"", now=now)
+    def check(self, authenticator, signed, now=NOW, *rivals):
+        record = authenticator.check_claim(signed, now, rivals=rivals)
+        request = {"method": "GET", "target": "/v1/orders", "body": b""}
+        authenticator.check_signature(signed, record, **request, now=now, rivals=rivals)
         return record
+
+    def outcome(self, authenticator, signed, *clocks):
+        try:
+            self.check(authenticator, signed, *clocks)
+        except ProblemError as problem:
+            return problem.code
+        return "taken"
+
+    def test_a_clock_that_went_back_changes_the_name_to_sign(self, authenticator):
+        first = self.signed()
+        self.check(authenticator, first)
+        self.check(authenticator, self.signed(timestamp=NOW + HOUR), NOW + HOUR)
+        assert authenticator.incarnation == "n1.7"
+        assert self.outcome(authenticator, self.signed(nonce="m" * 16), NOW) == "signature_invalid"
+        assert authenticator.incarnation == "n1.7-1"
+        assert self.outcome(authenticator, self.signed("n1.7-1", nonce="m" * 16), NOW) == "taken"
+        assert self.outcome(authenticator, first, NOW) == "signature_invalid"
+
+    def test_a_clock_that_stays_wrong_neither_fills_the_memory_nor_changes_the_name(self, authenticator):
+        for now in range(NOW, NOW + 100 * WINDOW_NS, WINDOW_NS):
+            self.check(authenticator, self.signed(timestamp=now), now - HOUR, now)
+        assert len(authenticator._nonces) <= 3
+
+    @pytest.mark.parametrize("seed", range(3))
+    def test_however_clocks_jump_a_new_request_is_taken_and_no_copy_is(self, authenticator, seed):
+        numbers, now, errors, taken = Random(seed), NOW, [0, 0], []
+        for number in range(150):
+            now += numbers.randrange(WINDOW_NS // 2)
+            if numbers.random() < 0.2:
+                errors[numbers.randrange(2)] = numbers.choice([0, 0, -1, 1]) * numbers.randrange(8 * WINDOW_NS)
+            clocks = [now + error for error in errors]
+            timestamp = numbers.choice(clocks) + numbers.randrange(-WINDOW_NS, WINDOW_NS + 1)
+            for _ in range(2):
+                new = self.signed(authenticator.incarnation, timestamp=timestamp, nonce=f"nonce-{number:011}")
+                if (outcome := self.outcome(authenticator, new, *clocks)) != "signature_invalid":
+                    break
+            assert outcome == "taken"
+            taken.append(new)
+            timely = [old for old in taken if any(abs(old.timestamp - clock) <= WINDOW_NS for clock in clocks)]
+            assert self.outcome(authenticator, numbers.choice(timely), *clocks) in ("replayed", "signature_invalid")
+        assert authenticator.incarnation != "n1.7"
+
+    @pytest.mark.parametrize(
+        ("timestamp", "advice"),
+        [
+            (NOW // 10**9, "in seconds, but it must be in nanoseconds"),
+            (NOW // 10**6, "in milliseconds, but it must be in nanoseconds since the epoch; multiply it by 1,000,000$"),
+            (NOW // 10**3, "in microseconds"),
+            (NOW - 7 * 10**9, r"7\.0 s behind this node's clock .* correct the clock"),
+            (NOW + HOUR + 7 * 10**9, r"7\.0 s ahead of the cluster's clock .* correct the clock"),
+            (0, "correct the clock"),
+        ],
+    )
+    def test_a_wrong_timestamp_gets_advice_on_its_unit_or_its_clock(self, authenticator, timestamp, advice):
+        with pytest.raises(ProblemError, match=advice) as caught:
+            self.check(authenticator, self.signed(timestamp=timestamp), NOW, NOW + HOUR)
+        assert caught.value.code == "timestamp_outside_window"
 
     def test_a_signature_is_good_once(self, authenticator, keys):
         assert self.check(authenticator, self.signed()) is keys[TRADE.key_id]
@@ -97,10 +156,12 @@ class TestAuthenticator:
 
     def test_a_request_whose_body_came_very_late_is_not_just_called_a_copy(self, authenticator):
         late, record = self.signed(), authenticator.check_claim(self.signed(), NOW)
+        self.check(authenticator, self.signed(nonce="o" * 16))
         later = NOW + 3 * WINDOW_NS
         self.check(authenticator, self.signed(timestamp=later, nonce="m" * 16), later)
         with pytest.raises(ProblemError, match="took too long to arrive"):
-            authenticator.check_signature(late, record, method="GET", target="/v1/orders", body=b"", now=NOW)
+            authenticator.check_signature(late, record, method="GET", target="/v1/orders", body=b"", now=later)
+        assert authenticator.incarnation == "n1.7"
 
     @pytest.mark.parametrize("off_ns", [-WINDOW_NS, WINDOW_NS])
     def test_at_the_ends_of_the_window_a_request_is_good_and_a_nanosecond_beyond_it_is_not(self, authenticator, off_ns):

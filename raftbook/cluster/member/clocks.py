@@ -69,6 +69,21 @@ class Clocks:
         # An observer's own clock is not part of the median.
         return peers[place], peers[place]
 
+    def rivals_ahead_ns(self, own_wall_ns: int, now: float, voters: Voters) -> tuple[int, ...]:
+        """Return how far each rival is ahead of this member's own clock. There is none while the clocks agree.
+
+        A rival is a clock that may be the voters' median, and that differs from the own one by more than a second.
+        With two voters, or with an unknown clock, several may be the median. So if most clocks are right, the own clock
+        or a rival is right, though the agreed clock may not be.
+        """
+        own = own_wall_ns - int(now * _NS)
+        known = [self._distances[voter] - own for voter in voters if voter in self._distances]
+        if self._node_id in voters:
+            known.append(0)
+        known.sort()
+        first = max(0, (len(voters) - 1) // 2 - (len(voters) - len(known)))
+        return tuple([ahead for ahead in known[first : len(voters) // 2 + 1] if abs(ahead) > _NS])
+
     def ahead_s(self, own_wall_ns: int, now: float, voters: Voters) -> dict[str, float]:
         """Return, by node, the seconds that its clock is ahead of the agreed clock; negative if it is behind."""
         own_distance = own_wall_ns - int(now * _NS)

@@ -162,6 +162,10 @@ class MemoryService:
             raise NotEnabledError("an exchange in memory has the newest feature level and no nodes; use a cluster")
 
     @property
+    def rival_clocks_ahead_ns(self) -> tuple[int, ...]:
+        return ()
+
+    @property
     def stood_still_s(self) -> float:
         return 0.0
 

@@ -40,6 +40,7 @@ class Host(Protocol):
 
     comp_id: str
 
+    def rival_clocks_ahead_ns(self) -> tuple[int, ...]: ...
     def connected(self, connection: FixConnection, /) -> None: ...
     def decide(self, connection: FixConnection, logon: Logon, /) -> None:
         """Accepts or refuses the Logon, now or later, and then wakes the connection."""
@@ -52,16 +53,16 @@ class FixConnection(ClientConnection):
 
     def __init__(self, host: Host, state: ServerState, bodies: Share, on_closed: Callable[[], None]) -> None:
         super().__init__(state, bodies, on_closed)
+        self._host = host
         self.session = Session(host.comp_id, self.limits.header_timeout_s, self.now())
         self.logon: Logon | None = None
         self.service: OpenService | None = None
-        self._host = host
         self._alarm = Alarm()
         self._is_woken = False
         self._is_reading = True
 
     def now(self) -> Now:
-        return Now(self.loop.time(), time.time_ns())
+        return Now(self.loop.time(), time.time_ns(), self._host.rival_clocks_ahead_ns())
 
     # What the door and the service call.
 

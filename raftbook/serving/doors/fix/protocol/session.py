@@ -85,6 +85,8 @@ class Now(NamedTuple):
 
     monotonic_s: float
     wall_ns: int
+    rivals_ahead_ns: tuple[int, ...] = ()
+    """How far other clocks are ahead of `wall_ns`, if one of them may be right instead."""
 
 
 # The states of a session. To read a member of an enum would take five times as long.
@@ -147,6 +149,8 @@ class Session:
         self._comp_id = comp_id
         self._logon_timeout_s = logon_timeout_s
         self._now = now
+        self._client_offset_ns = now.wall_ns - int(now.monotonic_s * SECOND_NS)
+        """The client's clock minus the monotonic one, according to its first Logon."""
         self._state: int = _NEW
         self._logon_ends_at_s = self.due_at_s
         self._logon: Logon | None = None
@@ -208,8 +212,10 @@ class Session:
     def poll(self, now: Now, *, has_room: bool = True) -> bytes:
         """Does what can be done now, and returns the bytes to write. Without room, it returns none."""
         self._now, self._time_text = now, b""
+        if now.rivals_ahead_ns:
+            self._choose_clock()
         if self._has_read_all:
-            self._unread_since_ns = now.wall_ns
+            self._unread_since_ns = self._now.wall_ns
         out: list[bytes] = []
         size = 0
         self.due_at_s = now.monotonic_s
@@ -493,10 +499,21 @@ class Session:
             is_told = purpose_of(self._target, self._comp_id) is Purpose.MARKET_DATA
             is_told = is_told or message.whole(tags.MSG_SEQ_NUM) == 1
             self._decide(read_logon(message, self._comp_id))
+            self._client_offset_ns = message.time(tags.SENDING_TIME) - int(self._now.monotonic_s * SECOND_NS)
+            self._choose_clock()
+            self._unread_since_ns = self._now.wall_ns
             _sending_time(message, self._now.wall_ns, self._now.wall_ns)
         except FieldError as error:
             self._state = _DECIDING
             self._refuse(f"Logon refused: {error}", 1 if is_told else None)
+
+    def _choose_clock(self) -> None:
+        """Goes by the clock that is nearest to the client's, since each side checks the other's SendingTime."""
+        now = self._now
+        client_ahead_ns = self._client_offset_ns + int(now.monotonic_s * SECOND_NS) - now.wall_ns
+        clocks = (0, *now.rivals_ahead_ns)
+        chosen = min([(abs(ahead - client_ahead_ns), ahead) for ahead in clocks])[1]
+        self._now = Now(now.monotonic_s, now.wall_ns + chosen, tuple([ahead - chosen for ahead in clocks]))
 
     def _decide(self, logon: Logon) -> None:
         self._state, self._logon, self._is_logon_taken = _DECIDING, logon, False

@@ -9,6 +9,7 @@ from starlette.types import ASGIApp, Scope
 
 from raftbook.errors import NotReadyError, ProblemError
 from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER, LOG_TIME_HEADER, NODE_HEADER, STAMPS_HEADER
+from raftbook.serving.desk.keys import Keys
 from raftbook.serving.server.formats.headers import header_of
 from raftbook.serving.server.formats.problems import STALE_HEADER, problem_of
 from raftbook.serving.server.middleware import AnswerHeaders, Checked
@@ -60,7 +61,7 @@ class Node(Protocol):
     def takes_stamps(self) -> bool: ...
 
 
-def with_node_headers(service: Node, cluster_name: str, app: ASGIApp) -> ASGIApp:
+def with_node_headers(service: Node, keys: Keys | None, cluster_name: str, app: ASGIApp) -> ASGIApp:
     cluster = quote(cluster_name)
 
     def tell_of_node(scope: Scope) -> list[tuple[bytes, bytes]]:
@@ -71,7 +72,8 @@ def with_node_headers(service: Node, cluster_name: str, app: ASGIApp) -> ASGIApp
             is_market_read = scope["method"] != "POST" and scope["path"].startswith(_MARKET_PATHS)
             if is_market_read and (since := service.stale_since) is not None:
                 headers.append((_STALE, b"%d" % since))
-        headers += (_NODE, service.origin.encode()), (_CLUSTER, cluster.encode())
+        incarnation = service.origin if keys is None else keys.incarnation
+        headers += (_NODE, incarnation.encode()), (_CLUSTER, cluster.encode())
         if (cluster_id := service.cluster_id) is not None:
             headers.append((_CLUSTER_ID, cluster_id.encode()))
         if service.takes_stamps:
