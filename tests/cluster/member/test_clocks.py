@@ -115,3 +115,26 @@ def test_a_minority_of_wrong_clocks_never_carries_time_ahead_nor_back_where_all_
     assert agreed <= max(right)
     if len(right) + len(wrong) == member_count:
         assert agreed >= min(right)
+
+
+@pytest.mark.parametrize(
+    ("voters", "own_ahead_s", "peers_ahead_s", "rivals_s"),
+    [
+        (voters_of(1), HOUR_S, {}, []),
+        (voters_of(3), 0, {"n2": 1, "n3": 1}, []),
+        (voters_of(3), -10, {"n2": 0, "n3": 0}, [0]),
+        # A clock that is outvoted counts at no other node.
+        (voters_of(3), 0, {"n2": -10, "n3": 0}, []),
+        # Nobody can tell which of two clocks is right.
+        (voters_of(2), -10, {"n2": 0}, [0]),
+        (voters_of(2), 0, {"n2": -10}, [-10]),
+        (voters_of(3), -10, {"n2": 0}, [0]),
+        (voters_of(5), -10, {"n2": 0, "n3": HOUR_S}, [0, HOUR_S]),
+        # An observer goes by the voters, and nobody goes by an observer.
+        (("n2",), -10, {"n2": 0, "n3": HOUR_S}, [0]),
+        ((), 0, {"n2": 5}, []),
+    ],
+)
+def test_the_rivals_of_a_clock_are_those_that_may_be_the_median(voters, own_ahead_s, peers_ahead_s, rivals_s):
+    ahead_ns = clocks_of(**peers_ahead_s).rivals_ahead_ns(NOON_NS + own_ahead_s * SECOND_NS, BOOTED_S, voters)
+    assert [own_ahead_s + ahead / SECOND_NS for ahead in ahead_ns] == rivals_s

@@ -7,6 +7,8 @@ const STORED_AS = "raftbook.key";
 const KEY = /\brb_(read|trade|admin)_([a-z0-9]{8,32})_([A-Za-z0-9_-]{43})(?![\w-])/g;
 /** A smaller difference between two clocks is no reason for a refusal. */
 const CLOCK_DIFFERENCE_MS = 1_000;
+/** A refused request is signed again at most this often: once for another node, and once for each clock. */
+export const SIGNING_RETRIES = 3;
 /** The PKCS #8 header before the 32 bytes of an Ed25519 seed (RFC 8410, 7). */
 const PKCS8_PREFIX = [0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20];
 
@@ -51,15 +53,19 @@ export class Credentials {
     return this.#key !== null && this.#key.role !== "read";
   }
 
-  /**
-   * A node refused a signature with `code`. Returns whether this computer's clock was the reason: then the next signature has
-   * the cluster's time.
-   * @param {string} code
-   */
-  mindClock(code) {
-    if (code !== "timestamp_outside_window") return false;
-    this.#usesClusterClock = Math.abs(clusterClock.now() - Date.now()) > CLOCK_DIFFERENCE_MS;
+  get usesClusterClock() {
     return this.#usesClusterClock;
+  }
+
+  /**
+   * A node refused a signature with `code`. Returns whether the other clock may help: then the next signature has its time.
+   * Either can be wrong, since log time stays ahead after a node's clock was corrected.
+   * @param {string} code @param {boolean} usedClusterClock What `usesClusterClock` was for the refused signature.
+   */
+  mindClock(code, usedClusterClock) {
+    if (code !== "timestamp_outside_window") return false;
+    this.#usesClusterClock = !usedClusterClock && Math.abs(clusterClock.now() - Date.now()) > CLOCK_DIFFERENCE_MS;
+    return usedClusterClock || this.#usesClusterClock;
   }
 
   get isRemembered() {

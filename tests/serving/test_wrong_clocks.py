@@ -1,0 +1,83 @@
+"""Each door serves a client whose clock is right, though the clock of one node is wrong."""
+
+from __future__ import annotations
+
+import time
+from datetime import UTC, datetime
+from types import SimpleNamespace
+
+import pytest
+from msgspec.structs import replace
+
+from raftbook.cluster.config.cluster import SecurityConfig
+from raftbook.cluster.replication.network.messages import WallClock
+from raftbook.serving.desk import keys
+from raftbook.serving.doors.fix import connection
+from tests.binance.conftest import open_market
+from tests.binance.signing import Trader
+from tests.support.fix_text import stamp, wire
+from tests.support.fix_venue import Venue
+from tests.support.keyed_venue import ALICE, venue_of
+from tests.support.memory_node import MemoryNode, make_config
+
+SECOND_NS = 10**9
+CASES = pytest.mark.parametrize(
+    ("node_count", "wrong", "ahead_s"),
+    [(3, "n1", -10), (3, "n1", -600), (3, "n1", 600), (2, "n1", -600), (2, "n1", 600), (2, "n2", -600)],
+)
+
+
+def config_of(node_count):
+    return make_config(*(f"127.0.0.1:{8101 + number}" for number in range(node_count)))
+
+
+def set_clock(monkeypatch, n1, wrong, ahead_s):
+    """Moves the clock of the node `wrong`, as the members and the doors of n1 see it."""
+    cluster, ahead_ns = n1.cluster_nodes, ahead_s * SECOND_NS
+    cluster[wrong]._member._wall_clock_ns = lambda: cluster.wall_clock_ns() + ahead_ns
+
+    def hear_clocks(node):
+        for peer in cluster.keys() - {node.node_id}:
+            node._member.received(peer, WallClock(cluster[peer]._member._wall_clock_ns()))
+
+    monkeypatch.setattr(MemoryNode, "_hear_clocks", hear_clocks)
+    n1.pass_time(0)
+    if wrong == "n1":
+        for module in (keys, connection):
+            monkeypatch.setattr(module, "time", SimpleNamespace(time_ns=lambda: time.time_ns() + ahead_ns))
+
+
+@CASES
+async def test_a_signed_request_is_taken_once(monkeypatch, node_count, wrong, ahead_s):
+    venue = await venue_of(replace(config_of(node_count), security=SecurityConfig(require_keys=True)))
+    set_clock(monkeypatch, venue.service, wrong, ahead_s)
+    async with venue.unchecked_client(ALICE) as alice, venue.unchecked_client(None) as thief:
+        answer = await alice.get("/v1/orders")
+        assert answer.status_code == 200
+        assert (await thief.send(answer.request)).json()["code"] == "replayed"
+
+
+@CASES
+async def test_fix_sessions_go_on_and_begin_with_the_right_sending_time(monkeypatch, node_count, wrong, ahead_s):
+    async with Venue(config_of(node_count)) as venue:
+        running = await venue.log_on()
+        set_clock(monkeypatch, venue.node, wrong, ahead_s)
+        for client in (running, await venue.log_on("bob")):
+            client.send("35=1|112=now")
+            fields = dict(field.split(b"=") for field in (await client.reader.read(999)).split(b"\x01")[:-1])
+            sent_at = datetime.strptime(fields[b"52"].decode()[:17], "%Y%m%d-%H:%M:%S").replace(tzinfo=UTC)
+            assert fields[b"35"] == b"0"
+            assert abs(sent_at.timestamp() - time.time()) < 8
+        late = await venue.connect("carol")
+        late.writer.write(wire(f"35=A|98=0|108=30|{late.names}|34=1|52={stamp(time.time() - 300)}"))
+        assert "correct the clock" in await late.next()
+
+
+@pytest.mark.parametrize("ahead_s", [-10, 600])
+async def test_the_door_for_binance_follows_the_majority_of_three(monkeypatch, ahead_s):
+    node = MemoryNode(config_of(3))
+    async with open_market(node) as client:
+        set_clock(monkeypatch, node, "n1", ahead_s)
+        node.pass_time(60 * SECOND_NS)
+        now_ms = node.cluster_nodes.wall_clock_ns() // 10**6
+        assert (await Trader(client, node, "alice").place("BUY", 1, "9.50", timestamp=now_ms))["status"] == "NEW"
