@@ -1,4 +1,21 @@
-"""The client's internal errors, and what an error says about a request. Pure."""
+"""The client's internal errors, and what an error says about a request. Pure.
+
+What the libraries raise at each step, and what the client makes of it:
+
+    step                 raised                                                    becomes
+    lookup, connect      DialError; RuntimeError (no thread, or uvloop)            UnreachableError
+    proxy                the same; OSError                                         UnreachableError
+    TLS handshake        SSLError; ValueError (bad name); anyio's errors; timeout  UnreachableError
+    write, read, close   SSLError; RuntimeError (uvloop); anyio's errors; timeout  LostAnswerError
+    head, chunks         h11's RemoteProtocolError                                 LostAnswerError
+    redirect's Location  InvalidURL; ValueError (idna)                             LostAnswerError
+    decompression        DecodingError                                             LostAnswerError
+    WebSocket handshake  WebSocketException; EOFError; ValueError (bad port)       UnreachableError
+    frames, closing      ConnectionClosed, whatever its cause                      StreamEndedError
+    JSON, CBOR           DecodeError; UnicodeDecodeError; RecursionError           `unexpected_answer`
+
+httpcore and httpx wrap only the errors of anyio and h11, timeouts, and an SSLError in the handshake.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +23,9 @@ from typing import Final
 
 from raftbook.client.transport.nodes import may_have_been_taken
 from raftbook.errors import BusyError, ConfigError, InvalidCommandError, ProblemError, RaftbookError, UnreachableError
+
+SOCKET_ERRORS: Final = (OSError, ValueError, OverflowError, RuntimeError)
+"""What socket, ssl, asyncio and uvloop raise if a connection cannot be made or used."""
 
 
 class UnusableError(RuntimeError):
