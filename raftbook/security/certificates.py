@@ -27,6 +27,7 @@ from raftbook.errors import CertificateError
 ExtensionT = TypeVar("ExtensionT", bound=x509.ExtensionType)
 
 AUTHORITY_NAME: Final = "ca"
+AUTHORITY_SUBJECT: Final = "raftbook cluster CA"
 AUTHORITY_DAYS: Final = 3650
 LEAF_DAYS: Final = 397
 MAX_AUTHORITY_DAYS: Final = 7300
@@ -67,7 +68,7 @@ def new_key() -> ec.EllipticCurvePrivateKey:
 def new_authority(*, now: datetime, days: int = AUTHORITY_DAYS) -> Issued:
     """A new CA for one cluster, with a key of its own."""
     key = new_key()
-    subject = _subject("raftbook cluster CA")
+    subject = _subject(AUTHORITY_SUBJECT)
     return Issued(_certificate(Kind.AUTHORITY, subject, key.public_key(), None, key, now=now, days=days), key)
 
 

@@ -10,10 +10,10 @@ CertificateError names the file and the command that repairs it. OpenSSL's error
 from __future__ import annotations
 
 import ssl
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn
 from weakref import WeakKeyDictionary
 
 from raftbook.errors import CertificateError
@@ -133,6 +133,11 @@ def client_context(
             )
     _files_of_clients[context] = ClientFiles(ca_file, certificate_file)
     return context
+
+
+def certified_names(certificate: Mapping[str, Any] | None) -> list[str]:
+    """The DNS names in the certificate of a connection's other end, which its transport gives as `peercert`."""
+    return [name for kind, name in (certificate or {}).get("subjectAltName", ()) if kind == "DNS"]
 
 
 def files_of_client(context: ssl.SSLContext) -> ClientFiles:

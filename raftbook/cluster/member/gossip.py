@@ -10,7 +10,7 @@ Merging is idempotent, so sending too often only costs bandwidth.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Final
 
 from raftbook.cluster.intake import Intake
@@ -27,8 +27,9 @@ DELTAS_AT_ONCE: Final = 16
 class Gossip:
     """Tracks the submissions sent to each peer on its current connection, and picks those to send next."""
 
-    def __init__(self, intake: Intake) -> None:
+    def __init__(self, intake: Intake, is_outside: Callable[[str], bool] = lambda _: False) -> None:
         self._intake = intake
+        self._is_outside = is_outside
         self._sent: dict[str, dict[str, int]] = {}
         self._held_before: dict[str, int] = {}
         self._reviewed_at = float("-inf")
@@ -66,7 +67,7 @@ class Gossip:
         peers = sorted(self._sent) if self._overdue or leader is None else [leader]
         for peer in peers:
             sent = self._sent.get(peer)
-            if sent is None:
+            if sent is None or self._is_outside(peer):
                 continue
             for _ in range(DELTAS_AT_ONCE):
                 deltas = self._intake.delta(sent, DELTA_ITEMS, DELTA_BYTES)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from raftbook.cluster.intake import node_of
 from raftbook.engine.sessions.session import Session
 from raftbook.vocabulary.commands import SessionLogoff
 
@@ -38,17 +39,13 @@ class LostConnections:
 
     def logoffs(self, sessions: Iterable[Session]) -> list[SessionLogoff]:
         """Return logoffs for the sessions of restarted or silent nodes. Call it with each report. O(sessions)."""
-        own_node = _node_of(self._origin)
+        own_node = node_of(self._origin)
         others = [(one, one.connected_at) for one in sessions if one.connected_at and one.connected_at != self._origin]
-        self._missed = {node: self._missed.get(node, 0) + 1 for node in {_node_of(origin) for _, origin in others}}
+        self._missed = {node: self._missed.get(node, 0) + 1 for node in {node_of(origin) for _, origin in others}}
         return [
             SessionLogoff(session.session_id, session.connection)
             for session, origin in others
-            if (node := _node_of(origin)) == own_node
+            if (node := node_of(origin)) == own_node
             or self._origins.get(node, origin) != origin
             or self._missed[node] > SILENT_REPORTS
         ]
-
-
-def _node_of(origin: str) -> str:
-    return origin.rpartition(".")[0]

@@ -3,7 +3,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 
 from raftbook.cluster.replication.journal import Journal
 from raftbook.cluster.replication.membership import Voters, is_majority
@@ -22,6 +22,8 @@ class Electorate:
         """The nodes among which majorities are counted."""
         self.observers: Collection[str] = ()
         """The nodes without a vote to which a leader also sends its log."""
+        self.removed_at: Callable[[str], int | None] = lambda _: None
+        """Returns the index of the applied entry that has removed a node, or None."""
         self._founders = founders
         self._journal = journal
         self._core = core
@@ -37,6 +39,24 @@ class Electorate:
     @property
     def committed_voters(self) -> Voters:
         return self._journal.committed_voters or self._founders
+
+    def may_vote(self, node_id: str) -> bool:
+        """Whether the node is in the newest list, or in the committed one, which counts again if that is cut off."""
+        return node_id in self.voters or node_id in self.committed_voters
+
+    def has_left(self, node_id: str) -> bool:
+        """Whether the node is removed, and the list without it is committed."""
+        return self.removed_at(node_id) is not None and not self.may_vote(node_id)
+
+    def last_index_for(self, observer: str) -> int:
+        """Returns the last entry that a node outside the list may get.
+
+        It gets only applied entries, since one that is not applied yet may remove it.
+        """
+        removed_at, applied_index = self.removed_at(observer), self._core.applied_index
+        if removed_at is None:
+            return applied_index
+        return min(applied_index, max(removed_at, self._journal.leaving_index(observer, self._founders)))
 
     @property
     def connected_voters(self) -> tuple[str, ...]:

@@ -268,5 +268,8 @@ class MemoryService:
         status = {name: value for name, value in self.status()._asdict().items() if name in PeerStatus._fields}
         return [own._replace(**status, digest_index=self.state.index)]
 
+    def removed_owner(self, _: Sequence[str], /) -> None:
+        return None
+
     def collect_metrics(self) -> Iterable[Metric]:
         return ()

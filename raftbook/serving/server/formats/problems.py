@@ -97,7 +97,7 @@ def unexpected(error: BaseException, **where: object) -> ProblemError:
 
 
 def draining_problem() -> ProblemError:
-    detail = "the node is shutting down and takes nothing new; use another node"
+    detail = "the node is shutting down or was removed, and takes nothing new; use another node"
     return ProblemError(503, "draining", detail, retry_after_s=1.0)
 
 

@@ -29,6 +29,7 @@ from raftbook.cluster.replication.network.messages import (
     Release,
     RemainsPiece,
     RemainsRequest,
+    RemovalNotice,
     Settings,
     SigningAnswer,
     SigningQuestion,
@@ -63,6 +64,7 @@ MESSAGES = st.one_of(
         st.none() | st.builds(SigningAnswer, st.integers(200, 599), st.just((("Retry-After", "1"),)), BYTES),
     ),
     st.builds(TransferRequest, POSITIVES, NATURALS, st.none() | NODE_IDS),
+    st.builds(RemovalNotice, NATURALS, POSITIVES),
     st.builds(TransferReply, POSITIVES, st.none() | NODE_IDS, st.text(max_size=20)),
     st.builds(HandoverNotice, BYTES),
     st.builds(RemainsRequest, *[st.integers(0, 2**63 - 1)] * 3),
@@ -136,7 +138,7 @@ def test_an_origin_that_no_entry_may_hold_is_refused(origin: str) -> None:
 
 def test_tags_are_part_of_the_protocol() -> None:
     tags = [kind.__struct_config__.tag for kind in (Hello, Refusal, *get_args(Message), Settings)]
-    assert tags == [*range(1, 20), 21, 22, 23, 24, 25, 26, 27, 28, 20]
+    assert tags == [*range(1, 20), 21, 22, 23, 24, 25, 26, 27, 28, 29, 20]
 
 
 @given(st.binary(max_size=200))

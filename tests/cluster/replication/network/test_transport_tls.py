@@ -31,7 +31,7 @@ def certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
     new_key = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes")
     openssl("req", "-x509", *new_key, "-subj", "/CN=authority", "-keyout", "ca.key", "-out", "ca.pem", "-days", "2")
     for name in ("n1", "n2", "n9"):
-        (folder / f"{name}.extensions").write_text(f"subjectAltName=DNS:{name}\n")
+        (folder / f"{name}.extensions").write_text(f"subjectAltName=DNS:{name},DNS:localhost\n")
         openssl("req", *new_key, "-subj", f"/CN={name}", "-keyout", f"{name}.key", "-out", f"{name}.request")
         openssl(
             *("x509", "-req", "-in", f"{name}.request", "-CA", "ca.pem", "-CAkey", "ca.key", "-CAcreateserial"),
@@ -51,7 +51,7 @@ def contexts(folder: Path, name: str) -> TlsContexts:
 
 
 async def start_node(
-    stack: contextlib.AsyncExitStack, node_id: str, peer: str, port: int, tls: TlsContexts | None
+    stack: contextlib.AsyncExitStack, node_id: str, peer: str, port: int, tls: TlsContexts | None, **more
 ) -> tuple[TcpPeerTransport, list[Message]]:
     received: list[Message] = []
     transport = TcpPeerTransport(
@@ -65,6 +65,7 @@ async def start_node(
         on_disconnected=lambda peer: None,
         on_message=lambda peer, message: received.append(message),
         tls=tls,
+        **more,
     )
     await transport.start()
     stack.push_async_callback(transport.stop)
@@ -119,3 +120,30 @@ async def test_a_node_that_the_log_does_not_name_needs_a_certificate_with_its_id
             assert n2.connected == ("n9",)
     (fault,) = [entry for entry in logs if entry["event"] == "peer_not_connected"]
     assert "the certificate of node n8 does not contain its id" in fault["reason"]
+
+
+def removed_n1(names) -> str | None:
+    return "n1" if "n1" in names else None
+
+
+async def test_the_certificate_of_a_removed_node_serves_no_other_id(certificates: Path) -> None:
+    with capture_logs() as logs:
+        async with contextlib.AsyncExitStack() as stack:
+            n2, _ = await start_node(
+                stack, "n2", "localhost", 1, contexts(certificates, "n2"), removed_owner=removed_n1
+            )
+            await start_node(stack, "localhost", "n2", n2.listen_port, contexts(certificates, "n1"))
+            await until(lambda: any("the certificate of the removed node n1" in one.get("reason", "") for one in logs))
+            assert n2.connected == ()
+
+
+async def test_a_removed_node_is_logged_once_although_it_connects_again_and_again(certificates: Path) -> None:
+    with capture_logs() as logs:
+        async with contextlib.AsyncExitStack() as stack:
+            n2, _ = await start_node(stack, "n2", "n1", 1, contexts(certificates, "n2"), removed_owner=removed_n1)
+            for _ in range(3):
+                async with contextlib.AsyncExitStack() as attempt:
+                    await start_node(attempt, "n1", "n2", n2.listen_port, contexts(certificates, "n1"))
+                    await until(lambda: n2.connected)
+                await until(lambda: not n2.connected)
+    assert [one["event"] for one in logs if one.get("node_id") == "n2"] == ["a removed node has connected"]
