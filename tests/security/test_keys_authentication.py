@@ -113,6 +113,11 @@ class TestAuthenticator:
             self.check(authenticator, self.signed(timestamp=now), now - HOUR, now)
         assert len(authenticator._nonces) <= 3
 
+    def test_clients_of_two_clocks_do_not_change_the_name(self, authenticator):
+        for now in range(NOW, NOW + 20 * WINDOW_NS, WINDOW_NS):
+            for timestamp in (now + HOUR, now):
+                assert self.outcome(authenticator, self.signed(timestamp=timestamp), now, now + HOUR) == "taken"
+
     @pytest.mark.parametrize("seed", range(3))
     def test_however_clocks_jump_a_new_request_is_taken_and_no_copy_is(self, authenticator, seed):
         numbers, now, errors, taken = Random(seed), NOW, [0, 0], []

@@ -47,7 +47,7 @@ class Outsiders:
         return record.removed_at is not None
 
     def is_outside(self, peer: str) -> bool:
-        """The leader that this member follows is never outside. Its log has the removal, so it was added again."""
+        """The leader that this member follows is never outside: this member may have missed that it was added again."""
         return self.is_barred(peer) and not self._raft.electorate.may_vote(peer) and peer != self._raft.leader
 
     def inside(self, peers: Sequence[str]) -> tuple[str, ...]:

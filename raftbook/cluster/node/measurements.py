@@ -80,7 +80,7 @@ class Measurements:
             ("has_leader", "1 while the node knows of a leader.", status.leader is not None),
             ("is_leader", "1 while the node is the leader.", status.leader == status.node_id),
             ("ready", "1 while the node takes requests, is caught up and knows of a leader.", status.ready),
-            ("draining", "1 while the node is shutting down.", status.draining),
+            ("draining", "1 while the node is shutting down, or is removed.", status.draining),
             ("storage_full", "1 while the disk is too full to take new commands.", status.storage_full),
             ("history_failing", "1 while the history cannot run or write.", status.history_fault is not None),
             ("history_used_ratio", "How full the history is. At 1, its oldest part goes.", figures.history_used_ratio),

@@ -110,6 +110,13 @@ class TestNextStep:
                 {2: ABLE, 3: ABLE},
                 VoterStep(transfers_leadership=True, reason="n1 loses its vote when another node leads"),
             ),
+            (
+                "a removed leader does not wait for a new voter",
+                "123",
+                "234",
+                {2: ABLE, 3: ABLE},
+                VoterStep(transfers_leadership=True, reason="n1 loses its vote when another node leads"),
+            ),
         ],
     )
     def test_by_the_rules(self, why, voters, wanted, followers, step):
