@@ -4,15 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import time
-from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager
 from typing import TYPE_CHECKING, Final
 
+from raftbook.formats.json import command_from_fields
+from raftbook.trials.processes.doors import HttpDoor
+from tests.support.waiting import until
 from tests.system.chaos.packet_filter import delaying, losing
-from tests.system.chaos.schedule import LEADER, Fault, FaultKind, Schedule, lacking_for
+from tests.system.chaos.removals import Removal
+from tests.system.chaos.schedule import LEADER, REMOVALS, Fault, FaultKind, Schedule, lacking_for
+from tests.system.system_cluster import DEADLINE_S
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable
+    from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 
+    from raftbook.trials.processes.ledger import Ledger
     from tests.system.chaos.capabilities import Capabilities
     from tests.system.chaos.chaos_cluster import ChaosCluster
     from tests.system.chaos.observer import Observer
@@ -32,13 +38,17 @@ class Chaos:
         observer: Observer,
         capabilities: Capabilities,
         outcome: Outcome,
+        ledger: Ledger,
     ) -> None:
+        self._ledger = ledger
         self._cluster = cluster
         self._observer = observer
         self._capabilities = capabilities
         self._outcome = outcome
         self._held = {node.id: asyncio.Lock() for node in cluster.config.nodes}
         """By whatever stops, starts or pauses a node's process at the moment."""
+        self._leaving: str | None = None
+        """The node that is being removed in its absence. It is held for so long that nothing may wait for it."""
         self.disks_and_votes = asyncio.Lock()
         """Held while a node loses its disk, gets its vote or loses it: one at a time, or no majority might be left."""
         self._began = time.monotonic()
@@ -57,6 +67,8 @@ class Chaos:
             FaultKind.WRITE_ERROR: self._fail_writes,
             FaultKind.SLOW_SYNC: self._delay_syncs,
             FaultKind.CLOCK_JUMP: self._jump_clock,
+            FaultKind.WRONG_CLOCK: self._set_wrong_clock,
+            **dict.fromkeys(REMOVALS, self._remove_absent),
         }
         """What afflicts one node: each is told its id, and whether it did anything."""
 
@@ -66,10 +78,7 @@ class Chaos:
         async with asyncio.TaskGroup() as tasks:
             for fault in schedule.faults:
                 await self.wait_until(fault.at_s)
-                if lacking_for(fault.kind, self._capabilities) is not None:
-                    self._outcome.lacking[fault.kind] += 1
-                else:
-                    tasks.create_task(self._inflict(fault, spared=schedule.witness), name=str(fault))
+                tasks.create_task(self.inflict(fault, spared=schedule.witness), name=str(fault))
 
     async def wait_until(self, at_s: float) -> None:
         """Returns at that time of the schedule, or at once if it has passed."""
@@ -77,7 +86,7 @@ class Chaos:
 
     async def kill_leader(self) -> None:
         """Also a witness, which keeps its log all the same."""
-        await self._inflict(Fault(0.0, FaultKind.KILL, (LEADER,), LEADER_AWAY_S, 0.0), spared=None)
+        await self.inflict(Fault(0.0, FaultKind.KILL, (LEADER,), LEADER_AWAY_S, 0.0), spared=None)
 
     @property
     def leader(self) -> str:
@@ -114,7 +123,10 @@ class Chaos:
             self.tell(f"{node_id} had ended and is started again")
             self._cluster.start(node_id)
 
-    async def _inflict(self, fault: Fault, spared: str | None) -> None:
+    async def inflict(self, fault: Fault, spared: str | None) -> None:
+        if lacking_for(fault.kind, self._capabilities) is not None:
+            self._outcome.lacking[fault.kind] += 1
+            return
         targets = tuple(self.leader if target == LEADER else target for target in fault.targets)
         may_be = spared not in targets and {*targets} <= {*self._cluster.node_ids}
         afflicted = may_be and await self._afflict(fault, targets)
@@ -190,9 +202,12 @@ class Chaos:
 
     async def _kill_all(self, fault: Fault) -> bool:
         async with AsyncExitStack() as held:
-            for node_id in self._cluster.node_ids:
-                await held.enter_async_context(self._held[node_id])
-            running = [node_id for node_id in self._cluster.node_ids if self._cluster.is_running(node_id)]
+            ours = []
+            for node_id in tuple(self._cluster.node_ids):
+                if node_id != self._leaving:
+                    await held.enter_async_context(self._held[node_id])
+                    ours.append(node_id)
+            running = list(filter(self._cluster.is_running, ours))
             self._cluster.kill(*running)
             await self._endure(fault)
             for node_id in running:
@@ -241,6 +256,80 @@ class Chaos:
             self._cluster.kill(node_id)
             yield True
             self._start(node_id)
+
+    # ---------------------------------------------------------------- removals
+
+    async def _remove_absent(self, fault: Fault, node_id: str) -> bool:
+        """Returns when the node has come back and has ended. Meanwhile a client keeps sending an order to it."""
+        cluster = self._cluster
+        await until(lambda: all(map(cluster.is_durably_voter, cluster.node_ids)), "all votes", deadline_s=DEADLINE_S)
+        async with asyncio.TaskGroup() as tasks:
+            self._leaving = node_id
+            async with self._held[node_id]:
+                cluster.lives[node_id].was_removed = True
+                with self._absent(fault.kind, node_id):
+                    await cluster.operate("remove-node", node_id, "--accept-history-loss", without=node_id)
+                    cluster.removals.append(removal := await self._applied_removal(node_id))
+                    self.tell(f"all others have applied the removal of {node_id}, by entry {removal.last_index}")
+                    tasks.create_task(self._insist_on(node_id))
+                    await self._endure(fault)
+            self._leaving = None
+            await self.wait_for_end(node_id)
+        return True
+
+    @contextmanager
+    def _absent(self, kind: FaultKind, node_id: str) -> Iterator[None]:
+        cluster = self._cluster
+        if kind is FaultKind.REMOVE_CUT_OFF:
+            peers = cluster.others(node_id)
+            with cluster.cutting(*(way for peer in peers for way in ((node_id, peer), (peer, node_id)))):
+                yield
+        elif not cluster.is_running(node_id):
+            yield
+        elif kind is FaultKind.REMOVE_FROZEN:
+            cluster.pause(node_id)
+            yield
+            cluster.resume(node_id)
+        else:
+            cluster.kill(node_id)
+            yield
+            self._start(node_id)
+
+    async def _applied_removal(self, node_id: str) -> Removal:
+        """Call it once the list of voters without the node is committed."""
+        committed = None
+
+        def applied(statuses):
+            nonlocal committed
+            others = [statuses[other] for other in self._cluster.others(node_id)]
+            if None in others:
+                return None
+            committed = committed or max(status["commit_index"] for status in others)
+            if min(status["applied_index"] for status in others) < committed:
+                return None
+            return Removal(node_id, max(one["last_index"] for one in others), min(one["term"] for one in others))
+
+        return await self._cluster.wait_until(applied, deadline_s=DEADLINE_S, awaited=f"the removal of {node_id}")
+
+    async def wait_for_end(self, node_id: str) -> None:
+        """Returns when a removed node has stopped with `node_removed`."""
+
+        def has_left():
+            self._mind(node_id)
+            return node_id not in self._cluster.node_ids
+
+        await until(has_left, f"the end of {node_id}, which was removed", deadline_s=DEADLINE_S)
+
+    async def _insist_on(self, node_id: str) -> None:
+        """Sends an order to the removed node until that ends, and then to the others. The ledger gets each answer."""
+        cluster = self._cluster
+        order = {"symbol": "ACME", "account": cluster.probe_account, "side": "buy", "price": "1", "quantity": "1"}
+        (record,) = self._ledger.add([command_from_fields("new", {**order, "client_order_id": f"late-{node_id}"})])
+        async with HttpDoor(cluster, self._ledger, api_key=cluster.admin_key) as door:
+            while not record.is_settled:
+                others = cluster.node_ids
+                await door.send(node_id if node_id in others else others[len(record.attempts) % len(others)], [record])
+                await asyncio.sleep(MINDING_S)
 
     # ---------------------------------------------------------------- links and packets
 
@@ -305,6 +394,12 @@ class Chaos:
                 await self._endure(fault)
             finally:
                 self._cluster.faults[node_id].heal_disk()
+        return True
+
+    async def _set_wrong_clock(self, fault: Fault, node_id: str) -> bool:
+        await self._jump_clock(fault, node_id)
+        await self._endure(fault)
+        self._cluster.faults[node_id].set_clock_ahead(0.0)
         return True
 
     async def _jump_clock(self, fault: Fault, node_id: str) -> bool:

@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import os
 import shutil
+import time
 from collections import Counter
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING, Final
@@ -27,7 +28,7 @@ from tests.system.chaos.packet_filter import losing
 from tests.system.chaos.tmpfs import mount_tmpfs
 from tests.system.clients import accounts_of
 from tests.system.raftbook_command import raftbook
-from tests.system.system_cluster import SystemCluster
+from tests.system.system_cluster import DEADLINE_S, SystemCluster
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -35,6 +36,7 @@ if TYPE_CHECKING:
 
     from raftbook.cluster.config.cluster import Config
     from tests.system.chaos.capabilities import Capabilities
+    from tests.system.chaos.removals import Removal
 
 RESERVE_BYTES: Final = 4 << 20
 """Small, as the disks are."""
@@ -53,6 +55,10 @@ class ChaosCluster(SystemCluster):
     All nodes but `witness`, where one is named, write snapshots and compact their logs all the time. The first
     `founder_count` nodes found the cluster, by default all; the others can join it later.
     """
+
+    admin_key: str | None = None
+    probe_account = "probe"
+    """An account with money that no trader uses."""
 
     def __init__(
         self,
@@ -81,6 +87,7 @@ class ChaosCluster(SystemCluster):
         self.ends: Counter[str] = Counter()
         """Reasons for which nodes ended by themselves, rightly."""
         self.lives: dict[str, Life] = {}
+        self.removals: list[Removal] = []
         self.faults: dict[str, InjectedFaults] = {}
         self._afflicted_disks: Counter[str] = Counter()
         self._cut_ways: Counter[tuple[str, str]] = Counter()
@@ -140,6 +147,18 @@ class ChaosCluster(SystemCluster):
         self.node_ids.append(node_id)
         self.start(node_id)
         return node_id
+
+    async def operate(self, *arguments: str, without: str | None = None) -> None:
+        """Runs `raftbook cluster ARGUMENTS` at all nodes but `without`, again and again until it succeeds."""
+        deadline = time.monotonic() + DEADLINE_S
+        access = {"RAFTBOOK_API_KEY": self.admin_key, "RAFTBOOK_CA_FILE": self.config.security.ca_file}
+        variables = {name: value for name, value in access.items() if value}
+        while True:
+            command = ("cluster", *arguments, "--url", ",".join(map(self.url, self.others(without))))
+            ended = await asyncio.to_thread(raftbook, *command, folder=self.folder, variables=variables)
+            if ended.returncode == 0:
+                return
+            assert time.monotonic() < deadline, f"{' '.join(arguments)} fails: {ended.stderr}"
 
     def _join(self, node_id: str) -> None:
         self.lives[node_id].is_joining = True

@@ -62,6 +62,14 @@ class FaultKind(StrEnum):
     WRITE_ERROR = "write error"
     SLOW_SYNC = "slow sync"
     CLOCK_JUMP = "clock jump"
+    # These come with changes of the voters, and in the runs with participants.
+    WRONG_CLOCK = "wrong clock"
+    """One of WRONG_CLOCKS_S, which is corrected later."""
+    REMOVE_FROZEN = "remove frozen"
+    """The node is removed from the cluster while it is frozen. Then it goes on, and clients still send to it."""
+    REMOVE_CUT_OFF = "remove cut off"
+    REMOVE_KILLED = "remove killed"
+    """The node is started again from its old folder."""
     # Only the runs with participants have the following.
     PAUSE_ALL = "pause all"
     UNPLUG = "unplug"
@@ -81,6 +89,9 @@ OF_LINK: Final = frozenset(
     }
 )
 OF_ALL: Final = frozenset({FaultKind.KILL_ALL, FaultKind.SPLIT, FaultKind.DELAY_PACKETS})
+REMOVALS: Final = (FaultKind.REMOVE_FROZEN, FaultKind.REMOVE_CUT_OFF, FaultKind.REMOVE_KILLED)
+WRONG_CLOCKS_S: Final = (-10.0, 3_600.0)
+"""How far a wrong clock is ahead."""
 
 
 class _Draw(NamedTuple):
@@ -194,7 +205,13 @@ def _targets(kind: FaultKind, nodes: list[str], node_count: int, randomness: ran
 def lacking_for(kind: FaultKind, capabilities: Capabilities) -> str | None:
     """Why this machine cannot do it; None where it can."""
     match kind:
-        case FaultKind.SYNC_ERROR | FaultKind.WRITE_ERROR | FaultKind.SLOW_SYNC | FaultKind.CLOCK_JUMP:
+        case (
+            FaultKind.SYNC_ERROR
+            | FaultKind.WRITE_ERROR
+            | FaultKind.SLOW_SYNC
+            | FaultKind.CLOCK_JUMP
+            | FaultKind.WRONG_CLOCK
+        ):
             return capabilities.lacking_compiler
         case (
             FaultKind.LOSE_PACKETS

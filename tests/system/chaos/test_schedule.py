@@ -77,7 +77,7 @@ def test_a_witness_is_spared(schedules):
 @pytest.mark.parametrize(
     ("lacking", "kinds"),
     [
-        ("lacking_compiler", {"sync error", "write error", "slow sync", "clock jump"}),
+        ("lacking_compiler", {"sync error", "write error", "slow sync", "clock jump", "wrong clock"}),
         (
             "lacking_packet_filter",
             {"lose packets", "drop packets", "lose clients' packets", "reset by packets", "unplug"},

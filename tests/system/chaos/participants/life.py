@@ -21,6 +21,7 @@ from tests.system.chaos.participants.plans import BRIEF_S, FOLLOWER, OPERATOR, n
 from tests.system.chaos.participants.program import OFFER
 from tests.system.chaos.participants.traders import Traders
 from tests.system.chaos.participants.venue import HOUSE, Venue
+from tests.system.chaos.removals import broken_promises
 from tests.system.chaos.schedule import LEADER, FaultKind, lacking_for
 from tests.system.chaos.watching import watching
 from tests.system.stopped_nodes import check_against_logs
@@ -41,6 +42,7 @@ STRANDING_S: Final = 1.0
 QUIET_S: Final = checks.STALE_S + 1
 KEPT_CONNECTION_S: Final = 4.0
 """A live book marks a silence after 3 s. Its pings give up the connection after 5 s at the earliest."""
+SILENT: Final = (FaultKind.PAUSE, FaultKind.UNPLUG, FaultKind.REMOVE_FROZEN)
 MAX_ELECTIONS: Final = 5
 REPETITIONS: Final = 2
 
@@ -81,7 +83,7 @@ async def _live(
             finally:
                 chaos.sum_up()
             await venue.terminate(*plan.instances)
-            await check_against_logs(venue, operator)
+            outcome.violations += broken_promises(venue, await check_against_logs(venue, operator))
     return outcome
 
 
@@ -105,7 +107,7 @@ class ParticipantChaos(Chaos):
         *,
         is_strict: bool,
     ) -> None:
-        super().__init__(venue, observer, capabilities, outcome)
+        super().__init__(venue, observer, capabilities, outcome, traders.ledger)
         self._venue, self._plan, self._traders, self._is_strict = venue, venue.plan, traders, is_strict
         self._ours = [trader for trader in self._plan.traders if not trader.is_of_last_release]
         self._outages: list[tuple[float, float]] = []
@@ -175,7 +177,8 @@ class ParticipantChaos(Chaos):
             self._outages.append((began, began + fault.duration_s))
             self._traders.trade()
         elif fault.duration_s >= BRIEF_S and fault.targets[0] in self._venue.node_ids:
-            await self._check_progress(f"during {named(fault)}", without=fault.targets)
+            failed = () if fault.kind is FaultKind.WRONG_CLOCK else fault.targets
+            await self._check_progress(f"during {named(fault)}", without=failed)
         await asyncio.sleep(began + fault.duration_s - time.monotonic())
 
     # ---------------------------------------------------------------- checks
@@ -220,7 +223,7 @@ class ParticipantChaos(Chaos):
                     self._outcome.regressions[account] = f"{name}: {account}: {found}"
         self._outcome.results.append(result)
         if self._is_strict and {LEADER, FOLLOWER} & {*fault.targets}:
-            hangs = self._plan.network == "HAProxy" and fault.kind in (FaultKind.PAUSE, FaultKind.UNPLUG)
+            hangs = self._plan.network == "HAProxy" and fault.kind in SILENT
             resending = [trader for trader in self._ours if trader.way != "submit_once"]
             self._check(
                 f"error, {name}", lambda one: checks.first_error(calls[one.account], may_expire=hangs), resending

@@ -15,7 +15,7 @@ from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
 from raftbook.trials.processes.recorded_flow import read_commands
 from raftbook.vocabulary.commands import CancelOrder, NewOrder
 from tests.system.chaos.participants.program import STEPS, WAYS, Trader
-from tests.system.chaos.schedule import LEADER, Fault, FaultKind
+from tests.system.chaos.schedule import LEADER, REMOVALS, WRONG_CLOCKS_S, Fault, FaultKind
 
 FOLLOWER: Final = "follower"
 """As a target: the first node that does not lead, in the order in which the participants name the nodes."""
@@ -58,12 +58,12 @@ class Plan(NamedTuple):
 
 
 def named(fault: Fault) -> str:
-    return " ".join((fault.kind, *fault.targets))
+    return " ".join((fault.kind, *fault.targets)) + (f" by {fault.amount:+g} s" if fault.amount else "")
 
 
-def fault_of(kind: FaultKind, *targets: str, duration_s: float = 6.0) -> Fault:
+def fault_of(kind: FaultKind, *targets: str, duration_s: float = 6.0, amount: float = 0.0) -> Fault:
     """By default, it lasts longer than a live book may take to notice it."""
-    return Fault(0.0, kind, targets, duration_s, 0.0)
+    return Fault(0.0, kind, targets, duration_s, amount)
 
 
 def draw_plan(seed: int) -> Plan:
@@ -75,7 +75,12 @@ def draw_plan(seed: int) -> Plan:
         of_all = (draw.choice((FaultKind.KILL_ALL, FaultKind.PAUSE_ALL)),)
         (chosen,) = draw.choices((of_node, of_instance, of_all), (6, 3, 1))
         faults.append(fault_of(*chosen, duration_s=draw.uniform(0.0, 9.0)))
-    return Plan(tuple(faults), _TRADERS, NETWORKS[seed % len(NETWORKS)], draw.choice((LEADER, FOLLOWER)), seed)
+    first, clock_of, removed = (draw.choice((LEADER, FOLLOWER)) for _ in range(3))
+    clock = fault_of(FaultKind.WRONG_CLOCK, clock_of, amount=draw.choice(WRONG_CLOCKS_S))
+    faults.insert(draw.randint(0, len(faults)), clock)
+    if draw.random() < 0.5:  # It comes last, since two nodes survive no further fault.
+        faults.append(fault_of(draw.choice(REMOVALS), removed, duration_s=draw.uniform(0.0, 6.0)))
+    return Plan(tuple(faults), _TRADERS, NETWORKS[seed % len(NETWORKS)], first, seed)
 
 
 def short() -> list[Plan]:
@@ -87,6 +92,13 @@ def short() -> list[Plan]:
 def outages() -> list[Plan]:
     """A node dies with pending orders, and then the venue is down for over a minute."""
     return [Plan((fault_of(FaultKind.STRAND, LEADER), fault_of(FaultKind.KILL_ALL, duration_s=65.0)))]
+
+
+def clocks_and_removal() -> list[Plan]:
+    """The leader's clock is behind, and then ahead. Then the leader is removed in its absence, and comes back."""
+    clocks = [fault_of(FaultKind.WRONG_CLOCK, LEADER, duration_s=BRIEF_S, amount=one) for one in WRONG_CLOCKS_S]
+    frozen, cut_off, killed = (fault_of(kind, LEADER, duration_s=BRIEF_S) for kind in REMOVALS)
+    return [Plan((*clocks, frozen)), Plan((*clocks, killed), network="HAProxy"), Plan((cut_off,))]
 
 
 def six_traders() -> list[Plan]:
@@ -145,5 +157,6 @@ def main_job() -> list[Plan]:
 
 
 SCENARIOS: Final = {
-    plans.__name__.replace("_", "-"): plans for plans in (short, outages, six_traders, last_release, main_job)
+    plans.__name__.replace("_", "-"): plans
+    for plans in (short, outages, clocks_and_removal, six_traders, last_release, main_job)
 }

@@ -24,7 +24,7 @@ from tests.support.waiting import until
 from tests.system.chaos.chaos_cluster import ChaosCluster
 from tests.system.chaos.participants.plans import OPERATOR
 from tests.system.chaos.participants.program import HALTED_SYMBOL, Access
-from tests.system.chaos.schedule import LEADER
+from tests.system.chaos.schedule import LEADER, FaultKind
 from tests.system.system_cluster import DEADLINE_S
 
 if TYPE_CHECKING:
@@ -47,7 +47,9 @@ class Venue(ChaosCluster):
     def __init__(
         self, folder: Path, plan: Plan, capabilities: Capabilities, release: EarlierRelease, *, node_count: int = 3
     ) -> None:
-        plain_disks = capabilities._replace(lacking_compiler="not needed", lacking_mount="not needed")
+        plain_disks = capabilities._replace(lacking_mount="not needed")
+        if all(fault.kind is not FaultKind.WRONG_CLOCK for fault in plan.faults):
+            plain_disks = plain_disks._replace(lacking_compiler="not needed")
         super().__init__(folder, node_count=node_count, capabilities=plain_disks, witness=None)
         self.plan, self.release = plan, release
         self._delay_s = FAR_DELAY_S if plan.network == "150 ms" else 0.0
@@ -61,7 +63,7 @@ class Venue(ChaosCluster):
         roles = {OPERATOR: Role.ADMIN, "monitor": Role.READ}
         keys = {name: key_of(roles.get(name, Role.TRADE), f"key{number:06}") for number, name in enumerate(accounts)}
         self.keys = {name: format_key(key) for name, key in keys.items()}
-        self.read_key = self.keys["monitor"]
+        self.read_key, self.admin_key, self.probe_account = self.keys["monitor"], self.keys[OPERATOR], HOUSE
         market = funded_market([HOUSE, *(trader.account for trader in plan.traders)])
         self.config = replace(
             self.config,
