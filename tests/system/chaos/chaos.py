@@ -84,9 +84,9 @@ class Chaos:
         """Returns at that time of the schedule, or at once if it has passed."""
         await asyncio.sleep(self._began + at_s - time.monotonic())
 
-    async def kill_leader(self) -> None:
-        """Also a witness, which keeps its log all the same."""
-        await self.inflict(Fault(0.0, FaultKind.KILL, (LEADER,), LEADER_AWAY_S, 0.0), spared=None)
+    async def kill_leader(self, *, spared: str | None) -> None:
+        """A witness must be spared. It would come back to a snapshot, in place of its whole log."""
+        await self.inflict(Fault(0.0, FaultKind.KILL, (LEADER,), LEADER_AWAY_S, 0.0), spared)
 
     @property
     def leader(self) -> str:

@@ -44,7 +44,7 @@ async def change_voters(cluster: ChaosCluster, chaos: Chaos, counts: Sequence[in
                         await _remove(cluster, chaos, next(absences), spared=schedule.witness)
         chaos.tell(f"{count} nodes vote")
         if schedule.faults:
-            await chaos.kill_leader()
+            await chaos.kill_leader(spared=schedule.witness)
 
 
 async def _add(cluster: ChaosCluster) -> None:
