@@ -160,7 +160,8 @@ def cure_of_refusal(files: ClientFiles) -> str:
         _check_time(file, certificate, renew, datetime.now(UTC))
     except CertificateError as error:
         return f"your client certificate is not accepted: {error}"
-    return f"{file} was not created by its CA: {make_another}"
+    removed = ", or its node was removed" if certificates.kind_of(certificate) is certificates.Kind.NODE else ""
+    return f"{file} was not created by its CA{removed}: {make_another}"
 
 
 def check_node_files(files: TlsFiles, node_id: str, hosts: Sequence[str], *, now: datetime) -> Expiry:
