@@ -1,11 +1,12 @@
-"""The garbage collector of a node: it scans young objects often, and old ones such as the book never."""
+"""The garbage collector of nodes and instances. It scans young objects often, and the book never or rarely."""
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import gc
-from collections.abc import Iterator
-from typing import Final
+from collections.abc import Callable, Iterator
+from typing import Final, NoReturn
 
 YOUNG_OBJECTS: Final = 1_000
 """Python scans the young objects when there are this many more. That takes half a millisecond, since they refer to cold
@@ -17,6 +18,8 @@ MIDDLE_AGED: Final = 1
 NEVER: Final = 1 << 30
 
 LOOK_INTERVAL_S: Final = 0.01
+RARE_LOOK_INTERVAL_S: Final = 0.25
+FULL_SCAN_INTERVAL_S: Final = 3600.0
 
 
 def tune_garbage_collector() -> None:
@@ -58,3 +61,20 @@ class RegularLooks:
         """Scan the young objects; every second time also those that survived a scan."""
         gc.collect(self._generation)
         self._generation = 1 - self._generation
+
+
+async def scan_rarely(loads: Callable[[], int]) -> NoReturn:
+    """Keeps the memory of an instance level. Its dropped books, and the libraries of its client, leave old cycles.
+
+    It scans all objects once an hour, and whenever books are loaded again, which `loads` counts. Books that are live
+    stand still meanwhile, for about 1.5 ms for each 1,000 orders.
+    """
+    clock, looks = asyncio.get_running_loop().time, RegularLooks()
+    scanned_loads, scanned_at = 1, clock()
+    while True:
+        await asyncio.sleep(RARE_LOOK_INTERVAL_S)
+        if loads() > scanned_loads or clock() - scanned_at >= FULL_SCAN_INTERVAL_S:
+            scanned_loads, scanned_at = max(1, loads()), clock()
+            gc.collect()
+        else:
+            looks.look()

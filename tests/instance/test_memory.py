@@ -1,0 +1,63 @@
+"""An instance scans its books rarely, and still frees those that it has replaced."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import weakref
+
+import pytest
+
+from raftbook.basics.garbage_collector import FULL_SCAN_INTERVAL_S, scan_rarely, tune_garbage_collector
+from raftbook.engine.state.order import Order
+from tests.support.waiting import until
+
+pytestmark = pytest.mark.wide
+
+
+@pytest.fixture
+def tuned_collector():
+    thresholds = gc.get_threshold()
+    tune_garbage_collector()
+    yield
+    gc.unfreeze()
+    gc.set_threshold(*thresholds)
+
+
+def full_scans() -> int:
+    return gc.get_stats()[2]["collections"]
+
+
+@pytest.mark.usefixtures("tuned_collector")
+async def test_books_that_are_replaced_again_and_again_take_no_more_memory(venue):
+    venue.enter(*(f"bob sell 1 ACME @ {100 + number} id=s{number}" for number in range(20)))
+    reader = (await venue.instance()).auditor.tape_reader
+    scanning, scans = asyncio.create_task(scan_rarely(lambda: reader.loads)), full_scans()
+    await asyncio.sleep(5)
+    assert full_scans() == scans
+    orders = []
+    for _ in range(5):
+        loads = reader.loads
+        reader.leave("a test", has_lied=True)
+        await until(lambda loads=loads: reader.loads > loads and not reader.is_refuted)
+        await asyncio.sleep(1)
+        orders.append(sum(type(one) is Order for one in gc.get_objects()))
+    scanning.cancel()
+    assert max(orders) <= orders[0] + 20
+
+
+@pytest.mark.usefixtures("tuned_collector")
+async def test_an_old_cycle_is_freed_within_an_hour():
+    class Cycle:
+        pass
+
+    cycle = Cycle()
+    cycle.itself, alive = cycle, weakref.ref(cycle)
+    scanning = asyncio.create_task(scan_rarely(lambda: 1))
+    await asyncio.sleep(1)
+    del cycle
+    await asyncio.sleep(FULL_SCAN_INTERVAL_S - 2)
+    assert alive() is not None
+    await asyncio.sleep(2)
+    scanning.cancel()
+    assert alive() is None
