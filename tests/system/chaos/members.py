@@ -34,7 +34,7 @@ async def change_voters(cluster: ChaosCluster, chaos: Chaos, counts: Sequence[in
         async with asyncio.TaskGroup() as tasks:
             ahead_s = WRONG_CLOCKS_S[(schedule.seed // 2 + number) % len(WRONG_CLOCKS_S)]
             clock = Fault(0.0, FaultKind.WRONG_CLOCK, (LEADER,), WRONG_CLOCK_S, ahead_s)
-            if len(cluster.node_ids) > 2:  # A lone clock takes log time along, and no node can join until that passes.
+            if len(cluster.node_ids) > 2:  # With fewer voters, a wrong clock takes log time along.
                 tasks.create_task(chaos.inflict(clock, spared=None))
             while (present := len(cluster.node_ids)) != count:
                 async with chaos.disks_and_votes:
