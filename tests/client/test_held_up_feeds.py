@@ -87,6 +87,31 @@ async def test_a_book_stays_stale_until_it_has_what_it_missed(client, link, far,
         assert (book.sequence, book.resumptions) == (601, 1)
 
 
+async def test_one_pause_in_a_delivery_delays_no_later_update_but_repeated_ones_leave_the_node_time(
+    client, monkeypatch
+):
+    deliver_to, clock = Delivery._deliver_to, asyncio.get_running_loop().time
+
+    def slowly(*arguments):
+        virtual_loop().stand_still(0.1)
+        deliver_to(*arguments)
+
+    async def delay_after_a_slow_delivery(name):
+        with monkeypatch.context() as patch:
+            patch.setattr(Delivery, "_deliver_to", slowly)
+            await client.submit(new(f"{name}1"))
+            await anext(feed)
+        began_at = clock()
+        await client.submit(new(f"{name}2"))
+        await anext(feed)
+        return clock() - began_at
+
+    async with client.feed("book", "ACME") as feed:
+        await anext(feed)
+        assert await delay_after_a_slow_delivery("a") < 0.05
+        assert await delay_after_a_slow_delivery("b") > 0.1
+
+
 async def test_a_book_that_waits_for_a_snapshot_after_a_gap_becomes_stale():
     async with (
         scripted([snapshot(5), said("update", 7)], []) as (url, _),

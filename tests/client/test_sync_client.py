@@ -61,6 +61,19 @@ def test_a_feed_and_a_book_are_followed(served):
         assert list(feed) == []
 
 
+def test_a_lone_command_is_with_the_session_when_send_returns_and_a_burst_does_not_wait(served, monkeypatch):
+    with raftbook.connect(served.first) as client, client.session() as session:
+        waits, call = [], session._runner.call
+        monkeypatch.setattr(session._runner, "call", lambda function: waits.append(1) or call(function))
+        monkeypatch.setattr(Session, "outstanding", 1)
+        for burst_s, name, expected in ((-1, "lone", 3), (3_600, "burst", 3)):
+            monkeypatch.setattr("raftbook.client.blocking._BURST_S", burst_s)
+            futures = [session.send(new(f"{name}{number}", account="lou", price="20.00")) for number in range(3)]
+            assert [future.result()["status"] for future in futures] == ["accepted"] * 3
+            assert len(waits) == expected
+        monkeypatch.undo()
+
+
 def test_it_has_all_that_the_asynchronous_client_has():
     renamed = {"aclose": "close"}
     not_for_users = {"apply", "notify_staleness", "resubscribe", "start_again"}
