@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import time
 from bisect import bisect_left
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
@@ -23,6 +24,8 @@ from raftbook_bench.kit.processes import DEADLINE_S, nodes_of, spot_market, unti
 
 STEPS: Final = ("sessions", "sessions with books", "until all books show an order")
 BETWEEN_INSTANCES: Final = "until another instance shows an order"
+THROUGH_INSTANCES: Final = "a session through instances"
+INSTANCE_OUTSTANDING: Final = 200
 _OUTSTANDING: Final = 25
 _ORDERS_PER_S: Final = 100
 _NODES: Final = "The three nodes have fsync and money, but neither TLS nor keys"
@@ -36,8 +39,7 @@ async def measure_participants(bench: Bench) -> list[Measurement]:
         bench.announce(STEPS[2])
         async with _connected(cluster, accounts, has_books=True) as (sessions, books):
             shown = await _until_shown(STEPS[2], _WHERE, sessions, books, bench.seconds)
-        bench.announce(BETWEEN_INSTANCES)
-        between = await _between_instances(cluster, accounts[0], bench.seconds)
+        between = await _between_instances(bench, cluster, accounts[0])
         turns: dict[str, list[dict[str, float]]] = {name: [] for name in STEPS[:2]}
         for name in STEPS[:2] * bench.turns:
             bench.announce(name)
@@ -46,7 +48,7 @@ async def measure_participants(bench: Bench) -> list[Measurement]:
     return [
         *(over_turns(name, how, figures) for name, figures in turns.items()),
         shown,
-        between,
+        *between,
         *await measure_costs(bench),
     ]
 
@@ -95,6 +97,13 @@ def _flow(account: str) -> Iterator[dict[str, object]]:
 
 
 async def _rate(cluster: LocalCluster, accounts: Sequence[str], seconds: float, *, has_books: bool) -> dict[str, float]:
+    async with _connected(cluster, accounts, has_books=has_books) as (sessions, books):
+        return await _rate_of(cluster, sessions, books, seconds, _OUTSTANDING)
+
+
+async def _rate_of(
+    cluster: LocalCluster, sessions: Mapping[str, Session], books: Sequence[LiveBook], seconds: float, outstanding: int
+) -> dict[str, float]:
     async def trade(session: Session, commands: Iterator[dict[str, object]]) -> int:
         sent = 0
         while time.perf_counter() < began_at + seconds:
@@ -104,17 +113,15 @@ async def _rate(cluster: LocalCluster, accounts: Sequence[str], seconds: float, 
             sent += 1
         return sent
 
-    nodes = await nodes_of(cluster)
-    async with _connected(cluster, accounts, has_books=has_books) as (sessions, books):
-        traders = [(session, _flow(account)) for account, session in sessions.items()]
-        began_at, cpu_began_at = time.perf_counter(), time.process_time()
-        orders = sum(await asyncio.gather(*(trade(*trader) for trader in traders * _OUTSTANDING)))
-        last = await sessions[accounts[0]].submit(_order(accounts[0], "buy", 100))
-        await _until_all_have(books, _index_of(last))
-        cpu_s = time.process_time() - cpu_began_at
-        took_s = await until_at_rest(nodes) - began_at
+    nodes, first = await nodes_of(cluster), next(iter(sessions))
+    traders = [(session, _flow(account)) for account, session in sessions.items()]
+    began_at, cpu_began_at = time.perf_counter(), time.process_time()
+    orders = sum(await asyncio.gather(*(trade(*trader) for trader in traders * outstanding)))
+    await _until_all_have(books, _index_of(await sessions[first].submit(_order(first, "buy", 100))))
+    cpu_s = time.process_time() - cpu_began_at
+    took_s = await until_at_rest(nodes) - began_at
     return {
-        "participants": len(accounts),
+        "participants": len(sessions),
         "orders_per_s": round(orders / took_s),
         "client_cpu_us_per_order": round(1e6 * cpu_s / orders, 1),
     }
@@ -132,7 +139,7 @@ async def _until_all_have(books: Sequence[LiveBook], log_index: int) -> None:
             await book.wait_until(lambda one: one.log_index >= log_index)
 
 
-async def _between_instances(cluster: LocalCluster, account: str, seconds: float) -> Measurement:
+async def _between_instances(bench: Bench, cluster: LocalCluster, account: str) -> list[Measurement]:
     urls = {name: cluster.start_instance(name) for name in ("sender", "watcher")}
     for url in urls.values():
         await cluster.wait_for_instance(url, deadline_s=DEADLINE_S)
@@ -143,9 +150,19 @@ async def _between_instances(cluster: LocalCluster, account: str, seconds: float
         sender.session() as session,
         watcher.local_book(SYMBOL) as book,
     ):
-        shown = await _until_shown(BETWEEN_INSTANCES, where, {account: session}, [book], seconds)
+        delays, rates = [], []
+        for _ in range(bench.turns):
+            bench.announce(BETWEEN_INSTANCES)
+            delays.append(await _until_shown(BETWEEN_INSTANCES, where, {account: session}, [book], bench.turn_s))
+        for _ in range(bench.turns):
+            bench.announce(THROUGH_INSTANCES)
+            rates.append(await _rate_of(cluster, {account: session}, [book], bench.turn_s, INSTANCE_OUTSTANDING))
     await cluster.terminate(*urls)
-    return shown
+    how = f"It has {INSTANCE_OUTSTANDING} commands outstanding. {where}. {bench.about_turns}"
+    return [
+        over_turns(BETWEEN_INSTANCES, f"{delays[0].how}. {bench.about_turns}", [one.figures for one in delays]),
+        over_turns(THROUGH_INSTANCES, how, rates),
+    ]
 
 
 async def _until_shown(
@@ -171,6 +188,7 @@ async def _until_shown(
         for account, session in sessions.items():  # A session connects with its first command.
             first = await session.submit(_order(account, "buy", 9_000))
         await _until_all_have(books, _index_of(first))
+        gc.collect()  # Otherwise a full collection of this process could fall into the measurement.
         began_at, last_sequence = time.perf_counter() + 0.1, books[0].sequence + orders
         watched, entered = await asyncio.gather(
             asyncio.gather(*map(watch, books)), asyncio.gather(*map(enter, range(orders), cycle(sessions)))

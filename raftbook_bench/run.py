@@ -37,7 +37,7 @@ def count_steps(bench: Bench, subjects: Sequence[str], scenarios: Sequence[Scena
         "binance": bench.turns * len(LOADS) * len(APIS),
         "fix": bench.turns * len(fix.LOADS),
         "client": 1,
-        "participants": 4 + 2 * bench.turns,
+        "participants": 3 + 4 * bench.turns,
         "age": len(ages(bench)),
         "history": -(-bench.trades // 1_000_000) + len(questions(0)) + len(following.STEPS),
     }

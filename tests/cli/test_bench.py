@@ -266,11 +266,11 @@ async def test_a_turn_lasts_until_the_children_of_the_nodes_have_done_their_work
 
 @pytest.mark.long
 async def test_participants_trade_and_all_their_books_show_each_order(bench):
-    small = bench._replace(participants=6, seconds=0.2, turns=1)
-    *rates, shown, between_instances, of_client, of_instance = await participants.measure_participants(small)
+    small = bench._replace(participants=6, seconds=0.2, turns=1, shortest_turn_s=0.2)
+    *rates, shown, between, through, of_client, of_instance = await participants.measure_participants(small)
     assert [(one.figures["participants"], one.figures["orders_per_s"] > 0) for one in rates] == [(2, True)] * 2
-    assert len(shown.times_s) == len(between_instances.times_s) == 20
-    assert min(*shown.times_s, *between_instances.times_s) > 0
+    assert len(shown.times_s) == 20
+    assert min(*shown.times_s, between.figures["p50_ms"], through.figures["orders_per_s"]) > 0
     assert min(of_client.figures["connections"], of_instance.figures["connections"]) >= 1
 
 
