@@ -80,7 +80,13 @@ def test_no_file_with_properties_is_left_out():
 @pytest.mark.campaign
 @pytest.mark.parametrize(
     ("kind", "shortened"),
-    [("simulator", "--steps 5"), ("accidents", "--steps 5"), ("engine", "--commands 1"), ("parsers", "--collect-only")],
+    [
+        ("simulator", "--steps 5"),
+        ("accidents", "--steps 5"),
+        ("engine", "--commands 1"),
+        ("lives", "--count 0"),
+        ("parsers", "--collect-only"),
+    ],
 )
 def test_the_commands_run(kind, shortened):
     assert failure_of(f"{kinds_of_tests()[kind][-1].format(seed=1)} {shortened}") is None
