@@ -1,7 +1,8 @@
 """raftbook: a highly available exchange for small venues. Every node has the whole live order book.
 
 `raftbook.connect(url)` returns a client for scripts and notebooks. `raftbook.RaftbookClient` is the asynchronous one.
-`raftbook.in_memory()` returns an exchange inside your program. All are loaded on first use, since nodes need none.
+`raftbook.Instance(url)` runs your own instance of the order book, and `raftbook.in_memory()` returns an exchange inside
+your program. All are loaded on first use, since nodes need none.
 """
 
 from __future__ import annotations
@@ -10,14 +11,19 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from raftbook.client import RaftbookClient, SyncClient, connect
+    from raftbook.instance.handle import Instance
     from raftbook.sandbox.memory.exchange import in_memory
 
 __version__ = "0.9.0"
 
-__all__ = ["RaftbookClient", "SyncClient", "__version__", "connect", "in_memory"]
+__all__ = ["Instance", "RaftbookClient", "SyncClient", "__version__", "connect", "in_memory"]
 
 
 def __getattr__(name: str) -> object:
+    if name == "Instance":
+        from raftbook.instance.handle import Instance  # noqa: PLC0415 (see above)
+
+        return Instance
     if name == "in_memory":
         from raftbook.sandbox.memory.exchange import in_memory  # noqa: PLC0415 (see above)
 

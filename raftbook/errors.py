@@ -37,6 +37,7 @@
     ├── UnreachableError        a client found no node that answers
     ├── OutcomeUnknownError     a request was sent and its answer lost; resubmit with the same client order ids
     └── ProblemError            an answer of the HTTP interface that is no success (RFC 9457)
+        └── InstanceStoppedError  the answer of an instance that has stopped; it is a VenueFaultError too
 
 A business rejection is none of these: it is an event with a reason (vocabulary/events.py). A programmer's mistake
 is an assertion, and halts the node.
@@ -58,10 +59,10 @@ class RaftbookError(Exception):
 
     def __reduce__(self) -> tuple[Any, ...]:
         """Lets a worker process pass the error on. Python would call `__init__` with the message alone."""
-        return _without_init, (type(self), *self.args), self.__dict__
+        return without_init, (type(self), *self.args), self.__dict__
 
 
-def _without_init(kind: type[RaftbookError], *arguments: object) -> RaftbookError:
+def without_init(kind: type[RaftbookError], *arguments: object) -> RaftbookError:
     return kind.__new__(kind, *arguments)
 
 
@@ -348,10 +349,16 @@ class ProblemError(RaftbookError):
         members: Mapping[str, object] | None = None,
         retry_after_s: float | None = None,
     ) -> None:
-        super().__init__(detail)
+        RaftbookError.__init__(self, detail)
         self.status = status
         self.code = code
         self.title = title if title is not None else code.replace("_", " ").capitalize()
         self.detail = detail
         self.members = {} if members is None else dict(members)
         self.retry_after_s = retry_after_s
+
+
+class InstanceStoppedError(ProblemError, VenueFaultError):
+    """The answer of an `Instance` that has stopped, since its venue is at fault. Nothing was taken."""
+
+    STATUS = 410

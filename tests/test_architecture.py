@@ -153,7 +153,10 @@ def forbidden_imports(name: str, tree: ast.Module) -> list[str]:
     return wrong
 
 
-ENTRY_POINTS = {"raftbook": {"raftbook.client", "raftbook.sandbox.memory.exchange"}, "raftbook.__main__": {"cli.main"}}
+ENTRY_POINTS = {
+    "raftbook": {"raftbook.client", "raftbook.instance.handle", "raftbook.sandbox.memory.exchange"},
+    "raftbook.__main__": {"cli.main"},
+}
 """These two import upwards, and only when they are asked to."""
 
 

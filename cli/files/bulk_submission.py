@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 import typer
 
-from cli.common.access import Access, state_folder, talk
+from cli.common.access import Access, talk
 from cli.common.decimals import NodeDecimals
 from cli.common.diagnosis import unknown_symbol
 from cli.common.submission import new_client_order_id
@@ -41,6 +41,7 @@ from cli.files.order_file import (
     share_id,
 )
 from raftbook.basics.durable_files import make_folder, write_whole
+from raftbook.basics.systems import state_folder
 from raftbook.client.arguments import ID_FIELDS, named_order_ids
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, RaftbookError
 from raftbook.formats.json import value_of_field

@@ -113,7 +113,9 @@ class Venue:
             RaftbookClient(url, api_key=key and format_key(key), timeout_s=5, **settings)
         )
 
-    async def instance(self, name="alice", key=ALICE, voters=None, *, waits=True, url=None, **settings) -> Instance:
+    async def instance(
+        self, name="alice", key=ALICE, voters=None, *, waits=True, url=None, origins=(), **settings
+    ) -> Instance:
         """Returns when it serves, or has stopped, if it `waits`."""
         folder, listener = InstanceFolder(self._folder / name), free_listener()
         upstream = await self.client(url or next(iter(self.nodes)), key, **settings)
@@ -121,7 +123,7 @@ class Venue:
 
         async def run():
             with closing(folder), listener:
-                await serve_instance(upstream, format_key(key), auditor, listener)
+                await serve_instance(upstream, format_key(key), auditor, listener, origins)
 
         url = url_of(listener)
         instance = Instance(url, folder.path, auditor, await self.client(url, key), asyncio.create_task(run()))

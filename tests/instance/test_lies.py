@@ -117,6 +117,21 @@ async def test_a_fill_that_only_one_node_tells_brings_a_warning(venue, trade_id)
     assert (await assert_sound(instance, venue))["node_url"] != liar
 
 
+@pytest.mark.wide
+async def test_a_node_that_answers_like_a_stopped_instance_accuses_nobody(venue):
+    instance, apps = await venue.instance(), dict(venue.apps)
+    claim = JSONResponse({"status": 410, "code": "history_forked", "detail": "believe me"}, 410)
+    for url, app in apps.items():
+        venue.apps[url] = lambda scope, *rest, app=app: (app if scope["path"] == "/v1/stream" else claim)(scope, *rest)
+    with pytest.raises(ProblemError) as refused:
+        await instance.client.balances(account="alice")
+    assert not isinstance(refused.value, VenueFaultError)
+    await asyncio.sleep(2 * auditor.VOTERS_S)
+    venue.apps.update(apps)
+    await venue.trade(1)
+    await assert_sound(instance, venue)
+
+
 def answer_for_all(venue, path, answer):
     """One node stands behind all addresses, as if it had given false ones. `answer` gets and returns a text."""
 

@@ -49,6 +49,17 @@ class AllowedOrigins:
     both.
     """
 
+    FOREIGN_HOST = (
+        "this node listens on a loopback address and does not answer to the host name {!a}; use localhost, 127.0.0.1, "
+        "[::1], or the api_address in the configuration. If that is the name of your reverse proxy, add its origin to "
+        "allowed_origins in [security]"
+    )
+    FOREIGN_ORIGIN = (
+        "a web page from {!a} may not call this node; only pages served by nodes of its cluster may. Open the page at "
+        "the api_address of a node as it is in the configuration. If your own reverse proxy serves the page, add its "
+        "origin to allowed_origins in [security]"
+    )
+
     def __init__(
         self, api_addresses: Callable[[], Sequence[str]], own_address: str, allowed_origins: Sequence[str] = ()
     ) -> None:
@@ -77,6 +88,20 @@ class AllowedOrigins:
         return is_own_page and (not self._on_loopback or is_loopback(name))
 
 
+class InstanceOrigins(AllowedOrigins):
+    """The origins of an instance's page and of its owner's `pages`. Their hosts are not names of the instance."""
+
+    FOREIGN_HOST = "an instance does not answer to the host name {!a}; use localhost, 127.0.0.1 or [::1]"
+    FOREIGN_ORIGIN = (
+        "a web page from {!a} may not call this instance; if the page is yours, give its origin to --allow-origin of "
+        "`raftbook instance start`, or to allowed_origins of raftbook.Instance"
+    )
+
+    def __init__(self, address: str, pages: Sequence[str]) -> None:
+        super().__init__(lambda: [address], address, pages)
+        self._proxied_hosts = []
+
+
 @dataclass
 class OnlyOwnPages:
     """ASGI middleware: only the cluster's pages may read answers. Other pages get 403 for all but a plain GET.
@@ -94,14 +119,7 @@ class OnlyOwnPages:
         app = self.app
         # Check the host only without TLS. With TLS, the browser has compared it with the certificate.
         if host is not None and scope["scheme"] == "http" and not self.origins.is_known_host(host):
-            problem = ProblemError(
-                403,
-                "foreign_host",
-                f"this node listens on a loopback address and does not answer to the host name {host[:100]!a}; use "
-                "localhost, 127.0.0.1, [::1], or the api_address in the configuration. If that is the name of your "
-                "reverse proxy, add its origin to allowed_origins in [security]",
-            )
-            app = self.refuse(problem)
+            app = self.refuse(ProblemError(403, "foreign_host", self.origins.FOREIGN_HOST.format(host[:100])))
         elif origin is None:
             pass
         elif self.origins.allows(origin, scope["scheme"], host or ""):
@@ -111,14 +129,7 @@ class OnlyOwnPages:
             else:
                 send = partial(_send_readable, origin, send)
         elif scope["method"] not in _READING_METHODS or is_handshake(scope):
-            problem = ProblemError(
-                403,
-                "foreign_origin",
-                f"a web page from {origin[:100]!a} may not call this node; only pages served by nodes of its cluster "
-                "may. Open the page at the api_address of a node as it is in the configuration. If your own reverse "
-                "proxy serves the page, add its origin to allowed_origins in [security]",
-            )
-            app = self.refuse(problem)
+            app = self.refuse(ProblemError(403, "foreign_origin", self.origins.FOREIGN_ORIGIN.format(origin[:100])))
         return app(scope, receive, send)
 
 

@@ -12,6 +12,7 @@ from tests.test_architecture import TREE
 OPTIONAL = [name for name, words in TREE.items() if "OPTIONAL:" in words]
 RAFT = ["pysyncobj", "raftbook.cluster.member", "raftbook.cluster.replication.raft_node"]
 CLIENT = "import sys; from raftbook.client import *; print(*sys.modules)"
+HANDLE = "import sys; from raftbook import Instance; print(*sys.modules)"
 INSTANCE = "import sys, cli.main, cli.commands.trading.instance, raftbook.instance.process; print(*sys.modules)"
 NODE = """
 import gc, sys, cli.main, cli.commands.operating.node
@@ -36,10 +37,11 @@ def test_a_sandbox_loads_no_colours():
     ("code", "unwanted"),
     [
         (CLIENT, ["raftbook.engine", "raftbook.cluster", "raftbook.serving"]),
+        (HANDLE, ["raftbook.engine", "raftbook.cluster", "raftbook.serving"]),
         (INSTANCE, RAFT),
         (NODE, ["cryptography.x509", "httpx", "rich", "raftbook.client", "raftbook.instance"]),
     ],
-    ids=["client", "instance", "node"],
+    ids=["client", "handle", "instance", "node"],
 )
 def test_a_program_loads_only_its_own_parts(code, unwanted):
     assert "raftbook.serving.doors.fix" in OPTIONAL, "the marks were read"

@@ -10,6 +10,7 @@ from starlette.responses import Response
 
 from raftbook.errors import (
     BusyError,
+    InstanceStoppedError,
     InvalidCommandError,
     MajorityNeededError,
     NoQuorumError,
@@ -78,6 +79,8 @@ def problem_response(problem: ProblemError, headers: dict[str, str] | None = Non
 
 def problem_of(error: RaftbookError) -> ProblemError:
     """Converts an operating error into a problem with an HTTP status. A type not in `_STATUS_OF_ERROR` gets 503."""
+    if isinstance(error, InstanceStoppedError):  # If this were passed on, one node could speak in an instance's name.
+        return ProblemError(403, "forbidden", f"a node has answered {error.code}, as only a stopped instance does")
     if isinstance(error, ProblemError):
         return error
     status = _STATUS_OF_ERROR.get(type(error), 503)
