@@ -90,11 +90,14 @@ async def until_parent_ends() -> None:
     """Returns when the parent calls `Child.end`, or is gone."""
     import asyncio  # noqa: PLC0415 (the parent needs none)
 
+    if IS_WINDOWS:  # It has no forks, so the input ends with the parent.
+        await read_when_ready(sys.stdin.fileno(), 1)
+        return
     first_id = os.getppid()  # It may be that of a launcher.
     reading = asyncio.create_task(read_when_ready(sys.stdin.fileno(), 1))
     try:
-        # A fork of a killed parent keeps the input open. Windows has no forks.
-        while not reading.done() and (IS_WINDOWS or (os.getppid() == first_id and _exists(int(os.environ[_PARENT])))):
+        # A fork of a killed parent keeps the input open.
+        while not reading.done() and os.getppid() == first_id and _exists(int(os.environ[_PARENT])):
             await asyncio.wait((reading,), timeout=_POLL_S)
     finally:
         reading.cancel()
