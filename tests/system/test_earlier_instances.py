@@ -1,15 +1,17 @@
-"""Instances of release 0.5.0 and of this one, while their venue is upgraded."""
+"""Instances of earlier releases and of this one, while their venue is upgraded."""
 
 from __future__ import annotations
 
 import asyncio
+import sys
+from subprocess import PIPE
 
 import pytest
 
 from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster import LimitsConfig
 from raftbook.vocabulary.types import NEWEST_LEVEL
-from tests.support.earlier_release import WITH_LEVEL_6, install_earlier_release
+from tests.support.earlier_release import WITH_LEVEL_6, WITH_PROTOCOL_11, install_earlier_release
 from tests.system.system_cluster import DEADLINE_S
 from tests.system.test_rolling_upgrade import UpgradedCluster
 
@@ -76,3 +78,52 @@ async def test_instances_of_both_releases_start_and_go_on_at_each_step_of_an_upg
         assert await enter(result, order("SPOT", "buy"), *ended("LAST")) == ["instrument_ended"]
         assert await cluster.terminate(*urls) == dict.fromkeys(urls, 0)
         assert [name for name in urls if "something false" in cluster.log_path(name).read_text()] == []
+
+
+TRADER = """
+import asyncio, sys
+from raftbook.client import RaftbookClient
+
+async def trade(url):
+    async with RaftbookClient(url) as client, client.session() as session:
+        order = {"op": "new", "symbol": "SPOT", "account": "buy", "side": "buy", "price": "0.40", "quantity": "1"}
+        order |= {"valid_for_s": 60}
+        for _ in range(4):
+            await client.submit(order, wait_s=60)
+        for _ in range(2):
+            commands = [order] * 5 + [{"op": "cancel_all", "account": "buy", "valid_for_s": 60}]
+            reports = await asyncio.gather(*[session.send(one, wait_s=60) for one in commands])
+            print(reports[0]["order"]["price"], reports[-1]["events"][-1]["canceled_count"])
+
+for url in sys.argv[1:]:
+    asyncio.run(trade(url))
+"""
+
+
+@pytest.mark.long
+async def test_clients_instances_and_nodes_with_and_without_a_relay_trade_in_every_mix(tmp_path):
+    release = await asyncio.to_thread(install_earlier_release, tmp_path / "release", WITH_PROTOCOL_11)
+
+    async def check_clients():
+        for python, variables in (release, (sys.executable, None)):
+            words = python, "-c", TRADER, *urls
+            trader = await asyncio.create_subprocess_exec(*words, cwd=tmp_path, env=variables, stdout=PIPE)
+            assert (await trader.communicate())[0].decode().splitlines() == ["0.40 9", "0.40 5"] * len(urls)
+
+    with UpgradedCluster(tmp_path / "nodes", release, None, LimitsConfig()) as cluster:
+        cluster.upgraded.add("new")
+        await cluster.start_and_elect()
+        async with RaftbookClient(list(cluster.urls.values())) as node:
+            spot = {"op": "add_instrument", "symbol": "SPOT", "price_decimals": 2, "quantity_decimals": 0}
+            await node.submit({**spot, "valid_for_s": DEADLINE_S}, wait_s=DEADLINE_S)
+            assert node.has_stamps
+        urls = [cluster.start_instance(name) for name in ("old", "new")]
+        for url in urls:
+            await cluster.wait_for_instance(url, deadline_s=DEADLINE_S)
+        await check_clients()
+        for node_id in cluster.node_ids:
+            cluster.upgraded.add(node_id)
+            await cluster.restart(node_id)
+        await check_clients()
+        assert await cluster.terminate("old", "new") == {"old": 0, "new": 0}
+        assert "not checked" not in cluster.log_path("new").read_text()
