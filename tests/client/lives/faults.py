@@ -36,7 +36,7 @@ class Fault(NamedTuple):
 
 
 def draw_fault(life) -> Fault:
-    """Half of the faults hit the participant, whose commands take the instance's relay."""
+    """More than half of the faults hit the participant, who uses the instance in every way."""
     draw = life.draw
     program = life.programs["participant"] if draw.random() < 0.4 else draw.choice([*life.programs.values()])
     kind = draw.choice(GENTLE if life.is_gentle else HARSH)
@@ -67,6 +67,8 @@ def strike(life, fault: Fault) -> None:
         node.use_up_rate(program.key, fault.duration_s)
     elif kind in ("reset", "forget", "all forget"):
         _lose_answers(venue, node, kind)
+        if kind == "forget" and (call := life.programs["participant"].calls[-1]).way == "pipeline":
+            call.must_succeed = False  # Through an instance, a pipeline asks only one node for a lost report.
     elif kind == "cut instance":
         wires.cut_links.update(frozenset(("instance", machine)) for machine in venue.nodes)
         undo.append(wires.cut_links.clear)
@@ -107,7 +109,8 @@ def _aim(life, program: Program, fault: Fault):
         wait(lambda: names[0] in (truth.takers if fault.moment == "taken" else truth.orders), 1)
         if names[0] in truth.takers:
             return truth.takers[names[0]]
-    venue.run_for(life.draw.uniform(0.0, 0.004))
+    if fault.kind != "rate limit":  # It must come before the commands.
+        venue.run_for(life.draw.uniform(0.0, 0.004))
     if program.is_direct:
         url = program.book.url if fault.way == "read" else program.client.url
     else:
