@@ -1,4 +1,4 @@
-"""Three participants trade, each through an own instance, and all their books agree.
+"""Three participants trade, each through their own instance, and all their books agree.
 
 python own_instances.py        # with the cluster of the quick start, or give the URL of a node
 """

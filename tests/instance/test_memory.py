@@ -35,7 +35,7 @@ async def test_books_that_are_replaced_again_and_again_take_no_more_memory(venue
     scanning, scans = asyncio.create_task(scan_rarely(lambda: reader.loads)), full_scans()
     await asyncio.sleep(5)
     assert full_scans() == scans
-    orders = []
+    orders = [sum(type(one) is Order for one in gc.get_objects())]
     for _ in range(5):
         loads = reader.loads
         reader.leave("a test", has_lied=True)
@@ -43,7 +43,7 @@ async def test_books_that_are_replaced_again_and_again_take_no_more_memory(venue
         await asyncio.sleep(1)
         orders.append(sum(type(one) is Order for one in gc.get_objects()))
     scanning.cancel()
-    assert max(orders) <= orders[0] + 20
+    assert max(orders) <= orders[0] + 20, "only the auditor may still hold one earlier copy"
 
 
 @pytest.mark.usefixtures("tuned_collector")
