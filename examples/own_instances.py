@@ -10,7 +10,7 @@ import raftbook
 
 venue = sys.argv[1] if len(sys.argv) > 1 else "http://127.0.0.1:8101"
 with ExitStack() as stack:
-    # At a real venue, also give each instance its owner's api_key, and a data_dir.
+    # At a real venue, also give each instance its owner's api_key, the venue's ca_file, and a data_dir.
     instances = {name: stack.enter_context(raftbook.Instance(venue)) for name in ("alice", "bob", "carol")}
     clients = {name: instance.connect() for name, instance in instances.items()}
     books = {name: stack.enter_context(client.local_book("ACME")) for name, client in clients.items()}

@@ -22,7 +22,7 @@ let logTimeAheadMs = 0;
 
 /** The message that proves the key to this node. The secret is the seed of an Ed25519 key, as base64url. */
 function authentication(key, node) {
-  const [, keyId, secret] = key.match(/^rb_(?:trade|admin)_([a-z0-9]+)_([\w-]{43})$/) ?? fail("this is not a trade key");
+  const [, keyId, secret] = key.match(/^rb_(?:trade|admin)_([a-z0-9]+)_([\w-]{43})$/) ?? fail("RAFTBOOK_API_KEY must be a key that begins with rb_trade_");
   const der = Buffer.concat([Buffer.from("302e020100300506032b657004220420", "hex"), Buffer.from(secret, "base64url")]);
   const [timestamp, nonce] = [Date.now() * 1e6, randomBytes(16).toString("base64url")];
   const text = ["raftbook-v1", node, "GET", "/v1/stream", timestamp, nonce, createHash("sha256").digest("hex")].join("\n");
@@ -118,6 +118,7 @@ async function useNode(url) {
         const message = JSON.parse(data);
         heardAt = Date.now();
         if (message.type === "stale" || message.type === "server_shutdown") reject(new Error(`it says ${message.type}`));
+        else if (["unauthenticated", "key_revoked"].includes(message.code)) fail(message.detail);
         else if (message.type === "error") reject(new Error(message.detail));
         else if (message.channel === "book") updateBook(message);
         else if (waiting.has(message.request_id)) takeAnswer(message);
@@ -134,7 +135,7 @@ async function stayConnected() {
   if (globalThis.WebSocket === undefined) fail("use Node 22 or later, or run `node --experimental-websocket`");
   for (let turn = 0; ; turn += 1) {
     const url = urls[turn % urls.length];
-    await useNode(url).catch((error) => console.error(`leaving ${url}: ${error.message}`));
+    await useNode(url).catch((error) => console.error(`leaving ${url}: ${error.cause?.message ?? error.message}`));
     await sleep(200);
   }
 }
