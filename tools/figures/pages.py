@@ -31,6 +31,7 @@ _KILLED: Final = ("failures", "failover under load")
 _SILENT: Final = ("failures", "failover, leader hangs")
 _COPY: Final = ("copy", "a follower copies trades")
 _CLIENTS, _LIVE_BOOKS, _BOOK_DELAY = (("participants", name) for name in participants.STEPS)
+_INSTANCE_RATE: Final = ("participants", participants.THROUGH_INSTANCES)
 _INSTANCE_DELAY: Final = ("participants", participants.BETWEEN_INSTANCES)
 _UNITS: Final = {
     "_per_s$|_to_|elections|connections": "",
@@ -216,10 +217,14 @@ def _delay_of_books(of: Figures) -> tuple[str, str]:
     return title, of.plain(_BOOK_DELAY, "p50_ms")
 
 
-def _delay_of_instances(of: Figures) -> tuple[str, str]:
-    rate = of.size(_INSTANCE_DELAY, "orders_per_s")
-    title = f"from an order at one instance until another instance shows it, at {rate} orders a second, p50"
-    return title, of.plain(_INSTANCE_DELAY, "p50_ms")
+def _through_instances(of: Figures) -> str:
+    rate, outstanding = of.size(_INSTANCE_DELAY, "orders_per_s"), participants.INSTANCE_OUTSTANDING
+    return _table(
+        ("from a Python program through its instance to a live book at another instance", ""),
+        (f"orders a second, {outstanding} outstanding", of.ranged(_INSTANCE_RATE, "orders_per_s")),
+        (f"until that book shows an order, at {rate} orders a second, p50", of.ranged(_INSTANCE_DELAY, "p50_ms")),
+        ("the same, p99", of.ranged(_INSTANCE_DELAY, "p99_ms")),
+    )
 
 
 def _one_participant(of: Figures) -> str:
@@ -235,8 +240,6 @@ def _participants(of: Figures) -> str:
         ("the same, each with a live book and its own orders", of.ranged(_LIVE_BOOKS, "orders_per_s")),
         _delay_of_books(of),
         ("the same, p99", of.plain(_BOOK_DELAY, "p99_ms")),
-        _delay_of_instances(of),
-        ("the same, p99", of.plain(_INSTANCE_DELAY, "p99_ms")),
     )
 
 
@@ -277,11 +280,10 @@ def _readme(of: Figures) -> str:
         ("", ""),
         (lasting, of.plain(_LASTING, "orders_per_s")),
         (f"{_clients_title(of, _LIVE_BOOKS)}, each with a live book", of.plain(_LIVE_BOOKS, "orders_per_s")),
-        _delay_of_instances(of),
         ("time without answers after the leader was killed under load", of.plain(_KILLED, "p50_ms")),
         ("the same if the leader falls silent, as when its machine hangs", of.plain(_SILENT, "p50_ms")),
     )
-    return f"{_machine(of)}\n\n{_beside_etcd(of, of.plain)}\n\n{others}"
+    return f"{_machine(of)}\n\n{_through_instances(of)}\n\n{_beside_etcd(of, of.plain)}\n\n{others}"
 
 
 TABLES: Final[Mapping[str, Callable[[Figures], str]]] = {
@@ -295,7 +297,7 @@ TABLES: Final[Mapping[str, Callable[[Figures], str]]] = {
     "copy": _copy,
     "engine": _engine,
     "mass events": _mass_events,
-    "participants": _participants,
+    "participants": lambda of: f"{_through_instances(of)}\n\n{_participants(of)}",
     "one participant": _one_participant,
     "age": _age,
     "distance": _distance,
