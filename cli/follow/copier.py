@@ -145,7 +145,7 @@ class Copier:
         if committed.log_index < position.log_index - 1:
             raise self._restored()
         if position.version < VERSION:
-            self._database.upgrade(position.version)
+            await self._upgrade(position.version)
             tell(
                 f"the tables in {self._database.name} have new columns; in your sums, leave out the rows that are "
                 "`corrected` or `refunded`"
@@ -160,6 +160,20 @@ class Copier:
             tell(f"this key copies only the rows of these accounts: {position.accounts}")
         self._committed_index = self._committed_index or committed.log_index
         return position
+
+    async def _upgrade(self, version: int) -> None:
+        while True:
+            try:
+                return self._database.upgrade(version)
+            except DatabaseAwayError as error:
+                told = (
+                    f"the tables get their new columns once no other program has them open in a transaction ({error})"
+                )
+                if self._failing_since is None:
+                    tell(f"{told}; trying again", "warning")
+                if self._has_lasted(error):
+                    raise DatabaseAwayError(f"{told}; end those transactions, and start again") from error
+            await asyncio.sleep(RETRY_S)
 
     def _restored(self) -> WrongHistoryError:
         return WrongHistoryError(

@@ -91,6 +91,7 @@ class Database:
         with self._driver.transaction():
             # This comes first, so that the follower of the earlier release has ended its write, and begins no other.
             if self._driver.update(f"UPDATE {POSITION} SET version = {VERSION} WHERE version = ?", [version]):
+                self._driver.begin_change()
                 self._add_to_version(version)
                 refunds = self._driver.execute("SELECT DISTINCT symbol FROM ledger WHERE cause = 'refund'")
                 self._mark_refunded(symbol for (symbol,) in refunds)

@@ -93,6 +93,9 @@ class Driver(Protocol):
     def begin_creation(self) -> None:
         """Waits for others who make the tables, and keeps them away until the transaction ends."""
 
+    def begin_change(self) -> None:
+        """Makes this transaction fail soon if others use a table that it alters, since new readers queue behind it."""
+
     def add_views(self, *, are_new: bool) -> None:
         """Makes the missing views, once the tables have all their columns. If they `are_new`, none may exist."""
 
@@ -173,6 +176,9 @@ class Sqlite:
 
     def begin_creation(self) -> None:
         """Each transaction locks the whole file."""
+
+    def begin_change(self) -> None:
+        """Readers do not wait for a writer."""
 
     def add_views(self, *, are_new: bool) -> None:
         """SQLite compares the exact text of numbers and times letter by letter. The views compare their values."""
@@ -330,6 +336,9 @@ class Postgres:
         if not self.execute("SELECT 1 FROM pg_namespace WHERE nspname = ?", [self._schema]):
             sql = self._psycopg.sql
             self._connection.execute(sql.SQL("CREATE SCHEMA {}").format(sql.Identifier(str(self._schema))))
+
+    def begin_change(self) -> None:
+        self.execute("SET LOCAL lock_timeout = '1s'")
 
     def add_views(self, *, are_new: bool) -> None:
         """The tables have real numbers and times, so they need no views."""

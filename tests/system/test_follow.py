@@ -7,6 +7,7 @@ import contextlib
 import subprocess
 from collections import Counter
 from decimal import Decimal
+from unittest import mock
 
 import psycopg
 import pytest
@@ -154,6 +155,10 @@ def assert_an_earlier_copy_is_converted(server):
     with served_node(*commands, prepare=in_process.adjust) as url, opened(server) as database:
         assert in_process.follow(url, server.url, "--schema", SCHEMA).exit_code == 0
         as_last_release(database)
+        with opened(server) as reader, reader.transaction(), mock.patch("cli.follow.copier.PATIENCE_S", -1):
+            reader.execute("SELECT count(*) FROM fills")
+            waited = in_process.follow(url, server.url, "--schema", SCHEMA)
+        assert (waited.exit_code, "once no other program has them open" in waited.stderr) == (1, True)
         assert in_process.follow(url, server.url, "--schema", SCHEMA).exit_code == 0
         corrected = database.execute("SELECT trade_id FROM fills WHERE corrected ORDER BY 1").fetchall()
         assert corrected == [(2,), (2,), (8,), (8,)]
