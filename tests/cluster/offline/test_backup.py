@@ -268,6 +268,13 @@ def test_a_full_disk_is_named(node, tmp_path, has_history):
         assert list((tmp_path / "small").iterdir()) == []
 
 
+def test_a_file_manager_does_not_spoil_a_backup(node, target):
+    manifest = create_backup(node.folder, target, *N1)
+    for name in (".DS_Store", "._backup.json", "Thumbs.db"):
+        (target / name).write_bytes(b"?")
+    assert verify_backup(target) == manifest
+
+
 def change_manifest(target, change):
     manifest = json.loads((target / "backup.json").read_text())
     change(manifest)
