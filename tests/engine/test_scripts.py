@@ -50,6 +50,17 @@ def test_script(path: Path, request: pytest.FixtureRequest):
         assert answered == written
 
 
+class WithoutRestarts(Session):
+    def restart_from_snapshot(self):
+        """A restart would drop the engine's caches, and hide one that is stale."""
+
+
+@pytest.mark.wide
+@pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
+def test_the_answers_are_the_same_without_restarts(path: Path):
+    assert run_script(path.read_text(), WithoutRestarts())[0] == played(path)[0]
+
+
 def assert_keeps_released_answers(written: str, answered: str) -> None:
     for before, now in zip(written.strip().split("\n\n"), answered.strip().split("\n\n"), strict=True):
         if any(int(level) > RELEASED_LEVEL for level in re.findall(r"level_raised (\d+)", now)):

@@ -104,6 +104,15 @@ def test_a_copy_of_a_sound_file_is_adopted_whole(tmp_path, played):
     assert len(adopted_entries(tmp_path, played)) == played.index
 
 
+def test_a_file_is_adopted_only_up_to_where_a_restore_has_abandoned_its_past(tmp_path, played):
+    path = written(tmp_path, played).rename(tmp_path / ADOPTED_NAME)
+    with closing(sqlite3.connect(path, isolation_level=None)) as connection:
+        write_proofs(connection, [Proof("n1-b", 3, 50)])
+    nothing = Items(played.index + 1, played.index, 0, compress([]))
+    page = with_adopted(path, Missing(48, played.index, 0, is_urgent=False), nothing, {"n1-b": 3}, played.terms)
+    assert (page.through, decompress(page.items, page.item_count)) == (50, played.items(50, after=48))
+
+
 @pytest.mark.system
 @pytest.mark.parametrize("table", [None, "blocks"])
 def test_all_but_the_last_block_comes_back_without_the_schema_or_the_root(tmp_path, played, table):
