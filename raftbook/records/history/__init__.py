@@ -8,6 +8,7 @@ have come to the same index give the same answers.
     items.py         what is kept of an entry
     selection.py     finds these items among events
     extent.py        which log indexes a history covers
+    joints.py        finds missing trades by their ids
     candle_rows.py   candles in the database
     checksums.py     checks the rows of the database
     postings.py      in which blocks each account, symbol and order occurs

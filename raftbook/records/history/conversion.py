@@ -1,4 +1,4 @@
-"""Handles the file layout of earlier releases. No other module knows that layout.
+"""Reads and converts the file layout of earlier releases.
 
 Such a file has blocks of 4,096 items, and no sections. Its table `places` says which accounts and symbols occur in
 each block. The file is converted in place, from its newest block to its oldest: one transaction replaces a few large

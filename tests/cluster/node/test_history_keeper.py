@@ -290,6 +290,18 @@ async def test_a_single_node_does_not_compact_past_a_failing_history(tmp_path, m
             assert len((await fills(service)).answers) == 80
 
 
+async def test_the_write_ahead_file_counts_only_when_the_log_has_no_room(tmp_path, monkeypatch):
+    async with market(tmp_path) as service:
+        history = SimpleNamespace(has_synced=lambda _: False, is_overdue=True, write_ahead_index=7, fault=None)
+        with monkeypatch.context() as blocked:
+            blocked.setattr(service, "history", history)
+            assert (service._review_history(7), service._member.space.history_trouble) == (False, "")
+            blocked.setattr("raftbook.cluster.node.snapshots.MOST_SKIPPED", 0)
+            assert (service._review_history(7), service._member.space.history_trouble) == (True, "")
+            assert not service._review_history(8)
+            assert "keeps reading" in service._member.space.history_trouble
+
+
 async def test_a_failed_replay_leaves_no_gap_after_the_snapshot(tmp_path):
     async with market(tmp_path) as service:
         await trade(service, 1, 3)

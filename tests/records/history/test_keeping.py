@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shutil
 import sqlite3
-from contextlib import closing
+from contextlib import closing, contextmanager
 from types import SimpleNamespace
 
 import pytest
@@ -162,6 +162,34 @@ def test_a_lower_limit_frees_a_full_disk(tmp_path):
         assert free_bytes(tmp_path) > size_bytes // 2
 
 
+@pytest.mark.system
+def test_keep_days_frees_a_low_disk(tmp_path, monkeypatch):
+    monkeypatch.setattr("raftbook.records.history.worker.limits._SPARE_PAGES", 8)
+    played = Played(seed=5, entries=999)
+    with small_file_system(tmp_path, 16 << 20):
+        with closing(Store(tmp_path / HISTORY_NAME, is_durable=False)) as store:
+            store.add(played.index, played.items(), proof=Proof("n1.1", 1, played.index))
+        size_bytes = (tmp_path / HISTORY_NAME).stat().st_size
+        with Node(tmp_path, played, keep_days=1, room_bytes=32 << 20) as node:
+            node.say(told_of(played, played.index, played.index), seconds=3)
+            node.say(AgreedTime(played.time + 2 * DAY_NS), seconds=3)
+            assert (tmp_path / HISTORY_NAME).stat().st_size < size_bytes // 2
+
+
+@pytest.mark.system
+def test_a_replay_of_the_log_leaves_room_to_shrink(tmp_path):
+    played = Played(seed=5, entries=2_999)
+    with small_file_system(tmp_path, 16 << 20):
+        with closing(Store(tmp_path / HISTORY_NAME, is_durable=False)) as store:
+            store.add(played.index, played.items(), proof=Proof("n1.1", 1, played.index))
+        size_bytes = (tmp_path / HISTORY_NAME).stat().st_size
+        fill(tmp_path, spare_bytes=256 << 10)
+        with Node(tmp_path, played, most_bytes=size_bytes // 2, room_bytes=8 << 20) as node:
+            node.say(*(told_of(played, index, index + 100) for index in range(0, played.index, 100)), seconds=3)
+            assert (node.extent.index, node.extent.gaps, node.extent.removed_up_to > 0) == (played.index, (), True)
+        assert free_bytes(tmp_path) > size_bytes // 2
+
+
 # The write-ahead file.
 
 
@@ -185,6 +213,54 @@ def test_the_log_may_go_only_when_the_main_file_has_its_entries(tmp_path, played
         node.say(Sync(END, digest_at(END)))
         assert (node.last(Synced), index_in_main_file(tmp_path)) == (Synced(END), END)
         assert (tmp_path / f"{HISTORY_NAME}-wal").stat().st_size == 0
+
+
+@contextmanager
+def blocked_by_reader(node):
+    """The main file has the entries up to 100. The node has waited long for the rest."""
+    node.trade(0, 100)
+    node.say(Sync(100, digest_at(100)))
+    with closing(open_to_read(node.folder / HISTORY_NAME)) as reader:
+        reader.executescript("BEGIN; SELECT * FROM head")
+        node.trade(100, END)
+        for _ in range(30):
+            node.say(Sync(END, digest_at(END)))
+        yield
+
+
+def test_a_reader_raises_an_alert_and_the_write_ahead_file_counts_while_the_disk_has_room(
+    tmp_path, played, monkeypatch
+):
+    with Node(tmp_path, played, room_bytes=1) as node:
+        with blocked_by_reader(node):
+            assert "another program keeps reading" in node.last(JobResult).cause
+            assert node.last(Synced) == Synced(0, write_ahead_index=END)
+            with monkeypatch.context() as low:
+                with_free_bytes(low, 0)
+                node.say(Sync(END, digest_at(END)))
+            assert node.last(Synced) == Synced(0)
+        node.say(seconds=2)
+        assert (node.last(JobResult).cause, index_in_main_file(tmp_path)) == ("", END)
+
+
+@pytest.mark.parametrize("has_bad_bit", [False, True])
+def test_a_write_ahead_file_that_loses_entries_is_kept(tmp_path, played, has_bad_bit):
+    (running := tmp_path / "running").mkdir()
+    with Node(running, played) as node, blocked_by_reader(node):
+        crashed = shutil.copytree(running, tmp_path / "crashed", ignore=shutil.ignore_patterns("*-shm"))
+    raw = bytearray((file := crashed / f"{HISTORY_NAME}-wal").read_bytes())
+    raw[len(raw) // 2] ^= has_bad_bit
+    file.write_bytes(raw)
+    with Node(crashed, played) as node:
+        node.start_at_end()
+        kept = [*crashed.glob("damaged-*")]
+        assert [one.read_bytes() for one in kept] == [raw] * has_bad_bit
+        if has_bad_bit:
+            ((after, up_to),) = node.extent.gaps
+            assert (100 < after < up_to == END, node.trade_count) == (True, trades_up_to(played, after))
+            assert str(kept[0]) in node.last(JobResult).cause
+        else:
+            assert (node.extent, node.trade_count) == (Extent(END), len(played.trades))
 
 
 def test_searches_that_overlap_do_not_hold_up_the_log_for_ever(tmp_path, played, monkeypatch):

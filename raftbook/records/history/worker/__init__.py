@@ -1,6 +1,7 @@
 """The process that keeps the history of a node, and answers its questions.
 
 confirmation.py  how much of a file belongs to this node's log
+joint_scan.py    looks for trades that a file lacks without saying so
 mending.py       fills a gap, in a copy of the file
 aside.py         keeps what is damaged until it is restored
 adopted.py       fills a gap from a file of the operator
@@ -19,6 +20,7 @@ Only the operator's limits delete past trades. These are all places that delete,
 | `_lose_block`, `_rebuilding` | the damaged bytes are set aside, until the main file has all that they held |
 | `_replace_file` | the copy has all items of the file, and is on the disk |
 | `Store.inherit` | the file has no items |
-| the spool, a write-ahead file, the node's unsent messages | the log keeps these entries until the main file has them |
-| the node compacts its log (`_is_in_history`) | its main file or a peer has the entries, or `prefer_trading` is set |
+| the spool, the node's unsent messages | the log keeps these entries until the history has them on the disk |
+| SQLite drops the end of a write-ahead file | the log has these entries, or `keep_write_ahead` sets the file aside |
+| the node compacts its log (`_may_compact`) | its history or a peer's has the entries, or `prefer_trading` is set |
 """

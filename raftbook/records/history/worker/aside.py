@@ -7,22 +7,25 @@ node cannot tell when it is restored. Only the operator deletes such a file.
 from __future__ import annotations
 
 import re
+import shutil
 import time
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final
 
-from raftbook.basics.durable_files import write_whole
+from raftbook.basics.durable_files import replacing, write_whole
 from raftbook.basics.systems import sync_names
-from raftbook.records.history.checksums import checksum
+from raftbook.records.history.checksums import DamagedFileError, checksum, refusing_damage
 from raftbook.records.history.extent import Span, without
-from raftbook.records.history.store import Store
+from raftbook.records.history.store import Store, open_to_read, read_extent
 from raftbook.vocabulary.types import MAX_INTEGER
 
 UNKNOWN: Final = "unknown.sqlite"
-_NAME: Final = re.compile(r"(damaged-\d+)-(\d+)-(\d+)\.(?:sqlite|block)")
+_NAME: Final = re.compile(r"(damaged-\d+)-(\d+)-(\d+)\.(?:sqlite|block|wal)")
 _REPAIRED: Final = "repaired-"
 """A finished copy has this prefix before the name that the damaged file gets."""
+_RELIED_NAME: Final = "relied-on"
+"""This file has the log index up to which the write-ahead file may be the only copy."""
 
 
 def delete(path: Path, endings: tuple[str, ...] = ("", "-wal", "-shm")) -> None:
@@ -64,6 +67,34 @@ def finish_replacing(path: Path) -> None:
 def keep_block(folder: Path, raw: bytes, gap: Span) -> None:
     """Saves a damaged block. A retry writes the same file."""
     write_whole(folder / f"damaged-{checksum(raw)}-{gap.after}-{gap.up_to}.block", raw)
+
+
+def rely_on_write_ahead(path: Path, index: int) -> None:
+    """Notes that the node may compact its log up to `index`, although the main file ends earlier."""
+    write_whole(path.with_name(_RELIED_NAME), str(index).encode())
+
+
+def end_reliance(path: Path) -> None:
+    path.with_name(_RELIED_NAME).unlink(missing_ok=True)
+
+
+def keep_write_ahead(path: Path) -> None:
+    """Copies a write-ahead file that has lost entries which the node relied on. Call it before the file is written.
+
+    SQLite drops all that follows a bad frame, and then overwrites it.
+    """
+    note, file = path.with_name(_RELIED_NAME), path.with_name(f"{path.name}-wal")
+    if not (note.exists() and file.exists() and path.exists()):
+        return
+    written, index = note.read_bytes(), 0
+    relied = int(written) if written.isdigit() else MAX_INTEGER
+    with suppress(DamagedFileError), refusing_damage(), closing(open_to_read(path)) as connection:
+        index = read_extent(connection).index
+    if index < relied:
+        kept = path.with_name(f"damaged-{note.stat().st_mtime_ns}-{index}-{relied}.wal")
+        with replacing(kept) as draft:
+            shutil.copyfile(file, draft)
+        end_reliance(path)
 
 
 def leave_to_operator(folder: Path, span: Span) -> None:

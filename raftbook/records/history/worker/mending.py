@@ -7,9 +7,11 @@ node in place of the gap. The first file answers questions meanwhile, and is rep
 from __future__ import annotations
 
 from contextlib import closing
+from functools import reduce
 
 from raftbook.errors import SequenceGapError
 from raftbook.records.history.extent import Extent, Span, without
+from raftbook.records.history.joints import Joints
 from raftbook.records.history.remains import Remains
 from raftbook.records.history.search.copies import page_of_items
 from raftbook.records.history.search.scan import result_of
@@ -29,6 +31,9 @@ class Mending:
         copy.inherit(remains or source.read_remains())
         self.inherited = Span(0, copy.index)
         self._first_gaps = without(source.extent.gaps, self.inherited)
+        self._joints = Joints()
+        self.hidden_gaps: list[Span] = []
+        """Where the pieces of the finished copy do not join. Another node or an adopted file may have lacked trades."""
 
     @property
     def is_overtaken(self) -> bool:
@@ -47,6 +52,7 @@ class Mending:
         try:
             if page is not None:
                 self.copy.add_page(*page)
+                self._joints.add(page[1])
                 return
         except SequenceGapError:
             pass
@@ -62,11 +68,15 @@ class Mending:
             return False
         up_to = self.gap.after if copy.index < self.gap.after else source.index
         with closing(source.connect()) as reader:
-            copy.add_page(*result_of(page_of_items(reader, copy.index, up_to, len(copy.begun))), may_have_gaps=True)
+            through, items = result_of(page_of_items(reader, copy.index, up_to, len(copy.begun)))
+        copy.add_page(through, items, may_have_gaps=True)
+        self._joints.add(items)
         if copy.index < source.index or self.missing is not None:
             return False
         gaps = without(without(source.extent.gaps, self.gap), self.inherited)
+        extent = Extent(source.index, source.extent.removed_up_to, gaps).removed(copy.extent.removed_up_to)
+        self.hidden_gaps = self._joints.hidden_gaps(extent)
         copied_gaps = (*gaps, *without(self._first_gaps, self.gap))  # The limits may have removed some since.
-        extent = Extent(source.index, source.extent.removed_up_to, gaps)
-        copy.succeed(source, extent.removed(copy.extent.removed_up_to), copied_gaps)
+        copy.succeed(source, reduce(Extent.with_gap, self.hidden_gaps, extent), copied_gaps)
+        copy.note_scan()
         return True
