@@ -49,6 +49,10 @@ class Connection:
         self.sent.append(document)
         self.has_sent.set()
 
+    async def send_all(self, documents):
+        for document in documents:
+            await self.send(document)
+
     async def receive(self):
         message = await self.incoming.get()
         if isinstance(message, Exception):
