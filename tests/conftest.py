@@ -16,6 +16,7 @@ from hypothesis import HealthCheck, settings
 
 from raftbook.cluster.replication.syncobj import use_clock
 from raftbook.engine import is_compiled
+from raftbook.errors import NodeRemovedError
 from tests.support.effort import IS_LONG, tries
 from tests.support.memory_node import halts
 from tests.support.prepared_processes import prepare_histories
@@ -148,10 +149,10 @@ def logs_as_they_were():
 
 @pytest.fixture(autouse=True)
 def nodes_in_memory():
-    """None of them may halt."""
+    """None of them may halt, unless it was removed."""
     yield
     use_clock(time.monotonic)
-    errors, halts[:] = list(halts), []
+    errors, halts[:] = [one for one in halts if not isinstance(one, NodeRemovedError)], []
     if errors:
         raise errors[0]
 

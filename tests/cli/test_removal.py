@@ -8,9 +8,8 @@ import pytest
 
 from cli.display.errors import ExitCode
 from raftbook.cluster.node.cluster_view import ClusterView
-from raftbook.errors import NodeRemovedError
 from raftbook.serving.process.node_app import NodeApp
-from tests.support.memory_node import MemoryNode, halts, make_config
+from tests.support.memory_node import MemoryNode, make_config
 from tests.support.server import free_listener, serve, url_of
 
 NEXT_VOTE = "n2 loses its vote when more of the voters answer"
@@ -30,7 +29,6 @@ async def node(raftbook, monkeypatch):
             return await asyncio.to_thread(raftbook, *arguments)
 
         yield service, remove
-    halts[:] = [one for one in halts if not isinstance(one, NodeRemovedError)]  # n2 stops once it hears of it.
 
 
 async def test_a_node_is_not_removed_until_it_has_lost_its_vote(node, monkeypatch):
