@@ -94,7 +94,7 @@ class Driver(Protocol):
         """Waits for others who make the tables, and keeps them away until the transaction ends."""
 
     def begin_change(self) -> None:
-        """Makes this transaction fail soon if others use a table that it alters, since new readers queue behind it."""
+        """Limits this transaction's wait for locks. New readers of a table queue behind a waiting ALTER TABLE."""
 
     def add_views(self, *, are_new: bool) -> None:
         """Makes the missing views, once the tables have all their columns. If they `are_new`, none may exist."""
