@@ -330,6 +330,13 @@ class MemoryNode(NodeService):
             work()
         self.cluster_nodes.run()
 
+    def write_once(self) -> None:
+        """The stalled disk finishes the writes that wait, and then hangs again."""
+        held, self._worker.held = self._worker.held, []
+        for work in held:
+            work()
+        self.cluster_nodes.run()
+
     def fill_disk(self, *, free_bytes: int = 0) -> None:
         self.disk.capacity_bytes = self.disk.used_bytes() + free_bytes
         self.loop.writer.measure()
