@@ -13,8 +13,9 @@ from typing import Final
 import msgspec
 from isal import isal_zlib
 
-from raftbook.records.history.checksums import FRESH, DamagedFileError, Row, checksum
+from raftbook.records.history.checksums import FRESH, DamagedFileError, Database, Row, checksum
 from raftbook.records.history.conversion import FIRST_NEW_BLOCK, LAST_LARGE_BLOCK
+from raftbook.records.history.extent import Extent
 from raftbook.records.history.items import LOST
 from raftbook.records.history.selection import items_with
 from raftbook.vocabulary.event_bytes import encode_plain, split_events
@@ -27,6 +28,8 @@ _TRAILER_END: Final = b"\xffcrc32"
 _COLUMNS: Final = 7
 _NEARBY_BLOCKS: Final = 64
 _DISAGREE: Final = "the blocks do not match their index"
+_END: Final = -1
+"""The kind of the row in `checksums` that says where the blocks end. Its page is written with each head anyway."""
 
 
 class DamagedBlockError(DamagedFileError):
@@ -134,6 +137,29 @@ def _refuse_hidden(connection: Connection, first: int, last: int) -> None:
     )
     if connection.execute(sql, (first, last)).fetchone()[0]:
         raise DamagedFileError(_DISAGREE)
+
+
+def _end(connection: Connection) -> int:
+    row = connection.execute("SELECT * FROM blocks ORDER BY number DESC LIMIT 1").fetchone()
+    return 0 if row is None else int(check_columns(row)[1])
+
+
+def _end_note(end: int, extent: Extent) -> bytes:
+    return end.to_bytes(8) + checksum(end, extent.index, extent.removed_up_to).to_bytes(4)
+
+
+def note_end(connection: Database, extent: Extent) -> None:
+    """Notes where the blocks end. The note holds only for this extent, since earlier releases do not renew it."""
+    if connection.is_sealed:
+        connection.execute("REPLACE INTO checksums VALUES (?, 0, 0, 0, ?)", (_END, _end_note(_end(connection), extent)))
+
+
+def joins_head(connection: Database, extent: Extent) -> bool:
+    """False if the head was written with other blocks, as in a copy of a running node's files."""
+    sql = "SELECT crc FROM checksums WHERE kind = ? AND typeof(crc) = 'blob'"
+    (note,) = (connection.is_sealed and connection.execute(sql, (_END,)).fetchone()) or (b"",)
+    end = int.from_bytes(note[:8])
+    return note != _end_note(end, extent) or _end(connection) == end
 
 
 def block_at(connection: Connection, column: str, least: int) -> int | None:

@@ -32,9 +32,10 @@ _CHECKSUM_WIDTH: Final = 5
 
 
 def is_recovered(connection: Connection) -> bool:
-    """Whether `.recover` made this file. It creates indexes last, while a node creates some tables after them."""
+    """Whether `.recover` made this file. It creates indexes last. A node ends with tables, and VACUUM with the view."""
     names = [name for (name,) in connection.execute("SELECT name FROM sqlite_master ORDER BY rowid")]
-    return _LOST_AND_FOUND in names or "candles" not in dropwhile("blocks_by_index".__ne__, names)
+    is_rewritten = "candles" not in dropwhile("blocks_by_index".__ne__, names)
+    return _LOST_AND_FOUND in names or (is_rewritten and names[-1:] != ["state"])
 
 
 def _as_written(found: Row) -> Row:

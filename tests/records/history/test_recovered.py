@@ -93,7 +93,7 @@ def adopted_entries(folder, played, watermarks=WATERMARKS) -> set[int]:
 def test_a_missing_or_wrong_row_costs_only_its_entries(tmp_path, played, loss):
     path = written(tmp_path, played).rename(tmp_path / ADOPTED_NAME)
     with closing(sqlite3.connect(path)) as connection:
-        connection.executescript(f"{loss}; VACUUM")  # It also makes the indexes last.
+        connection.executescript(f"{loss}; CREATE TABLE lost_and_found (root, page, width, key, c0)")
     assert 0.8 * played.index < len(adopted_entries(tmp_path, played)) < played.index
 
 
@@ -102,6 +102,19 @@ def test_a_copy_of_a_sound_file_is_adopted_whole(tmp_path, played):
     with closing(sqlite3.connect(path)) as connection:
         connection.execute("PRAGMA journal_mode=DELETE")  # As in a backup.
     assert len(adopted_entries(tmp_path, played)) == played.index
+
+
+def test_a_copy_from_vacuum_into_is_adopted_whole(tmp_path, played):
+    with closing(sqlite3.connect(written(tmp_path, played))) as connection:
+        connection.execute("VACUUM INTO ?", (str(tmp_path / ADOPTED_NAME),))
+    assert len(adopted_entries(tmp_path, played)) == played.index
+
+
+def test_a_file_that_lacks_its_last_block_is_refused(tmp_path, played):
+    with closing(sqlite3.connect(written(tmp_path, played).rename(tmp_path / ADOPTED_NAME))) as connection:
+        connection.executescript("DELETE FROM blocks WHERE number = (SELECT max(number) FROM blocks)")
+    with pytest.raises(StorageError, match="from different moments"):
+        adopted_entries(tmp_path, played)
 
 
 def test_a_file_is_adopted_only_up_to_where_a_restore_has_abandoned_its_past(tmp_path, played):

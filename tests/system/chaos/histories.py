@@ -1,10 +1,10 @@
-"""Trades on one node or on three, while disks run low or full, histories are locked or restored, and nodes crash.
+"""Trades on one node or on three, while disks fill, histories are locked, restored or copied, and nodes crash.
 
     python -m tests.system.chaos.histories --seeds 1-20         odd seeds have one node, and even seeds three
     python -m tests.system.chaos.histories --seeds 7 --story    one seed again, with its steps
 
-After each fault, every node must serve each acknowledged fill, and trading must go on. Only a restored history on a
-single node may lack fills: those since its backup, in a gap that the answer names. It needs root for its small disks.
+After each fault, every node must serve each acknowledged fill, and trading must go on. Only a single node may lack
+fills, in a gap that the answer names: those since a backup, or those that a copy lost. It needs root.
 A seed draws the same faults everywhere, but the timing is the machine's. A failed seed leaves the nodes' logs behind.
 """
 
@@ -46,6 +46,7 @@ PATIENCE_S: Final = 65.0
 """Longer than a snapshot waits for a failing history."""
 FAULTS: Final = ("low disk", "full disk", "write lock", "long reader")
 RESTORE: Final = "restore"
+COPY: Final = "copy of the running folder"
 
 
 class Step(NamedTuple):
@@ -80,6 +81,8 @@ def draw_plan(seed: int) -> Plan:
             # A lock comes first, since SQLite needs room to take it.
             faults = tuple(sorted({fault, random.choice((fault, *FAULTS))}, key=FAULTS[::-1].index))
             steps.append(Step(faults, victims, random.randint(6, 16), 1.5, crashes=random.random() < 0.5))
+    copy = Step((COPY,), (random.choice(node_ids),), random.randint(1, 12), 1.5, crashes=True)
+    steps.insert(random.randint(0, len(steps)), copy)
     return Plan(seed, node_count, tuple(steps))
 
 
@@ -229,6 +232,27 @@ async def _restore(venue: Venue, step: Step) -> set[str]:
     return venue.acknowledged.keys() - before
 
 
+async def _copy(venue: Venue, step: Step) -> set[str]:
+    """Starts a node from a slow copy of its folder, which took the history's main file first and the log last.
+
+    Returns the fills that the node then lacks, in gaps that it names.
+    """
+    (node_id,) = step.victims
+    path = venue.history(node_id)
+    early = shutil.copy(path, venue.cluster.folder / "early.sqlite")
+    await venue.trade(step.batches)
+    await venue.trade(step.batches, pairs=1)  # Then the write-ahead file may have a new head, but no new block.
+    await asyncio.sleep(step.lasts_s)
+    venue.cluster.kill(node_id)
+    with venue.history_at_rest(node_id):
+        shutil.copy(early, path)
+    await venue.start(node_id)
+    await until(
+        lambda: venue.served(node_id), "the history's repair", deadline_s=DEADLINE_S, ignoring=(httpx.HTTPError,)
+    )
+    return await venue.lacking(node_id)
+
+
 async def live(plan: Plan, folder: Path, *, tells: bool = False) -> int:
     """Returns the number of acknowledged fills. Raises AssertionError at the first violation."""
     cluster = PreparedCluster(folder, node_count=plan.node_count, limits=LIMITS, **funded_market(["ann", "bob"]))
@@ -244,10 +268,10 @@ async def live(plan: Plan, folder: Path, *, tells: bool = False) -> int:
             for step in plan.steps:
                 if tells:
                     print(f"after {len(venue.acknowledged):,} fills: {step}", flush=True)
-                if step.faults != (RESTORE,):
+                if (go_back := {RESTORE: _restore, COPY: _copy}.get(step.faults[0])) is None:
                     await _suffer(venue, step)
-                elif (since_backup := await _restore(venue, step)) and plan.node_count == 1:
-                    excused = since_backup
+                elif (at_risk := await go_back(venue, step)) and plan.node_count == 1:
+                    excused |= at_risk
                 await venue.trade(2)
                 await venue.check(excused)
             cluster.kill(*cluster.node_ids)

@@ -13,7 +13,7 @@ from raftbook.trials.processes.local_cluster import funded_market
 from tests.support.prepared_processes import DEADLINE_S, PreparedCluster
 from tests.support.sqlite_shell import recover_as_documented, require_sqlite
 from tests.support.waiting import until
-from tests.system.chaos.histories import FAULTS, LIMITS, PATIENCE_S, RESTORE, Venue, draw_plan, live
+from tests.system.chaos.histories import COPY, FAULTS, LIMITS, PATIENCE_S, RESTORE, Venue, draw_plan, live
 
 pytestmark = pytest.mark.campaign
 
@@ -23,7 +23,7 @@ LONG_SEEDS = [1, 2, 4, 5, 6, 7, 8, 10]
 
 @pytest.mark.quick
 def test_the_seeds_have_every_fault_and_long_locks_on_one_node_and_on_three():
-    assert {fault for step in draw_plan(SHORT_SEED).steps for fault in step.faults} == {*FAULTS, RESTORE}
+    assert {fault for step in draw_plan(SHORT_SEED).steps for fault in step.faults} == {*FAULTS, RESTORE, COPY}
     steps = [(plan.node_count, step) for plan in map(draw_plan, LONG_SEEDS) for step in plan.steps]
     assert {(count, len(step.victims)) for count, step in steps if step.lasts_s == PATIENCE_S} == {
         (1, 1),

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Mapping
 from contextlib import closing
-from functools import lru_cache
+from functools import lru_cache, reduce
 from pathlib import Path
 from typing import Final
 
@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from raftbook.errors import StorageError
 from raftbook.records.history.checksums import DamagedFileError, read_seal, refusing_damage
+from raftbook.records.history.extent import Extent
 from raftbook.records.history.money.terms import TermsCache
 from raftbook.records.history.postings import Postings
 from raftbook.records.history.proofs import proven_index, read_proofs
@@ -20,7 +21,7 @@ from raftbook.records.history.questions import FindItems, Items
 from raftbook.records.history.recovered import Recovered, is_recovered
 from raftbook.records.history.search.copies import find_items, items_among
 from raftbook.records.history.search.scan import result_of
-from raftbook.records.history.store import Reader, open_to_read, read_extent
+from raftbook.records.history.store import Reader, hidden_gaps_at_end, joined_extent, open_to_read
 from raftbook.records.history.worker.messages import Missing
 
 ADOPTED_NAME: Final = "adopted.sqlite"
@@ -56,7 +57,8 @@ def with_adopted(path: Path, missing: Missing, items: Items, watermarks: Mapping
                 extent, proofs = recovered.extent, iter(recovered.proofs)
             else:
                 read_seal(connection)
-                recovered, extent, proofs = None, read_extent(connection), read_proofs(connection)
+                extent = reduce(Extent.with_gap, hidden_gaps_at_end(connection), joined_extent(connection))
+                recovered, proofs = None, read_proofs(connection)
             # A file without proofs is taken on the operator's word.
             if (newest := next(proofs, None)) is not None and not newest.holds(watermarks):
                 extent = extent.ending_at(min(extent.index, proven_index(proofs, watermarks)))
