@@ -148,8 +148,8 @@ fuzz-api: $(VENV)/ready
 # Puts one small fault at a time into the code, and lists the faults that no test notices. With MUTANTS, only the engine's.
 mutants: $(if $(MUTANTS),,mutants-main-job) mutants-engine
 
-# Tries a sample of the faults in Raft's rules, the intake, the sequencer, stamps, the client's sender and the mirror. Takes
-# some minutes. SAMPLE="--seed 2 --count 100" draws another, and SAMPLE="'sequencer.*'" tries all those of one file.
+# Tries a sample of the faults on the way of orders, in the history's decisions, and in the client's rules of doubt and order.
+# Takes some minutes. SAMPLE="--parts history --seed 2 --count 100" draws another, and SAMPLE="'sequencer.*'" tries one whole file.
 mutants-main-job: $(VENV)/ready interpreted
 	$(BIN)/python -m tools.mutants $(SAMPLE)
 

@@ -2,13 +2,15 @@
 
     python -m tools.mutants --seed 1 --count 300
     python -m tools.mutants --seed 1 --skip 300 --count 100     # the next ones, so none is drawn twice
+    python -m tools.mutants --parts history client --count 200
     python -m tools.mutants 'sequencer.Sequencer.pack:*'        # by name
     python -m tools.mutants 'raft_node.*' --count 50 > first    # a sample of one file
     python -m tools.mutants --seed 2 --count 100 --not-in first # none that an earlier run has tried
 
 mutmut makes the faults, which are called mutants. The tests run once to show which statements each of them reaches.
 Then each mutant gets a forked process, and runs only the tests that reach its statement, cheapest first. No file is
-changed. All limits count processor time, so a busy machine catches no more mutants than an idle one.
+changed, so a mutant does not reach the programs that a test starts. Only quick and wide tests count. The limits count
+processor time, except HANGS_S, so a busy machine catches no more mutants than an idle one.
 """
 
 # ruff: noqa: T201
@@ -19,7 +21,9 @@ import argparse
 import ast
 import difflib
 import importlib
+import inspect
 import multiprocessing
+import re
 import resource
 import signal
 import sys
@@ -35,33 +39,79 @@ from typing import Any, Final, NamedTuple
 import libcst
 import pytest
 from _pytest.runner import runtestprotocol
+from _pytest.warnings import catch_warnings_for_item
 from mutmut.mutation.file_mutation import create_mutations, deep_replace
 
-RAFT: Final = (
-    *("commit_notices", "elections", "electorate", "follower_side", "guard"),
-    *("leader_side", "membership", "outbox", "raft_core", "raft_node", "replicator", "voter_side"),
+
+class Part(NamedTuple):
+    """`code` maps modules to patterns for the names of their functions. `tests` has patterns of files."""
+
+    code: dict[str, str]
+    tests: tuple[str, ...]
+
+
+def whole(package: str, modules: str) -> dict[str, str]:
+    return {f"{package}.{module}": "*" for module in modules.split()}
+
+
+ORDERS: Final = Part(
+    {
+        **whole("cluster.replication", "commit_notices elections electorate follower_side guard leader_side"),
+        **whole("cluster.replication", "membership outbox raft_core raft_node replicator voter_side sequencer"),
+        "cluster.intake": "*",
+        "engine.state.senders": "*",
+        "serving.desk.stamping": "*",
+        "vocabulary.stamp_bytes": "*",
+        **whole("client", "batch_sender sender"),
+        "tape.mirror": "*",
+    },
+    (
+        "tests/cluster/replication/test_*.py",
+        "tests/cluster/intake/test_*.py",
+        "tests/cluster/member/test_gossip.py",
+        "tests/cluster/member/test_waiting_orders.py",
+        "tests/engine/test_stamps.py",
+        "tests/serving/desk/test_stamping.py",
+        "tests/serving/doors/v1/test_stamps.py",
+        "tests/client/test_*sender.py",
+        "tests/tape/test_*.py",
+    ),
 )
-MODULES: Final = (
-    *(f"raftbook.cluster.replication.{name}" for name in (*RAFT, "sequencer")),
-    "raftbook.cluster.intake",
-    "raftbook.engine.state.senders",
-    "raftbook.serving.desk.stamping",
-    "raftbook.vocabulary.stamp_bytes",
-    "raftbook.client.batch_sender",
-    "raftbook.client.sender",
-    "raftbook.tape.mirror",
+HISTORY: Final = Part(
+    {
+        **whole("records.history", "extent joints proofs recovered remains salvage"),
+        **whole("records.history.worker", "adopted aside confirmation joint_scan limits mending"),
+        "records.history.worker.process": "_* take_turn !_ask_for_terms",
+        "records.history.store": (
+            "read_extent _changing add add_page skip mark marks inherit conclude succeed span_of lose_block *gaps* "
+            "*scan* *remains index_of cut *remov* _delete_*"
+        ),
+        "records.history.search.copies": "find_items items_among _packed_remains",
+        "cluster.node.history_keeper": "* !_start_process !_serve !_tell_terms",
+        "cluster.node.history_supply": "*",
+        "cluster.node.service": "_review_history _may_compact",
+    },
+    ("tests/records/history/test_*.py", "tests/cluster/node/test_history_*.py"),
 )
-TESTS: Final = (
-    "tests/cluster/replication/test_*.py",
-    "tests/cluster/intake/test_*.py",
-    "tests/cluster/member/test_gossip.py",
-    "tests/cluster/member/test_waiting_orders.py",
-    "tests/engine/test_stamps.py",
-    "tests/serving/desk/test_stamping.py",
-    "tests/serving/doors/v1/test_stamps.py",
-    "tests/client/test_*sender.py",
-    "tests/tape/test_*.py",
+"""Deleting, gaps, proofs, adopting and repairing. Searches, the index and the start of the process are left out."""
+CLIENT: Final = Part(
+    {
+        **whole("client", "outgoing pending pipelining submitting transport.failures"),
+        "client.session": (
+            "__aexit__ _close _abandon_commands settled submit _is_full _admit_waiting send _check_open _add _run _end "
+            "_watch _abort _send* _wait_for_pending _answer* _heard _done _report _expire _give_up _forget"
+        ),
+        "client.order_lines": "send write read leave end submit _request _may_be_resent",
+        "client.transport.nodes": "move_on *may_* is_wrong_cluster is_passing_fault failure_of_all",
+        "client.transport.http": "send_once _send _check_delay",
+        "client.transport.leader": "_may_move sending doubt",
+    },
+    ("tests/client/test_*.py",),
 )
+"""The rules of doubt and order outside the sender. Reads, feeds and the opening of connections are left out."""
+PARTS: Final = {"orders": ORDERS, "history": HISTORY, "client": CLIENT}
+HANGS_S: Final = 60
+"""A test hangs if it takes this much real time."""
 
 _reached: set[tuple[str, str, int]] = set()
 
@@ -85,7 +135,7 @@ class Function(NamedTuple):
         exec(compile(holder, str(module.__file__), "exec"), vars(module), made)  # noqa: S102
         owner, _, name = self.name.rpartition(".")
         old, new = (vars(one)[name] for one in (getattr(module, owner) if owner else module, made["Holder"]))
-        old, new = (getattr(one, "fget", getattr(one, "__func__", one)) for one in (old, new))
+        old, new = (inspect.unwrap(getattr(one, "fget", getattr(one, "__func__", one))) for one in (old, new))
         old.__code__, old.__defaults__, old.__kwdefaults__ = new.__code__, new.__defaults__, new.__kwdefaults__
 
     def _probe(self, line: int) -> ast.stmt:
@@ -98,15 +148,21 @@ class Mutant(NamedTuple):
     make_text: Callable[[], str]
 
 
-def mutants_of(module: str) -> Iterator[Mutant]:
+def mutants_of(module: str, patterns: list[str]) -> Iterator[Mutant]:
+    """Yields the mutants of the functions that match a pattern. `!name` leaves a function out."""
     path = Path(module.replace(".", "/") + ".py")
-    source = path.read_text().replace("@property\n", "# property\n")  # mutmut leaves out what has a decorator.
+    # mutmut leaves out what has a decorator.
+    source = re.sub(r"@(property|dataclass|lru_cache|(contextlib\.)?contextmanager)\b", r"# \1", path.read_text())
+    names = re.findall(r"def (\w+)", source)
+    if unknown := [one for one in patterns if not any(fnmatchcase(name, one.lstrip("!")) for name in names)]:
+        sys.exit(f"{path} has no function {unknown[0]}; update its patterns in {__file__}")
+    wanted = {name for name in names if f"!{name}" not in patterns and any(fnmatchcase(name, one) for one in patterns)}
     tree, mutations, _, _ = create_mutations(str(path), source)
     owners = {one: f"{top.name.value}." for top in tree.body if type(top) is libcst.ClassDef for one in top.body.body}
     functions, counts = {}, Counter[str]()
     for mutation in mutations:
         node = mutation.contained_by_top_level_function
-        if isinstance(node, libcst.FunctionDef):
+        if isinstance(node, libcst.FunctionDef) and node.name.value in wanted:
             name = owners.get(node, "") + node.name.value
             if name not in functions:
                 functions[name] = Function(module, name, tree.code_for_node(node))
@@ -129,7 +185,7 @@ def changed_statement(old: str, new: str) -> int:
 
 
 def in_fork(work: Callable[[], Any]) -> Any:
-    """Returns the result of `work` in a forked process, or None if that process used up its processor time."""
+    """Returns the result of `work` in a forked process, or None if that process used up its time."""
     context = multiprocessing.get_context("fork")
     receiver, sender = context.Pipe(duplex=False)
     process = context.Process(target=lambda: sender.send(work()))
@@ -139,7 +195,7 @@ def in_fork(work: Callable[[], Any]) -> Any:
         return receiver.recv()
     except EOFError:
         process.join()
-        if process.exitcode != -signal.SIGPROF:
+        if process.exitcode not in (-signal.SIGPROF, -signal.SIGALRM):
             raise
         return None
     finally:
@@ -150,7 +206,8 @@ def in_fork(work: Callable[[], Any]) -> Any:
 def run_each(tests: list[pytest.Item]) -> Iterator[tuple[pytest.Item, str]]:
     """Runs the tests, and yields each with the text of its failure, which is empty if it has passed."""
     for test, following in zip(tests, [*tests[1:], None], strict=False):
-        reports = runtestprotocol(test, log=False, nextitem=following)
+        with catch_warnings_for_item(test.config, test.ihook, "runtest", test):
+            reports = runtestprotocol(test, log=False, nextitem=following)
         yield test, "".join(report.longreprtext or "failed" for report in reports if report.failed)
 
 
@@ -203,8 +260,14 @@ class Trial:
         function.replace(text)
         spent_s = 0.0
         chosen = [test for test in tests if (spent_s := spent_s + costs[test]) <= self._seconds] or tests[:1]
-        signal.setitimer(signal.ITIMER_PROF, 5 + 3 * sum(costs[test] for test in chosen))
+        chosen.sort(key=lambda test: (costs[test] > 0.1, test.path))  # Each change of file makes its fixtures anew.
+        # In the survey, another test of the same file may have paid for the fixtures.
+        files = {test.path for test in chosen}
+        fixtures_s = max((cost for test, cost in costs.items() if test.path in files), default=0)
+        signal.setitimer(signal.ITIMER_PROF, 5 + 3 * (fixtures_s + sum(costs[test] for test in chosen)))
+        signal.alarm(HANGS_S)
         for test, failure in run_each(chosen):
+            signal.alarm(HANGS_S)
             if failure:
                 return f"caught by {test.nodeid}"
         return f"SURVIVED {len(chosen)} of the {len(tests)} tests that reach it"
@@ -213,6 +276,7 @@ class Trial:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("names", nargs="*", help="try only the mutants with these names or patterns")
+    parser.add_argument("--parts", nargs="+", choices=PARTS, default=PARTS, help="try only these parts of the code")
     parser.add_argument("--seed", type=int, default=1, help="shuffles the mutants")
     parser.add_argument("--skip", type=int, default=0, help="leave out so many of the shuffled mutants")
     parser.add_argument("--count", type=int, help="the size of the sample; the default is 300, or all that are named")
@@ -220,7 +284,9 @@ def main() -> int:
     parser.add_argument("--seconds", type=float, default=10, help="each mutant gets tests for so much processor time")
     parser.add_argument("--tests", nargs="+", help="the files of tests to use in place of the usual ones")
     options = parser.parse_args()
-    mutants = [mutant for module in MODULES for mutant in mutants_of(module)]
+    parts = [PARTS[name] for name in options.parts]
+    code = {f"raftbook.{module}": patterns.split() for part in parts for module, patterns in part.code.items()}
+    mutants = [mutant for module, patterns in code.items() for mutant in mutants_of(module, patterns)]
     tried = {word for path in options.not_in for word in path.read_text().split()}
     chosen = [mutant for mutant in mutants if mutant.name not in tried]
     if options.names:
@@ -231,7 +297,9 @@ def main() -> int:
     if not chosen:
         parser.error(f"none of the {len(mutants)} mutants is chosen; a name looks like {mutants[0].name}")
     print(f"Trying {len(chosen)} of {len(mutants)} mutants.")
-    tests = options.tests or [str(path) for pattern in TESTS for path in sorted(Path().glob(pattern))]
+    modules = {mutant.function.module.removeprefix("raftbook.") for mutant in chosen}
+    patterns = [pattern for part in parts if modules & part.code.keys() for pattern in part.tests]
+    tests = options.tests or sorted({str(path) for pattern in patterns for path in Path().glob(pattern)})
     arguments = [
         "-qq",
         "-m",
