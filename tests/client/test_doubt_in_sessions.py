@@ -1,0 +1,381 @@
+"""What a session sends, when it leaves its node, and what its callers learn. The connections are scripted."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import nullcontext
+
+import pytest
+
+from raftbook.client.arguments import Forwarded
+from raftbook.client.order_lines import Line, OrderLines
+from raftbook.client.session import Session
+from raftbook.client.transport.binary import order_bytes
+from raftbook.client.transport.failures import LostAnswerError
+from raftbook.client.transport.stream_connection import StreamEndedError, Streams
+from raftbook.errors import BusyError, InvalidCommandError, OutcomeUnknownError, ProblemError, UnreachableError
+from raftbook.formats.binary.requests import encode_request
+from raftbook.vocabulary.stamps import Stamp
+from raftbook.vocabulary.types import SECOND_NS
+from tests.client.commands import new, numbered
+from tests.client.scripted_nodes import (
+    HANGS,
+    N1,
+    N2,
+    START_NS,
+    ScriptedNodes,
+    accepted,
+    duplicate,
+    now,
+    outgoing,
+    pending,
+    problem,
+)
+from tests.client.test_endings import Connection
+
+REPLACE = {"op": "replace", "client_order_id": "z"}
+STAMP = Stamp(1, 2, 1, 9)
+
+
+async def moment():
+    await asyncio.sleep(0.002)
+
+
+class Socket(Connection):
+    is_open = True
+    send_orders = Connection.send_all
+
+    def __init__(self, url=N1):
+        super().__init__()
+        self.url, self.opened_at = url, now()
+
+    async def say(self, message):
+        await moment()
+        self.incoming.put_nowait(message)
+        await moment()
+
+    async def answer(self, request_id, outcome):
+        await self.say({"request_id": request_id, "error" if "code" in outcome else "report": outcome})
+
+    @property
+    def names(self):
+        return [message["client_order_id"] for message in self.sent]
+
+
+class Venue(ScriptedNodes):
+    def session(self, **options) -> Session:
+        self.sockets, self.doubts, self.reports, self.refusal = [], [], [], None
+        streams = Streams(self.http, self.nodes, "json", lambda: asyncio.sleep(0))
+        streams.connect = self._connect
+        stay, doubt = lambda: nullcontext(self.reports.append), lambda: self.doubts.append(now())
+        return Session(streams, pending=self.pending, stay=stay, doubt=doubt, **options)
+
+    async def _connect(self, url):
+        if self.refusal is not None:
+            raise self.refusal
+        self.sockets.append(Socket(url))
+        return self.sockets[-1]
+
+
+async def test_a_command_has_its_time_limits_and_its_report_moves_the_client_s_clock_and_index():
+    async with (venue := Venue()).session() as session:
+        answers = [session.send(new("a")), session.send(new("b"), wait_s=0.5), session.send(REPLACE, wait_s=9)]
+        for number in (1, 2, 3):
+            await venue.sockets[0].answer(number, report := accepted(timestamp=2 * START_NS))
+    sent = [(one["wait_s"], one["not_after"] - START_NS) for one in venue.sockets[0].sent]
+    assert sent == [(wait_s, 5 * SECOND_NS) for wait_s in (2, 0.5, 9)]
+    assert [answer.result() for answer in answers] == venue.reports == [report] * 3
+    assert (venue.nodes.log_index, venue.http.clock.now_ns(), venue.doubts, session.url) == (7, 2 * START_NS, [], None)
+    assert not session.has_ended
+    with pytest.raises(
+        UnreachableError, match=r"^this session is closed, so the command was not sent; open another one$"
+    ):
+        session.send(new("c"))
+
+
+async def test_a_command_that_is_canceled_before_it_leaves_is_not_sent_and_holds_up_no_other():
+    async with (venue := Venue()).session() as session:
+        await moment()
+        session.send(new("a")).cancel()
+        session.send(new("b"))
+        await venue.sockets[0].answer(2, accepted(log_index=None))
+    assert (venue.sockets[0].names, venue.doubts, venue.nodes.log_index) == (["b"], [], 0)
+
+
+async def test_a_canceled_command_stays_in_doubt_and_is_not_sent_again():
+    async with (venue := Venue()).session() as session:
+        answer = session.send(new("a"))
+        await moment()
+        answer.cancel()
+        await venue.sockets[0].answer(1, accepted())
+        await venue.sockets[0].say(StreamEndedError("gone"))
+    assert (venue.sockets[1].sent, venue.doubts, venue.reports) == ([], [0], [])
+
+
+async def test_calls_that_wait_for_room_keep_their_order_and_their_limits():
+    async with (venue := Venue(urls=[N1])).session(max_outstanding=1) as session:
+        orders = [*numbered(2), new("bad", price=object()), *numbered(3, 2)]
+        calls = [asyncio.create_task(session.submit(order, wait_s=1)) for order in orders]
+        await moment()
+        calls[1].cancel()
+        await moment()
+        with pytest.raises(BusyError, match=r"^5 commands"):
+            session.send(new("late"))
+        await venue.sockets[0].answer(1, accepted())
+        assert venue.sockets[0].names == ["a0", "a2"]
+    assert (venue.sockets[0].names, now()) == (["a0", "a2", "a3", "a4"], 3)
+    kinds = [*map(type, await asyncio.gather(*calls, return_exceptions=True))]
+    assert kinds == [dict, asyncio.CancelledError, InvalidCommandError, *[OutcomeUnknownError] * 3]
+
+
+@pytest.mark.parametrize(
+    ("has_stamps", "command", "ready", "account", "left_at"),
+    [
+        (True, REPLACE, {N1, N2}, None, 3.8),
+        (True, REPLACE, {N2}, None, 1.3),
+        (True, REPLACE, {N1, N2}, "alice", None),
+        (True, REPLACE, {N2}, "alice", 5),
+        (False, new("a"), {N1, N2}, None, 3.5),
+        (False, new("a"), set(), None, None),
+        (False, new("a"), {N1}, None, None),
+        (False, REPLACE, {N1, N2}, None, 5),
+    ],
+)
+async def test_when_it_leaves_a_silent_node(has_stamps, command, ready, account, left_at):
+    async with (venue := Venue(has_stamps=has_stamps)).session(cancel_on_disconnect=account) as session:
+        venue.ready = ready
+        await asyncio.sleep(1.01)
+        with pytest.raises(OutcomeUnknownError, match=r"\(no answer in time\)"):
+            await session.submit(command, wait_s=5)
+        await moment()
+    assert [(one.url, round(one.opened_at - 1, 1)) for one in venue.sockets[1:2]] == (
+        [(N2, left_at)] if left_at else []
+    )
+    assert venue.doubts == [6]
+    assert (venue.sockets[0].sent[0] == {"op": "cancel_on_disconnect", "account": account}) == bool(account)
+
+
+@pytest.mark.parametrize("has_stamps", [False, True])
+@pytest.mark.parametrize("outcome", [accepted(), problem(400)])
+async def test_it_stays_with_a_slow_node_that_keeps_answering(has_stamps, outcome):
+    async with (venue := Venue(has_stamps=has_stamps)).session() as session:
+        answers = asyncio.gather(*(session.send(order, wait_s=60) for order in numbered(4)), return_exceptions=True)
+        for number in range(1, 5):
+            await asyncio.sleep(3)
+            await venue.sockets[0].answer(number, outcome)
+        await answers
+    assert (session.reconnections, venue.doubts) == (0, [])
+
+
+async def test_a_stalled_node_gets_no_further_command():
+    async with (venue := Venue()).session() as session:
+        first = session.send(REPLACE, wait_s=2)
+        await asyncio.sleep(1.5)
+        session.send(new("a"))
+        with pytest.raises(OutcomeUnknownError):
+            await first
+        await moment()
+        await venue.sockets[1].answer(2, accepted())
+    assert [(one.names, one.opened_at) for one in venue.sockets] == [(["z"], 0), (["a"], 2)]
+
+
+@pytest.mark.parametrize(
+    ("message", "reason"),
+    [
+        (StreamEndedError("gone"), "gone"),
+        ({"type": "server_shutdown"}, f"{N1} is shutting down"),
+        ({"request_id": 2, "error": problem(503)}, "the node says no"),
+        ({"request_id": 2, "type": "error", **problem(500)}, f"{N1} answered some_code: the node says no"),
+    ],
+)
+async def test_when_its_node_fails_an_order_goes_on_and_a_replace_names_the_reason(message, reason):
+    async with (venue := Venue()).session() as session:
+        replacing, ordering = session.send(REPLACE), session.send(new("a"))
+        await venue.sockets[0].say(message)
+        with pytest.raises(OutcomeUnknownError, match=rf"\({N1} did not answer \({reason}\)\)"):
+            await replacing
+        await moment()
+        await venue.sockets[1].answer(2, accepted())
+    assert (venue.sockets[1].url, venue.sockets[1].names, ordering.result()) == (N2, ["a"], accepted())
+    assert not venue.http.streams
+
+
+async def test_it_pauses_only_while_all_nodes_keep_refusing():
+    async with (venue := Venue()).session() as session:
+        for number in (1, 2):
+            session.send(new("a"))
+            are_connected = []
+            for _ in range(3):
+                await venue.sockets[-1].answer(number, problem(503))
+                are_connected.append(session.url is not None)
+            await asyncio.sleep(0.05)
+            await venue.sockets[-1].answer(number, accepted())
+            assert (are_connected, session.reconnections) == ([True, True, False], 3 * number)
+
+
+@pytest.mark.parametrize("end", ["refused", "closed", "closed while it searches", "fault", "loop"])
+async def test_when_it_ends_for_good_sent_commands_are_in_doubt_and_new_ones_are_refused(end):
+    refusal, text = {
+        "refused": (ProblemError(401, "key_revoked", "revoked"), "revoked"),
+        "closed": (StreamEndedError("closed"), "closed"),
+        "closed while it searches": (UnreachableError("down", {N1: "down"}), "this client is closed"),
+        "fault": (ValueError("odd"), "odd"),
+        "loop": (None, "the event loop of this session has ended"),
+    }[end]
+    session = await (venue := Venue()).session().__aenter__()
+    answer, venue.refusal = session.send(new("a")), refusal
+    await venue.sockets[0].say(StreamEndedError("gone"))
+    if end == "loop":
+        session._task.cancel()
+    await venue.http.aclose()
+    with pytest.raises(OutcomeUnknownError, match=text):
+        await answer
+    with pytest.raises(type(answer.exception().__cause__), match=f"^{text}$"):
+        session.send(new("b"))
+    await session.__aexit__(OutcomeUnknownError)
+
+
+async def test_a_node_of_another_cluster_ends_the_command():
+    async with (venue := Venue()).session() as session:
+        answer = session.send(new("a"))
+        await venue.sockets[0].answer(1, problem(421))
+    assert answer.exception().status == 421
+
+
+@pytest.mark.parametrize(
+    ("is_forwarded", "was_taken", "kind", "text"),
+    [
+        (False, False, UnreachableError, "^it could not be sent in time: the node says no"),
+        (True, False, ProblemError, "^the node says no"),
+        (True, True, OutcomeUnknownError, "no answer in time"),
+    ],
+)
+async def test_an_instance_passes_a_rate_limit_on_unless_that_hides_a_doubt(is_forwarded, was_taken, kind, text):
+    async with (venue := Venue()).session() as session:
+        answer = session.send(Forwarded(new("a"), None) if is_forwarded else new("a"), wait_s=1)
+        if was_taken:
+            await venue.sockets[0].answer(1, pending())
+        await venue.sockets[-1].answer(1, problem(429, retry_after_s=5))
+        with pytest.raises(kind, match=text):
+            await answer
+
+
+@pytest.mark.parametrize(("first", "wait_s"), [([accepted()], 6), (HANGS, 0.5)])
+async def test_the_caller_gets_the_report_of_the_first_copy_if_that_comes_in_time(first, wait_s):
+    async with (venue := Venue(first)).session() as session:
+        answer = session.send(new("a"), wait_s=wait_s)
+        await venue.sockets[0].answer(1, pending())
+        await venue.sockets[1].answer(1, duplicate())
+    assert (answer.result(), now()) == ((duplicate(), 0.5) if first is HANGS else (accepted(), 0))
+
+
+async def test_an_error_in_the_block_hides_no_report_and_no_doubt():
+    session = await (venue := Venue(HANGS)).session().__aenter__()
+    reported = session.send(new("a"))
+    await venue.sockets[0].answer(1, pending())
+    sent = session.send(new("b"))
+    await venue.sockets[1].answer(1, duplicate())
+    await session.__aexit__(KeyError)
+    assert (reported.result(), session.outstanding, now()) == (duplicate(), 0, 0)
+    assert "(the session was left with KeyError)" in str(sent.exception())
+    with pytest.raises(UnreachableError, match="session is closed"):
+        session.send(new("c"))
+
+
+@pytest.mark.parametrize("is_answered", [True, False])
+async def test_after_a_blocked_loop_it_reads_the_answers_before_it_gives_up(is_answered):
+    async with (venue := Venue(urls=[N1])).session() as session:
+        answer = session.send(new("a"), wait_s=1)
+        await moment()
+        asyncio.get_running_loop().stand_still(2)
+        if is_answered:
+            await venue.sockets[0].answer(1, accepted())
+    assert (answer.exception() is None, now()) == (is_answered, 2 if is_answered else 2.3)
+
+
+class TestAfterPendingCommands:
+    @pytest.mark.parametrize("account", [None, "alice"])
+    async def test_it_sends_nothing_until_they_are_executed(self, account):
+        (venue := Venue(*[[pending()]] * 4, [accepted()])).leave_pending(url=N2)
+        async with venue.session(cancel_on_disconnect=account) as session:
+            text = "in time: earlier commands of this client are still pending at another node$"
+            with pytest.raises(UnreachableError, match=text):
+                await session.submit(Forwarded(new("a"), None), wait_s=3)
+            session.send(new("b"))
+            await asyncio.sleep(1.1)
+            await venue.sockets[0].answer(2, accepted())
+        assert [one["request_id"] for one in venue.sockets[0].sent[bool(account) :]] == [2]
+
+    @pytest.mark.parametrize(
+        ("answer", "account", "left_at"), [(problem(503), None, 1), (HANGS, None, 2), (HANGS, "a", 5)]
+    )
+    async def test_it_leaves_a_node_that_cannot_tell(self, answer, account, left_at):
+        (venue := Venue(answer)).leave_pending(url=N2)
+        venue.ready = {N2}
+        async with venue.session(cancel_on_disconnect=account):
+            await asyncio.sleep(6)
+        assert [(one.url, one.opened_at) for one in venue.sockets] == [(N1, 0), (N2, left_at)]
+
+    async def test_a_refusal_ends_it(self):
+        (venue := Venue(problem(403))).leave_pending(url=N2)
+        async with venue.session() as session:
+            with pytest.raises(ProblemError, match="says no"):
+                await session.submit(new("a"))
+
+
+class TestLines:
+    async def test_each_form_carries_the_wait_and_the_stamp(self):
+        line, raw = Line(socket := Socket(), print), order_bytes(new("a"))
+        await line.send([(1, "a", 1.2341, raw, STAMP), (2, "b", 1.2341, {}, STAMP)])
+        assert socket.sent == [
+            encode_request(1, 1234, raw, STAMP),
+            {"request_id": 2, "wait_s": 1.234, "stamp": "1.2.1.9"},
+        ]
+
+    async def test_only_its_own_report_or_error_answers_a_command(self):
+        strays = [{"request_id": 1}, {"request_id": 1, "report": {}}, {"request_id": 9, "type": "error"}, {}]
+        socket, answers = Connection(*strays, {"request_id": [1]}, {"type": "error", **problem(401)}), {}
+        await (line := Line(socket, answers.__setitem__)).send([(1, "a", 1, {}, None)])
+        with pytest.raises(ProblemError, match="says no"):
+            await line.read()
+        assert not answers
+        line.end("over")
+        assert (type(answers["a"]), line.left.result(), line.waiting) == (LostAnswerError, "over", {})
+
+    async def test_a_failed_write_leaves_the_line_and_all_its_commands_in_doubt(self):
+        async def fail(_):
+            raise StreamEndedError("gone")
+
+        (socket := Socket()).send = fail
+        await (line := Line(socket, print)).send([(number, "a", 1, {}, None) for number in (1, 2)])
+        assert (line.left.result(), [*line.waiting]) == ("gone", [1, 2])
+
+    @pytest.fixture
+    async def submit(self, monkeypatch):
+        """Submits a lone order to an instance, which gives this answer. None means that HTTP is to take it."""
+        socket, lines = Socket(), OrderLines(ScriptedNodes().http)
+        monkeypatch.setattr("raftbook.client.order_lines.open_connection", lambda *_, **__: asyncio.sleep(0, socket))
+
+        async def submit(answer, stamp=STAMP, wait_s=0.5):
+            call = asyncio.create_task(
+                lines.submit(N1, outgoing(new("a"), stamp=stamp), wait_s, 2, 3, is_instance=True)
+            )
+            await moment()
+            if socket.sent:
+                assert socket.sent[0].items() >= {**new("a"), "stamp": "1.2.1.9", "wait_s": wait_s}.items()
+                await socket.answer(socket.sent.pop()["request_id"], answer)
+            return await call
+
+        assert await submit(accepted()) is None
+        yield submit
+        await lines.close()
+
+    async def test_an_instance_gets_only_orders_that_are_safe_to_resend(self, submit):
+        assert await submit(accepted()) == accepted()
+        assert (await submit(accepted(), stamp=None), await submit(accepted(), wait_s=0)) == (None, None)
+
+    async def test_only_a_plain_refusal_is_repeated_over_http(self, submit):
+        assert await submit(problem(400)) is None
+        for answer in (problem(503), problem(429), problem(400, "stamp_refused"), problem(500)):
+            with pytest.raises(LostAnswerError if answer["status"] == 500 else ProblemError):
+                await submit(answer)
