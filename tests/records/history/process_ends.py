@@ -1,10 +1,8 @@
-"""The process of the history in a thread, and the node's end of its socket."""
+"""The process of the history in virtual time, and the node's end of its socket."""
 
 from __future__ import annotations
 
-import socket
-import threading
-from contextlib import contextmanager
+from contextlib import closing
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
@@ -30,27 +28,42 @@ def told_of(played: Played, after: int, index: int) -> Told:
 
 
 class Node:
-    def __init__(self, connection: socket.socket) -> None:
-        self._connection = connection
-        self._frames = Frames()
+    """The process works only while this waits for a message. Each look at its clock takes a moment."""
+
+    def __init__(self, settings: Settings) -> None:
+        self._process = HistoryProcess(self._receive, settings, TermsCache(), self._clock)
+        self._now = 0.0
         self._heard = []
         self._questions = 0
 
+    def _clock(self) -> float:
+        self._now += 0.0001
+        return self._now
+
+    def _receive(self, data: bytes) -> None:
+        self._heard += map(decode_from_history, Frames().feed(data))
+
+    def close(self) -> None:
+        with closing(self._process):
+            self.wait_until(lambda: not self._process.receive(b""))
+
+    def wait_until(self, condition) -> None:
+        give_up_at = self._now + 20
+        while not condition():
+            assert self._now < give_up_at, "the history never gets there"
+            if not self._process.take_turn():
+                self._now += 0.1
+
     def say(self, message) -> None:
-        self._connection.sendall(frame(message))
+        self._process.receive(frame(message))
 
     def told(self, after: int, index: int) -> None:
         self.say(Told(after, index, b"", 0, [], 0, b""))
 
     def hear(self, kind):
         """The next message of this kind. Others are left for later."""
-        while True:
-            for place, message in enumerate(self._heard):
-                if isinstance(message, kind):
-                    return self._heard.pop(place)
-            data = self._connection.recv(1 << 16)
-            assert data, "the process has ended"
-            self._heard += map(decode_from_history, self._frames.feed(data))
+        self.wait_until(lambda: any(isinstance(message, kind) for message in self._heard))
+        return self._heard.pop([isinstance(message, kind) for message in self._heard].index(True))
 
     def ask(self, question, kind):
         self._questions += 1
@@ -60,19 +73,5 @@ class Node:
         return msgspec.msgpack.decode(answered.answer, type=kind)
 
 
-@contextmanager
 def history(folder, *, most_bytes=1 << 30, room_bytes=0, keep_days=0):
-    own, other = socket.socketpair()
-    settings = Settings(str(folder), False, most_bytes, room_bytes, keep_days)
-    thread = threading.Thread(
-        target=HistoryProcess(other.sendall, settings, TermsCache()).run, args=(other, lambda: None)
-    )
-    thread.start()
-    own.settimeout(20)
-    try:
-        yield Node(own)
-    finally:
-        own.shutdown(socket.SHUT_WR)
-        thread.join()
-        own.close()
-        other.close()
+    return closing(Node(Settings(str(folder), False, most_bytes, room_bytes, keep_days)))

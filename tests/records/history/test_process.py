@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import queue
 import sqlite3
 import time
 from types import SimpleNamespace
@@ -51,7 +50,7 @@ from tests.records.history.played import START_NS, Played
 from tests.records.history.process_ends import digest_at, history, told_of
 from tests.support.direct_history import answered, take_in
 
-pytestmark = pytest.mark.system
+pytestmark = pytest.mark.wide
 
 NOTHING = compress([])
 QUESTIONS = (
@@ -153,10 +152,10 @@ def test_what_follows_a_missing_part_waits_on_the_disk_if_there_is_room(tmp_path
 
 def test_a_search_that_nobody_waits_for_ends(tmp_path, monkeypatch):
     """The first search would never end. The second one waits for its turn, and must not begin."""
-    begun = queue.SimpleQueue()
+    begun = []
 
     def endless(reader, question):
-        begun.put(question)
+        begun.append(question)
         while question != FindExtent():
             yield
         return reader.extent
@@ -166,7 +165,7 @@ def test_a_search_that_nobody_waits_for_ends(tmp_path, monkeypatch):
     with history(tmp_path) as node:
         node.say(Ask(101, Find("trades", 1)))
         node.say(Ask(102, Find("fills", 1)))
-        assert begun.get(timeout=20) == Find("trades", 1)
+        node.wait_until(lambda: begun == [Find("trades", 1)])
         node.say(Forget(102))
         node.say(Forget(101))
         assert node.ask(FindExtent(), Extent) == Extent()
@@ -395,9 +394,7 @@ def test_the_file_of_another_log_is_set_aside(tmp_path, played, peer):
 
 
 def size_of(folder) -> int:
-    with contextlib.suppress(FileNotFoundError):
-        return sum(path.stat().st_size for path in folder.glob("*.sqlite*") if not path.name.endswith("-shm"))
-    return size_of(folder)
+    return sum(path.stat().st_size for path in folder.glob("*.sqlite*") if not path.name.endswith("-shm"))
 
 
 @pytest.fixture(scope="module")
@@ -405,6 +402,7 @@ def busy():
     return Played(seed=5, entries=3_000)
 
 
+@pytest.mark.system
 @pytest.mark.xdist_group("busy history")
 def test_the_files_stay_within_their_limit_while_searches_overlap(tmp_path, busy, monkeypatch):
     monkeypatch.setattr("raftbook.records.history.worker.searches.TURN_S", 0.0002)
@@ -422,6 +420,7 @@ def test_the_files_stay_within_their_limit_while_searches_overlap(tmp_path, busy
 
 
 @pytest.mark.parametrize("is_of_earlier_release", [False, True])
+@pytest.mark.system
 @pytest.mark.xdist_group("busy history")
 def test_a_lower_limit_frees_disk(tmp_path, busy, is_of_earlier_release):
     if is_of_earlier_release:
@@ -431,10 +430,8 @@ def test_a_lower_limit_frees_disk(tmp_path, busy, is_of_earlier_release):
     most_bytes = size_of(tmp_path) // 2
     with history(tmp_path, most_bytes=most_bytes) as node:
         node.say(Confirmed(node.hear(Found)))
-        give_up_at = time.monotonic() + 30
-        while size_of(tmp_path) > most_bytes + is_of_earlier_release * (most_bytes // 4 + ADDED_PAGES * 1_024):
-            assert time.monotonic() < give_up_at
-            node.ask(FindExtent(), Extent)
+        allowed_bytes = most_bytes + is_of_earlier_release * (most_bytes // 4 + ADDED_PAGES * 1_024)
+        node.wait_until(lambda: size_of(tmp_path) <= allowed_bytes)
         page = node.ask(Find("trades", 100_000), Page)
     kept = [encode_event(trade) for trade in busy.trades if trade.log_index >= page.complete_from]
     assert len(kept) > 100
@@ -449,6 +446,7 @@ def whole(busy, tmp_path_factory):
 
 
 @pytest.mark.parametrize("case", ["full", "full and too long", "full with a gap", "new trades fit"])
+@pytest.mark.system
 @pytest.mark.xdist_group("busy history")
 def test_an_upgrade_keeps_all_that_the_earlier_release_would(tmp_path, busy, whole, case, monkeypatch):
     monkeypatch.setattr("raftbook.records.history.worker.limits.CONVERSION_STEP_BYTES", 0)
@@ -470,10 +468,7 @@ def test_an_upgrade_keeps_all_that_the_earlier_release_would(tmp_path, busy, who
             node.say(told_of(busy, end, busy.index))
         elif case == "full with a gap":
             supply_until_filled(node, whole)
-        give_up_at = time.monotonic() + 30
-        while path.stat().st_size > most_bytes + ADDED_PAGES * 1_024:
-            assert time.monotonic() < give_up_at
-            node.ask(FindExtent(), Extent)
+        node.wait_until(lambda: path.stat().st_size <= most_bytes + ADDED_PAGES * 1_024)
         assert_same(node, whole, is_converted=False)
 
 

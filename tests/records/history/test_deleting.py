@@ -1,0 +1,242 @@
+"""The limits delete no more than they must. Totals and daily candles stay right, or say that they are unknown."""
+
+from __future__ import annotations
+
+from contextlib import closing
+
+import msgspec
+import pytest
+from msgspec.structs import replace
+
+from raftbook.records.history.blocks import inflate
+from raftbook.records.history.conversion import ADDED_PAGES
+from raftbook.records.history.extent import Extent, Span
+from raftbook.records.history.questions import FindCandles, FindItems
+from raftbook.records.history.remains import Remains
+from raftbook.records.history.store import MOST_WRITE_AHEAD_BYTES
+from raftbook.records.history.worker.limits import CONVERSION_STEP_BYTES, Limits, Needs
+from raftbook.records.history.worker.messages import Settings
+from raftbook.vocabulary.types import DAY_NS
+from tests.records.history.counted import change, days_of, fees_of, filled, time_of, trade, trades, trades_of
+from tests.records.history.earlier_file import write_earlier_file
+from tests.support.direct_history import answered
+
+pytestmark = [pytest.mark.wide, pytest.mark.usefixtures("tiny_blocks")]
+
+WHOLE = 22, [4, 4, 4, 4, 4, 2]
+ROOM_BYTES = 1 << 24
+
+
+@pytest.fixture
+def store(tmp_path):
+    with closing(filled(tmp_path / "a", 22)) as store:
+        yield store
+
+
+def lasting(store):
+    return fees_of(store), days_of(store)
+
+
+def remove_up_to(store, index):
+    while store.remove_before(time_of(index) + 1):
+        pass
+
+
+def test_an_item_goes_only_if_it_is_older_than_the_time(store):
+    for index in range(1, 23):
+        assert (store.remove_before(time_of(index)), trades_of(store)) == (False, f"{index}-22")
+        assert store.remove_before(time_of(index) + 1)
+        assert (store.extent, lasting(store)) == (Extent(22, index), WHOLE)
+        assert len(answered(store, FindCandles("ACME", "1m", 99)).candles) == 23 - index
+    assert [proof.log_index for proof in store.read_proofs()] == [22]
+    store.add(28, trades(22, 28))
+    assert (trades_of(store), lasting(store)) == ("23-28", (28, [4] * 7))
+
+
+def test_an_entry_of_many_blocks_counts_once(store):
+    store.add(23, [trade(23, number) for number in range(23, 50)])
+    while store.remove_oldest():
+        assert lasting(store) == (49, [4, 4, 4, 4, 4, 29])
+
+
+def test_the_short_candles_of_a_new_symbol_go_too(store):
+    store.remove_oldest()
+    store.add(32, [trade(23, symbol="BETA"), *trades(23, 32)])
+    remove_up_to(store, 24)
+    assert answered(store, FindCandles("BETA", "1m", 99)).candles == []
+
+
+@pytest.mark.parametrize(("gap", "is_reached"), [((7, 9), True), ((8, 9), False)])
+def test_a_removal_that_reaches_into_a_gap_is_foreseen_and_spoils_the_totals(tmp_path, gap, is_reached):
+    with closing(filled(tmp_path / "a", 22, gaps=[gap])) as store:
+        assert store.may_remove_next(Span(*gap)) == is_reached
+        store.remove_oldest()
+        index = store.extent.removed_up_to
+        assert store.has_whole_remains == bool(answered(store, FindItems(index, index, 0, True)).remains) != is_reached
+
+
+@pytest.mark.parametrize("index", [8, 10, 12, 17, 22])
+def test_a_peer_counts_the_remains_up_to_any_entry_that_it_has(tmp_path, store, index):
+    store.remove_oldest()
+    assert not answered(store, FindItems(23, 23, 0, True)).remains
+    packed = answered(store, FindItems(index, index, 0, True)).remains
+    with closing(filled(tmp_path / "b", 2)) as heir:
+        remove_up_to(heir, 2)
+        heir.inherit(msgspec.msgpack.decode(inflate(packed), type=Remains))
+        assert heir.digest == b""
+        heir.add_page(22, trades(index, 22))
+        assert (heir.extent, lasting(heir)) == (Extent(22, index), WHOLE)
+
+
+@pytest.mark.parametrize("index", [0, 3, 4, 5, 10, 16, 19, 20, 21])
+def test_a_cut_forgets_all_of_an_abandoned_past(store, index):
+    store.mark(10, b"ten")
+    store.cut(index)
+    assert ([one.log_index for one in store.read_proofs()], sum(days_of(store))) == ([10] * (index >= 10), index)
+    store.add(22, trades(index, 22, symbol="BETA"))
+    assert (trades_of(store), fees_of(store), sum(days_of(store))) == ("1-22", 22, index)
+    assert (10 in store.marks(), store.is_packed) == (index >= 10, index >= 20)
+
+
+@pytest.mark.parametrize("page", [1, 30])
+@pytest.mark.parametrize(("cut_at", "differs_at"), [(0, None), (10, None), (11, None), (4, 10), (4, 12), (10, 12)])
+def test_after_a_cut_the_remains_hold_only_if_the_same_log_comes_again(tmp_path, cut_at, differs_at, page):
+    """The entries 11 and 12 are at whole seconds, like the steps of a schedule. So entry 10 is the witness."""
+    items = [trade(index, time=time_of(index) - (index in (11, 12))) for index in range(1, 23)]
+    with closing(filled(tmp_path / "a", 0)) as store:
+        store.add(22, items)
+        for index in (10, 11, 12):
+            remove_up_to(store, index)
+        store.cut(cut_at)
+        if differs_at:
+            items[differs_at - 1] = trade(differs_at, price=11)
+        while (after := store.index) < 22:
+            store.add(min(after + page, 22), items[after : after + page])
+            if not differs_at:
+                assert store.extent.removed_up_to == (12 if store.index >= 12 else cut_at)
+        if differs_at:
+            assert (store.extent.removed_up_to, fees_of(store)) == (cut_at, None)
+            assert [row[1] for row in store.read_remains().days] == ([4] if differs_at == 10 else [4, 8])
+        else:
+            remove_up_to(store, 16)
+            assert lasting(store) == WHOLE
+
+
+@pytest.mark.parametrize("price", [10, 11], ids=["the same log", "another log"])
+def test_what_is_removed_again_after_a_cut_counts_once(store, price):
+    remove_up_to(store, 12)
+    store.cut(0)
+    store.add(8, trades(0, 8, price=price))
+    if price == 10:
+        remove_up_to(store, 6)
+        assert fees_of(store) is None
+    store.add(22, trades(8, 22, price=price))
+    remove_up_to(store, 16)
+    assert lasting(store) == WHOLE
+
+
+@pytest.fixture
+def limits(tmp_path, disk):
+    return lambda **settings: Limits(replace(Settings(str(tmp_path), False, 1 << 20, ROOM_BYTES, 0), **settings))
+
+
+def limit_for(database_bytes: int) -> int:
+    """The write-ahead file gets a quarter."""
+    return database_bytes + database_bytes // 3
+
+
+def enforce(limits, store):
+    assert any(not limits.enforce(store) for _ in range(200))
+    return limits.removals
+
+
+@pytest.mark.parametrize("is_enough", [False, True])
+def test_room_is_counted_to_the_byte(limits, store, disk, is_enough):
+    disk.free = ROOM_BYTES - 1 + is_enough
+    assert limits().has_room() == limits().allows(Needs(1 << 20, ROOM_BYTES)) == is_enough
+    assert limits().allows(Needs((1 << 20) + 1 - is_enough, 0)) == is_enough
+    disk.free += 10
+    assert limits().has_room(10) == is_enough
+    size_bytes = store.file_bytes()
+    assert limits(most_bytes=size_bytes + 10).fitting_bytes(store) == (None if is_enough else size_bytes + 9)
+    for most_bytes, removal_bytes in ((1 << 20, 1 << 18), (1 << 30, 2 << 20)):
+        disk.free = removal_bytes + 9 + is_enough
+        assert limits(most_bytes=most_bytes).is_nearly_out(10) != is_enough
+    assert (limits().fitting_bytes(store), limits(trims_for_room=True).fitting_bytes(store)) == (0, None)
+    assert limits().copy_bytes(store) == store.size_bytes() + (1 << 18)
+
+
+@pytest.mark.parametrize("free_bytes", [ROOM_BYTES - 1, ROOM_BYTES])
+def test_a_file_may_be_exactly_as_large_as_its_limit(limits, store, disk, free_bytes):
+    store.add(100, trades(22, 100))
+    disk.free, size_bytes = free_bytes, store.size_bytes()
+    exact = limits(most_bytes=limit_for(size_bytes))
+    exact.set_time(time_of(10_000))
+    assert (enforce(exact, store), exact.is_copy_full(store), exact.needs_copy(store)) == ({}, False, False)
+    smaller = limits(most_bytes=limit_for(size_bytes - 1))
+    assert smaller.is_copy_full(store)
+    assert enforce(smaller, store) == {"max_bytes": (0, store.extent.removed_up_to)}
+    assert (store.file_bytes() < size_bytes, store.extent.removed_up_to < 50) == (True, True)
+
+
+def test_a_copy_is_not_full_because_of_items_that_await_compression(limits, store):
+    assert not limits(most_bytes=limit_for(store.size_bytes() - 1)).is_copy_full(store)
+
+
+def test_keep_days_counts_back_from_the_cluster_s_time(limits, store):
+    (two_days := limits(keep_days=2)).set_time(time_of(11) + 2 * DAY_NS)
+    two_days.note_removal("max_bytes", 5, 5)
+    assert (enforce(two_days, store), trades_of(store)) == ({"keep_days": (0, 10)}, "11-22")
+    assert len(answered(store, FindCandles("ACME", "1m", 99)).candles) == 12
+    assert not two_days.enforce(store)
+
+
+@pytest.mark.parametrize("prefers_trading", [False, True])
+@pytest.mark.parametrize("is_low", [False, True])
+@pytest.mark.parametrize("surplus", [-1, 0, 1])
+def test_on_a_low_disk_spare_pages_are_given_back_or_kept_for_trading(
+    limits, store, disk, monkeypatch, tmp_path, prefers_trading, is_low, surplus
+):
+    store._connection.executescript("CREATE TABLE gone AS SELECT zeroblob(9000); DROP TABLE gone")
+    store.checkpoint()
+    disk.free, size_bytes = ROOM_BYTES - is_low, store.file_bytes()
+    monkeypatch.setattr("raftbook.records.history.worker.limits._SPARE_PAGES", store.spare_pages() - surplus)
+    chosen = limits(trims_for_room=prefers_trading, most_bytes=limit_for(size_bytes))
+    removes, shrinks = is_low and prefers_trading and surplus < 0, is_low and not prefers_trading and surplus > 0
+    assert chosen.enforce(store) == (removes or shrinks)
+    assert (bool(chosen.removals), (tmp_path / "a").stat().st_size < size_bytes) == (removes, shrinks)
+
+
+@pytest.mark.parametrize("is_low", [False, True])
+def test_on_a_low_disk_free_pages_go_before_more_trades(limits, store, disk, is_low):
+    store._connection.executescript("CREATE TABLE gone AS SELECT zeroblob(9000); DROP TABLE gone")
+    disk.free = ROOM_BYTES - is_low
+    assert limits(most_bytes=1_000).enforce(store)
+    assert store.extent.removed_up_to == (0 if is_low else 8)
+
+
+class TestTheFileOfAnEarlierRelease:
+    @pytest.fixture
+    def store(self, tmp_path):
+        write_earlier_file(tmp_path / "a", trades(0, 22), 22, items_per_block=5)
+        change(tmp_path / "a", "CREATE TABLE gone AS SELECT zeroblob(200000); DROP TABLE gone")
+        with closing(filled(tmp_path / "a", 22)) as store:
+            yield store
+
+    def test_it_loses_one_large_block_at_a_time(self, store):
+        assert (store.remove_oldest(), trades_of(store)) == (True, "6-22")
+
+    def test_it_is_copied_once_its_items_fit_and_its_file_does_not(self, limits, store):
+        sizes = store.size_bytes() - 1, store.size_bytes(), store.file_bytes() - 1, store.file_bytes()
+        each = [limits(most_bytes=size - ADDED_PAGES * store.page_bytes) for size in sizes]
+        assert [one.needs_copy(store) for one in each] == [False, True, True, False]
+        assert not each[1].enforce(store)
+
+    @pytest.mark.parametrize("growth_bytes", [1_000, 1 << 30])
+    def test_its_conversion_must_leave_as_much_room_again(self, limits, store, growth_bytes, monkeypatch):
+        monkeypatch.setattr(store, "growth_bytes", lambda: growth_bytes)
+        twice = 2 * (store.size_bytes() + growth_bytes + CONVERSION_STEP_BYTES)
+        needs = limits().conversion_needs(store)
+        assert needs.max_bytes == min(limit_for(twice) + 1, twice + MOST_WRITE_AHEAD_BYTES)
+        assert needs.free_bytes == ROOM_BYTES + twice - store.size_bytes() + (1 << 18)
+        assert {*map(type, needs)} == {int}
