@@ -126,6 +126,7 @@ nav:
           - operating/members.md
           - operating/rolling-upgrade.md
           - operating/backup-and-restore.md
+          - operating/history.md
           - operating/capacity.md
           - operating/distance.md
           - operating/sharding.md
