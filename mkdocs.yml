@@ -165,6 +165,8 @@ nav:
       - reference/stamps.md
       - reference/configuration.md
       - reference/python-client.md
+      - reference/waits.md
+      - reference/price-files.md
       - reference/errors.md
       - changelog.md
   - Inside:
