@@ -27,7 +27,7 @@ LONGEST_BAR: Final = 20
 ORDERS: Final = (
     Column("order id", "order_id", right=True),
     Column("account", "account", rank=6),
-    Column("client order id", "client_order_id", rank=4),
+    Column("client order id", "client_order_id", rank=7),
     Column("symbol", "symbol", rank=1),
     Column("side", "side"),
     Column("type", "order_type", rank=8),
@@ -39,7 +39,7 @@ ORDERS: Final = (
     Column("trigger price", "trigger_price", right=True, rank=3, rare=True),
     Column("quantity", "quantity", right=True),
     Column("display", "display_quantity", right=True, rank=10, rare=True),
-    Column("filled", "filled_quantity", right=True, rank=7),
+    Column("filled", "filled_quantity", right=True, rank=4),
     Column("leaves", "leaves_quantity", right=True, rank=5),
     Column("status", "status", rank=2),
     Column("list", "list_id", right=True, rank=2, rare=True),

@@ -386,3 +386,8 @@ class TestInNarrowTerminals:
     def test_what_is_left_out_is_named(self):
         assert drawn(table_of(render.ORDERS, [ORDER]), 120)[-1].startswith("└"), "all columns fit"
         assert "hidden: account, client order id" in "\n".join(drawn(table_of(render.ORDERS, [LONG_ORDER]), 60))
+
+    def test_the_filled_quantity_comes_before_a_random_id(self):
+        *table, hidden = drawn(table_of(render.ORDERS, [{**ORDER, "client_order_id": "f" * 32}]), 110)
+        assert "filled" in "".join(table)
+        assert "client order id" in hidden
