@@ -102,7 +102,7 @@ const ticket = new Ticket((command, exits) => commands.enter(command, exits));
 /** @param {string} symbol */
 const instrumentOf = (symbol) => instruments.get(symbol);
 /** @type {Commands} */
-const commands = new Commands(stream, () => account, instrumentOf, (kind, title, text) => ticket.report(kind, title, text));
+const commands = new Commands(api, stream, () => account, instrumentOf, (kind, title, text) => ticket.report(kind, title, text));
 const ordersView = new OwnOrdersView(
   {
     cancel: (order) => commands.cancel(order),

@@ -30,7 +30,7 @@ type DocumentOf<Target> =
   Target extends `${infer Path}?${string}` ? V1.Read<Path> :
   V1.Read<Target>;
 
-type Answer<Target> = { document: DocumentOf<Target>; node: ClusterNode; logIndex: number; nextCursor: string | null };
+type Answer<Target> = { document: DocumentOf<Target>; node: ClusterNode; logIndex: number; completeFrom: number; nextCursor: string | null };
 type Fault = { kind: string; path?: string | null; count?: number | null; seconds?: number | null; code?: number };
 type InstanceStatus = {
   status: "confirmed" | "stale";

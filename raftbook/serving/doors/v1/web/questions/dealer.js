@@ -1,10 +1,9 @@
 // Carries out a bet or a sale, never for more than was shown, and finds out what became of it.
 
 import { known } from "../basics/checks.js";
-import { clusterClock } from "../basics/cluster_clock.js";
 import { unitsOf } from "../basics/format.js";
-import { Refused } from "../connection/api.js";
-import { LIFETIME_MS, NotTaken } from "../connection/delivery.js";
+import { NotTaken } from "../connection/delivery.js";
+import { Lookup } from "../connection/lookup.js";
 import { offerOf, safeSteps, sum } from "./odds.js";
 
 /** @import { Offer, Step, Terms } from "./odds.js" */
@@ -81,7 +80,7 @@ export class Dealer {
     const id = `bet-${crypto.getRandomValues(new BigUint64Array(1))[0].toString(16)}`;
     const named = { account, client_order_id: id, symbol: instrument.symbol, side, price: instrument.price(price), quantity: instrument.quantity(quantity) };
     const sending = this.#stream.submit({ op: "new", ...named, time_in_force: waits ? "gtc" : "ioc", self_trade_prevention: "cancel_oldest" });
-    const expiredAtMs = clusterClock.now() + LIFETIME_MS + 1;
+    const lookup = new Lookup(this.#api, instrument.symbol);
     /** @type {{order?: V1.Order | null, events?: ApiEvent[], reason?: string, detail?: string}} */
     const { order, events = [], reason, detail } = await sending.then(
       ({ report }) => (report.status === "rejected" ? { reason: report.reason, detail: report.detail } : { order: report.order, events: report.events }),
@@ -89,7 +88,7 @@ export class Dealer {
         if (error instanceof NotTaken && error.code !== "outcome_unknown") return { reason: error.code, detail: error.message };
         inDoubt();
         done.reason ??= "interrupted";
-        return this.#findOut(named, expiredAtMs);
+        return lookup.newOrder(account, id).then((found) => (found === null ? { reason: "not_sent" } : { order: found }));
       },
     );
     if (reason !== undefined) {
@@ -107,25 +106,5 @@ export class Dealer {
     done.isExact &&= hasAll || mostFee === 0n;
     done.waits ||= status === "open";
     done.metOwn ||= events.some((event) => event.event === "order_canceled" && event.reason === "self_trade");
-  }
-
-  /**
-   * Asks for an order until the exchange answers. An order that is missing after its time limit can never be executed.
-   * @param {{account: string, client_order_id: string, symbol: string}} order @param {number} expiredAtMs
-   */
-  async #findOut({ account, client_order_id: id, symbol }, expiredAtMs) {
-    for (;;) {
-      try {
-        const { timestamp, log_index: index } = (await this.#api.get(`/v1/tickers?symbol=${encodeURIComponent(symbol)}&consistency=linearizable`)).document;
-        if (timestamp / 1e6 > expiredAtMs) return { order: (await this.#api.get(`/v1/orders/by-client-id/${encodeURIComponent(account)}/${id}?at_least=${index}`)).document };
-      } catch (error) {
-        if (error instanceof Refused && error.code === "unknown_order") {
-          // The exchange forgets ended orders in time, for example while a phone sleeps.
-          if (clusterClock.now() > expiredAtMs + 600_000) throw error;
-          return { reason: "not_sent" };
-        }
-      }
-      await pause(2_000);
-    }
   }
 }

@@ -1,6 +1,7 @@
 // The commands of this page: sends them, and tells in words what became of them.
 
 import { NotTaken } from "../connection/delivery.js";
+import { Lookup } from "../connection/lookup.js";
 import { known } from "../basics/checks.js";
 import { grouped } from "../basics/format.js";
 import { nameOf } from "../connection/nodes.js";
@@ -9,17 +10,23 @@ import { asNo, describe } from "./order_entry.js";
 import { inWords } from "../basics/reasons.js";
 import { toast } from "../basics/toasts.js";
 
+/** @typedef {[NoticeKind, string, string]} Notice */
+
 export class Commands {
+  #api;
   #stream;
   #account;
   #instrumentOf;
   #tell;
+  /** The id of the order whose outcome the ticket shows. */
+  #latestId = "";
 
   /**
    * `account()` is the chosen account; `tell(kind, title, text)` shows the outcome of a new order in the ticket.
-   * @param {Stream} stream @param {() => string} account @param {InstrumentOf} instrumentOf @param {Tell} tell
+   * @param {Api} api @param {Stream} stream @param {() => string} account @param {InstrumentOf} instrumentOf @param {Tell} tell
    */
-  constructor(stream, account, instrumentOf, tell) {
+  constructor(api, stream, account, instrumentOf, tell) {
+    this.#api = api;
     this.#stream = stream;
     this.#account = account;
     this.#instrumentOf = instrumentOf;
@@ -35,7 +42,16 @@ export class Commands {
     /** @type {Command} */
     const named = exits.length === 0 ? { ...command, client_order_id: id } : listOf(command, exits, id);
     this.#tell("wait", "Sending …", `${this.#describe(command)}.`);
-    const answer = await this.#submit({ ...named, account: this.#account() }, this.#tell);
+    this.#latestId = id;
+    const account = this.#account();
+    /** @type {Tell} */
+    const tell = (...notice) => (this.#latestId === id ? this.#tell : lastingToast)(...notice);
+    const answer = await this.#submit({ ...named, account }, command.symbol, this.#describe(command), tell, async (lookup) => {
+      const order = await lookup.newOrder(account, exits.length === 0 ? id : `${id}-1`);
+      if (order === null) return ["bad", "Not entered", `${this.#describe(command)}. Its time limit has passed, so you can enter it again.`];
+      const [kind, title, text] = outcomeOf({ order, events: [] }, command, known(this.#instrumentOf(command.symbol)));
+      return [kind, title, `${text} It was entered${exits.length === 0 ? "" : " with its exits"}, but the answer was lost.`];
+    });
     if (answer === null) return;
     const { report, node, elapsedMs, sent } = answer;
     if (report.status === "rejected") {
@@ -51,7 +67,10 @@ export class Commands {
   /** @param {V1.Order} order */
   async cancel(order) {
     const { account, order_id: id } = order;
-    const answer = await this.#submit({ op: "cancel", account, order_id: id }, toast);
+    const answer = await this.#submit({ op: "cancel", account, order_id: id }, order.symbol, `Cancel order ${id}`, null, async (lookup) => {
+      const now = await this.#reread(order, lookup);
+      return now.status === "canceled" ? ["plain", "Canceled", this.#describe(now)] : ["bad", "Not canceled", this.#stateOf(now)];
+    });
     if (answer === null) return;
     const { report, sent } = answer;
     // The rejection carries the order as it stands. An earlier copy of this command may have canceled it.
@@ -67,7 +86,11 @@ export class Commands {
    * @param {string | null} symbol
    */
   async cancelAll(symbol) {
-    const answer = await this.#submit({ op: "cancel_all", account: this.#account(), symbol: symbol ?? undefined }, toast);
+    const scope = { account: this.#account(), ...(symbol === null ? {} : { symbol }) };
+    const answer = await this.#submit({ op: "cancel_all", ...scope }, symbol, "Cancel all", null, async (lookup) => {
+      const { document } = await lookup.afterTimeLimit((query) => this.#api.get(`/v1/orders?limit=1&${new URLSearchParams(scope)}&${query}`));
+      return document.length === 0 ? ["plain", "No order is open", ""] : ["bad", "Orders are still open", "Cancel all again to end them."];
+    });
     if (answer === null) return;
     const { report } = answer;
     if (report.status === "rejected") {
@@ -100,7 +123,13 @@ export class Commands {
     /** @type {Command & {quantity: string, price?: string}} */
     const change = { op: "replace", account: order.account, order_id: order.order_id, quantity: instrument.quantity(known(quantityUnits)) };
     if (priceUnits !== null && instrument.price(priceUnits) !== order.price) change.price = instrument.price(priceUnits);
-    const answer = await this.#submit(change, toast);
+    const answer = await this.#submit(change, order.symbol, `Change order ${order.order_id}`, null, async (lookup) => {
+      const now = await this.#reread(order, lookup);
+      /** @param {{quantity: string, price?: string}} terms */
+      const has = (terms) => now.quantity === terms.quantity && now.price === (terms.price ?? order.price);
+      if (has(change)) return ["good", "Changed", this.#stateOf(now)];
+      return ["bad", has(order) && now.status !== "canceled" ? "Not changed" : "Not as you asked", this.#stateOf(now)];
+    });
     if (answer === null) return false;
     if (answer.report.status === "rejected") {
       toast("bad", "Not changed", reasonOf(answer.report, order) + warningOf(answer.report));
@@ -117,23 +146,45 @@ export class Commands {
     return describe(order, this.#instrumentOf(order.symbol));
   }
 
+  /** @param {V1.Order} order */
+  #stateOf(order) {
+    return `Order ${order.order_id} is ${order.status}: ${this.#describe(order)}.`;
+  }
+
+  /** @param {V1.Order} order @param {Lookup} lookup */
+  async #reread({ order_id: id, account }, lookup) {
+    return (await lookup.afterTimeLimit((query) => this.#api.get(`/v1/orders/${id}?account=${encodeURIComponent(account)}&${query}`))).document;
+  }
+
   /**
-   * The answer, or null without a definite one; then `tell(kind, title, text)` says so.
-   * @param {Command} command @param {Tell} tell
+   * The answer, or null without a definite one; then `tell` or a toast says so, and later what `findOut` has found.
+   * @param {Command} command @param {string | null} symbol @param {string} what @param {Tell | null} tell
+   * @param {(lookup: Lookup) => Promise<Notice>} findOut
    */
-  async #submit(command, tell) {
+  async #submit(command, symbol, what, tell, findOut) {
+    const [sending, lookup] = [this.#stream.submit(command), new Lookup(this.#api, symbol)];
+    const [tellNow, tellLater] = [tell ?? toast, tell ?? lastingToast];
     try {
-      return await this.#stream.submit(command);
+      return await sending;
     } catch (error) {
       if (!(error instanceof NotTaken)) throw error;
       if (error.code === "outcome_unknown") {
-        tell("bad", "Outcome unknown", `${error.message} Check your open orders and fills before you try again.`);
+        tellNow("wait", "Outcome unknown", `${what}. ${error.message} The page keeps asking, and will tell you.`);
+        findOut(lookup).then(
+          (notice) => tellLater(...notice),
+          () => tellLater("bad", "Outcome unknown", `${what}. The page cannot find out. Check your open orders and fills before you try again.`),
+        );
       } else {
-        tell("bad", "Not sent", inWords(error.code, error.message));
+        tellNow("bad", "Not sent", inWords(error.code, error.message));
       }
       return null;
     }
   }
+}
+
+/** @type {Tell} */
+function lastingToast(kind, title, text) {
+  toast(kind, title, text, { stays: true });
 }
 
 /** @param {NewOrder} command @param {Exit[]} exits @param {string} id @returns {Command} */
@@ -174,7 +225,7 @@ function reasonOf(report, { account, order_id: id }) {
 
 /**
  * [kind, title, text] of an accepted order as it stands.
- * @param {V1.Report} report @param {NewOrder} command @param {Instrument} instrument @returns {[NoticeKind, string, string]}
+ * @param {Pick<V1.Report, "order" | "orders" | "events">} report @param {NewOrder} command @param {Instrument} instrument @returns {Notice}
  */
 function outcomeOf(report, command, instrument) {
   const order = report.orders?.[0] ?? report.order ?? null;
@@ -190,6 +241,7 @@ function outcomeOf(report, command, instrument) {
     case "untriggered":
       return ["good", order.trailing_since === undefined ? "Waiting for the stop price" : "Trailing", asked];
     case "canceled":
+    case "expired":
       return traded === null ? ["bad", "Nothing traded", `${asked}${why}`] : ["wait", "Partly filled", `${traded} The rest was canceled.${why}`];
     default:
       return ["good", "Accepted", asked];
