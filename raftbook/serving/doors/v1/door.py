@@ -56,7 +56,6 @@ OPEN_PATHS: Final = (
     "/ranking",
     "/assets/{name:path}",
     "/docs",
-    "/docs/{name:path}",
     "/v1/stream",
 )
 """Routes without a declaration: the pages and the documentation need no key, and the stream asks for one itself."""

@@ -1,7 +1,6 @@
-"""Serves the pages of traders and operators (web/) and the API reference (reference_page/), without a build step.
+"""Serves the pages of traders and operators, and the API reference (web/), without a build step.
 
-Redoc (MIT, https://github.com/Redocly/redoc) shows the reference. Its licences are in vendor/. The node reads the files
-once, when it starts, and serves them by their exact names, so no path leads out of the folder.
+The node reads the files once, when it starts, and serves them by their exact names, so no path leads out of the folder.
 """
 
 from __future__ import annotations
@@ -31,9 +30,7 @@ _MEDIA_TYPES: Final[Mapping[str, str]] = {
 }
 _REFERENCE_POLICY: Final = (
     "default-src 'none'; script-src 'self'; img-src 'self' data:; connect-src 'self'; "
-    "style-src 'self' 'unsafe-inline'; "  # Redoc makes styles while it runs.
-    "worker-src blob:; "  # Redoc's search is a worker.
-    "base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+    "style-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 )
 
 _ASK_EACH_TIME: Final = "no-cache"
@@ -67,29 +64,23 @@ def page_routes(api_addresses: Callable[[], Sequence[str]]) -> list[Route]:
     def policy(request: Request) -> str:
         return content_security_policy(api_addresses(), secure=request.url.scheme == "https")
 
-    return [
-        *_routes("/", "/assets", "web", policy),
-        _page_route("/admin", load_assets()["admin.html"], policy),
-        _page_route("/questions", load_assets()["questions/questions.html"], policy),
-        _page_route("/ranking", load_assets()["group/ranking.html"], policy),
-        *_routes("/docs", "/docs", "reference_page", lambda _: _REFERENCE_POLICY),
-    ]
-
-
-def _routes(page_path: str, files_path: str, folder: str, policy: Callable[[Request], str]) -> list[Route]:
-    """The routes of a page and its other files."""
-    assets = load_assets(folder)
-
     async def file(request: Request) -> Response:
         name = request.path_params["name"]
         if name in assets:
             return _answer_with(request, assets[name], {})
         near = nearest(name, assets)
-        hint = f"near: {', '.join(near)}" if near else f"open {page_path} for the page"
+        hint = f"near: {', '.join(near)}" if near else "open / for the page"
         raise ProblemError(404, "no_such_asset", f"there is no file {name[:200]!a} here; {hint}")
 
-    files = Route(f"{files_path}/{{name:path}}", file, methods=["GET"])
-    return [_page_route(page_path, assets["index.html"], policy), files]
+    assets = load_assets()
+    return [
+        _page_route("/", assets["index.html"], policy),
+        Route("/assets/{name:path}", file, methods=["GET"]),
+        _page_route("/admin", assets["admin.html"], policy),
+        _page_route("/questions", assets["questions/questions.html"], policy),
+        _page_route("/ranking", assets["group/ranking.html"], policy),
+        _page_route("/docs", assets["reference/reference.html"], lambda _: _REFERENCE_POLICY),
+    ]
 
 
 def _page_route(path: str, asset: Asset, policy: Callable[[Request], str]) -> Route:
@@ -100,9 +91,9 @@ def _page_route(path: str, asset: Asset, policy: Callable[[Request], str]) -> Ro
 
 
 @cache
-def load_assets(folder: str = "web") -> Mapping[str, Asset]:
-    """Every file in `folder`, by its path in the folder. Declarations of types are left out."""
-    root = Path(__file__).parent / folder
+def load_assets() -> Mapping[str, Asset]:
+    """Every file in web/, by its path there. Declarations of types are left out."""
+    root = Path(__file__).parent / "web"
     files = {file.relative_to(root).as_posix(): file for file in root.rglob("*") if file.is_file()}
     served = {name: file for name, file in files.items() if not file.name.startswith(".") and file.suffix != ".ts"}
     return {name: Asset(name, file.read_bytes()) for name, file in served.items()}

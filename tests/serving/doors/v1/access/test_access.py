@@ -42,7 +42,6 @@ NEEDED = {
     "GET /admin": None,
     "GET /assets/{name:path}": None,
     "GET /docs": None,
-    "GET /docs/{name:path}": None,
     "GET /healthz": None,
     "GET /metrics": Role.READ,
     "GET /openapi.json": None,

@@ -35,7 +35,6 @@ FILES_AND_STREAM = {
     "/assets/{name:path}",
     "/v1/stream",
     "/docs",
-    "/docs/{name:path}",
 }
 """What is no operation: the pages, and the WebSocket."""
 
@@ -251,8 +250,6 @@ async def test_the_reference_page_is_whole_and_takes_nothing_from_elsewhere(http
     assert {name.startswith("/") for name in named} == {True}
     for name in named:
         assert (await http.get(name)).status_code == 200, name
-    assert "MIT" in (await http.get("/docs/vendor/redoc-2.5.1.LICENSE.txt")).text
-    assert (await http.get("/docs/nothing.js")).json()["code"] == "no_such_asset"
 
 
 @pytest.mark.long

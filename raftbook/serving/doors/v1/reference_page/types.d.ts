@@ -1,2 +1,0 @@
-/** vendor/ defines it. */
-declare const Redoc: { init(url: string, options: object, holder: Element | null): void };
