@@ -89,7 +89,9 @@ class Director:
         self._faults = Faults()
         self._prices = Prices(plan.pairs, plan.values, plan.seed)
         self._prices.fixed = {symbol: plan.prices[symbol] for symbol in plan.recordings}
-        self._playbacks = {symbol: Playback(recording.points()) for symbol, recording in plan.recordings.items()}
+        self._playbacks = {symbol: Playback(recording.path()) for symbol, recording in plan.recordings.items()}
+        self._gaps: set[str] = set()
+        """The symbols whose price must still jump. A halt or a failover can delay that."""
         self._steps_at = time.monotonic() + _STEP_S
 
     async def start(self) -> None:
@@ -142,8 +144,10 @@ class Director:
                 # If the machine was suspended or cannot keep up, the recording waits.
                 played_s, played_at = min(time.monotonic() - played_at, _STEP_S), time.monotonic()
                 for symbol, playback in self._playbacks.items():
-                    for price in playback.advance(played_s * self.plan.speed):
+                    for price, is_gap in playback.advance(played_s * self.plan.speed):
                         self._prices.set(symbol, price)
+                        if is_gap:
+                            self._gaps.add(symbol)
                         await self._follow(symbol)
                 if time.monotonic() >= self._steps_at:
                     await self._step()
@@ -163,7 +167,8 @@ class Director:
     async def _follow(self, symbol: str) -> None:
         """Trades at the price that the symbol should have, if it can trade now."""
         with contextlib.suppress(RaftbookError):
-            await self._nodes.call_one("move", symbol, self._prices.of(symbol))
+            await self._nodes.call_one("move", symbol, self._prices.of(symbol), symbol in self._gaps)
+            self._gaps.discard(symbol)
 
     async def set_price(self, symbol: str, text: str, over_s: float) -> dict[str, str]:
         check_symbol(symbol, self.plan.pairs)

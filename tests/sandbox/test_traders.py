@@ -1,6 +1,8 @@
 """The maker and the taker, with the real engine."""
 
 from decimal import Decimal
+from itertools import accumulate, chain, pairwise
+from random import Random
 
 import pytest
 
@@ -37,9 +39,9 @@ class Market:
         run = RawRun("test", self.exchange.watermarks.get("test", 0) + 1, tuple(map(encode_command, commands)))
         return list(self.exchange.execute(self.exchange.log_index + 1, encode_entry(1, [run])))
 
-    def move(self, price):
+    def move(self, price, **how):
         target = units_of(price, self.book.instrument)
-        for commands in self.traders.move(lambda: self.exchange, self.symbol, target):
+        for commands in self.traders.move(lambda: self.exchange, self.symbol, target, **how):
             self.execute(commands)
         assert self.book.last_price == target
 
@@ -285,12 +287,54 @@ def test_cross_rates_agree_and_the_seed_decides_the_path():
 
 def test_a_fast_playback_keeps_the_extremes_in_their_order():
     prices = [5, 6, 9, 4, 5, 6, 5, 1, 3, 2, 3, 2, 3, 2, 3, 2, 3, 2, 3, 4]
-    playback = Playback(enumerate(prices))
-    assert playback.advance(1) == [5, 6]
-    played = playback.advance(100)
+    playback = Playback((time, price, False) for time, price in enumerate(prices))
+    assert playback.advance(1) == [(5, False), (6, False)]
+    played = [move.price for move in playback.advance(100)]
     assert (played[:2], played[-1]) == ([9, 1], 4)
     assert len(played) <= 16
     assert playback.advance(100) == []
+
+
+@pytest.mark.parametrize("step_s", [1, 7, 50, 10_000])
+@pytest.mark.parametrize("seed", range(5))
+def test_at_any_speed_a_price_is_first_passed_as_in_the_recording(seed, step_s):
+    def first_passes(moves):
+        """For each price: the open that jumped over it first, or None if trades reached it first."""
+        found = {}
+        for (before, _), (price, is_gap) in pairwise(moves):
+            for level in range(min(before, price), max(before, price)):
+                found.setdefault(level, price if is_gap else None)
+        return found
+
+    prices = accumulate(Random(seed).choices(range(-9, 10), k=400), initial=1_000)
+    path = [(time, price, time % 4 == 0) for time, price in enumerate(prices)]
+    playback = Playback(iter(path))
+    turns = [playback.advance(step_s) for _ in path]
+    assert max(map(len, turns)) <= 32
+    assert first_passes(chain(*turns)) == first_passes(point[1:] for point in path)
+
+
+@pytest.mark.parametrize("band", ["80", "3"])
+@pytest.mark.parametrize("has_limit", [False, True])
+@pytest.mark.parametrize(("sign", "side", "other", "way"), [(-1, "sell", "buy", "below"), (1, "buy", "sell", "above")])
+def test_in_a_gap_limits_fill_at_their_price_and_stops_at_the_open(sign, side, other, way, has_limit, band):
+    market = Market(BTC._replace(price_band=Number(int(band), 0)))
+    instrument = market.book.instrument
+    stop, limit, resting, opening = (60_000 + sign * distance for distance in (500, 900, 1_500, 2_500))
+    market.enter("loss", side, order_type="stop", stop_price=str(stop), quantity="0.1")
+    market.enter("limited", side, order_type="stop_limit", stop_price=str(stop), price=str(limit), quantity="0.1")
+    market.enter("profit", other, order_type="stop", stop_price=str(stop), trigger=way, quantity="0.5")
+    if has_limit:
+        market.enter("resting", other, price=str(resting), quantity="2")
+    market.move(opening, is_gap=True)
+    for name in ("loss", "profit"):
+        assert market.order(name).status is OrderStatus.FILLED
+        assert market.average(name) == pytest.approx(opening, abs=50)
+    assert (market.order("limited").status, market.order("limited").filled_quantity) == (OrderStatus.OPEN, 0)
+    if has_limit:
+        assert (market.order("resting").status, market.average("resting")) == (OrderStatus.FILLED, resting)
+    assert min(map(len, market.exchange.depth(market.symbol))) >= 20
+    assert (market.book.instrument, market.book.status) == (instrument, TradingStatus.TRADING)
 
 
 def test_pushing_the_price_up_and_selling_to_the_taker_gains_nothing():

@@ -38,6 +38,10 @@ class Recording(NamedTuple):
 
     def points(self) -> Iterator[tuple[float, float]]:
         """The seconds since the first point, and the price. Each point is later than the one before it."""
+        return (point[:2] for point in self.path())
+
+    def path(self) -> Iterator[tuple[float, float, bool]]:
+        """The `points`, each with whether it is a candle's open. Nothing has traded on the way to an open."""
         return read_points(self.spool)
 
 
@@ -59,7 +63,7 @@ def read_recording(path: Path, spool: Path, columns: Sequence[str] = ()) -> Reco
     inner = symbol_in_name(table.source.name)
     symbol = table.symbol or symbol_in_name(path.name) or (inner if inner and assets_of(inner) else None)
     with closing(read_points(spool)) as points:
-        _, first_price = next(points)
+        _, first_price, _ = next(points)
     return Recording(
         plain_symbol(symbol) if symbol else None,
         assets_of(symbol) if symbol else None,

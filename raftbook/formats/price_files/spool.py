@@ -70,8 +70,8 @@ def _reduced(times: list[float], prices: list[float], *, is_newest_first: bool) 
     return [times[index] for index in kept], [prices[index] for index in kept]
 
 
-def read_points(spool: Path) -> Generator[tuple[float, float], None, None]:
-    """The seconds since the first point, and the price."""
+def read_points(spool: Path) -> Generator[tuple[float, float, bool], None, None]:
+    """The seconds since the first point, the price, and whether that is a candle's open."""
     with spool.open("rb") as file:
         is_newest_first, candle_s = _HEADER.unpack(file.read(_HEADER.size))
         record = _CANDLE if candle_s else _TRADE
@@ -87,7 +87,7 @@ def read_points(spool: Path) -> Generator[tuple[float, float], None, None]:
         for time, *prices in chain.from_iterable(map(block, range(0, count, _BLOCK_RECORDS))):
             for offset, price in _spread(prices, candle_s):
                 latest = max(round(time - origin + offset, 6), round(latest + _STEP_S, 6))
-                yield latest, price
+                yield latest, price, bool(candle_s) and not offset
 
 
 def _spread(prices: list[float], candle_s: float) -> Iterable[tuple[float, float]]:

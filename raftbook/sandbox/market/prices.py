@@ -9,7 +9,7 @@ import math
 from collections.abc import Iterator, Mapping
 from decimal import Decimal
 from random import Random
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftbook.errors import ProblemError
 from raftbook.sandbox.market.markets import CURRENCIES, Pair, Values, fit_values
@@ -25,7 +25,9 @@ _WILDNESS: Final = 0.5
 _WIDEST_MOVE: Final = 1_000
 """A user can move a price to so many times the first one, or that part of it."""
 _MOST_POINTS: Final = 16
-"""If more recorded prices are due at once, only the lowest, the highest and the last are traded."""
+"""If more recorded prices are due at once, only gaps, extremes and the last are traded."""
+_MOST_MOVES: Final = 32
+"""If that still leaves so many, the rest of the recording waits for the next turn."""
 
 
 class Prices:
@@ -91,23 +93,40 @@ def checked_price(price: Decimal, instrument: AddInstrument, first_price: float)
     return float(price)
 
 
-class Playback:
-    """Plays `points`: recorded prices, each after the seconds since the first."""
+class Move(NamedTuple):
+    price: float
+    is_gap: bool
 
-    def __init__(self, points: Iterator[tuple[float, float]]) -> None:
-        self._points = points
-        self._next = next(points, None)
+
+class Playback:
+    """Plays a recording's `path`."""
+
+    def __init__(self, path: Iterator[tuple[float, float, bool]]) -> None:
+        self._path = path
+        self._next = next(path, None)
         self._played_s = 0.0
 
-    def advance(self, duration_s: float) -> list[float]:
+    def advance(self, duration_s: float) -> list[Move]:
         """The prices to trade now, in their order. They include the lowest, the highest and the last of this time."""
         self._played_s += duration_s
-        due: list[float] = []
-        while self._next is not None and self._next[0] <= self._played_s:
-            if due[-1:] != [self._next[1]]:
-                due.append(self._next[1])
+        due: list[Move] = []
+        while self._next is not None and self._next[0] <= self._played_s and len(due) < _MOST_MOVES:
+            if not due or due[-1].price != self._next[1]:
+                due.append(Move(*self._next[1:]))
             if len(due) > _MOST_POINTS:
-                places = {due.index(min(due)), due.index(max(due)), len(due) - 1}
-                due = [due[place] for place in sorted(places)]
-            self._next = next(self._points, None)
+                due = [*_thinned(due)]
+            self._next = next(self._path, None)
         return due
+
+
+def _thinned(moves: list[Move]) -> Iterator[Move]:
+    """Keeps each gap that leaves the prices which have traded since the last one, and the extremes between them."""
+    stretches: list[list[Move]] = []
+    for move in moves:
+        if not stretches or (move.is_gap and not min(stretches[-1]).price <= move.price <= max(stretches[-1]).price):
+            stretches.append([])
+        stretches[-1].append(move)
+    for stretch in stretches:
+        prices, gap = [move.price for move in stretch], [0] if stretch[0].is_gap else []
+        for place in sorted({*gap, prices.index(min(prices)), prices.index(max(prices)), len(prices) - 1}):
+            yield Move(prices[place], place in gap)

@@ -25,10 +25,10 @@ from raftbook.sandbox.market.quoting import (
     step_towards,
     units_of,
 )
-from raftbook.vocabulary.commands import Command, SetCredit, SetFees, Transfer
+from raftbook.vocabulary.commands import CancelOrder, Command, SetCredit, SetFees, SetLimits, Transfer
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.events import Trade
-from raftbook.vocabulary.types import Number, Side, TradingStatus
+from raftbook.vocabulary.types import HUNDRED_PERCENT, PERCENT_DECIMALS, Number, Side, TradingStatus
 
 MAKER: Final = "sandbox-maker"
 TAKER: Final = "sandbox-taker"
@@ -106,10 +106,13 @@ class Traders:
         price = step_towards(book.last_price or price, price, book.instrument)
         return [*orders.transfers(), *orders.step(price, TAKER)]
 
-    def move(self, exchange: Callable[[], Exchange], symbol: str, target: int) -> Iterator[list[Command]]:
+    def move(
+        self, exchange: Callable[[], Exchange], symbol: str, target: int, *, is_gap: bool = False
+    ) -> Iterator[list[Command]]:
         """Moves the price by trades, until the last one has `target`. Execute each list before you ask for the next.
 
         It stops at the prices of users' orders, so a stop that is triggered finds quotes near its price.
+        In a gap, the traders quote only around the target.
         Raises a 409 problem if the price cannot get there.
         """
         for number in range(_MOST_ROUNDS):
@@ -121,6 +124,10 @@ class Traders:
             orders, last = self.orders(exchange(), symbol), book.last_price or target
             if number and last == target and not orders.within(Side.BUY, last) and not orders.within(Side.SELL, last):
                 return
+            if is_gap and (number or last != target):
+                commands = orders.trade_at(target, last) if number else orders.requote(target)
+                yield [*orders.transfers(), *orders.beyond_band(commands, target, last)]
+                continue
             if not number and book.has_stops and orders.has_quotes_beyond(last):
                 # A refill has left the last price behind. Trades at these quotes would jump over the stops between.
                 yield orders.step(last, None)
@@ -221,6 +228,30 @@ class Orders(Quoting):
             return [*commands, *self._takes(other, price, self.within(side, price) - on_the_way + quantity)]
         commands += [*self.cancels(other, price), *self.quotes(side, price), self.order(MAKER, side, price, quantity)]
         return [*commands, *self._takes(other, price, self.within(side, price) + quantity), *self.quotes(other, price)]
+
+    def requote(self, price: int) -> list[Command]:
+        """The maker moves all quotes to the price at once, and fills the users' orders on the way."""
+        commands = [*self.cancels(Side.BUY, price), *self.cancels(Side.SELL, price)]
+        last: list[Command] = []
+        for side, other in ((Side.BUY, Side.SELL), (Side.SELL, Side.BUY)):
+            best, of_users = price - SIGN[side] * self._instrument.tick_size, self._view.best_of_users(other)
+            if of_users is None or SIGN[side] * (of_users - best) > 0:
+                commands += self.quotes(side, price)
+                continue
+            # These fills trigger stops before this side can have its quotes. The order's remainder stands in for them.
+            quantity = self.within(other, best) + self.quantity(side, best, _LEVELS * LEVEL_DOLLARS)
+            order = self.order(MAKER, side, best, allowed_quantity(quantity, best, self._instrument))
+            cancel = CancelOrder(MAKER, None, order.client_order_id)
+            last = [order._replace(post_only=False), cancel, *self.quotes(side, price)]
+        return commands + last
+
+    def beyond_band(self, commands: list[Command], price: int, last: int) -> list[Command]:
+        """Lifts the price band during the commands, if it may refuse quotes at this price."""
+        symbol, band = self._instrument.symbol, self._instrument.price_band
+        if band is None or 2 * abs(price - last) * HUNDRED_PERCENT <= band * min(price, last):
+            return commands
+        lift, restore = (SetLimits(symbol, price_band=Number(one, PERCENT_DECIMALS)) for one in (0, band))
+        return [lift, *commands, restore]
 
     def _takes(self, side: Side, price: int, quantity: int) -> list[Command]:
         """The taker's orders for this quantity. There are several if the instrument limits their size."""

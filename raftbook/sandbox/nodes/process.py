@@ -158,14 +158,14 @@ class Node:
             await service.submit_own(commands)
         return pushed, len(commands)
 
-    async def move(self, symbol: str, price: float) -> int:
+    async def move(self, symbol: str, price: float, is_gap: bool = False) -> int:
         """Returns the log index at which the last trade has this price."""
         service = self._service
         if len(self._config.nodes) > 1:
             await service.submissions.barrier(timeout_s=WAIT_S)  # An order may have come in at another node just now.
         target = units_of(price, service.state.exchange.instruments[symbol])
         async with service.traders_turn():
-            for commands in service.traders.move(lambda: service.state.exchange, symbol, target):
+            for commands in service.traders.move(lambda: service.state.exchange, symbol, target, is_gap=is_gap):
                 if not await service.submit_own(commands):
                     detail = "the sandbox has no leader, so the price may have moved only in part; try again"
                     raise NoQuorumError(detail)

@@ -60,6 +60,7 @@ def test_a_signal_ends_the_command_while_it_reads_a_file(tmp_path):
 def test_recorded_candles_are_traded_to_each_high_and_low_and_the_last_price_stays(tmp_path, program_at):
     rows = ["time,open,high,low,x", "2021-05-19 00:00,42000,42100,41000,41500"]
     rows += ["2021-05-19 00:01,41500,43000.01,30000,36000", "2021-05-19 00:02,36000,37000,35000,36500.5"]
+    rows += ["2021-05-19 00:03,70000,70000,70000,70000"]
     (tmp_path / "crash.csv").write_text("\n".join(rows))
     with Sandbox(prices=tmp_path / "crash.csv", symbols="BTCUSDT", speed=240, columns="close=x") as sandbox:
         bot = program_at(sandbox.url)
@@ -68,9 +69,10 @@ def test_recorded_candles_are_traded_to_each_high_and_low_and_the_last_price_sta
             trades = bot.http.get("/api/v3/trades", params={"symbol": "BTCUSDT", "limit": 1000}).json()
             return [float(trade["price"]) for trade in trades]
 
-        block_until(lambda: traded()[-3:] == [36_500.5] * 3, deadline_s=DEADLINE_S)
+        block_until(lambda: traded()[-3:] == [70_000] * 3, deadline_s=DEADLINE_S)
         assert {42_100, 41_000, 43_000.01, 30_000, 37_000, 35_000} <= set(traded())
         assert min(traded()) == 30_000
+        assert not [price for price in traded() if 45_000 < price < 70_000], "nothing trades in a gap"
 
 
 def test_a_file_that_cannot_be_played_is_told_before_anything_starts(tmp_path):
