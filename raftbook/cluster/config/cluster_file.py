@@ -83,9 +83,14 @@ def read_named(path_or_name: str | Path, shipped: Mapping[str, Traversable], *, 
 
 
 def parse_config(
-    text: str, *, file: str, environ: Mapping[str, str], folder: Path = Path(), defaults: Mapping[str, object] = {}
+    text: str | Mapping[str, object],
+    *,
+    file: str,
+    environ: Mapping[str, str],
+    folder: Path = Path(),
+    defaults: Mapping[str, object] = {},
 ) -> Config:
-    """The configuration that `text` (TOML) and `environ` give; `file` is what error messages call the text.
+    """The configuration that `text` (TOML, or its tables) and `environ` give; `file` is its name in error messages.
 
     The paths in it are relative to `folder`. `defaults` stand in for the tables that it leaves out.
     """

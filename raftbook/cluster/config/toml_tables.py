@@ -70,8 +70,10 @@ def parse_toml(text: str, file: str) -> dict[str, object]:
         raise ConfigError(f"{file}: not valid TOML: {error}; correct the file") from error
 
 
-def parse_document(text: str, *, file: str, environ: Mapping[str, str], known_tables: Sequence[str]) -> Document:
-    tables = parse_toml(text, file)
+def parse_document(
+    text: str | Mapping[str, object], *, file: str, environ: Mapping[str, str], known_tables: Sequence[str]
+) -> Document:
+    tables = parse_toml(text, file) if isinstance(text, str) else text
     for name in tables:
         if name not in known_tables:
             raise ConfigError(f"{file}: there is no table {shortened(name)}; {nearest(name, known_tables)}")
@@ -84,7 +86,7 @@ def variable_name(table: str, key: str) -> str:
 
 def nearest(word: str, known: Sequence[str]) -> str:
     """Returns a hint for an unknown `word`: the closest known name, or else a list of all."""
-    matches = difflib.get_close_matches(word, known, n=1, cutoff=0.5)
+    matches = difflib.get_close_matches(str(word), known, n=1, cutoff=0.5)
     return f"did you mean {matches[0]}?" if matches else f"known names: {', '.join(known)}"
 
 

@@ -59,6 +59,7 @@ class Calls:
         self._service = service
         self._desk = _Desk(service)
         self._desk.slices.may_fork = False  # The process is the caller's, and nobody else waits for the loop.
+        self._desk.stale_notices.may_go_stale = False  # Its timer would tick all through the wait at an empty feed.
         router = door_of_node(self._desk, service).app
         assert isinstance(router, Router)
         self._router = router

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from copy import deepcopy
 from datetime import timedelta
 from decimal import Decimal, InvalidOperation
@@ -17,7 +17,7 @@ from raftbook.client.blocking import Blocking, SyncClient
 from raftbook.client.pipelining import check_window
 from raftbook.client.plain_values import plain
 from raftbook.cluster.config.cluster import Config
-from raftbook.cluster.config.cluster_file import load_config
+from raftbook.cluster.config.cluster_file import load_config, parse_config
 from raftbook.sandbox.memory.link import MemoryClient
 from raftbook.sandbox.memory.loop import InlineLoop
 from raftbook.sandbox.memory.market import Market
@@ -45,13 +45,15 @@ class MemoryExchange(SyncClient):
 
     def __init__(
         self,
-        config: str | Path | Config = "spot",
+        config: str | Path | Mapping[str, object] | Config = "spot",
         *,
         start: TimeLike = START,
         traders: bool = False,
         seed: int = 0,
         step_s: float | timedelta | None = None,
     ) -> None:
+        if isinstance(config, Mapping):
+            config = parse_config(config, file="config", environ={}, defaults=_OPTIONAL_TABLES)
         loaded = config if isinstance(config, Config) else load_config(config, {}, defaults=_OPTIONAL_TABLES)
         start_ns = int(times(start=start)["start"])
         if not 0 < start_ns <= _END_NS:
@@ -173,7 +175,7 @@ def _nanoseconds(name: str, given: object, least_ns: int = 0) -> int:
 
 
 def in_memory(
-    config: str | Path | Config = "spot",
+    config: str | Path | Mapping[str, object] | Config = "spot",
     *,
     start: TimeLike = START,
     traders: bool = False,
@@ -182,8 +184,8 @@ def in_memory(
 ) -> MemoryExchange:
     """Returns a new exchange that needs no process, socket or file. It has the methods of `raftbook.connect()`.
 
-    `config` is the path of a configuration, or the name of a built-in one. All that it lists is there at once.
-    It needs no `[cluster]` or `[[nodes]]`. The clock begins at `start`, and only `advance` moves it.
+    `config` is the path of a configuration, a dict with its tables, or the name of a built-in one. All that it lists
+    is there at once. It needs no `[cluster]` or `[[nodes]]`. The clock begins at `start`, and only `advance` moves it.
     The same calls give the same answers.
 
     With `traders`, the maker and the taker of the sandbox trade too. `seed` chooses the path of their prices.

@@ -24,6 +24,7 @@ import raftbook
 from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster_file import load_config
 from raftbook.errors import ConfigError, OutcomeUnknownError, ProblemError, UnreachableError
+from raftbook.records.feed import AccountOrders
 from raftbook.sandbox.memory.history import MemoryHistory
 from raftbook.serving.process.node_app import NodeApp
 from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
@@ -348,3 +349,39 @@ def test_the_input_of_a_pipeline_may_reuse_one_dict(exchange):
     order = dict(ORDER)
     answers = exchange.pipeline(order.update(price=price) or order for price in (101, 102, 103))
     assert [report["order"]["price"] for _, report in answers] == ["101.00", "102.00", "103.00"]
+
+
+def test_a_dict_is_checked_like_a_file():
+    for tables, told in (
+        ({"instrument": []}, "did you mean instruments"),
+        ({1: []}, "no table 1"),
+        ({"instruments": [{"symbol": "A", "price_decimals": object()}]}, "no. 1: 'price_decimals'"),
+        ({"instruments": [{"symbol": "A", "price_decimals": 2, 3: 4}]}, "no. 1"),
+    ):
+        with pytest.raises(ConfigError, match=told):
+            raftbook.in_memory(tables)
+
+
+def test_a_look_at_an_empty_feed_plays_no_timers():
+    with raftbook.in_memory("single") as exchange, exchange.own_orders("maker") as feed:
+        next(feed)
+        for _ in range(2):
+            before = exchange._runner._loop.now
+            with pytest.raises(TimeoutError):
+                next(feed)
+        assert exchange._runner._loop.now == before
+
+
+def test_an_order_visits_no_idle_feed_and_a_woken_feed_misses_nothing(monkeypatch):
+    visited, chance = set(), Random(1)
+    monkeypatch.setattr(AccountOrders, "head", lambda channel, feed: visited.add(channel.account) or feed.index)
+    with raftbook.in_memory("single") as exchange:
+        feeds = {name: exchange.own_orders(name) for name in "abcdefgh"}
+        assert {next(feed)["type"] for feed in feeds.values()} == {"snapshot"}
+        before = set(feeds)
+        for name in chance.choices([*feeds], k=30):
+            visited.clear()
+            report = exchange.buy("ACME", 1, price=100, account=name)
+            assert next(feeds[name])["sequence"] == report["log_index"]
+            assert visited <= {name, *before}
+            before = {name}

@@ -40,6 +40,7 @@ class StaleNotices:
     """Tells the subscribers of a node when its prices go stale, and when they are fresh again."""
 
     def __init__(self, stale_since: Callable[[], int | None]) -> None:
+        self.may_go_stale = True
         self._stale_since = stale_since
         self._told: int | None = None
         """The value of `stale_since` at the last check. None means that subscribers consider the node fresh."""
@@ -48,7 +49,7 @@ class StaleNotices:
 
     def subscribing(self, outlet: Outlet, subscriptions: Sized, tell: Callable[[int | None], None]) -> None:
         """Registers a subscriber, before its first message. `tell` gets `stale_since` when it is set or cleared."""
-        if outlet in self._subscribers:
+        if outlet in self._subscribers or not self.may_go_stale:
             return
         self._review()
         if self._told is not None:
