@@ -288,6 +288,12 @@ def _tell_usage_error(error: typer.TyperException) -> int:
         message = "A number cannot be negative here; write -- before a name that begins with -"
         if context is not None and context.command.name == "submit":
             message = "Only a price can be negative; write it as @-5 without a blank, or as --price -5"
+    if context is not None and context.command_path.endswith(("instrument limits", "instrument fees")):
+        from raftbook.vocabulary.fixed_settings import FIXED, cannot_change
+
+        typed = getattr(error, "option_name", "").removeprefix("--").replace("-", "_")
+        if settings := [name for name in FIXED if typed in (name, name.removesuffix("_size"))]:
+            message = cannot_change(settings)
     if not message or message.startswith("Usage: "):
         # No command was named, so the message is the help. On a terminal it has been shown already.
         print(message, file=sys.stderr, end="\n" if message else "")

@@ -13,6 +13,7 @@ from cli.display.errors import sentence_of, tell_warning
 from raftbook.errors import ProblemError, RaftbookError, UnreachableError
 from raftbook.queries.attention import RUNS_ALONE, cluster_needs, need, needs_of, no_quorum
 from raftbook.vocabulary.commands import COMMANDS, SetAccountLimits
+from raftbook.vocabulary.fixed_settings import FIXED, cannot_change
 from raftbook.vocabulary.types import Reason
 
 if TYPE_CHECKING:
@@ -24,6 +25,10 @@ _REMEDIES: Final[Mapping[tuple[object, object], str]] = {
         "`raftbook question list` lists the questions; for an answer such as RACE-A, name its question RACE; "
         "`raftbook instrument settle` settles a plain contract"
     ),
+    ("add_instrument", "instrument_exists"): (
+        f"`raftbook instrument limits` and `fees` change its limits and fees; {cannot_change(FIXED)}"
+    ),
+    ("add_asset", "asset_exists"): "orders and balances do not move to the new asset",
     ("add_question", "instrument_exists"): "`raftbook question list` shows the questions that exist",
     ("add_question", "malformed"): "yes/no, free answers, rules and a deadline need nodes of release 0.6.0 or later",
     (None, "position_limit"): "cancel other orders on this side, or order less; `raftbook instruments` has the limit",

@@ -225,3 +225,19 @@ def test_rules_may_have_windows_line_ends(run):
     for line, word in (("add FOG --title Fog? --quote-asset USD", "Fog"), ("edit FOG", "Mist")):
         run(f"question {line} --rules '{word} counts.\r\nWe vote.\r'")
         assert rows(run("question list FOG"))[0]["rules"] == f"{word} counts.\nWe vote."
+
+
+@pytest.mark.wide
+def test_each_attempt_to_change_a_fixed_setting_names_the_way(run):
+    for line, told in (
+        (
+            "instrument limits RAIN --tick-size 0.05",
+            "tick_size cannot change; use `raftbook instrument add` with a new",
+        ),
+        ("instrument fees RAIN --fee-account bob", "fee_account cannot change"),
+        ("instrument add RAIN,price_decimals=3,quantity_decimals=0", "a new symbol, to which orders and positions do"),
+        ("asset add USD --decimals 9", "orders and balances do not move"),
+    ):
+        done = run(line)
+        assert done.exit_code != 0
+        assert told in done.stderr

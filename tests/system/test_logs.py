@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from raftbook.basics import standard_error
 from raftbook.vocabulary.commands import SetAccountLimits, SetSchedule
+from raftbook.vocabulary.types import Number
 from tests.support.waiting import until
 from tests.system.clients import new_order
 from tests.system.system_cluster import DEADLINE_S
@@ -82,12 +83,16 @@ async def test_a_restart_says_which_tables_of_the_configuration_it_does_not_appl
         found = [line for line in lines if "differ from the configuration" in line["event"]]
         return found if len(found) > 1 else None
 
-    instruments, schedules = (acme, acme._replace(symbol="NEW")), (schedule._replace(volatility_auction_s=30),)
+    instruments, schedules = (
+        (acme._replace(lot_size=Number(7, 0)), acme._replace(symbol="NEW")),
+        (schedule._replace(volatility_auction_s=30),),
+    )
     cluster.config = replace(cluster.config, instruments=instruments, schedules=schedules)
     cluster.config = replace(cluster.config, account_limits=(SetAccountLimits(allowance=5),))
     await cluster.start_and_elect()
     line, of_limits = await cluster.wait_until(told, deadline_s=DEADLINE_S, awaited="the lines about the configuration")
-    assert (line["level"], line["instruments"], line["schedules"]) == ("info", ["NEW"], ["ACME"])
+    assert (line["level"], line["instruments"], line["schedules"]) == ("info", ["ACME", "NEW"], ["ACME"])
+    assert "an instrument's lot_size cannot change" in cluster.log_path("n1").read_text()
     assert of_limits["limits_of"] == ["the venue"]
 
 

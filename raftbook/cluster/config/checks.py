@@ -27,6 +27,7 @@ from raftbook.engine.trading.limits import instrument_of
 from raftbook.errors import ConfigError
 from raftbook.vocabulary.commands import AddAsset, AddInstrument, AddQuestion, Command, Entry, Run, SetAccountLimits
 from raftbook.vocabulary.events import Rejection
+from raftbook.vocabulary.fixed_settings import FIXED, FIXED_DECIMALS, cannot_change
 from raftbook.vocabulary.records import NO_SCHEDULE, Schedule
 from raftbook.vocabulary.types import ADDRESS_PATTERN, MAX_INTEGER, NEWEST_LEVEL, Role
 
@@ -266,6 +267,19 @@ def other_than_configured(config: Config, exchange: Exchange) -> dict[str, list[
         ],
     }
     return {name: symbols for name, symbols in found.items() if symbols}
+
+
+def fixed_otherwise(config: Config, exchange: Exchange) -> dict[str, list[str]]:
+    """The instruments and assets whose tables differ from the exchange in a fixed setting, by the advice for them."""
+    found: dict[str, list[str]] = {}
+    for one in config.instruments:
+        wanted, kept = instrument_of(one), exchange.instruments.get(one.symbol)
+        if kept and (settings := [name for name in FIXED if getattr(wanted, name, None) != getattr(kept, name)]):
+            found.setdefault(cannot_change(settings), []).append(one.symbol)
+    for asset in config.assets:
+        if exchange.assets.get(asset.asset, asset).decimals != asset.decimals:
+            found.setdefault(FIXED_DECIMALS, []).append(asset.asset)
+    return found
 
 
 def limits_other_than_configured(config: Config, exchange: Exchange) -> list[str]:

@@ -18,6 +18,7 @@ const REASONS = {
   insufficient_funds: "The account does not have that much free.",
   instrument_open: "Trading must stop before the result is entered. Halt the contract first.",
   duplicate_reference: "This reference was used with other figures. Check the balance before you use a new one.",
+  instrument_exists: "This name is in use. Only limits, fees and the schedule can change. Any other setting, such as the tick, needs a new symbol, to which orders and positions do not move.",
 };
 const MOST_NAMED = 5;
 
