@@ -86,6 +86,7 @@ HISTORY: Final = Part(
             "read_extent _changing add add_page skip mark marks inherit conclude succeed span_of lose_block *gaps* "
             "*scan* *remains index_of cut *remov* _delete_*"
         ),
+        "records.history.blocks": "*_end* joins_head",
         "records.history.search.copies": "find_items items_among _packed_remains",
         "cluster.node.history_keeper": "* !_start_process !_serve !_tell_terms",
         "cluster.node.history_supply": "*",

@@ -22,10 +22,12 @@ from raftbook.vocabulary.types import SECOND_NS
 N1, N2 = "http://127.0.0.1:1", "http://127.0.0.1:2"
 START_NS = 1_000 * SECOND_NS
 HANGS = object()
+_BEGINS_AT = 500
+"""A loop whose time begins at zero would hide a confusion of times and durations."""
 
 
 def now() -> float:
-    return round(asyncio.get_running_loop().time(), 1)
+    return round(asyncio.get_running_loop().time() - _BEGINS_AT, 1)
 
 
 def pending(sequence=1, origin="n1.1"):
@@ -74,6 +76,7 @@ class ScriptedNodes:
     """An answer is a list of reports, a problem, an error of the network, or HANGS. The last one repeats."""
 
     def __init__(self, *answers, urls=(N1, N2), has_stamps=False) -> None:
+        asyncio.get_running_loop().stand_still(_BEGINS_AT)
         self.answers, self.asked, self.ready = deque(answers), [], {N1, N2}
         self._headers = {CLUSTER_HEADER: "test", "Raftbook-Log-Index": "7"} | (
             {STAMPS_HEADER: "1"} if has_stamps else {}

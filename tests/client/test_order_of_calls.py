@@ -240,6 +240,10 @@ class TestPipelines:
             await piped(ScriptedNodes(HANGS), replaces(), window=100, batch=3)
         assert (caught.value.positions, len(read)) == ((0, 1, 2), 7)
 
+    async def test_reports_that_waited_for_an_earlier_one_come_a_batch_at_a_time(self):
+        venue = ScriptedNodes([pending()], [pending()], [accepted()], urls=[N1])
+        assert (await piped(venue, numbered(5)), now()) == ([accepted()] * 5, 2)
+
     async def test_a_refusal_of_all_that_is_open_leaves_no_doubt(self):
         with pytest.raises(ProblemError, match="says no"):
             await piped(ScriptedNodes([accepted()], problem(403)), numbered(5))

@@ -8,7 +8,7 @@ from itertools import combinations_with_replacement, groupby, product
 import pytest
 
 from raftbook.errors import SequenceGapError
-from raftbook.records.history.blocks import decompress
+from raftbook.records.history.blocks import decompress, joins_head
 from raftbook.records.history.extent import Extent, Span
 from raftbook.records.history.joints import Joints
 from raftbook.records.history.questions import FindItems
@@ -102,6 +102,7 @@ def test_only_the_log_gives_a_digest(way):
         store.mark(5, b"five")
         assert store.marks() == {5: b"five", 6: digest_of(6)}
         store.mark(6, b"six")
+        assert store.digest == b"six"
         {
             "add": lambda: store.add(7, []),
             "page": lambda: store.add_page(7, []),
@@ -162,6 +163,15 @@ def test_the_end_of_a_file_must_join(up_to, loss, hidden):
     with closing(filled(":memory:", up_to)) as store:
         store._connection.execute(f"DELETE FROM {loss}")
         assert store.hidden_gaps_at_end() == hidden
+
+
+@pytest.mark.parametrize("lost", [block(8), ""], ids=["the last", "all"])
+def test_a_file_notices_lost_blocks_unless_an_earlier_release_has_moved_its_head(tmp_path, lost):
+    with closing(filled(tmp_path / "a", 10)) as store:
+        assert joins_head(store._connection, store.extent)
+        store._connection.execute(f"DELETE FROM blocks {lost}")
+        extents = Extent(10), Extent(11), Extent(10, 8)
+        assert [joins_head(store._connection, extent) for extent in extents] == [False, True, True]
 
 
 @pytest.mark.parametrize("removals", [0, 3])

@@ -460,6 +460,36 @@ def test_the_answer_for_a_dropped_copy_is_not_awaited(node, disk):
     node.say(expiry(20), seconds=5)
 
 
+@pytest.mark.parametrize("reason", ["a gap is filled", "the file is replaced"])
+def test_a_new_file_does_not_meet_the_write_ahead_file_that_a_reader_holds(node, reason):
+    node.has(30, gaps=[(10, 14)])
+    node.start()
+    with node.reader():
+        node.say(told(30, 40))
+        old = [Path(f"{node.path}{ending}") for ending in ("-wal", "-shm")]
+        ids = {path.stat().st_ino for path in old}
+        node.peer_has(40)
+        if reason == "the file is replaced":
+            filled(other := node.path.with_name("other"), 35).close()
+            other.replace(node.path)
+        node.say(seconds=3)
+        node.say(ASK)
+        assert ids.isdisjoint(path.stat().st_ino for path in old)
+
+
+@pytest.mark.parametrize("reason", ["it is too long", "its end is unconfirmed"])
+def test_a_copy_of_an_earlier_release_s_file_keeps_its_large_blocks(node, reason):
+    write_earlier_file(node.path, trades(0, 30), 30, items_per_block=5)
+    if reason == "it is too long":
+        change(node.path, "CREATE TABLE gone AS SELECT zeroblob(900000); DROP TABLE gone")
+    else:
+        node.verdict = proven(0)
+    node.start(told(9, 10), ASK, most_bytes=400_000)
+    path = next(node.path.parent.glob("unconfirmed-*.sqlite"), node.path)
+    with closing(Store(path)) as copy:
+        assert (copy.last_large_index(), path.stat().st_size < 400_000) == (30, True)
+
+
 def test_a_copy_keeps_to_the_limit(node):
     node.has(200, gaps=[(20, 180)])
     node.peer_has(200)
@@ -607,6 +637,15 @@ def test_a_long_repair_reports_progress_and_takes_entries_off_the_node(node, dis
     node.say(seconds=30, until=lambda: "Answered" in node.heard)
     node.turn_s = 0
     node.say()
+
+
+def test_each_repair_reports_its_progress_anew(node):
+    node.has(30)
+    for _ in range(2):
+        change(node.path, BAD_HEAD)
+        (node.say if node.heard else node.start)(told(30, 30), seconds=5)
+        node.say(ASK)
+        node._process._close()
 
 
 def test_a_repair_waits_for_a_disk_that_is_away_but_not_for_ever(node, monkeypatch):

@@ -198,6 +198,12 @@ def test_the_blocks_of_an_earlier_release_stay_large(tmp_path, copy):
     assert (salvaged(path, copy)[1], trades_of(copy), copy.last_large_index()) == (True, "1-22", 10)
 
 
+def test_a_file_that_only_an_earlier_release_has_opened_is_sound_without_the_newer_tables(tmp_path, copy):
+    write_earlier_file(path := tmp_path / "a", trades(0, 12), 12, items_per_block=5)
+    salvage, is_sound = salvaged(path, copy)
+    assert (is_sound, salvage.lost, copy.extent, trades_of(copy)) == (True, (0, 0), Extent(12), "1-12")
+
+
 class TestWhatIsSetAside:
     @staticmethod
     def make(folder, *names):
