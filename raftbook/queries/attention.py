@@ -131,7 +131,7 @@ class Condition(NamedTuple):
     if that needs an operator.
 
     `low_disk_bytes` is the free space below which it refuses new orders, if that is above its reserve. `order_refusal`
-    is its message while it refuses them.
+    is its message while it refuses them. `disk_advice` says how to free enough space, if some is missing.
     """
 
     node_id: str
@@ -151,6 +151,7 @@ class Condition(NamedTuple):
     order_refusal: str | None = None
     prefers_trading: bool | None = None
     is_open_to_proxy: bool | None = None
+    disk_advice: str | None = None
 
 
 def node_needs(node: Condition, cluster: Json, now_ns: int) -> Iterator[dict[str, str]]:
@@ -163,11 +164,7 @@ def node_needs(node: Condition, cluster: Json, now_ns: int) -> Iterator[dict[str
         yield need("lagging", detail, name)
     if apart := [one["id"] for one in cluster["nodes"] if one["reachable"] and one["id"] in node.missing_peers]:
         yield need("not_connected", f"{name} is not connected to {', '.join(apart)}; check the network", name)
-    if node.free_bytes is not None and node.free_bytes < _FILLING_RESERVES * node.reserve_bytes:
-        detail = f"the disk of {name} has {node.free_bytes >> 20:,} MiB free, and {_disk_limits(node)}; free some space"
-        yield need("disk_filling", detail, name)
-    if node.order_refusal:
-        yield need("orders_refused", f"{node.order_refusal}; it goes on by itself when that is mended", name)
+    yield from _disk_needs(node)
     if (node.connections_used or 0) >= _MANY_CONNECTIONS:
         detail = (
             f"{name} has {node.connections_used:.0%} of the connections that it allows in all, or from one address "
@@ -201,6 +198,18 @@ def node_needs(node: Condition, cluster: Json, now_ns: int) -> Iterator[dict[str
             "`raftbook history follow` keeps a copy"
         )
         yield need("history_filling", detail, name)
+
+
+def _disk_needs(node: Condition) -> Iterator[dict[str, str]]:
+    name = node.node_id
+    if node.free_bytes is not None and node.free_bytes < _FILLING_RESERVES * node.reserve_bytes:
+        detail = f"the disk of {name} has {node.free_bytes >> 20:,} MiB free, and {_disk_limits(node)}; free some space"
+        yield need("disk_filling", detail, name)
+    if node.order_refusal:
+        advice = node.disk_advice or "it goes on by itself when that is mended"
+        yield need("orders_refused", f"{node.order_refusal}; {advice}", name)
+    elif node.disk_advice:
+        yield need("disk_full", f"{name} takes no commands; {node.disk_advice}", name)
 
 
 def _disk_limits(node: Condition) -> str:

@@ -34,6 +34,8 @@ def _temporary_store() -> Store:
 class DirectHistory(MemoryHistory):
     """It has what NodeService calls of a HistoryKeeper."""
 
+    footprint = None
+
     def __init__(self, _settings=None, state=None, _agreed_time=None, _jobs=None) -> None:
         super().__init__(state, _temporary_store)
 

@@ -40,6 +40,8 @@ class FreeSpace:
         """Why the log has no room for what only this node's history would keep, or "". New orders are refused then."""
         self.keeps_only_copy = False
         """Whether this node is alone in its cluster, and may not give up past trades to go on trading."""
+        self.missing_bytes = 0
+        """The space to free before this member takes new orders again. 0 if its disk makes it refuse nothing."""
         self._is_low = False
         self._full_peers: set[str] = set()
         self._recovering: set[str] = set()
@@ -76,6 +78,12 @@ class FreeSpace:
         self.has_space = self.has_whole_reserve and figures.free_bytes >= needed_bytes
         low_bytes = low_disk_bytes(self._margin_bytes) + (self._margin_bytes // _HYSTERESIS if self._is_low else 0)
         self._is_low = figures.free_bytes < low_bytes
+        self.missing_bytes = 0
+        if not self.has_space or (self._is_low and self.keeps_only_copy):
+            margin = self._margin_bytes
+            limit_bytes = max(lacked_bytes + margin, low_disk_bytes(margin) if self.keeps_only_copy else 0)
+            refill_bytes = max(0, reserve_file_bytes(margin) - figures.reserve_bytes)
+            self.missing_bytes = refill_bytes + max(0, limit_bytes + margin // _HYSTERESIS - figures.free_bytes)
         return self.has_space != had_space
 
     def told(self, peer: str, *, storage_full: bool, is_voter: bool) -> None:

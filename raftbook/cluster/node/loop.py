@@ -60,7 +60,8 @@ class NodeLoop:
         self._refuses_orders = False
         self.timers = Timers(host.clock, self.step, settings.raft.election_timeout_min_s)
         self.pulse = Pulse(self._on_beat, host.collect_garbage, self.timers.later)
-        watch = DiskWatch(folder.disk, settings.storage_margin_bytes)
+        self.disk_watch = watch = DiskWatch(folder.disk, settings.storage_margin_bytes)
+        watch.lend_if_full()
         self.writer = LogWriter(
             folder.wal,
             watch=watch,

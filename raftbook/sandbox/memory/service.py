@@ -63,7 +63,7 @@ class MemoryService:
     earlier_cluster_ids = handovers = ()
     kept_out: Mapping[str, str] = MappingProxyType({})
     different_settings: Mapping[str, Mapping[str, str]] = MappingProxyType({})
-    next_vote = order_refusal = ""
+    next_vote = order_refusal = disk_advice = ""
     stale_since = tls = None
     draining = storage_full = awaits_handover = takes_stamps = False
     has_joined = ready = reaches_majority = True

@@ -10,6 +10,9 @@ Two sizes, both from `storage_reserve_bytes` of the configuration:
 The margin keeps the node from filling the disk itself. The reserve helps when other programs fill it. After a node has
 used its reserve, it counts as full until the reserve is refilled. The reported free space is not enough for that
 decision, since it may ignore a quota.
+
+A node that starts on a full disk lends most of its reserve file for a while. The history needs free space to open its
+file, and to shrink it.
 """
 
 from __future__ import annotations
@@ -41,6 +44,11 @@ def reserve_file_bytes(margin_bytes: int) -> int:
     return min(margin_bytes, MAX_RESERVE_FILE_BYTES)
 
 
+def lendable_bytes(figures: StorageFigures, margin_bytes: int) -> int:
+    """The part of the reserve file that a start on a full disk frees. The rest stays for terms and votes."""
+    return max(0, figures.reserve_bytes - max(RESERVE_STEP_BYTES, reserve_file_bytes(margin_bytes) // 4))
+
+
 def keep_reserve(disk: Disk, margin_bytes: int) -> StorageFigures:
     """Refills the reserve with at most half of the free space, and returns the figures. Blocks, usually for a few µs.
 
@@ -65,16 +73,31 @@ class DiskWatch:
     def __init__(self, disk: Disk, margin_bytes: int) -> None:
         self.is_due = True
         """Set it to force a measurement after the next write."""
+        self.is_lending = False
+        """Whether the reserve is not refilled while the disk is full. Any thread may clear it."""
         self._disk = disk
         self._margin_bytes = margin_bytes
         self._step_bytes = margin_bytes // _STEPS_IN_MARGIN
         self._log_bytes = 0
         self._reserve_bytes = 0
 
+    def lend_if_full(self) -> None:
+        figures = StorageFigures(self._disk.free_bytes(), self._disk.reserve_bytes())
+        if figures.reserve_bytes >= RESERVE_STEP_BYTES and self._is_out(figures):
+            self._disk.reserve(figures.reserve_bytes - lendable_bytes(figures, self._margin_bytes))
+            self.is_lending = True
+
+    def _is_out(self, figures: StorageFigures) -> bool:
+        """Whether a whole reserve file would leave less free than its own size. The node is full then in any case."""
+        return figures.free_bytes + figures.reserve_bytes < 2 * reserve_file_bytes(self._margin_bytes)
+
     def measure(self, log_bytes: int) -> StorageFigures:
-        """Runs `keep_reserve`, and remembers the log's size at this measurement."""
+        """Runs `keep_reserve` unless the reserve is lent, and remembers the log's size at this measurement."""
         self.is_due = False
-        figures = keep_reserve(self._disk, self._margin_bytes)
+        figures = StorageFigures(self._disk.free_bytes(), self._disk.reserve_bytes()) if self.is_lending else None
+        if figures is None or not self._is_out(figures):
+            self.is_lending = False
+            figures = keep_reserve(self._disk, self._margin_bytes)
         self._log_bytes, self._reserve_bytes = log_bytes, figures.reserve_bytes
         return figures
 

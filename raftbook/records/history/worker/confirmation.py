@@ -42,6 +42,8 @@ class Doubt:
 
     found: Found
     evidence: Evidence | None = None
+    lacks_room: bool = False
+    """Work has failed on a low disk. Queries then wait for the log, since a cut needs room for a copy."""
     _confirmed: int = 0
     """The file is right up to this log index."""
     _has_log: bool = False

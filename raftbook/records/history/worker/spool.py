@@ -17,6 +17,10 @@ class Spool:
     def __len__(self) -> int:
         return len(self._sizes)
 
+    @property
+    def size_bytes(self) -> int:
+        return self._ends_at
+
     def put(self, body: bytes) -> None:
         """OSError if the disk is full. The next message then replaces what was written of this one."""
         self._file.seek(self._ends_at)

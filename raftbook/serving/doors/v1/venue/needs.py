@@ -142,6 +142,7 @@ class NeedHandlers(Handlers):
             order_refusal=service.submissions.order_refusal or None,
             prefers_trading=prefers_trading,
             is_open_to_proxy=service.config.security.is_open_to_proxy,
+            disk_advice=service.disk_advice or None,
         )
 
     async def _history_filling(self, wait_s: float) -> str | None:

@@ -1,0 +1,32 @@
+"""Tells the operator of a full disk how much to free, and whether a lower limit of the history frees that much."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftbook.cluster.member.free_space import FreeSpace
+from raftbook.cluster.replication.storage.storage_space import lendable_bytes
+from raftbook.records.history.store import database_share
+from raftbook.records.history.worker.messages import Footprint
+
+_MIB: Final = 1 << 20
+
+
+def advise(space: FreeSpace, margin_bytes: int, history: Footprint | None) -> str:
+    """Returns "" if the node refuses nothing for its disk."""
+    if not space.missing_bytes or space.figures is None:
+        return ""
+    advice = f"free {space.missing_bytes:,} bytes on its disk"
+    if history is None:
+        return f"{advice}; the history has not reported how much it can free"
+    # An eighth of the margin is for what the node writes as it restarts and catches up.
+    max_bytes = (history.disk_bytes - space.missing_bytes - margin_bytes // 8) // _MIB * _MIB
+    kept_bytes = database_share(max_bytes, has_large_blocks=False)
+    first_bytes = history.work_bytes - space.figures.free_bytes - lendable_bytes(space.figures, margin_bytes)
+    if kept_bytes <= history.fixed_bytes or first_bytes >= space.missing_bytes:
+        return f"{advice}; the history's limits cannot free that much, so do not lower them"
+    first = f"free only {first_bytes:,} bytes, " if first_bytes > 0 else ""
+    return (
+        f"{advice}, or {first}set `max_bytes = {max_bytes}` under [history] and restart the node, which deletes about "
+        f"{max(0, 1 - kept_bytes / history.size_bytes):.0%} of its history, the oldest trades first"
+    )

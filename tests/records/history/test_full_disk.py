@@ -1,0 +1,58 @@
+"""The history on a full disk says what it can free, and frees it."""
+
+from __future__ import annotations
+
+import sqlite3
+from contextlib import closing
+
+import pytest
+
+from raftbook.basics.file_names import HISTORY_NAME
+from raftbook.records.history.proofs import Proof
+from raftbook.records.history.store import Store
+from raftbook.records.history.worker.messages import Answered, Ask, Confirmed, Filled, Found, Trouble
+from tests.records.history.played import Played
+from tests.records.history.process_ends import told_of
+from tests.records.history.test_keeping import TRADES, Node
+from tests.support.small_file_system import fill, small_file_system
+
+
+def stored(folder, entries):
+    played = Played(seed=5, entries=entries)
+    with closing(Store(folder / HISTORY_NAME, is_durable=False)) as store:
+        store.add(played.index, played.items(), proof=Proof("n1.1", 1, played.index))
+    return played
+
+
+@pytest.mark.wide
+def test_a_file_that_cannot_shrink_in_place_promises_nothing(tmp_path):
+    played = stored(tmp_path, 99)
+    with closing(sqlite3.connect(tmp_path / HISTORY_NAME)) as connection:
+        connection.executescript("PRAGMA auto_vacuum=0; VACUUM")
+    with Node(tmp_path, played, room_bytes=1 << 60) as node:
+        node.say(seconds=3)
+        footprint = node.last(Filled).footprint
+    assert footprint.fixed_bytes == footprint.disk_bytes
+
+
+@pytest.mark.system
+def test_entries_that_wait_on_the_disk_make_way_for_a_removal(tmp_path):
+    with small_file_system(tmp_path, 16 << 20):
+        played = stored(tmp_path, 2_999)
+        limit = (tmp_path / HISTORY_NAME).stat().st_size * 3 // 4
+        with Node(tmp_path, played, is_final=False, most_bytes=limit, room_bytes=32 << 20) as node:
+            node.say(told_of(played, 0, played.index))
+            fill(tmp_path)
+            node.say(Confirmed(node.last(Found)), seconds=5)
+            assert (node.last(Trouble).reason, node.extent.index, node.extent.gaps) == ("", played.index, ())
+            assert (tmp_path / HISTORY_NAME).stat().st_size <= limit
+
+
+@pytest.mark.wide
+def test_a_query_waits_for_the_replay_if_the_disk_has_no_room_to_cut_the_file_back(tmp_path):
+    played = stored(tmp_path, 2_999)
+    with Node(tmp_path, played, is_final=False, watermarks={}, room_bytes=1 << 60) as node:
+        node.say(told_of(played, 0, 100), Ask(1, TRADES), seconds=5)
+        assert node.last(Trouble).reason == "", "a history in trouble reads no messages"
+        node.say(told_of(played, 100, played.index), Confirmed(node.last(Found)))
+        assert (node.last(Answered).number, node.trade_count) == (1, len(played.trades))
