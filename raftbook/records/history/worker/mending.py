@@ -11,6 +11,7 @@ from functools import reduce
 
 from raftbook.errors import SequenceGapError
 from raftbook.records.history.extent import Extent, Span, without
+from raftbook.records.history.items import log_index_of
 from raftbook.records.history.joints import Joints
 from raftbook.records.history.remains import Remains
 from raftbook.records.history.search.copies import page_of_items
@@ -50,7 +51,7 @@ class Mending:
     def supplied(self, page: tuple[int, list[bytes]] | None) -> None:
         """Take in the page that is `missing`. If no node has it, the rest of the gap stays."""
         try:
-            if page is not None:
+            if page is not None and self._has_own_entries(*page):
                 self.copy.add_page(*page)
                 self._joints.add(page[1])
                 return
@@ -58,6 +59,13 @@ class Mending:
             pass
         self.gap = Span(self.gap.after, self.copy.index)
         self.copy.skip(self.copy.index)
+
+    def _has_own_entries(self, through: int, items: list[bytes]) -> bool:
+        """Whether the page has all entries that the source has in its gap. A peer may hide a hole of its own."""
+        offered = [*map(log_index_of, (*self.copy.begun, *items))]
+        with closing(self._source.connect()) as reader:
+            _, own = result_of(page_of_items(reader, self.copy.index, through, 0, len(offered) + 1))
+        return set(offered).issuperset(map(log_index_of, own))
 
     def step(self) -> bool:
         """Copy a page, unless one is `missing`. Returns whether the copy can replace the source."""
