@@ -27,7 +27,7 @@ pytestmark = pytest.mark.xdist_group("sources")  # One worker parses them.
 PURE_LIBRARIES = {
     *("abc", "base64", "bisect", "codecs", "collections", "contextlib.suppress", "csv", "dataclasses", "datetime"),
     *("decimal", "difflib", "enum", "fractions", "functools", "hashlib", "heapq", "io", "itertools", "json", "math"),
-    *("operator", "re", "struct", "types", "typing", "urllib.parse", "xml", "zlib"),
+    *("inspect.signature", "operator", "re", "struct", "types", "typing", "urllib.parse", "xml", "zlib"),
     *("cbor2", "cryptography", "google_crc32c", "librt", "msgspec", "mypy_extensions", "sortedcontainers"),
     *("httpx.InvalidURL", "httpx.URL", "rich.cells", "rich.console.Group", "rich.segment", "rich.table", "rich.text"),
     "websockets.frames",
@@ -44,7 +44,7 @@ INEXACT_BUILTINS = {"float", "set", "frozenset", "hash", "id"}
 ENGINE_IMPORTS = {
     *(ENGINE, "raftbook.vocabulary", "raftbook.errors", "librt.strings", "mypy_extensions", "sortedcontainers"),
     *("__future__", "bisect", "collections", "dataclasses", "enum", "functools", "hashlib", "heapq", "itertools"),
-    *("operator", "re", "struct", "types", "typing", "warnings"),
+    *("inspect.signature", "operator", "re", "struct", "types", "typing", "warnings"),
 }
 
 EXCEPTIONS = {

@@ -7,12 +7,13 @@ import struct
 import zlib
 from collections.abc import Callable, Iterator
 from functools import partial
+from inspect import signature
 from io import BytesIO
 from typing import Final, NamedTuple
 from xml.etree.ElementTree import ParseError
 from zipfile import BadZipFile, ZipFile
 
-from python_calamine import CalamineError, CalamineSheet, SheetTypeEnum, SheetVisibleEnum, load_workbook
+from python_calamine import CalamineError, CalamineSheet, CalamineWorkbook, SheetTypeEnum, SheetVisibleEnum
 
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.order_files.columns import Named
@@ -23,6 +24,7 @@ from raftbook.formats.order_files.rows import Row, Sheet, skipped
 from raftbook.formats.order_files.unpacking import ZIP
 from raftbook.formats.order_files.unseen import (
     Package,
+    Range,
     Unseen,
     active_in_ods,
     active_in_xls,
@@ -54,8 +56,15 @@ _Choice = str | Callable[[dict[str, Sheet]], str] | None
 class _Cells(NamedTuple):
     """The values of a sheet, loaded once."""
 
-    sheet: CalamineSheet
+    name: str
     table: list[list[object]]
+    merged: list[Range] | None
+
+
+def load_sheet(book: CalamineWorkbook, name: str, *, with_merged: bool = False) -> CalamineSheet:
+    """Newer versions of calamine must be told whether to load merged cells. Older ones always load them."""
+    options = {"load_merged_cells"}.intersection(signature(book.get_sheet_by_name).parameters)
+    return book.get_sheet_by_name(name, **dict.fromkeys(options, with_merged))
 
 
 def sheet_of_workbook(data: bytes, notes: list[str], name: _Choice = None, named: Named = ()) -> Sheet:
@@ -86,8 +95,8 @@ def sheet_of_workbook(data: bytes, notes: list[str], name: _Choice = None, named
 
 def _read(data: bytes, notes: list[str], name: _Choice) -> tuple[_Cells, Unseen]:
     if not data.startswith(ZIP):
-        cells = _choose_sheet(data, notes, name, partial(active_in_xls, data))
-        return cells, in_xls(data, cells.sheet.name)
+        cells = _choose_sheet(data, notes, name, partial(active_in_xls, data), with_merged=True)
+        return cells, in_xls(data, cells.name)
     archive = ZipFile(BytesIO(data))
     package = Package(archive)
     workbook = package.workbook()
@@ -98,8 +107,8 @@ def _read(data: bytes, notes: list[str], name: _Choice) -> tuple[_Cells, Unseen]
         active_in, unseen_in = active_in_ods, in_ods
     else:
         active_in, unseen_in = (active_in_xlsb, in_xlsb) if workbook.endswith(".bin") else (active_in_xlsx, in_xlsx)
-    cells = _choose_sheet(data, notes, name, partial(active_in, package))
-    return cells, unseen_in(package, cells.sheet.name)
+    cells = _choose_sheet(data, notes, name, partial(active_in, package), with_merged=unseen_in is in_xlsx)
+    return cells, unseen_in(package, cells.name)
 
 
 def _refusal_of_archive(archive: ZipFile) -> InvalidCommandError:
@@ -113,14 +122,16 @@ def _refusal_of_archive(archive: ZipFile) -> InvalidCommandError:
     return InvalidCommandError("this is a zip archive, not a workbook; if it holds a file of orders, unpack it")
 
 
-def _choose_sheet(data: bytes, notes: list[str], name: _Choice, active: Callable[[], str]) -> _Cells:
-    book = load_workbook(BytesIO(data))
+def _choose_sheet(data: bytes, notes: list[str], name: _Choice, active: Callable[[], str], with_merged: bool) -> _Cells:
+    """`with_merged`: every version of calamine knows the merged cells of this format."""
+    book = CalamineWorkbook.from_filelike(BytesIO(data))
     filled: dict[str, _Cells] = {}
     visible: dict[str, Sheet] = {}
     for one in book.sheets_metadata:
         if one.typ == SheetTypeEnum.WorkSheet:
-            loaded = book.get_sheet_by_name(one.name)
-            cells = _Cells(loaded, [list(row) for row in loaded.to_python(skip_empty_area=False)])
+            loaded = load_sheet(book, one.name, with_merged=with_merged)
+            merged = loaded.merged_cell_ranges if with_merged else None
+            cells = _Cells(one.name, [list(row) for row in loaded.to_python(skip_empty_area=False)], merged)
             sheet = _sheet(cells, Unseen())
             if any(sheet.rows()):
                 filled[one.name] = cells
@@ -171,7 +182,7 @@ def _sheet(cells: _Cells, unseen: Unseen) -> Sheet:
     table = cells.table
     # A cell that is merged over several rows holds its value, or its error, for each of them.
     borrowed: dict[int, set[int]] = {}
-    for (top, place), (bottom, _) in cells.sheet.merged_cell_ranges or unseen.merged:
+    for (top, place), (bottom, _) in cells.merged or unseen.merged:
         for below in range(top + 1, min(bottom + 1, len(table))):
             borrowed.setdefault(below + 1, set()).add(place)
             if place < len(table[top]):

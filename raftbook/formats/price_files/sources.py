@@ -180,7 +180,7 @@ def _sheets(path: Path, *, is_zipped: bool) -> list[Source]:
     import python_calamine as calamine  # noqa: PLC0415 (it takes long to import)
 
     from raftbook.formats.order_files.unseen import Package, refuse_vast_sheets  # noqa: PLC0415 (as above)
-    from raftbook.formats.order_files.workbooks import OF_DAMAGE  # noqa: PLC0415 (as above)
+    from raftbook.formats.order_files.workbooks import OF_DAMAGE, load_sheet  # noqa: PLC0415 (as above)
 
     try:
         if is_zipped:
@@ -189,7 +189,7 @@ def _sheets(path: Path, *, is_zipped: bool) -> list[Source]:
         with path.open("rb") as file:
             book = calamine.load_workbook(file)
         return [
-            Source(partial(_of_sheet, book.get_sheet_by_name(one.name).to_python(skip_empty_area=False)), one.name)
+            Source(partial(_of_sheet, load_sheet(book, one.name).to_python(skip_empty_area=False)), one.name)
             for one in book.sheets_metadata
             if one.typ == calamine.SheetTypeEnum.WorkSheet and one.visible == calamine.SheetVisibleEnum.Visible
         ]
