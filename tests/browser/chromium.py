@@ -42,7 +42,7 @@ async def launch(playwright: Playwright) -> Browser:
     return await playwright.chromium.launch(executable_path=path, args=options)
 
 
-def save_small(screenshot: bytes, path: Path) -> None:
+def save_small(screenshot: bytes, path: Path, *, shrink: int = 1) -> None:
     """With 256 colors, a picture takes less than half of the room."""
-    picture = Image.open(io.BytesIO(screenshot)).convert("RGB")
+    picture = Image.open(io.BytesIO(screenshot)).convert("RGB").reduce(shrink)
     picture.quantize(method=Image.Quantize.MAXCOVERAGE, kmeans=2).save(path, optimize=True)

@@ -28,6 +28,9 @@ from tests.browser.chromium import launch, save_small
 SYMBOL = "BTCUSDT"
 WATCHED_S = 35
 """Long enough to fill the charts of the rates."""
+OVERSAMPLING = 4
+JOINED_LINES = "g[class$=-matrix] { font: 21px 'DejaVu Sans Mono' } g[class$=-matrix] text { clip-path: none }"
+"""Rich spaces its rows for another font. At this size, the pieces of a table's lines overlap."""
 
 
 async def top(client: RaftbookClient) -> str:
@@ -71,10 +74,12 @@ async def market() -> dict[str, str]:
 async def take_pictures(drawings: dict[str, str], folder: Path) -> None:
     async with async_playwright() as playwright:
         browser = await launch(playwright)
-        page = await browser.new_page(viewport={"width": 1300, "height": 900})
+        page = await browser.new_page(viewport={"width": 1300, "height": 900}, device_scale_factor=OVERSAMPLING)
         for name, drawing in drawings.items():
-            await page.set_content(re.sub(r"@font-face \{.*?\}", "", drawing, flags=re.DOTALL))  # They are on the web.
-            save_small(await page.locator("svg").screenshot(), folder / f"{name}.png")
+            fitted = drawing.replace(" textLength=", ' lengthAdjust="spacingAndGlyphs" textLength=')
+            await page.set_content(re.sub(r"@font-face \{.*?\}", "", fitted, flags=re.DOTALL))  # They are on the web.
+            await page.add_style_tag(content=JOINED_LINES)
+            save_small(await page.locator("svg").screenshot(), folder / f"{name}.png", shrink=OVERSAMPLING)
         await browser.close()
 
 
