@@ -113,6 +113,13 @@ class Pages:
         zone: str = "UTC",
     ) -> Page:
         """The page of a node, connected and with its book there."""
+        page = await self.blank(account=account, size=size, theme=theme, zone=zone)
+        await page.goto(f"{self._url_of(node_id)}/#{symbol}")
+        await page.locator("#connection[data-phase=live]").wait_for()
+        await page.locator("#orders-empty", has_text="No open orders").wait_for(state="attached")
+        return page
+
+    async def blank(self, *, account: str, size: tuple[int, int], theme: str, zone: str = "UTC") -> Page:
         context = await self._browser.new_context(
             viewport={"width": size[0], "height": size[1]},
             color_scheme=theme,
@@ -125,9 +132,6 @@ class Pages:
         page.on("console", self._note)
         page.on("pageerror", lambda error: self.complaints.append(f"uncaught: {error}"))
         await page.add_init_script(f"localStorage.setItem('raftbook.accounts', '{account}')")
-        await page.goto(f"{self._url_of(node_id)}/#{symbol}")
-        await page.locator("#connection[data-phase=live]").wait_for()
-        await page.locator("#orders-empty", has_text="No open orders").wait_for(state="attached")
         return page
 
     def _note(self, message: ConsoleMessage) -> None:

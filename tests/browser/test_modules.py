@@ -520,9 +520,9 @@ async def test_a_few_far_prices_do_not_flatten_a_chart(blank: Page):
         const { frameCandles, frameDepth } = framing;
         return [frameCandles(calm, 101), frameCandles(spike, 101).low >= 100, frameCandles(spike, 60).low,
           frameCandles(rise, 120).high >= 120, frameCandles([], 0),
-          frameDepth([1n, 2n, 3n, 4n, 5n]), frameDepth([1n, 2n, 3n, 4n, 9_000n]), frameDepth([])]""",
+          frameDepth([5n, 5n]), frameDepth([1n, 2n, 3n, 4n, 9_000n]), frameDepth([])]""",
     )
-    assert told == [{"low": 100, "high": 101.975}, True, 50, True, None, "5n", "6n", "0n"]
+    assert told == [{"low": 100, "high": 101.975}, True, 50, True, None, "10n", "6n", "0n"]
 
 
 async def test_the_wheel_and_two_fingers_zoom(blank: Page):

@@ -61,7 +61,7 @@ async def test_an_order_of_one_nodes_page_shows_up_and_trades_on_anothers(pages:
         await expect(page.locator("#tape li").first).to_contain_text("100.25")
         await expect(page.locator("#quote-last")).to_have_text("100.25")
         await expect(ladder_row(page, "asks", "100.25")).to_contain_text("5")
-        await expect(page.locator("#chart-legend")).to_contain_text("C 100.25")
+        await expect(page.locator("#chart-legend")).to_contain_text(" at 100.25")
         await expect(page.locator("#stat-volume")).to_have_text("2")
         await expect(page.locator(".ladder-head")).to_have_text("PriceQuantityTotal")  # ACME has no assets.
     await expect(seller.locator("#toasts")).to_contain_text("Sold 2 ACME")
@@ -547,7 +547,9 @@ async def test_the_page_of_an_instance_trades_and_shows_what_is_confirmed(cluste
     await cluster.wait_for_instance(url, deadline_s=60)
     pages = Pages(lambda _: url, browser)
     page = await pages.open("own", account="participant")
+    await expect(page.locator("#connection-text")).to_have_text("your instance")
     await enter(page, "buy", "0.05", "3")
+    await expect(page.locator("#last-report")).to_contain_text("ms at your instance")
     await expect(ladder_row(page, "bids", "0.05").locator(".own")).to_have_text("3")
     async with RaftbookClient(url) as client:
         await client.cancel_all("participant")
@@ -556,7 +558,7 @@ async def test_the_page_of_an_instance_trades_and_shows_what_is_confirmed(cluste
         await client.cancel_all("neighbour")  # The seller may have met a bid of an earlier test.
         await expect(page.locator("#checks-fills")).to_contain_text(re.compile("^[1-9], for participant"))
         await expect(page.locator("#confirmed")).to_have_text(re.compile("^[1-9] trades? checked"))
-        await expect(page.locator("#checks-signers")).to_contain_text("of 3 voters")
+        await expect(page.locator("#checks-signers")).to_contain_text(re.compile(r"of 3 voters.*, \d\d:\d\d:\d\d$"))
         await expect(page.locator("#checks-unchecked")).to_contain_text("None")
         await expect(page.locator("#node-rows")).to_be_hidden()
         async with page.expect_download() as download:

@@ -304,6 +304,8 @@ async def test_no_is_a_sell_and_prices_may_be_zero_or_negative(venue: str, page:
     await expect(page.locator("#ticket-total")).to_have_text("1,500.00 USD")
     await page.click("#submit")
     await expect(page.locator("#last-report")).to_contain_text("Bought 3 POWER at an average price of -13.33 USD")
+    await expect(page.locator("#chart-legend")).to_contain_text("1 at 0.00")
+    await page.locator("#intervals").get_by_text("1m").click()
     await expect(page.locator("#chart-legend")).to_contain_text("O -20.00H 0.00L -20.00C 0.00")
 
     # An auction takes the floor as a price, and can trade there.

@@ -326,6 +326,7 @@ function followTrades(followed) {
     dayShown.then(() => day?.instrument === followed && day.history.add(trade));
   });
   tradesView.show(tape, followed);
+  chart.showTrades(tape);
   showQuote();
   candlesShown.then(showQuote);
   dayShown.then(showQuote);
@@ -340,6 +341,7 @@ function followTrades(followed) {
       }
       previous = message.sequence;
       tradesView.render();
+      chart.showTrades(known(tape));
       showQuote();
     },
     tellFailure("Trades"),
@@ -569,7 +571,7 @@ stream.state.subscribe((state) => {
   } else if (state.phase === "live" && state.latencyMs !== null && state.staleSince === null && away !== null) {
     const seconds = ((performance.now() - away.at) / 1_000).toFixed(1);
     const where = away.node === state.node ? `Back at ${nameOf(known(state.node))}` : `Moved to ${nameOf(known(state.node))}`;
-    toast("plain", where, away.reason === null ? "" : `${nameOf(known(away.node))} ${away.reason}. The page was offline for ${seconds} s and missed nothing.`);
+    toast("plain", where, away.reason === null ? "" : `${away.node?.isInstance ? "It" : nameOf(known(away.node))} ${away.reason}. The page was offline for ${seconds} s and missed nothing.`);
     away = null;
   } else if (state.phase === "locked") {
     openKeyDialog(keyProblem(state.reason, credentials.key));

@@ -51,7 +51,7 @@ type OrderEvent = Extract<ApiEvent, { leaves_quantity: string }>;
 // --- Connections ---------------------------------------------------------------------------------------------------------
 
 /** `incarnation` is the header Raftbook-Node, such as n2.18f2. Signatures name it, and it changes with a restart or a clock that goes back. */
-type ClusterNode = { id: string | null; url: string; incarnation: string | null; failures: number; isForeign?: boolean };
+type ClusterNode = { id: string | null; url: string; incarnation: string | null; failures: number; isForeign?: boolean; isInstance?: boolean };
 type Key = { text: string; role: string; keyId: string; secret: string };
 type Command = { op: V1.Op; symbol?: string; [field: string]: unknown };
 

@@ -5,7 +5,7 @@ import { FEES, MAX_POSITION } from "./instrument_actions.js";
 import { amounts, button, counted, MOST_ROWS, panel, Table } from "./parts.js";
 import { known, messageOf } from "../basics/checks.js";
 import { element } from "../basics/dom.js";
-import { grouped, showTime } from "../basics/format.js";
+import { grouped, showMoment } from "../basics/format.js";
 import { sentence } from "../basics/reasons.js";
 import { shorter } from "../trading/funds.js";
 
@@ -227,7 +227,7 @@ export function adjustmentsPanel(venue) {
   /** @type {Table<V1.Adjustment>} */
   const table = new Table({
     columns: [
-      { title: "When", cell: ({ made_at: time }) => `${new Date(time / 1e6).toLocaleDateString()} ${showTime(time)}` },
+      { title: "When", cell: ({ made_at: time }) => showMoment(time) },
       { title: "What", cell: inWords },
       { title: "Reason or reference", cell: ({ explanation, reference }) => element("bdi", {}, explanation ?? reference ?? "") },
     ],

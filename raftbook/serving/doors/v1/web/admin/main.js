@@ -72,7 +72,7 @@ async function refresh() {
 async function load() {
   const [loaded, { key }] = [known(view), credentials];
   const { document: cluster, node } = await api.get("/v1/cluster");
-  nodes.learn(cluster.nodes);
+  nodes.learn(cluster.nodes, cluster.is_instance);
   nodes.use(node);
   if (access === "unchecked") await api.get("/v1/keys"); // Only an administrator may read this.
   if (key !== credentials.key) return;

@@ -151,6 +151,14 @@ export function showTime(nanoseconds) {
 }
 
 /**
+ * As `showTime`, with the date: Jan 4, 2027, 19:03:29.
+ * @param {number} nanoseconds
+ */
+export function showMoment(nanoseconds) {
+  return `${new Date(nanoseconds / 1e6).toLocaleDateString("en", { dateStyle: "medium" })}, ${showTime(nanoseconds)}`;
+}
+
+/**
  * How long it is from `nowMs` until a time in nanoseconds: in 2 d 3 h, in 3 h 5 min, in 4 min 10 s.
  * @param {number} nanoseconds @param {number} nowMs
  */

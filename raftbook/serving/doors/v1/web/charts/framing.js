@@ -28,7 +28,5 @@ export function frameCandles(candles, last) {
 export function frameDepth(distances) {
   if (distances.length === 0) return 0n;
   const sorted = [...distances].sort((one, other) => (one < other ? -1 : Number(one > other)));
-  const typical = 2n * sorted[(sorted.length - 1) >> 1];
-  const furthest = sorted[sorted.length - 1];
-  return typical < furthest ? typical : furthest;
+  return 2n * sorted[(sorted.length - 1) >> 1];
 }

@@ -56,9 +56,10 @@ export class NodeList {
   /**
    * Takes over the nodes of an answer to GET /v1/cluster. A known node keeps its URL, since the page may have been opened
    * under another name of it. Behind a proxy or a tunnel the page reaches no other address than its own, so it tries none.
-   * @param {V1.Peer[]} members
+   * @param {V1.Peer[]} members @param {boolean} [isInstance]
    */
-  learn(members) {
+  learn(members, isInstance = false) {
+    this.#first.isInstance = isInstance;
     const origin = new URL(this.#first.url);
     if (!members.some(({ api_address: address }) => isServedAt(origin, address))) return;
     this.#nodes = members.map(({ id, api_address: address }) => {
@@ -110,5 +111,5 @@ export function streamUrl(node) {
 
 /** @param {ClusterNode} node */
 export function nameOf(node) {
-  return node.id ?? new URL(node.url).host;
+  return node.isInstance ? "your instance" : (node.id ?? new URL(node.url).host);
 }

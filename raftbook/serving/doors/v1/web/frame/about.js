@@ -2,7 +2,7 @@
 
 import { clusterClock } from "../basics/cluster_clock.js";
 import { byId, setText } from "../basics/dom.js";
-import { grouped, showCountdown } from "../basics/format.js";
+import { grouped, showCountdown, showMoment } from "../basics/format.js";
 import { stepInWords } from "../basics/reasons.js";
 import { shorter } from "../trading/funds.js";
 
@@ -13,7 +13,7 @@ import { shorter } from "../trading/funds.js";
 export function showAbout(instrument, book, positions) {
   const { nextStep: step, status } = instrument;
   const texts = {
-    title: (instrument.title ?? "") + (instrument.editedAt === null ? "" : ` (edited ${new Date(instrument.editedAt / 1e6).toLocaleString()})`),
+    title: (instrument.title ?? "") + (instrument.editedAt === null ? "" : ` (edited ${showMoment(instrument.editedAt)})`),
     terms: termsText(instrument, book.settlementPrice),
     position: instrument.isContract ? positionText(instrument, positions) : "",
     limit: instrument.maxPosition === null || status === "ended" ? "" : `Largest position: ${instrument.showQuantity(instrument.maxPosition)}`,

@@ -88,7 +88,7 @@ export class ClusterView {
 
   /** @param {V1.Cluster} cluster */
   async #take(cluster) {
-    this.#nodes.learn(cluster.nodes);
+    this.#nodes.learn(cluster.nodes, cluster.is_instance);
     this.#show(cluster);
     this.#onAnswer(cluster, null);
     await this.#compare(cluster);

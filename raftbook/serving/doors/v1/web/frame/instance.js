@@ -2,10 +2,9 @@
 
 import { save } from "../basics/csv.js";
 import { allOf, byId, element, setText } from "../basics/dom.js";
-import { grouped } from "../basics/format.js";
+import { grouped, showMoment } from "../basics/format.js";
 
 const STOPPED = "Your instance does not answer. Its log says why.";
-const TIME = new Intl.DateTimeFormat(undefined, { dateStyle: "short", timeStyle: "medium" });
 
 /** @type {Panel | null} */
 let panel = null;
@@ -68,17 +67,12 @@ class Panel {
     const { confirmed, voters, checked_accounts: accounts, unchecked } = status;
     setText(this.#trades, `${grouped(status.checked_trades)} since it started`);
     setText(this.#fills, accounts.length === 0 ? "No account is checked yet" : `${grouped(status.found_fills)}, for ${accounts.join(", ")}`);
-    const when = confirmed?.time ? ` at ${timeOf(confirmed.time)}` : "";
+    const when = confirmed?.time ? ` on ${showMoment(confirmed.time)}` : "";
     setText(this.#signers, confirmed === null ? "Nobody yet" : `${confirmed.signed_by.join(", ")} (${confirmed.signed_by.length} of ${voters.length} voters)${when}`);
-    const periods = unchecked.map((period) => `${timeOf(period.from_time)} to ${timeOf(period.to_time)}`).reverse();
+    const periods = unchecked.map((period) => `${showMoment(period.from_time)} to ${showMoment(period.to_time)}`).reverse();
     setText(this.#unchecked, periods.join("\n") || "None since its record began");
     this.#unchecked.toggleAttribute("data-some", periods.length > 0);
     this.#checkpoint = confirmed?.checkpoint ?? "";
     this.#save.toggleAttribute("disabled", confirmed === null);
   }
-}
-
-/** @param {number} nanoseconds */
-function timeOf(nanoseconds) {
-  return TIME.format(Number(nanoseconds) / 1e6);
 }

@@ -31,7 +31,15 @@ let refusedKey;
 /** The names of the open roster, by account. @type {Map<string, string>} */
 let names = new Map();
 
-const ranking = async () => (await api.get(String(query) === "" ? "/v1/ranking" : `/v1/ranking?${query}`)).document;
+/** Unless the address names an asset, the values are in the quote asset of most markets. */
+async function ranking() {
+  if (!query.has("asset")) {
+    const quotes = (await api.get("/v1/instruments")).document.flatMap((each) => each.quote_asset ?? []);
+    const count = (/** @type {string} */ name) => quotes.filter((each) => each === name).length;
+    if (quotes.length > 0) query.set("asset", [...new Set(quotes)].sort((one, other) => count(other) - count(one))[0]);
+  }
+  return (await api.get(String(query) === "" ? "/v1/ranking" : `/v1/ranking?${query}`)).document;
+}
 
 async function showNames() {
   const { key } = credentials;

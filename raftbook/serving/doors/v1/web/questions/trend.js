@@ -3,7 +3,7 @@
 
 import { clusterClock } from "../basics/cluster_clock.js";
 import { byId, setText } from "../basics/dom.js";
-import { toCoordinate } from "../basics/format.js";
+import { showMoment, toCoordinate } from "../basics/format.js";
 import { palette } from "../charts/palette.js";
 import { createChart, LineSeries } from "../vendor/lightweight-charts-5.2.1.js";
 
@@ -83,7 +83,7 @@ export class Trend {
       grid: { vertLines: { visible: false }, horzLines: { color: colours.line } },
       rightPriceScale: { borderVisible: false, scaleMargins: { top: 0.05, bottom: 0.05 } },
       timeScale: { borderVisible: false, timeVisible: true, allowBoldLabels: false, fixLeftEdge: true, fixRightEdge: true, lockVisibleTimeRangeOnResize: true, tickMarkFormatter: (/** @type {number} */ time) => ticks.format(time * 1_000) },
-      localization: { locale: "en", timeFormatter: (/** @type {number} */ time) => new Date(time * 1_000).toLocaleString("en"), priceFormatter: (/** @type {number} */ value) => (instrument.isQuestion ? `${Math.round(value * 100)}%` : value.toFixed(instrument.priceDecimals)) },
+      localization: { locale: "en", timeFormatter: (/** @type {number} */ time) => showMoment(time * 1e9), priceFormatter: (/** @type {number} */ value) => (instrument.isQuestion ? `${Math.round(value * 100)}%` : value.toFixed(instrument.priceDecimals)) },
     });
     /** @param {bigint} units */
     const height = (units) => toCoordinate(units + instrument.floor, instrument.priceDecimals);

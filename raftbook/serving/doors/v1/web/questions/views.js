@@ -3,7 +3,7 @@
 import { known } from "../basics/checks.js";
 import { clusterClock } from "../basics/cluster_clock.js";
 import { element } from "../basics/dom.js";
-import { grouped, showUnits, unitsOf } from "../basics/format.js";
+import { grouped, showMoment, showUnits, unitsOf } from "../basics/format.js";
 import { finalPayout, shorter, showAmount } from "../trading/funds.js";
 import { estimateOf, sizeOf } from "./odds.js";
 
@@ -14,7 +14,6 @@ const ANSWERS_ON_A_CARD = 4;
 /** @type {Record<string, string>} */
 const CORRECTIONS = { settlement_correction: "Result corrected", fee_correction: "Fee taken back", refund: "Refunded" };
 const DAY = new Intl.DateTimeFormat("en", { dateStyle: "medium" });
-const MOMENT = new Intl.DateTimeFormat("en", { dateStyle: "medium", timeStyle: "short" });
 const FROM_NOW = new Intl.RelativeTimeFormat("en");
 
 /** @param {keyof HTMLElementTagNameMap} tag @param {string} name Its class. @param {...(Child | false | null | undefined)} children */
@@ -150,8 +149,8 @@ export function rulesView({ first: { document }, detail }) {
   return [
     box("h2", "", "How it is decided"),
     element("p", { class: "rules", dir: "auto" }, detail === undefined ? "Loading …" : rules || "The organizer decides, and has written no rules."),
-    box("p", "meta", end !== undefined && `Deadline for bets: ${MOMENT.format(end / 1e6)}, your time.`),
-    box("p", "meta", editedAt !== undefined && `The wording was edited on ${MOMENT.format(editedAt / 1e6)}.`),
+    box("p", "meta", end !== undefined && `Deadline for bets: ${showMoment(end)}, your time.`),
+    box("p", "meta", editedAt !== undefined && `The wording was edited on ${showMoment(editedAt)}.`),
   ];
 }
 

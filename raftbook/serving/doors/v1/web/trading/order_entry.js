@@ -153,7 +153,6 @@ export class Ticket {
     const node = byId("last-report");
     node.dataset.kind = kind;
     node.replaceChildren(element("b", {}, title), " ", text);
-    node.scrollIntoView({ block: "nearest" }); // A long ticket may not fit its panel.
   }
 
   render() {
