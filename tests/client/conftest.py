@@ -26,6 +26,15 @@ async def client(nodes):
         yield client
 
 
+@pytest.fixture
+async def without_loop_errors():
+    """No callback or task may fail unnoticed. The loop would only print that."""
+    errors = []
+    asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(context))
+    yield
+    assert not errors
+
+
 @pytest.fixture(scope="module")
 def served():
     """Two nodes in a thread of their own."""

@@ -33,6 +33,8 @@ from tests.client.scripted_nodes import (
 )
 from tests.client.test_endings import Connection
 
+pytestmark = pytest.mark.usefixtures("without_loop_errors")
+
 REPLACE = {"op": "replace", "client_order_id": "z"}
 STAMP = Stamp(1, 2, 1, 9)
 
@@ -156,13 +158,14 @@ async def test_when_it_leaves_a_silent_node(has_stamps, command, ready, account,
 
 
 @pytest.mark.parametrize("has_stamps", [False, True])
-@pytest.mark.parametrize("outcome", [accepted(), problem(400)])
-async def test_it_stays_with_a_slow_node_that_keeps_answering(has_stamps, outcome):
+@pytest.mark.parametrize("outcomes", [[accepted()] * 2, [problem(400)] * 2, [accepted(), problem(400)]])
+async def test_it_stays_with_a_slow_node_that_keeps_answering(has_stamps, outcomes):
     async with (venue := Venue(has_stamps=has_stamps)).session() as session:
-        answers = asyncio.gather(*(session.send(order, wait_s=60) for order in numbered(4)), return_exceptions=True)
-        for number in range(1, 5):
+        answers = asyncio.gather(*(session.send(order, wait_s=60) for order in numbered(8)), return_exceptions=True)
+        for number in range(1, 9, 2):
             await asyncio.sleep(3)
-            await venue.sockets[0].answer(number, outcome)
+            for request_id, outcome in enumerate(outcomes, number):
+                await venue.sockets[0].answer(request_id, outcome)
         await answers
     assert (session.reconnections, venue.doubts) == (0, [])
 

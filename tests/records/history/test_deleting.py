@@ -179,6 +179,24 @@ def test_a_file_may_be_exactly_as_large_as_its_limit(limits, store, disk, free_b
     assert (store.file_bytes() < size_bytes, store.extent.removed_up_to < 50) == (True, True)
 
 
+def test_on_a_low_disk_the_history_says_what_it_takes_and_what_no_limit_frees(limits, store, disk, tmp_path):
+    chosen, path = limits(), tmp_path / "a"
+    for days in (5, 6):
+        disk.free = ROOM_BYTES
+        assert chosen.footprint(store, path, 5) is None
+        disk.free -= 1
+        main_bytes, ahead_bytes = path.stat().st_size, (tmp_path / "a-wal").stat().st_size
+        assert chosen.footprint(store, path, 5)._asdict() == {
+            "disk_bytes": main_bytes + ahead_bytes + 5,
+            "size_bytes": store.size_bytes(),
+            "fixed_bytes": 64 * 1_024 + 200 * days,
+            "work_bytes": store.file_bytes() - main_bytes + (2 << 20),
+        }
+        store.add(26, trades(store.index, 26))
+        store.checkpoint()
+    assert chosen.footprint(store, tmp_path / "gone", 5) is None
+
+
 def test_a_copy_is_not_full_because_of_items_that_await_compression(limits, store):
     assert not limits(most_bytes=limit_for(store.size_bytes() - 1)).is_copy_full(store)
 

@@ -400,6 +400,16 @@ def test_entries_wait_on_the_disk_only_if_it_has_room(node, disk, free_bytes, si
     node.say(Supply(missing, node.source(missing)) if missing else Confirmed(node.heard["Found"]), ASK)
 
 
+@pytest.mark.parametrize("is_low", [False, True])
+def test_after_a_failed_write_on_a_low_disk_the_waiting_entries_are_fetched_again(node, disk, is_low):
+    node.has(10)
+    node.peer_has(16)
+    with node.failing("add"):
+        node.start(told(10, 16))
+    disk.free = ROOM_BYTES - is_low
+    node.say(ASK)
+
+
 def test_gaps_are_asked_for_in_turn_and_filled_as_far_as_a_peer_can(node):
     node.has(30, gaps=[(10, 12), (14, 18), (20, 22)])
     node.start(told(30, 30), seconds=8)
