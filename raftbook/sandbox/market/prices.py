@@ -26,6 +26,8 @@ _WIDEST_MOVE: Final = 1_000
 """A user can move a price to so many times the first one, or that part of it."""
 _MOST_POINTS: Final = 16
 """If more recorded prices are due at once, only gaps, extremes and the last are traded."""
+_TINY_GAP: Final = 0.001
+"""A share of the price. The quotes at an open reach further."""
 _MOST_MOVES: Final = 32
 """If that still leaves so many, the rest of the recording waits for the next turn."""
 
@@ -120,10 +122,16 @@ class Playback:
 
 
 def _thinned(moves: list[Move]) -> Iterator[Move]:
-    """Keeps each gap that leaves the prices which have traded since the last one, and the extremes between them."""
+    """Keeps the gaps, and the extremes between them. It drops a tiny gap among prices that have just traded."""
     stretches: list[list[Move]] = []
     for move in moves:
-        if not stretches or (move.is_gap and not min(stretches[-1]).price <= move.price <= max(stretches[-1]).price):
+        prices = [one.price for one in stretches[-1]] if stretches else []
+        if not prices or (
+            move.is_gap
+            and not (
+                min(prices) <= move.price <= max(prices) and math.isclose(move.price, prices[-1], rel_tol=_TINY_GAP)
+            )
+        ):
             stretches.append([])
         stretches[-1].append(move)
     for stretch in stretches:
