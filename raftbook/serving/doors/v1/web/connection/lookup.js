@@ -5,8 +5,6 @@ import { Refused } from "./api.js";
 import { LIFETIME_MS } from "./delivery.js";
 
 const PAUSE_MS = 2_000;
-/** Even the busiest exchange remembers an ended order for this long. Later, only its history may have it. */
-const REMEMBERED_MS = 15_000;
 const PAGE_ROWS = 1_000;
 
 export class Lookup {
@@ -55,7 +53,7 @@ export class Lookup {
         return (await this.#api.get(`/v1/orders/by-client-id/${owner}/${id}?${query}`)).document;
       } catch (error) {
         if (!(error instanceof Refused && error.code === "unknown_order")) throw error;
-        if (clusterClock.now() < this.#sentAtMs + REMEMBERED_MS) return null;
+        // The exchange forgets an ended order when many others have ended. Its history does not.
         const since = new Date(this.#sentAtMs - 60_000).toISOString(); // The page's estimate of log time may be ahead.
         const past = await this.#api.get(`/v1/orders?status=closed&account=${owner}&from_time=${since}&sort=oldest&limit=${PAGE_ROWS}&${query}`);
         const order = past.document.find((each) => each.client_order_id === id) ?? null;
