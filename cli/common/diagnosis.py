@@ -28,7 +28,7 @@ _REMEDIES: Final[Mapping[tuple[object, object], str]] = {
     ("add_instrument", "instrument_exists"): (
         f"`raftbook instrument limits` and `fees` change its limits and fees; {cannot_change(FIXED)}"
     ),
-    ("add_asset", "asset_exists"): "orders and balances do not move to the new asset",
+    ("add_asset", "asset_exists"): "if you add it under a new name, orders and balances do not move",
     ("add_question", "instrument_exists"): "`raftbook question list` shows the questions that exist",
     ("add_question", "malformed"): "yes/no, free answers, rules and a deadline need nodes of release 0.6.0 or later",
     (None, "position_limit"): "cancel other orders on this side, or order less; `raftbook instruments` has the limit",

@@ -19,6 +19,8 @@ def advise(space: FreeSpace, margin_bytes: int, history: Footprint | None) -> st
     advice = f"free {space.missing_bytes:,} bytes on its disk"
     if history is None:
         return f"{advice}; the history has not reported how much it can free"
+    if history.has_reader:
+        return f"{advice}; first end the program that keeps reading its history, which may free enough"
     # An eighth of the margin is for what the node writes as it restarts and catches up.
     max_bytes = (history.disk_bytes - space.missing_bytes - margin_bytes // 8) // _MIB * _MIB
     kept_bytes = database_share(max_bytes, has_large_blocks=False)

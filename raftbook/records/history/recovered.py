@@ -31,11 +31,15 @@ _CHECKSUM_WIDTH: Final = 5
 """A proof has as many columns."""
 
 
-def is_recovered(connection: Connection) -> bool:
-    """Whether `.recover` made this file. It creates indexes last. A node ends with tables, and VACUUM with the view."""
+def is_recovered(connection: Connection, *, is_damaged: bool = False) -> bool:
+    """Whether `.recover` made this file.
+
+    The schema's last entry is an index after `.recover`, a table in a node's file, and the view `state` after VACUUM.
+    `.recover` keeps the order of VACUUM, so such a file counts too if it `is_damaged`.
+    """
     names = [name for (name,) in connection.execute("SELECT name FROM sqlite_master ORDER BY rowid")]
     is_rewritten = "candles" not in dropwhile("blocks_by_index".__ne__, names)
-    return _LOST_AND_FOUND in names or (is_rewritten and names[-1:] != ["state"])
+    return _LOST_AND_FOUND in names or (is_rewritten and (is_damaged or names[-1:] != ["state"]))
 
 
 def _as_written(found: Row) -> Row:

@@ -46,6 +46,7 @@ def test_the_missing_bytes_are_exactly_enough(is_alone, free_mib):
         (LARGE._replace(work_bytes=500 * MIB), CANNOT),
         (LARGE._replace(fixed_bytes=7500 * MIB), CANNOT),
         (Footprint(400 * MIB, 400 * MIB, MIB, 2 * MIB), CANNOT),
+        (LARGE._replace(has_reader=True), "; first end the program that keeps reading"),
         (None, "; the history has not reported"),
     ],
 )

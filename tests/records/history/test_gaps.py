@@ -12,7 +12,6 @@ from raftbook.records.history.blocks import decompress, joins_head
 from raftbook.records.history.extent import Extent, Span
 from raftbook.records.history.joints import Joints
 from raftbook.records.history.questions import FindItems
-from raftbook.records.history.search.scan import result_of
 from raftbook.records.history.store import open_to_read, read_extent
 from raftbook.records.history.worker import joint_scan
 from raftbook.records.history.worker.mending import Mending
@@ -179,10 +178,10 @@ def test_a_scan_reads_long_entries_whole_while_the_oldest_are_removed(tmp_path, 
     items = [trade(1 + (number - 1) // 20, number) for number in range(1, 121) if number != 110]
     with closing(filled(tmp_path / "a", 0)) as store:
         store.add_page(6, items, may_have_gaps=True)
-        next(steps := joint_scan.hidden_gaps(store))
+        assert (scan := joint_scan.JointScan()).step(store) is None
         for _ in range(removals):
             store.remove_oldest()
-        assert result_of(steps) == [(5, 6)]
+        assert next(filter(None, (scan.step(store) for _ in items))) == [(5, 6)]
 
 
 @pytest.mark.parametrize(

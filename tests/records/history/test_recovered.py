@@ -110,6 +110,12 @@ def test_a_copy_from_vacuum_into_is_adopted_whole(tmp_path, played):
     assert len(adopted_entries(tmp_path, played)) == played.index
 
 
+def test_a_vacuumed_file_that_has_lost_a_block_gives_the_rest(tmp_path, played):
+    with closing(sqlite3.connect(written(tmp_path, played).rename(tmp_path / ADOPTED_NAME))) as connection:
+        connection.executescript(f"DELETE FROM blocks WHERE number = {FIRST_NEW_BLOCK + 9}; VACUUM")
+    assert 0.8 * played.index < len(adopted_entries(tmp_path, played)) < played.index
+
+
 def test_a_file_that_lacks_its_last_block_is_refused(tmp_path, played):
     with closing(sqlite3.connect(written(tmp_path, played).rename(tmp_path / ADOPTED_NAME))) as connection:
         connection.executescript("DELETE FROM blocks WHERE number = (SELECT max(number) FROM blocks)")

@@ -47,30 +47,10 @@ def with_adopted(path: Path, missing: Missing, items: Items, watermarks: Mapping
     if not path.stat().st_size:
         raise StorageError(f"{path} is empty; if `.recover` has made it, use a build of sqlite3 that can recover")
     try:
-        with refusing_damage(), closing(open_to_read(path)) as connection:
-            connection.execute("BEGIN")
-            if is_recovered(connection):
-                found = path.stat()
-                recovered = _recovered(path, found.st_ino, found.st_size, found.st_mtime_ns)
-                if isinstance(recovered, str):
-                    raise DamagedFileError(recovered)  # noqa: TRY301 (it gets the same message)
-                extent, proofs = recovered.extent, iter(recovered.proofs)
-            else:
-                read_seal(connection)
-                extent = reduce(Extent.with_gap, hidden_gaps_at_end(connection), joined_extent(connection))
-                recovered, proofs = None, read_proofs(connection)
-            # A file without proofs is taken on the operator's word.
-            if (newest := next(proofs, None)) is not None and not newest.holds(watermarks):
-                extent = extent.ending_at(min(extent.index, proven_index(proofs, watermarks)))
-                if extent.index <= max(missing.after, extent.removed_up_to):
-                    raise StorageError(
-                        f"{path} is from another cluster, or from a past that a restore has abandoned; move it away"
-                    )
-            query = FindItems(missing.after, missing.up_to, missing.offset, missing.wants_remains)
-            if recovered is None:
-                page = result_of(find_items(Reader(connection, extent, Postings(0), False, terms), query))
-            else:
-                page = result_of(items_among(recovered.pieces_after(connection, missing.after), extent, query))
+        try:
+            page = _page(path, missing, watermarks, terms, is_damaged=False)
+        except DamagedFileError:
+            page = _page(path, missing, watermarks, terms, is_damaged=True)
     except (DamagedFileError, sqlite3.OperationalError, OSError) as error:
         raise StorageError(f"{path} cannot be read ({error}); copy it again, or move it away") from error
     if page.remains:
@@ -78,3 +58,29 @@ def with_adopted(path: Path, missing: Missing, items: Items, watermarks: Mapping
     if page.complete_from > missing.after + 1:
         return replace(items, complete_from=min(items.complete_from, page.complete_from))
     return page if page.through > missing.after or page.item_count else items
+
+
+def _page(path: Path, missing: Missing, watermarks: Mapping[str, int], terms: TermsCache, *, is_damaged: bool) -> Items:
+    with refusing_damage(), closing(open_to_read(path)) as connection:
+        connection.execute("BEGIN")
+        if is_recovered(connection, is_damaged=is_damaged):
+            found = path.stat()
+            recovered = _recovered(path, found.st_ino, found.st_size, found.st_mtime_ns)
+            if isinstance(recovered, str):
+                raise DamagedFileError(recovered)
+            extent, proofs = recovered.extent, iter(recovered.proofs)
+        else:
+            read_seal(connection)
+            extent = reduce(Extent.with_gap, hidden_gaps_at_end(connection), joined_extent(connection))
+            recovered, proofs = None, read_proofs(connection)
+        # A file without proofs is taken on the operator's word.
+        if (newest := next(proofs, None)) is not None and not newest.holds(watermarks):
+            extent = extent.ending_at(min(extent.index, proven_index(proofs, watermarks)))
+            if extent.index <= max(missing.after, extent.removed_up_to):
+                raise StorageError(
+                    f"{path} is from another cluster, or from a past that a restore has abandoned; move it away"
+                )
+        query = FindItems(missing.after, missing.up_to, missing.offset, missing.wants_remains)
+        if recovered is None:
+            return result_of(find_items(Reader(connection, extent, Postings(0), False, terms), query))
+        return result_of(items_among(recovered.pieces_after(connection, missing.after), extent, query))

@@ -61,7 +61,7 @@ class Mending:
         self.copy.skip(self.copy.index)
 
     def _has_own_entries(self, through: int, items: list[bytes]) -> bool:
-        """Whether the page has all entries that the source has in its gap. A peer may hide a hole of its own."""
+        """The source may still have some entries within the gap. A page that lacks them comes from a hidden hole."""
         offered = [*map(log_index_of, (*self.copy.begun, *items))]
         with closing(self._source.connect()) as reader:
             _, own = result_of(page_of_items(reader, self.copy.index, through, 0, len(offered) + 1))
