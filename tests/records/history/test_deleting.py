@@ -191,6 +191,7 @@ def test_on_a_low_disk_the_history_says_what_it_takes_and_what_no_limit_frees(li
             "size_bytes": store.size_bytes(),
             "fixed_bytes": 64 * 1_024 + 200 * days,
             "work_bytes": store.file_bytes() - main_bytes + (2 << 20),
+            "has_reader": False,
         }
         store.add(26, trades(store.index, 26))
         store.checkpoint()
