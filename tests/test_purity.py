@@ -27,7 +27,7 @@ pytestmark = pytest.mark.xdist_group("sources")  # One worker parses them.
 PURE_LIBRARIES = {
     *("abc", "base64", "bisect", "codecs", "collections", "contextlib.suppress", "csv", "dataclasses", "datetime"),
     *("decimal", "difflib", "enum", "fractions", "functools", "hashlib", "heapq", "io", "itertools", "json", "math"),
-    *("inspect.signature", "operator", "re", "struct", "types", "typing", "urllib.parse", "xml", "zlib"),
+    *("inspect.signature", "operator", "re", "struct", "types", "typing", "unicodedata", "urllib.parse", "xml", "zlib"),
     *("cbor2", "cryptography", "google_crc32c", "librt", "msgspec", "mypy_extensions", "sortedcontainers"),
     *("httpx.InvalidURL", "httpx.URL", "rich.cells", "rich.console.Group", "rich.segment", "rich.table", "rich.text"),
     "websockets.frames",

@@ -71,7 +71,7 @@ class Matcher:
             return self._answer(line)
         except InvalidCommandError as error:
             self.refused.append(line.number)
-            rejection = _rejection(line, Reason.MALFORMED, str(error))
+            rejection = _rejection(line, Reason.MALFORMED, str(line.explained(error)))
             return [rejection if error.field is None else {**rejection, "field": error.field}]
 
     def execute(self, command: Command, timestamp: int = 0) -> list[Json]:

@@ -11,7 +11,9 @@ from typer.testing import CliRunner
 
 from cli.main import app
 from raftbook.errors import InvalidCommandError, RaftbookError
+from raftbook.formats.json import KeptConditions
 from raftbook.formats.order_files import OrderFileReader, order_columns
+from raftbook.formats.order_files.streams import command_of
 from raftbook.formats.price_files import read_recording
 from raftbook.serving.group.roster import read_roster
 from tests.formats.order_files.made_workbooks import workbook
@@ -70,7 +72,7 @@ def test_orders_are_recognised(text, more):
         "side,Order Quantity %,price\nsell,300,60",
         "side,qty,Market Price\nsell,300,60",
         "Side (counterparty),qty,price,time\nsell,300,60,0",
-        "side,qty,price,Ann's $desk!,x,x,\nsell,300,60,a,b,c,d",
+        "side,qty,price,Ann's $desk!,x,x,\nsell,300,60,1,2,3,4",
         "Action,Side,qty,price\nNEW,sell,300,60",
         "order_id,price,quantity,is_buy,timestamp\n1,60,300,0,0",
         pytest.param(workbook({"A": [["Way", "How many", "price"], ["sell", 300, 60]]}), id="workbook"),
@@ -210,3 +212,94 @@ def test_rosters():
 def test_no_advice_skips_the_ids_that_cancels_may_mean():
     names = ["id", "op", "side", "quantity", "order_id"]
     assert "move these into order_id" in order_columns.advice(names, {0: ["1"]}, names[1:], lambda _: "")
+
+
+def three(names, row):
+    return "\n".join([names, *(row.replace("#", digit) for digit in "123"), ""])
+
+
+def replayed(text, columns=()):
+    reader = OrderFileReader({"symbol": "ACME"}, is_replay=True, columns=columns)
+    return [json.loads(line.text) for line in reader.feed(text.encode()) + reader.finish()]
+
+
+def test_accounts_show_that_a_list_with_ids_and_timestamps_has_orders():
+    names, row = "id,side,qty,price,timestamp,tenant_id", "o#,sell,300,60,170000000#,"
+    assert [order["account"] for order in replayed(three(names, row + "T#"))] == ["T1", "T2", "T3"]
+    with pytest.raises(InvalidCommandError, match=r"trades or one of orders.*sandbox.*skip=id"):
+        replayed(three(names, row))
+    with pytest.raises(InvalidCommandError, match="trades, not orders"):
+        replayed(three(names + ",fee", row + "T#,1"))
+    with pytest.raises(InvalidCommandError, match=r"cannot be entered.*raftbook match.*sandbox"):
+        orders(three(names, row + "T#"))
+
+
+def test_supply_sells_and_demand_buys():
+    assert orders("Supply/Demand,qty,price\nSupply,300,60\nDemand,300,60") == [SELL, SELL | {"side": "buy"}]
+
+
+def test_ids_are_not_taken_for_amounts(prices):
+    assert pasted(orders, three("side,Lots,price,Ticket", "sell,300,60,700#")) == [[SELL] * 3]
+    for text in (three("side,price,ID", "sell,60,7#"), three("side,qty,Seq", "sell,3,#"), three("", "700#,sell,60")):
+        assert pasted(orders, text) == []
+    assert pasted(prices, three("date,id,Worth", "2024-01-0#,7#,5")) == [[5, 5, 5]]
+    assert people("name,NIM\nAnn,200117\nBen,200342") == [("Ann", ""), ("Ben", "")]
+
+
+@pytest.mark.parametrize(("name", "cell"), [("Company", "Hydro"), ("Firm", "ABC"), ("house_id", "7"), ("", "ann")])
+def test_advice_keeps_the_accounts(name, cell):
+    assert pasted(orders, f"side,qty,price,{name}\nsell,300,60,{cell}") == [[SELL | {"account": cell}]]
+
+
+def test_advice_that_fails_or_loses_an_account_is_not_given():
+    assert pasted(orders, "side,qty,price,Company\nsell,300,60,North Wind") == []
+    assert pasted(people, "name,Amount\nAnn,5\nBen,much") == [[("Ann", ""), ("Ben", "")]]
+    assert pasted(people, "name,EUR\nAnn,5") == [[("Ann", "")]]
+    assert pasted(people, "70011,Ann\xa0Lee\n70012,Ben") == [[("Ann Lee", "70011"), ("Ben", "70012")]]
+    assert pasted(people, "Ann,Student,a@x.edu\nBen,Student,b@x.edu") == [[("Ann", "a@x.edu"), ("Ben", "b@x.edu")]]
+
+
+@pytest.mark.parametrize(
+    ("names", "cells", "path"),
+    [
+        ("date,high,low,last", "7,4,6", [6]),
+        ("date,Hi,Lo,Settle", "7,4,6", [4, 7, 6]),
+        ("date,open,high,low,close", ",7,4,6", [4, 7, 6]),
+        ("", "7,4,6,900", [4, 7, 6]),
+        ("", "4,7,5,6,900", [5, 4, 7, 6]),
+    ],
+)
+def test_advice_does_not_take_the_high_for_the_price(prices, names, cells, path):
+    assert pasted(prices, three(names, f"2024-01-0#,{cells}")) == [path * 3]
+
+
+def test_candles_without_an_open_get_none(prices, tmp_path):
+    assert prices("date,high,low,close\n2024-01-01,7,4,6\n2024-01-02,19,12,13\n") == [4, 7, 6, 19, 12, 13]
+    recording = read_recording(tmp_path / "a.csv", tmp_path / "spool")
+    assert not any(is_open for _, _, is_open in recording.path())
+    assert "no open" in recording.notes[0]
+
+
+def test_missing_column_names_are_named_as_the_cause(prices):
+    for read, row in ((orders, "170000000#,ann,sell,300,60"), (prices, "170000000#,4,7,5,6,900")):
+        with pytest.raises(RaftbookError, match=r"no row .*column names"):
+            read(three("", row))
+
+
+def test_a_lookalike_is_named_only_where_it_is_the_cause(prices):
+    def commands(text):
+        reader = OrderFileReader({"symbol": "ACME"}, is_live=True)
+        return [
+            command_of(line, lambda: "x", KeptConditions()) for line in reader.feed(text.encode()) + reader.finish()
+        ]
+
+    for read, text in ((commands, "side,qty\nbuy,"), (prices, "time,price\n2024-01-01,"), (people, "name,USD\nAnn,")):
+        with pytest.raises(RaftbookError, match="full-width ','"):
+            read(f"{text}5\n".replace(",", "\uff0c"))
+        with pytest.raises(RaftbookError, match=r"full-width '\.'"):
+            read(f"{text}5\uff0e0\n")
+        with pytest.raises(RaftbookError) as refusal:
+            read(f"Week\xa0one\n{text}x\n")
+        assert "no-break" not in str(refusal.value)
+    with pytest.raises(RaftbookError, match="no-break space"):
+        commands("side,qty,price,account\nbuy,1,1,ann\xa0lee\n")

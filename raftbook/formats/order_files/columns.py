@@ -17,12 +17,21 @@ SKIP: Final = "skip"
 NOT_ENOUGH: Final = "a try with --column also failed"
 Named = Sequence[tuple[str, str]]
 """Fields, each with the name or the number of its column. An empty name means no column."""
+ID_NAME: Final = re.compile(r"(?i:(\b|_|order|trade)(id|uid|ref|seq|sequence)|order[ _]?(no|number))\b|[a-z]I[dD]$")
+"""A column with such a name holds no amounts."""
 _LONGEST_NAME: Final = 60
 _WITH_UNITS: Final = ("quantity", "price", "stop_price", "time", "open", "high", "low", "close")
 
 
 def plain_name(name: str) -> str:
     return "".join(filter(str.isalnum, name.casefold()))
+
+
+def look_like_ids(cells: Sequence[str]) -> bool:
+    """Whether the cells count the rows, or are different long numbers of one length that are not all round."""
+    are_long = all(re.fullmatch("[A-Za-z]*[0-9]{4,}", cell) and len(cell) == len(cells[0]) for cell in cells)
+    are_codes = are_long and len({*cells}) == len(cells) and not all(cell.endswith("0") for cell in cells)
+    return len(cells) > 1 and (are_codes or all(cell == str(number) for number, cell in enumerate(cells, 1)))
 
 
 class Words:

@@ -43,6 +43,17 @@ class _Order(msgspec.Struct):
     filled: int = 0
 
 
+def row_of_json(line: bytes) -> dict[str, str]:
+    """Returns the cells that this record has in CSV. Empty if the line is not a record of MBO."""
+    try:
+        record = msgspec.json.decode(line, type=dict)
+        record |= record.pop("hd")
+    except (msgspec.DecodeError, ValueError, RecursionError, KeyError, TypeError):
+        return {}
+    row = {name: "" if value is None else str(value) for name, value in record.items()}
+    return row if row.keys() >= COLUMNS else {}
+
+
 class Databento:
     def __init__(self) -> None:
         self._books: dict[tuple[str, str], dict[str, _Order]] = {}

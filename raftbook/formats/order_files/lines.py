@@ -16,6 +16,7 @@ from raftbook.formats.json.commands import decided_fields
 from raftbook.formats.json.decimals import Decimals
 from raftbook.formats.json.numbers import MAX_NUMBER_CHARACTERS, decimal_text
 from raftbook.formats.json.repeated_fields import repeated_field
+from raftbook.formats.order_files.lookalikes import lookalike_in
 
 Fields: TypeAlias = Mapping[str, object]
 """Those of one command."""
@@ -39,6 +40,11 @@ class Line(NamedTuple):
     fault: str = ""
     fix_fields: tuple[tuple[str, str], ...] = ()
     order_line: int = 0
+
+    def explained(self, error: InvalidCommandError) -> InvalidCommandError:
+        """Returns the refusal of this line. It names a character that only looks right."""
+        cause = lookalike_in(str(error) if error.field or not self.text else self.text.decode(errors="replace"))
+        return InvalidCommandError(f"{error}{cause}", error.field) if cause else error
 
 
 def id_of_line(number: int) -> str:

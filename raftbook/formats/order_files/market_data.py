@@ -23,12 +23,13 @@ TIME_NAMES: Final = (
 PRICE_NAMES: Final = ("price", "tradeprice", "lastprice", "last", "close", "closeprice", "closelast", "mid", "midprice")
 _UNIT: Final = re.compile(r"\(.*\)|\[.*\]|[ _](utc|gmt|[mun]?s|usdt?|eur)$", re.IGNORECASE)
 _SANDBOX: Final = "to trade against its prices, run `raftbook sandbox --prices FILE`"
+TRADES_OR_ORDERS: Final = f"this file holds a list of trades or one of orders; {_SANDBOX}"
 
 _KINDS_BY_NAMES: Final = {
     "candles": "open+high+low+close openprice+highprice+lowprice o+h+l+c",
     "quotes or an order book": "bid+ask bids+asks bidprice+askprice bestbidprice bidpx00 issnapshot asks0price",
     "a list of trades": "tradeid execid fee fees commission realizedpnl fillprice takerorderid isbuyermaker aggtradeid "
-    "trdmatchid tickdirection takerside takerormaker localtimestamp tsevent timestamp+id+price",
+    "trdmatchid tickdirection takerside takerormaker localtimestamp tsevent",
     "the description of an exchange": "servertime+symbols",
 }
 """One of these names, or all that a plus joins, show the kind."""
@@ -39,7 +40,6 @@ _KINDS_BY_BEGINNING: Final = {
     b"DBN\x01": "a DBN file",
     b"DBN\x02": "a DBN file",
     b"DBN\x03": "a DBN file",
-    b"\x28\xb5\x2f\xfd": "a Zstandard file",
 }
 _PLAYED: Final = ("candles", "a list of trades", "prices", "a Feather file", "a Parquet file")
 """The beginnings of the kinds that the sandbox reads."""
@@ -59,6 +59,11 @@ def column_name(name: str) -> str:
 def has_sides(names: Iterable[str]) -> bool:
     """Every table of orders has a column that says what to do."""
     return any(field_named(name) in ("side", "op") for name in names)
+
+
+def may_be_trades(names: Iterable[str]) -> bool:
+    """Whether these names fit a list of trades as well as one of orders. Both have sides."""
+    return {*map(plain_name, names)} >= {"timestamp", "id", "price"}
 
 
 def advice_on_prices(names: Iterable[str]) -> str:
@@ -87,6 +92,8 @@ def refuse_by_names(names: Iterable[str], *, may_have_sides: bool = False) -> No
                 raise _refusal(kind, "it has " + ", ".join(repr(written[name]) for name in sign.split("+")))
     if advice_on_prices(written.values()) and not (may_have_sides or has_sides(written.values())):
         raise _refusal("prices", "it has a time and a price, but no side such as buy or sell")
+    if may_be_trades(written) and not may_have_sides:
+        raise InvalidCommandError(f"{TRADES_OR_ORDERS}; to replay orders, give them to `raftbook match` as a table")
 
 
 def refuse_by_cells(cells: Sequence[str], *, may_have_sides: bool = False) -> None:
@@ -102,6 +109,10 @@ def refuse_by_cells(cells: Sequence[str], *, may_have_sides: bool = False) -> No
     prices = [float(cell) for cell in cells[1 : 1 + _CANDLE_PRICES] if _NUMBER.fullmatch(cell)]
     if len(prices) == _CANDLE_PRICES and (prices[1], prices[2]) == (max(prices), min(prices)):
         raise _refusal("candles", "its rows have a time, open, high, low and close")
+    if may_have_sides:
+        raise InvalidCommandError(
+            f"no row has known column names, so {TRADES_OR_ORDERS}; orders need names such as side,quantity,price"
+        )
     if has_time:
         raise _refusal("a list of trades or other market data", "its rows have a time and numbers")
     raise _refusal("market data", "its rows have only numbers")

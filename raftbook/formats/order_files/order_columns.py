@@ -9,11 +9,13 @@ from typing import Final
 from raftbook.formats.json.typed.spellings import NUMBERS, column_named, is_word_of
 from raftbook.formats.json.typed.typed_numbers import is_number
 from raftbook.formats.order_files.columns import (
+    ID_NAME,
     NOT_ENOUGH,
     SKIP,
     Named,
     Words,
     given_names,
+    look_like_ids,
     options,
     plain_name,
     proposal,
@@ -21,12 +23,12 @@ from raftbook.formats.order_files.columns import (
 
 WORDS: Final = Words(
     "order ord",
-    side="side direction buy buying sell selling bid ask transaction + is or type flag indicator",
+    side="side direction buy buying sell selling bid ask supply demand transaction + is or type flag indicator",
     quantity="quantity qty size shares units + number num no of share",
     price="price px prc + limit lmt unit",
     stop_price="stopprice stoppx triggerprice triggerpx",
     symbol="symbol sym ticker instrument stock security product pair + trading currency name code id",
-    account="account acct user trader participant + trading name code id number no",
+    account="account acct user trader participant customer tenant actor owner + trading name code id number no",
     client_order_id="clientorder clord + id ref number no",
     order_type="type kind + price",
     time_in_force="tif timeinforce validity duration",
@@ -38,6 +40,8 @@ _TRUTHS: Final = {"true": True, "yes": True, "1": True, "false": False, "no": Fa
 _FEWEST_NAMES: Final = 2
 _SUM: Final = re.compile("budget|notional|cash|money|cost|value|worth|total(price|amount|$)")
 """A column with such a word may hold the money for the whole order."""
+_PARTY: Final = re.compile("^(client|firm|agent|member|team|player|bidder|broker|who)(id|name|no|number|code)?$")
+"""A column with such a name probably holds the accounts."""
 Obstacle = Callable[[Mapping[int, str]], str]
 """Reads a table with these fields by place, and returns its first fault or nothing."""
 
@@ -77,24 +81,47 @@ def holds(field: str, name: str, cells: Collection[str]) -> bool:
     return field not in _OF_WORDS or any(is_word_of(field, cell) for cell in cells)
 
 
+def _holds_ids(name: str, cells: Sequence[str]) -> bool:
+    """Whether the name says so, or a column without a name counts up."""
+    if name or not all(cell.isdecimal() for cell in cells):
+        return bool(ID_NAME.search(name))
+    return look_like_ids(cells) and float(cells[-1]) - float(cells[0]) == len(cells) - 1
+
+
+def _may_hold_accounts(name: str, cells: Sequence[str]) -> bool:
+    """Whether the cells are names, or the ids of something other than the orders."""
+    if ID_NAME.search(name):
+        return not ID_NAME.match(name) and "order" not in name.casefold()
+    are_names = all(cell[:1].isalpha() and (" " not in cell or cell.istitle()) for cell in cells)
+    return are_names and cells[0].casefold() not in _TRUTHS and not (column_named(name)[0] or WORDS.field_of(name))
+
+
 def advice(
     names: Sequence[str], unknown: Mapping[int, Sequence[str]], taken: Collection[str], obstacle: Obstacle
 ) -> str:
     """The options for the `unknown` columns, by their values. Values cannot tell a price from a quantity."""
-    fields: dict[int, str] = {}
+    parties = [at for at in unknown if WORDS.field_of(names[at]) == "account"]
+    parties = parties or [at for at in unknown if _PARTY.match(plain_name(names[at]))]
+    fields = {max(parties, key=lambda at: len(unknown[at])): "account"} if parties and "account" not in taken else {}
     sums = [at for at in unknown if _SUM.search(plain_name(names[at]))]
     shapes = {"symbol": r"(?=.*[A-Z]{2})[A-Z0-9./_-]+", "client_order_id": r"[A-Za-z]+[_-]?[0-9]+"}
 
-    def rank(field: str, at: int) -> tuple[bool, bool, bool, int]:
+    def rank(field: str, at: int) -> tuple[int, ...]:
         is_text, has_decimals = (any(re.search(one, cell) for cell in unknown[at]) for one in (r"^\D+$", "[.,]"))
-        return WORDS.field_of(names[at]) == field, is_text, has_decimals == (field == "price"), at
+        return (
+            WORDS.field_of(names[at]) == field,
+            is_text,
+            not look_like_ids(unknown[at]),
+            has_decimals == (field == "price"),
+            at,
+        )
 
     for field in (*_OF_WORDS, "price", "quantity", "spend", *shapes):
         fitting = [
             at
             for at, cells in unknown.items()
             if at not in fields and holds(field, names[at], cells)
-            if field not in NUMBERS or (field == "spend") == (at in sums)
+            if field not in NUMBERS or ((field == "spend") == (at in sums) and not _holds_ids(names[at], cells))
             if field not in shapes or all(re.fullmatch(shapes[field], cell[:80]) for cell in cells)
             if field != "client_order_id" or (not names[at] and len({*cells}) == len(cells))
         ]
@@ -112,7 +139,26 @@ def advice(
     if ids and "order_id" in taken:  # Without that column, the cancels would hit the exchange's numbers.
         return f"if the cancels mean the numbers in {names[ids[0]]!r}, move these into order_id; else delete the column"
     fields |= dict.fromkeys(ids, "order_id")
-    if sums and {*taken, *fields.values()}.isdisjoint(("price", "spend")):  # To skip it would leave no limit.
+    if not sums and {*taken, *fields.values()}.isdisjoint(("price", "spend", "stop_price", "order_type", "op")):
+        return "no column holds the price; add one, with MKT for a market order"
+    otherwise = ""
+    accounts = [at for at in unknown if at not in fields and _may_hold_accounts(names[at], unknown[at])]
+    if accounts and "account" not in (*taken, *fields.values()):
+        fields[min(accounts, key=lambda at: "name" not in plain_name(names[at]))] = "account"
+        called = " or ".join(repr(names[at] or at + 1) for at in accounts[:5])
+        otherwise = f"; accounts seem to be in column {called}; if there are none, {SKIP}=NUMBER leaves a column out"
+    return _tried(names, unknown, fields, sums if {*taken}.isdisjoint(("price", "spend")) else [], obstacle) + otherwise
+
+
+def _tried(
+    names: Sequence[str],
+    unknown: Mapping[int, Sequence[str]],
+    fields: dict[int, str],
+    sums: list[int],
+    obstacle: Obstacle,
+) -> str:
+    """Proposes the `fields` if they read every row. One of the `sums` may be the missing price."""
+    if sums and {*fields.values()}.isdisjoint(("price", "spend")):  # To skip it would leave no limit.
         priced = {at: fields.get(at, SKIP) for at in unknown} | {sums[0]: "price"}
         if fault := obstacle(priced):
             return f"{NOT_ENOUGH}: {fault}"

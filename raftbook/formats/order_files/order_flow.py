@@ -37,7 +37,7 @@ _LOBSTER_OTHERS: Final = ("5", "6", "7")
 
 def flow_of(first: bytes, notes: list[str], defaults: Mapping[str, str]) -> OrderFlow | None:
     """The format of a file with this first line; None if it is not recorded order flow."""
-    names = tuple(_cells(first))
+    names = tuple(databento.row_of_json(first) if first.startswith(b"{") else _cells(first))
     if names == OWN_COLUMNS:
         return OrderFlow(OWN_COLUMNS, partial(_own_row, _Orders()), notes, defaults)
     if set(names) >= databento.COLUMNS:
@@ -76,6 +76,8 @@ class OrderFlow(LineFormat):
 
     def _commands(self, text: bytes) -> list[Fields]:
         self._rows += 1
+        if text.startswith(b"{") and (row := databento.row_of_json(text)).keys() == {*self._columns}:
+            return self._read(row)
         try:
             cells = next(csv.reader([text.decode(errors="replace").strip()], strict=True))
         except csv.Error as error:

@@ -18,6 +18,7 @@ from raftbook.formats.json.typed.typed_numbers import is_number
 from raftbook.formats.order_files.columns import named_columns
 from raftbook.formats.order_files.fix_log import FixLog, is_fix
 from raftbook.formats.order_files.lines import MAX_LINE_BYTES, JsonLines, Line, LineSplitter, objects_of
+from raftbook.formats.order_files.lookalikes import lookalike_in_names
 from raftbook.formats.order_files.market_data import refuse_binary, refuse_by_line, refuse_by_names
 from raftbook.formats.order_files.order_columns import WORDS, fit
 from raftbook.formats.order_files.order_flow import flow_of
@@ -130,7 +131,7 @@ class OrderFileReader:
         for place, line in enumerate(lines):
             if line.startswith(b"{"):
                 _refuse_market_data(line)
-                self._format = JsonOrders()
+                self._format = flow_of(line, self.notes, self._defaults) or JsonOrders()
             elif is_fix(line):
                 self._format = FixLog(self.notes, self._defaults)
             elif place == 0:
@@ -145,7 +146,7 @@ class OrderFileReader:
         values = sum(len(row) >= _FEWEST_CELLS and any(map(is_number, row)) for row in rows)
         has_sides = any(WORDS.field_of(cell) == "side" or is_word_of("side", cell) for row in rows for cell in row)
         for line in () if self._named else lines:  # A large file of market data is refused before it is read.
-            refuse_by_line(line[:MAX_LINE_BYTES], may_have_sides=has_sides)
+            refuse_by_line(line[:MAX_LINE_BYTES], may_have_sides=has_sides and not line.startswith(b"["))
         if self._is_live and not self._named and (3 * values < len(rows) or not values or lines[0].startswith(b"[")):
             self._format = JsonOrders()
             return True
@@ -190,7 +191,11 @@ class OrderFileReader:
             except InvalidCommandError as error:
                 return str(error)
 
-        return table(notes, named=self._named, obstacle=obstacle)
+        try:
+            return table(notes, named=self._named, obstacle=obstacle)
+        except InvalidCommandError as error:
+            cause = lookalike_in_names([row.cells for row in sheet.top()], fit)
+            raise InvalidCommandError(f"{error}{cause}") from error
 
 
 def _fault_of(line: Line) -> str:
@@ -203,7 +208,7 @@ def _fault_of(line: Line) -> str:
     try:
         command_from_json(msgspec.json.encode(fields), generate_client_order_id=lambda: "x", admit=KeptConditions())
     except InvalidCommandError as error:
-        return f"line {line.number}: {error}"
+        return f"line {line.number}: {line.explained(error)}"
     return ""
 
 

@@ -29,5 +29,8 @@ def read_batches(stream: BufferedReader, reader: OrderFileReader) -> Iterator[li
 def command_of(line: Line, name_it: Callable[[], str], admit: Admit, decimals: Decimals | None = None) -> Command:
     """The command on a line. `name_it` makes a missing client order id. Raises InvalidCommandError."""
     if line.text is None:
-        raise InvalidCommandError(line.fault)
-    return command_from_json(line.text, generate_client_order_id=name_it, admit=admit, decimals=decimals)
+        raise line.explained(InvalidCommandError(line.fault))
+    try:
+        return command_from_json(line.text, generate_client_order_id=name_it, admit=admit, decimals=decimals)
+    except InvalidCommandError as error:
+        raise line.explained(error) from None

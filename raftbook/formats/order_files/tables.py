@@ -22,7 +22,14 @@ from raftbook.formats.json.typed.typed_numbers import CURRENCY_SIGNS, doubt_abou
 from raftbook.formats.json.typed.units import are_alike, is_currency, is_measure, split_name
 from raftbook.formats.order_files.columns import SKIP, Named, places_named, plain_name, read_as
 from raftbook.formats.order_files.lines import Line, command_line
-from raftbook.formats.order_files.market_data import advice_on_prices, has_sides, refuse_by_cells, refuse_by_names
+from raftbook.formats.order_files.market_data import (
+    TRADES_OR_ORDERS,
+    advice_on_prices,
+    has_sides,
+    may_be_trades,
+    refuse_by_cells,
+    refuse_by_names,
+)
 from raftbook.formats.order_files.order_columns import AT_MARKET, WORDS, Obstacle, advice, holds, side_in
 from raftbook.formats.order_files.other_engines import is_comment, read_type
 from raftbook.formats.order_files.own_orders import CHANGES, IDS, OwnOrders
@@ -148,7 +155,7 @@ class Table:
         return {field: _typed(field, value_of(field, cells[field])) for field in wanted if cells.get(field)}
 
     def _find_ops(self, closed: Collection[str]) -> None:
-        """`Action` or `Type` may say new and cancel. Beside such a column, `id` is that of an order, not of a trade."""
+        """`Action` or `Type` may say new and cancel. Beside ops or accounts, `id` names an order, not a trade."""
 
         def ops(place: int) -> Iterator[str]:
             rows = (row for row in self._sheet.rows() if row.number > self._names_at and not self._is_comment(row))
@@ -162,7 +169,9 @@ class Table:
                 taken.add("op")
         types = [at for at in range(len(self._names)) if at not in found and self._meaning(at) == "order_type"]
         self._types_with_ops = [at for at in types if any(op in CHANGES for op in ops(at))]
-        if ("op" in taken or self._types_with_ops) and taken.isdisjoint(IDS):
+        accounts = [at for at in range(len(self._names)) if self._meaning(at) == "account" and any(ops(at))]
+        has_accounts = any(self._given.get(at) != SKIP for at in accounts)
+        if ("op" in taken or self._types_with_ops or has_accounts) and taken.isdisjoint(IDS):
             found |= dict.fromkeys(self._places("id"), "order_id")
         self._given |= found
         self._notes += read_as(self._names, found)
@@ -318,6 +327,7 @@ class Table:
         has_account = "account" in (*columns.values(), *map(WORDS.field_of, names))
         if not (self._sides or with_sides or has_account):
             refuse_by_names(names)
+        is_in_doubt = may_be_trades(names) and not values.keys().isdisjoint(self._places("id"))
         for at, cells in list(values.items()):
             name = plain_name(names[at])
             is_index = at == 0 and not name and any(names) and cells == list(map(str, range(len(cells))))  # Of pandas.
@@ -325,8 +335,10 @@ class Table:
                 self._notes.append(f"column {names[at] or 1!r} skipped: a command has no such field")
                 del values[at]
             # In exercises, a timestamp only counts the steps.
-            elif COLUMNS_OF_RECORDS.fullmatch(name) and not (name == "timestamp" and cells[0] in ("0", "1")):
-                can_replay = name in _CLOCKS and has_sides(names) and not self._is_replay
+            elif COLUMNS_OF_RECORDS.fullmatch(name) and (
+                is_in_doubt or name != "timestamp" or cells[0] not in ("0", "1")
+            ):
+                can_replay = name in _CLOCKS and bool(has_sides(names) or with_sides) and not self._is_replay
                 raise _refusal_of_records(f"it has the column {names[at]!r}", names, can_replay=can_replay)
         repeated = {field for at in values if at not in columns and (field := column_named(names[at])[0])}
         taken = {*columns.values(), *closed}
@@ -343,6 +355,8 @@ class Table:
             called = ", ".join(repr(names[at]) if names[at] else f"{at + 1} (without a name)" for at in unknown)
             cause = f"unknown column{'s' * (len(unknown) > 1)} {called}" if any(names) else _NO_NAMES
             causes = [f"two columns hold the {field}" for field in sorted(repeated - {*closed})] or [cause]
+            if is_in_doubt:
+                causes = [TRADES_OR_ORDERS, f"as orders, it has the {cause}"]
             how = advice(names, unknown, {*columns.values(), *closed}, self._obstacle)
             raise InvalidCommandError("; ".join([*causes, *read_as(names, found), how]))
         if not self._sides and any(self._orders()):

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     """Takes the next bytes, and whether they are the last; returns what they become."""
 
 _GZIP: Final = b"\x1f\x8b"
+_ZSTANDARD: Final = b"\x28\xb5\x2f\xfd"
 _GZIP_WINDOW: Final = 16 + zlib.MAX_WBITS
 _LONGEST_MARK: Final = 4
 
@@ -53,6 +54,8 @@ class Unpacker:
 def _steps_for(head: bytes) -> list[Step]:
     if head.startswith(_GZIP):
         return [_gunzip(), Unpacker().feed]
+    if head.startswith(_ZSTANDARD):
+        raise InvalidCommandError("this is a Zstandard file; unpack it with `zstd -d FILE`")
     if may_be_workbook(head):
         return []
     encoding = _utf16(head)

@@ -67,7 +67,7 @@ class Candles:
 
     def _may_widen(self, batch: Batch, index: int, prices: Sequence[float]) -> bool:
         first, high, low, last = prices
-        name, price = ("close", last) if low <= first <= high else ("open", first)
+        name, price = ("close", last) if low <= first <= high or first == last else ("open", first)
         sentence = f"the {name} {price} is not between the low {low} and the high {high}"
         if high < low:
             sentence = f"the high {high} is below the low {low}"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
+from itertools import permutations
 from typing import Final, NamedTuple
 
 from anyascii import anyascii
@@ -12,15 +13,18 @@ from raftbook.errors import InvalidCommandError
 from raftbook.formats.json.typed.typed_numbers import is_number, read_number
 from raftbook.formats.json.typed.units import split_name
 from raftbook.formats.order_files.columns import (
+    ID_NAME,
     SKIP,
     Named,
     Words,
     given_names,
     listed,
+    look_like_ids,
     places_named,
     proposal,
     read_as,
 )
+from raftbook.formats.order_files.lookalikes import lookalike_in_names
 from raftbook.formats.order_files.market_data import PRICE_NAMES, TIME_NAMES, column_name
 from raftbook.formats.order_files.rows import MOST_ROWS_BEFORE_NAMES
 from raftbook.formats.price_files.batches import Batch, FaultError, text_of, unknown_form
@@ -66,6 +70,7 @@ _AS_KRAKEN: Final = (
     "the columns have no names, so column 2 is read as the price, as in Kraken's trades; "
     "if column 3 has the price, add `--column time=1 --column price=3`"
 )
+_NO_OPEN: Final = "the candles have no open, so only high, low and close are played; --column open=NAME names one"
 BOOLEANS: Final = frozenset({"true", "false", "wahr", "falsch", "vrai", "faux", "verdadero", "falso"})
 
 
@@ -84,6 +89,11 @@ class Columns(NamedTuple):
     """About the columns that have no usual names."""
 
     @property
+    def has_open(self) -> bool:
+        """In candles without an open, `prices` has the close in its place. That one is checked, but not played."""
+        return self.prices[0] != self.prices[-1]
+
+    @property
     def takes_serials(self) -> bool:
         """Whether a number such as 45292 is a date."""
         return len(self.prices) > 1 or len(self.time) > 1 or "date" in _usual_name(self.name(self.time[0]))
@@ -97,14 +107,18 @@ class Columns(NamedTuple):
         return self.names[place] if self.names else ""
 
 
-def find_columns(head: Batch, named: Named = ()) -> tuple[Columns, int]:
+def find_columns(head: Batch, named: Named = (), *, by_shape: bool = True) -> tuple[Columns, int]:
     """The columns, and the index of the first row with values. Titles may come first. Raises FaultError."""
     rows = [(index, list(map(text_of, row))) for index, row in enumerate(head.rows[: 2 * MOST_ROWS_BEFORE_NAMES])]
     rows = [(index, cells) for index, cells in rows if any(cells)]
     try:
-        return (not named and _usual(head, rows)) or _by_words(head, rows, named)
+        return (by_shape and not named and _usual(head, rows)) or _by_words(head, rows, named)
     except InvalidCommandError as error:
         raise FaultError(str(error)) from error
+    except FaultError as error:
+        known = {*TIME_NAMES, *_RIVALS["price"]}
+        cause = lookalike_in_names([row for _, row in rows], lambda row: len(known & {*map(_usual_name, row)}))
+        raise FaultError(f"{error}{cause}", error.place).advising(error.advice) from error
 
 
 def _usual(head: Batch, rows: list[tuple[int, list[str]]]) -> tuple[Columns, int] | None:
@@ -124,7 +138,7 @@ def _usual(head: Batch, rows: list[tuple[int, list[str]]]) -> tuple[Columns, int
         try:
             columns = _by_names(cells, below[0])
         except ValueError as error:
-            if any(map(looks_like_time, below[0])):
+            if any(map(looks_like_time, below[0])) or {*map(_usual_name, cells)} & {*CANDLE} == {*CANDLE[1:]}:
                 return None  # The words may be enough. If not, their refusal has advice.
             raise head.fault(index, str(error)) from error
         if columns:
@@ -140,7 +154,7 @@ def _layout(rows: list[tuple[int, list[str]]], named: Named) -> tuple[int, list[
     names = [""] * width
     for at, (index, row) in enumerate(rows):
         if len(row) >= width and any(row[1:]):
-            has_names = given_names(names, named) or {*map(_WORDS.field_of, names)} >= {*CANDLE}
+            has_names = given_names(names, named) or {*map(_WORDS.field_of, names)} >= {*CANDLE[1:]}
             if has_names or any(map(looks_like_time, row)):
                 return (
                     index,
@@ -180,19 +194,29 @@ def _by_words(head: Batch, rows: list[tuple[int, list[str]]], named: Named) -> t
     if "time" in found.values() and len(clocks) == 1:
         names[names.index("time")], names[clocks[0]] = "date", "time"
     cause = f"no column has a known name for the {'time' if {*names}.isdisjoint(TIME_NAMES) else 'price'}"
+    if not any(cells):
+        cause = "there is no row with the column names, and the order of the columns is not a known one"
     try:
-        if columns := _named(cells, names, first):
+        if columns := _named(cells, names, first, needs_open=False):
             notes = read_as(cells, found) if any(cells) else []
+            notes += [_NO_OPEN] if columns.prices[1:] and not columns.has_open else []
             return columns._replace(names=cells if any(cells) else (), spare_time=None, notes=notes), index
     except ValueError as error:
         cause = str(error)
     if not _OF_ORDERS.isdisjoint(names) or not (numbers or named):
         raise unknown_form()
-    numbers.sort(key=lambda at: values[at].isdecimal())  # A whole number may be an id.
-    by_word = {_WORDS.field_of(cells[at]): at for at in sorted(numbers, reverse=True)}
-    fields = {by_word[field]: field for field in CANDLE} if by_word.keys() >= {*CANDLE} else {}
-    if numbers and not fields and {"price", *CANDLE}.isdisjoint(given.values()):
-        fields = {by_word.get("close", by_word.get("price", numbers[0])): "price"}
+    words = {at: "price" if names[at] == "last" else _WORDS.field_of(_usual_name(cells[at])) for at in numbers}
+    below = [
+        row for at, row in rows if at >= index and len(row) >= len(first) and all(is_number(row[n]) for n in words)
+    ]
+    sample = {at: [row[at] for row in below] for at in numbers if not ID_NAME.search(cells[at])}
+    numbers = [at for at in sample if words[at] not in ("high", "low") and not names[at].startswith("vol")]
+    numbers.sort(
+        key=lambda at: (words[at] != "close", words[at] != "price", look_like_ids(sample[at]), values[at].isdecimal())
+    )
+    fields: dict[int, str] = {}
+    if {"price", *CANDLE}.isdisjoint(given.values()):
+        fields = _candle_in(sample, words) or dict.fromkeys(numbers[:1], "price")
     if times and {"time", "date"}.isdisjoint(given.values()):
         time = min(dates or times, key=lambda at: names[at] not in TIME_NAMES)
         fields |= {time: "date", clocks[0]: "time"} if clocks and ":" not in values[time] else {time: "time"}
@@ -200,10 +224,34 @@ def _by_words(head: Batch, rows: list[tuple[int, list[str]]], named: Named) -> t
         kept = [name for place, name in enumerate(names) if fields.get(place) != SKIP]
         if names[at] in ("date", *_SYMBOL_NAMES) and kept.count(names[at]) > 1:
             fields.setdefault(at, SKIP)
-    how = proposal(cells, fields, values) if fields and (times or named) else ""
+    how = proposal(cells, fields, values) if fields and (named or (times and numbers)) else ""
     if how and "price" in fields.values() and (others := [at for at in numbers if at not in fields]):
         how += f"; the price may as well be in column {' or '.join(repr(cells[at] or at + 1) for at in others[:10])}"
     raise head.fault(index - any(cells), f"{cause}; {listed(cells)}").advising(how)
+
+
+def _candle_in(sample: Mapping[int, list[str]], words: Mapping[int, str | None]) -> dict[int, str]:
+    """Proposes the fields of a candle: by the `words` of the names, or else by two columns that enclose others."""
+    by_word = {word: at for at, word in reversed([*words.items()])}
+    if by_word.keys() >= {*CANDLE}:
+        return {by_word[field]: field for field in CANDLE}
+    prices = {at: [float(read_number(cell, mark=".")) for cell in sample[at]] for at in [*sample][:12]}
+    best: dict[int, str] = {}
+    for high, low in permutations(prices, 2):
+        inside = [
+            at
+            for at in prices
+            if at not in (high, low)
+            if all(a <= b <= c <= 2 * a for a, b, c in zip(prices[low], prices[at], prices[high], strict=True))
+        ]
+        fields = {high: "high", low: "low"} | dict(zip(inside[:2][::-1], ("close", "open"), strict=False))
+        if (
+            inside
+            and len(fields) > len(best)
+            and all(by_word.get(to, at) == at and words[at] in (None, to) for at, to in fields.items())
+        ):
+            best = fields
+    return dict(sorted(best.items()))
 
 
 def _usual_name(cell: str) -> str:
@@ -219,7 +267,7 @@ def _by_names(cells: list[str], first_row: list[str]) -> Columns | None:
     return _named(cells, list(map(_usual_name, cells)), first_row)
 
 
-def _named(cells: list[str], names: list[str], first_row: list[str]) -> Columns | None:
+def _named(cells: list[str], names: list[str], first_row: list[str], *, needs_open: bool = True) -> Columns | None:
     values = dict(zip(names, first_row, strict=False))
     is_databento_trade = (values.get("rtype"), values.get("action")) == ("0", "T")  # Its books have other rtypes.
     if _OF_ORDERS.intersection(names) and not is_databento_trade:
@@ -244,12 +292,15 @@ def _named(cells: list[str], names: list[str], first_row: list[str]) -> Columns 
     is_apart = date is not None and time != date and _is_clock(first(time), is_named_so=time == of_day)
     times = (date, time) if date is not None and is_apart else (time,)
     candle = [place(*_OF_CANDLES[name]) for name in CANDLE]
+    if candle[0] is None and not needs_open:  # Beside `last` or `price`, the extremes may be those of 24 hours.
+        candle[0] = candle[-1]
     if candle[-1] is None:
         candle[-1] = place(*PRICE_NAMES)
     prices = tuple(at for at in candle if at is not None)
     if len(prices) < len(CANDLE):
         if candle[1] is not None or candle[2] is not None:
-            raise ValueError(f"the column {CANDLE[candle.index(None)]!r} is missing; candles need {', '.join(CANDLE)}")
+            missing = next((name for name in ("high", "low") if candle[CANDLE.index(name)] is None), "close")
+            raise ValueError(f"the column {missing!r} is missing; candles need high, low and close")
         price = place(*PRICE_NAMES)
         if price is None:
             return None

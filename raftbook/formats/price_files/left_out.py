@@ -23,6 +23,7 @@ _LEAST_JUMP: Final = 0.05
 _LEAST_SINGLE_JUMP: Final = log(2)
 """A smaller jump that happens once may be the gap between two sessions or contracts."""
 _CLOCK_UNIT: Final = re.compile("(hour|minute|second|ms)s?(ofday)?")
+_CONTRACT: Final = re.compile("(instrument|security|symbol|con)id|contract(id|month)?|(raw|local)symbol|expir(y|ation)")
 _JUMP_RATIO: Final = 5
 """Prices jump at least this many times further between markets than within one."""
 _FEWEST_RETURNS: Final = 2
@@ -39,12 +40,14 @@ def check_left_out(
     for place in places:
         name = columns.name(place)
         is_symbol = WORDS.field_of(name) == "symbol"
-        if not (lacks_clock or has_jumps or is_symbol):
+        is_contract = _CONTRACT.fullmatch(plain_name(name))
+        if not (lacks_clock or has_jumps or is_symbol or is_contract):
             continue
         cells = [text_of(row[place]) if place < len(row) else "" for row in batch.rows]
         called = f"column {name or place + 1!r}"
         is_side = WORDS.field_of(name) == "side" and max(map(len, cells)) == 1  # Databento writes A, B and N.
-        if not is_side and _separates(cells, prices, is_symbol=is_symbol):
+        alternate = is_contract and _alternate(cells, times)
+        if alternate or (not is_side and _separates(cells, prices, is_symbol=is_symbol)):
             first, second, *_ = dict.fromkeys(filter(None, cells))
             sentence = f"{called} separates several markets, such as {shown(first)} and {shown(second)}"
             raise several_markets(batch.fault(cells.index(second), sentence), place, first)
@@ -59,6 +62,17 @@ def check_left_out(
 def several_markets(fault: FaultError, place: int, first: str) -> FaultError:
     fault = FaultError(f"{fault}; use a file for each symbol", fault.place)
     return fault.advising(f'to follow {shown(first)} alone, add `--column "{ONLY}={place + 1}:{first}"`')
+
+
+def _alternate(contracts: list[str], times: list[float]) -> bool:
+    """Whether a contract returns within a day, or in many rows. A roll by volume may go back, but only after a day."""
+    latest: dict[str, float] = {}
+    pauses = []
+    for (before, then), (contract, now) in pairwise(row for row in zip(contracts, times, strict=True) if row[0]):
+        latest[before] = then
+        if contract != before and contract in latest:
+            pauses.append(abs(now - latest[contract]))
+    return any(pause <= _DAY_S for pause in pauses) or 3 * len(pauses) > len(times)
 
 
 def _separates(labels: list[str], prices: list[float], *, is_symbol: bool) -> bool:

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from raftbook.formats.json.typed.typed_numbers import doubt_about, is_number, read_number, shown_mark, split_units
 from raftbook.formats.json.typed.units import is_currency
+from raftbook.formats.order_files.lookalikes import lookalike_in
 from raftbook.formats.order_files.rows import ERROR_TEXT
 from raftbook.formats.price_files.batches import Batch, shown, text_of
 from raftbook.formats.price_files.columns import Columns
@@ -59,7 +60,7 @@ class PriceReader:
                 for cell in cells:
                     prices.append(self._price(cell, name))
             except ValueError as error:
-                raise batch.fault(len(prices), str(error)) from error
+                raise batch.fault(len(prices), f"{error}{lookalike_in(str(error))}") from error
         if self.scale != 1:
             prices = [price / self.scale for price in prices]
         cleaned = {}

@@ -145,6 +145,9 @@ def _of_json(chunks: Iterator[bytes], *, is_array: bool) -> Batches:
     number = 1
     names: list[str] = []
     for values in _json_values(chunks, is_array=is_array):
+        for value in values:
+            if isinstance(value, dict) and isinstance(value.get("hd"), dict):  # The header of a record of Databento.
+                value.update(value.pop("hd"))
         if number == 1 and isinstance(values[0], dict):
             names = list(values[0])
             yield Batch([0], [names])

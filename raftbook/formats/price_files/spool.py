@@ -17,8 +17,8 @@ from typing import IO, Final
 
 from raftbook.formats.price_files.table import Table
 
-_HEADER: Final = struct.Struct("=?d")
-"""Whether the newest record is first, and the length of a candle or 0."""
+_HEADER: Final = struct.Struct("=??d")
+"""Whether the newest record is first, whether the candles have opens, and the length of a candle or 0."""
 _TRADE: Final = struct.Struct("=2d")
 _CANDLE: Final = struct.Struct("=5d")
 _BLOCK_RECORDS: Final = 1024
@@ -48,7 +48,7 @@ def _write(table: Table, spool: IO[bytes]) -> None:
         times, prices = times[-_POINTS_A_SECOND:], prices[-_POINTS_A_SECOND:]
     spool.write(_records([times, prices]))
     spool.seek(0)
-    spool.write(_HEADER.pack(table.direction < 0, table.candle_s))
+    spool.write(_HEADER.pack(table.direction < 0, table.columns.has_open, table.candle_s))
 
 
 def _records(columns: list[list[float]]) -> bytes:
@@ -73,7 +73,7 @@ def _reduced(times: list[float], prices: list[float], *, is_newest_first: bool) 
 def read_points(spool: Path) -> Generator[tuple[float, float, bool], None, None]:
     """The seconds since the first point, the price, and whether that is a candle's open."""
     with spool.open("rb") as file:
-        is_newest_first, candle_s = _HEADER.unpack(file.read(_HEADER.size))
+        is_newest_first, has_open, candle_s = _HEADER.unpack(file.read(_HEADER.size))
         record = _CANDLE if candle_s else _TRADE
         count = (spool.stat().st_size - _HEADER.size) // record.size
 
@@ -85,15 +85,17 @@ def read_points(spool: Path) -> Generator[tuple[float, float, bool], None, None]
 
         origin, latest = next(iter(block(0)))[0], -inf
         for time, *prices in chain.from_iterable(map(block, range(0, count, _BLOCK_RECORDS))):
-            for offset, price in _spread(prices, candle_s):
+            for offset, price in _spread(prices, candle_s, has_open):
                 latest = max(round(time - origin + offset, 6), round(latest + _STEP_S, 6))
-                yield latest, price, bool(candle_s) and not offset
+                yield latest, price, has_open and not offset
 
 
-def _spread(prices: list[float], candle_s: float) -> Iterable[tuple[float, float]]:
-    """A candle that rises has its low first."""
+def _spread(prices: list[float], candle_s: float, has_open: bool) -> Iterable[tuple[float, float]]:
+    """A candle that rises has its low first. Without an open, it rises if it closes in its upper half."""
     if not candle_s:
         return ((0, prices[0]),)
     first, high, low, last = prices
-    one, other = (low, high) if last >= first else (high, low)
+    one, other = (low, high) if last >= (first if has_open else (high + low) / 2) else (high, low)
+    if not has_open:
+        return (0, one), (candle_s / 3, other), (candle_s * 2 / 3, last)
     return (0, first), (candle_s / 3, one), (candle_s * 2 / 3, other), (candle_s - min(_CLOSE_S, candle_s / 4), last)

@@ -12,6 +12,7 @@ from operator import sub
 from typing import Any, Final
 
 from raftbook.formats.order_files.columns import SKIP, Named, left_out, place_named, places_named
+from raftbook.formats.order_files.lookalikes import lookalike_in
 from raftbook.formats.order_files.rows import MOST_ROWS_BEFORE_NAMES
 from raftbook.formats.price_files.batches import Batch, FaultError, shown, text_of
 from raftbook.formats.price_files.blemishes import Blemish, Blemishes
@@ -48,6 +49,8 @@ class Table:
         column, _, self._only = dict(named).get(ONLY, "").partition(":")
         named = [one for one in named if one[0] != ONLY]
         self.columns, self._first = find_columns(head, named)
+        self._guessed_from = None if named or self.columns.names else head
+        """The first rows, if only their shape has told the columns."""
         head = head.part(self._first)
         if takes_spare_time and self.columns.spare_time is not None:
             self.columns = self.columns._replace(time=(self.columns.spare_time,))
@@ -99,7 +102,7 @@ class Table:
                 seen.update(columns[0])
             yield columns
             count, last = count + len(columns[0]), batch
-        self._blemishes.check(count, self.candle_s)
+        self._check_damage(count)
         if last is None and self._only_at is not None:
             raise FaultError(f"no row has {self._only!r} in column {self._only_at + 1}; write {ONLY}=COLUMN:VALUE")
         if last is None:
@@ -113,6 +116,17 @@ class Table:
             self.notes.append(f"the prices are divided by {self.prices.scale:,}, as Databento's layout requires")
         if self._times.has_serials:
             self.notes.append("times such as 45292 are read as the dates of a spreadsheet, which counts days")
+
+    def _check_damage(self, count: int) -> None:
+        """Sound rows look damaged if their columns have another order, or if their opens are empty."""
+        try:
+            self._blemishes.check(count, self.candle_s)
+        except FaultError as error:
+            if self._guessed_from and self._is_candles:
+                find_columns(self._guessed_from, by_shape=False)  # Its refusal proposes another order.
+            if str(error).startswith("the open is"):
+                error.advising("to play the candles without their opens, add `--column open=`")
+            raise
 
     def _batches(self, blemishes: Blemishes) -> Iterator[Batch]:
         """The rows with values. Each is as wide as the first."""
@@ -177,7 +191,7 @@ class Table:
                 for cell in cells:
                     times.append(self._times.seconds(cell))
             except ValueError as error:
-                raise batch.fault(len(times), str(error)) from error
+                raise batch.fault(len(times), f"{error}{lookalike_in(str(error))}") from error
         return times
 
     def _learn_steps(self, own: list[float]) -> None:
@@ -196,7 +210,7 @@ class Table:
     def _with_prices(self, batch: Batch, times: list[float]) -> tuple[Batch, list[list[float]]]:
         """The rows that have all their prices, and their columns of times and prices."""
         places = self.columns.prices
-        names = CANDLE if self._is_candles else ("price",)
+        names = [dict(zip(places, CANDLE, strict=True))[at] for at in places] if self._is_candles else ["price"]
         prices = [self.prices.column(batch, *column) for column in zip(places, names, strict=True)]
         if all(map(all, prices)):
             return batch, [times, *prices]

@@ -15,6 +15,7 @@ from raftbook.formats.json.typed.typed_numbers import is_number
 from raftbook.formats.order_files.columns import (
     Named,
     Words,
+    look_like_ids,
     options,
     place_named,
     plain_name,
@@ -144,6 +145,12 @@ def _stands_out(first: Row, below: Sequence[Row]) -> bool:
     return has_values and not any(re.search("[0-9@]", cell) for cell in first.cells)
 
 
+def _is_person(row: Row, rows: Sequence[Row]) -> bool:
+    """Whether the row has an address, and a role such as Student that other rows repeat."""
+    roles = [(at, cell) for at, cell in enumerate(row.cells) if plain_name(cell) in _ROLES]
+    return "@" in "".join(row.cells) and any(sum(one.cell(at) == cell for one in rows) > 1 for at, cell in roles)
+
+
 def find_header(rows: Sequence[Row], named: Named, notes: list[str]) -> tuple[Row, Named]:
     """The column names, and `named` with the columns that only their words show. Raises InvalidCommandError."""
     first = below_titles(rows)
@@ -152,6 +159,8 @@ def find_header(rows: Sequence[Row], named: Named, notes: list[str]) -> tuple[Ro
         _is_name(rows, field, column) for field, column in numbers
     )
     names = header(rows, [one for one in named if are_names or not one[1].isdecimal()])
+    if names is not None and _is_person(names, rows):
+        names = None
     is_chosen = any(column and field in _SPELLINGS for field, column in named)
     if names is not None and (is_chosen or known_names(names.cells, ())):
         return names, named
@@ -174,10 +183,15 @@ def find_header(rows: Sequence[Row], named: Named, notes: list[str]) -> tuple[Ro
     if found:
         notes += read_as(first.cells, found)
         return first, [*named, *((field, first.cells[at]) for at, field in found.items())]
+    columns = [[row.cell(at) for row in (first, *below)] for at in range(len(first.cells))]
+    is_person |= any(map(look_like_ids, columns))
+    ids = [at for at, cells in enumerate(columns) if look_like_ids(cells if is_person else cells[1:])]
     person = first if is_person or not below else below[0]
-    texts = [at for at in range(len(first.cells)) if person.cell(at)[:1].isalpha() and at not in emails]
+    texts = [at for at in range(len(first.cells)) if person.cell(at)[:1].isalpha() and at not in emails + ids]
     fields = dict.fromkeys(texts[:1], "name") | dict.fromkeys(emails[:1], "email")
-    is_table = all(len(row.cells) <= len(first.cells) for row in below) and "".join(first.cells).isprintable()
+    fields |= dict.fromkeys([at for at in ids if not ROW_NUMBER.fullmatch(person.cell(at))][:1], "id")
+    is_text = "".join("".join(first.cells).split()).isprintable()
+    is_table = all(len(row.cells) <= len(first.cells) for row in below) and is_text
     readings = [(no_names(first), first), (first, person)][: 1 if person is first else 2] if fields and is_table else []
     if person is not first and _stands_out(first, below):
         del readings[:1]

@@ -96,3 +96,11 @@ def test_a_row_that_would_give_another_book_is_refused(row, words):
     names = NAMES.replace("symbol", "flags,instrument_id,symbol")
     ((number, fault),) = faults(f"{names}1,A,B,1.0,1,1,128,7,\n{row}\n")
     assert (number, words in fault) == (3, True)
+
+
+def test_json_gives_the_same_commands_as_csv():
+    record = '{"hd":{"ts_event":"1"},"action":"%s","side":"B","price":"9.5","size":5,"order_id":"7","symbol":"A"}\n'
+    of_json = OrderFileReader().feed((record % "A" + record % "C").encode())
+    of_csv = OrderFileReader().feed(f"{NAMES}1,A,B,9.5,5,7,A\n1,C,B,9.5,5,7,A\n".encode())
+    assert len(of_csv) == 2
+    assert [line.text for line in of_json] == [line.text for line in of_csv]

@@ -20,7 +20,7 @@ FILES = {
     "candles in a zip": (zipped({"BTC-1m.csv": CANDLES}), "holds candles"),
     "candles in a workbook": (workbook({"A": [["Open", "High", "Low", "Close"], [2, 3, 1, 2]]}), "holds candles"),
     "trades without names": ("1700000000,90.5,1.25\n", "holds a list of trades"),
-    "trades with sides": ("symbol,timestamp,id,side,price,amount\nA,1,x,sell,8.5,2\n", "holds a list of trades"),
+    "trades with sides": ("symbol,timestamp,id,side,price,amount\nA,1,x,sell,8.5,2\n", "trades or of past orders"),
     "trades as arrays": (gzip.compress(b'[[1700000000000,"1",null,"sell",0.5,23.0]]'), "holds a list of trades"),
     "trades as objects": ('[{"id":1,"price":"4","qty":"1","isBuyerMaker":true}]', "holds a list of trades"),
     "trades as lines": ('{"trade_id":1,"symbol":"A","side":"buy","price":"4"}\n', "holds a list of trades"),

@@ -28,6 +28,7 @@ def read(tmp_path):
         ("time,coin,price", "2024-03-13 12:0#,bit coin,60#\n2024-03-13 12:0#,ether,3#", "'coin' separates"),
         ("time,permno,price", "2024-03-13 12:0#,17,60#\n2024-03-13 12:0#,18,3#", "'permno' separates"),
         ("time,sym,price", "2024-03-13 12:0#,A,60#\n2024-03-13 12:0#,C,60#.5", "'sym' separates"),
+        ("time,instrument_id,price", "2024-03-13 12:0#,5,60#\n2024-03-13 12:0#,7,60#.5", "separates"),
         ("time,symbol,price", "2024-03-13 12:0#,A,60#\n2024-03-13 12:0#,C,3#", "the symbol is 'C'"),
         ("DATE,TIME_M,PRICE", "2024-03-13,12:0#:00.100200300,60#", "'TIME_M' seems"),
         ("date,seen,price", "2024-03-13,2024-03-13 12:0#,60#", "'seen' seems"),
@@ -116,3 +117,22 @@ def test_a_gap_or_a_crash_is_one_market(tmp_path, second):
 def test_a_time_of_day_as_a_count_is_refused(read, name, cell):
     with pytest.raises(PriceFileError, match=f"time of day.*--column skip={name}"):
         read(f"date,{name},price", f"2024-03-13,{cell},60#")
+
+
+def test_the_json_of_databento_is_read(read):
+    head = '{"ts_event":"171740000#000000000","rtype":0,"instrument_id":5}'
+    trade = f'{{"ts_recv":"171740000#000000000","hd":{head},"action":"T","price":"530#250000000"}}'
+    assert list(read("", trade).points()) == [(step, 5301.25 + step) for step in range(6)]
+
+
+def test_a_zstandard_file_is_to_be_unpacked(tmp_path):
+    (tmp_path / "a.zst").write_bytes(b"\x28\xb5\x2f\xfd\x20\0\x01\0\0")
+    with pytest.raises(PriceFileError, match="unpack it with `zstd -d"):
+        read_recording(tmp_path / "a.zst", tmp_path / "spool")
+
+
+@pytest.mark.parametrize("contracts", ["555777", "557755"])
+def test_a_roll_is_played_even_if_it_goes_back(tmp_path, contracts):
+    rows = [f"2024-03-0{day},{contract},60{contract}\n" for day, contract in enumerate(contracts, 1)]
+    (tmp_path / "a.csv").write_text("".join(["time,instrument_id,price\n", *rows]))
+    assert len(list(read_recording(tmp_path / "a.csv", tmp_path / "spool").points())) == 6

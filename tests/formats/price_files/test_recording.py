@@ -193,7 +193,7 @@ FAULTS = {
     "a split price": (f"{PRICES}{START + 1},42,849.78\n", ", line 3: the row has 3 cells instead of 2"),
     "a gap between blanks": (f"time price size\n{START} 7\n", ", line 2: the row has 2 cells instead of 3"),
     "a blank in a cell": ("time price\n2024-03-13 09:30 7\n", ", line 2: the row has 3 .* put quotes"),
-    "a clock between blanks": ("20240313 0930 9.5\n20240313 0931 9.6\n", ", line 1: no column has a known name"),
+    "a clock between blanks": ("20240313 0930 9.5\n20240313 0931 9.6\n", ", line 1: there is no row with the column"),
     "an open quote": (f'{PRICES}{START + 1},"42\n', ", line 3: a quote is opened"),
     "cut JSON": (JSON[:-1], ", row 4: the JSON is damaged or incomplete"),
     "damaged JSON": (JSON.replace("11.5", "x"), ", row 2: the JSON is damaged"),

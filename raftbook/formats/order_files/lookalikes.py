@@ -1,0 +1,28 @@
+"""Names no-break spaces and full-width characters in refusals, since they look like the plain ones."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Sequence
+from typing import Any
+from unicodedata import normalize
+
+
+def lookalike_in(text: str) -> str:
+    """Returns the end of a refusal of this text, or "". The text may be a message that quotes a value."""
+    text = re.sub(r"\\[xu](a0|00a0|202f|3000)", lambda escape: chr(int(escape[1], 16)), text)
+    for character in re.findall("[\xa0\u202f\u3000\uff01-\uff5e]", text):
+        kind = "no-break space" if character < "\u3000" else f"full-width {normalize('NFKC', character)!r}"
+        return f"; the text has a {kind} (U+{ord(character):04X}), so type it again in plain characters"
+    return ""
+
+
+def lookalike_in_names(rows: Sequence[Sequence[str]], fit: Callable[[Sequence[str]], Any]) -> str:
+    """The same for the first row that would `fit` best as the column names if it had plain characters."""
+    best = max(map(fit, rows), default=None)
+    for cells in rows:
+        text = ",".join(cells)
+        plain = re.split("[,;|]" if cells[1:] else "[,;| ]", normalize("NFKC", text))
+        if (sentence := lookalike_in(text)) and fit(plain) > best:
+            return sentence
+    return ""
