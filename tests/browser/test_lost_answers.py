@@ -62,10 +62,11 @@ async def test_each_kind_of_command_gets_its_outcome(pages, cluster, http, are_e
     await page.get_by_label("Price of order").fill("2")
     await page.get_by_label("Price of order").press("Enter")
     await rows.first.get_by_label("Cancel order").dispatch_event("click")
-    await page.fill("#ticket-take-profit", "900")
-    await enter(page, "buy", "3", "1")
+    for name, text in (("take-profit", "900"), ("price", "3"), ("quantity", "1")):
+        await page.fill(f"#ticket-{name}", text)
+    await page.press("#ticket-quantity", "Enter")
     await expect(page.locator("#last-report b")).to_have_text(titles[2])
-    for title in titles[:2]:
+    for title in titles[:3]:
         await expect(toasts.get_by_text(title, exact=True)).to_be_visible()
 
     await page.evaluate("document.activeElement.blur()")

@@ -24,4 +24,5 @@ export function toast(kind, title, text = "", { stays = false } = {}) {
   const stack = byId("toasts");
   stack.append(shown);
   while (stack.children.length > MOST) stack.firstElementChild?.remove();
+  return shown;
 }

@@ -45,7 +45,7 @@ export class Commands {
     this.#latestId = id;
     const account = this.#account();
     /** @type {Tell} */
-    const tell = (...notice) => (this.#latestId === id ? this.#tell : lastingToast)(...notice);
+    const tell = (...notice) => this.#latestId === id && this.#tell(...notice);
     const answer = await this.#submit({ ...named, account }, command.symbol, this.#describe(command), tell, async (lookup) => {
       const order = await lookup.newOrder(account, exits.length === 0 ? id : `${id}-1`);
       if (order === null) return ["bad", "Not entered", `${this.#describe(command)}. Its time limit has passed, so you can enter it again.`];
@@ -67,7 +67,7 @@ export class Commands {
   /** @param {V1.Order} order */
   async cancel(order) {
     const { account, order_id: id } = order;
-    const answer = await this.#submit({ op: "cancel", account, order_id: id }, order.symbol, `Cancel order ${id}`, null, async (lookup) => {
+    const answer = await this.#submit({ op: "cancel", account, order_id: id }, order.symbol, `Cancel: ${this.#describe(order)}`, null, async (lookup) => {
       const now = await this.#reread(order, lookup);
       return now.status === "canceled" ? ["plain", "Canceled", this.#describe(now)] : ["bad", "Not canceled", this.#stateOf(now)];
     });
@@ -123,7 +123,7 @@ export class Commands {
     /** @type {Command & {quantity: string, price?: string}} */
     const change = { op: "replace", account: order.account, order_id: order.order_id, quantity: instrument.quantity(known(quantityUnits)) };
     if (priceUnits !== null && instrument.price(priceUnits) !== order.price) change.price = instrument.price(priceUnits);
-    const answer = await this.#submit(change, order.symbol, `Change order ${order.order_id}`, null, async (lookup) => {
+    const answer = await this.#submit(change, order.symbol, `Change: ${this.#describe(order)}`, null, async (lookup) => {
       const now = await this.#reread(order, lookup);
       /** @param {{quantity: string, price?: string}} terms */
       const has = (terms) => now.quantity === terms.quantity && now.price === (terms.price ?? order.price);
@@ -157,34 +157,31 @@ export class Commands {
   }
 
   /**
-   * The answer, or null without a definite one; then `tell` or a toast says so, and later what `findOut` has found.
+   * The answer, or null without a definite one; then a toast and `tell` say so, and later what `findOut` has found.
    * @param {Command} command @param {string | null} symbol @param {string} what @param {Tell | null} tell
    * @param {(lookup: Lookup) => Promise<Notice>} findOut
    */
   async #submit(command, symbol, what, tell, findOut) {
     const [sending, lookup] = [this.#stream.submit(command), new Lookup(this.#api, symbol)];
-    const [tellNow, tellLater] = [tell ?? toast, tell ?? lastingToast];
+    /** The ticket may be out of sight, or show a later order. @param {Notice} notice */
+    const announce = (notice) => {
+      tell?.(...notice);
+      return toast(...notice, { stays: true });
+    };
     try {
       return await sending;
     } catch (error) {
       if (!(error instanceof NotTaken)) throw error;
       if (error.code === "outcome_unknown") {
-        tellNow("wait", "Outcome unknown", `${what}. ${error.message} The page keeps asking, and will tell you.`);
-        findOut(lookup).then(
-          (notice) => tellLater(...notice),
-          () => tellLater("bad", "Outcome unknown", `${what}. The page cannot find out. Check your open orders and fills before you try again.`),
-        );
+        const waiting = announce(["wait", "Outcome unknown", `${what}. ${error.message} The page keeps asking, and will tell you.`]);
+        const giveUp = () => announce(["bad", "Outcome unknown", `${what}. The page cannot find out. Check your open orders and fills before you try again.`]);
+        findOut(lookup).finally(() => waiting.remove()).then(announce, giveUp);
       } else {
-        tellNow("bad", "Not sent", inWords(error.code, error.message));
+        (tell === null ? toast : this.#tell)("bad", "Not sent", inWords(error.code, error.message));
       }
       return null;
     }
   }
-}
-
-/** @type {Tell} */
-function lastingToast(kind, title, text) {
-  toast(kind, title, text, { stays: true });
 }
 
 /** @param {NewOrder} command @param {Exit[]} exits @param {string} id @returns {Command} */
