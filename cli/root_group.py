@@ -289,7 +289,7 @@ def _tell_usage_error(error: typer.TyperException) -> int:
         if context is not None and context.command.name == "submit":
             message = "Only a price can be negative; write it as @-5 without a blank, or as --price -5"
     if context is not None and context.command_path.endswith(("instrument limits", "instrument fees")):
-        from raftbook.vocabulary.fixed_settings import FIXED, cannot_change
+        from raftbook.queries.fixed_settings import FIXED, cannot_change
 
         typed = getattr(error, "option_name", "").removeprefix("--").replace("-", "_")
         if settings := [name for name in FIXED if typed in (name, name.removesuffix("_size"))]:

@@ -12,8 +12,8 @@ from cli.common.options import DEFAULT_ACCOUNT
 from cli.display.errors import sentence_of, tell_warning
 from raftbook.errors import ProblemError, RaftbookError, UnreachableError
 from raftbook.queries.attention import RUNS_ALONE, cluster_needs, need, needs_of, no_quorum
+from raftbook.queries.fixed_settings import FIXED, cannot_change
 from raftbook.vocabulary.commands import COMMANDS, SetAccountLimits
-from raftbook.vocabulary.fixed_settings import FIXED, cannot_change
 from raftbook.vocabulary.types import Reason
 
 if TYPE_CHECKING:

@@ -28,6 +28,7 @@ class Job(Enum):
     HISTORY_FILE = "keep the file of its history", 1, 3600.0
     HISTORY_REPAIR = "repair its history", 0, inf
     HISTORY_RESTORING = "restore all of its damaged history", 0, inf
+    HISTORY_END = "confirm the end of its history", 0, inf
     HISTORY_INDEX = "index or convert its history", 0, inf
     HISTORY_COPY = "copy its history, to fill a gap or to make it smaller", 0, inf
     HISTORY_REPLAY = "fill a gap of its history from its own log", 0, 600.0

@@ -14,6 +14,7 @@ contracts        positions and payouts
 adjustments      corrections, dividends, questions with several answers, and dry runs
 sessions         FIX sessions, as an operator sees them
 kept_session     one FIX session, as its connection reads it
+fixed_settings   the settings of instruments and assets that cannot change
 worth            what an account is worth in one asset
 attention        what needs an operator: markets, the cluster and its nodes; caps warns before a cap is reached
 """

@@ -25,9 +25,9 @@ from raftbook.engine.exchange import Exchange
 from raftbook.engine.questions import symbols_added
 from raftbook.engine.trading.limits import instrument_of
 from raftbook.errors import ConfigError
+from raftbook.queries.fixed_settings import FIXED, FIXED_DECIMALS, cannot_change
 from raftbook.vocabulary.commands import AddAsset, AddInstrument, AddQuestion, Command, Entry, Run, SetAccountLimits
 from raftbook.vocabulary.events import Rejection
-from raftbook.vocabulary.fixed_settings import FIXED, FIXED_DECIMALS, cannot_change
 from raftbook.vocabulary.records import NO_SCHEDULE, Schedule
 from raftbook.vocabulary.types import ADDRESS_PATTERN, MAX_INTEGER, NEWEST_LEVEL, Role
 

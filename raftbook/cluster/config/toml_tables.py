@@ -58,7 +58,7 @@ class Document(NamedTuple):
     def rows(self, name: str) -> list[Table]:
         """The tables [[name]] in the order of the file."""
         rows = self.tables.get(name, [])
-        if not isinstance(rows, list) or not all(isinstance(row, dict) for row in rows):
+        if not isinstance(rows, list | tuple) or not all(isinstance(row, dict) for row in rows):
             raise ConfigError(f"{self.file}: {name} is a list of tables; write [[{name}]] above the keys of each one")
         return [Table(self.file, f"[[{name}]] no. {number}:", row, {}) for number, row in enumerate(rows, start=1)]
 

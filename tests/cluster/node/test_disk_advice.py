@@ -68,3 +68,11 @@ def test_a_start_on_a_full_disk_lends_three_quarters_of_the_reserve_until_the_lo
 def test_a_start_with_room_for_the_history_lends_nothing():
     disk, _ = started_with(64 * MIB)
     assert disk.reserve_bytes() == 64 * MIB
+
+
+def test_a_reserve_file_from_a_higher_setting_is_lent_too():
+    disk = SimulatedDisk()
+    disk.reserve(64 * MIB)
+    disk.capacity_bytes = 64 * MIB
+    DiskWatch(disk, 16 * MIB).lend_if_full()
+    assert disk.free_bytes() == 60 * MIB

@@ -89,7 +89,8 @@ class DiskWatch:
 
     def _is_out(self, figures: StorageFigures) -> bool:
         """Whether a whole reserve file would leave less free than its own size. The node is full then in any case."""
-        return figures.free_bytes + figures.reserve_bytes < 2 * reserve_file_bytes(self._margin_bytes)
+        whole_bytes = reserve_file_bytes(self._margin_bytes)  # The file is larger if the setting was lowered.
+        return figures.free_bytes + min(figures.reserve_bytes, whole_bytes) < 2 * whole_bytes
 
     def measure(self, log_bytes: int) -> StorageFigures:
         """Runs `keep_reserve` unless the reserve is lent, and remembers the log's size at this measurement."""
