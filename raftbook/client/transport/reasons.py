@@ -21,7 +21,7 @@ _NOT_YET_VALID, _EXPIRED, _OTHER_HOST, _OTHER_ADDRESS = 9, 10, 62, 64
 """OpenSSL's X509_V_ERR_CERT_NOT_YET_VALID, _CERT_HAS_EXPIRED, _HOSTNAME_MISMATCH and _IP_ADDRESS_MISMATCH."""
 
 
-def reason_of(error: BaseException, tls: ssl.SSLContext | None = None) -> str:
+def reason_of(error: BaseException, tls: ssl.SSLContext | None = None, *, is_connected: bool = False) -> str:
     """Explains an error of a network library. `tls` is the context of the connection, if it used TLS."""
     chain = [error]
     while (behind := chain[-1].__cause__ or chain[-1].__context__) is not None and behind not in chain:
@@ -32,18 +32,18 @@ def reason_of(error: BaseException, tls: ssl.SSLContext | None = None) -> str:
     if tls is not None and type(error).__name__ == "ConnectTimeout":
         return "no answer to the TLS handshake in time"
     # Explain the innermost known cause, which is the most specific.
-    explained = (words for cause in reversed(chain) if (words := _words(cause, tls)) is not None)
+    explained = (words for cause in reversed(chain) if (words := _words(cause, tls, is_connected)) is not None)
     return next(explained, str(error) or type(error).__name__)
 
 
-def _words(error: BaseException, tls: ssl.SSLContext | None) -> str | None:
+def _words(error: BaseException, tls: ssl.SSLContext | None, is_connected: bool) -> str | None:
     if isinstance(error, ssl.SSLCertVerificationError):
         return _distrust(error, tls)
     if isinstance(error, ssl.SSLWantReadError | ssl.SSLWantWriteError):
         return None  # Skip this error: it only means that TLS was waiting when something else happened.
     if isinstance(error, ssl.SSLError):
         reason = error.reason or ""
-        if reason in _PLAIN_HTTP:
+        if reason in _PLAIN_HTTP and not is_connected:  # Newer OpenSSL gives a forged record such a reason too.
             return "it does not use TLS; write http:// instead of https://"
         if tls is not None and _CERTIFICATE_REFUSED.search(reason):
             return f"it requires a client certificate; {cure_of_refusal(files_of_client(tls))}"
