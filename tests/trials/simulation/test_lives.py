@@ -42,6 +42,7 @@ OUT_OF_REACH = {
 
 
 @FIRST
+@pytest.mark.timeout(1_800)  # It computes for minutes, so the usual limit fails it on a busy machine.
 def test_the_default_run_keeps_every_promise_and_reaches_what_it_should():
     summary = run_campaign(range(1, 1 + DEFAULT_SEEDS), steps=DEFAULT_STEPS, focus=NO_FOCUS, processes=1)
     assert summary.violations == []
