@@ -65,7 +65,7 @@ def schedules_of(tables: Iterable[Table], instruments: Sequence[str]) -> tuple[S
         values = dict(table.values)
         symbols, where = values.pop("symbols", None), table.where("symbols")
         if not isinstance(symbols, list) or not symbols or not all(isinstance(symbol, str) for symbol in symbols):
-            raise ConfigError(f'{where}: expected a list of symbols; for example, write symbols = ["ACME"]')
+            raise ConfigError(f"{where}: expected a list of symbols; {table.example('symbols', ['ACME'])}")
         for symbol in symbols:
             if symbol not in instruments:
                 hint = nearest(symbol, instruments) if instruments else "add it there"

@@ -28,6 +28,11 @@ class Table(NamedTuple):
     values: Mapping[str, object]
     variables: Mapping[str, str]
     """Key -> name of the variable that set it."""
+    is_dict: bool = False
+
+    def example(self, key: str, value: object) -> str:
+        written = f"{key!r}: {msgspec.to_builtins(value)!r}" if self.is_dict else f"{key} = {format_value(value)}"
+        return f"for example, write {written}"
 
     def where(self, key: str) -> str:
         """Returns the source of `key` for an error message: its variable, or its file and table."""
@@ -40,16 +45,19 @@ class Document(NamedTuple):
     file: str
     tables: Mapping[str, object]
     environ: Mapping[str, str]
+    is_dict: bool
+    """Whether a program gave the tables. Advice is then in Python, not in TOML."""
 
     def table(self, name: str, struct: type[StructT]) -> tuple[StructT, Table]:
         """The table [name], empty if absent. ConfigError on a key or value that `struct` does not have."""
         values = self.tables.get(name, {})
         if not isinstance(values, dict):
-            raise ConfigError(f"{self.file}: {name} is a single table; write [{name}] above its keys")
+            form = f"{name!r}: {{...}}" if self.is_dict else f"[{name}] above its keys"
+            raise ConfigError(f"{self.file}: {name} is a single table; write {form}")
         variables = {key: variable_name(name, key) for key in struct.__struct_fields__}
         given = {key: variable for key, variable in variables.items() if variable in self.environ}
         merged = values | {key: self.environ[variable] for key, variable in given.items()}
-        table = Table(self.file, f"[{name}]", merged, given)
+        table = Table(self.file, name if self.is_dict else f"[{name}]", merged, given, self.is_dict)
         return _convert(table, struct), table
 
     def list_of_tables(self, name: str, struct: type[StructT]) -> list[tuple[StructT, Table]]:
@@ -59,8 +67,10 @@ class Document(NamedTuple):
         """The tables [[name]] in the order of the file."""
         rows = self.tables.get(name, [])
         if not isinstance(rows, list | tuple) or not all(isinstance(row, dict) for row in rows):
-            raise ConfigError(f"{self.file}: {name} is a list of tables; write [[{name}]] above the keys of each one")
-        return [Table(self.file, f"[[{name}]] no. {number}:", row, {}) for number, row in enumerate(rows, start=1)]
+            form = f"{name!r}: [{{...}}, {{...}}]" if self.is_dict else f"[[{name}]] above the keys of each one"
+            raise ConfigError(f"{self.file}: {name} is a list of tables; write {form}")
+        header = name if self.is_dict else f"[[{name}]]"
+        return [Table(self.file, f"{header} no. {at}:", row, {}, self.is_dict) for at, row in enumerate(rows, 1)]
 
 
 def parse_toml(text: str, file: str) -> dict[str, object]:
@@ -77,7 +87,7 @@ def parse_document(
     for name in tables:
         if name not in known_tables:
             raise ConfigError(f"{file}: there is no table {shortened(name)}; {nearest(name, known_tables)}")
-    return Document(file, tables, environ)
+    return Document(file, tables, environ, is_dict=tables is text)
 
 
 def variable_name(table: str, key: str) -> str:
@@ -152,4 +162,4 @@ def _advice(table: Table, field: msgspec.structs.FieldInfo) -> str:
     example = field.default if has_default else field.type.__metadata__[0].examples[0]
     if field.name in table.variables:
         return f"for example, set it to {','.join(example) if isinstance(example, list) else example}"
-    return f"for example, write {field.name} = {format_value(example)}"
+    return table.example(field.name, example)

@@ -9,6 +9,7 @@ from decimal import Decimal, InvalidOperation
 from functools import partial
 from itertools import islice
 from math import isfinite
+from os import PathLike
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Self
 
@@ -52,6 +53,8 @@ class MemoryExchange(SyncClient):
         seed: int = 0,
         step_s: float | timedelta | None = None,
     ) -> None:
+        if not isinstance(config, str | PathLike | Mapping | Config):
+            raise TypeError(f"config: expected a name such as 'spot', a path, or a dict; got {shortened(config)}")
         if isinstance(config, Mapping):
             config = parse_config(config, file="config", environ={}, defaults=_OPTIONAL_TABLES)
         loaded = config if isinstance(config, Config) else load_config(config, {}, defaults=_OPTIONAL_TABLES)

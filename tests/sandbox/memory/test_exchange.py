@@ -24,7 +24,7 @@ import raftbook
 from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster_file import load_config
 from raftbook.errors import ConfigError, OutcomeUnknownError, ProblemError, UnreachableError
-from raftbook.records.feed import AccountOrders
+from raftbook.records.feed import AccountBalances, AccountOrders, AccountPositions, MarketChannel
 from raftbook.sandbox.memory.history import MemoryHistory
 from raftbook.serving.process.node_app import NodeApp
 from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
@@ -356,14 +356,25 @@ def test_a_dict_is_checked_like_a_file():
         ({"instrument": []}, "did you mean instruments"),
         ({1: []}, "no table 1"),
         ({"instruments": [{"symbol": "A", "price_decimals": object()}]}, "no. 1: 'price_decimals'"),
-        ({"instruments": [{"symbol": "A", "price_decimals": 2, 3: 4}]}, "no. 1"),
+        ({"instruments": [{"symbol": "A", "price_decimals": 2, 3: 4}]}, "config: instruments no. 1"),
+        ({"instruments": {"symbol": "A"}}, r"write 'instruments': \[\{"),
+        ({"ranking": []}, r"write 'ranking': \{"),
+        ({"ranking": {"enabled": 1}}, "config: ranking enabled: .* write 'enabled': False"),
+        ({"cluster": {"name": "a", "durability": 1}}, "write 'durability': 'fsync'"),
+        ({"schedules": [{}]}, r"write 'symbols': \['ACME'\]"),
     ):
         with pytest.raises(ConfigError, match=told):
             raftbook.in_memory(tables)
 
 
-def test_a_look_at_an_empty_feed_plays_no_timers():
-    with raftbook.in_memory("single") as exchange, exchange.own_orders("maker") as feed:
+def test_a_list_is_no_configuration():
+    with pytest.raises(TypeError, match="config: expected a name such as 'spot', a path, or a dict"):
+        raftbook.in_memory([{"symbol": "A"}])
+
+
+def test_a_look_at_an_empty_feed_plays_no_timers_even_beside_a_session():
+    with raftbook.in_memory("single") as exchange, exchange.own_orders("maker") as feed, exchange.session() as session:
+        session.submit(ORDER)
         next(feed)
         for _ in range(2):
             before = exchange._runner._loop.now
@@ -385,3 +396,31 @@ def test_an_order_visits_no_idle_feed_and_a_woken_feed_misses_nothing(monkeypatc
             assert next(feeds[name])["sequence"] == report["log_index"]
             assert visited <= {name, *before}
             before = {name}
+
+
+@pytest.mark.parametrize("kind", [AccountBalances, AccountPositions, MarketChannel])
+def test_a_trade_visits_only_the_balances_positions_and_markets_that_it_changes(monkeypatch, kind):
+    names, visited, head = "ABCDEF", set(), kind.head
+    monkeypatch.setattr(kind, "head", lambda channel, feed: visited.add(channel.key[1]) or head(channel, feed))
+    contract = {"price_decimals": 0, "quote_asset": "USD", "floor_price": "0", "cap_price": "100"}
+    tables = {
+        "assets": [{"asset": "USD", "decimals": 2}],
+        "deposits": [{"account": name, "asset": "USD", "amount": "9000"} for name in [*names, "maker", "other"]],
+        "instruments": [{"symbol": name, **contract} for name in names],
+    }
+    with raftbook.in_memory(tables) as exchange:
+
+        def trade(symbol, buyer):
+            exchange.sell(symbol, 1, price=50, account="maker")
+            visited.clear()
+            return exchange.buy(symbol, 1, price=50, account=buyer)
+
+        own = exchange.own_balances if kind is AccountBalances else exchange.own_positions
+        feeds = {name: exchange.feed("trades", name) if kind is MarketChannel else own(name) for name in names}
+        assert {next(feed)["type"] for feed in feeds.values()} == {"snapshot"}
+        place = "log_index" if kind is MarketChannel else "sequence"
+        for name in Random(1).choices(names, k=12):
+            # Another's trade changes the value of a position too.
+            for buyer in [name] if kind is AccountBalances else [name, "other"]:
+                assert trade(name, buyer)["log_index"] == next(feeds[name])[place]
+                assert visited == {name}

@@ -170,7 +170,7 @@ class AccountEvents:
                     yield from self._reports(event, foresight, instrument)
                 # The orders of other instruments, such as contracts, change balances too.
                 assets |= dict.fromkeys(filter(None, (instrument.base_asset, instrument.quote_asset)))
-        if entry.may_change_balances(self.account, instruments):
+        if self.account in entry.with_money(instruments):
             for asset, delta in self._transfers([*own, *entry.of_money]):
                 yield {"e": "balanceUpdate", "E": time, "a": asset, "d": delta, "T": time}
                 assets[asset] = None
