@@ -7,6 +7,7 @@ import json
 import os
 import shutil
 from collections.abc import Mapping
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import typer
@@ -32,6 +33,7 @@ _FIRST_LINE_ERRORS: Final = {
     errno.ENOEXEC: "it has no #! line",
     errno.ENOENT: "its #! line names a program that does not exist",
 }
+_speed: Final = partial(options.seconds, expected="a factor")
 
 
 class Market(NamedTuple):
@@ -51,8 +53,8 @@ class Market(NamedTuple):
         "--prices", "[SYMBOL=]FILE", "Follow recorded candles or trades. Repeat it for more symbols."
     )
     named: list[str] | None = options.text("--column", "FIELD=COLUMN", "With --prices: such as price=Bid or time=1.")
-    speed: float = options.duration(
-        "--speed", "How many seconds of the market pass in one. Default: 1.", metavar="N", default=1.0
+    speed: float = options.text(
+        "--speed", "N", "How many seconds of the market pass in one. Default: 1.", default=1.0, parser=_speed
     )
 
     def asked(self, port: int, limits: Any) -> Options:

@@ -325,14 +325,14 @@ def instrument_spec(value: str) -> AddInstrument:
         raise typer.BadParameter(str(error)) from error
 
 
-def seconds(value: str | float) -> float:
+def seconds(value: str | float, expected: str = "a number of seconds") -> float:
     """A parser of times, in seconds, above zero."""
     try:
         time_s = float(_plain_number(value))
     except ValueError:
         time_s = 0.0
     if not 0 < time_s < math.inf:
-        raise typer.BadParameter(f"'{value}' is not valid; expected a number of seconds above zero")
+        raise typer.BadParameter(f"'{value}' is not valid; expected {expected} above zero")
     return time_s
 
 

@@ -93,6 +93,11 @@ def test_money_is_not_proposed_as_a_quantity():
     ]
 
 
+def test_spend_is_not_proposed_beside_a_price():
+    assert pasted(orders, "side,Lots,Cost\nsell,300,60") == [[SELL]]
+    assert pasted(orders, "side,price,Budget\nbuy,60,500") == []
+
+
 def test_the_first_row_may_lack_a_named_column():
     assert orders("buy,5\nsell,300,60", ["side=1", "quantity=2", "price=3"])[1] == SELL
 
@@ -244,6 +249,33 @@ def test_ids_are_not_taken_for_amounts(prices):
         assert pasted(orders, text) == []
     assert pasted(prices, three("date,id,Worth", "2024-01-0#,7#,5")) == [[5, 5, 5]]
     assert people("name,NIM\nAnn,200117\nBen,200342") == [("Ann", ""), ("Ben", "")]
+
+
+def test_a_column_that_counts_the_orders_is_no_amount_under_an_unknown_name():
+    assert pasted(orders, three("Ticket,side,price", "9000#,sell,60")) == []
+    assert pasted(orders, three("Nr,side,qty", "#,sell,300")) == []
+
+
+@pytest.mark.parametrize("ids", [(17, 18, 19), (9040, 9017, 9002)])
+def test_ids_between_time_and_price_are_not_played_as_krakens_prices(prices, ids):
+    text = "".join(f"170000000{second},{one},61\n" for second, one in enumerate(ids))
+    assert pasted(prices, text) == [[61] * 3]
+    assert prices(text, ["time=1", "price=2"]) == [*ids]
+
+
+def test_krakens_prices_may_be_whole_or_only_rise(prices):
+    assert prices("1700000001,42001,0.5\n1700000002,42007,2\n1700000003,42003,1\n") == [42001, 42007, 42003]
+    assert prices(three("", "170000000#,6#.0,2")) == [61, 62, 63]
+
+
+def test_advice_keeps_numbered_accounts():
+    meters = ["1001", "1002", "1001"]
+    text = "meter,side,qty,price\n" + "".join(f"{meter},sell,300,60\n" for meter in meters)
+    assert pasted(orders, text) == [[SELL | {"account": meter} for meter in meters]]
+
+
+def test_the_speed_of_recorded_prices_is_a_factor():
+    assert "expected a factor above zero" in CliRunner().invoke(app, ["sandbox", "--speed", "0"]).stderr
 
 
 @pytest.mark.parametrize(("name", "cell"), [("Company", "Hydro"), ("Firm", "ABC"), ("house_id", "7"), ("", "ann")])

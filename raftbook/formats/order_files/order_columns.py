@@ -82,18 +82,18 @@ def holds(field: str, name: str, cells: Collection[str]) -> bool:
 
 
 def _holds_ids(name: str, cells: Sequence[str]) -> bool:
-    """Whether the name says so, or a column without a name counts up."""
-    if name or not all(cell.isdecimal() for cell in cells):
-        return bool(ID_NAME.search(name))
-    return look_like_ids(cells) and float(cells[-1]) - float(cells[0]) == len(cells) - 1
+    """Whether the name says so, or the cells count up under an unknown name."""
+    counts = all(map(str.isdecimal, cells)) and float(cells[-1]) - float(cells[0]) == len(cells) - 1
+    return bool(ID_NAME.search(name)) or (counts and look_like_ids(cells) and not WORDS.field_of(name))
 
 
 def _may_hold_accounts(name: str, cells: Sequence[str]) -> bool:
-    """Whether the cells are names, or the ids of something other than the orders."""
+    """Whether the cells are names, codes that repeat, or the ids of something other than the orders."""
     if ID_NAME.search(name):
         return not ID_NAME.match(name) and "order" not in name.casefold()
     are_names = all(cell[:1].isalpha() and (" " not in cell or cell.istitle()) for cell in cells)
-    return are_names and cells[0].casefold() not in _TRUTHS and not (column_named(name)[0] or WORDS.field_of(name))
+    are_parties = are_names or (len({*cells}) < len(cells) and all(re.fullmatch("[0-9]{4,7}", one) for one in cells))
+    return are_parties and cells[0].casefold() not in _TRUTHS and not (column_named(name)[0] or WORDS.field_of(name))
 
 
 def advice(
@@ -116,7 +116,8 @@ def advice(
             at,
         )
 
-    for field in (*_OF_WORDS, "price", "quantity", "spend", *shapes):
+    amounts = ("quantity", "price") if sums else ("price", "quantity")  # A sum may still turn out to be the price.
+    for field in (*_OF_WORDS, *amounts, "spend", *shapes):
         fitting = [
             at
             for at, cells in unknown.items()
@@ -125,7 +126,7 @@ def advice(
             if field not in shapes or all(re.fullmatch(shapes[field], cell[:80]) for cell in cells)
             if field != "client_order_id" or (not names[at] and len({*cells}) == len(cells))
         ]
-        rivals = ("quantity", "spend") if field in ("quantity", "spend") else (field,)
+        rivals = {"quantity": (field, "spend"), "spend": (field, *amounts)}.get(field, (field,))
         if fitting and {*taken, *fields.values()}.isdisjoint(rivals):
             fields[max(rank(field, at) for at in fitting)[-1]] = field
     for at, cells in unknown.items():  # Of two columns for one field, the first.
@@ -134,13 +135,14 @@ def advice(
             fields.setdefault(at, meant)
     for needed in (("side", "op"), ("quantity", "spend", "op")):
         if {*taken, *fields.values()}.isdisjoint(needed):
-            return f"no column holds the {needed[0]}; add one" + " with buy or sell in each row" * ("side" in needed)
+            how = " with buy or sell in each row" if "side" in needed else ", or name it with --column"
+            return f"no column holds the {needed[0]}; add one{how}"
     ids = [at for at in unknown if "op" in taken and "client_order_id" not in taken and plain_name(names[at]) == "id"]
     if ids and "order_id" in taken:  # Without that column, the cancels would hit the exchange's numbers.
         return f"if the cancels mean the numbers in {names[ids[0]]!r}, move these into order_id; else delete the column"
     fields |= dict.fromkeys(ids, "order_id")
     if not sums and {*taken, *fields.values()}.isdisjoint(("price", "spend", "stop_price", "order_type", "op")):
-        return "no column holds the price; add one, with MKT for a market order"
+        return "no column holds the price; add one, with MKT for a market order, or name it with --column"
     otherwise = ""
     accounts = [at for at in unknown if at not in fields and _may_hold_accounts(names[at], unknown[at])]
     if accounts and "account" not in (*taken, *fields.values()):

@@ -129,7 +129,8 @@ def _usual(head: Batch, rows: list[tuple[int, list[str]]]) -> tuple[Columns, int
         is_values = cells[0][:1].isdigit() or looks_like_time(cells[0])
         if may_lack_names and is_values and (columns := _by_shape(cells) or _by_shape(below[0])):
             # Kraken writes no blanks, and `20240313 0930 99.5` has no price in column 2.
-            return None if head.delimiter == " " and _AS_KRAKEN in columns.notes else (columns, index)
+            is_in_doubt = head.delimiter == " " or _may_count([row[1] for _, row in rows[at:] if row[1:]])
+            return None if is_in_doubt and _AS_KRAKEN in columns.notes else (columns, index)
         if (cells[0], below[0][0]) == ("Price", "Ticker") and below[1][0] in ("Date", "Datetime"):
             # yfinance writes three rows of names.
             cells[0], last = "Date", rows[at + 2][0]
@@ -146,6 +147,12 @@ def _usual(head: Batch, rows: list[tuple[int, list[str]]]) -> tuple[Columns, int
         # Below unknown names, or below a damaged row, the shape tells nothing.
         may_lack_names &= cells[0].startswith("#") or not (any(cells[1:]) or is_values)
     return None
+
+
+def _may_count(cells: list[str]) -> bool:
+    """Whether the cells are whole numbers that only rise or only fall, as the ids of trades do."""
+    rising = sorted({*filter(str.isdecimal, cells)}, key=float)
+    return len(cells) > 1 and cells in (rising, rising[::-1])
 
 
 def _layout(rows: list[tuple[int, list[str]]], named: Named) -> tuple[int, list[str], list[str]]:
@@ -211,9 +218,8 @@ def _by_words(head: Batch, rows: list[tuple[int, list[str]]], named: Named) -> t
     ]
     sample = {at: [row[at] for row in below] for at in numbers if not ID_NAME.search(cells[at])}
     numbers = [at for at in sample if words[at] not in ("high", "low") and not names[at].startswith("vol")]
-    numbers.sort(
-        key=lambda at: (words[at] != "close", words[at] != "price", look_like_ids(sample[at]), values[at].isdecimal())
-    )
+    like_ids = {at: (_may_count(sample[at]), look_like_ids(sample[at]), values[at].isdecimal()) for at in numbers}
+    numbers.sort(key=lambda at: (words[at] != "close", words[at] != "price", like_ids[at]))
     fields: dict[int, str] = {}
     if {"price", *CANDLE}.isdisjoint(given.values()):
         fields = _candle_in(sample, words) or dict.fromkeys(numbers[:1], "price")
