@@ -375,6 +375,17 @@ async def test_notices_are_whole_and_cover_no_part_of_the_ticket(pages: Pages, s
     assert await page.locator(".toast").evaluate_all(cut_off) == 0
 
 
+async def test_later_notices_do_not_push_out_one_that_stays(pages: Pages):
+    page = await pages.open("n3", account="noticed")
+    titles = """async () => {
+      const { toast } = await import("/assets/basics/toasts.js");
+      toast("bad", "Outcome unknown", "", { stays: true });
+      for (const title of "abcde") toast("good", title);
+      return [...document.querySelectorAll(".toast strong")].map((each) => each.textContent);
+    }"""
+    assert await page.evaluate(titles) == ["Outcome unknown", "c", "d", "e"]
+
+
 CONTRASTS = """() => {
   const channel = (value) => (value /= 255) <= 0.03928 ? value / 12.92 : ((value + 0.055) / 1.055) ** 2.4;
   const parse = (text) => text.match(/[\\d.]+/g).map(Number);
@@ -535,6 +546,7 @@ async def test_without_any_node_the_page_says_so_calmly_and_comes_back(pages: Pa
     await expect(page.locator("#banner")).to_contain_text("One command is waiting for an answer")
     # Nobody wants an order of minutes ago: it is given up before there is a node again.
     await expect(page.locator("#last-report")).to_contain_text("so it was not sent")
+    await expect(page.locator("#last-report")).to_contain_text(re.compile(r"Not sent\s*Buy "))
     cluster.start()
     await expect(page.locator("#banner")).to_be_hidden()
     await enter(page, "buy", "50.05", "9")

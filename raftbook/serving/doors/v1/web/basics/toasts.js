@@ -6,12 +6,12 @@ const SHOWN_MS = 6_000;
 const MOST = 4;
 
 /**
- * `kind` is good, bad, wait or plain. One that `stays` waits until it is dismissed, or pushed out by later ones.
+ * `kind` is good, bad, wait or plain. One that `stays` waits until it is dismissed. Later ones push out only the others.
  * @param {NoticeKind} kind @param {string} title @param {string} [text] @param {{stays?: boolean}} [options]
  */
 export function toast(kind, title, text = "", { stays = false } = {}) {
   const close = element("button", { type: "button", "aria-label": "Dismiss" }, icon("close"));
-  const shown = element("div", { class: "toast", "data-kind": kind }, element("strong", {}, title), close, element("p", {}, text));
+  const shown = element("div", { class: "toast", "data-kind": kind, "data-stays": String(stays) }, element("strong", {}, title), close, element("p", {}, text));
   close.addEventListener("click", () => shown.remove());
   /** @type {number | undefined} */
   let timer;
@@ -22,7 +22,7 @@ export function toast(kind, title, text = "", { stays = false } = {}) {
   shown.addEventListener("pointerleave", leaveLater);
   leaveLater();
   const stack = byId("toasts");
+  if (stack.children.length >= MOST) stack.querySelector("[data-stays=false]")?.remove();
   stack.append(shown);
-  while (stack.children.length > MOST) stack.firstElementChild?.remove();
   return shown;
 }

@@ -177,7 +177,7 @@ export class Commands {
         const giveUp = () => announce(["bad", "Outcome unknown", `${what}. The page cannot find out. Check your open orders and fills before you try again.`]);
         findOut(lookup).finally(() => waiting.remove()).then(announce, giveUp);
       } else {
-        (tell === null ? toast : this.#tell)("bad", "Not sent", inWords(error.code, error.message));
+        (tell === null ? toast : this.#tell)("bad", "Not sent", `${what}. ${inWords(error.code, error.message)}`);
       }
       return null;
     }
