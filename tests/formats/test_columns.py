@@ -248,7 +248,29 @@ def test_ids_are_not_taken_for_amounts(prices):
     for text in (three("side,price,ID", "sell,60,7#"), three("side,qty,Seq", "sell,3,#"), three("", "700#,sell,60")):
         assert pasted(orders, text) == []
     assert pasted(prices, three("date,id,Worth", "2024-01-0#,7#,5")) == [[5, 5, 5]]
-    assert people("name,NIM\nAnn,200117\nBen,200342") == [("Ann", ""), ("Ben", "")]
+    for name in ("NIM", "Cash account"):
+        assert pasted(people, f"name,{name}\nAnn,20011734\nBen,20034251") == [[("Ann", ""), ("Ben", "")]]
+
+
+@pytest.mark.parametrize(("one", "other"), [("1250", "1375"), ("1", "2")])
+def test_amounts_that_resemble_ids_are_not_dropped(one, other):
+    assert pasted(people, f"name,GOLD\nAnn,{one}\nBen,{other}")[0] == [("Ann", "", one), ("Ben", "", other)]
+
+
+@pytest.mark.parametrize("name", ["Ref Price", "Ref. Px"])
+def test_a_reference_price_is_no_id(name):
+    assert pasted(orders, f"side,qty,{name}\nsell,300,60") == [[SELL]]
+
+
+def test_one_code_in_all_rows_is_not_proposed_as_the_account():
+    assert pasted(orders, three("symbol,side,qty,price,Venue", "ACME,sell,300,60,NYSE")) == [[SELL] * 3]
+
+
+def test_a_customer_is_the_account_unless_it_is_a_flag_or_stands_beside_a_trader():
+    ann = [SELL | {"account": "ann"}]
+    assert orders("side,qty,price,Customer\nsell,300,60,ann") == ann
+    assert pasted(orders, "side,qty,price,Customer,Trader\nsell,300,60,ben,ann") == [ann]
+    assert pasted(orders, "side,qty,price,Customer\nsell,300,60,yes") == [[SELL]]
 
 
 def test_a_column_that_counts_the_orders_is_no_amount_under_an_unknown_name():
@@ -256,22 +278,26 @@ def test_a_column_that_counts_the_orders_is_no_amount_under_an_unknown_name():
     assert pasted(orders, three("Nr,side,qty", "#,sell,300")) == []
 
 
-@pytest.mark.parametrize("ids", [(17, 18, 19), (9040, 9017, 9002)])
+@pytest.mark.parametrize("ids", [(17, 18, 19), range(9040, 8800, -23)])
 def test_ids_between_time_and_price_are_not_played_as_krakens_prices(prices, ids):
-    text = "".join(f"170000000{second},{one},61\n" for second, one in enumerate(ids))
-    assert pasted(prices, text) == [[61] * 3]
+    text = "".join(f"{1700000000 + second},{one},61\n" for second, one in enumerate(ids))
+    assert pasted(prices, text) == [[61] * len(ids)]
     assert prices(text, ["time=1", "price=2"]) == [*ids]
 
 
 def test_krakens_prices_may_be_whole_or_only_rise(prices):
     assert prices("1700000001,42001,0.5\n1700000002,42007,2\n1700000003,42003,1\n") == [42001, 42007, 42003]
     assert prices(three("", "170000000#,6#.0,2")) == [61, 62, 63]
+    assert prices("1700000001,42007,2\n1700000002,42006,2\n") == [42007, 42006]
+    assert prices(three("", "170000000#,6#0,2")) == [610, 620, 630]
+    for volume in ("0.5", "#.25"):
+        assert prices(three("", f"170000000#,6#,{volume}")) == [61, 62, 63]
 
 
-def test_advice_keeps_numbered_accounts():
-    meters = ["1001", "1002", "1001"]
+@pytest.mark.parametrize("meters", [["1001", "1002", "1001"], ["1", "2", "1", "3"]])
+def test_advice_keeps_numbered_accounts(meters):
     text = "meter,side,qty,price\n" + "".join(f"{meter},sell,300,60\n" for meter in meters)
-    assert pasted(orders, text) == [[SELL | {"account": meter} for meter in meters]]
+    assert pasted(orders, text) == [[SELL | {"account": meter} for meter in meters], [SELL] * len(meters)]
 
 
 def test_the_speed_of_recorded_prices_is_a_factor():
@@ -280,11 +306,12 @@ def test_the_speed_of_recorded_prices_is_a_factor():
 
 @pytest.mark.parametrize(("name", "cell"), [("Company", "Hydro"), ("Firm", "ABC"), ("house_id", "7"), ("", "ann")])
 def test_advice_keeps_the_accounts(name, cell):
-    assert pasted(orders, f"side,qty,price,{name}\nsell,300,60,{cell}") == [[SELL | {"account": cell}]]
+    assert pasted(orders, f"side,qty,price,{name}\nsell,300,60,{cell}")[0] == [SELL | {"account": cell}]
 
 
-def test_advice_that_fails_or_loses_an_account_is_not_given():
-    assert pasted(orders, "side,qty,price,Company\nsell,300,60,North Wind") == []
+def test_advice_that_fails_is_not_given():
+    with pytest.raises(InvalidCommandError, match=r"also failed[^`]*if there are none[^`]*`--column skip=Company`$"):
+        orders("side,qty,price,Company\nsell,300,60,North Wind")
     assert pasted(people, "name,Amount\nAnn,5\nBen,much") == [[("Ann", ""), ("Ben", "")]]
     assert pasted(people, "name,EUR\nAnn,5") == [[("Ann", "")]]
     assert pasted(people, "70011,Ann\xa0Lee\n70012,Ben") == [[("Ann Lee", "70011"), ("Ben", "70012")]]
@@ -308,8 +335,14 @@ def test_advice_does_not_take_the_high_for_the_price(prices, names, cells, path)
 def test_candles_without_an_open_get_none(prices, tmp_path):
     assert prices("date,high,low,close\n2024-01-01,7,4,6\n2024-01-02,19,12,13\n") == [4, 7, 6, 19, 12, 13]
     recording = read_recording(tmp_path / "a.csv", tmp_path / "spool")
-    assert not any(is_open for _, _, is_open in recording.path())
     assert "no open" in recording.notes[0]
+
+
+@pytest.mark.parametrize(("candle", "gaps"), [("27,25,26", [25]), ("37,35,36", [35]), ("30,25,26", [])])
+def test_a_candle_without_an_open_follows_a_gap_if_the_last_close_is_outside_it(tmp_path, candle, gaps):
+    (tmp_path / "a.csv").write_text(f"date,high,low,close\n2024-01-01,31,29,30\n2024-01-02,{candle}\n")
+    _, *path = read_recording(tmp_path / "a.csv", tmp_path / "spool").path()
+    assert [price for _, price, is_gap in path if is_gap] == gaps
 
 
 def test_missing_column_names_are_named_as_the_cause(prices):
@@ -335,3 +368,5 @@ def test_a_lookalike_is_named_only_where_it_is_the_cause(prices):
         assert "no-break" not in str(refusal.value)
     with pytest.raises(RaftbookError, match="no-break space"):
         commands("side,qty,price,account\nbuy,1,1,ann\xa0lee\n")
+    with pytest.raises(RaftbookError, match="no-break space"):
+        people("name,account\nAnn,ann\xa0lee\n")

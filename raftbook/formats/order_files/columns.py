@@ -17,7 +17,9 @@ SKIP: Final = "skip"
 NOT_ENOUGH: Final = "a try with --column also failed"
 Named = Sequence[tuple[str, str]]
 """Fields, each with the name or the number of its column. An empty name means no column."""
-ID_NAME: Final = re.compile(r"(?i:(\b|_|order|trade)(id|uid|ref|seq|sequence)|order[ _]?(no|number))\b|[a-z]I[dD]$")
+ID_NAME: Final = re.compile(
+    r"(?i:(\b|_|order|trade)(id|uid|ref(?![ ._-]*(price|px))|seq|sequence)|order[ _]?(no|number))\b|[a-z]I[dD]$"
+)
 """A column with such a name holds no amounts."""
 _LONGEST_NAME: Final = 60
 _WITH_UNITS: Final = ("quantity", "price", "stop_price", "time", "open", "high", "low", "close")

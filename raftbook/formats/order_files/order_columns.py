@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Final
 
 from raftbook.formats.json.typed.spellings import NUMBERS, column_named, is_word_of
@@ -42,6 +42,7 @@ _SUM: Final = re.compile("budget|notional|cash|money|cost|value|worth|total(pric
 """A column with such a word may hold the money for the whole order."""
 _PARTY: Final = re.compile("^(client|firm|agent|member|team|player|bidder|broker|who)(id|name|no|number|code)?$")
 """A column with such a name probably holds the accounts."""
+_ROLE: Final = re.compile("(?i)customer|tenant|actor|owner")
 Obstacle = Callable[[Mapping[int, str]], str]
 """Reads a table with these fields by place, and returns its first fault or nothing."""
 
@@ -76,6 +77,8 @@ def side_in(name: str, cell: str) -> str:
 def holds(field: str, name: str, cells: Collection[str]) -> bool:
     if field == "side":
         return all(side_in(name, cell) for cell in cells)
+    if field == "account" and _ROLE.search(name):
+        return not all(re.fullmatch("(?i)y|yes|true|n|no|false", cell) for cell in cells)
     if field in NUMBERS:
         return any(is_number(cell) or cell.casefold() in AT_MARKET for cell in cells)
     return field not in _OF_WORDS or any(is_word_of(field, cell) for cell in cells)
@@ -92,8 +95,16 @@ def _may_hold_accounts(name: str, cells: Sequence[str]) -> bool:
     if ID_NAME.search(name):
         return not ID_NAME.match(name) and "order" not in name.casefold()
     are_names = all(cell[:1].isalpha() and (" " not in cell or cell.istitle()) for cell in cells)
-    are_parties = are_names or (len({*cells}) < len(cells) and all(re.fullmatch("[0-9]{4,7}", one) for one in cells))
-    return are_parties and cells[0].casefold() not in _TRUTHS and not (column_named(name)[0] or WORDS.field_of(name))
+    are_parties = are_names or (len({*cells}) < len(cells) and all(re.fullmatch("[0-9]{1,7}", one) for one in cells))
+    is_one_code = len({*cells}) == 1 and re.fullmatch("[A-Z]+|[0-9]{1,3}", cells[0])  # Such as NYSE.
+    are_flags = {*map(str.casefold, cells)} <= _TRUTHS.keys()
+    return are_parties and not (is_one_code or are_flags or column_named(name)[0] or WORDS.field_of(name))
+
+
+def is_doubtful_account(name: str, names: Iterable[str]) -> bool:
+    """Whether a column such as `Customer` stands beside a clearer one such as `Trader`."""
+    has_clearer = any(WORDS.field_of(one) == "account" and not _ROLE.search(one) for one in names)
+    return WORDS.field_of(name) == "account" and bool(_ROLE.search(name)) and has_clearer
 
 
 def advice(
@@ -101,6 +112,7 @@ def advice(
 ) -> str:
     """The options for the `unknown` columns, by their values. Values cannot tell a price from a quantity."""
     parties = [at for at in unknown if WORDS.field_of(names[at]) == "account"]
+    parties = [at for at in parties if holds("account", names[at], unknown[at])]
     parties = parties or [at for at in unknown if _PARTY.match(plain_name(names[at]))]
     fields = {max(parties, key=lambda at: len(unknown[at])): "account"} if parties and "account" not in taken else {}
     sums = [at for at in unknown if _SUM.search(plain_name(names[at]))]
@@ -143,13 +155,16 @@ def advice(
     fields |= dict.fromkeys(ids, "order_id")
     if not sums and {*taken, *fields.values()}.isdisjoint(("price", "spend", "stop_price", "order_type", "op")):
         return "no column holds the price; add one, with MKT for a market order, or name it with --column"
-    otherwise = ""
+    sums = sums if {*taken}.isdisjoint(("price", "spend")) else []
+    how = _tried(names, unknown, fields, sums, obstacle)
     accounts = [at for at in unknown if at not in fields and _may_hold_accounts(names[at], unknown[at])]
     if accounts and "account" not in (*taken, *fields.values()):
-        fields[min(accounts, key=lambda at: "name" not in plain_name(names[at]))] = "account"
+        accounts.sort(key=lambda at: ("name" not in plain_name(names[at]), is_number(unknown[at][0])))
+        fields[accounts[0]] = "account"
         called = " or ".join(repr(names[at] or at + 1) for at in accounts[:5])
-        otherwise = f"; accounts seem to be in column {called}; if there are none, {SKIP}=NUMBER leaves a column out"
-    return _tried(names, unknown, fields, sums if {*taken}.isdisjoint(("price", "spend")) else [], obstacle) + otherwise
+        other = f"; if there are none, and {how}" * (not how.startswith(NOT_ENOUGH))
+        return f"{_tried(names, unknown, fields, sums, obstacle)}; accounts seem to be in column {called}{other}"
+    return how
 
 
 def _tried(

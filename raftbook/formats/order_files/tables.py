@@ -30,7 +30,15 @@ from raftbook.formats.order_files.market_data import (
     refuse_by_cells,
     refuse_by_names,
 )
-from raftbook.formats.order_files.order_columns import AT_MARKET, WORDS, Obstacle, advice, holds, side_in
+from raftbook.formats.order_files.order_columns import (
+    AT_MARKET,
+    WORDS,
+    Obstacle,
+    advice,
+    holds,
+    is_doubtful_account,
+    side_in,
+)
 from raftbook.formats.order_files.other_engines import is_comment, read_type
 from raftbook.formats.order_files.own_orders import CHANGES, IDS, OwnOrders
 from raftbook.formats.order_files.past import COLUMNS_OF_RECORDS, ENDED, WAITING, is_old, nanoseconds
@@ -157,20 +165,20 @@ class Table:
     def _find_ops(self, closed: Collection[str]) -> None:
         """`Action` or `Type` may say new and cancel. Beside ops or accounts, `id` names an order, not a trade."""
 
-        def ops(place: int) -> Iterator[str]:
+        def cells(place: int) -> Iterator[str]:
             rows = (row for row in self._sheet.rows() if row.number > self._names_at and not self._is_comment(row))
-            return (value_of("op", row.cell(place)) for row in rows)
+            return (row.cell(place) for row in rows)
 
         fields = {at: column_named(name)[0] for at, name in enumerate(self._names) if at not in self._given}
         taken, found = {*closed, *fields.values()}, {}
         for at, field in fields.items():
-            if field in ("side", "order_type") and "op" not in taken and next(ops(at), "") == "new":
+            if field in ("side", "order_type") and "op" not in taken and value_of("op", next(cells(at), "")) == "new":
                 found[at] = "op"
                 taken.add("op")
         types = [at for at in range(len(self._names)) if at not in found and self._meaning(at) == "order_type"]
-        self._types_with_ops = [at for at in types if any(op in CHANGES for op in ops(at))]
-        accounts = [at for at in range(len(self._names)) if self._meaning(at) == "account" and any(ops(at))]
-        has_accounts = any(self._given.get(at) != SKIP for at in accounts)
+        self._types_with_ops = [at for at in types if any(value_of("op", cell) in CHANGES for cell in cells(at))]
+        accounts = [at for at in range(len(self._names)) if self._meaning(at) == "account"]
+        has_accounts = any(self._given.get(at) != SKIP and any(cells(at)) for at in accounts)
         if ("op" in taken or self._types_with_ops or has_accounts) and taken.isdisjoint(IDS):
             found |= dict.fromkeys(self._places("id"), "order_id")
         self._given |= found
@@ -342,8 +350,9 @@ class Table:
                 raise _refusal_of_records(f"it has the column {names[at]!r}", names, can_replay=can_replay)
         repeated = {field for at in values if at not in columns and (field := column_named(names[at])[0])}
         taken = {*columns.values(), *closed}
+        clear = [at for at in values if not is_doubtful_account(names[at], (names[one] for one in values))]
         found = WORDS.recognise(
-            {at: "side" if at in types else names[at] for at in values},
+            {at: "side" if at in types else names[at] for at in clear},
             lambda at, field: field not in taken | repeated and holds(field, names[at], values[at]),
         )
         columns |= found

@@ -129,7 +129,7 @@ def _usual(head: Batch, rows: list[tuple[int, list[str]]]) -> tuple[Columns, int
         is_values = cells[0][:1].isdigit() or looks_like_time(cells[0])
         if may_lack_names and is_values and (columns := _by_shape(cells) or _by_shape(below[0])):
             # Kraken writes no blanks, and `20240313 0930 99.5` has no price in column 2.
-            is_in_doubt = head.delimiter == " " or _may_count([row[1] for _, row in rows[at:] if row[1:]])
+            is_in_doubt = head.delimiter == " " or _has_ids_before_prices([row for _, row in rows[at:] if row[2:]])
             return None if is_in_doubt and _AS_KRAKEN in columns.notes else (columns, index)
         if (cells[0], below[0][0]) == ("Price", "Ticker") and below[1][0] in ("Date", "Datetime"):
             # yfinance writes three rows of names.
@@ -153,6 +153,16 @@ def _may_count(cells: list[str]) -> bool:
     """Whether the cells are whole numbers that only rise or only fall, as the ids of trades do."""
     rising = sorted({*filter(str.isdecimal, cells)}, key=float)
     return len(cells) > 1 and cells in (rising, rising[::-1])
+
+
+def _has_ids_before_prices(rows: list[list[str]]) -> bool:
+    """Whether two signs show ids in column 2 and prices in column 3. Kraken's trades may show one by chance."""
+    if len(rows) < 3 or not _may_count([row[1] for row in rows]):
+        return False
+    thirds = [float(row[2]) for row in rows if row[2].replace(".", "", 1).isdecimal()] or [0]
+    low, high = min(thirds), max(thirds)
+    counts, is_steady = abs(float(rows[-1][1]) - float(rows[0][1])) == len(rows) - 1, high < low * 1.05
+    return sum((counts, len(rows) >= 10, is_steady and low > 1, is_steady and low < high)) >= 2
 
 
 def _layout(rows: list[tuple[int, list[str]]], named: Named) -> tuple[int, list[str], list[str]]:

@@ -41,7 +41,7 @@ class Recording(NamedTuple):
         return (point[:2] for point in self.path())
 
     def path(self) -> Iterator[tuple[float, float, bool]]:
-        """The `points`, each with whether it is a candle's open. Nothing has traded on the way to an open."""
+        """The `points`, each with whether it follows a gap, as a candle's open does. Nothing has traded in a gap."""
         return read_points(self.spool)
 
 

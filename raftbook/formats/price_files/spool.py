@@ -71,7 +71,7 @@ def _reduced(times: list[float], prices: list[float], *, is_newest_first: bool) 
 
 
 def read_points(spool: Path) -> Generator[tuple[float, float, bool], None, None]:
-    """The seconds since the first point, the price, and whether that is a candle's open."""
+    """The seconds since the first point, the price, and whether nothing has traded on the way to it."""
     with spool.open("rb") as file:
         is_newest_first, has_open, candle_s = _HEADER.unpack(file.read(_HEADER.size))
         record = _CANDLE if candle_s else _TRADE
@@ -83,11 +83,13 @@ def read_points(spool: Path) -> Generator[tuple[float, float, bool], None, None]
             records = list(record.iter_unpack(file.read(size * record.size)))
             return reversed(records) if is_newest_first else records
 
-        origin, latest = next(iter(block(0)))[0], -inf
+        origin, latest, close = next(iter(block(0)))[0], -inf, -inf
         for time, *prices in chain.from_iterable(map(block, range(0, count, _BLOCK_RECORDS))):
+            is_gap = has_open or (candle_s > 0 and not prices[2] <= close <= prices[1])
+            close = prices[-1]
             for offset, price in _spread(prices, candle_s, has_open):
                 latest = max(round(time - origin + offset, 6), round(latest + _STEP_S, 6))
-                yield latest, price, has_open and not offset
+                yield latest, price, is_gap and not offset
 
 
 def _spread(prices: list[float], candle_s: float, has_open: bool) -> Iterable[tuple[float, float]]:
