@@ -77,6 +77,36 @@ async def test_an_invalid_frame_ends_the_connection(frames, code):
     assert server.close_rcvd.code == code
 
 
+def writable():
+    client, server = connected()
+    client.data_received(b"".join(server.data_to_send()))
+    client.transport.is_closing.return_value = False
+    return client, server
+
+
+@pytest.mark.parametrize("kind", ["TEXT", "BINARY"])
+async def test_the_library_reads_the_frames_that_the_client_writes(kind):
+    (client, server), messages = writable(), [b"a" * size for size in (0, 1, 125, 126, 65_535)]
+    assert [client.write(messages, is_text=kind == "TEXT") for _ in range(2)] == [True, True]
+    first, second = (call.args[0] for call in client.transport.write.call_args_list)
+    assert first != second, "each frame has a new mask"
+    server.receive_data(first)
+    frames = [(frame.opcode.name, frame.fin, frame.data) for frame in server.events_received()]
+    assert frames == [(kind, True, message) for message in messages]
+
+
+@pytest.mark.parametrize("obstacle", ["a long message", "a full socket", "a close frame", "a closing socket"])
+async def test_the_client_writes_nothing_itself_after(obstacle):
+    client, _ = writable()
+    client.transport.is_closing.return_value = obstacle == "a closing socket"
+    if obstacle == "a full socket":
+        client.pause_writing()
+    if obstacle == "a close frame":
+        client.protocol.send_close()
+    assert not client.write([b"a", bytes(65_536 if obstacle == "a long message" else 1)], is_text=False)
+    client.transport.write.assert_not_called()
+
+
 async def test_the_socket_is_not_read_while_nobody_takes_the_messages():
     client, server = connected()
     client.data_received(b"".join(server.data_to_send()) + b"\x81\1a" * (MAX_UNREAD + 1))

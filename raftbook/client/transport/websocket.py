@@ -1,19 +1,22 @@
-"""A WebSocket client with its own parser for incoming frames (RFC 6455, section 5).
+"""A WebSocket client that parses incoming frames, and writes short ones itself (RFC 6455, section 5).
 
 The library takes several times longer to find a small message than the client takes to decode it. It still does the
-handshake, sending and closing. An invalid frame ends the connection.
+handshake, long messages, the wait for a full socket, and closing. An invalid frame ends the connection.
 """
 
 from __future__ import annotations
 
 import asyncio
+import os
 from collections import deque
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any, Final
 
 from websockets.asyncio.client import ClientConnection
 from websockets.exceptions import ConcurrencyError
-from websockets.frames import CloseCode
+from websockets.frames import CloseCode, apply_mask  # type: ignore[attr-defined]  # The one in C, if there is one.
+from websockets.protocol import OPEN
 
 from raftbook.client.transport.timeouts import TIMEOUT_STEPS
 
@@ -22,7 +25,9 @@ MAX_MESSAGE_BYTES: Final = 64 << 20
 MAX_UNREAD: Final = 16
 """The limit of queued messages. Above it, new data pauses the reading of the socket until the queue has shrunk."""
 _FINAL: Final = 0x80
+_MASKED: Final = 0x80
 _TEXT: Final = 0x01
+_BINARY: Final = 0x02
 _FIRST_FRAMES: Final = frozenset({0x81, 0x82, 0x01, 0x02})
 _LATER_FRAMES: Final = frozenset({0x80, 0x00})
 _PING_AND_PONG: Final = (0x89, 0x8A)
@@ -89,6 +94,23 @@ class WebSocket(ClientConnection):
         self.protocol.fail(code, reason)
         self.send_data()
         self.transport.abort()
+
+    def write(self, messages: Sequence[bytes], *, is_text: bool) -> bool:
+        """Sends short messages in one write, if the socket is open and has room. After False, use `send` for all."""
+        if self.paused or self.protocol.state is not OPEN or self.transport.is_closing():
+            return False
+        first, pieces = _FINAL | (_TEXT if is_text else _BINARY), []
+        for message in messages:
+            size, mask = len(message), os.urandom(4)
+            if size < _LENGTH_OF_16_BITS:
+                head = bytes((first, _MASKED | size))
+            elif size < 1 << 16:
+                head = bytes((first, _MASKED | _LENGTH_OF_16_BITS)) + size.to_bytes(2)
+            else:
+                return False
+            pieces += [head, mask, apply_mask(message, mask)]
+        self.transport.write(b"".join(pieces))
+        return True
 
     def take(self) -> str | bytes:
         """Returns the oldest of the `messages`."""

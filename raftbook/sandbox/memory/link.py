@@ -170,11 +170,12 @@ class _Connection(StreamConnection):
 
     # The client's end.
 
-    async def _send(self, frame: bytes, *, is_text: bool) -> None:
-        await self._finish_tasks()
-        if self._ended_by is not None:
-            raise self._ended_by
-        self._conversation.take([frame], is_text)
+    async def _send(self, messages: Sequence[bytes], *, is_text: bool) -> None:
+        for message in messages:
+            await self._finish_tasks()
+            if self._ended_by is not None:
+                raise self._ended_by
+            self._conversation.take([message], is_text)
 
     async def receive(self) -> dict[str, object]:
         if (message := await self._messages.get()) is None:
