@@ -7,7 +7,7 @@ handshake, long messages, the wait for a full socket, and closing. An invalid fr
 from __future__ import annotations
 
 import asyncio
-import os
+import secrets
 from collections import deque
 from collections.abc import Sequence
 from contextlib import suppress
@@ -101,7 +101,7 @@ class WebSocket(ClientConnection):
             return False
         first, pieces = _FINAL | (_TEXT if is_text else _BINARY), []
         for message in messages:
-            size, mask = len(message), os.urandom(4)
+            size, mask = len(message), secrets.token_bytes(4)
             if size < _LENGTH_OF_16_BITS:
                 head = bytes((first, _MASKED | size))
             elif size < 1 << 16:
