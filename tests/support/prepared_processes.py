@@ -8,6 +8,7 @@ well is seen where a test takes the word of a user: the demonstration and the do
 from __future__ import annotations
 
 import contextlib
+import fcntl
 import multiprocessing
 import multiprocessing.connection
 import os
@@ -240,6 +241,11 @@ class PreparedCluster(LocalCluster):
             return all(status is not None and status["applied_index"] >= index for status in asked) or None
 
         await self.wait_until(reached, deadline_s=DEADLINE_S, awaited=f"index {index} applied")
+
+    def wait_for_history_to_end(self, node_id: str) -> None:
+        """Waits for the history's process of a node that is down. It is killed too, but may finish a system call."""
+        with contextlib.suppress(FileNotFoundError), (self.data_folder(node_id) / "history" / "lock").open() as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
 
     def _spawn(self, arguments: list[str], environment: dict[str, str], log_path: Path):
         if "LD_PRELOAD" in environment:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import fcntl
 import shutil
 from typing import TYPE_CHECKING, Final
 
@@ -81,14 +80,13 @@ class SystemCluster(PreparedCluster):
     def wipe(self, node_id: str) -> None:
         """Empties the disk of a node that is down."""
         assert not self.is_running(node_id), f"stop {node_id} before its disk is wiped"
+        self.wait_for_history_to_end(node_id)
         shutil.rmtree(self.data_folder(node_id), ignore_errors=True)
 
     def wipe_history(self, node_id: str) -> None:
-        """Removes the history of a node that is down. The history's process may outlive a killed node for a moment."""
-        folder = self.data_folder(node_id) / "history"
-        with (folder / "lock").open("w") as lock:
-            fcntl.flock(lock, fcntl.LOCK_EX)
-            shutil.rmtree(folder)
+        """Removes the history of a node that is down."""
+        self.wait_for_history_to_end(node_id)
+        shutil.rmtree(self.data_folder(node_id) / "history")
 
     def others(self, *node_ids: str) -> list[str]:
         return [node_id for node_id in self.node_ids if node_id not in node_ids]

@@ -5,6 +5,9 @@ from __future__ import annotations
 import asyncio
 import fcntl
 import json
+import os
+import signal
+from pathlib import Path
 
 import pytest
 
@@ -15,6 +18,7 @@ from tests.system.clients import Clients
 from tests.system.pasts import assert_equal, pasts
 from tests.system.raftbook_command import raftbook
 from tests.system.system_cluster import DEADLINE_S
+from tests.tiers import needs_linux
 
 pytestmark = pytest.mark.system
 
@@ -84,6 +88,25 @@ async def test_a_node_that_has_gone_on_without_its_history_gets_it_when_the_othe
     assert_equal(await pasts(cluster))
     status = json.loads((await command(cluster, "n1", "cluster", "status")).stdout)
     assert [(node["history"], node["history_complete_from"]) for node in status["nodes"]] == [("complete", 0)] * 3
+
+
+async def test_the_history_process_ends_with_a_killed_node_in_the_middle_of_its_work(make_cluster):
+    """Otherwise it would write into a folder that the operator has emptied for `node join`."""
+    needs_linux("PR_SET_PDEATHSIG")
+    cluster = make_cluster(node_count=1)
+    await cluster.start_and_elect()
+    await pasts(cluster)
+    node = cluster.process_id("n1")
+    history = os.pidfd_open(int(Path(f"/proc/{node}/task/{node}/children").read_text()))  # noqa: ASYNC240
+    signal.pidfd_send_signal(history, signal.SIGSTOP)
+    cluster.kill("n1")
+    try:
+        await asyncio.wait_for(asyncio.to_thread(cluster.wait_for_history_to_end, "n1"), DEADLINE_S)
+    except TimeoutError:
+        signal.pidfd_send_signal(history, signal.SIGKILL)
+        raise
+    finally:
+        os.close(history)
 
 
 async def test_the_node_with_the_only_complete_history_is_not_removed(make_cluster):

@@ -16,7 +16,7 @@ from structlog import get_logger
 
 from raftbook.basics.child_processes import how_it_ended, yield_to_parent
 from raftbook.basics.standard_error import write_or_give_up
-from raftbook.basics.systems import CAN_FORK, tie_to_this_process
+from raftbook.basics.systems import CAN_FORK, tie_to
 from raftbook.errors import NotReadyError, StateDivergedError, StorageError
 from raftbook.security.logs import cause_of, traceback_of
 
@@ -111,7 +111,7 @@ def fork_child(work: Callable[[], object], *, keep: int | None = None) -> int:
     `work` must not use SQLite, threads or name lookups. On macOS, they can crash a fork.
     """
     # The child must not outlive a killed node. The node's folder may then be restored, or used by its next start.
-    tie = tie_to_this_process()
+    tie = tie_to(os.getpid())
     # Disable garbage collection for the child. It would run the finalizers of the parent's objects, and copy every
     # shared page.
     collects = gc.isenabled()

@@ -12,13 +12,12 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-import fcntl
 import shutil
 import sqlite3
 import sys
 import tempfile
 import time
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing
 from itertools import count
 from pathlib import Path
 from random import Random
@@ -35,7 +34,7 @@ from tests.support.waiting import until
 from tests.system.raftbook_command import raftbook
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Sequence
 
 RESERVE_BYTES: Final = 8 << 20
 DISK_BYTES: Final = 128 << 20
@@ -177,13 +176,6 @@ class Venue:
         assert done.returncode == 0, done.stderr
         return next(folder.rglob("history.sqlite"))
 
-    @contextmanager
-    def history_at_rest(self, node_id: str) -> Iterator[Path]:
-        """The file of a node that is down. The history's process may outlive a killed node for a moment."""
-        with self.history(node_id).with_name("lock").open("w") as lock:
-            fcntl.flock(lock, fcntl.LOCK_EX)
-            yield self.history(node_id)
-
     async def start(self, *node_ids: str) -> None:
         self.cluster.start(*node_ids)
         for node_id in node_ids:
@@ -224,10 +216,11 @@ async def _restore(venue: Venue, step: Step) -> set[str]:
     backup, before = await venue.back_up(node_id), set(venue.acknowledged)
     await venue.trade(step.batches, pairs=250)  # Then the state keeps no trade that could confirm the backup.
     venue.cluster.kill(node_id)
-    with venue.history_at_rest(node_id) as path:
-        for file in path.parent.glob(f"{path.name}*"):
-            file.unlink()
-        shutil.copy(backup, path)
+    venue.cluster.wait_for_history_to_end(node_id)
+    path = venue.history(node_id)
+    for file in path.parent.glob(f"{path.name}*"):
+        file.unlink()
+    shutil.copy(backup, path)
     await venue.start(node_id)
     return venue.acknowledged.keys() - before
 
@@ -244,8 +237,8 @@ async def _copy(venue: Venue, step: Step) -> set[str]:
     await venue.trade(step.batches, pairs=1)  # Then the write-ahead file may have a new head, but no new block.
     await asyncio.sleep(step.lasts_s)
     venue.cluster.kill(node_id)
-    with venue.history_at_rest(node_id):
-        shutil.copy(early, path)
+    venue.cluster.wait_for_history_to_end(node_id)
+    shutil.copy(early, path)
     await venue.start(node_id)
     await until(
         lambda: venue.served(node_id), "the history's repair", deadline_s=DEADLINE_S, ignoring=(httpx.HTTPError,)
