@@ -6,6 +6,7 @@ import asyncio
 from contextlib import ExitStack, asynccontextmanager
 from functools import partial
 
+import httpx
 import pytest
 from msgspec.structs import replace
 
@@ -13,7 +14,8 @@ from raftbook.basics.listening import free_ports
 from raftbook.client import RaftbookClient
 from raftbook.client.transport.stream_connection import open_connection
 from raftbook.errors import ProblemError, RaftbookError
-from raftbook.security.signing import format_key
+from raftbook.security.signing import NODE_HEADER, format_key
+from raftbook.security.tls import client_context
 from tests.client.test_access import ALICE, locked_node
 from tests.support.certificates import make_certificates, security_of
 from tests.support.haproxy import behind_haproxy
@@ -28,6 +30,7 @@ pytestmark = pytest.mark.long
 KEY = format_key(OPERATOR)
 CHECKS_S = 7
 """Longer than the proxy takes to give up a node."""
+SLOW_HANDSHAKE_S = 1.5
 
 
 class Venue:
@@ -120,6 +123,19 @@ async def test_it_leaves_a_node_that_hangs_and_does_not_return(make_cluster, tmp
         await until(lambda: f"nodes/{venue.used} is UP" in (tmp_path / "haproxy.log").read_text())
         # The requests overlap, since requests in flight must not change the proxy's choice.
         assert venue.used not in await asyncio.gather(*(venue.node() for _ in range(20)))
+
+
+@pytest.mark.system
+async def test_it_stays_with_a_node_whose_handshakes_are_slow(make_cluster, tmp_path):
+    """They are slow after a failover, when all clients connect at once. Each move would void their signatures."""
+    cluster = make_cluster()
+    async with venue_of(cluster, tmp_path, at_leader=False) as venue:
+        trusted = client_context(tmp_path / "public" / "ca.pem")
+        async with httpx.AsyncClient(verify=trusted, trust_env=False, timeout=DEADLINE_S) as newcomer:
+            cluster.pause(venue.used)
+            asyncio.get_running_loop().call_later(SLOW_HANDSHAKE_S, cluster.resume, venue.used)
+            answer = await newcomer.get(f"{venue.client.url}/healthz")
+        assert answer.headers[NODE_HEADER].startswith(venue.used)
 
 
 @pytest.mark.system
