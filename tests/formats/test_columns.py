@@ -310,7 +310,9 @@ def test_advice_keeps_the_accounts(name, cell):
 
 
 def test_advice_that_fails_is_not_given():
-    with pytest.raises(InvalidCommandError, match=r"also failed[^`]*if there are none[^`]*`--column skip=Company`$"):
+    with pytest.raises(
+        InvalidCommandError, match=r"^[^`]*line 2: account: 'North Wind'[^`]*correct column 'Company'[^`]*$"
+    ):
         orders("side,qty,price,Company\nsell,300,60,North Wind")
     assert pasted(people, "name,Amount\nAnn,5\nBen,much") == [[("Ann", ""), ("Ben", "")]]
     assert pasted(people, "name,EUR\nAnn,5") == [[("Ann", "")]]

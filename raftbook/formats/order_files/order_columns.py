@@ -161,9 +161,13 @@ def advice(
     if accounts and "account" not in (*taken, *fields.values()):
         accounts.sort(key=lambda at: ("name" not in plain_name(names[at]), is_number(unknown[at][0])))
         fields[accounts[0]] = "account"
-        called = " or ".join(repr(names[at] or at + 1) for at in accounts[:5])
-        other = f"; if there are none, and {how}" * (not how.startswith(NOT_ENOUGH))
-        return f"{_tried(names, unknown, fields, sums, obstacle)}; accounts seem to be in column {called}{other}"
+        called = [repr(names[at] or at + 1) for at in accounts[:5]]
+        kept = _tried(names, unknown, fields, sums, obstacle)
+        if kept.startswith(NOT_ENOUGH):  # The only options that work would lose the accounts.
+            other = f"; correct column {called[0]}, or delete it if it holds no accounts"
+        else:
+            other = f"; otherwise, {how}"
+        return f"accounts seem to be in column {' or '.join(called)}; {kept}{other * (not how.startswith(NOT_ENOUGH))}"
     return how
 
 
