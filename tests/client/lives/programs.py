@@ -11,6 +11,7 @@ from itertools import count, pairwise
 from math import inf
 
 from raftbook.client import RaftbookClient
+from raftbook.client.outgoing import LIFETIME_S
 from raftbook.errors import OutcomeUnknownError, RaftbookError
 from raftbook.security.signing import format_key
 from tests.client.lives.venue import INSTANCE_KEY, URLS
@@ -186,6 +187,17 @@ class Program:
         if self.session is not None:
             self.life.counts[f"{self.name}: reconnections"] += self.session.reconnections
 
+    def _expired_in_wait(self, call: Call, orders: dict[str, int]) -> bool:
+        """Whether the call expired while it waited for earlier commands that stayed pending at a failed node."""
+        is_held = any(
+            report and report["status"] == "pending" and name not in orders
+            for earlier in self.calls
+            if earlier.way == "submit_once" and 0 < call.began_at - earlier.began_at < LIFETIME_S
+            for name, report in zip(earlier.names, earlier.reports, strict=True)
+        )
+        reasons = {one["events"][0]["reason"] for one in call.reports if one and one["status"] == "rejected"}
+        return is_held and call.end == "rejected" and reasons == {"submission_expired"}
+
     def check(self, orders: dict[str, int]) -> None:
         """Compares the calls with the `orders` of the log."""
         violate = self.life.violate
@@ -203,7 +215,7 @@ class Program:
                 violate(f"out of order: {what}")
             if call.end == "hangs" or call.took_s > LONGEST_CALL_S:
                 violate(f"no progress: {what}")
-            elif call.must_succeed and call.end not in ("done", "canceled"):
+            elif call.must_succeed and call.end not in ("done", "canceled") and not self._expired_in_wait(call, orders):
                 violate(f"saw an error: {what} {call.end}")
         for ways in (FENCED, ("kept session",)):
             ran = [name for call in self.calls if call.way in ways for name in call.names if name in orders]

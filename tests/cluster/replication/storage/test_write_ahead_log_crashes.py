@@ -211,6 +211,7 @@ class LogMachine(RuleBasedStateMachine):
         assert self.log.position == len(self.states) - 1
 
 
+@pytest.mark.hypothesis  # `make soak` selects by this marker, which Hypothesis sets only for `given`.
 @pytest.mark.parametrize("examples", [12, pytest.param(60, marks=pytest.mark.campaign)])
 def test_log_against_the_list_of_its_states(examples):
     run_state_machine_as_test(LogMachine, settings=settings(max_examples=tries(examples), stateful_step_count=40))
