@@ -51,6 +51,10 @@ class TrustedProxies:
     def __bool__(self) -> bool:
         return bool(self._networks)
 
+    def __contains__(self, address: object) -> bool:
+        ip = _ip_of(str(address)) if self else None
+        return ip is not None and any(ip in network for network in self._networks)
+
     def client_of(self, peer: str, forwarded_for: str) -> str:
         """The address of the client. `peer` has connected, and `forwarded_for` has all its X-Forwarded-For.
 

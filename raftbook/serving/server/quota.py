@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Container
 from dataclasses import dataclass, field
 
 
@@ -17,6 +18,8 @@ class Quota:
     most_of_source: int
     full: str
     source_full: str
+    proxies: Container[str] = ()
+    """The addresses that may take half of `most`, since each stands for many clients."""
     held: int = 0
     refused: int = 0
     """The number of refusals since the start."""
@@ -26,8 +29,8 @@ class Quota:
         """Reserves `amount` for `source` until `release`. Returns an error message if it does not fit, else None."""
         if self.held + amount > self.most:
             fault = self.full.format(most=self.most)
-        elif self._by_source[source] + amount > self.most_of_source:
-            fault = self.source_full.format(most=self.most_of_source, source=source)
+        elif self._by_source[source] + amount > (most := self._most_of(source)):
+            fault = self.source_full.format(most=most, source=source)
         else:
             self._by_source[source] += amount
             self.held += amount
@@ -37,7 +40,11 @@ class Quota:
 
     def used_share(self) -> float:
         """Returns the used fraction of whichever limit is closest to full: the total, or that of one address."""
-        return max(self.held / self.most, max(self._by_source.values(), default=0) / self.most_of_source)
+        shares = (held / self._most_of(source) for source, held in self._by_source.items())
+        return max(self.held / self.most, max(shares, default=0))
+
+    def _most_of(self, source: str) -> int:
+        return max(self.most_of_source, self.most // 2) if source in self.proxies else self.most_of_source
 
     def release(self, source: str, amount: int = 1) -> None:
         assert self._by_source[source] >= amount, "only what was taken is released"
@@ -47,10 +54,11 @@ class Quota:
             del self._by_source[source]
 
 
-def quota_of_connections(most: int, most_of_source: int) -> Quota:
+def quota_of_connections(most: int, most_of_source: int, proxies: Container[str] = ()) -> Quota:
     return Quota(
         most=most,
         most_of_source=most_of_source,
+        proxies=proxies,
         full="{most} clients are connected to this node, which is its limit; use another node, or raise "
         "max_connections in [limits] and the limit of open files (ulimit -n)",
         source_full="{most} connections from {source} are open, which is the limit for one address; close some, or "

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from raftbook.cluster.config.cluster import SecurityConfig
 from raftbook.security.tls import NodeTls, client_context
 from raftbook.serving.server import connection as client_connection
 from raftbook.serving.server import http_protocol, websocket_protocol
@@ -339,6 +340,22 @@ async def test_one_address_cannot_take_all_connections():
         reader, writer = await connect("127.0.0.5")
         writer.write(REQUEST)
         assert await reader.readline() == b"HTTP/1.1 200 OK\r\n"
+
+
+@pytest.mark.parametrize(
+    ("host", "per_address", "most"), [("127.0.0.2", 2, 5), ("127.0.0.2", 7, 7), ("127.0.0.3", 2, 2)]
+)
+async def test_only_a_trusted_proxy_may_take_half_of_all_connections(host: str, per_address: int, most: int):
+    security = SecurityConfig(trusted_proxies=("127.0.0.2",))
+    async with (
+        serving(security=security, max_connections_per_address=per_address, max_connections=10) as (server, address),
+        contextlib.AsyncExitStack() as stack,
+    ):
+        for _ in range(most + 1):
+            reader, writer = await asyncio.open_connection(*address, local_addr=(host, 0))
+            stack.callback(writer.close)
+        assert f"{most} connections from {host} are open".encode() in await reader.read()
+        assert (server._table.held, server._table.used_share()) == (most, 1)
 
 
 async def test_a_handshake_that_comes_to_nothing_gives_its_place_back(tmp_path: Path):

@@ -1,0 +1,48 @@
+"""A handshake that waits behind others has more time than a silent connection."""
+
+import asyncio
+import re
+import socket
+import ssl
+
+import pytest
+
+from raftbook.basics import listening
+from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
+from tests.support.virtual_loop import VirtualLoop
+
+
+class EndlessQueue(listening.Handshakes):
+    async def turn(self):
+        await asyncio.Event().wait()
+
+
+@pytest.mark.parametrize(
+    ("sent", "timeout_s", "fault", "after_s"),
+    [
+        (b"", 5, "it sent nothing", 5),
+        (b"\x16", 5, "other handshakes kept it waiting", 15),
+        (b"\x16", 60, "other handshakes kept it waiting", 60),
+    ],
+)
+def test_each_wait_has_its_own_deadline(sent, timeout_s, fault, after_s):
+    ours, theirs = socket.socketpair()
+    with ours, theirs, asyncio.Runner(loop_factory=VirtualLoop) as runner:
+        theirs.send(sent)
+        began_at = runner.get_loop().time()
+        connecting = listening.connect_protocol(
+            ours,
+            asyncio.Protocol,
+            tls=ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER),
+            handshake_timeout_s=timeout_s,
+            shutdown_timeout_s=1,
+            handshakes=EndlessQueue(),
+        )
+        assert runner.run(connecting) == f"{fault} for {after_s} s"
+        assert runner.get_loop().time() - began_at == pytest.approx(after_s, abs=0.5)
+        assert ours.fileno() == -1
+
+
+def test_a_node_waits_longer_than_haproxy():
+    (connect_s,) = re.findall(r"timeout connect (\d+)s", (PROJECT_FOLDER / "deploy" / "haproxy.cfg").read_text())
+    assert int(connect_s) < listening._QUEUED_S
