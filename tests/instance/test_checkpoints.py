@@ -22,6 +22,7 @@ from tests.support.server import connected_to
 async def log_time_passes(monkeypatch):
     clock = asyncio.get_running_loop().time
     monkeypatch.setattr("time.clock_gettime_ns", lambda _: int(clock() * 1e9))
+    monkeypatch.setattr("raftbook.client.transport.silence._total_sleep_s", lambda: 0.0)
 
 
 def record_requests(venue):

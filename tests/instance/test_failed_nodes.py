@@ -24,6 +24,7 @@ async def time_limits_pass(monkeypatch):
     """Clients count log time by the clock of the virtual loop."""
     clock = asyncio.get_running_loop().time
     monkeypatch.setattr("time.clock_gettime_ns", lambda _: int(clock() * 1e9))
+    monkeypatch.setattr("raftbook.client.transport.silence._total_sleep_s", lambda: 0.0)
 
 
 @pytest.fixture

@@ -1,0 +1,20 @@
+"""After the machine has slept, a live book is stale until a node has confirmed it."""
+
+from __future__ import annotations
+
+import asyncio
+
+from tests.client.commands import new
+from tests.support.silent_links import silenced
+from tests.support.suspend import suspend_for_an_hour
+
+
+async def test_a_book_with_a_silent_connection_is_stale_until_it_has_caught_up(client, nodes, monkeypatch):
+    async with client.local_book("ACME") as book, asyncio.timeout(5):
+        with silenced(client, nodes.first):
+            await client.submit(new("a1"))
+            suspend_for_an_hour(monkeypatch)
+            await asyncio.sleep(0.6)
+            assert book.stale_since is not None
+        await book.wait_until(lambda book: book.stale_since is None)
+        assert (len(book.bids), book.resumptions) == (1, 0)
