@@ -40,7 +40,7 @@ async def test_it_says_so_although_its_books_are_confirmed_and_does_not_flood_th
     instance = await venue.instance()
     upstream = instance.auditor.tape_reader._client._http
 
-    async def refuse(url, _):
+    async def refuse(url, *_):
         raise unreachable({url: "blocked"})
 
     with capture_logs() as logs:

@@ -12,7 +12,8 @@ binary.py               PURE: orders and their answers in binary
 ids.py                  random ids of orders
 signatures.py           collects the signatures of the voters
 loops.py                keeps the connections of each event loop and process apart
-http.py                 requests to one node, and reads from any that answers
+http.py                 requests to one node
+search.py               finds an address that works, and sends a request there
 leader.py               finds the leader among the user's URLs, and moves there
 websocket.py            parses incoming WebSocket frames
 silence.py              tells a silent or held-up connection from a quiet market

@@ -8,6 +8,7 @@ from typing import Final
 from raftbook.client.transport.failures import LostAnswerError
 from raftbook.client.transport.http import HttpExchange
 from raftbook.client.transport.nodes import Nodes
+from raftbook.client.transport.turns import first_of
 from raftbook.errors import RaftbookError
 
 SUSPECT_S: Final = 1.0
@@ -29,12 +30,16 @@ async def is_ready(http: HttpExchange, url: str, timeout_s: float | None = None)
 async def another_ready_node(http: HttpExchange, nodes: Nodes, url: str) -> tuple[str, float]:
     """Waits until a node other than `url` is ready. Returns its URL, and the seconds that its answer took."""
     clock = asyncio.get_running_loop().time
-    while True:
-        for other in nodes.round():
-            began_at = clock()
-            if other != url and await is_ready(http, other):
+
+    async def when_ready(other: str, pause_s: float) -> tuple[str, float]:
+        while True:
+            await asyncio.sleep(pause_s)
+            began_at, pause_s = clock(), ASK_AGAIN_S
+            if await is_ready(http, other):
                 return other, clock() - began_at
-        await asyncio.sleep(ASK_AGAIN_S)
+
+    others = [other for other in nodes.round() if other != url]
+    return await first_of(*(when_ready(other, place * ASK_AGAIN_S) for place, other in enumerate(others)))
 
 
 class NodeWatch:
@@ -67,11 +72,13 @@ class NodeWatch:
             self._watching = asyncio.create_task(self._watch(), name="watch the node")
 
     async def _watch(self) -> None:
+        self._nodes.move_on(self._url, to=await self._better_node())
+        if self._interrupts:
+            self._limit.reschedule(0)
+
+    async def _better_node(self) -> str:
         while True:
             other, took_s = await another_ready_node(self._http, self._nodes, self._url)
             if not await is_ready(self._http, self._url, took_s + READY_TIMEOUT_S):
-                break
+                return other
             await asyncio.sleep(ASK_AGAIN_S)
-        self._nodes.move_on(self._url, to=other)
-        if self._interrupts:
-            self._limit.reschedule(0)

@@ -11,6 +11,7 @@ from typing import Any, Generic, TypeVar
 
 from raftbook.client.transport.pacing import Window
 from raftbook.client.transport.timeouts import running_timeout
+from raftbook.errors import RaftbookError
 
 _T = TypeVar("_T")
 
@@ -73,6 +74,45 @@ class SharedRequest(Generic[_T]):
                 self._task = None
                 await asyncio.wait((task,))
         return task.result()
+
+
+class LaterRequest:
+    """Runs a request in the background after a delay, and ignores its outcome. Only one is planned at a time."""
+
+    def __init__(self) -> None:
+        self._work: asyncio.TimerHandle | asyncio.Task[None] | None = None
+
+    def plan(self, delay_s: float, ask: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        async def run() -> None:
+            with suppress(RaftbookError):
+                await ask()
+
+        def begin() -> None:
+            self._work = asyncio.create_task(run(), name="later request")
+
+        if self._work is None or (isinstance(self._work, asyncio.Task) and self._work.done()):
+            self._work = asyncio.get_running_loop().call_later(delay_s, begin)
+
+    async def close(self) -> None:
+        if self._work is not None:
+            self._work.cancel()
+        if isinstance(self._work, asyncio.Task):
+            await asyncio.wait((self._work,))
+
+
+async def first_of(*work: Coroutine[Any, Any, _T]) -> _T:
+    """Runs all of `work` side by side. Returns or raises like the one that ends first, and cancels the others.
+
+    Without any work, it waits until it is canceled.
+    """
+    tasks: list[asyncio.Future[_T]] = [asyncio.create_task(one) for one in work] or [asyncio.Future()]
+    try:
+        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        return next(task for task in tasks if task.done()).result()
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
 
 
 def _wake(waiting: dict[asyncio.Future[None], None], task: asyncio.Task[Any]) -> None:
