@@ -53,3 +53,20 @@ async def test_a_node_that_may_have_the_only_complete_history_is_removed_only_on
     assert service.state.exchange.nodes["n2"].removed_at is None
     assert (await remove("--accept-history-loss")).exit_code == 0
     assert service.state.exchange.nodes["n2"].removed_at is not None
+
+
+async def test_an_operator_who_reaches_only_a_proxy_gets_true_answers(raftbook, monkeypatch):
+    monkeypatch.setattr(ClusterView, "voters", ("n1",))
+    monkeypatch.setattr(ClusterView, "next_vote", NEXT_VOTE)
+    service = MemoryNode(make_config("127.0.0.1:8", "127.0.0.1:9"))
+    async with serve(NodeApp(service), free_listener()) as public_url:
+
+        async def run(*arguments):
+            return await asyncio.to_thread(raftbook, *arguments, "--url", public_url, "-o", "table")
+
+        for command in ("verify",), ("cluster", "remove-node", "n2"):
+            refused = await run(*command)
+            assert refused.exit_code == ExitCode.FAILED
+            assert "a machine that reaches the nodes" in " ".join(refused.stderr.split())
+        removed = await run("cluster", "remove-node", "n2", "--accept-history-loss", "--wait", "1")
+        assert (removed.exit_code, removed.stdout) == (0, "n2 is removed. You can switch it off.\n")
