@@ -12,6 +12,7 @@ import json
 import os
 import runpy
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any, Final
 
 VARIABLE: Final = "TRIAL_PEER_ROUTES"
@@ -26,10 +27,12 @@ def install() -> None:
     """Applies the routes of the environment. Call it in a new process, before it connects."""
     if VARIABLE not in os.environ:
         return
-    try:
-        loop_class = importlib.import_module("uvloop").Loop
-    except ImportError:
-        loop_class = asyncio.SelectorEventLoop
+    _route(asyncio.SelectorEventLoop)
+    with suppress(ImportError):
+        _route(importlib.import_module("uvloop").Loop)
+
+
+def _route(loop_class: Any) -> None:
     routes, connect = json.loads(os.environ[VARIABLE]), loop_class.sock_connect
 
     def connect_through(loop: object, sock: object, address: tuple[Any, ...]) -> Any:

@@ -12,6 +12,7 @@ if TYPE_CHECKING:
 HOLD_S: Final = 10.0
 """A pending command that may be lost holds back later ones for at most this time."""
 STALE_S: Final = 5.0
+FAILOVER_S: Final = 5.0
 LEAVES_PENDING: Final = ("submit_once", "pipeline")
 
 
@@ -39,6 +40,16 @@ def first_error(calls: Sequence[Call], *, may_expire: bool = False) -> str | Non
     """A copy's report counts as an error too, since it lacks the trades."""
     expected = ("accepted", "submission_expired") if may_expire else ("accepted",)
     return next((described(call) for call in calls if call.outcome not in expected), None)
+
+
+def slow_call(calls: Sequence[Call]) -> str | None:
+    return next((described(call) for call in calls if call.ended - call.began > FAILOVER_S), None)
+
+
+def late_book(looks: Sequence[Look], changes: Sequence[tuple[float, int]]) -> str | None:
+    """Finds a book that lacks a change for longer than a failover may take, even if it is marked as stale."""
+    late_s = max((look.at - at for look in looks for at, index in changes if index > look.log_index), default=0)
+    return f"its live book lacked a change for {late_s:.1f} s" if late_s > FAILOVER_S else None
 
 
 def false_blame(calls: Sequence[Call]) -> str | None:

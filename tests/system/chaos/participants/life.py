@@ -17,7 +17,7 @@ from tests.system.chaos.observer import Observer
 from tests.system.chaos.outcome import Outcome
 from tests.system.chaos.packet_filter import losing
 from tests.system.chaos.participants import checks
-from tests.system.chaos.participants.plans import BRIEF_S, FOLLOWER, OPERATOR, named, twin
+from tests.system.chaos.participants.plans import BRIEF_S, FOLLOWER, IN_USE, OPERATOR, named, twin
 from tests.system.chaos.participants.program import OFFER
 from tests.system.chaos.participants.traders import Traders
 from tests.system.chaos.participants.venue import HOUSE, Venue
@@ -128,6 +128,8 @@ class ParticipantChaos(Chaos):
     async def _go_through(self, planned: Fault) -> None:
         leader = await self._venue.wait_for_leader(deadline_s=DEADLINE_S)
         nodes = {LEADER: leader, FOLLOWER: self._venue.others(leader)[0]}
+        if IN_USE in planned.targets:
+            nodes[IN_USE] = await self._venue.node_in_use()
         fault = planned._replace(targets=tuple(nodes.get(target, target) for target in planned.targets))
         began = time.monotonic()
         self.tell(f"{named(fault)}; {leader} leads")
@@ -222,12 +224,19 @@ class ParticipantChaos(Chaos):
                 if found := checks.regression(calls[account], calls[twin(account)]):
                     self._outcome.regressions[account] = f"{name}: {account}: {found}"
         self._outcome.results.append(result)
-        if self._is_strict and {LEADER, FOLLOWER} & {*fault.targets}:
+        if self._is_strict and {LEADER, FOLLOWER, IN_USE} & {*fault.targets}:
             hangs = self._plan.network == "HAProxy" and fault.kind in SILENT
             resending = [trader for trader in self._ours if trader.way != "submit_once"]
             self._check(
                 f"error, {name}", lambda one: checks.first_error(calls[one.account], may_expire=hangs), resending
             )
+            if IN_USE in fault.targets and not hangs:
+                looks_since, changes = self._traders.looks_since, self._traders.changes
+                timed = [one for one in resending if one.way != "command"]  # Its calls include the start of Python.
+                self._check(f"delay, {name}", lambda one: checks.slow_call(calls[one.account]), timed)
+                self._check(
+                    f"delay, {name}", lambda one: checks.late_book(looks_since(one, began), changes), self._ours
+                )
 
     async def check_books(self, operator: HttpDoor) -> None:
         """All nodes, instances and live books come to the same book, which does not go stale in a quiet market."""

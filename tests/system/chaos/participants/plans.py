@@ -19,6 +19,8 @@ from tests.system.chaos.schedule import LEADER, REMOVALS, WRONG_CLOCKS_S, Fault,
 
 FOLLOWER: Final = "follower"
 """As a target: the first node that does not lead, in the order in which the participants name the nodes."""
+IN_USE: Final = "node in use"
+"""As a target: the node to which the proxy sends the participants."""
 NETWORKS: Final = ("direct", "HAProxy", "150 ms")
 FAULTS_PER_SEED: Final = 4
 BRIEF_S: Final = 3.0
@@ -94,6 +96,13 @@ def outages() -> list[Plan]:
     return [Plan((fault_of(FaultKind.STRAND, LEADER), fault_of(FaultKind.KILL_ALL, duration_s=65.0)))]
 
 
+def outside() -> list[Plan]:
+    """Programs, instances and the command line reach only HAProxy. The node in use is killed, stops, and hangs."""
+    traders = (*_TRADERS, Trader("pipe", "pipe", pause_s=0.01), Trader("command", "command", steps=("rest", "cancel")))
+    faults = tuple(fault_of(kind, IN_USE) for kind in (FaultKind.KILL, FaultKind.TERMINATE, FaultKind.PAUSE))
+    return [Plan(faults, traders, "HAProxy")]
+
+
 def clocks_and_removal() -> list[Plan]:
     """The leader's clock is behind, and then ahead. Then the leader is removed in its absence, and comes back."""
     clocks = [fault_of(FaultKind.WRONG_CLOCK, LEADER, duration_s=BRIEF_S, amount=one) for one in WRONG_CLOCKS_S]
@@ -158,5 +167,5 @@ def main_job() -> list[Plan]:
 
 SCENARIOS: Final = {
     plans.__name__.replace("_", "-"): plans
-    for plans in (short, outages, clocks_and_removal, six_traders, last_release, main_job)
+    for plans in (short, outages, outside, clocks_and_removal, six_traders, last_release, main_job)
 }

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import os
 import runpy
 import sys
 import time
@@ -23,6 +24,8 @@ from raftbook.client import DEFAULT_WAIT_S, RaftbookClient, connect
 from raftbook.errors import OutcomeUnknownError, RaftbookError
 
 WAYS: Final = ("submit", "submit_many", "blocking", "session", "pipeline", "submit_once")
+COMMAND_LINE_WAYS: Final = ("command", "pipe")
+"""One run of `raftbook` for each call, or one `raftbook submit --file -` for all."""
 STEPS: Final = ("rest", "replace", "trade", "cancel", "rest", "cancel_all")
 OFFER: Final = "101"
 """The price at which the house sells."""
@@ -32,6 +35,8 @@ CONNECTING_AT_ONCE: Final = 4
 """Many handshakes at once could cause an election on a busy machine."""
 LOOK_S: Final = 0.2
 RETRY_PAUSE_S: Final = 0.2
+PEER_ROUTES: Final = str(Path(__file__).resolve().parents[4] / "raftbook/trials/processes/peer_routes.py")
+"""A path, since `raftbook` may be the last release here."""
 
 Document = dict[str, Any]
 
@@ -118,6 +123,42 @@ def tell(message: Call | Look | End) -> None:
     sys.stdout.buffer.flush()
 
 
+class CommandLine:
+    """Sends commands with `raftbook`, which has the routes of this program."""
+
+    def __init__(self, access: Access) -> None:
+        self._access = access
+        self._pipe: asyncio.subprocess.Process | None = None
+
+    async def run(self, command: Document) -> Document:
+        name = "submit" if command["op"] == "new" else command["op"]
+        options = [f"--{field.replace('_', '-')}={value}" for field, value in command.items() if field != "op"]
+        process = await self._start(name, *options)
+        report = await self._next_report(process)
+        await process.communicate()
+        return report
+
+    async def pipe(self, command: Document) -> Document:
+        if self._pipe is None or self._pipe.returncode is not None:
+            self._pipe = await self._start("submit", "--file", "-")
+        self._pipe.stdin.write(msgspec.json.encode(command) + b"\n")
+        return await self._next_report(self._pipe)
+
+    async def _start(self, *arguments: str) -> asyncio.subprocess.Process:
+        access, pipes = self._access, dict.fromkeys(("stdin", "stdout", "stderr"), asyncio.subprocess.PIPE)
+        arguments += ("--url", ",".join(access.urls), "--ca-file", access.ca_file)
+        variables = os.environ | {"RAFTBOOK_API_KEY": access.api_key}
+        return await asyncio.create_subprocess_exec(
+            sys.executable, "-P", PEER_ROUTES, *arguments, env=variables, **pipes
+        )
+
+    async def _next_report(self, process: asyncio.subprocess.Process) -> Document:
+        if line := await process.stdout.readline():
+            return msgspec.json.decode(line)
+        _, said = await process.communicate()
+        raise (OutcomeUnknownError if process.returncode == 3 else RaftbookError)(said.decode().strip())
+
+
 class Trading:
     """One trader at work."""
 
@@ -139,6 +180,8 @@ class Trading:
                 self._session = await stack.enter_async_context(self._client.session())
             elif self._trader.way == "blocking":
                 self._blocking = stack.enter_context(connect(access.urls, **options))
+            elif self._trader.way in COMMAND_LINE_WAYS:
+                self._command_line = CommandLine(access)
             own_orders = self._client.own_orders(self._trader.account, reconnect_timeout_s=3_600)
             tasks.create_task(self._follow("feed of own orders", own_orders))
             tasks.create_task(self._follow("live book", self._book.changes()))
@@ -224,6 +267,10 @@ class Trading:
                 reports[0] = await client.submit(*commands, wait_s=wait_s)
             case "blocking":
                 reports[0] = await asyncio.to_thread(self._blocking.submit, *commands, wait_s=wait_s)
+            case "command":
+                reports[0] = await self._command_line.run(*commands)
+            case "pipe":
+                reports[0] = await self._command_line.pipe(*commands)
             case "submit_many":
                 reports[:] = await client.submit_many(commands, wait_s=wait_s)
             case "session":
@@ -262,6 +309,5 @@ async def main(traders: list[tuple[Trader, Access]]) -> None:
 
 
 if __name__ == "__main__":
-    # By its path, since `raftbook` may be the last release here.
-    runpy.run_path(str(Path(__file__).resolve().parents[4] / "raftbook/trials/processes/peer_routes.py"))["install"]()
+    runpy.run_path(PEER_ROUTES)["install"]()
     uvloop.run(main(msgspec.json.decode(Path(sys.argv[1]).read_bytes(), type=list[tuple[Trader, Access]])))

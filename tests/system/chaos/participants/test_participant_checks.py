@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import socket
+
 import pytest
 
 from tests.system.chaos.participants import checks
 from tests.system.chaos.participants.plans import NETWORKS, draw_plan, named
 from tests.system.chaos.participants.program import Call, Look, Trader
+from tests.system.chaos.participants.venue import silent_port
 
 pytestmark = pytest.mark.campaign
 
@@ -64,6 +67,18 @@ def test_a_book_that_has_missed_a_change_for_five_seconds_must_be_stale():
 def test_a_book_must_be_stale_after_five_seconds_without_any_node():
     assert checks.false_freshness(looks(), changes=[], outages=[(1, 9)])
     assert not checks.false_freshness(looks(), changes=[], outages=[(1, 5)])
+
+
+def test_calls_and_books_must_be_back_five_seconds_after_a_failure():
+    assert checks.slow_call([Call("ann", "cancel", 0, 6, [{}], [REPORTS["accepted"]])])
+    assert not checks.slow_call(calls("accepted accepted"))
+    assert checks.late_book(looks(stale_from=0), changes=[(4, 8)])
+    assert not checks.late_book(looks(), changes=[(1, 7), (5, 8)])
+
+
+def test_the_silent_port_neither_accepts_nor_refuses():
+    with silent_port() as port, pytest.raises(TimeoutError):
+        socket.create_connection(("127.0.0.1", port), timeout=0.1)
 
 
 def test_a_quiet_book_is_not_stale_and_keeps_its_connection():

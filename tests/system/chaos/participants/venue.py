@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 import subprocess
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from typing import TYPE_CHECKING, Final
@@ -41,6 +42,13 @@ FAR_DELAY_S: Final = 0.075
 """Each way, between the nodes and also between them and the participants."""
 
 
+@contextmanager
+def silent_port() -> Iterator[int]:
+    """Yields a port whose packets Linux drops, since its queue of connections is full. This needs no packet filter."""
+    with socket.create_server(("127.0.0.1", 0), backlog=0) as server, socket.create_connection(server.getsockname()):
+        yield server.getsockname()[1]
+
+
 class Venue(ChaosCluster):
     """An instance is started, stopped and cut off by its name, as a node is. Its traders share its key."""
 
@@ -72,6 +80,7 @@ class Venue(ChaosCluster):
             instruments=(*market["instruments"], ACME._replace(symbol=HALTED_SYMBOL)),
             deposits=tuple(deposit._replace(amount=Number(10**10, 0)) for deposit in market["deposits"]),
         )
+        self._silenced: dict[int, int] = {}
         self.instance_urls = {name: f"http://127.0.0.1:{free_ports(1)[0]}" for name in plan.instances}
 
     @asynccontextmanager
@@ -82,13 +91,18 @@ class Venue(ChaosCluster):
         self._public_urls, self._ca_file = list(self.urls.values()), self.config.security.ca_file
         async with AsyncExitStack() as stack:
             if self.plan.network == "HAProxy":
-                # Participants trust only the proxy's CA, so they cannot go around it.
+                # As on the Internet, participants get no answer at the nodes' own addresses.
+                silent = stack.enter_context(silent_port())
+                nodes = [self.config.node(node_id) for node_id in self.node_ids]
+                self._silenced = {address.port: silent for node in nodes for address in (node.api, node.peer)}
                 public = make_certificates(self.folder / "public", ["proxy"])
-                nodes = [self.config.node(node_id).api_address for node_id in self.node_ids]
-                proxy = behind_haproxy(nodes, self.folder, public, ca_file=self._ca_file, node_ids=self.node_ids)
+                addresses = [node.api_address for node in nodes]
+                proxy = behind_haproxy(addresses, self.folder, public, ca_file=self._ca_file, node_ids=self.node_ids)
                 self._public_urls = [f"https://127.0.0.1:{await stack.enter_async_context(proxy)}"]
                 self._ca_file = str(public.certificate_file("ca"))
-            self.routes_of_traders = self._routes("traders") if self._delay_s else {}
+            self.routes_of_traders = (
+                self._routes("traders") if self._delay_s else peer_routes.environment_for(self._silenced)
+            )
             for name in self.instance_urls:
                 self.node_environments[name] = {"RAFTBOOK_API_KEY": self.keys[name], **self._routes(name)}
                 self.start(name)
@@ -97,7 +111,7 @@ class Venue(ChaosCluster):
 
     def _routes(self, name: str) -> dict[str, str]:
         """Returns the variables that lead a process to the venue over links of its own."""
-        routes = {}
+        routes = dict(self._silenced)
         for url in self._public_urls:
             proxy = self.network.proxies[name, url] = TcpProxy(0, urlsplit(url).port, delay_s=self._delay_s)
             proxy.start()
@@ -146,6 +160,12 @@ class Venue(ChaosCluster):
             for link in links:
                 link.heal()
 
+    async def node_in_use(self, *, timeout_s: float = DEADLINE_S) -> str:
+        """Returns the node to which the proxy sends the participants, who all have our address."""
+        (url,) = self._public_urls
+        async with RaftbookClient(url, api_key=self.read_key, ca_file=self._ca_file, timeout_s=timeout_s) as client:
+            return (await client.at(url).node())["node_id"]
+
     async def wait_for_service(self, *, without: Collection[str]) -> int:
         """Returns the term, once the other nodes follow one of them, the proxy uses one, and the instances listen."""
         working = self.others(*without)
@@ -160,11 +180,7 @@ class Venue(ChaosCluster):
                 assert self.is_running(name), f"the instance {name} has ended"
                 async with self.client_of(name) as client:
                     await client.get("/v1/instance")
-            if self.plan.network != "HAProxy":
-                return True
-            (url,) = self._public_urls
-            async with RaftbookClient(url, api_key=self.read_key, ca_file=self._ca_file, timeout_s=1) as client:
-                return (await client.at(url).node())["node_id"] in working
+            return self.plan.network != "HAProxy" or await self.node_in_use(timeout_s=1) in working
 
         term = await self.wait_until(agreed_term, deadline_s=DEADLINE_S, awaited=f"a leader of {working}")
         await until(is_reachable, "the proxy and the instances", deadline_s=DEADLINE_S, ignoring=RaftbookError)
