@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from tests.client.commands import new
 from tests.support.silent_links import silenced
 from tests.support.suspend import suspend_for_an_hour
@@ -18,3 +20,13 @@ async def test_a_book_with_a_silent_connection_is_stale_until_it_has_caught_up(c
             assert book.stale_since is not None
         await book.wait_until(lambda book: book.stale_since is None)
         assert (len(book.bids), book.resumptions) == (1, 0)
+
+
+@pytest.mark.parametrize("lost_before_s", [0, 0.1], ids=["on waking", "before the sleep"])
+async def test_a_book_that_loses_its_connection_is_stale_at_once(client, nodes, monkeypatch, lost_before_s):
+    async with client.at(nodes.first).local_book("ACME") as book:
+        nodes.kill_first()
+        await asyncio.sleep(lost_before_s)
+        suspend_for_an_hour(monkeypatch)
+        await asyncio.sleep(0.6)
+        assert book.stale_since is not None

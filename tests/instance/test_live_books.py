@@ -9,6 +9,7 @@ import pytest
 from raftbook.serving.desk.feeds.delivery import Delivery
 from tests.support.silent_links import silenced
 from tests.support.slow_link import slow_link
+from tests.support.suspend import suspend_for_an_hour
 
 
 @pytest.fixture
@@ -89,3 +90,11 @@ async def test_the_book_stays_stale_until_it_has_what_it_missed(venue, instance,
             listener.heal()
         await asyncio.wait_for(book.wait_until(lambda book: book.stale_since is None), 20)
         assert book.bids[0].quantity == "600"
+
+
+async def test_after_a_sleep_the_books_of_an_instance_are_stale_until_they_are_confirmed(instance, monkeypatch):
+    assert instance.auditor.stale_since is None
+    suspend_for_an_hour(monkeypatch)
+    assert instance.auditor.stale_since is not None
+    await asyncio.sleep(4)
+    assert instance.auditor.stale_since is None
