@@ -1,0 +1,203 @@
+"""The choice of an address: behind a proxy, after a failure, and when a node is only slow."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from contextlib import AsyncExitStack
+
+import pytest
+
+from raftbook.client import RaftbookClient
+from raftbook.errors import ProblemError, UnreachableError
+from raftbook.security.signing import format_key
+from raftbook.serving.process.node_app import NodeApp
+from raftbook.vocabulary.commands import AddNode
+from raftbook.vocabulary.types import Role
+from tests.client.commands import new
+from tests.support.api_keys import creation_of, key_of
+from tests.support.memory_node import MemoryNode, make_config
+from tests.support.sample_orders import ACME
+from tests.support.server import free_listener, serve, url_of
+
+KEY = key_of(Role.TRADE, "alice001")
+
+
+class Address:
+    """A server before one of the nodes. It notes the paths of requests, and may answer with a `page` of its own."""
+
+    def __init__(self):
+        self.link = free_listener()
+        self.url = url_of(self.link)
+        self.node, self.page, self.paths = None, None, []
+
+    def lead_to(self, node):
+        self.node, self._app = node, NodeApp(node)
+
+    def break_connections(self):
+        self.link.cut(refuse=True)
+        self.link.heal()
+
+    def hang_for(self, seconds):
+        self.link.hang()
+        asyncio.get_running_loop().call_later(seconds, self.link.heal)
+
+    async def __call__(self, scope, receive, send):
+        self.paths.append(scope["path"])
+        if self.page is None:
+            await self._app(scope, receive, send)
+        else:
+            kind = "http" if scope["type"] == "http" else "websocket.http"
+            await send({"type": f"{kind}.response.start", "status": self.page, "headers": []})
+            await send({"type": f"{kind}.response.body", "body": b"no route"})
+
+
+@pytest.fixture
+async def venue():
+    """A proxy's address, and those of the three nodes."""
+    proxy, *own = addresses = [Address() for _ in range(4)]
+    first = MemoryNode(make_config(*(one.url.removeprefix("http://") for one in own)))
+    async with AsyncExitStack() as stack:
+        for address, name in zip(addresses, ("n1", "n1", "n2", "n3"), strict=True):
+            address.lead_to(first.cluster_nodes[name])
+            await stack.enter_async_context(serve(address, address.link))
+        async with RaftbookClient(proxy.url) as client:
+            await client.add_instrument(ACME)
+            await client.submit(creation_of(KEY, "alice"))
+        yield proxy, own
+        for address in addresses:
+            address.link.heal()
+
+
+@pytest.fixture
+async def outside(venue):
+    for address in venue[1]:
+        address.link.hang()
+    return venue
+
+
+@pytest.mark.parametrize(("outage_s", "next_node", "within_s"), [(0, 1, 0.1), (0, 0, 0.4), (4, 1, 4.4)])
+async def test_a_session_is_back_as_soon_as_its_proxy_is(outside, outage_s, next_node, within_s):
+    proxy, own = outside
+    async with RaftbookClient(proxy.url) as client, client.session() as session:
+        proxy.link.cut(refuse=True)
+        proxy.lead_to(own[next_node].node)
+        asyncio.get_running_loop().call_later(outage_s, proxy.link.heal)
+        async with asyncio.timeout(within_s):
+            assert (await session.submit(new("a1")))["status"] == "accepted"
+
+
+@pytest.mark.parametrize("call", [lambda client: client.submit(new("a1")), lambda client: client.book("ACME")])
+async def test_a_call_returns_to_its_proxy_without_waiting_for_silent_addresses(outside, call):
+    proxy, _ = outside
+    async with RaftbookClient(proxy.url) as client:
+        await client.cluster()
+        proxy.link.cut(refuse=True)
+        asyncio.get_running_loop().call_later(0.4, proxy.link.heal)
+        async with asyncio.timeout(0.7):
+            await call(client)
+        assert client.url == proxy.url
+
+
+async def test_a_client_gets_around_a_dead_proxy_and_only_probes_reach_the_silent_nodes(venue):
+    proxy, (*silent, working) = venue
+    async with RaftbookClient(proxy.url) as client:
+        await client.cluster()
+        proxy.link.cut(refuse=True)
+        for address in silent:
+            address.hang_for(1)
+        async with asyncio.timeout(0.7):
+            assert (await client.submit(new("a1")))["status"] == "accepted"
+        await asyncio.sleep(2)
+    assert {path for address in silent for path in address.paths} <= {"/readyz"}
+    assert working.paths == ["/readyz", "/v1/commands"]
+
+
+async def test_learnt_nodes_have_a_random_order_and_given_ones_keep_theirs(venue):
+    proxy, own = venue
+    orders = Counter()
+    while len(orders) < 2 and orders.total() < 50:
+        async with RaftbookClient(proxy.url, own[2].url, prefer_leader=False) as client:
+            await client.cluster()
+            orders[client.urls] += 1
+    assert [order[:2] for order in orders] == [(proxy.url, own[2].url)] * 2
+
+
+async def test_a_reconnect_asks_nothing_first_and_finds_new_members_later(venue):
+    _, (first, second, third) = venue
+    async with RaftbookClient(first.url, second.url) as client, client.session() as session:
+        first.node.execute(AddNode("n3", "moved:7101", "moved:8101"))
+        second.paths.clear()
+        first.link.cut(refuse=True)
+        await session.submit(new("a1"))
+        assert (second.paths, third.paths) == (["/v1/stream"], [])
+        await asyncio.sleep(11)
+        assert "http://moved:8101" in client.urls
+
+
+async def read(client):
+    await client.book("ACME")
+
+
+async def connect(client):
+    async with client.session():
+        pass
+
+
+@pytest.mark.parametrize("has_learnt", [False, True])
+@pytest.mark.parametrize("call", [read, connect])
+async def test_a_slow_address_gets_the_whole_timeout_if_no_other_works(outside, call, has_learnt):
+    proxy, _ = outside
+    async with RaftbookClient(proxy.url, api_key=format_key(KEY), timeout_s=30) as client:
+        if has_learnt:
+            await client.cluster()
+        proxy.hang_for(20)
+        async with asyncio.timeout(21):
+            await call(client)
+
+
+async def test_a_slow_node_gets_another_try_if_the_others_are_down(venue):
+    _, (slow, dead, _) = venue
+    slow.hang_for(5)
+    dead.link.cut(refuse=True)
+    async with RaftbookClient(slow.url, dead.url) as client:
+        await read(client)
+        assert client.url == slow.url
+
+
+@pytest.mark.parametrize("call", [read, connect])
+async def test_a_hanging_node_is_left_after_three_seconds_whatever_the_timeout(venue, call):
+    _, (hanging, *_) = venue
+    async with RaftbookClient(hanging.url, api_key=format_key(KEY), timeout_s=30) as client:
+        await client.cluster()
+        hanging.link.hang()
+        async with asyncio.timeout(3.1):
+            await call(client)
+
+
+async def test_silence_at_all_addresses_ends_in_an_error_that_names_them(outside):
+    proxy, _ = outside
+    async with RaftbookClient(proxy.url) as client:
+        await client.cluster()
+        proxy.link.hang()
+        with pytest.raises(UnreachableError) as caught:
+            await asyncio.wait_for(read(client), 13)
+        assert {*caught.value.reasons} == {*client.urls}
+
+
+@pytest.mark.parametrize("page", [200, 302, 403, 404, 502])
+async def test_a_foreign_page_is_an_outage_for_open_streams_and_an_error_for_new_ones(venue, page):
+    proxy, own = venue
+    for address in own:
+        address.link.cut(refuse=True)
+    async with RaftbookClient(proxy.url) as client, client.session() as session, client.local_book("ACME") as book:
+        proxy.page = page
+        proxy.break_connections()
+        async with RaftbookClient(proxy.url) as newcomer:
+            with pytest.raises(ProblemError, match="is not a raftbook node"):
+                await asyncio.wait_for(connect(newcomer), 0.1)
+        await asyncio.sleep(3)
+        proxy.page = None
+        report = await session.submit(new("a1"))
+        await asyncio.sleep(2)
+        assert book.log_index == report["log_index"]
