@@ -126,13 +126,13 @@ async def test_learnt_nodes_have_a_random_order_and_given_ones_keep_theirs(venue
 async def test_a_reconnect_asks_nothing_first_and_finds_new_members_later(venue):
     _, (first, second, third) = venue
     async with RaftbookClient(first.url, second.url) as client, client.session() as session:
-        first.node.execute(AddNode("n3", "moved:7101", "moved:8101"))
+        first.node.execute(AddNode("n4", "new:7101", "new:8101"))
         second.paths.clear()
         first.link.cut(refuse=True)
         await session.submit(new("a1"))
         assert (second.paths, third.paths) == (["/v1/stream"], [])
         await asyncio.sleep(11)
-        assert "http://moved:8101" in client.urls
+        assert "http://new:8101" in client.urls
 
 
 async def read(client):
