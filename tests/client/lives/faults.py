@@ -5,12 +5,14 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from tests.client.lives.programs import FENCED, Program
+from tests.client.lives.proxy import CHECK_S, FALL, Layout
 from tests.client.lives.venue import URLS
 
 FAILOVERS = ("kill", "freeze", "cut from all", "cut from peers", "cut from clients", "reset", "forget")
 GENTLE = (*FAILOVERS, "rate limit", "block")
 """With one of these at a time, each call but `submit_once` must succeed, unless its program was blocked."""
 HARSH = (*GENTLE, "all forget", "cut instance", "no majority", "slow node", "slow program")
+AT_PROXY = ("kill proxy", "cut proxy", "error pages")
 MOMENTS = ("begins", "taken", "executed")
 
 
@@ -22,6 +24,9 @@ class Fault(NamedTuple):
     all forget    the same, and no node has the reports
     cut instance  the instance reaches its programs, but no node
     block         the program computes, and its loop stands still
+    kill proxy    the proxy's connections break, and it refuses new ones
+    cut proxy     the proxy is silent
+    error pages   the proxy's connections break, and it answers each request with its own 404
 
     The fault of a "read" hits the node of the program's live book. With `cancels`, the program cancels the call and
     makes another one.
@@ -39,7 +44,7 @@ def draw_fault(life) -> Fault:
     """More than half of the faults hit the participant, who uses the instance in every way."""
     draw = life.draw
     program = life.programs["participant"] if draw.random() < 0.4 else draw.choice([*life.programs.values()])
-    kind = draw.choice(GENTLE if life.is_gentle else HARSH)
+    kind = draw.choice(AT_PROXY if life.proxy and draw.random() < 0.25 else GENTLE if life.is_gentle else HARSH)
     durations_s = (0.3, 1.0, 2.0) if life.is_gentle and kind == "rate limit" else (1.0, 4.0, 12.0, 12.0)
     way, moment = draw.choice(program.ways), draw.choice(MOMENTS)
     return Fault(kind, program.name, way, moment, draw.choice(durations_s), cancels=draw.random() < 0.4)
@@ -49,10 +54,12 @@ def strike(life, fault: Fault) -> None:
     """Begins the fault, and plans its end."""
     venue, wires, program, kind = life.venue, life.venue.wires, life.programs[fault.program], fault.kind
     node = _aim(life, program, fault)
-    name = program.name if kind in ("slow program", "block") else node.machine
+    name = program.name if kind in ("slow program", "block") else "proxy" if kind in AT_PROXY else node.machine
     venue.note(f"FAULT at {name}: {fault}")
     life.counts[f"fault: {kind}"] += 1
     life.calm_at = max(life.calm_at, venue.scheduler.now + fault.duration_s + 0.01)
+    if outage_s := _outage_s(life.layout, fault):
+        life.outage_until = venue.scheduler.now + outage_s
     if fault.cancels:
         program.soon(program.calling.cancel, life.draw.uniform(0.01, 0.5))
         program.want(life.draw.choice(FENCED) if fault.way in FENCED else fault.way)
@@ -70,7 +77,7 @@ def strike(life, fault: Fault) -> None:
         if kind == "forget" and (call := life.programs["participant"].calls[-1]).way == "pipeline":
             call.must_succeed = False  # Through an instance, a pipeline asks only one node for a lost report.
     elif kind == "cut instance":
-        wires.cut_links.update(frozenset(("instance", machine)) for machine in venue.nodes)
+        wires.cut_links.update(frozenset(("instance", machine)) for machine in (*venue.nodes, "proxy"))
         undo.append(wires.cut_links.clear)
     elif kind == "no majority":
         for machine in venue.nodes:
@@ -80,17 +87,29 @@ def strike(life, fault: Fault) -> None:
         program.loop.block(fault.duration_s)
         program.calls[-1].must_succeed = False
         program.blocked_until = venue.scheduler.now + fault.duration_s
+    elif kind in ("kill proxy", "error pages"):
+        life.proxy.fail(with_error_pages=kind == "error pages")
+        undo.append(life.proxy.recover)
     elif kind.startswith("slow"):
         wires.slow[name] = life.draw.choice((0.05, 0.3, 1.0))
         undo.append(lambda: wires.slow.pop(name, None))
     if kind in ("cut from all", "cut from peers"):
         venue.network.cut_off(name)
         undo.append(venue.network.heal_all)
-    if kind in ("cut from all", "cut from clients"):
+    if kind in ("cut from all", "cut from clients", "cut proxy"):
         wires.cut.add(name)
         undo.append(lambda: wires.cut.discard(name))
     for action in undo:
         venue.scheduler.after(fault.duration_s, action)
+
+
+def _outage_s(layout: Layout, fault: Fault) -> float:
+    """The time for which the proxy itself fails calls. It needs its checks to leave a node that hangs or is cut off."""
+    if fault.kind == "error pages" or (layout.hides_nodes and fault.kind in AT_PROXY):
+        return fault.duration_s
+    if layout.hides_nodes and fault.kind.startswith(("freeze", "cut from")):
+        return min(fault.duration_s, 2 * CHECK_S * FALL)
+    return 0.0
 
 
 def _aim(life, program: Program, fault: Fault):
@@ -115,6 +134,8 @@ def _aim(life, program: Program, fault: Fault):
         url = program.book.url if fault.way == "read" else program.client.url
     else:
         url = life.auditor.tape_reader.url if fault.way == "read" else life.upstream.url
+    if life.proxy and url not in URLS:
+        return venue.nodes[life.proxy.node]
     return [*venue.nodes.values()][URLS.index(url) if url in URLS else 0]
 
 

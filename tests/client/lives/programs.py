@@ -14,7 +14,7 @@ from raftbook.client import RaftbookClient
 from raftbook.client.outgoing import LIFETIME_S
 from raftbook.errors import OutcomeUnknownError, RaftbookError
 from raftbook.security.signing import format_key
-from tests.client.lives.venue import INSTANCE_KEY, URLS
+from tests.client.lives.venue import INSTANCE_KEY, INSTANCE_URL
 from tests.support.keyed_venue import ALICE
 
 FENCED = ("submit", "submit_many", "pipeline", "session")
@@ -41,7 +41,7 @@ class Program:
 
     def __init__(self, life, name: str, urls: list[str], ways: tuple[str, ...]) -> None:
         self.life, self.name, self.urls, self.ways = life, name, urls, ways
-        self.is_direct = urls[0] in URLS
+        self.is_direct = urls != [INSTANCE_URL]
         self.key, self.account = (ALICE, "alice") if self.is_direct else (INSTANCE_KEY, "bob")
         self.draw, self.numbers = random.Random(f"{life.venue.seed}/{name}"), count()
         self.loop, self.calls, self.blocked_until = life.new_loop(name), [], 0.0
@@ -125,6 +125,8 @@ class Program:
             task.cancel()
         await asyncio.wait([task])
         call.took_s = self.loop.time() - call.began_at
+        if call.began_at < self.life.outage_until:
+            call.must_succeed = False
         error = None if task.cancelled() else task.exception()
         call.end = "canceled" if task.cancelled() else "done" if error is None else "not taken"
         if isinstance(error, OutcomeUnknownError):
