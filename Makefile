@@ -52,10 +52,10 @@ test-campaigns: $(VENV)/collected
 test-slow: $(VENV)/collected
 	$(PYTEST) --numprocesses 3 -m "wide or system or campaign"
 
-# The storm runs alone, since its three nodes and its thousand subscribers need both cores.
+# The storm and the crowd run alone, since their three nodes and their many clients need both cores.
 test-long: $(VENV)/collected
-	$(PYTEST) --numprocesses 2 -m long --ignore tests/system/test_storm.py
-	$(BIN)/python -m pytest -m long tests/system/test_storm.py
+	$(PYTEST) --numprocesses 2 -m long --ignore tests/system/test_storm.py --ignore tests/system/crowd
+	$(BIN)/python -m pytest -m long tests/system/test_storm.py tests/system/crowd
 
 # Executes the manual's commands on Debian machines with systemd. Needs root; see docs/contributing.md.
 test-deploy: $(VENV)/ready
