@@ -6,6 +6,7 @@ In the end the market is quiet, all books must agree, and the logs are compared 
 from __future__ import annotations
 
 import asyncio
+import statistics
 import time
 from typing import TYPE_CHECKING, Final
 
@@ -17,7 +18,7 @@ from tests.system.chaos.observer import Observer
 from tests.system.chaos.outcome import Outcome
 from tests.system.chaos.packet_filter import losing
 from tests.system.chaos.participants import checks
-from tests.system.chaos.participants.plans import BRIEF_S, FOLLOWER, IN_USE, OPERATOR, named, twin
+from tests.system.chaos.participants.plans import BRIEF_S, BUSIEST, FOLLOWER, OPERATOR, named, twin
 from tests.system.chaos.participants.program import OFFER
 from tests.system.chaos.participants.traders import Traders
 from tests.system.chaos.participants.venue import HOUSE, Venue
@@ -128,8 +129,8 @@ class ParticipantChaos(Chaos):
     async def _go_through(self, planned: Fault) -> None:
         leader = await self._venue.wait_for_leader(deadline_s=DEADLINE_S)
         nodes = {LEADER: leader, FOLLOWER: self._venue.others(leader)[0]}
-        if IN_USE in planned.targets:
-            nodes[IN_USE] = await self._venue.node_in_use()
+        if BUSIEST in planned.targets:
+            nodes[BUSIEST] = statistics.mode(await self._venue.nodes_in_use())
         fault = planned._replace(targets=tuple(nodes.get(target, target) for target in planned.targets))
         began = time.monotonic()
         self.tell(f"{named(fault)}; {leader} leads")
@@ -224,13 +225,13 @@ class ParticipantChaos(Chaos):
                 if found := checks.regression(calls[account], calls[twin(account)]):
                     self._outcome.regressions[account] = f"{name}: {account}: {found}"
         self._outcome.results.append(result)
-        if self._is_strict and {LEADER, FOLLOWER, IN_USE} & {*fault.targets}:
+        if self._is_strict and {*fault.targets} - {*self._plan.instances}:
             hangs = self._plan.network == "HAProxy" and fault.kind in SILENT
             resending = [trader for trader in self._ours if trader.way != "submit_once"]
             self._check(
                 f"error, {name}", lambda one: checks.first_error(calls[one.account], may_expire=hangs), resending
             )
-            if IN_USE in fault.targets and not hangs:
+            if self._plan.is_timed and not hangs:
                 looks_since, changes = self._traders.looks_since, self._traders.changes
                 timed = [one for one in resending if one.way != "command"]  # Its calls include the start of Python.
                 self._check(f"delay, {name}", lambda one: checks.slow_call(calls[one.account]), timed)

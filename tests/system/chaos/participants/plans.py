@@ -19,8 +19,8 @@ from tests.system.chaos.schedule import LEADER, REMOVALS, WRONG_CLOCKS_S, Fault,
 
 FOLLOWER: Final = "follower"
 """As a target: the first node that does not lead, in the order in which the participants name the nodes."""
-IN_USE: Final = "node in use"
-"""As a target: the node to which the proxy sends the participants."""
+BUSIEST: Final = "busiest node"
+"""As a target: the node to which the proxy sends the most traders."""
 NETWORKS: Final = ("direct", "HAProxy", "150 ms")
 FAULTS_PER_SEED: Final = 4
 BRIEF_S: Final = 3.0
@@ -39,13 +39,15 @@ _TRADERS: Final = (
 
 
 class Plan(NamedTuple):
-    """The faults come one after the other. Participants and the proxy name the node `first` before the others."""
+    """The faults come one after the other. Participants name the node `first` before the others."""
 
     faults: tuple[Fault, ...]
     traders: tuple[Trader, ...] = _TRADERS
     network: str = "direct"
     first: str = LEADER
     seed: int = 0
+    is_timed: bool = False
+    """Whether calls and live books must be back within 5 s, unless their node hangs."""
 
     @property
     def instances(self) -> list[str]:
@@ -97,10 +99,11 @@ def outages() -> list[Plan]:
 
 
 def outside() -> list[Plan]:
-    """Programs, instances and the command line reach only HAProxy. The node in use is killed, stops, and hangs."""
+    """Programs, instances and the command line reach only HAProxy. Each node is killed, which hits every trader."""
     traders = (*_TRADERS, Trader("pipe", "pipe", pause_s=0.01), Trader("command", "command", steps=("rest", "cancel")))
-    faults = tuple(fault_of(kind, IN_USE) for kind in (FaultKind.KILL, FaultKind.TERMINATE, FaultKind.PAUSE))
-    return [Plan(faults, traders, "HAProxy")]
+    kills = (fault_of(FaultKind.KILL, node_id) for node_id in ("n1", "n2", "n3"))
+    faults = (*kills, fault_of(FaultKind.TERMINATE, BUSIEST), fault_of(FaultKind.PAUSE, BUSIEST))
+    return [Plan(faults, traders, "HAProxy", is_timed=True)]
 
 
 def clocks_and_removal() -> list[Plan]:

@@ -160,14 +160,17 @@ class Venue(ChaosCluster):
             for link in links:
                 link.heal()
 
-    async def node_in_use(self, *, timeout_s: float = DEADLINE_S) -> str:
-        """Returns the node to which the proxy sends the participants, who all have our address."""
-        (url,) = self._public_urls
-        async with RaftbookClient(url, api_key=self.read_key, ca_file=self._ca_file, timeout_s=timeout_s) as client:
-            return (await client.at(url).node())["node_id"]
+    async def nodes_in_use(self, *, timeout_s: float = DEADLINE_S) -> list[str]:
+        """Returns each trader's node. The proxy chooses it by the key."""
+        (url,), nodes = self._public_urls, {}
+        keys = [self.access_of(trader).api_key for trader in self.plan.traders]
+        for key in set(keys):
+            async with RaftbookClient(url, api_key=key, ca_file=self._ca_file, timeout_s=timeout_s) as client:
+                nodes[key] = (await client.at(url).node())["node_id"]
+        return [nodes[key] for key in keys]
 
     async def wait_for_service(self, *, without: Collection[str]) -> int:
-        """Returns the term, once the other nodes follow one of them, the proxy uses one, and the instances listen."""
+        """Returns the term, once the other nodes follow one of them, the proxy uses them, and the instances listen."""
         working = self.others(*without)
 
         def agreed_term(statuses):
@@ -180,7 +183,7 @@ class Venue(ChaosCluster):
                 assert self.is_running(name), f"the instance {name} has ended"
                 async with self.client_of(name) as client:
                     await client.get("/v1/instance")
-            return self.plan.network != "HAProxy" or await self.node_in_use(timeout_s=1) in working
+            return self.plan.network != "HAProxy" or {*await self.nodes_in_use(timeout_s=1)} <= {*working}
 
         term = await self.wait_until(agreed_term, deadline_s=DEADLINE_S, awaited=f"a leader of {working}")
         await until(is_reachable, "the proxy and the instances", deadline_s=DEADLINE_S, ignoring=RaftbookError)
