@@ -36,9 +36,12 @@ def lack_of_progress(trader: Trader, calls: Sequence[Call], since: float) -> str
     return next((described(call) for call in due_calls(trader, calls, since) if not call.is_answered), None)
 
 
-def first_error(calls: Sequence[Call], *, may_expire: bool = False) -> str | None:
-    """A copy's report counts as an error too, since it lacks the trades."""
-    expected = ("accepted", "submission_expired") if may_expire else ("accepted",)
+def first_error(calls: Sequence[Call], *, hangs: bool = False) -> str | None:
+    """A copy's report counts as an error too, since it lacks the trades.
+
+    If a node `hangs`, HAProxy leaves it after up to 6 s. A command waits no longer: see docs/reference/waits.md.
+    """
+    expected = ("accepted", "submission_expired", "outcome_unknown") if hangs else ("accepted",)
     return next((described(call) for call in calls if call.outcome not in expected), None)
 
 
