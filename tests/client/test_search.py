@@ -156,6 +156,14 @@ async def test_a_slow_address_gets_the_whole_timeout_if_no_other_works(outside, 
             await call(client)
 
 
+async def test_a_first_read_is_repeated_when_the_proxy_has_left_a_hanging_node(outside):
+    proxy, _ = outside
+    proxy.link.hang()
+    asyncio.get_running_loop().call_later(5, proxy.break_connections)
+    async with RaftbookClient(proxy.url, api_key=format_key(KEY)) as client:
+        assert (await client.submit(new("a1")))["status"] == "accepted"
+
+
 async def test_a_slow_node_gets_another_try_if_the_others_are_down(venue):
     _, (slow, dead, _) = venue
     slow.hang_for(5)
