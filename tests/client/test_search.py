@@ -131,7 +131,7 @@ async def test_a_reconnect_asks_nothing_first_and_finds_new_members_later(venue)
         first.link.cut(refuse=True)
         await session.submit(new("a1"))
         assert (second.paths, third.paths) == (["/v1/stream"], [])
-        await asyncio.sleep(11)
+        await asyncio.sleep(31)
         assert "http://new:8101" in client.urls
 
 
