@@ -228,8 +228,6 @@ class ParticipantChaos(Chaos):
         if self._is_strict and {*fault.targets} - {*self._plan.instances}:
             hangs = self._plan.network == "HAProxy" and fault.kind in SILENT
             resending = [trader for trader in self._ours if trader.way != "submit_once"]
-            if hangs:  # A new client does not repeat its first read when HAProxy closes the connection.
-                resending = [trader for trader in resending if trader.way != "command"]
             self._check(f"error, {name}", lambda one: checks.first_error(calls[one.account], hangs=hangs), resending)
             if self._plan.is_timed and not hangs:
                 looks_since, changes = self._traders.looks_since, self._traders.changes
