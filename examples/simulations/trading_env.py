@@ -22,7 +22,9 @@ class TradingEnv(gymnasium.Env):
     def reset(self, *, seed=None, options=None):
         super().reset(seed=seed, options=options)
         self.close()
-        self.exchange = raftbook.in_memory("spot", traders=True, seed=self.np_random.integers(2**32), step_s=5)
+        self.exchange = raftbook.in_memory(
+            "spot", traders=True, seed=self.np_random.integers(2**32), step_s=5, account="agent"
+        )
         self.exchange.deposit("agent", "USDT", 10_000, reference="start")
         self.position = 0
         self.price, self.wealth = self._price_and_wealth()
@@ -31,7 +33,7 @@ class TradingEnv(gymnasium.Env):
     def step(self, action):
         if action != self.position:
             trade = self.exchange.buy if action else self.exchange.sell
-            if trade("BTCUSDT", QUANTITY, account="agent")["status"] == "accepted":
+            if trade("BTCUSDT", QUANTITY)["status"] == "accepted":
                 self.position = int(action)
         self.exchange.advance(seconds=10)
         price, wealth = self._price_and_wealth()
@@ -46,7 +48,7 @@ class TradingEnv(gymnasium.Env):
     def _price_and_wealth(self):
         book = self.exchange.book("BTCUSDT", depth=1)
         price = (float(book["bids"][0][0]) + float(book["asks"][0][0])) / 2
-        owned = {one["asset"]: float(one["balance"]) for one in self.exchange.balances(account="agent")}
+        owned = {one["asset"]: float(one["balance"]) for one in self.exchange.balances()}
         return price, owned["USDT"] + owned.get("BTC", 0) * price
 
 

@@ -9,6 +9,7 @@ import json
 import os
 import subprocess
 import sys
+import threading
 from contextlib import suppress
 from typing import Any, Final
 
@@ -25,6 +26,8 @@ class Child:
 
     def __init__(self, module: str, arguments: list[str], environment: dict[str, str]) -> None:
         self._parent_id = os.getpid()
+        self._ending = threading.Lock()
+        self._rest: bytes | None = None
         self.process = subprocess.Popen(  # noqa: S603 (it runs our own module)
             [*module_command(module), *arguments],
             env=with_import_path({**environment, _PARENT: str(self._parent_id)}),
@@ -49,14 +52,16 @@ class Child:
         return dict(json.loads(self.process.stdout.readline() or "{}"))
 
     def end(self, timeout_s: float) -> dict[str, Any]:
-        """Ends the child, and kills it after the timeout. Returns its last unread line, or {}."""
-        try:
-            told, _ = self.process.communicate(b"\n", timeout_s)  # A fork may hold the input open, so write to it.
-        except subprocess.TimeoutExpired:
-            self.process.kill()
-            told, _ = self.process.communicate()
+        """Ends the child, and kills it after the timeout. Each call returns its last unread line, or {}."""
+        with self._ending:
+            if self._rest is None:
+                try:  # A fork may hold the input open, so write to it.
+                    self._rest, _ = self.process.communicate(b"\n", timeout_s)
+                except subprocess.TimeoutExpired:
+                    self.process.kill()
+                    self._rest, _ = self.process.communicate()
         with suppress(IndexError, ValueError):  # An interrupted `ask` may have taken half of the line.
-            return dict(json.loads(told.splitlines()[-1]))
+            return dict(json.loads(self._rest.splitlines()[-1]))
         return {}
 
 

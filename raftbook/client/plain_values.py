@@ -15,6 +15,7 @@ from msgspec import Raw
 
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.json.typed.iso_times import parse_time
+from raftbook.formats.json.typed.spellings import field_named
 
 _READY: Final = frozenset({str, int, bool, type(None), Raw})
 _EXACT_UP_TO: Final = 2**53
@@ -59,6 +60,10 @@ def _plain_field(name: str, given: object) -> object:
     return value
 
 
+class RowWithAccount(dict[str, object]):
+    """A row of a data frame that has a column for the account. The client does not fill an empty cell there."""
+
+
 def is_frame(value: object) -> bool:
     return _is_of("pandas", "DataFrame", value)
 
@@ -70,7 +75,8 @@ def rows_of(frame: Any, fields: Collection[str]) -> list[dict[str, object]]:
     if not frame.columns.is_unique:
         name = str(frame.columns[frame.columns.duplicated()][0])
         raise InvalidCommandError(f"{name}: the data frame has several columns of this name; keep one of them", name)
-    rows: list[dict[str, object]] = [{} for _ in range(len(frame))]
+    kind = RowWithAccount if any(field_named(str(name)) == "account" for name in frame.columns) else dict
+    rows: list[dict[str, object]] = [kind() for _ in range(len(frame))]
     for name, column in frame.items():
         # Iterating over the column itself would widen a float32 to a float64, which adds spurious digits.
         values = column.to_numpy() if column.dtype.kind == "f" else column

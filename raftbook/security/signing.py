@@ -24,8 +24,10 @@ key may have white space around it.
 
 from __future__ import annotations
 
+import json
 import re
 from base64 import b64decode, urlsafe_b64encode
+from contextlib import suppress
 from hashlib import sha256
 from typing import Final, NamedTuple
 
@@ -83,6 +85,15 @@ def format_key(key: ApiKey) -> str:
     assert KEY_ID_PATTERN.fullmatch(key.key_id), key.key_id
     assert len(key.secret) == SECRET_BYTES, len(key.secret)
     return f"{_PREFIX}_{key.role.label}_{key.key_id}_{_to_base64url(key.secret)}"
+
+
+def key_in(text: str) -> str:
+    """Returns the key in the text of a key file: the JSON that `raftbook account create` prints, or the key alone."""
+    text = text.removeprefix("\N{BYTE ORDER MARK}").strip()
+    if text.startswith("{"):
+        with suppress(ValueError, RecursionError):
+            return str(json.loads(text).get("key", text))
+    return text
 
 
 def parse_key(text: str) -> ApiKey:

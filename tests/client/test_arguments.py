@@ -105,11 +105,11 @@ async def test_a_symbol_and_an_account_are_text(client):
         with pytest.raises(TypeError, match=r'^symbol: expected text such as "ACME"; got 7$'):
             make(*(["book"] if make == client.feed else []), 7)
     for attempt in (
-        client.cancel(None, order_id=1),
-        client.cancel_all(None),
-        client.replace(None, order_id=1, price="1"),
+        client.cancel(7, order_id=1),
+        client.cancel_all(7),
+        client.replace(7, order_id=1, price="1"),
     ):
-        with pytest.raises(TypeError, match=r'^account: expected text such as "alice"; got None$'):
+        with pytest.raises(TypeError, match=r'^account: expected text such as "alice"; got 7$'):
             await attempt
-    with pytest.raises(TypeError, match=r'^account: expected text such as "alice"; got None$'):
-        client.own_orders(None)
+    with pytest.raises(TypeError, match=r'^account: expected text such as "alice"; got 7$'):
+        client.own_orders(7)
