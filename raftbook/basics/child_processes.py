@@ -63,7 +63,7 @@ def yield_to_parent() -> None:
 
 
 def leave_signals_to_parent() -> None:
-    """Call this in a child of a node. The node obeys a signal to all its processes, and ends the child."""
+    """Call this in a child. Its parent obeys a signal to all its processes, and ends the child."""
     for number in (signal.SIGINT, *END_SIGNALS):
         signal.signal(number, signal.SIG_IGN)
 

@@ -5,7 +5,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import gc
+import sys
 from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import Final, NoReturn
 
 YOUNG_OBJECTS: Final = 1_000
@@ -20,6 +22,7 @@ NEVER: Final = 1 << 30
 LOOK_INTERVAL_S: Final = 0.01
 RARE_LOOK_INTERVAL_S: Final = 0.25
 FULL_SCAN_INTERVAL_S: Final = 3600.0
+FULL_SCAN_GROWTH: Final = 1.5
 
 
 def tune_garbage_collector() -> None:
@@ -66,15 +69,33 @@ class RegularLooks:
 async def scan_rarely(loads: Callable[[], int]) -> NoReturn:
     """Keeps the memory of an instance level. Its dropped books, and the libraries of its client, leave old cycles.
 
-    It scans all objects once an hour, and whenever books are loaded again, which `loads` counts. Books that are live
-    stand still meanwhile, for about 1.5 ms for each 1,000 orders.
+    It scans all objects once an hour, when memory has grown by half, and whenever books are loaded again, which `loads`
+    counts. Books that are live stand still meanwhile, for about 1.5 ms for each 1,000 orders.
     """
     clock, looks = asyncio.get_running_loop().time, RegularLooks()
-    scanned_loads, scanned_at = 1, clock()
+    scanned_loads, scanned_at, scanned_size = 1, clock(), _memory_size()
     while True:
         await asyncio.sleep(RARE_LOOK_INTERVAL_S)
-        if loads() > scanned_loads or clock() - scanned_at >= FULL_SCAN_INTERVAL_S:
-            scanned_loads, scanned_at = max(1, loads()), clock()
+        has_grown = _memory_size() > FULL_SCAN_GROWTH * scanned_size > 0
+        if has_grown or loads() > scanned_loads or clock() - scanned_at >= FULL_SCAN_INTERVAL_S:
             gc.collect()
+            _return_free_memory()
+            scanned_loads, scanned_at, scanned_size = max(1, loads()), clock(), _memory_size()
         else:
             looks.look()
+
+
+def _memory_size() -> int:
+    """Returns the resident pages on Linux, and elsewhere the number of Python's blocks. 0 means unknown."""
+    with contextlib.suppress(OSError):
+        is_linux = sys.platform == "linux"
+        return int(Path("/proc/self/statm").read_bytes().split()[1]) if is_linux else sys.getallocatedblocks()
+    return 0
+
+
+def _return_free_memory() -> None:
+    """Glibc keeps freed memory. It would count as used, and each scan would raise the limit for the next by half."""
+    with contextlib.suppress(ImportError, OSError, AttributeError):
+        import ctypes  # noqa: PLC0415 (a node does not need it)
+
+        ctypes.CDLL("libc.so.6").malloc_trim(0)

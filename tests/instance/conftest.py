@@ -114,10 +114,10 @@ class Venue:
         )
 
     async def instance(
-        self, name="alice", key=ALICE, voters=None, *, waits=True, url=None, origins=(), **settings
+        self, name="alice", key=ALICE, voters=None, *, waits=True, url=None, origins=(), is_temporary=False, **settings
     ) -> Instance:
         """Returns when it serves, or has stopped, if it `waits`."""
-        folder, listener = InstanceFolder(self._folder / name), free_listener()
+        folder, listener = InstanceFolder(self._folder / name, is_temporary=is_temporary), free_listener()
         upstream = await self.client(url or next(iter(self.nodes)), key, **settings)
         auditor = Auditor(upstream, folder, voters)
 

@@ -61,3 +61,28 @@ async def test_an_old_cycle_is_freed_within_an_hour():
     await asyncio.sleep(2)
     scanning.cancel()
     assert alive() is None
+
+
+@pytest.mark.usefixtures("tuned_collector")
+async def test_all_objects_are_scanned_each_time_memory_has_grown_by_half(monkeypatch):
+    size, scans, before = 100, [], full_scans()
+    monkeypatch.setattr("raftbook.basics.garbage_collector._memory_size", lambda: size)
+    scanning = asyncio.create_task(scan_rarely(lambda: 1))
+    for size in (100, 149, 151, 220, 230):  # noqa: B007 (the collector reads it)
+        await asyncio.sleep(1)
+        scans.append(full_scans() - before)
+    scanning.cancel()
+    assert scans == [0, 0, 1, 1, 2]
+
+
+@pytest.mark.usefixtures("tuned_collector")
+async def test_a_response_is_freed_without_the_collector(venue):
+    client, responses = await venue.client(next(iter(venue.nodes))), []
+
+    async def note(response):
+        responses.append(weakref.ref(response))
+        gc.freeze()
+
+    client._http._http.event_hooks["response"].append(note)
+    await client.orders()
+    assert responses[-1]() is None
