@@ -250,6 +250,8 @@ class Maker(Program):
         return [dict(bids).get(100 * self.PRICE, 0) for _, (bids, _) in self.life.venue.checks.books.values()]
 
     def _check_before_leaving(self) -> None:
+        if self.life.longest_outage_s > LIFETIME_S:
+            return  # The instance may have found no node for a command. The session then reconnects.
         if (quoted := self._quoted()) != sorted(quoted) or not quoted[-1] or self.session.reconnections:
             self.life.violate(f"canceled too early: {self.name}, with {self.session.reconnections} reconnections")
 
