@@ -23,6 +23,8 @@ LOOK_INTERVAL_S: Final = 0.01
 RARE_LOOK_INTERVAL_S: Final = 0.25
 FULL_SCAN_INTERVAL_S: Final = 3600.0
 FULL_SCAN_GROWTH: Final = 1.5
+GROWTH_PAUSE_S: Final = 5.0
+"""Growth causes no scan this soon after the last one. Otherwise each large read could cause one."""
 
 
 def tune_garbage_collector() -> None:
@@ -76,7 +78,7 @@ async def scan_rarely(loads: Callable[[], int]) -> NoReturn:
     scanned_loads, scanned_at, scanned_size = 1, clock(), _memory_size()
     while True:
         await asyncio.sleep(RARE_LOOK_INTERVAL_S)
-        has_grown = _memory_size() > FULL_SCAN_GROWTH * scanned_size > 0
+        has_grown = clock() > scanned_at + GROWTH_PAUSE_S and _memory_size() > FULL_SCAN_GROWTH * scanned_size > 0
         if has_grown or loads() > scanned_loads or clock() - scanned_at >= FULL_SCAN_INTERVAL_S:
             gc.collect()
             _return_free_memory()

@@ -26,10 +26,12 @@ KEY = key_of(Role.TRADE, "alice001")
 class Address:
     """A server before one of the nodes. It notes the paths of requests, and may answer with a `page` of its own."""
 
+    page_prefix = "/"
+
     def __init__(self):
         self.link = free_listener()
         self.url = url_of(self.link)
-        self.node, self.page, self.paths = None, None, []
+        self.node, self.page, self.paths, self.delays_s = None, None, [], {}
 
     def lead_to(self, node):
         self.node, self._app = node, NodeApp(node)
@@ -44,7 +46,8 @@ class Address:
 
     async def __call__(self, scope, receive, send):
         self.paths.append(scope["path"])
-        if self.page is None:
+        await asyncio.sleep(self.delays_s.get(scope["path"], 0))
+        if self.page is None or not scope["path"].startswith(self.page_prefix):
             await self._app(scope, receive, send)
         else:
             kind = "http" if scope["type"] == "http" else "websocket.http"
@@ -162,6 +165,24 @@ async def test_a_first_read_is_repeated_when_the_proxy_has_left_a_hanging_node(o
     asyncio.get_running_loop().call_later(5, proxy.break_connections)
     async with RaftbookClient(proxy.url, api_key=format_key(KEY)) as client:
         assert (await client.submit(new("a1")))["status"] == "accepted"
+
+
+async def test_a_stream_waits_at_the_last_node_if_all_have_slow_handshakes(venue):
+    for address in venue[1]:
+        address.delays_s["/v1/stream"] = 4
+    async with RaftbookClient(venue[1][0].url) as client:
+        await asyncio.wait_for(connect(client), 11)
+
+
+async def test_a_ready_node_that_refuses_commands_does_not_beat_distant_ones(venue):
+    _, (near, *distant) = venue
+    for address in distant:
+        address.delays_s["/readyz"] = 0.6
+    async with RaftbookClient(near.url) as client:
+        await client.cluster()
+        near.page, near.page_prefix = 503, "/v1/commands"
+        assert (await client.submit_once([new("a1")], wait_s=1))[0]["status"] == "accepted"
+        assert client.url != near.url
 
 
 async def test_a_slow_node_gets_another_try_if_the_others_are_down(venue):

@@ -69,7 +69,7 @@ async def test_all_objects_are_scanned_each_time_memory_has_grown_by_half(monkey
     monkeypatch.setattr("raftbook.basics.garbage_collector._memory_size", lambda: size)
     scanning = asyncio.create_task(scan_rarely(lambda: 1))
     for size in (100, 149, 151, 220, 230):  # noqa: B007 (the collector reads it)
-        await asyncio.sleep(1)
+        await asyncio.sleep(6)
         scans.append(full_scans() - before)
     scanning.cancel()
     assert scans == [0, 0, 1, 1, 2]

@@ -27,8 +27,8 @@ async def is_ready(http: HttpExchange, url: str, timeout_s: float | None = None)
         return False
 
 
-async def another_ready_node(http: HttpExchange, nodes: Nodes, url: str) -> tuple[str, float]:
-    """Waits until a node other than `url` is ready. Returns its URL, and the seconds that its answer took."""
+async def another_ready_node(http: HttpExchange, nodes: Nodes, *urls: str) -> tuple[str, float]:
+    """Waits until a node other than `urls` is ready. Returns its URL, and the seconds that its answer took."""
     clock = asyncio.get_running_loop().time
 
     async def when_ready(other: str, pause_s: float) -> tuple[str, float]:
@@ -38,7 +38,7 @@ async def another_ready_node(http: HttpExchange, nodes: Nodes, url: str) -> tupl
             if await is_ready(http, other):
                 return other, clock() - began_at
 
-    others = [other for other in nodes.round() if other != url]
+    others = [other for other in nodes.round() if other not in urls]
     return await first_of(*(when_ready(other, place * ASK_AGAIN_S) for place, other in enumerate(others)))
 
 
