@@ -39,6 +39,7 @@ async def test_a_node_is_not_removed_until_it_has_lost_its_vote(node, monkeypatc
     monkeypatch.setattr(ClusterView, "voters", ("n1",))
     removed = await remove()
     assert (removed.exit_code, removed.stdout) == (0, "n2 is removed. You can switch it off.\n")
+    assert "cancel_on_disconnect" in removed.stderr
 
 
 async def test_a_node_that_may_have_the_only_complete_history_is_removed_only_on_request(node, monkeypatch):
