@@ -39,7 +39,8 @@ async def test_a_burst_of_more_events_than_a_node_keeps_is_checked(tmp_path, sta
 async def test_a_burst_of_more_tape_than_a_node_keeps_brings_warnings(tmp_path, stack):
     unchecked, warnings = await after_burst(tmp_path, stack, 100)
     assert len(unchecked) == 1
-    assert warnings[-2:] == [
+    assert warnings[-3:] == [
         "the instance is too far behind, so it cannot check some trades; taking new books",
+        "some fills of an account are not checked",
         "the trades of a period are not checked; `raftbook instance status` lists it",
     ]

@@ -89,6 +89,15 @@ def false_alarm(looks: Sequence[Look]) -> str | None:
     return "its live book is stale" if any(look.is_stale for look in looks) else needless_reconnection(looks)
 
 
+def lost_fills(made: int, found: int, log: Sequence[dict]) -> str | None:
+    """An instance finds each own fill, or its log counts it. A warning about a whole period has no count."""
+    reported = sum(line.get("fills", 0) for line in log)
+    is_counted = not any("fills of an account are not checked" in line["event"] for line in log)
+    if found > made or (is_counted and found + reported < made):
+        return f"it has checked {found} of {made} own fills, and reported {reported} as unchecked"
+    return None
+
+
 def regression(ours: Sequence[Call], theirs: Sequence[Call]) -> str | None:
     """Compares the attempts of two traders at the same step, which both began under the same fault."""
     for number, (our, their) in enumerate(zip(ours, theirs, strict=False), 1):

@@ -6,6 +6,7 @@ In the end the market is quiet, all books must agree, and the logs are compared 
 from __future__ import annotations
 
 import asyncio
+import json
 import statistics
 import time
 from typing import TYPE_CHECKING, Final
@@ -81,6 +82,7 @@ async def _live(
                 async with traders.running():
                     await chaos.run_plan()
                     await chaos.check_books(operator)
+                    await chaos.check_fills(operator)
             finally:
                 chaos.sum_up()
             await venue.terminate(*plan.instances)
@@ -262,6 +264,23 @@ class ParticipantChaos(Chaos):
         since = time.monotonic()
         await asyncio.sleep(QUIET_S)
         self._check("truth, quiet market", lambda one: checks.false_alarm(traders.looks_since(one, since)), self._ours)
+
+    async def check_fills(self, operator: HttpDoor) -> None:
+        """Compares the history with the fills that each instance has checked since its last start."""
+        venue, leader = self._venue, operator.at(self.leader)
+        for name in sorted({trader.instance for trader in self._ours} - {None}):
+            async with venue.client_of(name) as client:
+                found = (await client.get("/v1/instance")).document["found_fills"]
+            lines = venue.log_path(name).read_bytes()[venue.lives[name].log_offset :].splitlines()
+            log = [json.loads(line) for line in lines if line.startswith(b"{")]
+            first = next(line["log_index"] for line in log if line["event"] == "books taken")
+            made = 0
+            for account in (trader.account for trader in self._ours if trader.instance == name):
+                fills = await leader.fills(account=account, limit="all")
+                made += len({fill["trade_id"] for fill in fills if fill["log_index"] > first})
+            self._outcome.results.append(f"{name} has checked {found} of {made} own fills")
+            if lost := checks.lost_fills(made, found, log):
+                self._outcome.violations.append(f"fills: {name}: {lost}")
 
     def sum_up(self) -> None:
         """Checks what must hold throughout, and completes the outcome. It also serves a run that was cut short."""

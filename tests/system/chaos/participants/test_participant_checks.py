@@ -119,3 +119,9 @@ def test_the_seeds_afflict_nodes_and_instances_in_each_way_on_each_network():
         for kind in ("kill", "terminate", "pause", "isolate")
         for target in ("leader", "follower", "alice")
     }
+
+
+def test_each_own_fill_is_found_once_or_reported():
+    log = [{"event": "some fills are not checked", "fills": 2}]
+    assert [found for found in range(12) if not checks.lost_fills(10, found, log)] == [8, 9, 10]
+    assert not checks.lost_fills(10, 0, [{"event": "some fills of an account are not checked"}])
