@@ -6,7 +6,7 @@ import re
 import warnings
 from collections.abc import Iterable, Mapping, Sequence
 from html import escape
-from typing import Any, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Generic, NoReturn, TypeVar
 
 from raftbook.client.transport.answers import COMPLETE_HEADER, Answer, unexpected_answer
 
@@ -88,6 +88,12 @@ class BookTable(dict[str, Any]):
     """An order book."""
 
     warning: str | None = None
+
+    if not TYPE_CHECKING:  # A type checker would accept any attribute.
+
+        def __getattr__(self, name: str) -> NoReturn:
+            key = name if name in self else "bids"
+            raise AttributeError(f'a book is a dict without the attribute {name!r}; use book["{key}"] or to_pandas()')
 
     def to_pandas(self) -> Any:
         """A DataFrame with a row for each price level, or for each order at level 3. Needs pandas."""

@@ -114,6 +114,8 @@ def test_a_report_without_one_accepted_order_sends_nothing(alice, change, words)
     [
         (lambda one: one.place_order, AttributeError, "did you mean buy or sell or submit"),
         (lambda one: one.get_balance, AttributeError, "did you mean balances"),
+        (lambda one: one.book("ACME").asks, AttributeError, r'use book\["asks"\]'),
+        (lambda _: RaftbookClient().__enter__(), TypeError, "async with"),
         (lambda one: one.buy("ACME", 4, 100), TypeError, r"the call is buy\(symbol, quantity, price=…"),
         (lambda one: one.cancel(7), ValueError, "order_id=…"),
         (lambda one: one.cancel(one.submit(ORDER), order_id=7), ValueError, "leave out"),
