@@ -1,6 +1,6 @@
 """Asks a node for the decimals of instruments and assets. They decide what a number such as `1,500` means.
 
-The instruments also decide whether a price may be zero or less.
+The instruments also decide whether a price may be zero or less. The key decides whose a command without an account is.
 """
 
 from __future__ import annotations
@@ -13,8 +13,10 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from cli.common.access import Access, talk
 from cli.display.errors import sentence_of
 from raftbook.errors import InvalidCommandError, ProblemError, UnreachableError
+from raftbook.formats.json import DEFAULT_ACCOUNT, value_of_field
 from raftbook.formats.json.decimals import Decimals, Pair
 from raftbook.formats.json.typed.units import Goods
+from raftbook.vocabulary.commands import COMMANDS, OF_TRADERS
 from raftbook.vocabulary.types import SYMBOL_PATTERN, Reason
 
 if TYPE_CHECKING:
@@ -51,6 +53,21 @@ class NodeDecimals(Decimals):
     def __init__(self, access: Access) -> None:
         self._access = access
         self._ended: dict[str, Instrument | None] = {}
+
+    @cached_property
+    def own_account(self) -> str | None:
+        """The account of the key, if keys are required and this one is for exactly one account."""
+        from raftbook.client.own_account import OwnAccount
+
+        if self._access.api_key is None or self._access.api_key.startswith("rb_admin_"):  # That is for all accounts.
+            return None
+        return self._ask(lambda client: OwnAccount(has_key=True).name(client.get))
+
+    def missing_account(self, op: object, fields: Mapping[str, object], *, is_empty: bool = False) -> dict[str, str]:
+        """Returns the field to add to a trader's command that names no account. An empty cell is never the key's."""
+        if value_of_field(fields.get("account")) is not None or COMMANDS.get(str(op)) not in OF_TRADERS:
+            return {}
+        return {"account": DEFAULT_ACCOUNT if is_empty else self.own_account or DEFAULT_ACCOUNT}
 
     def may_be_for_contract(self, command: Mapping[str, object], /) -> bool:
         """Only a price of zero or less makes it ask. For a replace without a symbol, the node has the last word."""
@@ -105,7 +122,11 @@ class NodeDecimals(Decimals):
                 return None
 
         kinds = {(self._of_instrument(one), self._quote_asset(one), self._goods(one)[1:]) for one in self._instruments}
-        return self._ask(ask) if len(kinds) > 1 else next(iter(self._instruments), None)
+        if len(kinds) <= 1:
+            return next(iter(self._instruments), None)
+        if account == DEFAULT_ACCOUNT:  # A key for one account can read no other.
+            account = self.own_account or account
+        return self._ask(ask)
 
     def _instrument(self, symbol: str) -> Instrument | None:
         if symbol in self._instruments:

@@ -66,7 +66,7 @@ def list_of(order: Json, links: Links, decimals: Decimals) -> Json | None:
         _check_pair(document["orders"][-2], document["orders"][-1], ["price", *given][-2:])
     if document["list_type"] != "oco":
         _check_exits(document["orders"][0], dict(zip(given, document["orders"][1:], strict=True)))
-    return document
+    return {**document, "account": order["account"]}
 
 
 def _check_options(order: Json, given: list[str]) -> None:

@@ -25,7 +25,15 @@ import typer
 from cli.common import completion
 from cli.display.errors import option_of
 from cli.display.output import OutputFormat
-from raftbook.vocabulary.commands import OF_NODES, AddInstrument, CancelOrder, Command, NewOrder, ReplaceOrder
+from raftbook.vocabulary.commands import (
+    OF_NODES,
+    OF_TRADERS,
+    AddInstrument,
+    CancelOrder,
+    Command,
+    NewOrder,
+    ReplaceOrder,
+)
 from raftbook.vocabulary.fields import Amount, Field, Flag, Text, Whole, Word, alternatives, fields_of
 from raftbook.vocabulary.types import MAX_ENDED, MAX_INTEGER
 
@@ -133,8 +141,9 @@ def fields_of_command(
 def _default(command: type[Command], field: Field) -> object:
     if isinstance(field.kind, Flag):
         return False
-    if command in _OF_ONE_ORDER:  # Instead of a new order, there may be a file of them.
-        return DEFAULT_ACCOUNT if field.name == "account" else None
+    # A file may stand in for a new order, and the key may give the account.
+    if command in _OF_ONE_ORDER or (command in OF_TRADERS and field.name == "account"):
+        return None
     # If there is no reference, submission.py makes one.
     is_needed = not field.is_optional and field.name not in ("reference", *command._field_defaults)
     return _NEEDED if is_needed else None

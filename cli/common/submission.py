@@ -15,12 +15,12 @@ from cli.common import options
 from cli.common.access import Access, talk
 from cli.common.confirmation import Yes, ask_first
 from cli.common.diagnosis import remedy_of, why_no_quorum
-from cli.display.errors import ExitCode, option_of, tell, tell_warning
+from cli.display.errors import ExitCode, WrongUsageError, option_of, tell, tell_warning
 from cli.display.output import OutputFormat, print_result
 from cli.display.render import report_view
 from cli.display.spreadsheet import print_report
 from raftbook.errors import OutcomeUnknownError
-from raftbook.vocabulary.commands import COMMANDS
+from raftbook.vocabulary.commands import COMMANDS, CancelAfter, CancelAll
 from raftbook.vocabulary.types import Reason
 
 if TYPE_CHECKING:
@@ -83,16 +83,18 @@ def submit_and_report(
     from cli.common.decimals import NodeDecimals
     from raftbook.formats.json import KeptConditions, command_from_fields
 
-    decimals = NodeDecimals(access)
+    decimals, op = NodeDecimals(access), op_of(kind)
+    if kind in (CancelAll, CancelAfter) and fields["account"] is None and decimals.own_account is None:
+        raise WrongUsageError(f"missing option '--account' (see 'raftbook {op.replace('_', '-')} --help')")
     fields = {**fields, **decimals.decided(fields)}
     if "reference" in fields:
         has_new_id = not fields["reference"]
         fields = {**fields, "reference": fields["reference"] or new_client_order_id()}
     conditions = KeptConditions()
     command = command_from_fields(
-        op_of(kind), fields, generate_client_order_id=new_client_order_id, admit=conditions, decimals=decimals
+        op, fields, generate_client_order_id=new_client_order_id, admit=conditions, decimals=decimals
     )
-    document = conditions.document(command)
+    document = {**conditions.document(command), **decimals.missing_account(op, fields)}
 
     async def submit(client: RaftbookClient) -> tuple[Json, str | None]:
         report = await _report(client, document, wait_s)

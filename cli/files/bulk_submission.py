@@ -150,7 +150,7 @@ def commands_of(
         if stat.S_ISREG(status.st_mode) and (status.st_size or file != STDIN):
             lines = lines_of_file(name, descriptor, decimals, sheet, columns)
             order_file = OrderFile(name, lines, rows, batch=batch or "", decimals=decimals)
-            yield _in_turn(order_file.commands(from_line)), order_file.count
+            yield _in_turn(order_file.commands(from_line), decimals), order_file.count
         elif batch is None:
             yield (
                 _from_pipe(
@@ -366,9 +366,16 @@ def is_repeat(command: FileCommand, report: Json) -> bool:
     return command.document["op"] in ID_FIELDS and any(event.get("duplicate") for event in report["events"])
 
 
-async def _in_turn(commands: Iterator[FileCommand]) -> AsyncIterator[FileCommand | Json]:
+def _with_account(command: FileCommand, decimals: NodeDecimals) -> FileCommand:
+    """The command must have its id already, so that the id does not depend on the key."""
+    document = command.document
+    document.update(decimals.missing_account(document["op"], document, is_empty=command.has_empty_account))
+    return command
+
+
+async def _in_turn(commands: Iterator[FileCommand], decimals: NodeDecimals) -> AsyncIterator[FileCommand | Json]:
     for command in commands:
-        yield command
+        yield _with_account(command, decimals)
 
 
 async def _from_pipe(
@@ -387,7 +394,7 @@ async def _from_pipe(
         except InvalidCommandError as error:
             yield refusal(line.number, error)
             continue
-        yield command
+        yield _with_account(command, decimals)
 
 
 def refusal(line: int, error: InvalidCommandError) -> Json:

@@ -45,7 +45,7 @@ _UNNAMED: Final = "unnamed"
 _encoder: Final = msgspec.json.Encoder(order="sorted")
 _document_decoder: Final = msgspec.json.Decoder(dict[str, msgspec.Raw])
 _orders_decoder: Final = msgspec.json.Decoder(list[dict[str, msgspec.Raw]])
-_row_decoder: Final = msgspec.json.Decoder(tuple[int, int | None, msgspec.Raw])
+_row_decoder: Final = msgspec.json.Decoder(tuple[int, int | None, bool, msgspec.Raw])
 
 
 class FileCommand(NamedTuple):
@@ -54,6 +54,7 @@ class FileCommand(NamedTuple):
     line: int
     document: Json
     order_key: int | None
+    has_empty_account: bool = False
 
     @property
     def id_field(self) -> str:
@@ -103,10 +104,10 @@ def read_command(line: Line, decimals: Decimals | None = None) -> FileCommand:
             raise InvalidCommandError(f"expire_time: {mistake}", "expire_time")
     document = _document_of(line.text or b"")
     if not is_unnamed:
-        return FileCommand(line.number, document, None)
+        return FileCommand(line.number, document, None, line.has_empty_account)
     document.pop(_id_field(document), None)  # It may be there as null.
     key = int.from_bytes(blake2b(_encoder.encode(document), digest_size=8).digest())
-    return FileCommand(line.number, document, key)
+    return FileCommand(line.number, document, key, line.has_empty_account)
 
 
 def share_id(command: FileCommand, order_line: int, ids: dict[int, str]) -> None:
@@ -192,7 +193,7 @@ class OrderFile:
                 self._order_lines[line.number] = line.order_line
             if command.order_key is not None:
                 keys.append(command.order_key)
-            row = _encoder.encode((command.line, command.order_key, command.document))
+            row = _encoder.encode((command.line, command.order_key, command.has_empty_account, command.document))
             self._rows.write(row.replace(b"\n", b" ") + b"\n")  # An array may be written over several lines.
         if faults:
             raise UnreadableLinesError(name, faults)
@@ -203,7 +204,7 @@ class OrderFile:
         self._rows.seek(0)
         ids: dict[int, str] = {}
         for row in self._rows:
-            line, key, text = _row_decoder.decode(row)
+            line, key, has_empty_account, text = _row_decoder.decode(row)
             document = _document_of(text)
             if key is not None:
                 equal_after = self._equal_after[key]
@@ -212,7 +213,7 @@ class OrderFile:
                 place = f"{equal_after} {self._batch}\n".encode(errors="surrogateescape")
                 name = blake2b(place + bytes(text), digest_size=12).hexdigest()
                 document[_id_field(document)] = f"{MADE_ID_PREFIX}{name}"
-            command = FileCommand(line, document, key)
+            command = FileCommand(line, document, key, has_empty_account)
             share_id(command, self._order_lines.get(line, 0), ids)
             if line >= first_line:
                 yield command

@@ -8,6 +8,8 @@ from io import BytesIO
 import pytest
 from typer.testing import CliRunner
 
+from cli.common.access import Access
+from cli.common.decimals import NodeDecimals
 from cli.files.bulk_submission import LostAnswers, _from_pipe
 from cli.files.order_file import OrderFile
 from cli.main import app
@@ -67,9 +69,9 @@ async def test_a_pipe_cancels_only_an_order_that_it_has_sent(tmp_path):
             yield line
 
     lost = LostAnswers(tmp_path / "lost")
-    _, order, cancel = [one async for one in _from_pipe(pipe(), 1, lost, None)]
+    _, order, cancel = [one async for one in _from_pipe(pipe(), 1, lost, NodeDecimals(Access()))]
     assert cancel.client_id == order.client_id
-    (refusal,) = [one async for one in _from_pipe(pipe(), 4, lost, None)]
+    (refusal,) = [one async for one in _from_pipe(pipe(), 4, lost, NodeDecimals(Access()))]
     assert "has not sent the order of line 3" in refusal["detail"]
 
 

@@ -31,14 +31,15 @@ ORDER_NAME: Final = {
     "client_order_id": "The order's id, as the account chose it.",
     "order_id": "The order's number, as the exchange gave it.",
     "symbol": "The order's instrument. Needed if several shards have an order with this id.",
-    "account": "The account that the order belongs to.",
+    "account": "The order's account. Default: the only account of your key, or else `default`.",
 }
+OWN_ACCOUNT: Final = "The account. It may be left out if your key is for only one."
 
 Order = Annotated[
     Any,
     options.fields_of_command(
         NewOrder,
-        account="The account that the order belongs to.",
+        account=ORDER_NAME["account"],
         client_order_id="Your id for the order or its list. If a submission fails, repeat it with the same id.",
         order_type="Default: limit. limit and stop_limit need --price; stop and stop_limit need --stop-price or "
         "--trailing-percent.",
@@ -152,6 +153,7 @@ submits(
     "cancel-all",
     CancelAll,
     "Cancels all open orders of an account, also stops and exits that wait.",
+    account=OWN_ACCOUNT,
     symbol="Only this instrument.",
     side="Only this side.",
 )
@@ -163,6 +165,7 @@ submits(
 
     A trading program that repeats it leaves no orders behind when it fails.
     """,
+    account=OWN_ACCOUNT,
     timeout_s="Up to 86400; 0 switches it off.",
 )
 

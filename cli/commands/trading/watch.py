@@ -53,7 +53,7 @@ def watch(
         default="book",
     ),
     account: str | None = options.text(
-        "--account", "ACCOUNT", "With --channel orders, balances or positions: the account."
+        "--account", "ACCOUNT", "With --channel orders, balances or positions. Default: the only account of your key."
     ),
     from_sequence: int | None = options.number(
         "--from-sequence",
@@ -75,7 +75,9 @@ def watch(
     If the node fails, the feed continues at another one without a gap or a repeat. Ctrl-C ends it. With --output table,
     each message is one line of text.
     """
-    if channel in OF_ACCOUNTS and account is None:
+    from cli.common.decimals import NodeDecimals
+
+    if channel in OF_ACCOUNTS and account is None and (account := NodeDecimals(access).own_account) is None:
         raise WrongUsageError(f"--channel {channel} needs an account; add --account")
     if channel in (BALANCES, POSITIONS) and (symbol is not None or from_sequence is not None):
         raise WrongUsageError(
@@ -99,11 +101,11 @@ def watch(
 
     def subscribe(client: RaftbookClient, from_sequence: int | None) -> Feed:
         if channel == BALANCES:
-            return client.own_balances(cast("str", account), interval_ms=interval_ms)
+            return client.own_balances(account, interval_ms=interval_ms)
         if channel == POSITIONS:
-            return client.own_positions(cast("str", account), interval_ms=interval_ms)
+            return client.own_positions(account, interval_ms=interval_ms)
         if channel == ORDERS:
-            return client.own_orders(cast("str", account), symbol=symbol, from_sequence=from_sequence)
+            return client.own_orders(account, symbol=symbol, from_sequence=from_sequence)
         market = cast("Literal['book', 'l3', 'trades']", channel)
         return client.feed(market, cast("str", symbol), from_sequence=from_sequence, interval_ms=interval_ms)
 

@@ -40,6 +40,8 @@ class Line(NamedTuple):
     fault: str = ""
     fix_fields: tuple[tuple[str, str], ...] = ()
     order_line: int = 0
+    has_empty_account: bool = False
+    """Whether its table has a column for the account, and this row names none."""
 
     def explained(self, error: InvalidCommandError) -> InvalidCommandError:
         """Returns the refusal of this line. It names a character that only looks right."""

@@ -148,6 +148,8 @@ class Table:
         if self._clock is not None:
             fields["timestamp"] = nanoseconds(row.cell(self._clock))
         line = command_line(row.number, fields, self._defaults)
+        if "account" not in fields and "account" in self._columns.values():
+            line = line._replace(has_empty_account=True)
         return line._replace(order_line=order_line) if order_line else line
 
     def _op(self, row: Row) -> str:
