@@ -278,7 +278,7 @@ class ParticipantChaos(Chaos):
             for account in (trader.account for trader in self._ours if trader.instance == name):
                 fills = await leader.fills(account=account, limit="all")
                 made += len({fill["trade_id"] for fill in fills if fill["log_index"] > first})
-            self._outcome.results.append(f"{name} has checked {found} of {made} own fills")
+            self.tell(f"{name} has checked {found} of {made} own fills")
             if lost := checks.lost_fills(made, found, log):
                 self._outcome.violations.append(f"fills: {name}: {lost}")
 
