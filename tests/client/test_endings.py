@@ -88,6 +88,27 @@ def report(number):
     return {"request_id": number, "report": {"status": "accepted", "log_index": 1}}
 
 
+@pytest.mark.parametrize("breaks", [False, True])
+async def test_new_commands_leave_when_half_of_many_reports_are_read_and_none_of_the_rest_is_lost(breaks):
+    connection, unread = Connection(), []
+
+    async def send_all(_):
+        unread.append(connection.incoming.qsize())
+        if breaks:
+            raise StreamEndedError("gone")
+
+    async with Session(ScriptedStreams(connection, Connection())) as session:
+        answers = [session.send({"op": "new", "client_order_id": f"a{number}"}) for number in range(200)]
+        await connection.has_sent.wait()
+        connection.send_all = send_all
+        for number in range(200):
+            connection.incoming.put_nowait(report(number + 1))
+        await answers[0]
+        later = session.send({"op": "new", "client_order_id": "b"})
+        assert (len(await asyncio.gather(*answers)), unread) == (200, [100])
+        later.cancel()
+
+
 async def test_an_answer_in_the_turn_in_which_its_owner_gives_up_ends_nothing():
     connection = Connection()
     async with Session(ScriptedStreams(connection)) as session:
