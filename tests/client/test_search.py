@@ -167,6 +167,18 @@ async def test_a_first_read_is_repeated_when_the_proxy_has_left_a_hanging_node(o
         assert (await client.submit(new("a1")))["status"] == "accepted"
 
 
+@pytest.mark.parametrize(("drawn", "place"), [(0.1, 2), (0.9, 1)])
+async def test_some_clients_of_a_failed_node_pass_over_a_busy_one(venue, monkeypatch, drawn, place):
+    _, own = venue
+    monkeypatch.setattr("random.SystemRandom.random", lambda _: drawn)
+    own[0].delays_s["/v1/stream"] = own[1].delays_s["/v1/stream"] = 2
+    async with RaftbookClient(one.url for one in own) as client, client.session() as session:
+        assert session.url == own[0].url
+        own[0].link.cut(refuse=True)
+        await session.submit(new("a1"))
+        assert session.url == own[place].url
+
+
 async def test_a_stream_waits_at_the_last_node_if_all_have_slow_handshakes(venue):
     for address in venue[1]:
         address.delays_s["/v1/stream"] = 4

@@ -10,6 +10,7 @@ import pytest
 from raftbook.basics import listening
 from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
 from tests.support.virtual_loop import VirtualLoop
+from tests.tiers import needs_linux
 
 
 class EndlessQueue(listening.Handshakes):
@@ -41,6 +42,18 @@ def test_each_wait_has_its_own_deadline(sent, timeout_s, fault, after_s):
         assert runner.run(connecting) == f"{fault} for {after_s} s"
         assert runner.get_loop().time() - began_at == pytest.approx(after_s, abs=0.5)
         assert ours.fileno() == -1
+
+
+async def test_a_client_that_has_left_the_queue_costs_no_handshake():
+    needs_linux("POLLRDHUP")
+    ours, theirs = socket.socketpair()
+    with theirs:
+        theirs.send(b"\x16")
+    tls, queue = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), listening.Handshakes()
+    fault = await listening.connect_protocol(
+        ours, asyncio.Protocol, tls=tls, handshake_timeout_s=5, shutdown_timeout_s=1, handshakes=queue
+    )
+    assert (fault, ours.fileno()) == ("it left before its handshake", -1)
 
 
 def test_a_node_waits_longer_than_haproxy():
