@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import json
 import os
+import re
 import shutil
 from collections.abc import Mapping
 from functools import partial
@@ -186,8 +187,12 @@ async def _run(asked: Options, output: OutputFormat | None) -> None:
         for recording in director.plan.recordings.values():
             for note in recording.notes:
                 tell(note)
-        if wants_table(output):
-            print(welcome(director.announcement(), director.plan.pairs), flush=True)
+        text = welcome(director.announcement(), director.plan.pairs)
+        if wants_table(output) and output is None:
+            print(fitted(text, shutil.get_terminal_size().columns), flush=True)
+            director.narrate()
+        elif wants_table(output):
+            print(text, flush=True)
         else:
             print_json(director.announcement())
         await asyncio.Event().wait()
@@ -206,6 +211,20 @@ Any API key works, and gets play money. To point ccxt at it:
 
 In another terminal: raftbook book {next(iter(symbols))} --watch{elsewhere}
 Ctrl-C closes it."""
+
+
+def fitted(text: str, columns: int) -> str:
+    """Breaks long lines after commas. The code has its commas inside brackets, so it stays valid."""
+    lines = []
+    for line in text.splitlines():
+        first, *parts = re.split(r"(?<=,) ", line)
+        lines.append(first)
+        for part in parts:
+            if len(lines[-1]) + len(part) < columns:
+                lines[-1] += f" {part}"
+            else:
+                lines.append(f"        {part}")
+    return "\n".join(lines)
 
 
 def _python(value: object) -> str:

@@ -16,7 +16,7 @@ import typer
 
 from cli.common import options
 from cli.display.errors import ExitCode, WrongUsageError, tell
-from cli.display.output import print_result
+from cli.display.output import console, print_result, wants_table
 
 app = typer.Typer()
 
@@ -74,7 +74,7 @@ def demo(
         return
 
     from cli.demo.scenario import Plan, run_scenario
-    from cli.demo.view import closing_json, closing_view, progress_view
+    from cli.demo.view import closing_json, closing_view, progress_view, verdict
 
     file = Path(data) if data is not None else None
     if seconds is None:  # Recorded order flow is replayed to its end.
@@ -84,6 +84,8 @@ def demo(
         with progress_view() as show:
             outcome = run_until_ended(run_scenario(plan, folder, show))
         print_result(closing_json(outcome), output, lambda _: closing_view(outcome))
+        if output is None and wants_table(output):
+            console().print(verdict(outcome))
         for problem in outcome.problems:
             tell(problem)
         if outcome.problems:

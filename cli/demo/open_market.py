@@ -42,6 +42,8 @@ async def run_open_market(kill_every_s: float | None, seed: int, rate: int, outp
             print("To cut the leader off for 20 seconds, while you watch a page:")
             print(f"""  curl {url}/sandbox/faults -d '{{"kind": "partition", "seconds": 20}}'""")
             print("Ctrl-C closes the market.", flush=True)
+            if output is None:
+                director.narrate()
         else:
             print_json({"pages": pages})
         while True:

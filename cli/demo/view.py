@@ -45,7 +45,10 @@ def progress_view() -> Iterator[Callable[[Run], None]]:
         yield _line_writer()
         return
     with Live(console=screen, auto_refresh=False, transient=True) as live:
-        yield lambda run: live.update(picture(run), refresh=True)
+        try:
+            yield lambda run: live.update(picture(run), refresh=True)
+        finally:
+            live.update(Group())  # Live draws its last picture uncropped, and cannot erase what scrolls away.
 
 
 def _line_writer() -> Callable[[Run], None]:
@@ -77,7 +80,7 @@ def picture(run: Run) -> Group:
     """The run at a glance: counts, nodes, top of the book."""
     headline = Text.assemble(
         (f"{time.monotonic() - run.started_at:5.1f} s  {run.phase}", "bold"),
-        f"   {run.recent_rate:,.0f} commands/s   {run.ledger.outcomes.total():,} answered, "
+        f"\n{'':9}{run.recent_rate:,.0f} commands/s   {run.ledger.outcomes.total():,} answered, "
         f"{run.ledger.trades:,} trades, {len(run.failovers)} failovers",
     )
     down = {"role": None, "digest": None}
@@ -88,6 +91,16 @@ def picture(run: Run) -> Group:
 def closing_view(outcome: Outcome) -> Group:
     partition = [] if outcome.partition is None else [_partition_table(outcome.partition, outcome)]
     return Group(_checks_table(outcome), *partition, _books_table(outcome))
+
+
+def verdict(outcome: Outcome) -> Text:
+    """The result in one line. It comes last, since the tables are higher than most terminals."""
+    check = outcome.check
+    return Text.assemble(
+        ("FAILED", "bold red") if outcome.problems else ("All checks passed", "bold green"),
+        f": {check.orders:,} orders, {len(outcome.failovers)} failovers, ",
+        f"{check.lost:,} lost, {check.duplicated:,} duplicated.",
+    )
 
 
 def _partition_table(partition: Partition, outcome: Outcome) -> Table:

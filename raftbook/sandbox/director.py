@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
+import os
+import sys
 import tempfile
 import time
 from collections import Counter
@@ -26,6 +28,8 @@ from raftbook.sandbox.market.markets import Markets
 from raftbook.sandbox.market.prices import Playback, Prices, checked_price
 from raftbook.sandbox.options import Options
 from raftbook.sandbox.plan import Plan, plan_of
+from raftbook.security.logs import configure_logs, wants_short_form
+from raftbook.security.terminal_log import narrator
 from raftbook.trials.processes.local_cluster import ended_at_once
 from raftbook.trials.processes.peer_network import PeerNetwork
 
@@ -78,6 +82,7 @@ class Director:
         self._turn = asyncio.Lock()
         """Held to trade, to reset, to kill a node and to add a fault, so that these never overlap."""
         self._resets = 0
+        self._narration: asyncio.Task[None] | None = None
         self._life: asyncio.Task[None] | None = None
         self._return: asyncio.Task[None] | None = None
         """It brings back a leader that was killed or cut off."""
@@ -111,7 +116,7 @@ class Director:
         self._nodes.serving.update(node_ids)
 
     def stop(self) -> None:
-        for task in (self._life, self._return):
+        for task in (self._life, self._return, self._narration):
             if task is not None:
                 task.cancel()
         self._nodes.kill_all()
@@ -133,6 +138,23 @@ class Director:
             "refusals": [refusal for _, refusals in reports for refusal in refusals],
             "unknown_requests": sum(map(Counter, await self._nodes.call_all("unknown_requests")), Counter[str]()),
         }
+
+    def narrate(self) -> None:
+        """Shows faults, resets and leaders from now on, if standard error is a terminal."""
+        if wants_short_form(os.environ, sys.stderr):
+            configure_logs("sandbox", os.environ)
+            self._narration = self._tasks.create_task(self._narrate_leaders())
+
+    async def _narrate_leaders(self) -> None:
+        named = None
+        while len(self.urls) > 1:
+            async with self._turn:
+                with contextlib.suppress(RaftbookError):  # The node has just ended.
+                    leader = (await self._nodes.call_one("status"))["leader"]
+                    if leader in self._nodes.connected and leader != named:
+                        narrator.info("%s is the leader", leader)
+                        named = leader
+            await asyncio.sleep(_TICK_S)
 
     # The market.
 
@@ -209,6 +231,7 @@ class Director:
             self._begin()
             await self._open(*self.urls, beginning=self._beginning)
             self._steps_at = time.monotonic() + _STEP_S
+        narrator.info("the sandbox was reset")
         return {"resets": self._resets}
 
     # Faults.
@@ -230,6 +253,7 @@ class Director:
             else:
                 self._faults.add(fault, time.monotonic())
                 await self._nodes.call_all("expect_faults", True)
+        narrator.info("fault: %s", fault.kind)
         return {**document}
 
     async def take_fault(self, visitor: Mapping[str, object]) -> Fault | None:
@@ -247,6 +271,7 @@ class Director:
             raise ProblemError(409, "one_node", "this sandbox has one node; start it with --nodes 3 to kill leaders")
         async with self._turn:
             leader = await self._leader_to_fail()
+            narrator.info("fault: the leader %s is killed", leader)
             if leader == asked_at:
                 self._nodes.expect_end(leader)
             else:
@@ -263,6 +288,7 @@ class Director:
         async with self._turn:
             leader = self._nodes.cut_off = await self._leader_to_fail()
             self._network.cut(leader)
+            narrator.info("fault: the leader %s is cut off from the other nodes", leader)
             self._returns_now = asyncio.Event()
             self._return = self._tasks.create_task(self._heal(leader, seconds))
         return leader
@@ -273,6 +299,7 @@ class Director:
         self._network.heal()
         await self._nodes.call([node_id], "rejoin")
         self._nodes.cut_off = None
+        narrator.info("%s is connected again", node_id)
 
     async def _leader_to_fail(self) -> str:
         """Returns the leader that all nodes name. Refuses while a node is away."""
@@ -295,6 +322,7 @@ class Director:
             await asyncio.wait_for(self._returns_now.wait(), returns_at - time.monotonic())
         await self._nodes.start(node_id)
         await self._open(node_id, beginning=None)
+        narrator.info("%s is running again", node_id)
         # A fault may have been added while the node opened its folder.
         await self._nodes.call([node_id], "expect_faults", bool(self._faults.waiting(time.monotonic())))
 

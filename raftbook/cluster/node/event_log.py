@@ -16,6 +16,7 @@ from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
 from raftbook.cluster.replication.raft_node import RaftNode
 from raftbook.errors import RaftbookError
 from raftbook.formats.json.asset_units import largest_total, warning_of_asset
+from raftbook.security.terminal_log import narrator
 from raftbook.vocabulary.commands import AddAsset
 from raftbook.vocabulary.events import Rejection
 from raftbook.vocabulary.execution import EntryResult, Report
@@ -50,6 +51,8 @@ class LeadershipLog:
             _log.info("new leader", leader=leader, before=self._last_leader, term=raft.term)
             self.changes += leader != self._last_leader
             self._last_leader = leader
+        else:
+            narrator.info("no leader; orders wait until a majority of the voters elects one")
 
 
 TOLERANCE_S: Final = 1.0
