@@ -16,6 +16,7 @@ async def test_every_operation_is_listed_found_and_opened(pages, cluster, http):
     await expect(operations).to_have_count(count := sum(map(len, paths.values())))
     await expect(new_order.locator(".row", has_text="time_in_force")).to_contain_text("one of gtc, ioc")
     assert await page.locator("*").count() < 2_000
+    assert await page.evaluate("document.fonts.load('14px Inter').then((fonts) => fonts.length)") == 1
 
     await new_order.get_by_text("Report", exact=True).first.click()
     await expect(new_order.get_by_text("log_index", exact=True)).to_be_visible()

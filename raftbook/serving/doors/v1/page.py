@@ -30,7 +30,7 @@ _MEDIA_TYPES: Final[Mapping[str, str]] = {
 }
 _REFERENCE_POLICY: Final = (
     "default-src 'none'; script-src 'self'; img-src 'self' data:; connect-src 'self'; "
-    "style-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+    "style-src 'self'; font-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 )
 
 _ASK_EACH_TIME: Final = "no-cache"

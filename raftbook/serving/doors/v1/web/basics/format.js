@@ -60,6 +60,17 @@ export function formatUnits(units, decimals) {
 }
 
 /**
+ * A decimal text with at most `decimals` decimals. A half is rounded away from zero.
+ * @param {string} text @param {number} decimals
+ */
+export function rounded(text, decimals) {
+  const [whole, fraction = ""] = text.split(".");
+  if (fraction.length <= decimals) return text;
+  const tenths = BigInt(whole + fraction.slice(0, decimals + 1));
+  return formatUnits((tenths + (tenths < 0n ? -5n : 5n)) / 10n, decimals);
+}
+
+/**
  * A decimal text as people read it: 1234567.50 as 1,234,567.50.
  * @param {string | number} text
  */

@@ -2,7 +2,7 @@
 
 import { messageOf } from "../basics/checks.js";
 import { byId, element, setText } from "../basics/dom.js";
-import { grouped } from "../basics/format.js";
+import { grouped, rounded } from "../basics/format.js";
 import { keyProblem, sentence } from "../basics/reasons.js";
 import { Api, Refused } from "../connection/api.js";
 import { NodeList } from "../connection/nodes.js";
@@ -14,6 +14,8 @@ import { readRoster } from "./roster.js";
 const INTERVAL_MS = 3_000;
 const ROWS_PER_TABLE = 15;
 const LEADING_RANKS = 3;
+const SHOWN_DIGITS = 8;
+const SANDBOX_TRADERS = ["sandbox-maker", "sandbox-taker"];
 const KEY = { role: "read", advice: "A read key is enough if the operator has turned the ranking on." };
 /** The end of an account that a roster has named. */
 const TAG = /(?=-[0-9a-f]{4}$)/;
@@ -38,7 +40,12 @@ async function ranking() {
     const count = (/** @type {string} */ name) => quotes.filter((each) => each === name).length;
     if (quotes.length > 0) query.set("asset", [...new Set(quotes)].sort((one, other) => count(other) - count(one))[0]);
   }
-  return (await api.get(String(query) === "" ? "/v1/ranking" : `/v1/ranking?${query}`)).document;
+  /** @type {V1.Ranking} */
+  const found = (await api.get(String(query) === "" ? "/v1/ranking" : `/v1/ranking?${query}`)).document;
+  // The parameter `without` would replace the operator's own list, so the page leaves out a sandbox's traders itself.
+  const hidden = found.accounts.filter(({ account }) => api.isSandbox.value && SANDBOX_TRADERS.includes(account));
+  const shown = found.accounts.filter((each) => !hidden.includes(each));
+  return { ...found, accounts: shown.map((each) => ({ ...each, rank: each.rank - hidden.filter(({ rank }) => rank < each.rank).length })) };
 }
 
 async function showNames() {
@@ -98,20 +105,22 @@ function show({ asset, ranked_by, accounts, warnings, settled }) {
 
 /**
  * Returns a function that writes an amount with as many decimals as any amount needs, and at least two if it has them.
+ * Beyond two decimals, it rounds so that the value of the middle account has SHOWN_DIGITS.
  * @param {V1.Standing[]} accounts @returns {(amount: string) => string}
  */
 function withoutNeedlessZeros(accounts) {
   /** @param {string | null} amount */
   const needed = (amount) => (amount?.split(".")[1] ?? "").replace(/0+$/, "").length;
   const decimals = accounts.reduce((most, { value, profit }) => Math.max(most, needed(value), needed(profit)), 2);
-  return (amount) => grouped(amount.replace(new RegExp(`(\\.\\d{${decimals}})\\d+`), "$1")).replace("-", "−");
+  const wholeDigits = accounts[accounts.length >> 1]?.value.split(".")[0].length ?? 0;
+  return (amount) => grouped(rounded(amount, Math.min(decimals, Math.max(2, SHOWN_DIGITS - wholeDigits)))).replace("-", "−");
 }
 
 /** @param {V1.Standing} standing @param {(amount: string) => string} text @param {number} lastRank */
 function row({ rank, account, value, profit, unpriced }, text, lastRank) {
   const person = names.get(account);
   const [name, tag = ""] = person ? [person] : account.split(TAG);
-  const sign = profit === null || !/[1-9]/.test(profit) ? "none" : profit.startsWith("-") ? "loss" : "gain";
+  const sign = profit === null || !/[1-9]/.test(text(profit)) ? "none" : profit.startsWith("-") ? "loss" : "gain";
   const colour = { none: "soft", loss: "sell-text", gain: "buy-text" }[sign];
   return element(
     "tr",

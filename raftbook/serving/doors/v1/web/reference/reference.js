@@ -100,7 +100,8 @@ function operationView(method, path, { operationId: id, summary, description, pa
     ...titled("Body", requestBody === undefined ? [] : partView(requestBody)),
     ...titled("Answers", Object.entries(responses).map(([status, answer]) => row(status, partView(answer)))),
   ];
-  const view = folded([element("code", {}, `${method.toUpperCase()} ${path}`), " ", summary], draw, { class: "operation", id });
+  const badge = element("span", { "data-method": method }, method.toUpperCase());
+  const view = folded([element("code", {}, badge, ` ${path}`), " ", summary], draw, { class: "operation", id });
   view.dataset.words = `${view.textContent} ${description}`.toLowerCase();
   view.addEventListener("toggle", () => view.open && history.replaceState(null, "", `#${id}`));
   return view;

@@ -192,6 +192,9 @@ export class Ticket {
     this.#fillInPrice(market);
     const { side, type, trailingPercent } = this.#read();
     const best = (side === "buy" ? market.asks : market.bids).best;
+    const quote = (/** @type {bigint | null} */ price) => (price === null ? "–" : this.#instrument.showPrice(price));
+    setText(byId("ticket-bid"), `Bid ${quote(market.bids.best)}`);
+    setText(byId("ticket-ask"), `Ask ${quote(market.asks.best)}`);
     setText(byId("ticket-best-label"), this.#instrument.isQuestion ? `Best price for ${this.#goods}` : side === "buy" ? "Best ask" : "Best bid");
     setText(byId("ticket-best"), best === null ? "–" : this.#instrument.withQuote(this.#instrument.showPrice(best)));
     const { units } = this.#check();
