@@ -16,11 +16,12 @@ from cli.common.access import Access, talk
 from cli.common.confirmation import Yes, ask_first
 from cli.common.diagnosis import remedy_of, why_no_quorum
 from cli.display.errors import ExitCode, WrongUsageError, option_of, tell, tell_warning
-from cli.display.output import OutputFormat, print_result
+from cli.display.order_summary import order_summary
+from cli.display.output import OutputFormat, print_result, wants_table
 from cli.display.render import report_view
 from cli.display.spreadsheet import print_report
 from raftbook.errors import OutcomeUnknownError
-from raftbook.vocabulary.commands import COMMANDS, CancelAfter, CancelAll
+from raftbook.vocabulary.commands import COMMANDS, CancelAfter, CancelAll, CancelOrder, NewList, NewOrder, ReplaceOrder
 from raftbook.vocabulary.types import Reason
 
 if TYPE_CHECKING:
@@ -95,12 +96,14 @@ def submit_and_report(
         op, fields, generate_client_order_id=new_client_order_id, admit=conditions, decimals=decimals
     )
     document = {**conditions.document(command), **decimals.missing_account(op, fields)}
+    is_summary = output is None and wants_table(output) and kind in (NewOrder, NewList, CancelOrder, ReplaceOrder)
+    view = order_summary if is_summary else report_view
 
     async def submit(client: RaftbookClient) -> tuple[Json, str | None]:
         report = await _report(client, document, wait_s)
         if has_new_id:
             report = _as_first_try(report)
-        print_result(report, output, report_view, print_report)  # Before the next request, which may fail or hang.
+        print_result(report, output, view, print_report)  # Before the next request, which may fail or hang.
         return report, await _remedy(client, document, report, wait_s)
 
     report, remedy = talk(access, submit)
@@ -115,6 +118,8 @@ def submit_and_report(
         then = f"{remedy or 'check `raftbook cluster status`'}; then {_submit_again(document)}"
         tell(f"the outcome of {submission} is unknown after {wait_s:g} s; {then}")
         raise typer.Exit(ExitCode.OUTCOME_UNKNOWN)
+    if report["status"] == "pending" and is_summary:
+        tell(f"to learn the outcome, {_submit_again(document)}")
 
 
 def op_of(kind: type[Command]) -> str:

@@ -63,7 +63,7 @@ def report_view(report: Json) -> Group:
     if report.get("origin") is not None:
         outcome.append(f" (submission {report['origin']} / {report['origin_sequence']})", style="dim")
     elif report.get("reason") is not None:
-        outcome.append(f": {_reason(report)}")  # It has no place in the log, so no event says why.
+        outcome.append(f": {reason_words(report)}")  # It has no place in the log, so no event says why.
     orders = [report["order"]] if report.get("order") else report.get("orders")
     table = [FittingTable(None, ORDERS, orders)] if orders else []
     lines = [event_line(event) for event in _shown(report.get("events") or ())]
@@ -173,7 +173,7 @@ def event_line(event: Json) -> str:
     if kind.endswith(str(told["status"])):
         told["status"] = None
     if told["reason"] is not None:
-        told["reason"] = _reason(event)
+        told["reason"] = reason_words(event)
     if told["cancel_at"] is not None:
         told["cancel_at"] = utc_time(told["cancel_at"])[:19]
     refused, moved = event.get("status") == "rejected", event.get("event") in ("transferred", "instrument_settled")
@@ -216,7 +216,7 @@ def auction_words(event: Json) -> str:
     return told if side is None else f"{told}, imbalance {event['imbalance_quantity']} {side}"
 
 
-def _reason(event: Json) -> str:
+def reason_words(event: Json) -> str:
     reason = str(event["reason"])
     if event.get("prevented_by_order_id") is not None:
         reason += f": prevented by order {event['prevented_by_order_id']}"

@@ -11,7 +11,7 @@ from cli.common import options
 from cli.common.access import Access, talk
 from cli.common.diagnosis import of_account
 from cli.common.submission import submits
-from cli.display.output import print_result
+from cli.display.output import print_result, wants_table
 from cli.display.render import ASSETS, BALANCES
 from cli.display.spreadsheet import BALANCE_COLUMNS, MONEY_COLUMNS, POSITION_COLUMNS, print_rows
 from cli.display.tables import FittingTable
@@ -63,6 +63,10 @@ def positions(
         access,
         lambda client: of_account(client, account, client.positions(account=account, symbol=symbol, **read._asdict())),
     )
+    if not found and output is None and wants_table(output):
+        print("No positions. This command lists only contracts.")
+        print("See `raftbook balances` for assets, and `raftbook fills` for trades.")
+        return
     print_result(found, output, partial(FittingTable, "positions", POSITIONS), partial(print_rows, POSITION_COLUMNS))
 
 

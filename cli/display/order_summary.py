@@ -1,0 +1,122 @@
+"""What `submit`, `cancel` and `replace` say on a terminal: a report in a few sentences. Pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from decimal import Decimal
+from typing import TYPE_CHECKING, Final
+
+from cli.display.render import event_line, reason_words, report_view
+from cli.display.tables import STYLES, Json, utc_time
+
+if TYPE_CHECKING:
+    from rich.console import RenderableType
+
+_STATES: Final = {
+    "open": "is in the book",
+    "untriggered": "waits for its trigger",
+    "inactive": "waits for its entry",
+    "filled": "is filled",
+    "canceled": "was canceled",
+    "expired": "has expired",
+    "rejected": "was refused",
+}
+_TERMS: Final = {
+    "stop_price": "stop price {}",
+    "trailing_percent": "trails by {} %",
+    "display_quantity": "displays {}",
+    "expire_time": "expires at {:.19} UTC",
+}
+_TOLD_BY_STATE: Final = ("order_accepted", "order_replaced", "order_canceled", "order_activated", "order_triggered")
+"""These events need no line of their own if they are about the report's orders."""
+
+
+def order_summary(report: Json) -> RenderableType:
+    from rich.text import Text
+
+    if report["status"] not in ("accepted", "rejected") or "omitted" in report:
+        return report_view(report)  # It says where to find the rest.
+    text = Text("\n".join(_lines(report)))
+    for word, meaning in (("bought", "buy"), ("sold", "sell"), ("canceled", "canceled"), ("refused", "rejected")):
+        text.highlight_regex(rf"\b{word}\b", STYLES[meaning])
+    return text
+
+
+def _lines(report: Json) -> Iterator[str]:
+    events = report["events"]
+    if report.get("duplicate"):
+        yield "duplicate: this order was sent before, and counts only once"
+    if report["status"] == "rejected":
+        yield f"refused: {reason_words(report)}"
+        orders = []
+    else:
+        orders = [report["order"]] if report.get("order") else report.get("orders", [])
+    for order in orders:
+        yield from _order_lines(order, events)
+    own = {order["order_id"] for order in orders}
+    for event in events:
+        kind = event["event"]
+        if kind == "trade":
+            if own.isdisjoint((event["maker_order_id"], event["taker_order_id"])):
+                yield f"also: {event_line(event)}"
+        elif kind.endswith("_rejected") or (kind in _TOLD_BY_STATE and event["order_id"] in own):
+            continue
+        elif kind == "order_canceled":
+            part = "the rest of " if Decimal(event["filled_quantity"]) else ""
+            yield f"also canceled: {part}{_name(event)} (order {event['order_id']})"
+            yield from _reasons([event])
+        elif kind == "order_restated":
+            if event["reason"] not in ("iceberg_refresh", "trailing"):  # These leave the quantity as it is.
+                yield f"order {event['order_id']} was changed to a quantity of {event['quantity']}"
+                yield from _reasons([event])
+        else:
+            yield f"also: {event_line(event)}"
+
+
+def _order_lines(order: Json, events: Sequence[Json]) -> Iterator[str]:
+    """Yields a headline, and then the order's remainder, terms and fees."""
+    number, status, filled = order["order_id"], order["status"], Decimal(order["filled_quantity"])
+    own = [event for event in events if event.get("order_id") == number]
+    fills = [(one, role) for one in events for role in ("maker", "taker") if one.get(f"{role}_order_id") == number]
+    filled_now = sum(Decimal(trade["quantity"]) for trade, _ in fills)
+    is_replaced = any(event["event"] == "order_replaced" for event in own)
+    is_new_trade = bool(fills) and filled_now == filled and not is_replaced
+
+    prices = {trade["price"] for trade, _ in fills}
+    price = prices.pop() if len(prices) == 1 and filled_now == filled else f"an average of {order.get('average_price')}"
+    traded = f"{'bought' if order['side'] == 'buy' else 'sold'} {filled:f} {order['symbol']} at {price}"
+    if is_new_trade:
+        yield f"{order['account']} {traded} (order {number}, {'filled' if status == 'filled' else 'partly filled'})"
+    else:
+        yield f"{'replaced: ' if is_replaced else ''}{_name(order)} {_STATES[status]} (order {number})"
+        if filled:
+            yield f"  in all, it has {traded}" + (f", {filled_now:f} of them just now" if fills else "")
+    if filled and (rest := Decimal(order["quantity"]) - filled) > 0:
+        limit = f" at {order['price']}" if status == "open" and "price" in order else ""
+        yield f"  the remainder of {rest:f} {_STATES[status]}{limit}"
+    elif filled and status == "canceled":  # It was for an amount of money, and the book ran out.
+        yield "  the remainder of its amount was canceled"
+    yield from _reasons([event for event in own if event["event"] == "order_canceled"])
+    if Decimal(order["leaves_quantity"]):
+        for name in filter(order.get, _TERMS):
+            yield "  " + _TERMS[name].format(utc_time(order[name]) if name == "expire_time" else order[name])
+    yield from _fees(fills)
+
+
+def _name(order: Json) -> str:
+    """`bob's order to sell 10 ACME at 100.00`."""
+    kind, limit = ("order", f" at {order['price']}") if "price" in order else ("market order", "")
+    return f"{order['account']}'s {kind} to {order['side']} {order['quantity']} {order['symbol']}{limit}"
+
+
+def _reasons(events: Sequence[Json]) -> list[str]:
+    return [f"  reason: {reason_words(event)}" for event in events if event.get("reason") not in (None, "requested")]
+
+
+def _fees(fills: Sequence[tuple[Json, str]]) -> list[str]:
+    """Adds up the fees by asset. A fill is a trade, and the order's role in it."""
+    fees: defaultdict[str, Decimal] = defaultdict(Decimal)
+    for trade, role in fills:
+        fees[trade.get(f"{role}_fee_asset", "")] += Decimal(trade.get(f"{role}_fee", 0))
+    return [f"  fee: {fee:f} {asset}".rstrip() for asset, fee in fees.items() if fee]
