@@ -24,6 +24,13 @@ if TYPE_CHECKING:
 app = typer.Typer()
 
 _PORT: Final = options.whole_number(1, 65535)
+REHEARSAL: Final = """--host: several hosts must be separate machines, not loopback.
+To rehearse a secured cluster here, give only --host 127.0.0.1, and start that
+node as init says. Then, in its folder, add n2, and n3 in the same way:
+    export RAFTBOOK_URL=https://127.0.0.1:8101
+    export RAFTBOOK_API_KEY=@admin.key RAFTBOOK_CA_FILE=certs/ca.pem
+    raftbook node join $RAFTBOOK_URL --id n2 &
+    raftbook cluster promote n2    # once it has joined"""
 
 
 @app.command()
@@ -120,6 +127,8 @@ def _checked_venue(
         node_names("n1", hosts)
     except CertificateError as error:
         raise WrongUsageError(f"--host: {error}") from error
+    if len(hosts) > 1 and all(map(is_loopback, hosts)):
+        raise WrongUsageError(REHEARSAL)
     if len(hosts) > 1 and (len(set(hosts)) < len(hosts) or any(map(is_loopback, hosts))):
         raise WrongUsageError("--host: give each machine once, with the address at which the others reach it")
     if hosts and public_url is not None:

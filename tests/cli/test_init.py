@@ -182,6 +182,7 @@ def test_nothing_is_overwritten(tmp_path, name):
         ("--host 0.0.0.0", "not the address of one machine"),
         ("--host a --host A", "each machine once"),
         ("--host a --host localhost", "each machine once"),
+        ("--host 127.0.0.1 --host 127.0.0.2 --host 127.0.0.3", "To rehearse a secured cluster"),
         ("--host n2 --host n1", "could pretend"),
         ("--public-url http://a.example", "expected https"),
         ("--public-url https://a.example/game", "without a path"),
