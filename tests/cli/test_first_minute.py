@@ -9,6 +9,7 @@ import shlex
 import pytest
 from typer.testing import CliRunner
 
+from cli.common.first_guesses import GUESSES
 from cli.demo.command import next_command
 from cli.main import app
 from tests.cli.served_node import served_node
@@ -67,6 +68,16 @@ def test_a_bare_node_start_founds_nothing_and_shows_commands(tmp_path, monkeypat
     assert (result.exit_code, list(tmp_path.iterdir())) == (2, [])
     for command in ("node start --config single", "node start --config local-3 --id n3", "init"):
         assert f"\n    raftbook {command}" in result.stderr
+
+
+@pytest.mark.parametrize(("guesses", "advice"), GUESSES.items(), ids=[guesses[0] for guesses in GUESSES])
+def test_a_wrong_guess_points_to_a_command_that_exists(guesses, advice):
+    for guess in guesses:
+        result = run(guess.replace("* ", "orders ").replace("*", "7"))
+        assert (result.exit_code, result.stdout) == (2, "")
+        assert result.stderr.endswith(f"; {advice}\n")
+    for command in re.findall(r"`raftbook (.+?)`", advice):
+        assert run(f"{command} --help").exit_code == 0
 
 
 def test_the_help_begins_with_the_main_job():

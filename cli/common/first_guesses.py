@@ -1,0 +1,40 @@
+"""Commands and options that newcomers try and that do not exist, and what to type in their place. Pure."""
+
+from __future__ import annotations
+
+from typing import Final
+
+GUESSES: Final = {
+    ("buy", "order", "place"): "use `raftbook submit buy 10 ACME @ 100`; `raftbook orders` lists orders",
+    ("sell",): "use `raftbook submit sell 10 ACME @ 100`",
+    ("amend", "modify", "replace *", "replace --id"): "use `raftbook replace --order-id N --price PRICE`",
+    ("cancel --all", "cancel all"): "use `raftbook cancel-all --account ACCOUNT`",
+    ("cancel *", "cancel --id"): "use `raftbook cancel --order-id N --account ACCOUNT`",
+    ("submit --market",): "use `raftbook submit buy 10 ACME --type market`",
+    ("orders --all",): "use `raftbook orders --status all`",
+    ("symbols", "markets"): "use `raftbook instruments`",
+    ("depth", "price", "quote", "ticker", "book --symbol"): "use `raftbook book SYMBOL`",
+    ("portfolio",): "use `raftbook balances`, or `raftbook positions` for contracts",
+    ("serve", "run"): "use `raftbook node start --config single`",
+    ("cluster start",): "start each node in its own terminal: `raftbook node start --config local-3 --id n1`",
+    ("cluster init",): "use `raftbook init FOLDER`",
+    ("sandbox start",): "use `raftbook sandbox`",
+    ("stop", "node stop", "instance stop", "sandbox stop"): "press Ctrl-C in its terminal, or send it SIGTERM",
+    ("cluster stop",): "press Ctrl-C in the terminal of each node, or send each SIGTERM",
+    ("node restart",): "press Ctrl-C in its terminal, and run the same `raftbook node start` again",
+    ("nodes", "node status", "node list"): "use `raftbook cluster status`",
+    ("node start --port",): "the ports are in the configuration; `raftbook init FOLDER --port PORT` writes one",
+    ("instrument create",): "use `raftbook instrument add`",
+    ("account add",): "`raftbook account create` creates an API key",
+    ("login",): "give your key with --api-key @FILE, or in RAFTBOOK_API_KEY",
+    ("version", "-V", "-v"): "use `raftbook --version`",
+    ("* --json",): "results are JSON in a pipe, or with -o json",
+}
+"""What follows `raftbook` -> advice. A star stands for any command, or for any argument."""
+
+
+def advice_for(command: str, word: str) -> str | None:
+    """Returns the advice for a `word` that `command` does not know. `command` is empty for `raftbook` itself."""
+    advice = {guess: text for guesses, text in GUESSES.items() for guess in guesses}
+    general = f"* {word}" if word.startswith("-") else f"{command} *"
+    return advice.get(f"{command} {word}".strip(), advice.get(general))
