@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 GUESSES: Final = {
-    ("buy", "order", "place"): "use `raftbook submit buy 10 ACME @ 100`; `raftbook orders` lists orders",
+    ("buy", "place"): "use `raftbook submit buy 10 ACME @ 100`",
+    ("order",): "use `raftbook submit` or `raftbook orders`",
     ("sell",): "use `raftbook submit sell 10 ACME @ 100`",
     ("amend", "modify", "replace *", "replace --id"): "use `raftbook replace --order-id N --price PRICE`",
     ("cancel --all", "cancel all"): "use `raftbook cancel-all --account ACCOUNT`",
@@ -19,7 +20,7 @@ GUESSES: Final = {
     ("cluster start",): "start each node in its own terminal: `raftbook node start --config local-3 --id n1`",
     ("cluster init",): "use `raftbook init FOLDER`",
     ("sandbox start",): "use `raftbook sandbox`",
-    ("stop", "node stop", "instance stop", "sandbox stop"): "press Ctrl-C in its terminal, or send it SIGTERM",
+    ("stop", "node stop", "instance stop", "sandbox stop"): "press Ctrl-C in its terminal, or send SIGTERM",
     ("cluster stop",): "press Ctrl-C in the terminal of each node, or send each SIGTERM",
     ("node restart",): "press Ctrl-C in its terminal, and run the same `raftbook node start` again",
     ("nodes", "node status", "node list"): "use `raftbook cluster status`",

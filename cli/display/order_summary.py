@@ -49,7 +49,7 @@ def _lines(report: Json) -> Iterator[str]:
         yield "duplicate: this order was sent before, and counts only once"
     if report["status"] == "rejected":
         yield f"refused: {reason_words(report)}"
-        orders = []
+        orders: Sequence[Json] = []
     else:
         orders = [report["order"]] if report.get("order") else report.get("orders", [])
     for order in orders:
