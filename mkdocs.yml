@@ -98,6 +98,7 @@ nav:
   - Home: index.md
   - Get started:
       - quick-start.md
+      - instances.md
       - page.md
       - terminal.md
   - Concepts:

@@ -31,7 +31,6 @@ from raftbook.engine import (
     TimeInForce,
 )
 from raftbook.state_machine import StateMachine
-from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
 from raftbook.trials.processes.recorded_flow import read_commands
 from raftbook.trials.simulation.workload import OrderFlow
 from raftbook.vocabulary import RawRun, encode_entry
@@ -199,10 +198,10 @@ def _tell(sentence: str) -> None:
 
 
 def recorded_file() -> Path | None:
-    """The tests look for it in the same place."""
-    folder = os.environ.get("RAFTBOOK_TEST_DATA") or PROJECT_FOLDER.parent / "shared" / "data"
+    """Returns the recorded day, if RAFTBOOK_TEST_DATA names a folder that has it."""
+    folder = os.environ.get("RAFTBOOK_TEST_DATA", "")
     path = Path(folder) / RECORDED_FILE
-    return path if path.is_file() else None
+    return path if folder and path.is_file() else None
 
 
 SCENARIOS: Final[dict[str, Callable[[Engine, Bench], Chunks]]] = {

@@ -158,12 +158,17 @@ def nodes_in_memory():
 
 
 @pytest.fixture(scope="session")
-def order_flow_data() -> Path:
+def recordings_folder() -> Path:
+    """The place of the recorded markets, which may not exist."""
+    return Path(os.environ.get("RAFTBOOK_TEST_DATA") or PROJECT_ROOT.parent / "shared" / "data")
+
+
+@pytest.fixture(scope="session")
+def order_flow_data(recordings_folder: Path) -> Path:
     """The folder with the recorded markets. A test skips only if no folder is named and the usual one is absent."""
-    named = os.environ.get("RAFTBOOK_TEST_DATA")
-    folder = Path(named) if named else PROJECT_ROOT.parent / "shared" / "data"
+    named, folder = os.environ.get("RAFTBOOK_TEST_DATA"), recordings_folder
     if not named and not folder.exists():
-        pytest.skip("no recorded markets in ../shared/data or RAFTBOOK_TEST_DATA")  # The scripts in .ci look for this.
+        pytest.skip("no recorded markets; set RAFTBOOK_TEST_DATA")  # The scripts in .ci look for this.
     if not (folder / "AMZN_flow_5.csv.gz").is_file():
         pytest.fail(f"{folder} lacks AMZN_flow_5.csv.gz: put it there, or name its folder in RAFTBOOK_TEST_DATA")
     return folder

@@ -125,7 +125,8 @@ def figures_of(measured):
 
 
 @pytest.mark.long
-def test_the_engine(bench, monkeypatch):
+def test_the_engine(bench, monkeypatch, recordings_folder):
+    monkeypatch.setenv("RAFTBOOK_TEST_DATA", str(recordings_folder))
     recorded = engine.recorded_file()
     if recorded is not None:
         with gzip.open(recorded, "rt") as day:

@@ -28,6 +28,7 @@ PAGES = {
         "docs/reference/binary.md",
         "docs/reference/stamps.md",
         "docs/order-files.md",
+        "docs/instances.md",
         "docs/check-the-venue.md",
     ): NODES_READY,
     ("docs/money.md", "docs/binance/index.md", "docs/linked-orders.md"): "curl -sf http://127.0.0.1:8101/readyz",
