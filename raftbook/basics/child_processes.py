@@ -16,10 +16,25 @@ from multiprocessing.context import SpawnContext
 from pathlib import Path
 from typing import Final
 
-from raftbook.basics.systems import END_SIGNALS, KILL, lower_priority
+from raftbook.basics.systems import END_SIGNALS, IS_WINDOWS, KILL, lower_priority
+from raftbook.errors import ConfigError
 
 _SAFE_PATH: Final = "PYTHONSAFEPATH"
 _NICENESS: Final = 10
+_PYTHON: Final = re.compile(r"(platform-)?python[\d.]*[dtw]*(\.exe)?", re.IGNORECASE)
+
+
+def find_python() -> str:
+    """Returns an interpreter of this installation. `sys.executable` may be the user's program, as under uWSGI."""
+    name = "python.exe" if IS_WINDOWS else f"bin/python{sys.version_info.major}.{sys.version_info.minor}"
+    if not getattr(sys, "frozen", False):
+        for path in (Path(sys.executable or ""), Path(sys.exec_prefix, name), Path(sys.base_exec_prefix, name)):
+            if _PYTHON.fullmatch(path.name) and path.is_file():
+                return str(path)
+    raise ConfigError(
+        f"raftbook needs a Python for its child process, but sys.executable ({sys.executable}) is a frozen or "
+        "embedding program; run `raftbook instance start` or `raftbook sandbox` beside it, and use raftbook.connect()"
+    )
 
 
 def module_command(module: str) -> list[str]:

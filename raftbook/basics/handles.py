@@ -7,34 +7,18 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import subprocess
 import sys
 import threading
 from contextlib import suppress
-from pathlib import Path
 from typing import Any, Final
 
 from raftbook import errors
-from raftbook.basics.child_processes import module_command, with_import_path
+from raftbook.basics.child_processes import find_python, module_command, with_import_path
 from raftbook.basics.systems import IS_WINDOWS, OWN_GROUP, read_when_ready
 
 _PARENT: Final = "PARENT_OF_RAFTBOOK"
 _POLL_S: Final = 0.2
-_PYTHON: Final = re.compile(r"(platform-)?python[\d.]*[dtw]*(\.exe)?", re.IGNORECASE)
-
-
-def _find_python() -> str:
-    """Returns an interpreter of this installation. `sys.executable` may be the user's program, as under uWSGI."""
-    name = "python.exe" if IS_WINDOWS else f"bin/python{sys.version_info.major}.{sys.version_info.minor}"
-    if not getattr(sys, "frozen", False):
-        for path in (Path(sys.executable or ""), Path(sys.exec_prefix, name), Path(sys.base_exec_prefix, name)):
-            if _PYTHON.fullmatch(path.name) and path.is_file():
-                return str(path)
-    raise errors.ConfigError(
-        f"raftbook needs a Python for its child process, but sys.executable ({sys.executable}) is a frozen or "
-        "embedding program; run `raftbook instance start` or `raftbook sandbox` beside it, and use raftbook.connect()"
-    )
 
 
 class Child:
@@ -45,7 +29,7 @@ class Child:
         self._ending = threading.Lock()
         self._rest: bytes | None = None
         self.process = subprocess.Popen(  # noqa: S603 (it runs our own module)
-            [_find_python(), *module_command(module)[1:], *arguments],
+            [find_python(), *module_command(module)[1:], *arguments],
             env=with_import_path({**environment, _PARENT: str(self._parent_id)}),
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,

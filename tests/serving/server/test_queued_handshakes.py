@@ -8,6 +8,7 @@ import ssl
 import pytest
 
 from raftbook.basics import listening
+from raftbook.basics.systems import has_hung_up
 from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
 from tests.support.virtual_loop import VirtualLoop
 from tests.tiers import needs_linux
@@ -44,15 +45,20 @@ def test_each_wait_has_its_own_deadline(sent, timeout_s, fault, after_s):
         assert ours.fileno() == -1
 
 
-async def test_a_client_that_has_left_the_queue_costs_no_handshake():
-    needs_linux("POLLRDHUP")
-    ours, theirs = socket.socketpair()
-    with theirs:
+def test_a_client_that_has_left_the_queue_costs_no_handshake():
+    needs_linux("TCP_INFO")
+    with socket.create_server(("127.0.0.1", 0)) as server, socket.create_connection(server.getsockname()) as theirs:
         theirs.send(b"\x16")
+        ours, _ = server.accept()
+        assert not has_hung_up(ours)
+    ours.recv(2, socket.MSG_PEEK | socket.MSG_WAITALL)  # Wait until the close has arrived.
     tls, queue = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), listening.Handshakes()
-    fault = await listening.connect_protocol(
-        ours, asyncio.Protocol, tls=tls, handshake_timeout_s=5, shutdown_timeout_s=1, handshakes=queue
-    )
+    with asyncio.Runner(loop_factory=VirtualLoop) as runner:
+        fault = runner.run(
+            listening.connect_protocol(
+                ours, asyncio.Protocol, tls=tls, handshake_timeout_s=5, shutdown_timeout_s=1, handshakes=queue
+            )
+        )
     assert (fault, ours.fileno()) == ("it left before its handshake", -1)
 
 
