@@ -15,6 +15,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any, Final, TextIO
 
+from raftbook.security.client_addresses import is_loopback
 from raftbook.security.redaction import redacted
 
 narrator: Final = logging.getLogger("raftbook.terminal")
@@ -35,7 +36,7 @@ _SENTENCES: Final = {
     "peer_disconnected": ("peer_disconnected {peer}", ""),
     "peer_not_connected": ("peer_not_connected {peer}", ""),
     "books taken": ("books taken from {url}", ""),
-    "request": ("{method} {path} got {status} in {took_ms} ms, request {request_id}", "client"),
+    "request": ("{method} {path} got {status} in {took_ms} ms, request {request_id}", ""),
 }
 """By event: its sentence, and the values that it leaves out. All other values follow the sentence."""
 _BLOCKS: Final = ("node started", "instance ready")
@@ -58,6 +59,8 @@ def short_text(_logger: object, _method: str, fields: Mapping[str, Any]) -> str:
     values = {name: value for name, value in fields.items() if name not in _NOT_VALUES}
     if values.get("node_id") == fields["node"]:
         del values["node_id"]
+    if event == "request" and not _remote_host(fields):
+        values.pop("client", None)
     with suppress(KeyError):  # The event has no sentence, or lacks a value for it.
         sentence, left_out = _SENTENCES[event]
         text = sentence.format_map(fields)
@@ -169,4 +172,12 @@ def _kind_of_request(fields: Mapping[str, Any]) -> str | None:
     if fields.get("event") != "request" or not _GENERATED_ID.fullmatch(fields.get("request_id", "")):
         return None
     key = f"; key_id={fields['key_id']}" if fields["key_id"] else ""
-    return _escaped(redacted(f"{fields['method']} {fields['path']} got {fields['status']}{key}"))
+    client = f"; client={host}" if (host := _remote_host(fields)) else ""
+    return _escaped(redacted(f"{fields['method']} {fields['path']} got {fields['status']}{key}{client}"))
+
+
+def _remote_host(fields: Mapping[str, Any]) -> str:
+    """Returns the client's address without the port of IPv4, or "" if the client is on this machine."""
+    client = str(fields.get("client", ""))
+    host = client.rpartition(":")[0]
+    return "" if is_loopback(host) else host if "." in host else client
