@@ -8,7 +8,9 @@ GUESSES: Final = {
     ("buy", "place"): "use `raftbook submit buy 10 ACME @ 100`",
     ("order",): "use `raftbook submit` or `raftbook orders`",
     ("sell",): "use `raftbook submit sell 10 ACME @ 100`",
-    ("amend", "modify", "replace *", "replace --id"): "use `raftbook replace --order-id N --price PRICE`",
+    ("amend", "modify", "replace *", "replace --id"): (
+        "use `raftbook replace --order-id N --account ACCOUNT --price PRICE`"
+    ),
     ("cancel --all", "cancel all"): "use `raftbook cancel-all --account ACCOUNT`",
     ("cancel *", "cancel --id"): "use `raftbook cancel --order-id N --account ACCOUNT`",
     ("submit --market",): "use `raftbook submit buy 10 ACME --type market`",
@@ -25,11 +27,12 @@ GUESSES: Final = {
     ("node restart",): "press Ctrl-C in its terminal, and run the same `raftbook node start` again",
     ("nodes", "node status", "node list"): "use `raftbook cluster status`",
     ("node start --port",): "the ports are in the configuration; `raftbook init FOLDER --port PORT` writes one",
+    ("instance start --port",): "use --listen 127.0.0.1:PORT",
     ("instrument create",): "use `raftbook instrument add`",
     ("account add",): "`raftbook account create` creates an API key",
     ("login",): "give your key with --api-key @FILE, or in RAFTBOOK_API_KEY",
     ("version", "-V", "-v"): "use `raftbook --version`",
-    ("* --json",): "results are JSON in a pipe, or with -o json",
+    ("* --json",): "most commands print JSON in a pipe, or with -o json",
 }
 """What follows `raftbook` -> advice. A star stands for any command, or for any argument."""
 

@@ -25,7 +25,7 @@ _STATES: Final = {
 _TERMS: Final = {
     "stop_price": "stop price {}",
     "trailing_percent": "trails by {} %",
-    "display_quantity": "displays {}",
+    "display_quantity": "displays {} at a time",
     "expire_time": "expires at {:.19} UTC",
 }
 _TOLD_BY_STATE: Final = ("order_accepted", "order_replaced", "order_canceled", "order_activated", "order_triggered")
@@ -58,13 +58,15 @@ def _lines(report: Json) -> Iterator[str]:
     for event in events:
         kind = event["event"]
         if kind == "trade":
-            if own.isdisjoint((event["maker_order_id"], event["taker_order_id"])):
-                yield f"also: {event_line(event)}"
+            maker, taker = event["maker_order_id"], event["taker_order_id"]
+            if own.isdisjoint((maker, taker)):
+                traded = f"{event['quantity']} {event['symbol']} at {event['price']}"
+                yield f"also traded: {traded} (orders {maker} and {taker})"
         elif kind.endswith("_rejected") or (kind in _TOLD_BY_STATE and event["order_id"] in own):
             continue
-        elif kind == "order_canceled":
+        elif kind in ("order_canceled", "order_triggered", "order_activated"):
             part = "the rest of " if Decimal(event["filled_quantity"]) else ""
-            yield f"also canceled: {part}{_name(event)} (order {event['order_id']})"
+            yield f"also {kind.removeprefix('order_')}: {part}{_name(event)} (order {event['order_id']})"
             yield from _reasons([event])
         elif kind == "order_restated":
             if event["reason"] not in ("iceberg_refresh", "trailing"):  # These leave the quantity as it is.

@@ -22,7 +22,7 @@ alice's order to buy 4 ACME at 100.00 is filled (order 2)
   in all, it has bought 4 ACME at an average of 100.00
 $ submit sell 2 ACME @ 101 --account bob --display-quantity 1
 bob's order to sell 2 ACME at 101.00 is in the book (order 3)
-  displays 1
+  displays 1 at a time
 $ submit buy 12 ACME @ 101 --account alice
 alice bought 8 ACME at an average of 100.25 (order 4, partly filled)
   the remainder of 4 is in the book at 101.00
@@ -55,6 +55,17 @@ bob's market order to sell 3 ACME waits for its entry (order 2)
 $ cancel --order-id 1 --account bob
 bob's order to buy 3 ACME at 90.00 was canceled (order 1)
 also canceled: bob's market order to sell 3 ACME (order 2)
+$ submit buy 1 ACME @ 90 --stop-loss 80 --account bob
+bob's order to buy 1 ACME at 90.00 is in the book (order 3)
+bob's market order to sell 1 ACME waits for its entry (order 4)
+  stop price 80.00
+$ submit buy 2 ACME @ 80 --account carol
+carol's order to buy 2 ACME at 80.00 is in the book (order 5)
+$ submit sell 2 ACME @ 80 --account alice
+alice sold 2 ACME at an average of 85.00 (order 6, filled)
+also activated: bob's market order to sell 1 ACME (order 4)
+also triggered: bob's market order to sell 1 ACME (order 4)
+also traded: 1 ACME at 80.00 (orders 5 and 4)
 """,
 }
 
