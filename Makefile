@@ -22,7 +22,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: demo test test-wide test-failover test-system test-campaigns test-slow test-long soak lint style types check-pages docs docs-serve bench simulate remedies chaos programs fuzz-api \
 	histories test-deploy figures fix-failover distance mutants mutants-main-job mutants-engine \
-	compiled interpreted test-compiled test-interpreted format lock clean
+	wheel compiled interpreted test-compiled test-interpreted format lock clean
 
 # It uses the full environment if there is one, and otherwise installs only what raftbook needs to run.
 demo: $(or $(wildcard $(VENV)/ready),$(VENV)/light)
@@ -168,6 +168,18 @@ interpreted:
 	rm -f *.so
 	find raftbook -name "*.so" -delete
 
+# Builds a compiled manylinux wheel into dist/, for this processor and one version of Python: `make wheel PYTHON=python3.11`.
+# dist/wheel.lock names it with its hash. See docs/three-machines.md.
+wheel: override VENV := build/wheel
+wheel:
+	rm -f dist/raftbook-*manylinux*.whl dist/wheel.lock
+	$(NEW_VENV)
+	$(VENV)/bin/pip install --quiet "auditwheel>=6" patchelf
+	RAFTBOOK_COMPILED=1 $(VENV)/bin/pip wheel --quiet --no-deps --wheel-dir $(VENV) .
+	PATH="$$PWD/$(VENV)/bin:$$PATH" auditwheel repair --wheel-dir dist $(VENV)/raftbook-*.whl
+	sha256sum ./dist/raftbook-*manylinux*.whl | awk '{ print $$2 " --hash=sha256:" $$1 }' > dist/wheel.lock
+	@cat dist/wheel.lock
+
 test-compiled: compiled
 	$(MAKE) test test-wide
 
@@ -188,7 +200,7 @@ lock: $(VENV)/ready
 	$(LOCK) pyproject.toml --output-file requirements-dev.lock --group dev --extra bench --extra parquet --extra postgres --constraint requirements.lock
 
 clean: interpreted
-	rm -rf $(VENV) .mypy_cache .ruff_cache .pytest_cache .hypothesis dist mutants site tools/pages/node_modules tools/pages/generated.d.ts
+	rm -rf $(VENV) .mypy_cache .ruff_cache .pytest_cache .hypothesis build dist mutants site tools/pages/node_modules tools/pages/generated.d.ts
 
 define NEW_VENV
 	@for python in $(PYTHON); do \
