@@ -218,6 +218,7 @@ async def test_orders_through_raftbook_stock_and_etcd(bench, system, monkeypatch
         assert any(figures["history_cpu_us_per_order"] > 0 for figures in measured.values())
 
 
+@pytest.mark.long
 async def test_a_lasting_run_with_its_start_and_restarts(bench, monkeypatch):
     monkeypatch.setattr(cluster, "LONG_RUN", 1)
     scenarios = cluster.choose_scenarios([], ["lasting"], [])
@@ -228,6 +229,7 @@ async def test_a_lasting_run_with_its_start_and_restarts(bench, monkeypatch):
 
 
 @NEEDS_ETCD
+@pytest.mark.long
 async def test_etcd_takes_turns_with_raftbook(bench):
     scenarios = cluster.choose_scenarios(["etcd"], ["64 outstanding at the leader, binary"], [])
     [compared] = await cluster.compare_with_etcd(bench, scenarios, bench.folder)
@@ -275,6 +277,7 @@ async def test_participants_trade_and_all_their_books_show_each_order(bench):
     assert min(of_client.figures["connections"], of_instance.figures["connections"]) >= 1
 
 
+@pytest.mark.long
 async def test_the_client(bench):
     measured = figures_of(await client.measure_client(bench))
     assert list(measured) == list(client.WAYS)
@@ -293,6 +296,7 @@ async def test_recovery(bench):
     assert measured["catching up by snapshot"]["caught_up_s"] > 0
 
 
+@pytest.mark.long
 async def test_subscribers_get_every_update(bench):
     [figures] = figures_of(await feed.measure_feed(bench)).values()
     assert figures["subscribers"] == figures["subscribers_without_a_gap"] == bench.subscribers
@@ -300,6 +304,7 @@ async def test_subscribers_get_every_update(bench):
     assert figures["commit_to_delivery_p50_ms"] >= 0
 
 
+@pytest.mark.long
 async def test_instances_keep_up_with_the_cluster(bench, monkeypatch):
     monkeypatch.setattr(instances, "instance_steps", lambda _: {"two": (2, instances.STEADY)})
     [figures] = figures_of(await instances.measure_instances(bench)).values()
@@ -339,6 +344,7 @@ async def test_the_same_orders_over_v1_and_over_binances_api(bench):
         assert figures["leader_cpu_to_v1"] == round(figures["leader_cpu_us_per_order"] / of_v1, 2)
 
 
+@pytest.mark.long
 async def test_the_same_orders_as_json_and_over_fix(bench):
     measured = figures_of(await fix.measure_fix(bench))
     assert list(measured) == list(fix.LOADS)
@@ -459,13 +465,14 @@ def test_a_percentile_is_the_smallest_value_that_enough_do_not_exceed():
         percentile([], 0.5)
 
 
-@pytest.mark.campaign
+@pytest.mark.long
 async def test_an_old_venue_has_lived_through_its_days(bench):
     (measured,) = await age.measure_age(bench._replace(days=2))
     assert measured.name == "a venue on day 2"
     assert all(value > 0 for value in measured.figures.values())
 
 
+@pytest.mark.long
 async def test_the_history_has_every_trade(bench):
     size, *answers = await history.measure_history(bench._replace(trades=1_500))
     assert size.name == "history of 1,500 trades"
