@@ -281,3 +281,20 @@ async def test_it_does_not_leave_an_instance(venue):
     await after_a_look(client)
 
     assert taker_of(await client.submit(new("a1"))) == "n2"
+
+
+async def test_the_report_of_an_earlier_command_does_not_let_it_leave_a_later_one_behind(venue):
+    client = venue.client()
+    await client.book("ACME")
+    venue.depose("n1")
+    await asyncio.sleep(LOOK_EVERY_S + 1)
+
+    async def give_up(name):
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(client.submit_once([new(name)], wait_s=1), ROUND_TRIP_S / 4)
+
+    await give_up("a1")
+    await asyncio.gather(client.submit(new("a2")), give_up("a3"))
+    await asyncio.sleep(1)  # The client finds the leader.
+
+    assert taker_of(await client.submit(new("a4"))) == "n1"
