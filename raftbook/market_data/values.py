@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from operator import attrgetter
 from typing import NamedTuple
 
-from raftbook.vocabulary.events import Indication, Trade, TradeBroken
+from raftbook.vocabulary.events import AuctionEvent, Indication, Trade, TradeBroken
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import Side, TradingStatus
 
@@ -57,6 +57,9 @@ class TopOfBook(NamedTuple):
     ask: PriceLevel | None
 
 
+EMPTY_TOP = TopOfBook(None, None)
+
+
 class UnpricedInterest(NamedTuple):
     """Orders without a price that gather in an auction, ahead of every price: how many, and how much they would trade.
 
@@ -79,7 +82,7 @@ class MarketUpdate(NamedTuple):
     as they were before. Applied in this order, they turn the old book into the new one. The fields from `levels` on are
     empty or None if nothing changed. `log_index` and `timestamp` are the last entry's.
 
-    A node leaves `top` and `unpriced` empty, since no channel has them.
+    A node leaves `top`, `unpriced` and `uncrossed` empty, since no channel has them.
     """
 
     symbol: str
@@ -98,6 +101,7 @@ class MarketUpdate(NamedTuple):
     unpriced: UnpricedInterest | None = None
     settlement_price: int | None = None
     broken_trades: tuple[TradeBroken, ...] = ()
+    uncrossed: AuctionEvent | None = None
 
     @property
     def sets_last_price(self) -> bool:

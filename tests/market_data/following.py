@@ -6,7 +6,7 @@ from collections import Counter, defaultdict
 from itertools import groupby
 
 from raftbook.engine import Entry, Exchange, Side, Trade
-from raftbook.market_data import Level2Book, SymbolMarket
+from raftbook.market_data import Level2Book, MarketData, SymbolMarket
 from raftbook.market_data.values import LevelChange, MarketUpdate, PriceLevel, RestingOrder, TopOfBook
 from raftbook.records.feed import Feed
 from tests.engine import scripting
@@ -49,10 +49,14 @@ def market_of(book) -> SymbolMarket:
 
 
 class CheckedSubscriber(Subscriber):
-    """Checks each update, and everything after it. `depths` are the books of a subscriber that has only level 2."""
+    """Checks each update, and everything after it. `depths` are the books of a subscriber that has only level 2.
+
+    `market_data` follows the events instead of the feed, and must give the same updates.
+    """
 
     def __init__(self, exchange: Exchange):
         super().__init__(exchange)
+        self.market_data = MarketData.of_exchange(exchange, trades_kept=0, candles_kept=0)
         self.depths: dict[str, Level2Book] = defaultdict(Level2Book)
         self.levels = defaultdict(lambda: ({}, {}))
         self.shown = defaultdict(dict)
@@ -66,7 +70,9 @@ class CheckedSubscriber(Subscriber):
     def follow(self, result) -> list[MarketUpdate]:
         updates = super().follow(result)
         assert_covers(updates, [event for execution in result for event in execution.events])
-        for update in updates:
+        for update, of_events in zip(updates, self.market_data.apply(result), strict=True):
+            assert_same_changes(of_events, update)
+            assert_equal_market(self.market_data[update.symbol], self.exchange)
             self.depths[update.symbol].apply(update.levels)
             self._check_changed_levels(update)
             self._check_changed_orders(update)
@@ -154,6 +160,11 @@ def assert_equal_market(market: SymbolMarket, exchange: Exchange) -> None:
     assert (market.instrument, market.status) == (book.instrument, book.status)
     assert (market.sequence, market.last_price) == (book.sequence, book.last_price)
     assert market.indication == exchange.indication(symbol)
+
+
+def assert_same_changes(one: MarketUpdate, other: MarketUpdate) -> None:
+    assert (sorted(one.orders), sorted(one.levels)) == (sorted(other.orders), sorted(other.levels))
+    assert (one[:3], one.trades, one.indication) == (other[:3], other.trades, other.indication)
 
 
 def shown(order) -> RestingOrder:
