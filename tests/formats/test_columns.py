@@ -13,6 +13,7 @@ from cli.main import app
 from raftbook.errors import InvalidCommandError, RaftbookError
 from raftbook.formats.json import KeptConditions
 from raftbook.formats.order_files import OrderFileReader, order_columns
+from raftbook.formats.order_files.lines import Line
 from raftbook.formats.order_files.streams import command_of
 from raftbook.formats.price_files import read_recording
 from raftbook.serving.group.roster import read_roster
@@ -278,10 +279,10 @@ def test_a_column_that_counts_the_orders_is_no_amount_under_an_unknown_name():
     assert pasted(orders, three("Nr,side,qty", "#,sell,300")) == []
 
 
-@pytest.mark.parametrize("ids", [(17, 18, 19), range(9040, 8800, -23)])
+@pytest.mark.parametrize("ids", [(17, 18, 19), range(8800, 9040, 23)])
 def test_ids_between_time_and_price_are_not_played_as_krakens_prices(prices, ids):
-    text = "".join(f"{1700000000 + second},{one},61\n" for second, one in enumerate(ids))
-    assert pasted(prices, text) == [[61] * len(ids)]
+    text = "".join(f"{1700000000 + second},{one},{61 + second % 2}\n" for second, one in enumerate(ids))
+    assert pasted(prices, text) == [[61 + second % 2 for second in range(len(ids))]]
     assert prices(text, ["time=1", "price=2"]) == [*ids]
 
 
@@ -372,3 +373,50 @@ def test_a_lookalike_is_named_only_where_it_is_the_cause(prices):
         commands("side,qty,price,account\nbuy,1,1,ann\xa0lee\n")
     with pytest.raises(RaftbookError, match="no-break space"):
         people("name,account\nAnn,ann\xa0lee\n")
+
+
+@pytest.mark.parametrize(("step", "volumes"), [(-100, [10]), (-1, [10]), (-100, [100, 101]), (100, [10]), (1, [10])])
+@pytest.mark.parametrize("direction", [1, -1], ids=["oldest first", "newest first"])
+def test_a_hand_made_crash_or_rally_is_played_with_a_note(prices, tmp_path, step, volumes, direction):
+    rows = [f"{1709287200 + 60 * n},{60000 + step * n},{volumes[n % len(volumes)]}\n" for n in range(30)]
+    assert prices("".join(rows[::direction])) == [60000 + step * n for n in range(30)]
+    assert "column 2 is read as the price" in read_recording(tmp_path / "a.csv", tmp_path / "spool").notes[0]
+
+
+@pytest.mark.parametrize("names", ["c,h,l,o", "c,top,bottom,first", "final,h,l,o"])
+def test_names_tell_the_open_from_the_close(prices, names):
+    assert pasted(prices, three(f"{names},when", "6,7,4,5,17000#0000")) == [[5, 4, 7, 6] * 3]
+
+
+def test_the_order_of_unknown_names_does_not_tell_the_open_from_the_close(prices):
+    with pytest.raises(RaftbookError, match=r"'final' and 'first' may each be the open or the close[^`]*$"):
+        prices(three("date,final,top,bottom,first", "2024-01-0#,6,7,4,5"))
+
+
+@pytest.mark.parametrize("name", ["ioc", "isFOK", "All or None", "reduce_only", "Hidden", "MinQty", "Expiry", "Kind"])
+def test_advice_never_skips_a_term_of_an_order(name):
+    with pytest.raises(InvalidCommandError, match=rf"^[^`]*'{name}' \('0' or '1'\) may change how[^`]*$"):
+        orders(f"side,qty,price,{name}\nsell,300,60,0\nsell,300,60,0\nsell,300,60,1\n")
+
+
+def test_advice_shows_five_different_values():
+    with pytest.raises(InvalidCommandError, match=r"if '9' or '2' or '7' or '4' or '5' etc\. is the quantity"):
+        orders("side,price,Lots\n" + "".join(f"sell,60,{lots}\n" for lots in "9929745681"))
+
+
+@pytest.mark.parametrize("name", ["op", "event", "Event Type"])
+def test_add_is_a_new_order(name):
+    text, reader = f"{name},side,qty,price\nADD,sell,300,60", OrderFileReader({"symbol": "ACME"}, is_replay=True)
+    assert [json.loads(line.text) for line in reader.feed(text.encode()) + reader.finish()] == [SELL]
+    assert ([orders(text)] if name == "op" else pasted(orders, text)) == [[SELL]]
+
+
+def test_the_order_of_unknown_names_does_not_tell_the_quantity():
+    with pytest.raises(InvalidCommandError, match=r"quantity may be in 'Lots' \('300'\) or 'Desk' \('2'\)[^`]*$"):
+        orders("side,price,Lots,Desk\nsell,60,300,2")
+
+
+def test_a_refusal_lists_only_the_operations_of_traders():
+    with pytest.raises(InvalidCommandError, match="expected one of new, cancel, ") as refusal:
+        command_of(Line(1, b'{"op": "FILL"}'), str, KeptConditions())
+    assert "add_instrument" not in str(refusal.value)

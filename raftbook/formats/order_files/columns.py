@@ -123,9 +123,15 @@ def options(names: Sequence[str], fields: Mapping[int, str]) -> str:
     return f"`{' '.join(texts)}`"
 
 
-def proposal(names: Sequence[str], fields: Mapping[int, str], values: Mapping[int, str]) -> str:
-    """The options, and what they make of a value in each column. Only the user can tell if that is right."""
-    means = (f"{values[at][:40]!r} is {'not needed' if to == SKIP else 'the ' + to}" for at, to in fields.items())
+def examples(cells: Iterable[str]) -> str:
+    """Quotes the first five different cells."""
+    different = [repr(cell[:40]) for cell in dict.fromkeys(cells)]
+    return " or ".join(different[:5]) + " etc." * (len(different) > 5)
+
+
+def proposal(names: Sequence[str], fields: Mapping[int, str], values: Mapping[int, Sequence[str]]) -> str:
+    """The options, and what they make of the values in each column. Only the user can tell if that is right."""
+    means = (f"{examples(values[at])} is {'not needed' if to == SKIP else 'the ' + to}" for at, to in fields.items())
     return f"if {' and '.join(means)}, add {options(names, fields)}"
 
 

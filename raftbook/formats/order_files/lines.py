@@ -17,6 +17,7 @@ from raftbook.formats.json.decimals import Decimals
 from raftbook.formats.json.numbers import MAX_NUMBER_CHARACTERS, decimal_text
 from raftbook.formats.json.repeated_fields import repeated_field
 from raftbook.formats.order_files.lookalikes import lookalike_in
+from raftbook.vocabulary.commands import COMMANDS, OF_TRADERS
 
 Fields: TypeAlias = Mapping[str, object]
 """Those of one command."""
@@ -44,9 +45,11 @@ class Line(NamedTuple):
     """Whether its table has a column for the account, and this row names none."""
 
     def explained(self, error: InvalidCommandError) -> InvalidCommandError:
-        """Returns the refusal of this line. It names a character that only looks right."""
+        """Returns this line's refusal. It names a character that only looks right, and only traders' operations."""
+        of_traders = ", ".join(op for op, kind in COMMANDS.items() if kind in OF_TRADERS)
+        text = str(error).replace(", ".join(COMMANDS), of_traders)
         cause = lookalike_in(str(error) if error.field or not self.text else self.text.decode(errors="replace"))
-        return InvalidCommandError(f"{error}{cause}", error.field) if cause else error
+        return error if text + cause == str(error) else InvalidCommandError(text + cause, error.field)
 
 
 def id_of_line(number: int) -> str:

@@ -14,6 +14,7 @@ from raftbook.formats.order_files.columns import (
     SKIP,
     Named,
     Words,
+    examples,
     given_names,
     look_like_ids,
     options,
@@ -43,6 +44,14 @@ _SUM: Final = re.compile("budget|notional|cash|money|cost|value|worth|total(pric
 _PARTY: Final = re.compile("^(client|firm|agent|member|team|player|bidder|broker|who)(id|name|no|number|code)?$")
 """A column with such a name probably holds the accounts."""
 _ROLE: Final = re.compile("(?i)customer|tenant|actor|owner")
+_TERMS: Final = Words(
+    "order is has flag type price px qty quantity size time date at only",
+    term="ioc fok fak gtc gtd aon immediateorcancel fillorkill fillandkill allornone goodtill? validuntil expir[a-z]* "
+    "postonly makeronly reduceonly hidden iceberg display(ed)? peak min(imum)? stop(loss)? takeprofit trigger "
+    "trail(ing)? peg(ged)? oco stp selftrade execinst (is|at)(market|limit) marketorder limitorder",
+)
+"""A column with such a name changes how an order trades."""
+_LABELS: Final = (None, "account", "symbol", "order_id", "client_order_id")
 Obstacle = Callable[[Mapping[int, str]], str]
 """Reads a table with these fields by place, and returns its first fault or nothing."""
 
@@ -101,6 +110,14 @@ def _may_hold_accounts(name: str, cells: Sequence[str]) -> bool:
     return are_parties and not (is_one_code or are_flags or column_named(name)[0] or WORDS.field_of(name))
 
 
+def _with_values(name: str, cells: Sequence[str]) -> str:
+    return f"{name!r} ({examples(cells)})"
+
+
+def _is_term(name: str) -> bool:
+    return bool(_TERMS.field_of(name)) or (column_named(name)[0] or WORDS.field_of(name)) not in _LABELS
+
+
 def is_doubtful_account(name: str, names: Iterable[str]) -> bool:
     """Whether a column such as `Customer` stands beside a clearer one such as `Trader`."""
     has_clearer = any(WORDS.field_of(one) == "account" and not _ROLE.search(one) for one in names)
@@ -128,19 +145,24 @@ def advice(
             at,
         )
 
+    ties: dict[str, list[int]] = {}
     amounts = ("quantity", "price") if sums else ("price", "quantity")  # A sum may still turn out to be the price.
     for field in (*_OF_WORDS, *amounts, "spend", *shapes):
         fitting = [
             at
             for at, cells in unknown.items()
             if at not in fields and holds(field, names[at], cells)
+            if field in _OF_WORDS or not _TERMS.field_of(names[at])
             if field not in NUMBERS or ((field == "spend") == (at in sums) and not _holds_ids(names[at], cells))
             if field not in shapes or all(re.fullmatch(shapes[field], cell[:80]) for cell in cells)
             if field != "client_order_id" or (not names[at] and len({*cells}) == len(cells))
         ]
         rivals = {"quantity": (field, "spend"), "spend": (field, *amounts)}.get(field, (field,))
         if fitting and {*taken, *fields.values()}.isdisjoint(rivals):
-            fields[max(rank(field, at) for at in fitting)[-1]] = field
+            best = max(rank(field, at) for at in fitting)
+            fields[best[-1]] = field
+            if field in (*amounts, *_OF_WORDS):
+                ties[field] = [at for at in fitting if names[at] and rank(field, at)[:-1] == best[:-1]]
     for at, cells in unknown.items():  # Of two columns for one field, the first.
         meant = column_named(names[at])[0] or WORDS.field_of(names[at])
         if meant and meant not in (*taken, *fields.values()) and holds(meant, names[at], cells):
@@ -155,6 +177,15 @@ def advice(
     fields |= dict.fromkeys(ids, "order_id")
     if not sums and {*taken, *fields.values()}.isdisjoint(("price", "spend", "stop_price", "order_type", "op")):
         return "no column holds the price; add one, with MKT for a market order, or name it with --column"
+    for field, places in ties.items():
+        if places[1:] and not fields.keys() >= {*places}:  # Only its position speaks for the chosen column.
+            choices = " or ".join(_with_values(names[at], unknown[at]) for at in places)
+            return f"the {field} may be in {choices}; choose one with --column {field}=NAME"
+    if terms := [_with_values(names[at], unknown[at]) for at in unknown if at not in fields and _is_term(names[at])]:
+        return (
+            f"{' and '.join(terms)} may change how an order trades; give each term in one column that raftbook knows, "
+            "such as time_in_force with ioc or fok, or delete a column that does not apply"
+        )
     sums = sums if {*taken}.isdisjoint(("price", "spend")) else []
     how = _tried(names, unknown, fields, sums, obstacle)
     accounts = [at for at in unknown if at not in fields and _may_hold_accounts(names[at], unknown[at])]
@@ -192,4 +223,4 @@ def _tried(
     if all(faults):
         return f"{NOT_ENOUGH}: {faults[0]}"
     working = (one for one, fault in zip(choices, faults, strict=True) if not fault)
-    return "; ".join(proposal(names, one, {at: unknown[at][0] for at in one}) for one in working)
+    return "; ".join(proposal(names, one, unknown) for one in working)

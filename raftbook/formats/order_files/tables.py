@@ -165,7 +165,7 @@ class Table:
         return {field: _typed(field, value_of(field, cells[field])) for field in wanted if cells.get(field)}
 
     def _find_ops(self, closed: Collection[str]) -> None:
-        """`Action` or `Type` may say new and cancel. Beside ops or accounts, `id` names an order, not a trade."""
+        """`Action`, `Event` or `Type` may say new and cancel. Beside ops or accounts, `id` names an order."""
 
         def cells(place: int) -> Iterator[str]:
             rows = (row for row in self._sheet.rows() if row.number > self._names_at and not self._is_comment(row))
@@ -174,7 +174,8 @@ class Table:
         fields = {at: column_named(name)[0] for at, name in enumerate(self._names) if at not in self._given}
         taken, found = {*closed, *fields.values()}, {}
         for at, field in fields.items():
-            if field in ("side", "order_type") and "op" not in taken and value_of("op", next(cells(at), "")) == "new":
+            may_hold_ops = field in ("side", "order_type") or at in self._places("event", "eventtype")
+            if may_hold_ops and "op" not in taken and value_of("op", next(cells(at), "")) == "new":
                 found[at] = "op"
                 taken.add("op")
         types = [at for at in range(len(self._names)) if at not in found and self._meaning(at) == "order_type"]

@@ -195,7 +195,7 @@ def find_header(rows: Sequence[Row], named: Named, notes: list[str]) -> tuple[Ro
     readings = [(no_names(first), first), (first, person)][: 1 if person is first else 2] if fields and is_table else []
     if person is not first and _stands_out(first, below):
         del readings[:1]
-    how = [proposal(row.cells, fields, {at: one.cell(at) for at in fields}) for row, one in readings]
+    how = [proposal(row.cells, fields, {at: [one.cell(at)] for at in fields}) for row, one in readings]
     raise InvalidCommandError(
         f"there is no row with the column names, such as name,email; {'; or else, '.join(how) or 'add one'}"
     )
