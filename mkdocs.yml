@@ -166,6 +166,7 @@ nav:
       - reference/stamps.md
       - reference/configuration.md
       - reference/python-client.md
+      - reference/python-modules.md
       - reference/waits.md
       - reference/price-files.md
       - reference/errors.md

@@ -1,0 +1,29 @@
+"""The manual lists the public modules, and they keep their names. Add new names to public_names.toml; remove none."""
+
+from __future__ import annotations
+
+import re
+import tomllib
+from importlib import import_module
+from pathlib import Path
+from pkgutil import resolve_name
+
+import pytest
+
+from tests.test_architecture import MODULES, ROOT
+
+PUBLIC = tomllib.loads(Path(__file__).with_name("public_names.toml").read_text())
+
+
+def test_the_manual_lists_exactly_the_modules_that_export_names():
+    table, _, below = (ROOT / "docs/reference/python-modules.md").read_text().rpartition("|")
+    exporting = {module.name for module in MODULES if "\n__all__" in module.path.read_text()}
+    assert set(re.findall("`(raftbook.*?)`", table)) == exporting == set(PUBLIC)
+    for name in re.findall("`(raftbook.*?)`", below):
+        resolve_name(name)
+
+
+@pytest.mark.parametrize("name", PUBLIC)
+def test_a_public_module_keeps_its_names(name):
+    module = import_module(name)
+    assert {one for one in module.__all__ if hasattr(module, one)} == set(PUBLIC[name].split())
