@@ -9,8 +9,9 @@ have come to the same index give the same answers.
     selection.py     finds these items among events
     extent.py        which log indexes a history covers
     joints.py        finds missing trades by their ids
-    candle_rows.py   candles in the database
+    candle_rows.py   a candle as a row of the database
     checksums.py     checks the rows of the database
+    candle_table.py  keeps the candles in step with the trades
     postings.py      in which blocks each account, symbol and order occurs
     sections.py      the index: a tree of these notes
     folding.py       turns the sums of the index into sums by asset

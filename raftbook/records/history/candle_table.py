@@ -1,0 +1,119 @@
+"""Keeps the history's candles in step with its trades."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from functools import reduce
+from itertools import pairwise
+from typing import Final
+
+from raftbook.market_data.candles import KEPT, MINUTE_NS, Candle, joined, of_length, with_details
+from raftbook.market_data.minutes import minutes_of
+from raftbook.records.history.candle_rows import candle_from, candle_row
+from raftbook.records.history.checksums import CANDLES, Database, Row
+from raftbook.vocabulary.events import Trade
+
+CANDLES_BETWEEN: Final = "WHERE symbol = ? AND length = ? AND start >= ? AND start < ? ORDER BY start"
+
+
+class CandleTable:
+    """Writes the table `candles` within the store's transactions. After a rollback, call both `forget` methods."""
+
+    def __init__(self, connection: Database) -> None:
+        self._connection = connection
+        self._trimmed_symbols: set[str] | None = None
+        """The symbols that may have candles of removed trades. None if any symbol may."""
+        self._last_candles: dict[tuple[str, int], Candle] = {}
+        """The newest candles of the last write, by symbol and length. Any other change of candles clears this."""
+
+    def forget_last(self) -> None:
+        self._last_candles.clear()
+
+    def forget_trimmed(self) -> None:
+        self._trimmed_symbols = None
+
+    def note_trimmed(self, symbols: Iterable[str]) -> None:
+        if self._trimmed_symbols is not None:
+            self._trimmed_symbols.update(symbols)
+
+    def symbols(self) -> Iterator[str]:
+        """The symbols that have candles."""
+        symbol, sql = "", "SELECT min(symbol) FROM candles WHERE symbol > ?"
+        while (symbol := self._connection.execute(sql, (symbol,)).fetchone()[0]) is not None:
+            yield symbol
+
+    def add_minutes(self, minutes: dict[str, list[Candle]]) -> None:
+        rows: list[Row] = []
+        self._last_candles = {key: one for key, one in self._last_candles.items() if key[0] in minutes}
+        for symbol, shortest in minutes.items():
+            candles = shortest
+            for length in KEPT:
+                candles = [*of_length(candles, length)]
+                rows += self._joined_rows(symbol, length, candles)
+        CANDLES.put(self._connection, rows)
+
+    def add_details(self, symbol: str, minutes: list[Candle]) -> None:
+        """The candles count the trades of these minutes already, but may lack their details."""
+        for minute in minutes:
+            kept = self._candle(symbol, MINUTE_NS, minute.start)
+            if kept is not None and kept.detailed_count < kept.trade_count:
+                self._set_candle(symbol, MINUTE_NS, with_details(kept, minute))
+        for part, length in pairwise(KEPT):
+            for start in {minute.start - minute.start % length for minute in minutes}:
+                kept, whole = self._candle(symbol, length, start), self._of_parts(symbol, part, start, length)
+                # The limits may have removed some of its parts.
+                if kept is not None and whole is not None and whole.trade_count == kept.trade_count:
+                    self._set_candle(symbol, length, whole)
+
+    def count_again(self, since: int, symbols: set[str], blocks: Iterable[list[Trade]]) -> None:
+        """Rebuild their candles that contain `since`: the minute from blocks, the hour from minutes, and so on.
+
+        `blocks` has the trades of each block that ends in that minute or later.
+        """
+        connection, minute = self._connection, since - since % MINUTE_NS
+        later = [(symbol, length, since - since % length) for symbol in symbols for length in KEPT]
+        self._last_candles.clear()
+        connection.executemany("DELETE FROM candles WHERE symbol = ? AND length = ? AND start >= ?", later)
+        for block in blocks:
+            trades = (one for one in block if one.timestamp >= minute and one.symbol in symbols)
+            for symbol, minutes in minutes_of(trades).items():
+                CANDLES.put(connection, self._joined_rows(symbol, MINUTE_NS, minutes))
+        for part, length in pairwise(KEPT):
+            start = since - since % length
+            for symbol in symbols:
+                if (whole := self._of_parts(symbol, part, start, length)) is not None:
+                    self._set_candle(symbol, length, whole)
+
+    def delete_ended(self, time: int) -> None:
+        """Delete the candles that ended by `time`. All trades before it have been removed."""
+        symbols = self.symbols() if self._trimmed_symbols is None else self._trimmed_symbols
+        self._last_candles.clear()
+        begun = "FROM candles WHERE symbol = ? AND length = ? AND start <= ?"
+        self._trimmed_symbols = set()
+        for symbol in symbols:
+            if self._connection.execute(f"SELECT 1 {begun} LIMIT 1", (symbol, KEPT[-1], time)).fetchone():
+                self._trimmed_symbols.add(symbol)
+                self._connection.executemany(f"DELETE {begun}", [(symbol, length, time - length) for length in KEPT])
+
+    def _joined_rows(self, symbol: str, length: int, candles: list[Candle]) -> list[Row]:
+        """Returns the rows for these candles. They are the newest, so only the first can have begun before."""
+        before = self._last_candles.get((symbol, length))
+        if before is None or before.start != candles[0].start:
+            before = self._candle(symbol, length, candles[0].start)
+        if before is not None:
+            candles = [joined(before, candles[0]), *candles[1:]]
+        self._last_candles[symbol, length] = candles[-1]
+        return [(symbol, length, *candle_row(candle)) for candle in candles]
+
+    def _candle(self, symbol: str, length: int, start: int) -> Candle | None:
+        row = CANDLES.one(self._connection, symbol, length, start)
+        return None if row is None else candle_from(row)
+
+    def _of_parts(self, symbol: str, part: int, start: int, length: int) -> Candle | None:
+        """The candle of this length, made of the shorter ones of the length `part`."""
+        rows = [*CANDLES.rows(self._connection, CANDLES_BETWEEN, symbol, part, start, start + length)]
+        return reduce(joined, map(candle_from, rows))._replace(start=start) if rows else None
+
+    def _set_candle(self, symbol: str, length: int, candle: Candle) -> None:
+        self._last_candles.clear()
+        CANDLES.put(self._connection, [(symbol, length, *candle_row(candle))])
