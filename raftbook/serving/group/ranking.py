@@ -3,41 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from typing import Literal
-
-from msgspec import UNSET, Struct, UnsetType
 
 from raftbook.formats.json import decimal_text
+from raftbook.formats.json.documents import Ranking, Standing
 from raftbook.queries.worth import Held, Prices
-
-
-class Standing(Struct, kw_only=True, forbid_unknown_fields=True):
-    """One account of a ranking. Accounts with equal figures have the same `rank`.
-
-    `value` leaves out the assets in `unpriced`. `profit` is None if the history lacks transfers, or if the account has
-    traded an asset without a price.
-    """
-
-    rank: int
-    account: str
-    value: str
-    profit: str | None
-    unpriced: list[str]
-
-
-class Ranking(Struct, kw_only=True, forbid_unknown_fields=True):
-    """The accounts by their profit in `asset`, or by their value if a profit is unknown.
-
-    `prices_from` has the market whose trades give each other asset its price. `warnings` say what is unknown.
-    With `settled`, contracts without a result count at what they have cost.
-    """
-
-    asset: str
-    ranked_by: Literal["profit", "value"]
-    accounts: list[Standing]
-    prices_from: dict[str, str]
-    warnings: list[str]
-    settled: bool | UnsetType = UNSET
 
 
 class Valuation:
@@ -84,11 +53,13 @@ class Valuation:
             warnings.append("the history of this node lacks earlier deposits and transfers, so profits are unknown")
         if settled and self._prices.markets:
             warnings.append("only contracts are settled, so other assets still count at the prices of their markets")
-        return Ranking(
+        ranking = Ranking(
             asset=self._prices.asset,
             ranked_by="profit" if has_profits else "value",
             accounts=standings,
             prices_from=self._prices.markets,
             warnings=warnings,
-            settled=settled or UNSET,
         )
+        if settled:
+            ranking["settled"] = True
+        return ranking

@@ -82,8 +82,8 @@ def test_a_position_without_a_price_makes_the_profit_unknown():
     session.run(["level 5", "asset USD decimals=0", listing])
     valuation = Valuation(Prices(session, "USD", median_price), ())
     valuation.add("ann", Held({}, {"RAIN": 3}), {})
-    (ann,) = valuation.ranking().accounts
-    assert (ann.profit, ann.unpriced) == (None, ["contract RAIN"])
+    (ann,) = valuation.ranking()["accounts"]
+    assert (ann["profit"], ann["unpriced"]) == (None, ["contract RAIN"])
 
 
 async def test_without_keys_all_read_the_ranking_as_they_read_all_balances():
