@@ -8,9 +8,10 @@
     python -m tools.mutants --seed 2 --count 100 --not-in first # none that an earlier run has tried
 
 mutmut makes the faults, which are called mutants. The tests run once to show which statements each of them reaches.
-Then each mutant gets a forked process, and runs only the tests that reach its statement, cheapest first. No file is
-changed, so a mutant does not reach the programs that a test starts. Only quick and wide tests count. The limits count
-processor time, except HANGS_S, so a busy machine catches no more mutants than an idle one.
+Then each mutant gets a forked process, and runs only the tests that reach its statement: those of its own part first,
+and cheapest first. No file is changed, so a mutant does not reach the programs that a test starts. Only quick and wide
+tests count. The limits count processor time, except HANGS_S, so a busy machine catches no more mutants than an idle
+one.
 """
 
 # ruff: noqa: T201
@@ -48,6 +49,9 @@ class Part(NamedTuple):
 
     code: dict[str, str]
     tests: tuple[str, ...]
+
+    def has(self, test: pytest.Item) -> bool:
+        return any(test.path.match(pattern) for pattern in self.tests)
 
 
 def whole(package: str, modules: str) -> dict[str, str]:
@@ -111,7 +115,45 @@ CLIENT: Final = Part(
     ("tests/client/test_*.py",),
 )
 """The rules of doubt and order outside the sender. Reads, feeds and the opening of connections are left out."""
-PARTS: Final = {"orders": ORDERS, "history": HISTORY, "client": CLIENT}
+RELAY: Final = Part({"instance.relay": "*"}, ("tests/instance/test_relay.py",))
+REMOVAL: Final = Part(
+    {
+        "cluster.member.outsiders": "*",
+        "cluster.member.member": "*_remov* _node_ids submit_encoded _send_report _check_membership _check_notice",
+        "cluster.node.known_nodes": "newest",
+        "cluster.node.service": "_may_send removed_owner",
+    },
+    ("tests/cluster/member/test_removed_nodes.py", "tests/cluster/member/test_voters.py"),
+)
+"""When a node may be removed, what it may still do, and when it stops. Raft's share is in ORDERS."""
+CLOCKS: Final = Part(
+    {
+        "cluster.member.clocks": "*",
+        "cluster.member.member": "*clock* log_time_*",
+        "security.authentication": "add has_forgotten _forget _is_timely",
+        "serving.desk.keys": "of_claim _clocks",
+        "serving.doors.fix.protocol.session": "_choose_clock",
+        "client.transport.authentication": "refused heard now_ns executed has_passed",
+    },
+    (
+        "tests/cluster/member/test_clocks.py",
+        "tests/cluster/member/test_voters.py",
+        "tests/trials/simulation/test_clocks.py",
+        "tests/security/test_keys_authentication.py",
+        "tests/serving/test_wrong_clocks.py",
+        "tests/serving/doors/v1/test_mass_events.py",
+        "tests/client/test_cluster_clock.py",
+    ),
+)
+"""Which clock counts for log time, signatures, FIX sessions and clients. Warnings and advice are left out."""
+PARTS: Final = {
+    "orders": ORDERS,
+    "history": HISTORY,
+    "client": CLIENT,
+    "relay": RELAY,
+    "removal": REMOVAL,
+    "clocks": CLOCKS,
+}
 HANGS_S: Final = 60
 """A test hangs if it takes this much real time."""
 
@@ -133,6 +175,8 @@ class Function(NamedTuple):
                 for field, block in ast.iter_fields(node):
                     if isinstance(block, list) and block and isinstance(block[0], ast.stmt):
                         setattr(node, field, [new for old in block for new in (self._probe(old.lineno - 1), old)])
+        if "super()" in self.text:  # A mutant may drop that call. Its code must still have the same closure.
+            holder.body[0].body[0].body += ast.parse("__class__").body
         made: dict[str, Any] = {}
         exec(compile(holder, str(module.__file__), "exec"), vars(module), made)  # noqa: S102
         owner, _, name = self.name.rpartition(".")
@@ -216,7 +260,7 @@ def run_each(tests: list[pytest.Item]) -> Iterator[tuple[pytest.Item, str]]:
 class Trial:
     """A plugin of pytest, which tries the mutants in place of the usual run."""
 
-    def __init__(self, mutants: list[Mutant], seconds: float) -> None:
+    def __init__(self, mutants: dict[Mutant, Part], seconds: float) -> None:
         self._mutants = mutants
         self._seconds = seconds
 
@@ -229,12 +273,12 @@ class Trial:
         costs = {test: cost for test, (cost, _) in zip(session.items, survey, strict=True)}
         print(f"{len(costs)} tests of {sys.modules['raftbook'].__path__[0]} take {sum(costs.values()):.0f} s.")
         survivors = 0
-        for name, function, make_text in self._mutants:
+        for (name, function, make_text), part in self._mutants.items():
             text = make_text()
             place = function.module, function.name, changed_statement(function.text, text)
             tests = [test for test, (_, reached) in zip(session.items, survey, strict=True) if place in reached]
-            tests.sort(key=costs.__getitem__)
-            verdict = in_fork(lambda: self._try(function, text, tests, costs))  # noqa: B023
+            tests.sort(key=lambda test: (not part.has(test), costs[test]))
+            verdict = in_fork(lambda: self._try(part, function, text, tests, costs))  # noqa: B023
             verdict = verdict or "caught: a test does not end"
             print(name, verdict, flush=True)
             if verdict.startswith("SURVIVED"):
@@ -257,12 +301,15 @@ class Trial:
             began_at = time.process_time()
         return survey
 
-    def _try(self, function: Function, text: str, tests: list[pytest.Item], costs: dict[pytest.Item, float]) -> str:
+    def _try(
+        self, part: Part, function: Function, text: str, tests: list[pytest.Item], costs: dict[pytest.Item, float]
+    ) -> str:
         resource.setrlimit(resource.RLIMIT_DATA, (4 << 30, 4 << 30))  # An endless loop may also fill the memory.
         function.replace(text)
         spent_s = 0.0
         chosen = [test for test in tests if (spent_s := spent_s + costs[test]) <= self._seconds] or tests[:1]
-        chosen.sort(key=lambda test: (costs[test] > 0.1, test.path))  # Each change of file makes its fixtures anew.
+        # Each change of file makes its fixtures anew.
+        chosen.sort(key=lambda test: (not part.has(test), costs[test] > 0.1, test.path))
         # In the survey, another test of the same file may have paid for the fixtures.
         files = {test.path for test in chosen}
         fixtures_s = max((cost for test, cost in costs.items() if test.path in files), default=0)
@@ -286,9 +333,12 @@ def main() -> int:
     parser.add_argument("--seconds", type=float, default=10, help="each mutant gets tests for so much processor time")
     parser.add_argument("--tests", nargs="+", help="the files of tests to use in place of the usual ones")
     options = parser.parse_args()
-    parts = [PARTS[name] for name in options.parts]
-    code = {f"raftbook.{module}": patterns.split() for part in parts for module, patterns in part.code.items()}
-    mutants = [mutant for module, patterns in code.items() for mutant in mutants_of(module, patterns)]
+    mutants = {
+        mutant: PARTS[name]
+        for name in dict.fromkeys(options.parts)
+        for module, patterns in PARTS[name].code.items()
+        for mutant in mutants_of(f"raftbook.{module}", patterns.split())
+    }
     tried = {word for path in options.not_in for word in path.read_text().split()}
     chosen = [mutant for mutant in mutants if mutant.name not in tried]
     if options.names:
@@ -297,10 +347,9 @@ def main() -> int:
         Random(options.seed).shuffle(chosen)  # noqa: S311
         chosen = chosen[options.skip :][: 300 if options.count is None else options.count]
     if not chosen:
-        parser.error(f"none of the {len(mutants)} mutants is chosen; a name looks like {mutants[0].name}")
+        parser.error(f"none of the {len(mutants)} mutants is chosen; a name looks like {next(iter(mutants)).name}")
     print(f"Trying {len(chosen)} of {len(mutants)} mutants.")
-    modules = {mutant.function.module.removeprefix("raftbook.") for mutant in chosen}
-    patterns = [pattern for part in parts if modules & part.code.keys() for pattern in part.tests]
+    patterns = {pattern for mutant in chosen for pattern in mutants[mutant].tests}
     tests = options.tests or sorted({str(path) for pattern in patterns for path in Path().glob(pattern)})
     arguments = [
         "-qq",
@@ -313,7 +362,7 @@ def main() -> int:
         "no:cacheprovider",
         *tests,
     ]
-    return pytest.main(arguments, plugins=[Trial(chosen, options.seconds)])
+    return pytest.main(arguments, plugins=[Trial({one: mutants[one] for one in chosen}, options.seconds)])
 
 
 if __name__ == "__main__":
