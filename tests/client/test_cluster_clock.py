@@ -93,3 +93,49 @@ def test_time_goes_on_from_what_was_heard_last_and_never_behind_the_log():
     assert clock.now_ns() < 105 * S
     clock.has_passed(200 * S)
     assert 200 * S <= clock.now_ns() < 205 * S
+
+
+@pytest.fixture
+def still_clocks(monkeypatch):
+    """This machine's wall clock stands at 100 s."""
+    monkeypatch.setattr(time, "time_ns", lambda: 100 * S)
+    monkeypatch.setattr("raftbook.client.transport.authentication.steady_ns", lambda: 7 * S)
+
+
+@pytest.mark.usefixtures("still_clocks")
+@pytest.mark.parametrize(("told_s", "took_s", "now_s"), [(98, 1, 98), (98, 1.5, 99.5), (98, 5, 100), (200, 5, 200)])
+def test_after_a_slow_first_answer_the_own_clock_counts_as_far_as_it_can_be_right(told_s, took_s, now_s):
+    authenticator = Authenticator(None)
+    assert not authenticator.refused("a", {LOG_TIME_HEADER: str(told_s * S)}, None, took_s)
+    assert authenticator.clock.now_ns() == now_s * S
+
+
+@pytest.mark.usefixtures("still_clocks")
+@pytest.mark.parametrize(
+    ("sent_s", "executed_s", "now_s"), [(50, 40, 40), (40, 40, 50), (30, 40, 50), (50, 60, 60), (70, 60, 60)]
+)
+def test_a_report_sets_the_clock_back_only_if_it_seems_older_than_its_command(sent_s, executed_s, now_s):
+    clock = ClusterClock()
+    clock.heard({LOG_TIME_HEADER: str(50 * S)})
+    clock.executed(sent_s * S, executed_s * S)
+    assert clock.now_ns() == now_s * S
+
+
+@pytest.mark.usefixtures("still_clocks")
+@pytest.mark.parametrize(
+    ("told_s", "took_s", "retries"),
+    [
+        (100, 3, [None, None, None]),
+        (100, 4, ["own", "own", "own"]),
+        (101, 0, ["cluster", "own", "cluster"]),
+        (50, 4, ["own", "cluster", "cluster"]),
+    ],
+)
+def test_the_clocks_with_which_a_refused_request_is_signed_again(told_s, took_s, retries):
+    authenticator = Authenticator(format_key(STRANGER))
+    headers = {NODE_HEADER: "n1.1", LOG_TIME_HEADER: str(told_s * S)}
+    assert authenticator.refused("a", headers, Signing("n2.1", by_cluster_clock=False)), "another node has answered"
+    for attempt, expected in enumerate(retries):
+        may_retry = authenticator.refused("a", headers, authenticator.signing("a"), took_s, attempt)
+        clock = "cluster" if authenticator.signing("a").by_cluster_clock else "own"
+        assert (clock if may_retry else None) == expected

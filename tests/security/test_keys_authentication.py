@@ -53,8 +53,9 @@ class TestNonceMemory:
         memory = NonceMemory(most=3)
         for number in range(3):
             assert memory.add(claim(f"nonce-{number:011}"), NOW)
-        with pytest.raises(BusyError, match="try again in a moment"):
+        with pytest.raises(BusyError, match=r"^this node has too many signed .* try again in a moment$") as busy:
             memory.add(claim(), NOW)
+        assert busy.value.retry_after_s == 1
         assert not memory.add(claim("nonce-00000000000"), NOW), "a copy is told as such"
         later = NOW + 3 * WINDOW_NS
         assert memory.add(claim(timestamp=later), later)

@@ -9,7 +9,7 @@ import pytest
 from raftbook.cluster.replication.membership import decode_voters
 from raftbook.cluster.replication.network.messages import NodeReport
 from raftbook.cluster.replication.ordered_log import RaftSettings
-from raftbook.errors import LogConflictError, MajorityNeededError, NodeRemovedError
+from raftbook.errors import LogConflictError, MajorityNeededError, NodeRemovedError, NotEnabledError
 from raftbook.trials.simulation.world import invariants
 from raftbook.trials.simulation.world.cluster import SimulatedCluster
 from raftbook.trials.simulation.world.settings import ClusterSettings
@@ -61,6 +61,37 @@ def test_a_removal_that_would_leave_no_working_majority_is_refused():
         wait_for_voters(cluster, *sorted((leader.node_id, healthy.node_id)))
         enter(cluster, RemoveNode(healthy.node_id))
         wait_for_voters(cluster, leader.node_id)
+
+
+@pytest.mark.wide
+def test_without_a_majority_only_the_removal_of_a_working_voter_is_refused():
+    with make_cluster() as cluster:
+        leader = cluster.settle()
+        one, other = cluster.others(leader)
+        enter(cluster, add("n4"))
+        cluster.add_node()
+        cluster.settle()
+        one.kill()
+        other.kill()
+        cluster.run_for(1.0)
+        with pytest.raises(MajorityNeededError, match=f"{one.node_id} and {other.node_id} cannot vote now"):
+            leader.enter([RemoveNode(leader.node_id)])
+        leader.run(lambda: leader.enter([RemoveNode("n4"), RemoveNode(one.node_id)]))
+        other.start()
+        cluster.wait(lambda: set(leader.raft.voters) == {leader.node_id, other.node_id})
+
+
+def test_a_silent_node_holds_the_feature_level_back_until_it_is_removed():
+    with make_cluster() as cluster:
+        leader = cluster.settle()
+        enter(cluster, add("n4"))
+        cluster.run_for(0.1)
+        with pytest.raises(NotEnabledError, match=r"^n4 may not know feature level 3"):
+            leader.enter([RaiseLevel(3)])
+        enter(cluster, RemoveNode("n4"))
+        cluster.run_for(0.1)
+        enter(cluster, RaiseLevel(3))
+        cluster.wait(lambda: leader.state.exchange.feature_level == 3)
 
 
 def test_as_long_as_nobody_joins_or_leaves_the_log_has_no_list():
