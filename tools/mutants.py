@@ -123,7 +123,11 @@ REMOVAL: Final = Part(
         "cluster.node.known_nodes": "newest",
         "cluster.node.service": "_may_send removed_owner",
     },
-    ("tests/cluster/member/test_removed_nodes.py", "tests/cluster/member/test_voters.py"),
+    (
+        "tests/cluster/member/test_removed_nodes.py",
+        "tests/cluster/member/test_voters.py",
+        "tests/serving/doors/v1/http/test_large_batches.py",
+    ),
 )
 """When a node may be removed, what it may still do, and when it stops. Raft's share is in ORDERS."""
 CLOCKS: Final = Part(
