@@ -86,3 +86,13 @@ async def test_fills_in_a_gap_of_the_history_are_reported_as_unchecked(venue):
         node.restore_from_itself()
     found, warnings = await after_move(instance)
     assert (found, [warning["account"] for warning in warnings]) == (0, ["alice"])
+
+
+@pytest.mark.wide
+async def test_the_fills_of_an_outage_are_checked_for_a_quiet_account_without_the_history(venue, monkeypatch):
+    instance = await venue.instance()
+    await trade(venue, "carol", 20)
+    monkeypatch.setattr(tape_reader, "HISTORY_S", 0)
+    asyncio.get_running_loop().call_later(0.01, venue.enter, "bob sell 1 ACME @ 9 id=s", "alice buy 1 ACME @ 9 id=b")
+    found, _ = await after_move(instance)
+    assert found == 1
