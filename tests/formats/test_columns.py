@@ -393,7 +393,22 @@ def test_the_order_of_unknown_names_does_not_tell_the_open_from_the_close(prices
         prices(three("date,final,top,bottom,first", "2024-01-0#,6,7,4,5"))
 
 
-@pytest.mark.parametrize("name", ["ioc", "isFOK", "All or None", "reduce_only", "Hidden", "MinQty", "Expiry", "Kind"])
+@pytest.mark.parametrize(
+    "name",
+    [
+        "ioc",
+        "isFOK",
+        "All or None",
+        "reduce_only",
+        "Hidden",
+        "MinQty",
+        "Expiry",
+        "Kind",
+        "tif_ioc",
+        "passive",
+        "good_till_cancel",
+    ],
+)
 def test_advice_never_skips_a_term_of_an_order(name):
     with pytest.raises(InvalidCommandError, match=rf"^[^`]*'{name}' \('0' or '1'\) may change how[^`]*$"):
         orders(f"side,qty,price,{name}\nsell,300,60,0\nsell,300,60,0\nsell,300,60,1\n")

@@ -48,7 +48,8 @@ _TERMS: Final = Words(
     "order is has flag type price px qty quantity size time date at only",
     term="ioc fok fak gtc gtd aon immediateorcancel fillorkill fillandkill allornone goodtill? validuntil expir[a-z]* "
     "postonly makeronly reduceonly hidden iceberg display(ed)? peak min(imum)? stop(loss)? takeprofit trigger "
-    "trail(ing)? peg(ged)? oco stp selftrade execinst (is|at)(market|limit) marketorder limitorder",
+    "trail(ing)? peg(ged)? oco stp selftrade execinst (is|at)(market|limit) marketorder limitorder tif passive "
+    "goodtill?cancel(l?ed)?",
 )
 """A column with such a name changes how an order trades."""
 _LABELS: Final = (None, "account", "symbol", "order_id", "client_order_id")
