@@ -13,7 +13,7 @@ from cli.main import app
 from raftbook.errors import InvalidCommandError, RaftbookError
 from raftbook.formats.json import KeptConditions
 from raftbook.formats.order_files import OrderFileReader, order_columns
-from raftbook.formats.order_files.lines import Line
+from raftbook.formats.order_files.lines import Line, id_of_line
 from raftbook.formats.order_files.streams import command_of
 from raftbook.formats.price_files import read_recording
 from raftbook.serving.group.roster import read_roster
@@ -407,11 +407,30 @@ def test_the_order_of_unknown_names_does_not_tell_the_open_from_the_close(prices
         "tif_ioc",
         "passive",
         "good_till_cancel",
+        "cancel",
+        "visible",
+        "alo",
+        "flags",
     ],
 )
 def test_advice_never_skips_a_term_of_an_order(name):
     with pytest.raises(InvalidCommandError, match=rf"^[^`]*'{name}' \('0' or '1'\) may change how[^`]*$"):
         orders(f"side,qty,price,{name}\nsell,300,60,0\nsell,300,60,0\nsell,300,60,1\n")
+
+
+def test_advice_never_skips_a_column_whose_values_are_terms():
+    with pytest.raises(InvalidCommandError, match=r"^[^`]*'how' \('post_only' or 'hidden'\) may change how[^`]*$"):
+        orders("side,qty,price,how\nsell,300,60,\nsell,300,60,post_only\nsell,300,60,hidden")
+
+
+def test_advice_offers_no_choice_between_two_columns_that_are_both_needed():
+    with pytest.raises(InvalidCommandError, match=r"'fok' \('fok'\); join them into one column time_in_force$"):
+        orders("side,qty,price,ioc,fok\nsell,300,60,ioc,\nsell,300,60,,fok")
+
+
+def test_advice_keeps_the_ids_beside_the_operations_that_it_finds():
+    ((new, cancel),) = pasted(orders, "msg,id,side,qty,price\nADD,7,sell,300,60\nCANCEL,7,,,")
+    assert (new, cancel["op"], cancel["client_order_id"]) == (SELL, "cancel", id_of_line(2))
 
 
 def test_advice_shows_five_different_values():

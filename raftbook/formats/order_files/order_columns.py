@@ -49,9 +49,9 @@ _TERMS: Final = Words(
     term="ioc fok fak gtc gtd aon immediateorcancel fillorkill fillandkill allornone goodtill? validuntil expir[a-z]* "
     "postonly makeronly reduceonly hidden iceberg display(ed)? peak min(imum)? stop(loss)? takeprofit trigger "
     "trail(ing)? peg(ged)? oco stp selftrade execinst (is|at)(market|limit) marketorder limitorder tif passive "
-    "goodtill?cancel(l?ed)?",
+    "goodtill?cancel(l?ed)? cancel(l?ed)? delete visible post alo flags",
 )
-"""A column with such a name changes how an order trades."""
+"""A column with such a name, or with only such values, changes how an order trades."""
 _LABELS: Final = (None, "account", "symbol", "order_id", "client_order_id")
 Obstacle = Callable[[Mapping[int, str]], str]
 """Reads a table with these fields by place, and returns its first fault or nothing."""
@@ -115,8 +115,9 @@ def _with_values(name: str, cells: Sequence[str]) -> str:
     return f"{name!r} ({examples(cells)})"
 
 
-def _is_term(name: str) -> bool:
-    return bool(_TERMS.field_of(name)) or (column_named(name)[0] or WORDS.field_of(name)) not in _LABELS
+def _is_term(name: str, cells: Sequence[str]) -> bool:
+    has_terms = bool(_TERMS.field_of(name)) or all(map(_TERMS.field_of, {*cells}))
+    return has_terms or (column_named(name)[0] or WORDS.field_of(name)) not in _LABELS
 
 
 def is_doubtful_account(name: str, names: Iterable[str]) -> bool:
@@ -172,7 +173,8 @@ def advice(
         if {*taken, *fields.values()}.isdisjoint(needed):
             how = " with buy or sell in each row" if "side" in needed else ", or name it with --column"
             return f"no column holds the {needed[0]}; add one{how}"
-    ids = [at for at in unknown if "op" in taken and "client_order_id" not in taken and plain_name(names[at]) == "id"]
+    has_ops = "op" in (*taken, *fields.values())
+    ids = [at for at in unknown if has_ops and "client_order_id" not in taken and plain_name(names[at]) == "id"]
     if ids and "order_id" in taken:  # Without that column, the cancels would hit the exchange's numbers.
         return f"if the cancels mean the numbers in {names[ids[0]]!r}, move these into order_id; else delete the column"
     fields |= dict.fromkeys(ids, "order_id")
@@ -181,11 +183,15 @@ def advice(
     for field, places in ties.items():
         if places[1:] and not fields.keys() >= {*places}:  # Only its position speaks for the chosen column.
             choices = " or ".join(_with_values(names[at], unknown[at]) for at in places)
-            return f"the {field} may be in {choices}; choose one with --column {field}=NAME"
-    if terms := [_with_values(names[at], unknown[at]) for at in unknown if at not in fields and _is_term(names[at])]:
+            are_terms = all(_TERMS.field_of(names[at]) for at in places)  # The one that is not chosen would be refused.
+            how = f"join them into one column {field}" if are_terms else f"choose one with --column {field}=NAME"
+            return f"the {field} may be in {choices}; {how}"
+    others = [(names[at], cells) for at, cells in unknown.items() if at not in fields]
+    if terms := [_with_values(name, cells) for name, cells in others if _is_term(name, cells)]:
         return (
             f"{' and '.join(terms)} may change how an order trades; give each term in one column that raftbook knows, "
-            "such as time_in_force with ioc or fok, or delete a column that does not apply"
+            "such as op, post_only, display_quantity, or time_in_force with ioc or fok; "
+            "or delete a column that does not apply"
         )
     sums = sums if {*taken}.isdisjoint(("price", "spend")) else []
     how = _tried(names, unknown, fields, sums, obstacle)
