@@ -81,6 +81,7 @@ def strike(life, fault: Fault) -> None:
         wires.cut_links.update(frozenset(("instance", machine)) for machine in (*venue.nodes, "proxy"))
         undo.append(wires.cut_links.clear)
     elif kind == "no majority":
+        life.longest_outage_s = max(life.longest_outage_s, fault.duration_s)
         for machine in venue.nodes:
             venue.network.cut_off(machine)
         undo.append(venue.network.heal_all)
