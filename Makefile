@@ -59,10 +59,12 @@ slow-waiting:
 slow-computing:
 	report=$$(nice -n 5 $(PYTEST) --numprocesses 1 -m wide 2>&1); status=$$?; printf '\n%s\n' "$$report"; exit $$status
 
-# The storm and the crowd run alone, since their three nodes and their many clients need both cores.
+# These run alone, since their three nodes and their many clients need both cores.
+ALONE := tests/system/test_storm.py tests/system/crowd \
+	tests/system/chaos/test_chaos.py::test_our_client_succeeds_wherever_that_of_the_last_release_does
 test-long: $(VENV)/collected
-	$(PYTEST) --numprocesses 2 -m long --ignore tests/system/test_storm.py --ignore tests/system/crowd
-	$(BIN)/python -m pytest -m long tests/system/test_storm.py tests/system/crowd
+	$(PYTEST) --numprocesses 2 -m long $(addprefix --deselect ,$(ALONE))
+	$(BIN)/python -m pytest -m long $(ALONE)
 
 # Executes the manual's commands on Debian machines with systemd. Needs root; see docs/contributing.md.
 test-deploy: $(VENV)/ready
