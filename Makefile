@@ -22,7 +22,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: demo test test-wide test-failover test-system test-campaigns test-slow test-long soak lint style types check-pages docs docs-serve bench simulate remedies chaos programs fuzz-api \
 	histories test-deploy figures fix-failover distance mutants mutants-main-job mutants-engine \
-	slow-waiting slow-computing wheel compiled interpreted test-compiled test-interpreted format lock clean
+	wheel compiled interpreted test-compiled test-interpreted format lock clean
 
 # It uses the full environment if there is one, and otherwise installs only what raftbook needs to run.
 demo: $(or $(wildcard $(VENV)/ready),$(VENV)/light)
@@ -48,16 +48,9 @@ test-system: $(VENV)/collected
 test-campaigns: $(VENV)/collected
 	$(PYTEST) --numprocesses 2 -m campaign
 
-# The last three at once, which is faster: the wide tests compute while the others wait.
+# The last three in one run, which is faster: some tests wait, while others compute.
 test-slow: $(VENV)/collected
-	$(MAKE) --jobs 2 --keep-going slow-waiting slow-computing
-
-slow-waiting:
-	$(PYTEST) --numprocesses 3 -m "system or campaign"
-
-# A low priority keeps them from starving browsers and nodes. Their report is printed in one piece.
-slow-computing:
-	report=$$(nice -n 5 $(PYTEST) --numprocesses 1 -m wide 2>&1); status=$$?; printf '\n%s\n' "$$report"; exit $$status
+	$(PYTEST) --numprocesses 3 -m "wide or system or campaign"
 
 # These run alone, since their three nodes and their many clients need both cores.
 ALONE := tests/system/test_storm.py tests/system/crowd \
