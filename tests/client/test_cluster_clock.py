@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from functools import partial
 
 import pytest
 
@@ -63,7 +64,7 @@ async def test_who_is_not_let_in_hears_it_whatever_its_clock_says(wrong_clock):
 
 def test_without_an_answer_that_says_the_time_it_is_this_machine_s():
     clock = ClusterClock()
-    for headers in ({}, {LOG_TIME_HEADER: "soon"}, {LOG_TIME_HEADER: "9" * 30}, {LOG_TIME_HEADER: "-5"}):
+    for headers in ({}, *({LOG_TIME_HEADER: text} for text in ("soon", "9" * 20, "-5", "٤٢"))):
         clock.heard(headers)
         assert abs(clock.now_ns() - time.time_ns()) < S
 
@@ -139,3 +140,22 @@ def test_the_clocks_with_which_a_refused_request_is_signed_again(told_s, took_s,
         may_retry = authenticator.refused("a", headers, authenticator.signing("a"), took_s, attempt)
         clock = "cluster" if authenticator.signing("a").by_cluster_clock else "own"
         assert (clock if may_retry else None) == expected
+
+
+@pytest.mark.usefixtures("still_clocks")
+def test_an_answer_without_a_measured_delay_counts_as_immediate():
+    authenticator = Authenticator(format_key(STRANGER))
+    for told_s, hear in ((90, authenticator.clock.heard), (80, partial(authenticator.heard, "a"))):
+        for _ in range(2):
+            hear({LOG_TIME_HEADER: str((told_s := told_s - 5) * S)})
+            assert authenticator.clock.now_ns() == told_s * S
+    authenticator.refused("a", {LOG_TIME_HEADER: str(60 * S)}, None)
+    assert authenticator.clock.now_ns() == 60 * S
+
+
+@pytest.mark.usefixtures("still_clocks")
+def test_a_first_refusal_of_an_old_signature_blames_no_clock():
+    authenticator = Authenticator(format_key(STRANGER))
+    headers = {NODE_HEADER: "n1.1", LOG_TIME_HEADER: str(50 * S)}
+    assert authenticator.refused("a", headers, Signing("n1.1", by_cluster_clock=False), took_s=4)
+    assert not authenticator.signing("a").by_cluster_clock

@@ -68,6 +68,25 @@ class TestNonceMemory:
         assert memory.add(claim(timestamp=later), later)
         assert not memory.add(claim(), NOW)
 
+    def test_a_slow_clock_may_use_the_time_before_a_request_of_a_fast_clock(self):
+        memory, fast = NonceMemory(), NOW + HOUR
+        assert memory.add(claim(timestamp=fast), NOW, fast)
+        assert memory.add(claim(timestamp=fast + HOUR), NOW, fast + HOUR)
+        assert [memory.has_forgotten(fast + step * WINDOW_NS) for step in (-1, 0, 1)] == [False, True, False]
+
+    def test_what_was_forgotten_earlier_stays_forgotten(self):
+        memory, times = NonceMemory(), [NOW + hours * HOUR for hours in (1, 2, 3)]
+        for fast in times:
+            assert memory.add(claim(timestamp=fast), NOW, fast)
+        assert [memory.has_forgotten(time) for time in (NOW, *times)] == [False, True, True, False]
+
+    @pytest.mark.parametrize(("count", "is_forgotten"), [(1024, False), (1025, True)])
+    def test_it_tells_only_1024_forgotten_times_from_those_between_them(self, count, is_forgotten):
+        memory = NonceMemory()
+        for number in range(1, count + 2):
+            assert memory.add(claim(timestamp=NOW + number * HOUR), NOW, NOW + number * HOUR)
+        assert memory.has_forgotten(NOW + HOUR // 2) == is_forgotten
+
 
 class TestAuthenticator:
     @pytest.fixture

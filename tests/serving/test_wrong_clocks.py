@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
 from datetime import UTC, datetime
 from types import SimpleNamespace
@@ -71,6 +72,15 @@ async def test_fix_sessions_go_on_and_begin_with_the_right_sending_time(monkeypa
         late = await venue.connect("carol")
         late.writer.write(wire(f"35=A|98=0|108=30|{late.names}|34=1|52={stamp(time.time() - 300)}"))
         assert "correct the clock" in await late.next()
+
+
+async def test_a_fix_client_may_log_on_with_a_clock_that_the_node_has_got_since_it_connected(monkeypatch):
+    async with Venue(config_of(2)) as venue:
+        client = await venue.connect()
+        await asyncio.sleep(0.05)
+        set_clock(monkeypatch, venue.node, "n1", -600)
+        client.writer.write(wire(f"35=A|98=0|108=30|{client.names}|34=1|52={stamp(time.time() - 600)}"))
+        assert await client.next() == "35=A|98=0|108=30"
 
 
 @pytest.mark.parametrize("ahead_s", [-10, 600])

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from typing import TYPE_CHECKING
 
 import pytest
+from msgspec.structs import replace
 
 from raftbook.cluster.replication.membership import decode_voters
-from raftbook.cluster.replication.network.messages import NodeReport
-from raftbook.cluster.replication.ordered_log import RaftSettings
+from raftbook.cluster.replication.network.messages import AppendEntries, NodeReport
+from raftbook.cluster.replication.ordered_log import RECOVERING, RaftSettings
 from raftbook.errors import LogConflictError, MajorityNeededError, NodeRemovedError, NotEnabledError
 from raftbook.trials.simulation.world import invariants
 from raftbook.trials.simulation.world.cluster import SimulatedCluster
@@ -61,6 +63,37 @@ def test_a_removal_that_would_leave_no_working_majority_is_refused():
         wait_for_voters(cluster, *sorted((leader.node_id, healthy.node_id)))
         enter(cluster, RemoveNode(healthy.node_id))
         wait_for_voters(cluster, leader.node_id)
+
+
+@pytest.mark.parametrize("report", [{"storage_full": True}, {"role": RECOVERING}], ids=["full", "recovering"])
+def test_a_voter_that_cannot_vote_is_no_part_of_a_working_majority(report):
+    with make_cluster() as cluster:
+        leader = cluster.settle()
+        healthy, idle = cluster.others(leader)
+        leader.run(lambda: leader.on_message(idle.node_id, replace(idle.member.own_report(), **report)))
+        with pytest.raises(MajorityNeededError, match=f"first bring back or remove {idle.node_id}"):
+            leader.enter([RemoveNode(healthy.node_id)])
+
+
+@pytest.mark.sweep
+@pytest.mark.parametrize(
+    ("fourth", "is_third_dead", "is_refused"),
+    [("observer", True, True), ("future voter", True, False), ("absent voter", False, False)],
+)
+def test_a_node_that_waits_for_its_vote_counts_for_a_removal_only_if_it_works(fourth, is_third_dead, is_refused):
+    with make_cluster() as cluster:
+        leader = cluster.settle()
+        removed, third = cluster.others(leader)
+        cluster.network.message_filter = lambda _, to, message: to != "n4" or not isinstance(message, AppendEntries)
+        enter(cluster, add("n4", is_voter=fourth != "observer"), add("n5", is_voter=fourth == "absent voter"))
+        if fourth != "absent voter":
+            cluster.add_node()
+        if is_third_dead:
+            third.kill()
+        cluster.run_for(1.0)
+        assert len(leader.raft.voters) == 3
+        with pytest.raises(MajorityNeededError) if is_refused else nullcontext():
+            leader.enter([RemoveNode(removed.node_id)])
 
 
 @pytest.mark.wide
