@@ -77,7 +77,7 @@ def test_no_file_with_properties_is_left_out():
     assert sorted(named) == sorted(files)
 
 
-@pytest.mark.campaign
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("kind", "shortened"),
     [
@@ -92,7 +92,7 @@ def test_the_commands_run(kind, shortened):
     assert failure_of(f"{kinds_of_tests()[kind][-1].format(seed=1)} {shortened}") is None
 
 
-@pytest.mark.campaign
+@pytest.mark.long
 def test_a_seed_chooses_the_examples_of_a_property_test():
     def examples(seed):
         options = ["-qs", "-m", "hypothesis", "--hypothesis-verbosity=verbose", f"--hypothesis-seed={seed}"]

@@ -98,6 +98,7 @@ async def test_from_a_roster_to_the_ranking(tmp_path, browser):
         assert errors == []
 
 
+@pytest.mark.long
 async def test_an_import_counts_no_duplicate_and_its_advice_after_a_refusal_works(tmp_path, browser):
     async with guarded_cluster(tmp_path, 1) as cluster, await browser.new_context() as context:
         url = cluster.url("n1")

@@ -481,7 +481,7 @@ async def test_the_history_has_every_trade(bench):
         assert database.execute("SELECT last_trade_id FROM head").fetchone() == (1_500,)
 
 
-@pytest.mark.system
+@pytest.mark.long
 @NEEDS_POSTGRES
 async def test_a_follower_is_measured_in_a_schema_that_it_removes(bench):
     with postgres() as server:

@@ -150,6 +150,7 @@ class TestWithRealNodes:
         assert books["n1"]["bids"]
         assert list(tmp_path.iterdir()) == [], "the temporary folder is gone"
 
+    @pytest.mark.long
     def test_a_recorded_market_is_replayed_to_the_letter(self, demo, tmp_path, order_flow_data):
         head = tmp_path / "AMZN_head.csv"
         with gzip.open(order_flow_data / "AMZN_flow_5.csv.gz", "rt") as file:

@@ -23,6 +23,7 @@ def test_lives_are_added_up(raftbook):
     assert summary["longest_convergence_s"] > 0
 
 
+@pytest.mark.long
 def test_the_same_seed_is_the_same_life_however_many_processes_there_are(raftbook):
     arguments = ("simulate", "--seed", "3", "--seeds", "4", "--steps", "20", "--output", "json", "--jobs")
     assert raftbook(*arguments, "1").json == raftbook(*arguments, "2", PYTHONHASHSEED="7").json

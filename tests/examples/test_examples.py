@@ -45,6 +45,7 @@ def run(script: str, folder: Path, *programs: Path, **variables: str) -> str:
     return ended.stdout
 
 
+@pytest.mark.long
 def test_a_client_that_is_generated_from_openapi_trades_and_reads_errors(tmp_path):
     need(GENERATOR)
     (tmp_path / "settings.yml").write_text("post_hooks: []")  # They only format the code.
@@ -75,6 +76,7 @@ def test_the_workflow_runs_the_tests_of_the_bot_and_of_the_pages(tmp_path):
     assert " 5 passed" in output
 
 
+@pytest.mark.long
 def test_freqtrade_buys_and_sells_by_its_sample_strategy(tmp_path):
     """If the strategy does not buy any more, find_seed.py finds another seed."""
     need(CLIENT["freqtrade"])

@@ -41,9 +41,17 @@ PAGES = {
     ("docs/sandbox.md",): "curl -sf http://127.0.0.1:8101/readyz",
 }
 """Those of one row are read one after the other, by the same reader. The command succeeds when the nodes are ready."""
+LONG = ("docs/money.md", "docs/schedules.md", "docs/prediction-market.md", "docs/power.md")
+"""The rows that begin with these pages are in the tier `long`."""
 
 
-@pytest.mark.parametrize(("pages", "ready"), PAGES.items(), ids=[pages[0] for pages in PAGES])
+@pytest.mark.parametrize(
+    ("pages", "ready"),
+    [
+        pytest.param(pages, ready, id=pages[0], marks=pytest.mark.long if pages[0] in LONG else ())
+        for pages, ready in PAGES.items()
+    ],
+)
 def test_pages_do_what_they_say(pages, ready, tmp_path):
     if shutil.which("curl") is None:
         pytest.skip("the pages' examples use curl; install it (on Debian: apt-get install curl)")

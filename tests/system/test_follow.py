@@ -46,6 +46,7 @@ def opened(server):
     return psycopg.connect(server.url, autocommit=True, options=r'-c search_path="Our\ Venue"')
 
 
+@pytest.mark.long
 async def test_the_tables_equal_the_exports_after_follower_database_and_leader_were_killed(make_cluster, tmp_path):
     cluster = make_cluster(**MARKET)
     leader = await cluster.start_and_elect()

@@ -35,6 +35,7 @@ open(os.path.join(os.path.dirname(__file__), f"ran-{os.getpid()}"), "w").close()
 """Python runs it in each of its processes, before anything else."""
 
 
+@pytest.mark.long
 def test_the_demo_runs_without_what_only_linux_has(tmp_path: Path):
     """Three nodes trade, the leader is killed twice, and all logs are compared."""
     (tmp_path / "sitecustomize.py").write_text(ONLY_LINUX)

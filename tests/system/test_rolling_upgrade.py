@@ -92,7 +92,7 @@ async def gets_its_history_from_the_others(cluster, node_id):
 
 @pytest.mark.parametrize(
     "commit",
-    [WITHOUT_LEVELS, WITH_LEVEL_3, pytest.param(WITH_LEVEL_6, marks=pytest.mark.long)],
+    [WITHOUT_LEVELS, *(pytest.param(commit, marks=pytest.mark.long) for commit in (WITH_LEVEL_3, WITH_LEVEL_6))],
     ids=lambda commit: commit[:7],
 )
 async def test_nodes_are_upgraded_one_by_one_one_goes_back_and_then_the_feature_level_is_raised(commit, tmp_path):

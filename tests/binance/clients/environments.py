@@ -1,7 +1,7 @@
 """The programs that the API for Binance's clients is tested with, each unchanged and in an environment of its own.
 
-`python -m tests.binance.clients.environments` installs what is missing into the user's cache folder. It takes about two
-gigabytes, and some minutes the first time. `--long` adds those that only `make test-long` needs.
+`python -m tests.binance.clients.environments` installs what is missing into the user's cache folder. `--long` adds
+those that only `make test-long` needs. All of them take about two gigabytes, and some minutes the first time.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class Client(NamedTuple):
     signs_with: str | None = "ed25519"
     """The kind of key with which it is tried. None: it has no account."""
     is_long: bool = False
-    """It takes so long to install that its tests are in the tier `long`."""
+    """It takes so long to install or to run that its tests are in the tier `long`."""
 
     @property
     def how_to_install(self) -> str:
@@ -96,14 +96,14 @@ CLIENTS: Final = (
         is_long=True,
     ),
     Client("ccxt", "4.5.97", signs_with="hmac"),
-    Client("freqtrade", "2026.9", signs_with="hmac"),
+    Client("freqtrade", "2026.9", signs_with="hmac", is_long=True),
     Client("python-binance", "1.0.37"),
     Client("binance-sdk-spot", "13.3.0"),
     Client("binance-connector", "3.13.0", signs_with="hmac"),
-    Client("nautilus_trader", "1.231.0"),
+    Client("nautilus_trader", "1.231.0", is_long=True),
     Client("cryptofeed", "3.0.1", needs_tls=True, signs_with=None),
 )
-GENERATOR: Final = Client("openapi-python-client", "0.29.1")
+GENERATOR: Final = Client("openapi-python-client", "0.29.1", is_long=True)
 """It makes a client of raftbook's own API, and needs another typer than raftbook."""
 
 
@@ -139,7 +139,9 @@ def _run(*command: str | Path) -> None:
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--long", action="store_true", help="also install Hummingbot, which compiles for minutes")
+    parser.add_argument(
+        "--long", action="store_true", help="also install those of the tier `long`, which takes minutes"
+    )
     try:
         install_missing(long=parser.parse_args().long)
     except subprocess.CalledProcessError as error:

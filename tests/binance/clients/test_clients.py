@@ -43,6 +43,7 @@ def test_client_trades_unchanged(client: Client, options: tuple[str, ...]):
     run(client, "tests.binance.clients", client.package, *options)
 
 
+@pytest.mark.long
 def test_a_market_maker_and_a_taker_go_on_while_leaders_are_killed():
     ccxt = next(client for client in CLIENTS if client.package == "ccxt")
     run(ccxt, "tests.binance.clients.failover", "--seconds", "18", "--kill-every", "6")

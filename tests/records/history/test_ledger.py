@@ -108,7 +108,7 @@ def live(path, played: Played, numbers: Random, losses=("remove", "expire", "gap
 
 @pytest.mark.wide
 @pytest.mark.parametrize(
-    ("seed", "lives"), [(1, 2), *(pytest.param(seed, 25, marks=pytest.mark.campaign) for seed in (2, 3))]
+    ("seed", "lives"), [(1, 2), *(pytest.param(seed, 25, marks=pytest.mark.long) for seed in (2, 3))]
 )
 def test_a_line_has_the_true_balance_wherever_it_can_be_counted_and_none_elsewhere(tmp_path, seed, lives):
     played, numbers = adjusted_market(seed), Random(seed)
@@ -140,7 +140,7 @@ def test_a_line_has_the_true_balance_wherever_it_can_be_counted_and_none_elsewhe
 
 @pytest.mark.wide
 @pytest.mark.parametrize(
-    ("seed", "lives"), [(1, 4), *(pytest.param(seed, 25, marks=pytest.mark.campaign) for seed in (2, 3))]
+    ("seed", "lives"), [(1, 4), *(pytest.param(seed, 25, marks=pytest.mark.long) for seed in (2, 3))]
 )
 def test_the_balances_before_a_time_are_the_true_ones_or_none_and_need_only_one_side_to_be_whole(tmp_path, seed, lives):
     played, numbers = adjusted_market(seed), Random(seed)

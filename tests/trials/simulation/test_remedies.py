@@ -47,12 +47,10 @@ SHORT = {
     "a vote outlives its process",
     "records carry checksums",
     "every start has an origin of its own",
-    "a dot that such a leader repeats is executed once",
     "a client order id is one order",
     "a transfer counts once",
     "an acknowledgement wakes the leader",
     "the loop hears of a batch after its sync",
-    "a node that stops passes its commands on",
 }
 """Their lives are short, and reach Raft, the log, the intake, the loop, the engine and money. The others are `long`."""
 
