@@ -80,6 +80,13 @@ class TestNonceMemory:
             assert memory.add(claim(timestamp=fast), NOW, fast)
         assert [memory.has_forgotten(time) for time in (NOW, *times)] == [False, True, True, False]
 
+    def test_a_forgotten_time_that_is_valid_again_does_not_take_the_times_before_it_along(self):
+        memory = NonceMemory()
+        for fast in (NOW + HOUR, NOW + 2 * HOUR):
+            assert memory.add(claim(timestamp=fast), NOW, fast)
+        assert not memory.add(claim(timestamp=NOW + HOUR), NOW + HOUR + WINDOW_NS)
+        assert memory.add(claim(), NOW)
+
     @pytest.mark.parametrize(("count", "is_forgotten"), [(1024, False), (1025, True)])
     def test_it_tells_only_1024_forgotten_times_from_those_between_them(self, count, is_forgotten):
         memory = NonceMemory()

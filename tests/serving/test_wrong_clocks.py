@@ -56,6 +56,7 @@ async def test_a_signed_request_is_taken_once(monkeypatch, node_count, wrong, ah
         answer = await alice.get("/v1/orders")
         assert answer.status_code == 200
         assert (await thief.send(answer.request)).json()["code"] == "replayed"
+        assert (await alice.get("/v1/orders")).status_code == 200
 
 
 @CASES
