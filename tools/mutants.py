@@ -3,6 +3,7 @@
     python -m tools.mutants --seed 1 --count 300
     python -m tools.mutants --seed 1 --skip 300 --count 100     # the next ones, so none is drawn twice
     python -m tools.mutants --parts history client --count 200
+    python -m tools.mutants --parts relay --seconds 60          # enough time for all tests of the relay
     python -m tools.mutants 'sequencer.Sequencer.pack:*'        # by name
     python -m tools.mutants 'raft_node.*' --count 50 > first    # a sample of one file
     python -m tools.mutants --seed 2 --count 100 --not-in first # none that an earlier run has tried
