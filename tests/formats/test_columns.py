@@ -423,6 +423,20 @@ def test_advice_never_skips_a_column_whose_values_are_terms():
         orders("side,qty,price,how\nsell,300,60,\nsell,300,60,post_only\nsell,300,60,hidden")
 
 
+@pytest.mark.parametrize(
+    ("text", "column"),
+    [
+        ("side,qty,price,how\nsell,300,60,post_only\nsell,300,60,normal", "'how' ('post_only' or 'normal')"),
+        ("side,qty,price,how\nsell,300,60,POST_ONLY\nsell,300,60,HIDDEN", "'how' ('POST_ONLY' or 'HIDDEN')"),
+        ("sell,300,60,hidden\nsell,300,61,hidden", "4 ('hidden')"),
+    ],
+    ids=["beside another word", "like a symbol", "without a name"],
+)
+def test_advice_takes_a_term_for_nothing_else(text, column):
+    with pytest.raises(InvalidCommandError, match=rf"^[^`]*{re.escape(column)} may change how[^`]*$"):
+        orders(text)
+
+
 def test_advice_offers_no_choice_between_two_columns_that_are_both_needed():
     with pytest.raises(InvalidCommandError, match=r"'fok' \('fok'\); join them into one column time_in_force$"):
         orders("side,qty,price,ioc,fok\nsell,300,60,ioc,\nsell,300,60,,fok")

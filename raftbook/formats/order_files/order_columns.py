@@ -51,7 +51,7 @@ _TERMS: Final = Words(
     "trail(ing)? peg(ged)? oco stp selftrade execinst (is|at)(market|limit) marketorder limitorder tif passive "
     "goodtill?cancel(l?ed)? cancel(l?ed)? delete visible post alo flags",
 )
-"""A column with such a name, or with only such values, changes how an order trades."""
+"""A column with such a name, or with such a value, may change how an order trades."""
 _LABELS: Final = (None, "account", "symbol", "order_id", "client_order_id")
 Obstacle = Callable[[Mapping[int, str]], str]
 """Reads a table with these fields by place, and returns its first fault or nothing."""
@@ -111,12 +111,12 @@ def _may_hold_accounts(name: str, cells: Sequence[str]) -> bool:
     return are_parties and not (is_one_code or are_flags or column_named(name)[0] or WORDS.field_of(name))
 
 
-def _with_values(name: str, cells: Sequence[str]) -> str:
+def _with_values(name: str | int, cells: Sequence[str]) -> str:
     return f"{name!r} ({examples(cells)})"
 
 
 def _is_term(name: str, cells: Sequence[str]) -> bool:
-    has_terms = bool(_TERMS.field_of(name)) or all(map(_TERMS.field_of, {*cells}))
+    has_terms = bool(_TERMS.field_of(name)) or any(map(_TERMS.field_of, {*cells}))
     return has_terms or (column_named(name)[0] or WORDS.field_of(name)) not in _LABELS
 
 
@@ -154,7 +154,7 @@ def advice(
             at
             for at, cells in unknown.items()
             if at not in fields and holds(field, names[at], cells)
-            if field in _OF_WORDS or not _TERMS.field_of(names[at])
+            if field in _OF_WORDS or not (_TERMS.field_of(names[at]) or all(map(_TERMS.field_of, cells)))
             if field not in NUMBERS or ((field == "spend") == (at in sums) and not _holds_ids(names[at], cells))
             if field not in shapes or all(re.fullmatch(shapes[field], cell[:80]) for cell in cells)
             if field != "client_order_id" or (not names[at] and len({*cells}) == len(cells))
@@ -186,8 +186,8 @@ def advice(
             are_terms = all(_TERMS.field_of(names[at]) for at in places)  # The one that is not chosen would be refused.
             how = f"join them into one column {field}" if are_terms else f"choose one with --column {field}=NAME"
             return f"the {field} may be in {choices}; {how}"
-    others = [(names[at], cells) for at, cells in unknown.items() if at not in fields]
-    if terms := [_with_values(name, cells) for name, cells in others if _is_term(name, cells)]:
+    others = [(at, cells) for at, cells in unknown.items() if at not in fields]
+    if terms := [_with_values(names[at] or at + 1, cells) for at, cells in others if _is_term(names[at], cells)]:
         return (
             f"{' and '.join(terms)} may change how an order trades; give each term in one column that raftbook knows, "
             "such as op, post_only, display_quantity, or time_in_force with ioc or fok; "
