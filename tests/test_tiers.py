@@ -30,6 +30,12 @@ class TestInAnotherTier:
         assert [marker.name for marker in request.node.iter_markers() if marker.name in TIERS] == ["quick"]
 
 
+@pytest.mark.wide
+@pytest.mark.parametrize("tier", ["wide", pytest.param("long", marks=pytest.mark.long)])
+def test_the_marker_of_a_case_counts_before_that_of_its_test(request, tier):
+    assert [marker.name for marker in request.node.iter_markers() if marker.name in TIERS] == [tier]
+
+
 def test_each_optional_path_exists():
     assert [path for path in OPTIONAL if not (TESTS.parent / path).exists()] == []
 

@@ -6,7 +6,7 @@ system      `make test-system`     needs processes, root, a browser or other pro
 campaign    `make test-campaigns`  the simulator, recorded markets, chaos, fuzzing, benchmarks and slow sweeps
 long        `make test-long`       more of the same, for which `.ci/run` has no time
 
-The nearest marker decides: that of the test, of its class, or of its file (`pytestmark`). A test without one is quick.
+The nearest marker decides: that of the case, the test, its class, or its file (`pytestmark`). Without one, it is quick.
 A quick test counts as wide if its file is in `OPTIONAL`. With the marker `sweep`, so do all its cases but the first.
 """
 
@@ -42,7 +42,8 @@ def needs_linux(feature: str) -> None:
 
 
 def tier_of(item: pytest.Item) -> str:
-    return next((marker.name for marker in item.iter_markers() if marker.name in TIERS), "quick")
+    of_case = item.callspec.marks if hasattr(item, "callspec") else ()  # pytest lists them after the function's.
+    return next((marker.name for marker in (*of_case, *item.iter_markers()) if marker.name in TIERS), "quick")
 
 
 def may_have_quick_tests(root: Path, file: Path) -> bool:

@@ -145,12 +145,14 @@ def test_the_clocks_with_which_a_refused_request_is_signed_again(told_s, took_s,
 @pytest.mark.usefixtures("still_clocks")
 def test_an_answer_without_a_measured_delay_counts_as_immediate():
     authenticator = Authenticator(format_key(STRANGER))
-    for told_s, hear in ((90, authenticator.clock.heard), (80, partial(authenticator.heard, "a"))):
-        for _ in range(2):
-            hear({LOG_TIME_HEADER: str((told_s := told_s - 5) * S)})
-            assert authenticator.clock.now_ns() == told_s * S
-    authenticator.refused("a", {LOG_TIME_HEADER: str(60 * S)}, None)
-    assert authenticator.clock.now_ns() == 60 * S
+    ways = (
+        authenticator.clock.heard,
+        partial(authenticator.heard, "a"),
+        partial(authenticator.refused, "a", signing=None),
+    )
+    for hear, told_s in zip((ways[0], *ways), (90, 80, 70, 60), strict=True):
+        hear({LOG_TIME_HEADER: str(told_s * S)})
+        assert authenticator.clock.now_ns() == told_s * S
 
 
 @pytest.mark.usefixtures("still_clocks")

@@ -80,7 +80,7 @@ class TestNonceMemory:
             assert memory.add(claim(timestamp=fast), NOW, fast)
         assert [memory.has_forgotten(time) for time in (NOW, *times)] == [False, True, True, False]
 
-    def test_a_forgotten_time_that_is_valid_again_does_not_take_the_times_before_it_along(self):
+    def test_earlier_times_stay_usable_when_a_clock_returns_to_a_forgotten_one(self):
         memory = NonceMemory()
         for fast in (NOW + HOUR, NOW + 2 * HOUR):
             assert memory.add(claim(timestamp=fast), NOW, fast)
@@ -88,7 +88,7 @@ class TestNonceMemory:
         assert memory.add(claim(), NOW)
 
     @pytest.mark.parametrize(("count", "is_forgotten"), [(1024, False), (1025, True)])
-    def test_it_tells_only_1024_forgotten_times_from_those_between_them(self, count, is_forgotten):
+    def test_beyond_1024_forgotten_windows_all_earlier_times_count_as_forgotten(self, count, is_forgotten):
         memory = NonceMemory()
         for number in range(1, count + 2):
             assert memory.add(claim(timestamp=NOW + number * HOUR), NOW, NOW + number * HOUR)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import time
 from datetime import UTC, datetime
 from types import SimpleNamespace
@@ -20,6 +19,7 @@ from tests.support.fix_text import stamp, wire
 from tests.support.fix_venue import Venue
 from tests.support.keyed_venue import ALICE, venue_of
 from tests.support.memory_node import MemoryNode, make_config
+from tests.support.waiting import until
 
 SECOND_NS = 10**9
 CASES = pytest.mark.parametrize(
@@ -78,7 +78,7 @@ async def test_fix_sessions_go_on_and_begin_with_the_right_sending_time(monkeypa
 async def test_a_fix_client_may_log_on_with_a_clock_that_the_node_has_got_since_it_connected(monkeypatch):
     async with Venue(config_of(2)) as venue:
         client = await venue.connect()
-        await asyncio.sleep(0.05)
+        await until(lambda: venue.door._connections)
         set_clock(monkeypatch, venue.node, "n1", -600)
         client.writer.write(wire(f"35=A|98=0|108=30|{client.names}|34=1|52={stamp(time.time() - 600)}"))
         assert await client.next() == "35=A|98=0|108=30"

@@ -52,7 +52,7 @@ SHORT = {
     "an acknowledgement wakes the leader",
     "the loop hears of a batch after its sync",
 }
-"""Their lives are short, and reach Raft, the log, the intake, the loop, the engine and money. The others are `long`."""
+"""Their lives are short, and reach Raft, the log, the loop, the engine and money. The others are `long`."""
 
 
 @pytest.mark.quick
