@@ -36,6 +36,8 @@ from tests.client.test_endings import Connection
 pytestmark = pytest.mark.usefixtures("without_loop_errors")
 
 REPLACE = {"op": "replace", "client_order_id": "z"}
+GUARD = {"op": "cancel_on_disconnect", "account": "alice"}
+GUARDED = {"type": "cancel_on_disconnect", "account": "alice"}
 STAMP = Stamp(1, 2, 1, 9)
 
 
@@ -294,6 +296,107 @@ async def test_after_a_blocked_loop_it_reads_the_answers_before_it_gives_up(is_a
         if is_answered:
             await venue.sockets[0].answer(1, accepted())
     assert (answer.exception() is None, now()) == (is_answered, 2 if is_answered else 2.3)
+
+
+class TestAtAnInstance:
+    @pytest.fixture
+    async def venue(self):
+        (venue := Venue(urls=[N1], has_stamps=True)).nodes.learn([])
+        return venue
+
+    @pytest.mark.parametrize("outcome", [pending(), problem(503), problem(504, "outcome_unknown")])
+    async def test_it_keeps_its_connection_and_sends_the_same_stamp_after_a_pause(self, venue, outcome):
+        async with venue.session() as session:
+            answer = session.send(new("a"))
+            await (socket := venue.sockets[0]).answer(1, outcome)
+            session.send(new("b"))
+            await asyncio.sleep(0.2)
+            assert socket.names == ["a"]
+            await asyncio.sleep(0.1)
+            for number in (1, 2):
+                await socket.answer(number, accepted())
+        assert (socket.names, session.reconnections, answer.result()) == (["a", "a", "b"], 0, accepted())
+        assert socket.sent[0]["stamp"] == socket.sent[1]["stamp"]
+
+    async def test_a_command_that_is_never_taken_names_the_refusal(self, venue):
+        async with venue.session() as session:
+            answer = session.send(new("a"), wait_s=0.1)
+            await venue.sockets[0].answer(1, problem(503))
+            with pytest.raises(UnreachableError, match="could not be sent in time: the node says no"):
+                await answer
+
+    @pytest.mark.parametrize("message", [StreamEndedError("gone"), {"type": "server_shutdown"}])
+    async def test_it_reconnects_after_a_shutdown_or_a_broken_connection(self, venue, message):
+        async with venue.session() as session:
+            answer = session.send(new("a"))
+            await venue.sockets[0].answer(1, problem(503))
+            await venue.sockets[0].say(message)
+            await venue.sockets[1].answer(1, accepted())
+        assert answer.result() == accepted()
+
+
+class TestCancelOnDisconnect:
+    @pytest.fixture(autouse=True)
+    def _scripted_guard(self, monkeypatch):
+        monkeypatch.setattr(Socket, "accepts_guard", False)
+
+    async def test_each_connection_gets_orders_only_after_its_guard_is_accepted(self):
+        async with (venue := Venue()).session(cancel_on_disconnect="alice") as session:
+            session.send(new("a"))
+            for end in (StreamEndedError("gone"), {"request_id": 1, "report": accepted()}):
+                await (socket := venue.sockets[-1]).say({"type": "of_a_later_release"})
+                assert socket.sent == [GUARD]
+                await socket.say(GUARDED)
+                assert [one["op"] for one in socket.sent[1:]] == ["new"]
+                await socket.say(end)
+        assert session.reconnections == 1
+
+    @pytest.mark.parametrize(
+        ("message", "is_instance", "guards"),
+        [
+            ({"type": "error", "code": "rate_limited"}, False, [2]),
+            ({"type": "error", "code": "internal_error"}, True, [2]),
+            ({"type": "error", "code": "internal_error"}, False, [1, 1]),
+            ({"type": "server_shutdown"}, False, [1, 1]),
+            (StreamEndedError("gone"), False, [1, 1]),
+        ],
+    )
+    async def test_it_asks_again_after_a_passing_failure(self, message, is_instance, guards):
+        (venue := Venue()).nodes.is_instance = is_instance
+        async with venue.session(cancel_on_disconnect="alice") as session:
+            answer = session.send(new("a"))
+            await venue.sockets[0].say(message)
+            await asyncio.sleep(0.1)
+            assert [one.sent for one in venue.sockets] == [[GUARD] * count for count in guards]
+            await venue.sockets[-1].say(GUARDED)
+            await venue.sockets[-1].answer(1, accepted())
+        assert answer.result() == accepted()
+
+    async def test_a_final_refusal_ends_it_before_any_order(self):
+        async with (venue := Venue()).session(cancel_on_disconnect="alice") as session:
+            answer = session.send(new("a"))
+            await venue.sockets[0].say({"type": "error", "code": "forbidden"})
+        assert (answer.exception().code, session.has_ended, venue.sockets[0].sent) == ("forbidden", True, [GUARD])
+
+    @pytest.mark.parametrize(("ready", "left_at"), [({N2}, [1]), ({N1, N2}, [3.5]), (None, [])])
+    async def test_it_leaves_a_node_that_does_not_answer_the_guard_but_no_instance(self, ready, left_at):
+        venue = Venue(urls=[N1, N2] if ready else [N1])
+        venue.ready, venue.nodes.is_instance = ready, not ready
+        async with venue.session(cancel_on_disconnect="alice") as session:
+            with pytest.raises(UnreachableError, match="has not answered cancel_on_disconnect"):
+                await session.submit(new("a"), wait_s=4)
+        assert [one.opened_at for one in venue.sockets[1:]] == left_at
+
+    @pytest.mark.parametrize(
+        ("account", "closes", "count"), [("alice", False, 1), ("alice", True, 0), (None, False, 0)]
+    )
+    async def test_it_warns_when_it_reconnects(self, account, closes, count, caplog):
+        async with (venue := Venue()).session(cancel_on_disconnect=account):
+            await venue.sockets[0].say(GUARDED)
+            if closes:
+                await venue.http.aclose()
+            await venue.sockets[0].say(StreamEndedError("gone"))
+        assert ["(gone). The orders of alice were or will be" in one for one in caplog.messages] == [True] * count
 
 
 class TestAfterPendingCommands:

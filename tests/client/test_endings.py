@@ -36,6 +36,7 @@ class Connection:
     pieces = 0
     is_binary = merges_at_once = False
     message_bytes = 0
+    accepts_guard = True
 
     def __init__(self, *messages):
         self.url = "http://n1"
@@ -48,6 +49,8 @@ class Connection:
     async def send(self, document):
         self.sent.append(document)
         self.has_sent.set()
+        if self.accepts_guard and isinstance(document, dict) and document.get("op") == "cancel_on_disconnect":
+            self.incoming.put_nowait({"type": "cancel_on_disconnect", "account": document["account"]})
 
     async def send_all(self, documents):
         for document in documents:
