@@ -69,13 +69,17 @@ def is_frame(value: object) -> bool:
 
 
 def rows_of(frame: Any, fields: Collection[str]) -> list[dict[str, object]]:
-    """Returns the rows of a data frame as dicts, without empty cells. An index named in `fields` counts as a column."""
-    if indexes := [name for name in frame.index.names if name in fields and name not in frame.columns]:
+    """Returns the rows of a data frame as dicts, without empty cells.
+
+    An index counts if it has a name in `fields` or any name of the account, unless a column has that field.
+    """
+    missing = set(fields) - set(map(_field_of, frame.columns))
+    if indexes := [name for name in frame.index.names if _field_of(name) in missing]:
         frame = frame.reset_index(indexes)
     if not frame.columns.is_unique:
         name = str(frame.columns[frame.columns.duplicated()][0])
         raise InvalidCommandError(f"{name}: the data frame has several columns of this name; keep one of them", name)
-    kind = RowWithAccount if any(field_named(str(name)) == "account" for name in frame.columns) else dict
+    kind = RowWithAccount if "account" in map(_field_of, frame.columns) else dict
     rows: list[dict[str, object]] = [kind() for _ in range(len(frame))]
     for name, column in frame.items():
         # Iterating over the column itself would widen a float32 to a float64, which adds spurious digits.
@@ -84,6 +88,10 @@ def rows_of(frame: Any, fields: Collection[str]) -> list[dict[str, object]]:
             if is_given:
                 row[str(name)] = value
     return rows
+
+
+def _field_of(name: object) -> object:
+    return "account" if field_named(str(name)) == "account" else name
 
 
 def _is_of(library: str, kind: str, value: object) -> bool:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 import warnings
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from html import escape
-from typing import TYPE_CHECKING, Any, Final, Generic, NoReturn, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Generic, NoReturn, TypeVar, get_type_hints
 
 from raftbook.client.transport.answers import COMPLETE_HEADER, Answer, unexpected_answer
 
@@ -43,14 +43,18 @@ class Table(list[_T], Generic[_T]):
     """Whether a limit has left out rows. With the highest limit of trades or candles, a full table counts as cut."""
     warning: str | None = None
     """The IncompleteWarning of `to_pandas`, if a default limit has cut the table."""
+    _row_type: str | None = None
 
     def to_pandas(self) -> Any:
-        """A DataFrame: decimal strings as floats, and times as timestamps in UTC. Needs pandas."""
+        """A DataFrame: decimal strings as floats, and times as timestamps in UTC. Needs pandas.
+
+        Without rows, it has a column for each field that a row may have.
+        """
         import pandas as pd  # noqa: PLC0415 (few programs need it)
 
         _warn(self.warning)
         rows: list[Any] = list(self)
-        frame = pd.DataFrame(rows)
+        frame = pd.DataFrame(rows or {name: pd.Series(dtype=kind) for name, kind in _columns_of(self._row_type)})
         for name in frame.columns:
             if name in TIMES:
                 # Take the times from the rows. In `frame`, a column with missing times has floats, which lose
@@ -67,6 +71,19 @@ class Table(list[_T], Generic[_T]):
         more = f"<p>{len(self) - MOST_SHOWN:,} more</p>" if len(self) > MOST_SHOWN else ""
         more += f"<p>{escape(self.warning)}</p>" if self.warning else ""
         return _html(names, ([row.get(name) for name in names] for row in rows)) + more
+
+
+def table_of(row_type: str, table: Table[_T]) -> Table[_T]:
+    """Gives `table` the name of its rows' type in documents.py. That module is loaded only for an empty data frame."""
+    table._row_type = row_type  # noqa: SLF001 (of this module)
+    return table
+
+
+def _columns_of(row_type: str | None) -> Iterator[tuple[str, type]]:
+    from raftbook.client import documents  # noqa: PLC0415 (see table_of)
+
+    for name, hint in get_type_hints(getattr(documents, row_type)).items() if row_type else ():
+        yield name, hint if hint in (int, bool) else float if hint is str and not _TEXTS.fullmatch(name) else object
 
 
 def _warn(warning: str | None) -> None:
@@ -88,6 +105,7 @@ class BookTable(dict[str, Any]):
     """An order book."""
 
     warning: str | None = None
+    _level = 2
 
     if not TYPE_CHECKING:  # A type checker would accept any attribute.
 
@@ -99,6 +117,9 @@ class BookTable(dict[str, Any]):
         """A DataFrame with a row for each price level, or for each order at level 3. Needs pandas."""
         _warn(self.warning)
         names = ("price", "quantity")
+        if not self["bids"] and not self["asks"]:
+            empty = table_of("OrderChange", Table[Any]()).to_pandas()
+            return empty[["side", *(["order_id"] if self._level == 3 else []), *names]]
         return Table(
             {"side": side, **(row if isinstance(row, dict) else dict(zip(names, row, strict=True)))}
             for side, levels in (("buy", self["bids"]), ("sell", self["asks"]))

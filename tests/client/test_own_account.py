@@ -14,6 +14,7 @@ from raftbook.client import RaftbookClient
 from raftbook.client.transport.pacing import Window
 from raftbook.errors import ConfigError, InvalidKeyError, UnreachableError
 from raftbook.security.signing import format_key
+from raftbook.vocabulary.commands import RevokeKey
 from raftbook.vocabulary.types import Role
 from tests.client.test_access import ALICE, locked_node
 from tests.support.api_keys import creation_of, key_of
@@ -226,3 +227,45 @@ async def test_a_key_chooses_no_account_where_keys_are_not_required(nodes):
     nodes.service.execute(creation_of(ALICE, "alice"))
     async with RaftbookClient(nodes.first, api_key=KEY) as client:
         assert owner(await client.submit(ORDER)) == "default"
+
+
+@pytest.mark.wide
+@pytest.mark.parametrize("name", ["account", "Account", "acct", "Account ID"])
+def test_an_index_names_the_account_under_every_alias_unless_a_column_does(alice, name):
+    import pandas as pd  # noqa: PLC0415 (slow to import)
+
+    frame = pd.DataFrame([ORDER, ORDER], index=pd.Index(["bob", None], name=name))
+    for indexed in (frame, frame.set_index("symbol", append=True)):
+        assert [*map(owner, alice.submit_many(indexed))] == ["bob", "default"]
+    for column in ("account", "Account"):
+        assert [*map(owner, alice.submit_many(frame.assign(**{column: "carol"})))] == ["carol"] * 2
+
+
+async def test_a_pipeline_asks_for_the_account_again_until_its_stall_timeout():
+    async with locked_node() as (url, _), RaftbookClient(url, api_key=KEY) as client:
+        delay_reads(client, failures=20)
+        with pytest.raises(UnreachableError, match="no answer"):
+            await anext(client.pipeline([ORDER], stall_timeout_s=1))
+        reports = await in_a_pipeline(client, [ORDER, ORDER | {"account": "alice"}])
+        assert [(owner(one), one["order"]["order_id"]) for one in reports] == [("alice", 1), ("alice", 2)]
+
+
+async def test_a_pipeline_with_a_revoked_key_asks_for_the_account_only_once():
+    async with locked_node() as (url, node), RaftbookClient(url, api_key=KEY) as client:
+        await client.cluster()
+        node.execute(RevokeKey(ALICE.key_id))
+        paths = delay_reads(client)
+        with pytest.raises(raftbook.RaftbookError, match="revoked"):
+            await in_a_pipeline(client, [ORDER])
+        assert paths == ["/v1/key"]
+
+
+async def test_cancel_all_logs_the_warning_if_a_symbol_is_given_as_the_account(nodes, caplog):
+    async with RaftbookClient(nodes.first, account="alice") as client:
+        await client.cancel_all()  # A program may begin so, before its account is known.
+        await in_calls(client, [ORDER] * 3)
+        report = await client.cancel_all("ACME")
+        await client.cancel_all("alice")
+    assert [one for one in caplog.messages if "cancel_all" in one] == [
+        f"cancel_all(account='ACME'): {report['warning']}"
+    ]

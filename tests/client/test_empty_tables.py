@@ -1,0 +1,52 @@
+"""The data frame of a table without rows."""
+
+from __future__ import annotations
+
+import inspect
+
+import pytest
+
+import raftbook
+
+pytestmark = pytest.mark.wide
+
+READS = [
+    name
+    for name, method in inspect.getmembers(raftbook.RaftbookClient, inspect.iscoroutinefunction)
+    if method.__annotations__["return"].startswith("Table[") and not name.startswith("_")
+]
+
+
+@pytest.fixture(scope="module")
+def traded():
+    with raftbook.in_memory("spot", account="alice") as exchange:
+        exchange.sell("BTCUSDT", 0.1, price=60_000, account="bob")
+        exchange.buy("BTCUSDT", 0.2, price=60_000)
+        yield exchange
+
+
+def check_columns_without_rows(table):
+    full = table.to_pandas()
+    table.clear()
+    empty = table.to_pandas()
+    assert len(empty) == 0 < len(empty.columns)
+    assert set(full) <= set(empty)
+    for name in {"price", "quantity", "fee", "timestamp"} & set(full):
+        assert empty[name].dtype == full[name].dtype
+
+
+@pytest.mark.parametrize("read", READS)
+def test_an_empty_table_has_the_columns_of_a_full_one(traded, read):
+    check_columns_without_rows(getattr(traded, read)(*["BTCUSDT"] if read in ("trades", "candles") else []))
+
+
+@pytest.mark.parametrize("what", ["fills", "orders", "trades", "transfers", "ledger", "settlements"])
+def test_an_empty_page_of_the_history_has_the_columns_of_a_full_one(traded, what):
+    (page,) = traded.history(what, account="bob")
+    check_columns_without_rows(page)
+
+
+@pytest.mark.parametrize("level", [2, 3])
+def test_an_empty_book_has_the_columns_of_a_full_one(traded, level):
+    full, empty = (traded.book(symbol, level=level).to_pandas() for symbol in ("BTCUSDT", "ETHUSDT"))
+    assert (len(full), len(empty), list(empty)) == (1, 0, list(full))
