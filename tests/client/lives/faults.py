@@ -60,7 +60,6 @@ def strike(life, fault: Fault) -> None:
     life.calm_at = max(life.calm_at, venue.scheduler.now + fault.duration_s + 0.01)
     if outage_s := _outage_s(life.layout, fault):
         life.outage_until = venue.scheduler.now + outage_s
-        life.longest_outage_s = max(life.longest_outage_s, outage_s if kind in AT_PROXY else 0.0)
     if fault.cancels:
         program.soon(program.calling.cancel, life.draw.uniform(0.01, 0.5))
         program.want(life.draw.choice(FENCED) if fault.way in FENCED else fault.way)
@@ -81,7 +80,6 @@ def strike(life, fault: Fault) -> None:
         wires.cut_links.update(frozenset(("instance", machine)) for machine in (*venue.nodes, "proxy"))
         undo.append(wires.cut_links.clear)
     elif kind == "no majority":
-        life.longest_outage_s = max(life.longest_outage_s, fault.duration_s)
         for machine in venue.nodes:
             venue.network.cut_off(machine)
         undo.append(venue.network.heal_all)

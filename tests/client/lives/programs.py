@@ -63,16 +63,12 @@ class Program:
     def _open_session(self):
         return self.client.session()
 
-    async def _prepare(self) -> None:
-        """Runs before the first fault."""
-
     async def _run(self) -> None:
         async with AsyncExitStack() as stack:
             self.client = await stack.enter_async_context(RaftbookClient(self.urls, api_key=format_key(self.key)))
             self.book = await stack.enter_async_context(self.client.local_book("ACME"))
             if "kept session" in self.ways:
                 self.session = await stack.enter_async_context(self._open_session())
-            await self._prepare()
             self.is_ready = True
             looking = asyncio.create_task(self._look())
             while not self.life.is_over:
@@ -238,10 +234,6 @@ class Maker(Program):
     def _open_session(self):
         return self.client.session(cancel_on_disconnect="carol")
 
-    async def _prepare(self) -> None:
-        """Quotes once. If its first command finds the venue down, a session reconnects, which cancels the orders."""
-        await self._call("kept session")
-
     def _order(self, name: str) -> dict:
         return super()._order(name) | {"account": "carol", "side": "buy", "price": str(self.PRICE)}
 
@@ -250,8 +242,6 @@ class Maker(Program):
         return [dict(bids).get(100 * self.PRICE, 0) for _, (bids, _) in self.life.venue.checks.books.values()]
 
     def _check_before_leaving(self) -> None:
-        if self.life.longest_outage_s > LIFETIME_S:
-            return  # The instance may have found no node for a command. The session then reconnects.
         if (quoted := self._quoted()) != sorted(quoted) or not quoted[-1] or self.session.reconnections:
             self.life.violate(f"canceled too early: {self.name}, with {self.session.reconnections} reconnections")
 
