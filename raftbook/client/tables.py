@@ -23,6 +23,7 @@ _TEXTS: Final = re.compile(
 )
 """Matches the names of text fields. They are never converted to numbers, even if they look like numbers."""
 _DECIMAL: Final = re.compile(r"-?[0-9]+(\.[0-9]+)?")
+_ONLY_IN_LISTS: Final = {"Order": ("accepted_at", "ended_at"), "Trade": ("event",)}
 
 
 class IncompleteWarning(UserWarning):
@@ -82,7 +83,8 @@ def table_of(row_type: str, table: Table[_T]) -> Table[_T]:
 def _columns_of(row_type: str | None) -> Iterator[tuple[str, type]]:
     from raftbook.client import documents  # noqa: PLC0415 (see table_of)
 
-    for name, hint in get_type_hints(getattr(documents, row_type)).items() if row_type else ():
+    hints = get_type_hints(getattr(documents, row_type)) if row_type else {}
+    for name, hint in (hints | dict.fromkeys(_ONLY_IN_LISTS.get(row_type or "", ()))).items():
         yield name, hint if hint in (int, bool) else float if hint is str and not _TEXTS.fullmatch(name) else object
 
 

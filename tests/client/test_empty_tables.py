@@ -42,7 +42,7 @@ def test_an_empty_table_has_the_columns_of_a_full_one(traded, read):
 
 @pytest.mark.parametrize("what", ["fills", "orders", "trades", "transfers", "ledger", "settlements"])
 def test_an_empty_page_of_the_history_has_the_columns_of_a_full_one(traded, what):
-    (page,) = traded.history(what, account="bob")
+    (page,) = traded.history(what, account=None if what == "trades" else "bob")
     check_columns_without_rows(page)
 
 
