@@ -20,7 +20,7 @@ SIMULATE := --seeds 200
 # The tests start hundreds of processes. With this variable, each would compile again all that it imports.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: demo test test-wide test-failover test-system test-campaigns test-slow test-long soak lint style types check-pages docs docs-serve bench simulate remedies chaos programs fuzz-api \
+.PHONY: demo test test-wide test-failover test-system test-campaigns test-slow test-long soak lint style types check-pages check-programs docs docs-serve bench simulate remedies chaos programs fuzz-api \
 	histories test-deploy figures fix-failover distance mutants mutants-main-job mutants-engine \
 	wheel compiled interpreted test-compiled test-interpreted format lock clean
 
@@ -82,7 +82,7 @@ style: $(VENV)/ready
 
 types: $(VENV)/ready
 	$(BIN)/mypy
-	$(BIN)/mypy tools/generate.py tools/libraries.py tools/soak.py tools/figures tools/pages/declarations.py
+	$(BIN)/mypy tools/generate.py tools/libraries.py tools/soak.py tools/figures tools/pages/declarations.py tools/check_programs.py tools/typed_calls.py
 
 # Lints the JavaScript of the pages, and checks its types. Needs Node.js and npm.
 PAGES_BIN := tools/pages/node_modules/.bin
@@ -90,6 +90,10 @@ check-pages: $(VENV)/ready tools/pages/node_modules/ready
 	$(PAGES_BIN)/biome lint --config-path tools/pages --error-on-warnings raftbook
 	$(BIN)/python -m tools.pages.declarations
 	$(PAGES_BIN)/tsc --project tools/pages
+
+# Runs Pyright, the type checker of VS Code, on the README's programs and the examples. Needs Node.js and npm.
+check-programs: $(VENV)/ready tools/pages/node_modules/ready
+	$(BIN)/python tools/check_programs.py
 
 tools/pages/node_modules/ready: tools/pages/package.json tools/pages/package-lock.json
 	@command -v npm >/dev/null || { echo 'This needs Node.js and npm (on Debian: apt-get install nodejs npm).' >&2; exit 1; }

@@ -26,7 +26,7 @@ def efficiency(seed, turns=1_000):
                 report = exchange.buy("GOOD", 1, price=random.randint(1, VALUES[trader]), account=trader)
             else:
                 report = exchange.sell("GOOD", 1, price=random.randint(COSTS[trader], HIGHEST_PRICE), account=trader)
-            if report["order"]["status"] == "filled":
+            if (order := report.get("order")) and order["status"] == "filled":
                 for fill in exchange.fills(limit=2):
                     gain += VALUES.get(fill["account"], 0) - COSTS.get(fill["account"], 0)
                     waiting.remove(fill["account"])
