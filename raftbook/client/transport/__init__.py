@@ -5,6 +5,7 @@ nodes.py                PURE: the URLs of the known nodes, and the one in use
 authentication.py       API keys: a bearer token, or a signature on each request; the cluster's time
 reasons.py              explains why a connection failed
 failures.py             PURE: whether an error leaves a request in doubt
+outcomes.py             PURE: the reports and the unknown outcomes for which `watch` waits
 health.py               tells a failed node from a venue that pauses
 dialled_http.py         connects httpx through our dialler
 proxy.py                connects through a company's proxy

@@ -12,7 +12,7 @@ from structlog.testing import capture_logs
 
 from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster import LimitsConfig, SecurityConfig
-from raftbook.errors import ProblemError
+from raftbook.errors import ConfigError, ProblemError
 from raftbook.serving.process.gateway import ShardGateway
 from raftbook.serving.process.node_app import NodeApp
 from raftbook.serving.sharding.map_file import GatewayFile
@@ -291,3 +291,9 @@ async def test_a_list_is_entered_and_canceled_without_waiting_between(streams):
         await client.say("cancel", account="alice", client_order_id="l1-2")
         entered, canceled = [(await client.hear())["report"] for _ in range(2)]
     assert (len(entered["orders"]), canceled["shard"], len(canceled["events"])) == (3, "south", 3)
+
+
+async def test_watch_is_refused_with_advice(streams):
+    async with RaftbookClient(streams.url, account="alice") as client:
+        with pytest.raises(ConfigError, match="does not work at a shard gateway; connect to the nodes"):
+            await anext(client.watch())

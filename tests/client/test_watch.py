@@ -1,0 +1,224 @@
+"""`watch` waits for changes, guards the account's orders, and marks each view that may lack something."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import subprocess
+import sys
+from contextlib import aclosing
+from itertools import islice
+
+import pytest
+
+import raftbook
+from raftbook.client import RaftbookClient
+from raftbook.client.transport.outcomes import Outcomes
+from raftbook.client.watch import HISTORY_WAIT_S
+from raftbook.errors import OutcomeUnknownError, ProblemError, UnreachableError
+from raftbook.vocabulary.stamps import Stamp
+from tests.client.two_nodes import PATIENCE_S
+
+BID = {"op": "new", "symbol": "ACME", "side": "buy", "price": 99, "quantity": 1}
+
+
+@pytest.fixture
+async def me(nodes):
+    async with RaftbookClient(nodes.first, account="amy") as client:
+        yield client
+
+
+@pytest.fixture
+def exchange():
+    with raftbook.in_memory("single", account="amy") as exchange:
+        yield exchange
+
+
+def now() -> float:
+    return asyncio.get_running_loop().time()
+
+
+async def current(views):
+    async with asyncio.timeout(PATIENCE_S):
+        while (view := await anext(views)).is_stale:
+            pass
+    return view
+
+
+async def trade(client) -> None:
+    await client.submit_many([BID, BID | {"side": "sell", "account": "ben"}])
+
+
+def remove_history(nodes) -> None:
+    assert nodes.service.history.store.remove_before(2**62)
+
+
+async def test_a_change_of_the_book_ends_the_wait_and_a_rejection_does_not(me):
+    async with me.local_book("ACME") as book, aclosing(me.watch(book, wait_s=5)) as views:
+        await current(views)
+        began = now()
+        await me.sell("ACME", 1, price=99, account="ben")
+        await anext(views)
+        assert now() - began < 1
+        assert (await me.buy("ACME", 1, price=99, post_only=True))["status"] == "rejected"
+        assert not (await anext(views)).is_stale
+        assert now() - began >= 5
+
+
+async def test_a_current_view_includes_a_sessions_report_that_came_before_the_feed_was_back(me, nodes):
+    async with aclosing(me.watch(wait_s=0.001)) as views:
+        await current(views)
+        nodes.kill_first()
+        async with me.at(nodes.second).session() as session:
+            await session.submit(BID)
+            assert len((await current(views)).orders) == 1
+
+
+@pytest.mark.parametrize("ending", ["error", "cancel", "session"])
+async def test_views_stay_stale_until_a_command_without_a_report_is_settled(me, nodes, ending):
+    async with aclosing(me.watch(wait_s=0.1)) as views, me.session() as session:
+        await current(views)
+        nodes.service.stall()
+        with pytest.raises((OutcomeUnknownError, TimeoutError)):
+            async with asyncio.timeout(0.1 if ending == "cancel" else None):
+                await (session if ending == "session" else me).submit(BID, wait_s=0.2)
+        assert all([(await anext(views)).is_stale for _ in range(5)])
+        nodes.service.resume()
+        assert (await anext(views)).is_stale, "nothing has fenced it, and its time limit has not passed"
+        nodes.service.pass_time(10 * 10**9)
+        await me.cluster()  # The client learns the new time.
+        assert len((await current(views)).orders) == 1
+
+
+async def test_a_new_loop_fences_a_lost_command_with_its_guard(me, nodes):
+    await me.cluster()
+    nodes.link.hang()
+    with pytest.raises(OutcomeUnknownError):
+        await me.submit(BID | {"valid_for_s": 3_600}, wait_s=0.2)
+    async with aclosing(me.watch()) as views:
+        assert (await anext(views)).is_stale
+    async with aclosing(me.watch(cancel_after_s=20)) as views:
+        assert (await current(views)).orders == []
+    nodes.link.heal()
+    await asyncio.sleep(1)
+    assert await me.orders() == []
+
+
+def test_a_doubt_ends_only_with_a_later_stamp_of_its_sender_or_with_its_time_limit():
+    outcomes = Outcomes()
+    outcomes.doubt(Stamp(1, 5, 0, 0), 100)
+    outcomes.fence(Stamp(1, 4, 0, 0), 10)
+    outcomes.fence(Stamp(2, 6, 0, 0), 11)
+    assert not outcomes.expired(100)
+    expired = outcomes.expired(101)
+    outcomes.doubt(Stamp(1, 6, 0, 0), 200)
+    outcomes.settle(expired, 12)
+    assert outcomes.doubts == {1: (6, 200)}
+    outcomes.fence(Stamp(1, 7, 0, 0), 13)
+    assert (outcomes.doubts, outcomes.settled_index) == ({}, 13)
+
+
+@pytest.mark.parametrize("has_doubt", [False, True])
+def test_the_guard_keeps_orders_while_the_loop_runs_and_cancels_them_when_it_hangs(exchange, has_doubt):
+    exchange.submit(BID)
+    if has_doubt:
+        exchange._original._http.outcomes.doubt(None, 2**62)
+    views = exchange.watch(cancel_after_s=4)
+    assert {(len(view.orders), view.is_stale) for view in islice(views, 12)} == {(1, has_doubt)}
+    exchange.advance(4.1)
+    assert exchange.orders() == []
+
+
+async def test_a_view_is_stale_until_the_guard_is_accepted(me, nodes):
+    nodes.service.stall()
+    async with aclosing(me.watch(cancel_after_s=20)) as views:
+        assert (await anext(views)).is_stale
+
+
+async def test_a_loop_from_zero_fails_at_once_if_old_fills_were_removed(me, nodes):
+    await trade(me)
+    await me.fills()
+    remove_history(nodes)
+    began = now()
+    with pytest.raises(ProblemError, match=r"has removed its fills before log index \d+.*start from now"):
+        await anext(me.watch(from_sequence=0))
+    assert now() - began < 1
+
+
+async def test_a_loop_waits_a_minute_for_a_gap_in_the_history(me, nodes):
+    with nodes.service.by_snapshot():
+        await me.submit_once([BID, BID | {"side": "sell", "account": "ben"}])
+        await asyncio.sleep(0.1)
+    began = now()
+    with pytest.raises(ProblemError, match="lacks some fills"):
+        await anext(me.watch(from_sequence=0))
+    assert now() - began >= HISTORY_WAIT_S
+
+
+async def test_a_loop_survives_a_snapshot_after_its_first_fills_were_removed(me, nodes):
+    async with aclosing(me.watch(from_sequence=0)) as views:
+        await trade(me)
+        await current(views)
+        await me.fills()
+        remove_history(nodes)
+        me._http.outcomes.doubt(None, 0)  # The end of a doubt needs a snapshot.
+        assert (await current(views)).net_bought == {"ACME": 1}
+
+
+@pytest.mark.usefixtures("without_loop_errors")
+async def test_a_loop_whose_book_is_closed_logs_nothing_and_raises_when_it_is_read(me):
+    async with me.local_book("ACME") as book:
+        left, read = me.watch(book), me.watch(book)
+        await current(left)
+        await current(read)
+    with pytest.raises(UnreachableError, match="the feed of ACME has ended"):
+        await anext(read)
+    del left
+    await asyncio.sleep(1)
+    gc.collect()
+    assert not me._http.outcomes.listeners
+    assert not me._http.streams
+
+
+LEFT_LOOPS = """
+import asyncio, sys, raftbook
+
+async def main():
+    async with raftbook.RaftbookClient(sys.argv[1], account="amy") as me, me.local_book("ACME") as book:
+        kept.append(me.watch(book))
+        await anext(kept[-1])
+        async for view in me.watch(book):
+            break
+
+kept = []
+asyncio.run(main())
+for make in (lambda: raftbook.connect(sys.argv[1], account="amy"), lambda: raftbook.in_memory("single", account="amy")):
+    with make() as me, me.local_book("ACME") as book:
+        kept.append(me.watch(book))
+        next(kept[-1])
+    kept.append(make().watch())
+    next(kept[-1])
+"""
+
+
+@pytest.mark.wide
+def test_a_program_that_closes_no_loop_ends_silently(served):
+    ended = subprocess.run(
+        [sys.executable, "-c", LEFT_LOOPS, served.first], capture_output=True, timeout=60, check=True
+    )
+    assert ended.stderr.decode() == ""
+
+
+@pytest.mark.parametrize(
+    ("books", "options", "advice"),
+    [
+        (["ACME"], {}, "open live books"),
+        ([], {"wait_s": 0}, "above 0"),
+        ([], {"cancel_after_s": 3}, "four times wait_s"),
+        ([], {"cancel_after_s": 4.5}, "a whole number"),
+        ([], {"from_sequence": -1}, "expected a log index"),
+    ],
+)
+def test_a_wrong_argument_gets_advice(exchange, books, options, advice):
+    with pytest.raises((TypeError, ValueError), match=advice):
+        next(exchange.watch(*books, **options))
