@@ -1,0 +1,37 @@
+"""The account whose orders `cancel_on_disconnect` cancels."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+import raftbook
+from raftbook.client import RaftbookClient
+from raftbook.errors import ProblemError
+from tests.client.test_access import locked_node
+from tests.client.test_own_account import KEY, ORDER
+
+
+@pytest.mark.parametrize(("guard", "left"), [(True, 0), (False, 1), ("bob", 1)])
+def test_true_guards_the_account_of_the_client(guard, left):
+    with raftbook.in_memory("single", account="alice") as alice:
+        with alice.session(cancel_on_disconnect=guard) as session:
+            assert session.submit(ORDER)["status"] == "accepted"
+        assert len(alice.orders()) == left
+
+
+def test_true_is_refused_without_an_account():
+    with raftbook.in_memory("single") as exchange, pytest.raises(TypeError, match="this client has no account"):
+        exchange.session(cancel_on_disconnect=True).__enter__()
+
+
+async def test_true_guards_the_only_account_of_a_key_and_a_forbidden_guard_lets_no_order_out():
+    async with locked_node() as (url, _), RaftbookClient(url, api_key=KEY) as client:
+        async with client.session(cancel_on_disconnect=True) as session:
+            await session.submit(ORDER)
+        async with client.session(cancel_on_disconnect="bob") as session:
+            with pytest.raises(ProblemError, match="bob"):
+                await session.submit(ORDER)
+        await asyncio.sleep(1)
+        assert [order["status"] for order in await client.orders(status="all")] == ["canceled"]
