@@ -99,6 +99,7 @@ nav:
   - Get started:
       - quick-start.md
       - instances.md
+      - market-maker.md
       - page.md
       - terminal.md
   - Concepts:
@@ -168,6 +169,7 @@ nav:
       - reference/python-client.md
       - reference/python-modules.md
       - reference/waits.md
+      - reference/watch.md
       - reference/price-files.md
       - reference/errors.md
       - changelog.md

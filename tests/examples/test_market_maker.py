@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import doctest
 import runpy
 from decimal import Decimal
 from itertools import islice
@@ -51,3 +52,9 @@ def test_the_position_stays_within_the_limit_although_cancels_come_too_late(exch
 
     run(exchange, 30, hit_the_bid_and_move_the_price, held)
     assert (held or 0) + sum(int(fill["quantity"]) for fill in exchange.fills()) == MAKER["LIMIT"]
+
+
+def test_the_tutorial_prints_what_it_shows():
+    result = doctest.testfile(str(PROJECT_FOLDER / "docs" / "market-maker.md"), module_relative=False)
+    assert result.attempted > 15
+    assert result.failed == 0
