@@ -16,6 +16,7 @@ import sys
 import time
 from collections import Counter, deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from tempfile import SpooledTemporaryFile
 from typing import TYPE_CHECKING, Final
@@ -61,6 +62,8 @@ MEMORY_BYTES: Final = 1 << 24
 """Up to this size, the commands of a file wait in memory until they are sent; above it, in a temporary file."""
 ROW_VALID_FOR_S: Final = 60
 """The default time limit of a regular file's rows, which outlasts a short outage. A pipe may carry live quotes."""
+ACCOUNT_RETRY_S: Final = 60.0
+"""How long a pipe keeps asking for the account of its key. The pipeline retries its orders as long."""
 _DONE_ONCE: Final = ("correct_trade", "correct_payment", "pay_dividend", "refund_question")
 
 
@@ -79,7 +82,8 @@ def submit_file(
     If the connection breaks, prints the reports that have arrived, then raises OutcomeUnknownError or another error.
     """
     lost_answers = LostAnswers(default_path())
-    with commands_of(file, NodeDecimals(access), lost_answers, batch, from_line, sheet, columns) as (commands, count):
+    reading = commands_of(file, NodeDecimals(access), lost_answers, batch, from_line, sheet, columns, ACCOUNT_RETRY_S)
+    with reading as (commands, count):
         bulk = BulkSubmission(commands, _writer(output), lost_answers, is_pipe=count is None)
         try:
             with progress_bar("submitting", count) as advance:
@@ -138,6 +142,7 @@ def commands_of(
     from_line: int,
     sheet: str | None,
     columns: Sequence[str] = (),
+    retry_s: float = 0,
 ) -> Iterator[tuple[AsyncIterator[FileCommand | Json], int | None]]:
     """Yields the commands as they are sent, and their number unless it is a pipe. A dry run reads them here too.
 
@@ -152,12 +157,8 @@ def commands_of(
             order_file = OrderFile(name, lines, rows, batch=batch or "", decimals=decimals)
             yield _in_turn(order_file.commands(from_line), decimals), order_file.count
         elif batch is None:
-            yield (
-                _from_pipe(
-                    lines_of_pipe(name, descriptor, decimals, sheet, columns), from_line, lost_answers, decimals
-                ),
-                None,
-            )
+            arriving = lines_of_pipe(name, descriptor, decimals, sheet, columns)
+            yield _from_pipe(arriving, from_line, lost_answers, decimals, retry_s), None
         else:
             raise WrongUsageError("--batch works only with a file; orders from a pipe are always new, so leave it out")
 
@@ -366,7 +367,7 @@ def is_repeat(command: FileCommand, report: Json) -> bool:
     return command.document["op"] in ID_FIELDS and any(event.get("duplicate") for event in report["events"])
 
 
-def _with_account(command: FileCommand, decimals: NodeDecimals) -> FileCommand:
+async def _with_account(command: FileCommand, decimals: NodeDecimals) -> FileCommand:
     """The command must have its id already, so that the id does not depend on the key."""
     document = command.document
     document.update(decimals.missing_account(document["op"], document, is_empty=command.has_empty_account))
@@ -375,13 +376,15 @@ def _with_account(command: FileCommand, decimals: NodeDecimals) -> FileCommand:
 
 async def _in_turn(commands: Iterator[FileCommand], decimals: NodeDecimals) -> AsyncIterator[FileCommand | Json]:
     for command in commands:
-        yield _with_account(command, decimals)
+        yield await _with_account(command, decimals)
 
 
 async def _from_pipe(
-    lines: AsyncIterator[Line], from_line: int, lost_answers: LostAnswers, decimals: NodeDecimals
+    lines: AsyncIterator[Line], from_line: int, lost_answers: LostAnswers, decimals: NodeDecimals, retry_s: float = 0
 ) -> AsyncIterator[FileCommand | Json]:
     """The commands from a pipe or terminal, as their lines arrive."""
+    from raftbook.client.pipelining import retried
+
     ids: dict[int, str] = {}
     async for line in lines:
         if line.number < from_line:
@@ -394,7 +397,7 @@ async def _from_pipe(
         except InvalidCommandError as error:
             yield refusal(line.number, error)
             continue
-        yield _with_account(command, decimals)
+        yield await retried(partial(_with_account, command, decimals), retry_s)
 
 
 def refusal(line: int, error: InvalidCommandError) -> Json:

@@ -11,6 +11,7 @@ from typer.testing import CliRunner
 
 from cli.main import app
 from raftbook.client import RaftbookClient
+from raftbook.errors import UnreachableError
 from raftbook.security.signing import format_key
 from raftbook.vocabulary.types import Role
 from tests.cli.served_node import served_node
@@ -86,7 +87,16 @@ def test_an_empty_cell_is_never_filled(run, tmp_path, options, more):
     assert run(f"submit --file {file} {options}", code=1, asks=0)[0]["reason"] == "forbidden"
 
 
-def test_a_line_from_a_pipe_gets_the_account(run):
+@pytest.mark.parametrize("failures", [0, 2])
+def test_a_line_from_a_pipe_gets_the_account_even_after_an_outage(run, monkeypatch, failures):
+    errors, get = [UnreachableError("no answer")] * failures, RaftbookClient.get
+
+    async def failing(client, path):
+        if errors:
+            raise errors.pop()
+        return await get(client, path)
+
+    monkeypatch.setattr(RaftbookClient, "get", failing)
     source, sink = os.pipe()
     os.write(sink, b'{"op":"new","symbol":"ACME","account":null,"side":"buy","quantity":"1","price":"50"}\n')
     os.close(sink)
