@@ -11,14 +11,16 @@ import statistics
 import time
 from typing import TYPE_CHECKING, Final
 
+from raftbook.cluster.offline import StoredNode
 from raftbook.formats.json import command_from_fields
 from raftbook.trials.processes.doors import HttpDoor
+from tests.support import quoting
 from tests.system.chaos.chaos import Chaos
 from tests.system.chaos.life import judging
 from tests.system.chaos.observer import Observer
 from tests.system.chaos.outcome import Outcome
 from tests.system.chaos.packet_filter import losing
-from tests.system.chaos.participants import checks
+from tests.system.chaos.participants import checks, makers
 from tests.system.chaos.participants.plans import BRIEF_S, BUSIEST, FOLLOWER, OPERATOR, named, twin
 from tests.system.chaos.participants.program import OFFER
 from tests.system.chaos.participants.traders import Traders
@@ -38,6 +40,7 @@ if TYPE_CHECKING:
     from tests.system.chaos.participants.plans import Plan
     from tests.system.chaos.participants.program import Trader
     from tests.system.chaos.schedule import Fault
+    from tests.system.stopped_nodes import ReplayedLog
 
 PARTICIPANTS: Final = "participants"
 STRANDING_S: Final = 1.0
@@ -86,7 +89,9 @@ async def _live(
             finally:
                 chaos.sum_up()
             await venue.terminate(*plan.instances)
-            outcome.violations += broken_promises(venue, await check_against_logs(venue, operator))
+            logs = await check_against_logs(venue, operator)
+            outcome.violations += broken_promises(venue, logs)
+            chaos.check_makers(next(log for log in logs if log.is_whole))
     return outcome
 
 
@@ -114,6 +119,10 @@ class ParticipantChaos(Chaos):
         self._venue, self._plan, self._traders, self._is_strict = venue, venue.plan, traders, is_strict
         self._ours = [trader for trader in self._plan.traders if not trader.is_of_last_release]
         self._outages: list[tuple[float, float]] = []
+        self._unguarded: dict[str, set[int]] = {
+            one.account: set() for one in self._ours if one.account in makers.SYMBOLS
+        }
+        """By maker, the log indexes at which its guard may fire, since all nodes or its instance had failed."""
         self._held |= {name: asyncio.Lock() for name in self._plan.instances}
 
     async def run_plan(self) -> None:
@@ -134,7 +143,7 @@ class ParticipantChaos(Chaos):
         if BUSIEST in planned.targets:
             nodes[BUSIEST] = statistics.mode(await self._venue.nodes_in_use())
         fault = planned._replace(targets=tuple(nodes.get(target, target) for target in planned.targets))
-        began = time.monotonic()
+        began, first_index = time.monotonic(), self._traders.ledger.last_index
         self.tell(f"{named(fault)}; {leader} leads")
         assert await self._afflict(fault, fault.targets), f"{named(fault)}: it does not run"
         self._outcome.faults[fault.kind] += 1
@@ -143,6 +152,9 @@ class ParticipantChaos(Chaos):
         await self._check_progress(f"after {named(fault)}", without=())
         self._outcome.liveness_s = max(self._outcome.liveness_s, time.monotonic() - healed)
         self._check_calls(planned, began)
+        for trader in self._ours:
+            if trader.account in self._unguarded and (not fault.targets or trader.instance in fault.targets):
+                self._unguarded[trader.account].update(range(first_index, self._traders.ledger.last_index))
         if fault.kind is FaultKind.PAUSE and healed - began < KEPT_CONNECTION_S:
             self._check(
                 f"truth, {named(fault)}",
@@ -281,6 +293,18 @@ class ParticipantChaos(Chaos):
             self.tell(f"{name} has checked {found} of {made} own fills")
             if lost := checks.lost_fills(made, found, log):
                 self._outcome.violations.append(f"fills: {name}: {lost}")
+
+    def check_makers(self, log: ReplayedLog) -> None:
+        """Replays the log again, since `log.executed` lacks the events of timers."""
+        if not self._unguarded:
+            return
+        with StoredNode.open(self._venue.data_folder(log.node_id)) as node:
+            entries = node.replay(log.state.index, after=0)
+            events = [event for _, executions in entries for one in executions for event in one.events]
+        for account, indexes in self._unguarded.items():
+            dealings = self._traders.dealings[account]
+            self.tell(f"{account} has seen {len(dealings.fills)} fills")
+            self._outcome.violations += quoting.broken_promises(dealings, events, indexes.__contains__)
 
     def sum_up(self) -> None:
         """Checks what must hold throughout, and completes the outcome. It also serves a run that was cut short."""

@@ -14,6 +14,7 @@ from raftbook.formats.json import command_to_json
 from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
 from raftbook.trials.processes.recorded_flow import read_commands
 from raftbook.vocabulary.commands import CancelOrder, NewOrder
+from tests.system.chaos.participants import makers
 from tests.system.chaos.participants.program import STEPS, WAYS, Trader
 from tests.system.chaos.schedule import LEADER, REMOVALS, WRONG_CLOCKS_S, Fault, FaultKind
 
@@ -35,6 +36,7 @@ _TRADERS: Final = (
     *(Trader(way, way) for way in WAYS),
     *(Trader(f"{instance}-{way}", way, instance) for way, instance in _INSTANCE_OF.items()),
     Trader(OPERATOR, "submit", steps=("halted", "trading")),
+    *makers.TRADERS,
 )
 
 

@@ -83,8 +83,8 @@ class Call(msgspec.Struct, tag=True):
     @property
     def outcome(self) -> str:
         """Is `accepted`, or else the first thing that a trader would not expect."""
-        # Several traders share a recorded flow, so an order may be filled before its cancel comes.
-        expected = ("accepted", "unknown_order") if self.step == "flow" else ("accepted",)
+        # A quote, or an order of a recorded flow, may be filled before its cancel comes.
+        expected = ("accepted", "unknown_order") if self.step in ("flow", "quote") else ("accepted",)
         return self.error or next((one for one in map(outcome_of, self.reports) if one not in expected), "accepted")
 
     @property
@@ -118,7 +118,7 @@ class End(msgspec.Struct, tag=True):
     reason: str
 
 
-def tell(message: Call | Look | End) -> None:
+def tell(message: msgspec.Struct) -> None:
     sys.stdout.buffer.write(msgspec.json.encode(message) + b"\n")
     sys.stdout.buffer.flush()
 
@@ -213,7 +213,7 @@ class Trading:
                 self._is_resting = True
                 await self._may_trade.wait()
                 self._is_resting = False
-            while not (call := await self._call(step)).is_answered:
+            while not (call := await self._call(step, self._commands(step))).is_answered:
                 if trader.way == "session" and self._session.has_ended:
                     tell(End(trader.account, "session", f"{call.error}: {call.detail}"))
                     return
@@ -244,8 +244,7 @@ class Trading:
         assert step == "flow", step
         return list(self._flow[:FLOW_BATCH])
 
-    async def _call(self, step: str) -> Call:
-        commands = self._commands(step)
+    async def _call(self, step: str, commands: list[Document]) -> Call:
         call = Call(self._trader.account, step, time.monotonic(), 0.0, commands, [None] * len(commands))
         try:
             await self._send(commands, call.reports)
@@ -292,13 +291,13 @@ class Trading:
                 reports[0] = None if report["status"] == "pending" else report
 
 
-async def main(traders: list[tuple[Trader, Access]]) -> None:
+async def main(traders: list[tuple[Trader, Access]], kind: type[Trading]) -> None:
     may_trade, lines = asyncio.Event(), asyncio.StreamReader()
     await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(lines), sys.stdin)
     async with asyncio.TaskGroup() as tasks:
         running = []
         for trader, access in traders:
-            trading = Trading(trader, may_trade)
+            trading = kind(trader, may_trade)
             running.append(tasks.create_task(trading.run(access)))
             if len(running) % CONNECTING_AT_ONCE == 0:
                 await trading.has_connected.wait()
@@ -308,6 +307,10 @@ async def main(traders: list[tuple[Trader, Access]]) -> None:
             task.cancel()
 
 
-if __name__ == "__main__":
+def run(kind: type[Trading]) -> None:
     runpy.run_path(PEER_ROUTES)["install"]()
-    uvloop.run(main(msgspec.json.decode(Path(sys.argv[1]).read_bytes(), type=list[tuple[Trader, Access]])))
+    uvloop.run(main(msgspec.json.decode(Path(sys.argv[1]).read_bytes(), type=list[tuple[Trader, Access]]), kind))
+
+
+if __name__ == "__main__":
+    run(Trading)

@@ -13,8 +13,11 @@ import msgspec
 from raftbook.errors import OutcomeUnknownError
 from raftbook.formats.json import command_from_fields
 from raftbook.trials.processes.ledger import Ledger
+from raftbook.vocabulary.commands import CancelAfter
+from tests.support.quoting import Dealings
 from tests.support.waiting import until
-from tests.system.chaos.participants import program
+from tests.system.chaos.participants import makers, program
+from tests.system.chaos.participants.makers import Renewal
 from tests.system.chaos.participants.program import Call, End, Look
 from tests.system.raftbook_command import environment
 from tests.system.system_cluster import DEADLINE_S
@@ -27,6 +30,7 @@ if TYPE_CHECKING:
     from tests.system.chaos.participants.venue import Venue
 
 MAX_LINE_BYTES: Final = 1 << 24
+Message = Call | Look | End | Renewal | Dealings
 
 
 class KeyedLedger(Ledger):
@@ -62,6 +66,7 @@ class Traders:
         self.calls: dict[str, list[Call]] = {trader.account: [] for trader in self._all}
         self.looks: dict[str, list[Look]] = {trader.account: [] for trader in self._all}
         self.ends: list[End] = []
+        self.dealings: dict[str, Dealings] = {}
         self.changes: list[tuple[float, int]] = []
 
     @asynccontextmanager
@@ -83,7 +88,7 @@ class Traders:
             pipes = {"stdin": asyncio.subprocess.PIPE, "stdout": asyncio.subprocess.PIPE, "stderr": log}
             process = await asyncio.create_subprocess_exec(
                 python,
-                program.__file__,
+                *([program.__file__] if is_of_last_release else ["-m", makers.__name__]),
                 file,
                 env=variables | venue.routes_of_traders,
                 limit=MAX_LINE_BYTES,
@@ -91,7 +96,7 @@ class Traders:
                 **pipes,
             )
         self._processes.append(process)
-        decoder = msgspec.json.Decoder(Call | Look | End)
+        decoder = msgspec.json.Decoder(Message)
         try:
             async for line in process.stdout:
                 self._take(decoder.decode(line))
@@ -101,12 +106,16 @@ class Traders:
             await process.communicate()
         raise AssertionError(f"the traders' program has ended:\n{file.with_suffix('.log').read_text()[-3_000:]}")
 
-    def _take(self, message: Call | Look | End) -> None:
+    def _take(self, message: Message) -> None:
         match message:
             case Look():
                 self.looks[message.account].append(message)
             case End():
                 self.ends.append(message)
+            case Renewal():
+                self.ledger.attempt(*self.ledger.add([CancelAfter(message.account, message.timeout_s)]), None)
+            case Dealings():
+                self.dealings[message.account] = message
             case Call():
                 self.calls[message.account].append(message)
                 self._record(message)
@@ -116,7 +125,7 @@ class Traders:
         entered = [
             report["log_index"]
             for command, report in zip(call.commands, call.reports, strict=True)
-            if command["op"] == "new" and command.get("time_in_force") != "ioc"
+            if command["op"] == "new" and command["symbol"] == "ACME" and command.get("time_in_force") != "ioc"
             if program.outcome_of(report) == "accepted"
         ]
         if entered:

@@ -23,6 +23,7 @@ from tests.support.certificates import make_certificates, security_of
 from tests.support.haproxy import behind_haproxy
 from tests.support.waiting import until
 from tests.system.chaos.chaos_cluster import ChaosCluster
+from tests.system.chaos.participants.makers import SYMBOLS
 from tests.system.chaos.participants.plans import OPERATOR
 from tests.system.chaos.participants.program import HALTED_SYMBOL, Access
 from tests.system.chaos.schedule import LEADER, FaultKind
@@ -73,11 +74,13 @@ class Venue(ChaosCluster):
         self.keys = {name: format_key(key) for name, key in keys.items()}
         self.read_key, self.admin_key, self.probe_account = self.keys["monitor"], self.keys[OPERATOR], HOUSE
         market = funded_market([HOUSE, *(trader.account for trader in plan.traders)])
+        (shares,) = market["instruments"]
+        quoted = [shares._replace(symbol=SYMBOLS[one.account]) for one in plan.traders if one.account in SYMBOLS]
         self.config = replace(
             self.config,
             security=security_of(folder / "certs", self.node_ids),
             keys=tuple(creation_of(key, *accounts[name]) for name, key in keys.items()),
-            instruments=(*market["instruments"], ACME._replace(symbol=HALTED_SYMBOL)),
+            instruments=(shares, *quoted, ACME._replace(symbol=HALTED_SYMBOL)),
             deposits=tuple(deposit._replace(amount=Number(10**10, 0)) for deposit in market["deposits"]),
         )
         self._silenced: dict[int, int] = {}
