@@ -12,7 +12,7 @@ from structlog.testing import capture_logs
 
 from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster import LimitsConfig, SecurityConfig
-from raftbook.errors import ConfigError, ProblemError
+from raftbook.errors import ConfigError, ProblemError, UnreachableError
 from raftbook.serving.process.gateway import ShardGateway
 from raftbook.serving.process.node_app import NodeApp
 from raftbook.serving.sharding.map_file import GatewayFile
@@ -89,6 +89,15 @@ async def test_a_live_book_is_stale_throughout_a_long_outage_of_its_shard_and_th
         for listener in streams.listeners:
             listener.heal()
         await asyncio.wait_for(book.wait_until(lambda book: book.stale_since is None), 5)
+
+
+async def test_a_session_reconnects_if_its_gateway_reaches_no_node_since_the_url_may_lead_to_another(streams):
+    async with RaftbookClient(streams.url) as client, client.session() as session:
+        for listener in streams.listeners:
+            listener.cut(refuse=True)
+        with pytest.raises(UnreachableError):
+            await session.submit({"op": "new", **order()}, wait_s=0.5)
+        assert session.reconnections
 
 
 async def test_orders_that_a_shard_has_not_canceled_are_logged(streams):
