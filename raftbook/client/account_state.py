@@ -44,6 +44,9 @@ class AccountState:
         """A current view must have reached `due_index`, where the account is known to have changed."""
         self.due_sequences: dict[str, int] = {}
         """By symbol, the sequence at which an order last ended. An older book would show it as another's order."""
+        self.ended_in_gap: set[int] = set()
+        """The ids of the orders that the last snapshot has dropped. Their sequences are unknown."""
+        self._confirmed_index = 0
         self.version = 0
         """Counts the changes. A rejection is no change, or a program would repeat a refused order at full speed."""
         self.quote_assets: dict[str, str] = {}
@@ -56,7 +59,8 @@ class AccountState:
 
     def take_view(self, *, is_stale: bool) -> AccountView:
         fills, busts, self._fills, self._busts = self._fills, self._busts, [], []
-        return AccountView([*self._orders.values()], fills, busts, self._net_bought.copy(), self.index, is_stale)
+        orders = [order.copy() for order in self._orders.values()]
+        return AccountView(orders, fills, busts, self._net_bought.copy(), self.index, is_stale)
 
     def expect(self, report: Report) -> None:
         """Notes that the feed will bring this report's events. They are applied only then, and so only once."""
@@ -65,10 +69,20 @@ class AccountState:
             if self.account in accounts and event["event"].startswith(_IN_FEED):
                 self.due_index = max(self.due_index, event["log_index"])
 
+    def confirm(self, index: int, orders: Iterable[Order], last_fills: Iterable[Fill]) -> None:
+        """Takes reads from `index` or later. If they show nothing new, the state holds for `index` too."""
+        is_same = [*self._orders.values()] == [_without(order, _NOT_IN_ORDERS) for order in orders]
+        if is_same and all(fill["log_index"] <= self.index for fill in last_fills):
+            self._confirmed_index = index
+
+    def has_reached(self, index: int) -> bool:
+        return index <= max(self.index, self._confirmed_index)
+
     def reset(self, index: int, orders: Iterable[Order], history: Sequence[Fill]) -> None:
         """Applies a snapshot. `history` has at least the missed and the busted fills up to `index`, oldest first."""
         self.start = index if self.start is None else self.start
-        self._orders = {order["order_id"]: _without(order, _NOT_IN_ORDERS) for order in orders}
+        before, self._orders = self._orders, {order["order_id"]: _without(order, _NOT_IN_ORDERS) for order in orders}
+        self.ended_in_gap = before.keys() - self._orders.keys()
         self.version += 1
         for fill in history:
             if fill["log_index"] > self.index:

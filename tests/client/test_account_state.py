@@ -85,3 +85,21 @@ def test_script_gives_its_views_and_changes_no_earlier_one(name):
             views.append((state.take_view(is_stale=False), state.due_index))
             expected.append(answer.strip())
     assert [shown(*one) for one in views] == expected
+
+
+def test_reads_confirm_the_state_only_if_they_show_no_other_order_and_no_newer_fill():
+    state, orders = AccountState("amy", 0), [{"order_id": 1}]
+    state.reset(10, orders, [])
+    state.confirm(20, [], [])
+    state.confirm(20, orders, [{"log_index": 11}])
+    assert not state.has_reached(20)
+    state.confirm(20, orders, [{"log_index": 10}])
+    assert state.has_reached(20)
+    assert not state.has_reached(21)
+
+
+def test_a_snapshot_names_the_orders_that_have_ended_in_the_gap():
+    state = AccountState("amy", 0)
+    state.reset(10, [{"order_id": 1}, {"order_id": 2}], [])
+    state.reset(20, [{"order_id": 2}, {"order_id": 3}], [])
+    assert state.ended_in_gap == {1}

@@ -161,8 +161,9 @@ async def test_a_loop_survives_a_snapshot_after_its_first_fills_were_removed(me,
         await current(views)
         await me.fills()
         remove_history(nodes)
-        me._http.outcomes.doubt(None, 0)  # The end of a doubt needs a snapshot.
-        assert (await current(views)).net_bought == {"ACME": 1}
+        nodes.service.restore_from_itself()
+        await trade(me)
+        assert (await current(views)).net_bought == {"ACME": 2}
 
 
 @pytest.mark.usefixtures("without_loop_errors")
@@ -217,8 +218,16 @@ def test_a_program_that_closes_no_loop_ends_silently(served):
         ([], {"cancel_after_s": 3}, "four times wait_s"),
         ([], {"cancel_after_s": 4.5}, "a whole number"),
         ([], {"from_sequence": -1}, "expected a log index"),
+        ([], {"from_sequence": 10**9}, "has no index 1000000000"),
     ],
 )
 def test_a_wrong_argument_gets_advice(exchange, books, options, advice):
     with pytest.raises((TypeError, ValueError), match=advice):
         next(exchange.watch(*books, **options))
+
+
+def test_a_program_may_change_the_orders_of_a_view(exchange):
+    exchange.submit(BID)
+    views = exchange.watch()
+    next(views).orders[0].clear()
+    assert next(views).orders[0]["price"] == "99.00"

@@ -12,6 +12,8 @@ import pytest
 import raftbook
 from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
 
+pytestmark = pytest.mark.wide
+
 MAKER = runpy.run_path(str(PROJECT_FOLDER / "examples" / "market_maker.py"))
 
 
