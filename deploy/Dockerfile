@@ -23,10 +23,15 @@ LABEL org.opencontainers.image.title="raftbook" \
       org.opencontainers.image.description="A highly available exchange for small venues" \
       org.opencontainers.image.licenses="MIT"
 RUN useradd --system --uid 10001 --home-dir /var/lib/raftbook --create-home raftbook
+# The base image has no bytecode, so each health check would compile the standard library again.
+RUN python -m compileall -q -x '/(tests?|site-packages)/' "$(python -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')"
 COPY --from=build /opt/raftbook /opt/raftbook
-COPY deploy/healthcheck.py /usr/local/lib/raftbook/healthcheck.py
+COPY deploy/healthcheck.py deploy/supervise.py /usr/local/lib/raftbook/
 ENV PATH=/opt/raftbook/bin:$PATH PYTHONDONTWRITEBYTECODE=1 PYTHONUNBUFFERED=1
-USER raftbook
+# A node then warns if it listens only on loopback.
+ENV RAFTBOOK_IN_CONTAINER=1
+# Kubernetes' runAsNonRoot needs a number.
+USER 10001
 WORKDIR /var/lib/raftbook
 VOLUME /var/lib/raftbook
 EXPOSE 7101 8101

@@ -2,6 +2,8 @@
 #
 #   docker compose --file deploy/compose.yaml up --build --detach
 #   docker compose --file deploy/compose.yaml run --rm cli cluster status
+#
+# After a change of the image or of this file, `up` restarts all nodes at once. README.md upgrades them one by one.
 
 x-image: &image
   image: raftbook
@@ -9,8 +11,9 @@ x-image: &image
 
 x-node: &node
   <<: *image
-  restart: unless-stopped           # After a reboot too. A node that has halted refuses to start, and its log says what to do.
-  stop_grace_period: 30s            # Handing over, draining and the last snapshot take up to 20 s.
+  restart: unless-stopped           # After a reboot too.
+  entrypoint: [python, /usr/local/lib/raftbook/supervise.py, raftbook]    # A halted node's container waits, unhealthy.
+  stop_grace_period: 30s            # Handing over, draining and the last snapshot take up to 25 s.
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
@@ -26,7 +29,11 @@ services:
     build: {context: .., dockerfile: deploy/Dockerfile}
     hostname: n1
     command: [node, start, --config, /etc/raftbook/raftbook.toml, --id, n1]
-    environment: {RAFTBOOK_URL: "https://n1:8101", RAFTBOOK_CA_FILE: /run/secrets/ca}
+    environment:                    # For the health check.
+      RAFTBOOK_URL: "https://n1:8101"
+      RAFTBOOK_CA_FILE: /run/secrets/ca
+      RAFTBOOK_CERT_FILE: /run/secrets/n1.pem
+      RAFTBOOK_CERT_KEY_FILE: /run/secrets/n1.key
     configs: [&config {source: raftbook, target: /etc/raftbook/raftbook.toml}]
     secrets: [ca, {source: n1_certificate, target: n1.pem}, {source: n1_key, target: n1.key}]
     volumes: ["n1:/var/lib/raftbook"]
@@ -36,7 +43,11 @@ services:
     <<: *node
     hostname: n2
     command: [node, start, --config, /etc/raftbook/raftbook.toml, --id, n2]
-    environment: {RAFTBOOK_URL: "https://n2:8101", RAFTBOOK_CA_FILE: /run/secrets/ca}
+    environment:
+      RAFTBOOK_URL: "https://n2:8101"
+      RAFTBOOK_CA_FILE: /run/secrets/ca
+      RAFTBOOK_CERT_FILE: /run/secrets/n2.pem
+      RAFTBOOK_CERT_KEY_FILE: /run/secrets/n2.key
     configs: [*config]
     secrets: [ca, {source: n2_certificate, target: n2.pem}, {source: n2_key, target: n2.key}]
     volumes: ["n2:/var/lib/raftbook"]
@@ -46,7 +57,11 @@ services:
     <<: *node
     hostname: n3
     command: [node, start, --config, /etc/raftbook/raftbook.toml, --id, n3]
-    environment: {RAFTBOOK_URL: "https://n3:8101", RAFTBOOK_CA_FILE: /run/secrets/ca}
+    environment:
+      RAFTBOOK_URL: "https://n3:8101"
+      RAFTBOOK_CA_FILE: /run/secrets/ca
+      RAFTBOOK_CERT_FILE: /run/secrets/n3.pem
+      RAFTBOOK_CERT_KEY_FILE: /run/secrets/n3.key
     configs: [*config]
     secrets: [ca, {source: n3_certificate, target: n3.pem}, {source: n3_key, target: n3.key}]
     volumes: ["n3:/var/lib/raftbook"]

@@ -1,6 +1,7 @@
 # ruff: noqa: INP001 (a script by itself, which the image holds)
 """Exits with 0 if the node at RAFTBOOK_URL answers GET /healthz. RAFTBOOK_CA_FILE is the CA of its certificate.
 
+It shows RAFTBOOK_CERT_FILE, with RAFTBOOK_CERT_KEY_FILE, to a node that requires client certificates.
 It does not use /readyz, which fails while there is no leader: restarting a node would not help then.
 """
 
@@ -18,6 +19,8 @@ if not url.startswith(("http://", "https://")):
     sys.exit(f"RAFTBOOK_URL: {url!r} must begin with http:// or https://")
 context = ssl.create_default_context(cafile=os.environ.get("RAFTBOOK_CA_FILE")) if url.startswith("https") else None
 try:
+    if context and (certificate := os.environ.get("RAFTBOOK_CERT_FILE")):
+        context.load_cert_chain(certificate, os.environ.get("RAFTBOOK_CERT_KEY_FILE"))
     urllib.request.urlopen(f"{url}/healthz", timeout=TIMEOUT_S, context=context).close()  # noqa: S310 (checked above)
 except OSError as error:
     sys.exit(f"{url}/healthz: {error}")

@@ -184,7 +184,10 @@ def read_key(file: Path, *, remedy: str) -> CertificateIssuerPrivateKeyTypes:
     """The private key in a PEM file. Only its owner and group may be able to read the file."""
     try:
         if file.stat().st_mode & _OTHERS:
-            raise CertificateError(f"{file}: every user of this machine can read this key; run `chmod 600 {file}`")
+            raise CertificateError(
+                f"{file}: every user of this machine can read this key; run `chmod 600 {file}`. If a container mounts "
+                "it, do that on the host; in Kubernetes, set defaultMode: 0440 and fsGroup"
+            )
         raw = _read(file)
     except OSError as error:
         raise _unreadable(file, error, remedy) from error

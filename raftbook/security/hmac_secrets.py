@@ -22,7 +22,10 @@ def read_master(file: Path) -> bytes:
     """The master secret. ConfigError if the file cannot be used."""
     try:
         if file.stat().st_mode & _OTHERS:
-            raise ConfigError(f"{file}: every user of this machine can read this secret; run `chmod 600 {file}`")
+            raise ConfigError(
+                f"{file}: every user of this machine can read this secret; run `chmod 600 {file}`. If a container "
+                "mounts it, do that on the host; in Kubernetes, set defaultMode: 0440 and fsGroup"
+            )
         master = file.read_bytes().strip()
     except OSError as error:
         reason = (error.strerror or str(error)).lower()

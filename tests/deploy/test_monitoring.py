@@ -142,7 +142,7 @@ def test_the_image_has_fixed_versions_and_ends_as_nobody_special():
     lines = (DEPLOY / "Dockerfile").read_text().splitlines()
     images = {line.split()[1] for line in lines if line.startswith("FROM ")}
     assert all(re.search(r":\d+\.\d+\.\d+", image) for image in images)
-    assert [line for line in lines if line.startswith("USER ")] == ["USER raftbook"]
+    assert [line for line in lines if line.startswith("USER ")] == ["USER 10001"]
     scripts = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["scripts"]
     assert 'ENTRYPOINT ["raftbook"]' in lines
     assert "raftbook" in scripts

@@ -44,6 +44,8 @@ from raftbook.vocabulary.commands import Command, SetSchedule
 MAX_FILE_BYTES: Final = 1 << 20
 
 _SHIPPED_NAME: Final = re.compile(r"[a-z0-9][a-z0-9-]*", re.ASCII)
+_SERVICE_LINK: Final = re.compile(r"_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT(_\d+_\w+)?)")
+"""The endings of the variables that Kubernetes sets for each service, such as RAFTBOOK_FIX_PORT for raftbook-fix."""
 _OPS: Final = {
     "assets": "add_asset",
     "instruments": "add_instrument",
@@ -203,7 +205,12 @@ def _toml_files(folder: Traversable) -> dict[str, Traversable]:
 def _check_variables(environ: Mapping[str, str]) -> None:
     known = [variable_name(table, key) for table, struct in _SINGLE.items() for key in struct.__struct_fields__]
     prefixes = tuple(variable_name(table, "") for table in _SINGLE)
+    services = [variable.removesuffix("_SERVICE_HOST") for variable in environ if variable.endswith("_SERVICE_HOST")]
     for variable in sorted(environ):
+        if any(
+            variable.startswith(service) and _SERVICE_LINK.fullmatch(variable, len(service)) for service in services
+        ):
+            continue
         if variable.startswith(tuple(variable_name(name, "") for name in _LISTS)):
             raise ConfigError(
                 f"variable {variable}: {', '.join(_LISTS[:-1])} and {_LISTS[-1]} can only be set in the file; unset "

@@ -6,6 +6,8 @@ It may work all the same, since it dials its peers too. So this is a warning, an
 
 from __future__ import annotations
 
+import os
+
 from raftbook.basics.listening import addresses_to_listen_on
 from raftbook.cluster.config.cluster import NodeConfig
 from raftbook.security.client_addresses import is_loopback
@@ -31,6 +33,11 @@ def loopback_warning(node: NodeConfig, setting: str) -> str | None:
                 f"{host} means the loopback address {address} on this machine, so no other machine can reach "
                 f"{node.id}; correct that name in /etc/hosts, or listen on all addresses with {setting}"
             )
+    if os.environ.get("RAFTBOOK_IN_CONTAINER") and is_loopback(node.listen_host or node.api.host):
+        return (
+            f"a container's published ports do not reach its loopback address; to try {node.id}, use `docker run "
+            "--network host`. For a venue with keys, see deploy/README.md"
+        )
     return None
 
 

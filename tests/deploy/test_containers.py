@@ -1,0 +1,70 @@
+"""A node in a container: its supervisor, its variables and its warnings."""
+
+from __future__ import annotations
+
+import signal
+import subprocess
+import sys
+
+import pytest
+
+from raftbook.cluster.config.cluster_file import load_config
+from raftbook.cluster.config.own_names import loopback_warning
+from raftbook.errors import ConfigError
+from tests.deploy.image import ROOT
+from tests.tiers import needs_linux
+
+LINKS = ("SERVICE_HOST", "SERVICE_PORT", "SERVICE_PORT_API", "PORT", "PORT_9101_TCP", "PORT_9101_TCP_ADDR")
+
+
+def links_of(service):
+    return {f"RAFTBOOK_{service}_{ending}": "1" for ending in LINKS}
+
+
+@pytest.mark.parametrize("service", ["FIX", "NODES", "CLUSTER_PUBLIC"])
+def test_the_variables_of_a_kubernetes_service_change_nothing(service):
+    assert load_config("single", links_of(service)) == load_config("single", {})
+
+
+@pytest.mark.parametrize("variable", ["RAFTBOOK_FIX_COMPID", "RAFTBOOK_FIX_PORTS", "RAFTBOOK_RAFT_PORT"])
+def test_a_misspelt_setting_is_refused_beside_a_kubernetes_service(variable):
+    with pytest.raises(ConfigError, match=f"{variable}: there is no such variable"):
+        load_config("single", links_of("FIX") | {variable: "1"})
+
+
+def test_a_node_on_loopback_warns_only_in_a_container(monkeypatch):
+    node = load_config("single", {}).node("n1")
+    assert loopback_warning(node, "") is None
+    monkeypatch.setenv("RAFTBOOK_IN_CONTAINER", "1")
+    assert "--network host" in loopback_warning(node, "")
+
+
+def supervised(folder, script, action="start"):
+    (folder / "node").write_text(script)
+    command = [sys.executable, ROOT / "deploy/supervise.py", "sh", "node", action]
+    return subprocess.Popen(command, cwd=folder, stdin=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+
+
+@needs_linux
+def test_the_container_of_a_halted_node_waits_until_it_is_stopped(tmp_path):
+    with supervised(tmp_path, "exit 70") as container:
+        assert "has halted" in container.stderr.readline()
+        with pytest.raises(subprocess.TimeoutExpired):
+            container.wait(0.1)
+        container.terminate()
+        assert container.wait() == 70
+
+
+@needs_linux
+@pytest.mark.parametrize(("action", "code"), [("start", 0), ("start", 1), ("rebuild", 70)])
+def test_any_other_exit_ends_the_container(tmp_path, action, code):
+    with supervised(tmp_path, f"exit {code}", action) as container:
+        assert container.wait() == code
+
+
+@needs_linux
+def test_the_container_passes_sigterm_to_its_node(tmp_path):
+    with supervised(tmp_path, "echo started >&2; read line") as container:
+        container.stderr.readline()
+        container.terminate()
+        assert container.wait() == 128 + signal.SIGTERM
