@@ -122,6 +122,7 @@ nav:
       - Machines:
           - operating/index.md
           - three-machines.md
+          - operating/kubernetes.md
           - operating/security.md
           - operating/reverse-proxy.md
           - operating/monitoring.md
