@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import signal
 import subprocess
 import sys
@@ -11,7 +12,9 @@ import pytest
 from raftbook.cluster.config.cluster_file import load_config
 from raftbook.cluster.config.own_names import loopback_warning
 from raftbook.errors import ConfigError
+from tests.client.test_access import locked_node, node_tls
 from tests.deploy.image import ROOT
+from tests.support.certificates import files_of, make_certificates
 from tests.tiers import needs_linux
 
 LINKS = ("SERVICE_HOST", "SERVICE_PORT", "SERVICE_PORT_API", "PORT", "PORT_9101_TCP", "PORT_9101_TCP_ADDR")
@@ -40,12 +43,12 @@ def test_a_node_on_loopback_warns_only_in_a_container(monkeypatch):
 
 
 def supervised(folder, script, action="start"):
+    needs_linux("the signals of a container")
     (folder / "node").write_text(script)
     command = [sys.executable, ROOT / "deploy/supervise.py", "sh", "node", action]
     return subprocess.Popen(command, cwd=folder, stdin=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
 
-@needs_linux
 def test_the_container_of_a_halted_node_waits_until_it_is_stopped(tmp_path):
     with supervised(tmp_path, "exit 70") as container:
         assert "has halted" in container.stderr.readline()
@@ -55,16 +58,27 @@ def test_the_container_of_a_halted_node_waits_until_it_is_stopped(tmp_path):
         assert container.wait() == 70
 
 
-@needs_linux
 @pytest.mark.parametrize(("action", "code"), [("start", 0), ("start", 1), ("rebuild", 70)])
 def test_any_other_exit_ends_the_container(tmp_path, action, code):
     with supervised(tmp_path, f"exit {code}", action) as container:
         assert container.wait() == code
 
 
-@needs_linux
 def test_the_container_passes_sigterm_to_its_node(tmp_path):
     with supervised(tmp_path, "echo started >&2; read line") as container:
         container.stderr.readline()
         container.terminate()
         assert container.wait() == 128 + signal.SIGTERM
+
+
+async def test_the_health_check_shows_the_node_its_own_certificate(tmp_path, monkeypatch):
+    async def check(**variables):
+        for name, value in variables.items():
+            monkeypatch.setenv(f"RAFTBOOK_{name}", str(value))
+        return await (await asyncio.create_subprocess_exec(sys.executable, ROOT / "deploy/healthcheck.py")).wait()
+
+    certificates = make_certificates(tmp_path, ["n1"])
+    files = files_of(certificates, "n1")
+    async with locked_node(tls=node_tls(certificates, require_client_certificates=True)) as (url, _):
+        assert await check(URL=url, CA_FILE=files.ca_file) == 1
+        assert await check(CERT_FILE=files.certificate_file, CERT_KEY_FILE=files.key_file) == 0
