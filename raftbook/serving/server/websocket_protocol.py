@@ -416,8 +416,8 @@ class NodeWebSocketProtocol(ClientConnection):
             self._pinged_at = now_s
 
     def leave(self) -> None:
-        self.is_leaving = True
-        if self._conversation is not None:
+        was_told, self.is_leaving = self.is_leaving, True
+        if self._conversation is not None and not was_told:
             self._conversation.leave()
 
     def close_if_quiet(self) -> None:

@@ -1,0 +1,85 @@
+"""A node that stops hands over the lead, serves its open connections, and sends them away a few at a time."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import AsyncExitStack, asynccontextmanager
+
+import pytest
+from msgspec.structs import replace
+
+from raftbook.cluster.config.cluster import SecurityConfig
+from raftbook.serving.process.node import BEHIND_PROXY_S, SEND_AWAY_S, _send_clients_away
+from raftbook.serving.server import server as http_server
+from tests.serving.server.test_leaving import serving
+from tests.support.memory_node import MemoryNode, make_config
+from tests.support.server import url_of
+from tests.support.stream_client import open_stream
+
+THREE = make_config("127.0.0.1:8101", "127.0.0.1:8102", "127.0.0.1:8103")
+
+
+@pytest.fixture(autouse=True)
+def _a_dozen_is_a_crowd(monkeypatch):
+    monkeypatch.setattr(http_server, "MOVES_AT_ONCE", 2)
+    monkeypatch.setattr(http_server, "MOVES_PER_S", 1)
+
+
+@asynccontextmanager
+async def crowd(service, count):
+    async with serving(service) as (server, listener), AsyncExitStack() as opened:
+        streams = [await opened.enter_async_context(open_stream(url_of(listener))) for _ in range(count)]
+        yield server, listener.getsockname(), streams
+
+
+def now() -> float:
+    return asyncio.get_running_loop().time()
+
+
+async def test_each_client_is_told_once_at_its_own_time_and_is_still_served():
+    service = MemoryNode(THREE)
+
+    async def client(stream):
+        assert await stream.hear() == {"type": "server_shutdown"}
+        told_s, answer = round(now() - began), await stream.ask("cancel_all", account="amy", request_id=1)
+        assert answer["report"]["status"] == "accepted"
+        assert (await stream.closing())[:2] == ([], 1001)
+        return told_s
+
+    async with crowd(service, 6) as (server, address, streams):
+        reader, writer = await asyncio.open_connection(*address)
+        began, clients = now(), [asyncio.create_task(client(stream)) for stream in streams]
+        await _send_clients_away(service, server, lambda: False)
+        assert service.status().leader not in (None, "n1")
+        with pytest.raises(ConnectionRefusedError):
+            await asyncio.open_connection(*address)
+        writer.write(b"GET /readyz HTTP/1.1\r\nhost: localhost\r\n\r\n")
+        assert b"503" in await reader.readline()
+        writer.close()
+        await server.shutdown()
+        assert sorted(await asyncio.gather(*clients)) == [0, 1, 2, 3, 4, 4]
+
+
+@pytest.mark.parametrize(
+    ("case", "seconds"),
+    [
+        ("large crowd", SEND_AWAY_S),
+        ("proxy", BEHIND_PROXY_S),
+        ("few clients", 0),
+        ("single node", 0),
+        ("no majority", 0),
+        ("majority is lost meanwhile", 3),
+        ("second signal", 3),
+    ],
+)
+async def test_sending_away_ends_in_time(case, seconds):
+    config = replace(THREE, security=SecurityConfig(trusted_proxies=("127.0.0.1",))) if case == "proxy" else THREE
+    service = MemoryNode(None if case == "single node" else config)
+    async with crowd(service, 2 if case == "few clients" else 22) as (server, _, _):
+        if case == "no majority":
+            service.disconnect("n2", "n3")
+        elif case == "majority is lost meanwhile":
+            asyncio.get_running_loop().call_later(2.8, service.disconnect, "n2", "n3")
+        began = now()
+        await _send_clients_away(service, server, lambda: case == "second signal" and now() > began + 2.8)
+        assert now() - began == pytest.approx(seconds, abs=0.1)
