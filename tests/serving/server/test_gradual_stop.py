@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from raftbook.cluster.config.cluster import SecurityConfig
-from raftbook.serving.process.node import BEHIND_PROXY_S, SEND_AWAY_S, _send_clients_away
+from raftbook.serving.process.node import BEHIND_PROXY_S, PROXY_PAUSE_S, SEND_AWAY_S, _send_clients_away
 from raftbook.serving.server import server as http_server
 from tests.serving.server.test_leaving import serving
 from tests.support.memory_node import MemoryNode, make_config
@@ -64,7 +64,7 @@ async def test_each_client_is_told_once_at_its_own_time_and_is_still_served():
     ("case", "seconds"),
     [
         ("large crowd", SEND_AWAY_S),
-        ("proxy", BEHIND_PROXY_S),
+        ("proxy", PROXY_PAUSE_S + BEHIND_PROXY_S),
         ("few clients", 0),
         ("single node", 0),
         ("no majority", 0),
