@@ -96,7 +96,7 @@ function fail(cause) {
 /** Uses one node until it fails, and then throws. */
 async function useNode(url) {
   const ready = await fetch(`${url}/readyz`, { signal: AbortSignal.timeout(SILENCE_MS) });
-  if (!ready.ok) throw new Error((await ready.json()).detail);
+  if (!ready.ok) throw new Error((await ready.json().catch(() => null))?.detail ?? `a proxy answers ${ready.status}`);
   logTimeAheadMs = Math.round(Number(ready.headers.get("Raftbook-Log-Time")) / 1e6) - Date.now();
   const socket = new WebSocket(`${url.replace(/^http/, "ws")}/v1/stream`);
   let [heardAt, watch] = [Date.now()];

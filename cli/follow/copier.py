@@ -269,6 +269,5 @@ def _resumes_at(answer: Answer) -> int:
 
 
 def _may_pass(error: RaftbookError) -> bool:
-    is_of_proxy = isinstance(error, ProblemError) and error.status in (502, 504)
     is_of_database = isinstance(error, DatabaseAwayError | DatabaseRefusalError)
-    return is_of_proxy or is_of_database or isinstance(error, NotReadyError) or may_serve_later(error)
+    return is_of_database or isinstance(error, NotReadyError) or may_serve_later(error)

@@ -116,3 +116,15 @@ async def test_an_order_that_the_exchange_may_have_forgotten_is_looked_up_in_the
       return Promise.all([find("old", 0), find("other", 6), find("other", 7)]);
     }"""
     assert await page.evaluate(script) == ["canceled", "not entered", "unknown"]
+
+
+async def test_a_proxys_error_page_is_no_refusal(pages):
+    page = await pages.open("n1", account="proxied")
+    await page.route("**/sandbox/reset", lambda route: route.fulfill(status=503, body="upstream reset"))
+    steer = """async () => {
+      const { Api, Refused } = await import("/assets/connection/api.js");
+      const api = new Api({ current: { url: "" }, heard() {} }, null);
+      return api.steer("POST", "/sandbox/reset").catch((error) => [error instanceof Refused, error.message]);
+    }"""
+    assert await page.evaluate(steer) == [False, "a proxy answered 503"]
+    forgive_refusals(pages)

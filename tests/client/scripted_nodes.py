@@ -73,7 +73,7 @@ class Asked(NamedTuple):
 
 
 class ScriptedNodes:
-    """An answer is a list of reports, a problem, an error of the network, or HANGS. The last one repeats."""
+    """An answer is a list of reports, a problem, a proxy's page, a network error, or HANGS. The last one repeats."""
 
     def __init__(self, *answers, urls=(N1, N2), has_stamps=False) -> None:
         asyncio.get_running_loop().stand_still(_BEGINS_AT)
@@ -101,6 +101,8 @@ class ScriptedNodes:
             raise httpx.ReadTimeout("")
         if isinstance(answer, BaseException):
             raise answer
+        if isinstance(answer, httpx.Response):
+            return httpx.Response(answer.status_code, headers=answer.headers, content=answer.content)
         if isinstance(answer, dict):
             return httpx.Response(answer["status"], json=answer, headers=self._headers)
         is_pending = any(report.get("status") == "pending" for report in answer)

@@ -26,6 +26,7 @@ KEY = key_of(Role.TRADE, "alice001")
 class Address:
     """A server before one of the nodes. It notes the paths of requests, and may answer with a `page` of its own."""
 
+    page_body = b"no route"
     page_prefix = "/"
 
     def __init__(self):
@@ -52,7 +53,7 @@ class Address:
         else:
             kind = "http" if scope["type"] == "http" else "websocket.http"
             await send({"type": f"{kind}.response.start", "status": self.page, "headers": []})
-            await send({"type": f"{kind}.response.body", "body": b"no route"})
+            await send({"type": f"{kind}.response.body", "body": self.page_body})
 
 
 @pytest.fixture
@@ -193,6 +194,7 @@ async def test_a_ready_node_that_refuses_commands_does_not_beat_distant_ones(ven
     async with RaftbookClient(near.url) as client:
         await client.cluster()
         near.page, near.page_prefix = 503, "/v1/commands"
+        near.page_body = b'{"status":503,"code":"draining","detail":"it stops"}'
         assert (await client.submit_once([new("a1")], wait_s=1))[0]["status"] == "accepted"
         assert client.url != near.url
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
+from starlette.responses import PlainTextResponse
 
 from raftbook.client import Session
 from raftbook.errors import OutcomeUnknownError, ProblemError
@@ -59,3 +60,18 @@ async def test_an_order_that_is_known_to_be_pending_gets_that_report(venue, monk
     await stream.close()
 
     assert answer["report"]["status"] == "pending"
+
+
+async def test_a_proxys_503_leaves_a_forwarded_order_in_doubt_but_no_read(venue):
+    instance = await venue.instance()
+    await instance.client.submit(new("first"))
+    venue.apps.update(dict.fromkeys(venue.apps, PlainTextResponse("upstream reset", 503)))
+
+    with pytest.raises(ProblemError) as order:
+        await instance.client._http.request(
+            instance.url, "POST", "/v1/orders", {"wait_s": "0"}, dumps(new("a")), timeout_s=60
+        )
+    with pytest.raises(ProblemError) as read:
+        await instance.client.orders(account="alice")
+
+    assert (order.value.code, read.value.code) == ("outcome_unknown", "no_node")

@@ -13,6 +13,12 @@ HOST, OWN_PORT = "127.0.0.9", 8080
 CHECK_S, FALL = 1.0, 3
 """As in deploy/haproxy.cfg: the pause and the time limit of a check, and the failed checks that give up a node."""
 ERROR_PAGE = b"HTTP/1.1 404 Not Found\r\nContent-Length: 8\r\nConnection: close\r\n\r\nno route"
+_UNAVAILABLE = b"HTTP/1.1 503 Service Unavailable\r\nContent-Length: %d\r\nConnection: close\r\n\r\n%b"
+NODE_LOST, NO_NODE = (
+    _UNAVAILABLE % (len(body), body)
+    for body in (b"upstream reset", b'{"status":503,"code":"no_node","detail":"no node","retry_after_s":1}')
+)
+"""Envoy's answer if a node dies with a request, and that of deploy/haproxy.cfg if a request reaches no node."""
 
 
 class Layout(NamedTuple):
@@ -40,9 +46,34 @@ class _Pipe(asyncio.Protocol):
         self.to.close()
 
 
+class _Answers(_Pipe):
+    is_awaited = False
+
+    def data_received(self, data: bytes) -> None:
+        self.is_awaited = False
+        super().data_received(data)
+
+    def connection_lost(self, error) -> None:
+        if self.is_awaited:
+            self.to.write(NODE_LOST)
+        super().connection_lost(error)
+
+
+class _Requests(_Pipe):
+    def __init__(self, to: End, answers: _Answers) -> None:
+        self.to, self.answers = to, answers
+
+    def data_received(self, data: bytes) -> None:
+        self.answers.is_awaited |= data.startswith((b"GET /", b"POST /"))
+        super().data_received(data)
+
+
 class _ErrorPage(_Pipe):
+    def __init__(self, to: End, page: bytes) -> None:
+        self.to, self.page = to, page
+
     def data_received(self, _request: bytes) -> None:
-        self.to.write(ERROR_PAGE)
+        self.to.write(self.page)
         self.to.close()
 
 
@@ -70,17 +101,17 @@ class Proxy:
 
     async def _serve(self, client: End) -> None:
         if not self.has_route:
-            client.attach(_ErrorPage(client))
+            client.attach(_ErrorPage(client, ERROR_PAGE))
             return
         for name in sorted(PORTS, key=lambda name: (self._is_down(name), name != self.node)):
             with suppress(OSError):
                 node = await self._connect(name)
                 self.node = name
                 self._ends[name].append(node)
-                node.attach(_Pipe(client))
-                client.attach(_Pipe(node))
+                node.attach(answers := _Answers(client))
+                client.attach(_Requests(node, answers))
                 return
-        client.close()
+        client.attach(_ErrorPage(client, NO_NODE))
 
     async def _connect(self, name: str) -> End:
         sock = Dialled()

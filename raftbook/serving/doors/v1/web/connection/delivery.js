@@ -8,7 +8,7 @@ export const LIFETIME_MS = 5_000;
 /** Safe to send twice. A delayed copy of any other command could run after your next one and undo it. */
 const REPEATABLE = new Set(["new", "new_list", "cancel"]);
 /** Nothing was taken, and the same command may be taken a moment later, or by another node. */
-export const TRY_AGAIN_CODES = new Set(["busy", "rate_limited", "draining", "not_ready", "not_caught_up", "no_quorum"]);
+export const TRY_AGAIN_CODES = new Set(["busy", "rate_limited", "draining", "not_ready", "not_caught_up", "no_quorum", "no_node"]);
 /** The command may have been executed: the node lost its report, failed, or does not know. */
 const IN_DOUBT_CODES = new Set(["not_held", "internal_error", "outcome_unknown"]);
 
