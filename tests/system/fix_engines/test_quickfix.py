@@ -96,7 +96,7 @@ async def test_quickfix_gets_the_first_answer_after_both_sides_have_asked_for_a_
     async with quickfix(cluster, "alice@gaps") as trader:
         await trader.expect("admin|35=2|34=4|7=3")
         await trader.expect("got|150=8|34=2|43=Y")
-        await trader.ask("35=H|11=what|55=ACME|54=1", "150=I|11=what|34=5")
+        await trader.ask("35=H|11=what|55=ACME|54=1", "150=I|11=what|34=6")
         await trader.log_out()
 
 

@@ -57,7 +57,7 @@ async def test_an_administrator_loses_no_report_by_mistake():
         venue.order(Side.SELL, 100, 1)
         (listed,) = await admin.fix_sessions()
         client = await log_on(venue, listed["next_incoming"])
-        await check(client, ["35=2|7=2|16=2", "35=5"], "35=A", "150=0|43=Y", "150=F", "35=5")
+        await check(client, ["35=2|7=2|16=2", "35=5"], "35=A", "35=1", "150=0|43=Y", "150=F", "35=5")
         assert (client.numbers[0], listed["waiting_reports"]) == (listed["next_outgoing"], 1)
 
         venue.order(Side.SELL, 100, 1)

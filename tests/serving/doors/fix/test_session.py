@@ -158,7 +158,20 @@ def test_new_reports_wait_for_a_resend_request_for_a_second():
     for script in ("+ 0.9; + 0.1; < 11=a", "> 35=2|34=6|7=1|16=0; < 35=4; < 11=a"):
         venue = Venue(5, awaits_resend=True)
         venue.reports.append(b"11=a\x01")
-        venue.run(f"> 35=A|34=5|108=10; < 35=A; {script}")
+        venue.run(f"> 35=A|34=5|108=10; < 35=A; < 35=1; {script}")
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        "> 35=A|34=5|108=10; < 35=A; < 35=1|112=1; > 35=0|34=6; > 35=0|34=7|112=other",
+        f"> 35=A|34=7|108=10; < 35=A; < 35=2|7=5; < 35=1|112=1; > 35=4|34=5|{DUP}|123=Y|36=8",
+    ],
+)
+def test_new_reports_stop_waiting_when_the_client_answers_the_test_request_after_the_logon(script):
+    venue = Venue(5, awaits_resend=True)
+    venue.reports.append(b"11=a\x01")
+    venue.run(f"{script}; > 35=0|34=8|112=1; < 11=a")
 
 
 def test_a_lost_report_is_never_skipped():

@@ -150,8 +150,8 @@ async def test_numbers_go_on_without_a_gap_until_the_client_resets_them():
         older = await log_on(venue, 4)
         await check(older, [], "35=A", "150=F")
         client = await log_on(venue, 6)
-        await check(client, ["35=2|7=2|16=6"], "35=A", "150=0|43=Y", "35=4|36=6", "150=F|43=Y")
-        assert (await older.next(), older.numbers, client.numbers) == ("", [5, 6, 7], [8, 2, 3, 6, 9])
+        await check(client, ["35=2|7=2|16=6"], "35=A", "35=1", "150=0|43=Y", "35=4|36=6", "150=F|43=Y")
+        assert (await older.next(), older.numbers, client.numbers) == ("", [5, 6, 7], [8, 9, 2, 3, 6, 10])
         client.number, client.numbers = 0, []
         await check(client, [LOGON + "|141=Y", "35=F|11=b|41=a"], "35=A|141=Y", "150=4")
         await check(client, ["35=1|112=a"] * 1_001, *["112=a"] * 1_001)
@@ -170,14 +170,14 @@ async def test_after_a_failure_each_report_comes_once_and_each_request_is_execut
         await asyncio.sleep(0.01)
         venue.order(Side.SELL, 100, 2)
         client = await log_on(venue, 5)
-        await expect(client, "35=A", "35=2|7=4|16=0")
+        await expect(client, "35=A", "35=2|7=4|16=0", "35=1")
         client.send("35=2|7=2|16=0")
-        await expect(client, "150=0|43=Y", "150=5|11=b|43=Y", "150=F|43=Y", "35=4|36=6", "35=4|36=7")
+        await expect(client, "150=0|43=Y", "150=5|11=b|43=Y", "150=F|43=Y", "35=4|36=6", "35=4|36=8")
         client.number = 3
         client.send(again("35=G|11=c|41=b|38=8"))
         client.number = 6
         await check(client, [], "150=5|11=c|38=8")
-        assert client.numbers == [5, 6, 2, 3, 4, 5, 6, 7, 8]
+        assert client.numbers == [5, 6, 7, 2, 3, 4, 5, 6, 8, 9]
         # The replace that has waited in the intake of the failed node does nothing.
         failing.node.connect()
         for node in (venue.node, failing.node) * 3:
@@ -213,7 +213,7 @@ async def test_orders_are_canceled_when_the_connection_or_its_node_is_gone():
                 await asyncio.sleep(0.01)
                 assert leader.state.exchange.orders() == []
             client = await log_on(venue, 4, sender=order.account)
-            await expect(client, "35=A")
+            await expect(client, "35=A", "35=1")
             await expect(client, "150=4|58=disconnected")
 
 
@@ -319,7 +319,7 @@ async def test_a_request_that_is_sent_again_is_not_executed_again():
         terms = (Side.BUY, OrderType.LIMIT, TimeInForce.GTC, Number(1, 0), Number(1, 0))
         venue.node.execute(*(NewOrder("ACME", "alice", f"o{number}", *terms) for number in range(260)))
         client = await log_on(venue, client.number + 1)
-        await expect(client, "35=A")
+        await expect(client, "35=A", "35=1")
         await check(client, [cancel_all + "|97=Y", BUY.format("a") + "|97=Y"], "35=r|531=0", "150=I|39=4")
         latest, client.number = client.number, 3
         client.send(f"{cancel_all}|43=Y|122={stamp(time.time() - 1)}")
@@ -382,7 +382,7 @@ async def test_a_refused_request_stays_refused_if_it_comes_with_poss_resend():
         await check(client, ["35=D"] * READ_A_POLL, *["35=3"] * READ_A_POLL)
         venue.node.execute(SetStatus("ACME", TradingStatus.TRADING))
         client = await log_on(venue, client.number + 1)
-        await expect(client, "35=A")
+        await expect(client, "35=A", "35=1")
         resent = [request.replace("|", "|97=Y|", 1) for request in (*requests, BUY.format("e"), BUY.format("f"))]
         await check(client, resent, *refusals, "150=8|103=6", "150=0|11=f")
         await check(client, [BUY.format("e"), resent[-2]], "150=0", "150=I")

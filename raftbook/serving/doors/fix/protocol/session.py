@@ -62,7 +62,10 @@ MAX_EARLY_BYTES: Final = 1 << 20
 TEST_AFTER_HEARTBEATS: Final = 1.5
 """A silent client gets a TestRequest after so many intervals, and has one more to answer it."""
 RESEND_WAIT_S: Final = 1.0
-"""How long new reports wait for a ResendRequest. Some engines would pass them on twice: early, and in the resend."""
+"""How long new reports wait for a ResendRequest. Some engines would pass them on twice: early, and in the resend.
+
+The answer to the TestRequest after the Logon ends the wait too: a client with a gap would have asked before it.
+"""
 STEPS_A_POLL: Final = 128
 BYTES_A_POLL: Final = 64 << 10
 """A poll ends after either, so that other connections get their turn."""
@@ -265,6 +268,8 @@ class Session:
             self.next_incoming += 1
         else:
             self._keep_early(logon.number, _ANSWERED)
+        if awaits_resend:  # After our ResendRequest, or the client's gap fill would skip its answer.
+            self.send(outgoing(kinds.TEST_REQUEST, (tags.TEST_REQ_ID, self._logon_number)))
 
     def refuse(self, reason: str, *, logout_number: int | None = None) -> None:
         """Refuses the Logon. With `logout_number`, the client always gets a Logout, which has this number.
@@ -580,6 +585,9 @@ class Session:
         kind = message.kind
         if kind == kinds.TEST_REQUEST:
             self.send(outgoing(kinds.HEARTBEAT, (tags.TEST_REQ_ID, message.name(tags.TEST_REQ_ID))))
+        elif kind == kinds.HEARTBEAT:
+            if message.unchecked(tags.TEST_REQ_ID) == str(self._logon_number):
+                self._reports_at_s = -inf
         elif kind == kinds.RESEND_REQUEST:
             self._begin_resend(message)
         elif kind == kinds.SEQUENCE_RESET:
@@ -594,7 +602,7 @@ class Session:
             self.notes.append(f"the client rejected message {told[:_MAX_NOTE_CHARACTERS]}")
         elif not _is_kind(kind):
             raise FieldError(tags.MSG_TYPE, WRONG_KIND, "is not a valid MsgType")
-        elif kind != kinds.HEARTBEAT and not service.take(message, self.next_incoming):
+        elif not service.take(message, self.next_incoming):
             text = f"a session with {self._target} does not take MsgType {kind}"
             if kind in _PURPOSES:
                 text += f"; send it to {self._comp_id}{_PURPOSES[kind].value}"
