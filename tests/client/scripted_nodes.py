@@ -43,7 +43,12 @@ def duplicate(sequence=1, origin="n2.1", **fields):
 
 
 def problem(status, code="some_code", **members):
-    return {"status": status, "code": code, "detail": "the node says no", **members}
+    return {
+        "type": f"urn:raftbook:problem:{code}",
+        "status": status,
+        "code": code,
+        "detail": "the node says no",
+    } | members
 
 
 def outgoing(document=None, **state) -> Outgoing:

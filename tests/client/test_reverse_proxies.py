@@ -16,7 +16,7 @@ CANCEL_ALL = {"op": "cancel_all", "account": "alice"}
 PAGES = [
     *(httpx.Response(status, text="upstream reset") for status in (500, 502, 503, 504, 507)),
     httpx.Response(503, json={"status": 503, "code": "unavailable", "message": "upstream reset"}),
-    httpx.Response(503, json={"status": 503, "code": "UNAVAILABLE", "detail": "upstream reset"}),
+    httpx.Response(503, json={"status": 503, "code": "service_unavailable", "detail": "upstream reset"}),
     httpx.Response(502, json=problem(503)),
 ]
 

@@ -9,6 +9,7 @@ from contextlib import AsyncExitStack
 import pytest
 
 from raftbook.client import RaftbookClient
+from raftbook.client.transport.search import LOOK_AGAIN_S
 from raftbook.errors import ProblemError, UnreachableError
 from raftbook.security.signing import format_key
 from raftbook.serving.process.node_app import NodeApp
@@ -194,7 +195,7 @@ async def test_a_ready_node_that_refuses_commands_does_not_beat_distant_ones(ven
     async with RaftbookClient(near.url) as client:
         await client.cluster()
         near.page, near.page_prefix = 503, "/v1/commands"
-        near.page_body = b'{"status":503,"code":"draining","detail":"it stops"}'
+        near.page_body = b'{"type":"urn:raftbook:problem:draining","status":503,"code":"draining"}'
         assert (await client.submit_once([new("a1")], wait_s=1))[0]["status"] == "accepted"
         assert client.url != near.url
 
@@ -244,3 +245,31 @@ async def test_a_foreign_page_is_an_outage_for_open_streams_and_an_error_for_new
         report = await session.submit(new("a1"))
         await asyncio.sleep(2)
         assert book.log_index == report["log_index"]
+
+
+@pytest.mark.parametrize("readers", [1, 2])
+async def test_a_client_that_keeps_reading_leaves_a_node_that_stays_cut_off(venue, readers):
+    async def poll(seconds):
+        for _ in range(round(seconds)):
+            await asyncio.gather(asyncio.sleep(1), *(client.book("ACME") for _ in range(readers)))
+
+    async with RaftbookClient([one.url for one in venue[1]], prefer_leader=False) as client:
+        for address in venue[1]:
+            address.node.stale_since = 1
+        await poll(2 * LOOK_AGAIN_S)
+        cut_off = client.url
+        for address in (one for one in venue[1] if one.url != cut_off):
+            assert address.paths.count("/v1/book/ACME") <= 2 * readers, "it pauses between its searches"
+            address.node.stale_since = None
+        await poll(LOOK_AGAIN_S + 1)
+        assert (client.stale_since, client.url != cut_off) == (None, True)
+
+
+async def test_two_waiting_calls_find_the_one_node_that_comes_back_while_the_others_hang(outside):
+    proxy, own = outside
+    async with RaftbookClient(proxy.url) as client:
+        await client.cluster()
+        proxy.link.cut(refuse=True)
+        asyncio.get_running_loop().call_later(2, own[2].link.heal)
+        report, _ = await asyncio.gather(client.submit(new("a1")), client.book("ACME"))
+        assert (report["status"], client.url) == ("accepted", own[2].url)
