@@ -86,3 +86,19 @@ def test_a_node_that_stood_still_reads_what_came_meanwhile_before_it_judges(node
     node.now += 60
     node.live(0.5, None)
     assert node.stale_since_s == pytest.approx(70.5)
+
+
+@pytest.mark.parametrize("lag_s", [4, 20])
+def test_a_node_that_stays_far_behind_stays_stale_although_it_keeps_applying(node, lag_s):
+    marks = []
+    for step in range(1, 400):
+        node.live(0.25, Confirmation(node.now, 100 + step), applied_index=100 + max(0, step - 4 * lag_s))
+        marks.append(node.stale_since_s)
+    assert set(marks[14:]) == {10}
+
+
+def test_a_lagging_node_that_also_loses_its_leader_stays_stale_when_it_catches_up(node):
+    node.live(2, lambda now: Confirmation(now, 200))
+    node.live(5, None)
+    node.live(0.25, None, applied_index=200)
+    assert node.stale_since_s == 10
