@@ -24,6 +24,7 @@ const SHOWN_CANDLES = 90;
 const FEWEST_SHOWN = 4;
 /** With fewer candles left of those that are shown, earlier ones are loaded. */
 const CANDLES_AHEAD = 60;
+const RETRY_MS = 3_000;
 
 export class PriceChart {
   /** The reader's choice: an interval, or TRADES. @type {string | null} */
@@ -108,7 +109,10 @@ export class PriceChart {
       this.#early = [];
       this.#setAll();
     } catch {
-      if (asked === this.#asked) setText(empty, "The chart could not be loaded. Choose an interval to try again.");
+      if (asked !== this.#asked) return;
+      empty.hidden = false;
+      setText(empty, "The chart could not be loaded. Trying again …");
+      setTimeout(() => asked === this.#asked && this.show(instrument), RETRY_MS);
     }
   }
 

@@ -4,7 +4,7 @@ import { save } from "../basics/csv.js";
 import { allOf, byId, element, setText } from "../basics/dom.js";
 import { grouped, showMoment } from "../basics/format.js";
 
-const STOPPED = "Your instance does not answer. Its log says why.";
+const NO_ANSWER = "Your instance does not answer. If this lasts, see its log.";
 
 /** @type {Panel | null} */
 let panel = null;
@@ -19,15 +19,15 @@ export async function showConfirmed(api, cluster) {
   const status = await api.get("/v1/instance").then(({ document }) => document, () => null);
   const badge = byId("confirmed");
   badge.hidden = false;
-  badge.dataset.state = status?.status === "confirmed" ? "agree" : "differ";
-  badge.title = status === null ? STOPPED : (status.problem ?? "This is your own instance. It repeats each trade, and the voters confirm the result.");
+  badge.dataset.state = status === null ? "unknown" : status.status === "confirmed" ? "agree" : "differ";
+  badge.title = status === null ? NO_ANSWER : (status.problem ?? "This is your own instance. It repeats each trade, and the voters confirm the result.");
   setText(byId("confirmed-text"), summaryOf(status));
   panel.show(status);
 }
 
 /** @param {InstanceStatus | null} status */
 function summaryOf(status) {
-  if (status === null) return "Instance stopped";
+  if (status === null) return "No answer";
   if (status.status !== "confirmed") return "Not confirmed";
   return `${grouped(status.checked_trades)} ${status.checked_trades === 1 ? "trade" : "trades"} checked`;
 }
@@ -62,7 +62,7 @@ class Panel {
   /** Without a status, the last figures stay. @param {InstanceStatus | null} status */
   show(status) {
     this.#problem.hidden = status?.status === "confirmed";
-    setText(this.#problem, status === null ? STOPPED : "The voters confirm nothing at present. If this lasts, tell the venue's operator.");
+    setText(this.#problem, status === null ? NO_ANSWER : "The voters confirm nothing at present. If this lasts, tell the venue's operator.");
     if (status === null) return;
     const { confirmed, voters, checked_accounts: accounts, unchecked } = status;
     setText(this.#trades, `${grouped(status.checked_trades)} since it started`);
