@@ -1,4 +1,4 @@
-"""`raftbook match`: runs commands from standard input through a local engine, without a cluster."""
+"""`raftbook match`: runs commands from a file or standard input through a local engine, without a cluster."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import stat
 import sys
 from collections.abc import Callable
 from io import BufferedReader, UnsupportedOperation
-from typing import TYPE_CHECKING, TextIO, cast
+from typing import TYPE_CHECKING, Annotated, cast
 
 import typer
 
@@ -23,6 +23,7 @@ app = typer.Typer()
 
 @app.command()
 def match(
+    file: Annotated[typer.FileBinaryRead | None, typer.Argument(help="The orders. Default: standard input.")] = None,
     instrument: list[AddInstrument] | None = options.text(
         "--instrument",
         "SPEC",
@@ -36,7 +37,7 @@ def match(
     named: list[str] | None = options.text("--column", "FIELD=COLUMN", "Names a column, such as price=Bid or skip=3."),
     output: options.Output = None,
 ) -> None:
-    """Runs commands from standard input through the matching engine and prints the events.
+    """Runs commands from a file or standard input through the matching engine and prints the events.
 
     The input is JSON lines or any other order file: CSV, a FIX log, recorded order flow.
 
@@ -56,12 +57,13 @@ def match(
     from raftbook.formats.order_files import OrderFileReader
     from raftbook.formats.order_files.streams import read_batches
 
+    stream = cast("BufferedReader", file or sys.stdin.buffer)
     matcher = Matcher(instrument or ())
     symbols = list(matcher.exchange.instruments)
     # Recorded order flow names no symbol.
     reader = OrderFileReader(
         {"symbol": symbols[0]} if len(symbols) == 1 else {},
-        is_live=not _is_file(sys.stdin),
+        is_live=not _is_file(stream),
         is_replay=True,
         sheet=sheet,
         columns=named or (),
@@ -69,10 +71,10 @@ def match(
     write = _table_writer() if wants_table(output) else lambda values: write_lines(map(dumps, values))
     write(matcher.instrument_events)
     try:
-        for batch in read_batches(cast("BufferedReader", sys.stdin.buffer), reader):
+        for batch in read_batches(stream, reader):
             write([answer for line in batch for answer in matcher.answer(line)])
     except InvalidCommandError as error:
-        raise WrongUsageError(f"standard input: {error}") from error
+        raise WrongUsageError(f"{file.name if file else 'standard input'}: {error}") from error
     if book:
         write([matcher.book(symbol) for symbol in matcher.exchange.instruments])
     for note in reader.notes:
@@ -84,7 +86,7 @@ def match(
             raise typer.Exit(ExitCode.FAILED)
 
 
-def _is_file(stream: TextIO) -> bool:
+def _is_file(stream: BufferedReader) -> bool:
     """Whether the stream is a file with content. An empty file is treated like an empty pipe, which is no error."""
     try:
         status = os.fstat(stream.fileno())

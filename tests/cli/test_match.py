@@ -442,3 +442,11 @@ class TestAsAProcess:
             process.stdout.close()
             assert process.stderr.read() == b""
             assert process.wait(timeout=30) == 141
+
+
+def test_a_named_file_is_read_like_standard_input(tmp_path):
+    path, text = tmp_path / "orders.csv", "side,qty,price\nsell,5,60\nbuy,2,60"
+    assert CliRunner().invoke(app, ["match", str(path)]).exit_code == 2
+    path.write_text(text)
+    events = match(arguments=(str(path), "--instrument", ACME))
+    assert (events, kinds(events)[-1]) == (match(text), "trade")

@@ -127,7 +127,9 @@ def test_a_price_may_say_market_unless_the_type_differs():
         ("side,qty\nbuy,3", ["price=3"], "no such column"),
         ("side,qty\nbuy,3", ["price=2", "qty=2"], "given as price and as quantity"),
         ("side,qty\nbuy,3", ["cost=2"], "expected a field"),
-        ('{"op":"tick"}', ["price=2"], "leave out --column"),
+        ("8=FIX.4.4|35=D|55=ACME|54=1|38=5|44=6|", ["price=2"], "leave out --column"),
+        ('{"side":"buy","p":[1]}', ["price=p"], "line 1: .* no lists"),
+        ('{"side":"buy","p":1,"p":2}', ["price=p"], "given twice"),
     ],
 )
 def test_a_refusal_names_its_cause(text, columns, words):
@@ -468,3 +470,43 @@ def test_a_refusal_lists_only_the_operations_of_traders():
     with pytest.raises(InvalidCommandError, match="expected one of new, cancel, ") as refusal:
         command_of(Line(1, b'{"op": "FILL"}'), str, KeptConditions())
     assert "add_instrument" not in str(refusal.value)
+
+
+@pytest.mark.parametrize(
+    ("name", "cell"), [("valueDate", "45355"), ("sent_ts", "930"), ("x", "20240304"), ("x", "1709542800.19")]
+)
+def test_advice_never_takes_a_time_for_an_amount(name, cell):
+    for known in ("qty", "price"):
+        assert pasted(orders, f"side,{known},{name}\nsell,300,{cell}") == []
+    assert pasted(orders, f"side;price;Lots;{name}\nsell;60;300;{cell}")[-1] == [SELL]
+
+
+def test_advice_on_a_price_file_never_takes_a_time_for_the_price(prices):
+    assert pasted(prices, three("date,sentTime,Worth", "2024-01-0#,930.5,5")) == [[5, 5, 5]]
+
+
+@pytest.mark.parametrize("step", [1, -1])
+def test_ids_that_step_by_one_beside_a_steady_price_are_not_played(prices, step):
+    assert pasted(prices, "".join(f"{1700000000 + n},{7000 + step * n},100.25\n" for n in range(5))) == [[100.25] * 5]
+
+
+@pytest.mark.parametrize("fenced", ["```csv\n{}\n```", "~~~\n{}\n~~~\n"])
+def test_a_markdown_fence_is_skipped(prices, fenced):
+    assert orders(fenced.format("side,qty,price\nsell,300,60")) == [SELL]
+    assert [SELL] in pasted(orders, fenced.format("way,n,p\nsell,300,60"))
+    assert prices(fenced.format("date,price\n2024-01-01,5\n2024-01-02,6")) == [5, 6]
+    assert people(fenced.format("name\nAnn")) == [("Ann", "")]
+
+
+@pytest.mark.parametrize("layout", ["[#,#]", "#\n#\n", "[\n#,\n#\n]"])
+@pytest.mark.parametrize("key", ["lots", "numShares"])
+def test_json_with_other_keys_is_read_only_with_the_proposed_options(layout, key):
+    order = {"side": "sell", key: 300, "price": 60.125, "stop": None}
+    text, reader = layout.replace("#", json.dumps(order)), OrderFileReader({"symbol": "ACME"})
+    assert [json.loads(line.text) for line in reader.feed(text.encode()) + reader.finish()] == [order] * 2
+    assert orders(text, re.findall("`(--column .*?)`", *reader.notes)) == [SELL | {"price": "60.125"}] * 2
+
+
+def test_a_cancel_finds_its_order_among_json_objects_on_one_line():
+    rows = [SELL | {"n": 7}, SELL | {"n": 8}, {"op": "cancel", "n": 8}]
+    assert replayed(json.dumps(rows), ["order_id=n"])[-1]["client_order_id"] == id_of_line(2)

@@ -77,7 +77,10 @@ def parse_toml(text: str, file: str) -> dict[str, object]:
     try:
         return tomllib.loads(text.removeprefix("\ufeff"))  # Strip the byte-order mark that Windows editors write.
     except (ValueError, RecursionError) as error:  # RecursionError: thousands of nested brackets.
-        raise ConfigError(f"{file}: not valid TOML: {error}; correct the file") from error
+        spaced = (number for number, line in enumerate(text.split("\n"), 1) if "\xa0" in line or "\u202f" in line)
+        has_space = any(f"(at line {number}," in str(error) for number in spaced)
+        how = "that line has a no-break space, so type it again with plain spaces" if has_space else "correct the file"
+        raise ConfigError(f"{file}: not valid TOML: {error}; {how}") from error
 
 
 def parse_document(

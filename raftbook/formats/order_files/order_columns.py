@@ -21,6 +21,7 @@ from raftbook.formats.order_files.columns import (
     plain_name,
     proposal,
 )
+from raftbook.formats.order_files.past import holds_times
 
 WORDS: Final = Words(
     "order ord",
@@ -134,7 +135,8 @@ def advice(
     parties = [at for at in parties if holds("account", names[at], unknown[at])]
     parties = parties or [at for at in unknown if _PARTY.match(plain_name(names[at]))]
     fields = {max(parties, key=lambda at: len(unknown[at])): "account"} if parties and "account" not in taken else {}
-    sums = [at for at in unknown if _SUM.search(plain_name(names[at]))]
+    times = [at for at in unknown if holds_times(names[at], unknown[at])]
+    sums = [at for at in unknown if at not in times and _SUM.search(plain_name(names[at]))]
     shapes = {"symbol": r"(?=.*[A-Z]{2})[A-Z0-9./_-]+", "client_order_id": r"[A-Za-z]+[_-]?[0-9]+"}
 
     def rank(field: str, at: int) -> tuple[int, ...]:
@@ -153,7 +155,7 @@ def advice(
         fitting = [
             at
             for at, cells in unknown.items()
-            if at not in fields and holds(field, names[at], cells)
+            if at not in fields and holds(field, names[at], cells) and not (field in NUMBERS and at in times)
             if field in _OF_WORDS or not (_TERMS.field_of(names[at]) or all(map(_TERMS.field_of, cells)))
             if field not in NUMBERS or ((field == "spend") == (at in sums) and not _holds_ids(names[at], cells))
             if field not in shapes or all(re.fullmatch(shapes[field], cell[:80]) for cell in cells)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from contextlib import suppress
 from datetime import UTC, date, datetime, timedelta
 from functools import lru_cache
@@ -25,6 +26,14 @@ WAITING: Final = re.compile(r"|open|new|untriggered|working|active|live|pending|
 _YEAR_FIRST: Final = re.compile(r"([0-9]{4})[-/.]?([0-9]{2})[-/.]?([0-9]{2})(?![0-9])")
 _YEAR_LAST: Final = re.compile(r"([0-9]{1,2})[-/.]([0-9]{1,2})[-/.]([0-9]{4})(?![0-9])")
 _EPOCH_TIME: Final = re.compile(r"(1[0-9]{9})([0-9]{3}){0,3}(\.[0-9]+)?")
+_COMPACT_TIME: Final = re.compile(r"(19|20)[0-9]{2}(0[1-9]|1[0-2])(0[1-9]|[12][0-9]|3[01])([0-9]{4,9})?(\.[0-9]+)?")
+_TIME_NAME: Final = re.compile(r"(?i:^(date|time)|(date|time|stamp|epoch|(\b|_)ts|ed.?at)[ _(]*(utc|[mun]?s)?\)?$)")
+
+
+def holds_times(name: str, cells: Sequence[str]) -> bool:
+    """Whether a column is named like `valueDate`, or most of its cells are times such as 20240304 or 1709542800."""
+    count = sum(bool(_EPOCH_TIME.fullmatch(cell) or _COMPACT_TIME.fullmatch(cell)) for cell in cells)
+    return bool(_TIME_NAME.search(name)) or 2 * count > len(cells)
 
 
 def nanoseconds(text: str) -> int:

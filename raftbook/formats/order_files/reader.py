@@ -23,7 +23,15 @@ from raftbook.formats.order_files.market_data import refuse_binary, refuse_by_li
 from raftbook.formats.order_files.order_columns import WORDS, fit
 from raftbook.formats.order_files.order_flow import flow_of
 from raftbook.formats.order_files.own_orders import JsonOrders
-from raftbook.formats.order_files.rows import MOST_ROWS_BEFORE_NAMES, names_columns, sheet_of_text
+from raftbook.formats.order_files.rows import (
+    MOST_ROWS_BEFORE_NAMES,
+    Sheet,
+    decoded,
+    names_columns,
+    sheet_of_objects,
+    sheet_of_text,
+    unfenced,
+)
 from raftbook.formats.order_files.tables import Table
 from raftbook.formats.order_files.unpacking import Unpacker, may_be_workbook
 
@@ -61,7 +69,7 @@ class OrderFileReader:
         `is_replay`: the commands reach no venue, so a table may record past orders, each with its `timestamp`.
 
         `sheet`: the name of the sheet to read in a workbook. `today`: if given, old dates in a table get a warning.
-        `columns`: texts such as quantity=Lots, which name the columns of a table.
+        `columns`: texts such as quantity=Lots, which name the columns of a table, or the keys of flat JSON objects.
         """
         self.notes: list[str] = []
         """Sentences about what was skipped or is in doubt; complete after `finish`."""
@@ -115,8 +123,8 @@ class OrderFileReader:
             return []
         elif self._sheet is not None:
             raise InvalidCommandError("this is not a workbook, so it has no sheets; leave out --sheet")
-        elif self._named and (self._format is not None or self._begun.lstrip().startswith((b"{", b"["))):
-            raise InvalidCommandError("this is JSON, FIX or recorded order flow, not a table; leave out --column")
+        elif self._named and (self._format is not None or _ARRAY_OF_ARRAYS.match(self._begun)):
+            raise InvalidCommandError("this is neither a table nor a list of JSON objects; leave out --column")
         text, self._begun = self._begun, b""
         return self._take(text)
 
@@ -130,7 +138,7 @@ class OrderFileReader:
             return True
         for place, line in enumerate(lines):
             if line.startswith(b"{"):
-                _refuse_market_data(line)
+                self._check_objects([Line(number, one) for number, one in enumerate(lines[place:], 1)])
                 self._format = flow_of(line, self.notes, self._defaults) or JsonOrders()
             elif is_fix(line):
                 self._format = FixLog(self.notes, self._defaults)
@@ -142,7 +150,7 @@ class OrderFileReader:
                 return True
         if not (is_all or len(lines) == MOST_ROWS_BEFORE_NAMES or any(len(line[1]) > MAX_LINE_BYTES for line in found)):
             return False
-        rows = [re.split(r'[\s,;|"]+', line[:MAX_LINE_BYTES].decode(errors="replace")) for line in lines]
+        rows = [re.split(r'[\s,;|"]+', text) for line in lines if (text := unfenced(decoded(line[:MAX_LINE_BYTES])))]
         values = sum(len(row) >= _FEWEST_CELLS and any(map(is_number, row)) for row in rows)
         has_sides = any(WORDS.field_of(cell) == "side" or is_word_of("side", cell) for row in rows for cell in row)
         for line in () if self._named else lines:  # A large file of market data is refused before it is read.
@@ -159,6 +167,8 @@ class OrderFileReader:
         """Whether this is the beginning of JSON over several lines, or of an array."""
         if not first.startswith(b"{"):
             return _ARRAY.match(first) is not None and not (self._is_live and first == b"[]")
+        if self._named:
+            return flow_of(first, [], self._defaults) is None
         # On a pipe, a line that merely breaks off is answered at once.
         return first.endswith((b"{", b"[", b",", b":")) if self._is_live else not _is_whole_object(first)
 
@@ -167,16 +177,36 @@ class OrderFileReader:
             refuse_by_line(text[:MAX_LINE_BYTES])
         first = text.lstrip(_WHITE_SPACE).partition(b"\n")[0]
         if first.startswith(b"{") or _ARRAY.match(first):
-            lines = list(chain.from_iterable(map(JsonOrders().take, objects_of(text))))
-            if lines:
-                _refuse_market_data(lines[0].text or b"")
-            else:
+            if not (objects := list(objects_of(text))):
                 self.notes.append("the array is empty; it has no orders")
-            return lines
+            elif self._named:
+                return list(self._table(sheet_of_objects(objects, self.notes), self.notes).lines())
+            else:
+                self._check_objects(objects)
+            return list(chain.from_iterable(map(JsonOrders().take, objects)))
         return list(self._table(text, self.notes).lines())
 
-    def _table(self, text: bytes, notes: list[str]) -> Table:
-        if may_be_workbook(text):
+    def _check_objects(self, objects: list[Line]) -> None:
+        """Refuses market data. If most of the first objects are not commands, proposes options that read them."""
+        top, advice = objects[:MOST_ROWS_BEFORE_NAMES], ""
+        try:
+            if 2 * sum(map(bool, map(_fault_of, top))) > len(top):
+                table = self._table(sheet_of_objects(objects, []), [])
+                advice = "" if any(map(_fault_of, table.lines())) else f"add {table.option()}"
+        except (InvalidCommandError, msgspec.DecodeError, UnicodeError, RecursionError) as error:
+            advice = str(error) if "`--column" in str(error) else ""
+        try:
+            _refuse_market_data(top[0].text or b"")
+        except InvalidCommandError as error:
+            parts = dict.fromkeys(filter(None, f"{error}; {advice}".split("; ")))  # Both may name the same cause.
+            raise InvalidCommandError("; ".join(parts)) from error
+        if advice:
+            self.notes.append(f"to read the JSON as a table (objects checked: {len(objects):,}): {advice}")
+
+    def _table(self, text: bytes | Sheet, notes: list[str]) -> Table:
+        if isinstance(text, Sheet):
+            sheet = text
+        elif may_be_workbook(text):
             from raftbook.formats.order_files.workbooks import sheet_of_workbook  # noqa: PLC0415 (it takes long to import)
 
             sheet = sheet_of_workbook(text, notes, self._sheet, self._named)
@@ -202,9 +232,9 @@ def _fault_of(line: Line) -> str:
     """Empty if the line is a command. Any number passes, since only its instrument can judge it."""
     if line.text is None:
         return f"line {line.number}: {line.fault}"
-    fields = msgspec.json.decode(line.text)
+    fields = msgspec.json.decode(line.text, type=dict)
     fields.pop("timestamp", None)
-    fields |= {name: "1" for name in NUMBERS & fields.keys() if is_number(fields[name])}
+    fields |= {name: "1" for name in NUMBERS & fields.keys() if is_number(str(fields[name]))}
     try:
         command_from_json(msgspec.json.encode(fields), generate_client_order_id=lambda: "x", admit=KeptConditions())
     except InvalidCommandError as error:

@@ -20,7 +20,7 @@ from raftbook.formats.json.typed.iso_times import parse_time
 from raftbook.formats.json.typed.spellings import FLAGS, INTEGERS, NUMBERS, column_named, is_money_as_quantity, value_of
 from raftbook.formats.json.typed.typed_numbers import CURRENCY_SIGNS, doubt_about, is_number, shown_mark, split_units
 from raftbook.formats.json.typed.units import are_alike, is_currency, is_measure, split_name
-from raftbook.formats.order_files.columns import SKIP, Named, places_named, plain_name, read_as
+from raftbook.formats.order_files.columns import SKIP, Named, options, places_named, plain_name, read_as
 from raftbook.formats.order_files.lines import Line, command_line
 from raftbook.formats.order_files.market_data import (
     TRADES_OR_ORDERS,
@@ -131,6 +131,10 @@ class Table:
                     self._own.add(row, self._ids(row))
                 yield Line(row.number, None, str(error))
         self._notes += [f"{lines_named(numbers)}: warning: {text}" for text, numbers in self._warnings.values()]
+
+    def option(self) -> str:
+        """Returns `--column` for the sides, as they are read already."""
+        return options(self._names, {at: self._columns[at] for at in self._sides})
 
     def _line(self, row: Row) -> Line:
         fields, order_line = self._fields(row), 0
@@ -498,6 +502,8 @@ class Table:
         doubt = doubt_about(text)
         if not doubt:
             return value_of(field, text)
+        if self._sheet.is_json and "," not in text:
+            return value_of(field, text, ".")
         own, delimiter = self._marks[field], self._sheet.delimiter
         marks = own or self._marks_of_file
         mark = next(iter(marks)) if len(marks) == 1 else ""

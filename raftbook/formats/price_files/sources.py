@@ -14,7 +14,7 @@ from typing import IO, Any, Final, NamedTuple
 from zipfile import BadZipFile, ZipFile
 
 from raftbook.errors import InvalidCommandError
-from raftbook.formats.order_files.rows import MOST_ROWS_BEFORE_NAMES, decoded
+from raftbook.formats.order_files.rows import MOST_ROWS_BEFORE_NAMES, decoded, unfenced
 from raftbook.formats.order_files.streams import CHUNK_BYTES
 from raftbook.formats.order_files.unpacking import ZIP, Unpacker, may_be_workbook
 from raftbook.formats.price_files.batches import Batch, FaultError, unknown_form
@@ -122,7 +122,7 @@ def _of_text(chunks: Iterator[bytes], delimiter: str) -> Batches:
 
 
 def _split(text: str, first: int, delimiter: str) -> Batch:
-    lines = text.split("\n")
+    lines = unfenced(text).split("\n")
     if delimiter == " ":
         lines = [re.sub("^# +", "#", line.strip()) for line in lines]  # In `# time price`, the # is not a column.
     elif '"' not in text:

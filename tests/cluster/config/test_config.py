@@ -146,6 +146,13 @@ FAULTS = [
         id="broken TOML",
     ),
     pytest.param(
+        "[cluster]",
+        "\xa0[cluster]",
+        "tiny.toml: not valid TOML: Invalid statement (at line 2, column 1); "
+        "that line has a no-break space, so type it again with plain spaces",
+        id="no-break space",
+    ),
+    pytest.param(
         '"tiny"',
         '"a b"',
         "tiny.toml: [cluster] name: expected 1 to 64 of A-Z a-z 0-9 . _ -, starting with a letter or digit, not 'a b'; "
