@@ -83,6 +83,9 @@ class FeedUpdate:
             self._update = self._update._replace(broken_trades=tuple(broken))
         return self._update
 
+    def drop_cache(self) -> None:
+        self._update, self.encoded = None, {}
+
     @property
     def broken_trades(self) -> list[TradeBroken]:
         return self._entry.broken_trades(self.touched.symbol)
