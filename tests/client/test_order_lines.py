@@ -29,9 +29,9 @@ def ways(nodes, monkeypatch):
     """How each command has come to the node."""
     ways, take = [], nodes.service.submissions.take
 
-    def noted(commands, encoded):
+    def noted(commands, *more, **options):
         ways.extend("binary" if type(command).__name__ == "EncodedOrder" else "json" for command in commands)
-        return take(commands, encoded)
+        return take(commands, *more, **options)
 
     monkeypatch.setattr(nodes.service.submissions, "take", noted)
     return ways
@@ -68,6 +68,21 @@ async def test_orders_cancels_and_replaces_go_in_binary(trader, ways, nodes):
     assert ways == ["binary"] * 3
     assert trader.log_index == nodes.service.state.index
     assert reports == await trader.collect(reports[0]["origin"], reports[0]["origin_sequence"], 3)
+
+
+async def test_the_cancel_or_replace_of_a_report_needs_no_http(trader, monkeypatch):
+    report = await trader.submit(new("a1"))
+    monkeypatch.delattr(type(trader._http), "request")
+    assert (await trader.replace(report, quantity="9"))["order"]["quantity"] == "9"
+    assert (await trader.cancel(report))["order"]["status"] == "canceled"
+
+
+@pytest.mark.parametrize("symbol", ["OTHER", "a b", 7])
+async def test_a_cancel_with_a_wrong_symbol_is_rejected_as_in_a_batch(trader, symbol):
+    cancel = {"op": "cancel", "account": "alice", "order_id": 2, "symbol": symbol}
+    alone, (in_batch, _) = await trader.submit(cancel), await trader.submit_many([cancel, new("a1")])
+    assert (alone["status"], alone["reason"], alone["detail"]) == ("rejected", in_batch["reason"], in_batch["detail"])
+    assert (await trader.order(order_id=2))["status"] == "open"
 
 
 @pytest.mark.usefixtures("without_stamps")
