@@ -57,8 +57,9 @@ async def test_a_cookie_returns_only_to_its_origin_until_it_is_deleted():
 
     async def note(request):
         sent.append(request.headers.get("Cookie"))
+        return await send(request)
 
-    http._http.event_hooks["request"].append(note)
+    send, http._transport.handle_async_request = http._transport.handle_async_request, note
     for url in (N1, N2, N1, N1):
         await http.request(url, "GET", "/v1/x", {}, timeout_s=1)
     await http.ask_ready(N2)

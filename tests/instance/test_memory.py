@@ -79,10 +79,12 @@ async def test_all_objects_are_scanned_each_time_memory_has_grown_by_half(monkey
 async def test_a_response_is_freed_without_the_collector(venue):
     client, responses = await venue.client(next(iter(venue.nodes))), []
 
-    async def note(response):
-        responses.append(weakref.ref(response))
+    async def note(request):
+        responses.append(weakref.ref(response := await send(request)))
         gc.freeze()
+        return response
 
-    client._http._http.event_hooks["response"].append(note)
+    transport = client._http._transport
+    send, transport.handle_async_request = transport.handle_async_request, note
     await client.orders()
     assert responses[-1]() is None
