@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from functools import partial
 
 from raftbook.client import RaftbookClient
@@ -43,7 +44,10 @@ class Quoter(Program):
         ]
 
     async def _run(self) -> None:
-        async with RaftbookClient(self.urls, api_key=format_key(self.key)) as self.client:
+        async with (
+            RaftbookClient(self.urls, api_key=format_key(self.key)) as self.client,
+            self.client.session() as self.session,
+        ):
             self.dealings = await quoting.quote(
                 self.client, self.account, SYMBOL, self._send, lambda: self.life.is_over
             )
@@ -53,7 +57,9 @@ class Quoter(Program):
         names = [one["client_order_id"] for one in commands if one["op"] == "new"]
         self.calls.append(call := Call("submit_many", names, [], self.loop.time(), must_succeed=False))
         try:
-            await self.client.submit_many(commands)
+            answers = await asyncio.gather(*map(self.session.send, commands), return_exceptions=True)
+            if errors := [one for one in answers if isinstance(one, BaseException)]:
+                raise errors[0]
         except RaftbookError as error:
             call.end = "unknown" if isinstance(error, OutcomeUnknownError) else "not taken"
         else:
