@@ -510,3 +510,14 @@ def test_json_with_other_keys_is_read_only_with_the_proposed_options(layout, key
 def test_a_cancel_finds_its_order_among_json_objects_on_one_line():
     rows = [SELL | {"n": 7}, SELL | {"n": 8}, {"op": "cancel", "n": 8}]
     assert replayed(json.dumps(rows), ["order_id=n"])[-1]["client_order_id"] == id_of_line(2)
+
+
+def test_the_rule_of_a_markdown_table_is_no_order():
+    assert orders("| side | qty | price |\n|---|---:| --- |\n| sell | 300 | 60 |") == [SELL]
+
+
+def test_json_with_decimal_commas_does_not_guess_what_a_point_means():
+    rows = [{"side": "buy", "price": "1.500", "n": "1.000"}, {"side": "buy", "price": "1,25", "n": "2"}]
+    reader = OrderFileReader({"symbol": "ACME"}, columns=["quantity=n"])
+    first, _ = reader.feed(json.dumps(rows).encode()) + reader.finish()
+    assert (first.text, "1.500" in str(first.fault) or "1.000" in str(first.fault)) == (None, True)

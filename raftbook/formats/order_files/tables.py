@@ -503,6 +503,8 @@ class Table:
         if not doubt:
             return value_of(field, text)
         if self._sheet.is_json and "," not in text:
+            if "," in self._marks_of_file:
+                raise InvalidCommandError(f"column {self._names[place]!r}: {doubt}", field)
             return value_of(field, text, ".")
         own, delimiter = self._marks[field], self._sheet.delimiter
         marks = own or self._marks_of_file
