@@ -59,7 +59,7 @@ test-long: $(VENV)/collected
 	$(PYTEST) --numprocesses 2 -m long $(addprefix --deselect ,$(ALONE))
 	$(BIN)/python -m pytest -m long $(ALONE)
 
-# Executes the manual's commands on Debian machines with systemd. Needs root; see docs/contributing.md.
+# Executes the manual's commands on Debian machines with systemd. Needs root; see docs/testing.md.
 test-deploy: $(VENV)/ready
 	$(BIN)/python -m tests.deploy.operations
 
@@ -126,7 +126,7 @@ remedies: $(VENV)/ready
 	$(BIN)/raftbook simulate --remedies --write raftbook/trials/simulation/DESIGN.md
 
 # CHAOS="--seeds 7 --nodes 5 --story" repeats one run, and shows what happens. CHAOS="--door participants --seeds 1-20"
-# and CHAOS="--scenario main-job" run only participants; see docs/contributing.md.
+# and CHAOS="--scenario main-job" run only participants; see docs/testing.md.
 chaos: $(VENV)/ready
 	$(BIN)/python -m tests.system.chaos $(CHAOS)
 

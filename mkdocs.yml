@@ -171,6 +171,7 @@ nav:
       - reference/python-modules.md
       - reference/waits.md
       - reference/watch.md
+      - reference/platforms.md
       - reference/price-files.md
       - reference/errors.md
       - changelog.md
@@ -184,3 +185,6 @@ nav:
       - benchmarks.md
       - comparison.md
       - contributing.md
+      - testing.md
+      - recipes.md
+      - decisions.md

@@ -211,3 +211,17 @@ def test_the_readme_shows_commands_that_run():
     assert result.failed == 0
     for target in re.findall(r"\]\(([^)#\s]+)", text):
         assert target.startswith("https://") or (PROJECT_FOLDER / target).exists(), target
+
+
+@pytest.mark.parametrize(
+    ("page", "anchor"),
+    [
+        ("binance/index", "in-a-sandbox"),
+        ("group", "the-ranking"),
+        ("operating/security", "settings-that-all-nodes-share"),
+        ("prediction-market", "several-answers"),
+        ("three-machines", "names-and-nat"),
+    ],
+)
+def test_an_address_that_a_release_prints_keeps_its_anchor(site, page, anchor):
+    assert f'id="{anchor}"' in text_of(site, f"{page}.html")

@@ -82,7 +82,7 @@ def test_the_logs_of_released_levels_keep_their_digests(all_logs):
     assert not changed(log for log in all_logs.values() if is_released(log.name)), (
         "the code is wrong: it changes the events or the state of logs that a release has written, so its nodes would "
         "diverge from those of that release. No option rewrites these digests. Put the change behind a new feature "
-        'level; see "Add state" in docs/contributing.md'
+        'level; see "Add state" in docs/recipes.md'
     )
 
 

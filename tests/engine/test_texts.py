@@ -112,7 +112,7 @@ def test_released_texts_stay_as_they_are(request):
     found = engine_texts()
     assert not [text for text in reworded(kept, found) if levels[text] <= RELEASED_LEVEL], (
         "these texts are released, and a node with other words would halt with state_diverged. No option rewrites "
-        'them; see "Change a rule of the exchange" in docs/contributing.md'
+        'them; see "Change a rule of the exchange" in docs/recipes.md'
     )
     lines = [f"{levels.get(text, NEWEST_LEVEL)} {uses} {json.dumps(text)}" for text, uses in sorted(found.items())]
     if request.config.getoption("--rewrite"):

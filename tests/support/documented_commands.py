@@ -2,6 +2,7 @@
 
     <!-- run -->                        the block behind it is a script of bash; each of its commands must succeed
     <!-- run: in the background -->     each line is a process of its own, such as a node, that goes on running
+    <!-- run: stop -->                  Ctrl-C for all that runs in the background; no block follows
     <!-- run: python -->                a program
     <!-- run: pytest -->                a file of tests, which tests/examples runs; a reader passes over it
     <!-- shows: accepted, 99.50 -->     what the last block must have printed; a block behind it that shows it is prose
@@ -32,7 +33,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 PORTS: Final = (7101, 7102, 7103, 8101, 8102, 8103, 9101, 9102, 9103, 8100, 8200)
-SHIPPED: Final = ("local-3", "power", "prediction", "spot", "tls-3")
+SHIPPED: Final = ("local-3", "power", "prediction", "single", "spot", "tls-3")
 BLOCK_TIMEOUT_S: Final = 60.0
 SMALL_RESERVE_BYTES: Final = 1 << 20
 
@@ -78,7 +79,9 @@ def steps_of(page: Path) -> list[Step]:
     for match in _MARKER.finditer(markdown):
         line = markdown.count("\n", 0, match.start()) + 1
         argument = match["argument"] or ""
-        if match["kind"] == "run":
+        if (match["kind"], argument) == ("run", "stop"):
+            steps.append(Step(line, argument, "", ()))
+        elif match["kind"] == "run":
             assert match["body"] is not None, f"{page.name}:{line}: no block follows the marker"
             assert argument in ("", "in the background", "python", "pytest"), f"{page.name}:{line}: {argument}"
             steps.append(Step(line, argument, textwrap.dedent(match["body"]), ()))
@@ -119,7 +122,11 @@ class Reader:
         """Runs blocks of one kind, in order. Programs share an interpreter: to start takes longer than they do."""
         how = steps[0].how
         assert all(step.how == how for step in steps)
-        if how == "pytest":
+        while how == "stop" and self._background:
+            os.killpg(self._background[-1].pid, signal.SIGINT)
+            assert self._background[-1].wait(BLOCK_TIMEOUT_S) == 0, self._tails()
+            self._background.pop()
+        if how in ("pytest", "stop"):
             return []
         if how == "python":
             return self._follow_programs(steps)

@@ -16,6 +16,7 @@ from tests.support.documented_commands import reader, steps_of
 
 pytestmark = pytest.mark.system
 
+NODE_READY = "curl -sf http://127.0.0.1:8101/readyz"
 NODES_READY = "for port in 8101 8102 8103; do curl -sf http://127.0.0.1:$port/readyz; done"
 INSTANCE_READY = "for port in 8100 {}; do curl -sf http://127.0.0.1:$port/readyz; done"
 PAGES = {
@@ -31,18 +32,41 @@ PAGES = {
         "docs/instances.md",
         "docs/check-the-venue.md",
     ): NODES_READY,
-    ("docs/money.md", "docs/binance/index.md", "docs/linked-orders.md"): "curl -sf http://127.0.0.1:8101/readyz",
-    ("docs/group.md",): "curl -sf http://127.0.0.1:8101/readyz",
-    ("docs/schedules.md", "docs/contracts.md"): "curl -sf http://127.0.0.1:8101/readyz",
+    ("docs/money.md", "docs/binance/index.md", "docs/linked-orders.md"): NODE_READY,
+    ("docs/group.md",): NODE_READY,
+    ("docs/schedules.md", "docs/contracts.md"): NODE_READY,
     ("docs/prediction-market.md", "docs/corrections.md", "docs/operating/daily-work.md", "docs/account-limits.md"): (
-        "curl -sf http://127.0.0.1:8101/readyz"
+        NODE_READY
     ),
-    ("docs/power.md",): "curl -sf http://127.0.0.1:8101/readyz",
-    ("docs/sandbox.md",): "curl -sf http://127.0.0.1:8101/readyz",
+    ("docs/power.md",): NODE_READY,
+    ("docs/sandbox.md",): NODE_READY,
 }
 """Those of one row are read one after the other, by the same reader. The command succeeds when the nodes are ready."""
 LONG = ("docs/money.md", "docs/schedules.md", "docs/prediction-market.md", "docs/power.md")
 """The rows that begin with these pages are in the tier `long`."""
+RUN_ELSEWHERE = {
+    ("docs/operating/rolling-upgrade.md", "run"): "tests/system/test_rolling_upgrade.py",
+    ("README.md", "pytest"): "tests/examples/test_examples.py",
+    ("docs/sandbox.md", "pytest"): "tests/examples/test_examples.py",
+    ("README.md", "pycon"): "tests/documentation/test_site.py",
+    ("docs/engine.md", "pycon"): "tests/engine/test_library.py",
+    ("docs/in-memory.md", "pycon"): "tests/sandbox/memory/test_exchange.py",
+    ("docs/market-maker.md", "pycon"): "tests/examples/test_market_maker.py",
+}
+"""The test that runs a page's blocks of one kind. `make test-deploy` checks its own markers."""
+
+
+@pytest.mark.quick
+def test_a_test_runs_every_marked_block():
+    marked = set()
+    for pattern in ("*.md", "docs/**/*.md", "deploy/*.md", "raftbook/**/*.md"):
+        for page in PROJECT_FOLDER.glob(pattern):
+            kinds = ["pytest" if step.how == "pytest" else "run" for step in steps_of(page)]
+            kinds += re.findall("```(pycon)", page.read_text(encoding="utf-8"))
+            marked |= {(page.relative_to(PROJECT_FOLDER).as_posix(), kind) for kind in kinds}
+    assert marked == {(page, "run") for pages in PAGES for page in pages} | RUN_ELSEWHERE.keys()
+    for (page, _), test in RUN_ELSEWHERE.items():
+        assert page.rpartition("/")[2] in (PROJECT_FOLDER / test).read_text(encoding="utf-8")
 
 
 @pytest.mark.parametrize(
@@ -66,7 +90,8 @@ def test_pages_do_what_they_say(pages, ready, tmp_path):
             for step in following:
                 reading.follow(step)
                 ports = " ".join(re.findall(r"--listen \S+:(\d+)", step.text))
-                reading.wait_until(INSTANCE_READY.format(ports) if "instance start" in step.text else ready)
+                of_nodes = NODE_READY if "--config single" in step.text else ready
+                reading.wait_until(INSTANCE_READY.format(ports) if "instance start" in step.text else of_nodes)
     if pages == ("docs/group.md",):
         check_that_the_node_has_no_names(tmp_path / "reader")
 

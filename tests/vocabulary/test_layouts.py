@@ -111,7 +111,7 @@ def test_released_fields_stay_as_they_are(request):
         written = [f"{field}@{level}" if level else field for level, field in fields]
         if since <= RELEASED_LEVEL:
             assert [one for one in written if is_released(one)] == [one for one in kept_fields if is_released(one)], (
-                f'{name} is released: a new field needs Added with the newest level; see "Add state" in contributing.md'
+                f'{name} is released: a new field needs Added with the newest level; see "Add state" in recipes.md'
             )
         lines.append(" ".join([str(since), name, *written]))
     if request.config.getoption("--rewrite"):
