@@ -85,3 +85,12 @@ def test_the_demo_draws_no_more_lines_than_it_can_erase(monkeypatch):
         show(None)
     assert "row 22" in screen.file.getvalue()
     assert "row 24" not in screen.file.getvalue()
+
+
+@pytest.mark.wide
+def test_raftbook_without_arguments_fits_the_screen_with_its_prompts(tmp_path):
+    with in_terminal(tmp_path) as read_until:
+        lines = read_until("`raftbook --help` lists all commands")
+    assert "Start here:" in lines
+    assert len(lines) <= 22
+    assert max(map(len, lines)) <= 80
