@@ -170,6 +170,17 @@ nav:
       - reference/python-client.md
       - reference/python-modules.md
       - reference/waits.md
+      - reference/connections.md
+      - reference/retries.md
+      - reference/instances.md
+      - reference/pages.md
+      - reference/order-files.md
+      - reference/history.md
+      - reference/fix.md
+      - reference/sandbox.md
+      - reference/binance.md
+      - reference/engine.md
+      - reference/in-memory.md
       - reference/watch.md
       - reference/platforms.md
       - reference/price-files.md

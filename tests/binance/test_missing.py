@@ -9,7 +9,7 @@ from raftbook.serving.doors.binance.handlers.requests import REQUESTS
 from raftbook.serving.doors.binance.streams import stream_of
 from raftbook.serving.doors.binance.ws_api import OWN_REQUESTS
 
-MANUAL = Path(__file__).parents[2] / "docs/binance/index.md"
+MANUAL = Path(__file__).parents[2] / "docs/reference/binance.md"
 
 # As Binance documented them in July 2026.
 OVER_HTTP = {
