@@ -122,6 +122,7 @@ nav:
       - Machines:
           - operating/index.md
           - three-machines.md
+          - operating/setups.md
           - operating/kubernetes.md
           - operating/security.md
           - operating/reverse-proxy.md
@@ -134,9 +135,12 @@ nav:
           - operating/distance.md
           - operating/sharding.md
       - Emergencies:
+          - operating/emergencies.md
           - operating/replacing-a-machine.md
           - operating/lost-majority.md
           - operating/disk-full.md
+          - operating/damaged-history.md
+          - operating/lost-key.md
   - Write a program:
       - sandbox.md
       - in-memory.md
@@ -184,6 +188,18 @@ nav:
       - reference/watch.md
       - reference/platforms.md
       - reference/price-files.md
+      - reference/markets.md
+      - reference/maker.md
+      - reference/rosters.md
+      - reference/node.md
+      - reference/monitoring.md
+      - reference/security.md
+      - reference/proxies.md
+      - reference/backups.md
+      - reference/history-file.md
+      - reference/database.md
+      - reference/gateway.md
+      - reference/older-venues.md
       - reference/errors.md
       - changelog.md
   - Inside:
