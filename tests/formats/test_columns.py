@@ -521,3 +521,10 @@ def test_json_with_decimal_commas_does_not_guess_what_a_point_means():
     reader = OrderFileReader({"symbol": "ACME"}, columns=["quantity=n"])
     first, _ = reader.feed(json.dumps(rows).encode()) + reader.finish()
     assert (first.text, "1.500" in str(first.fault) or "1.000" in str(first.fault)) == (None, True)
+
+
+def test_json_for_which_no_option_is_found_still_names_the_option():
+    reader = OrderFileReader({})
+    reader.feed(b'[{"instId":"ACME","side":"buy","sz":"5","px":"99","ordType":"post_only","tdMode":"cash"}]')
+    reader.finish()
+    assert "--column FIELD=KEY" in reader.notes[0]

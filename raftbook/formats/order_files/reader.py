@@ -188,9 +188,9 @@ class OrderFileReader:
 
     def _check_objects(self, objects: list[Line]) -> None:
         """Refuses market data. If most of the first objects are not commands, proposes options that read them."""
-        top, advice = objects[:MOST_ROWS_BEFORE_NAMES], ""
+        top, advice, is_foreign = objects[:MOST_ROWS_BEFORE_NAMES], "", False
         try:
-            if 2 * sum(map(bool, map(_fault_of, top))) > len(top):
+            if is_foreign := 2 * sum(map(bool, map(_fault_of, top))) > len(top):
                 table = self._table(sheet_of_objects(objects, []), [])
                 advice = "" if any(map(_fault_of, table.lines())) else f"add {table.option()}"
         except (InvalidCommandError, msgspec.DecodeError, UnicodeError, RecursionError) as error:
@@ -200,6 +200,8 @@ class OrderFileReader:
         except InvalidCommandError as error:
             parts = dict.fromkeys(filter(None, f"{error}; {advice}".split("; ")))  # Both may name the same cause.
             raise InvalidCommandError("; ".join(parts)) from error
+        if not advice and is_foreign and not any(b'"op"' in (line.text or b'"op"') for line in top):
+            advice = "name its keys with --column FIELD=KEY"
         if advice:
             self.notes.append(f"to read the JSON as a table (objects checked: {len(objects):,}): {advice}")
 
