@@ -176,7 +176,7 @@ interpreted:
 	find raftbook -name "*.so" -delete
 
 # Builds a compiled manylinux wheel into dist/, for this processor and one version of Python: `make wheel PYTHON=python3.11`.
-# dist/wheel.lock names it with its hash. See docs/three-machines.md.
+# dist/wheel.lock names it with its hash. See docs/operating/setups.md.
 wheel: override VENV := build/wheel
 wheel:
 	rm -f dist/raftbook-*manylinux*.whl dist/wheel.lock

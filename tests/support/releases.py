@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 _ROOT = Path(__file__).resolve().parents[2]
-TABLE = "docs/operating/rolling-upgrade.md"
+TABLE = "docs/reference/older-venues.md"
 
 
 class Release(NamedTuple):
