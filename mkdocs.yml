@@ -96,60 +96,22 @@ validation:
 
 nav:
   - Home: index.md
-  - Get started:
+  - Tutorials:
       - quick-start.md
-      - instances.md
       - market-maker.md
+      - three-machines.md
+  - Trade:
       - page.md
       - terminal.md
-  - Concepts:
-      - concepts.md
-      - promises.md
-      - check-the-venue.md
-  - Run a venue:
-      - Markets:
-          - prediction-market.md
-          - maker.md
-          - power.md
-          - money.md
-          - schedules.md
-          - contracts.md
-          - corrections.md
-          - account-limits.md
-          - operating/daily-work.md
-          - operating/page.md
-          - operating/database.md
-      - Machines:
-          - operating/index.md
-          - three-machines.md
-          - operating/setups.md
-          - operating/kubernetes.md
-          - operating/security.md
-          - operating/reverse-proxy.md
-          - operating/monitoring.md
-          - operating/members.md
-          - operating/rolling-upgrade.md
-          - operating/backup-and-restore.md
-          - operating/history.md
-          - operating/capacity.md
-          - operating/distance.md
-          - operating/sharding.md
-      - Emergencies:
-          - operating/emergencies.md
-          - operating/replacing-a-machine.md
-          - operating/lost-majority.md
-          - operating/disk-full.md
-          - operating/damaged-history.md
-          - operating/lost-key.md
-  - Write a program:
-      - sandbox.md
-      - in-memory.md
+      - instances.md
       - python-client.md
       - retries.md
       - linked-orders.md
       - order-files.md
       - history.md
       - fix.md
+      - sandbox.md
+      - in-memory.md
       - engine.md
       - Programs for Binance:
           - binance/index.md
@@ -162,48 +124,94 @@ nav:
           - binance/binance-sdk-spot.md
           - binance/binance-connector.md
           - binance/cryptofeed.md
-  - Teach: group.md
+  - Operate:
+      - Markets:
+          - prediction-market.md
+          - maker.md
+          - power.md
+          - group.md
+          - money.md
+          - schedules.md
+          - contracts.md
+          - corrections.md
+          - account-limits.md
+          - operating/daily-work.md
+          - operating/page.md
+          - operating/database.md
+      - Machines:
+          - operating/index.md
+          - operating/security.md
+          - operating/monitoring.md
+          - operating/backup-and-restore.md
+          - operating/rolling-upgrade.md
+          - operating/members.md
+          - operating/history.md
+          - operating/reverse-proxy.md
+          - operating/setups.md
+          - operating/kubernetes.md
+          - operating/distance.md
+          - operating/sharding.md
+  - Emergencies:
+      - operating/emergencies.md
+      - operating/lost-majority.md
+      - operating/replacing-a-machine.md
+      - operating/disk-full.md
+      - operating/damaged-history.md
+      - operating/lost-key.md
+  - Concepts:
+      - concepts.md
+      - promises.md
+      - check-the-venue.md
   - Reference:
       - order-semantics.md
       - reference/commands.md
-      - reference/http.md
-      - reference/websocket.md
-      - reference/binary.md
-      - reference/stamps.md
-      - reference/configuration.md
-      - reference/python-client.md
-      - reference/python-modules.md
-      - reference/waits.md
-      - reference/connections.md
-      - reference/retries.md
-      - reference/instances.md
-      - reference/pages.md
-      - reference/order-files.md
-      - reference/history.md
-      - reference/fix.md
-      - reference/sandbox.md
-      - reference/binance.md
-      - reference/engine.md
-      - reference/in-memory.md
-      - reference/watch.md
-      - reference/platforms.md
-      - reference/price-files.md
-      - reference/markets.md
-      - reference/maker.md
-      - reference/rosters.md
-      - reference/node.md
-      - reference/monitoring.md
-      - reference/security.md
-      - reference/proxies.md
-      - reference/backups.md
-      - reference/history-file.md
-      - reference/database.md
-      - reference/gateway.md
-      - reference/older-venues.md
       - reference/errors.md
+      - reference/platforms.md
       - changelog.md
+      - Protocols:
+          - reference/http.md
+          - reference/websocket.md
+          - reference/binary.md
+          - reference/stamps.md
+          - reference/fix.md
+          - reference/binance.md
+      - Python:
+          - reference/python-client.md
+          - reference/python-modules.md
+          - reference/connections.md
+          - reference/retries.md
+          - reference/waits.md
+          - reference/watch.md
+          - reference/instances.md
+          - reference/in-memory.md
+          - reference/engine.md
+      - Markets and data:
+          - reference/markets.md
+          - reference/maker.md
+          - reference/rosters.md
+          - reference/pages.md
+          - reference/history.md
+          - reference/order-files.md
+          - reference/price-files.md
+          - reference/sandbox.md
+      - Machines:
+          - reference/configuration.md
+          - reference/node.md
+          - reference/monitoring.md
+          - reference/security.md
+          - reference/proxies.md
+          - reference/backups.md
+          - reference/history-file.md
+          - reference/database.md
+          - reference/gateway.md
+          - reference/older-venues.md
+          - operating/capacity.md
   - Inside:
+      - contributing.md
       - architecture.md
+      - decisions.md
+      - recipes.md
+      - testing.md
       - cluster.md
       - serving.md
       - sending.md
@@ -211,7 +219,3 @@ nav:
       - simulator.md
       - benchmarks.md
       - comparison.md
-      - contributing.md
-      - testing.md
-      - recipes.md
-      - decisions.md
