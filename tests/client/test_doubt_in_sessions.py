@@ -190,7 +190,7 @@ async def test_a_stalled_node_gets_no_further_command():
         (StreamEndedError("gone"), "gone"),
         ({"type": "server_shutdown"}, f"{N1} is shutting down"),
         ({"request_id": 2, "error": problem(503)}, "the node says no"),
-        ({"request_id": 2, "type": "error", **problem(500)}, f"{N1} answered some_code: the node says no"),
+        ({"request_id": 2, **problem(500), "type": "error"}, f"{N1} answered some_code: the node says no"),
     ],
 )
 async def test_when_its_node_fails_an_order_goes_on_and_a_replace_names_the_reason(message, reason):
@@ -440,7 +440,7 @@ class TestLines:
 
     async def test_only_its_own_report_or_error_answers_a_command(self):
         strays = [{"request_id": 1}, {"request_id": 1, "report": {}}, {"request_id": 9, "type": "error"}, {}]
-        socket, answers = Connection(*strays, {"request_id": [1]}, {"type": "error", **problem(401)}), {}
+        socket, answers = Connection(*strays, {"request_id": [1]}, {**problem(401), "type": "error"}), {}
         await (line := Line(socket, answers.__setitem__)).send([(1, "a", 1, {}, None)])
         with pytest.raises(ProblemError, match="says no"):
             await line.read()
