@@ -86,7 +86,7 @@ HISTORY: Final = Part(
     {
         **whole("records.history", "extent joints proofs recovered remains salvage"),
         **whole("records.history.worker", "adopted aside confirmation joint_scan limits mending"),
-        "records.history.worker.process": "_* take_turn !_ask_for_terms",
+        "records.history.worker.process": "_* run_slice !_ask_for_terms",
         "records.history.store": (
             "*_extent _changing add add_page skip mark marks inherit conclude succeed span_of lose_block *gaps* "
             "*scan* *remains index_of cut *remov* _delete_*"

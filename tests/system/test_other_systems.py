@@ -53,7 +53,7 @@ def test_the_demo_runs_without_what_only_linux_has(tmp_path: Path):
 
 def test_the_history_empties_the_cache_of_the_disk(tmp_path):
     with closing(Store(tmp_path / HISTORY_NAME, is_durable=True)) as store:
-        assert store._figure("fullfsync") == 1
+        assert store._pragma("fullfsync") == 1
 
 
 def test_a_sandbox_opens_sqlite_in_no_fork_and_closes_it_at_a_reset(tmp_path, monkeypatch):

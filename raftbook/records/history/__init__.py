@@ -1,11 +1,13 @@
-"""The history of an exchange: trades, fills, ended orders, transfers, payouts and candles, while there is room.
+"""The history of an exchange: trades, fills, ended orders, transfers, payouts and candles, within a size limit.
 
-A node hands the events of its log to a process of its own (worker/), which keeps them in an SQLite database and
-answers questions. The database is derived from the log. It always has what happened up to one log index, so nodes that
-have come to the same index give the same answers.
+A node sends applied events to a child process (worker/), which stores them in SQLite and answers queries. The database
+is derived from the log and always ends at one log index, so nodes at the same index give the same answers.
+
+An *item* is one stored record, usually an event. A *block* is a compressed run of items; *fresh* items are not in a
+block yet. A *gap* is a range of log entries that the history lacks. *Retention* removes the oldest items.
 
     money/           what trades and transfers do to balances
-    items.py         what is kept of an entry
+    items.py         the records stored for a log entry
     selection.py     finds these items among events
     extent.py        which log indexes a history covers
     joints.py        finds missing trades by their ids
@@ -13,17 +15,17 @@ have come to the same index give the same answers.
     checksums.py     checks the rows of the database
     candle_table.py  keeps the candles in step with the trades
     postings.py      in which blocks each account, symbol and order occurs
-    sections.py      the index: a tree of these notes
+    sections.py      the index: a tree of these postings
     folding.py       turns the sums of the index into sums by asset
-    remains.py       what outlives the limits: daily candles, and totals
+    remains.py       the daily candles and totals that outlive retention
     conversion.py    the files of earlier releases
     blocks.py        packs, finds and checks the blocks of items
     proofs.py        shows which log a file belongs to
     store.py         the database
-    salvage.py       reads what is sound in a damaged file
-    recovered.py     reads what is sound in the output of SQLite's .recover
+    salvage.py       reads the intact parts of a damaged file
+    recovered.py     reads the intact parts of the output of SQLite's .recover
     ledger.py        the changes of an account's balances, and the balance after each
-    questions.py     what can be asked, and the answers
-    search/          finds the answers
+    questions.py     the query and result types
+    search/          runs the queries
     worker/          the process
 """

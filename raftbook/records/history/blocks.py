@@ -23,13 +23,13 @@ from raftbook.vocabulary.types import MAX_INTEGER
 
 FASTEST: Final = 0
 SMALLER: Final = 1
-"""Levels of isal. The second takes almost three times as long, and saves a fifth."""
+"""isal compression levels. SMALLER takes almost three times as long, and saves a fifth of the space."""
 _TRAILER_END: Final = b"\xffcrc32"
 _COLUMNS: Final = 7
 _NEARBY_BLOCKS: Final = 64
-_DISAGREE: Final = "the blocks do not match their index"
-_END: Final = -1
-"""The kind of the row in `checksums` that says where the blocks end. Its page is written with each head anyway."""
+_INDEX_MISMATCH: Final = "the blocks do not match their index"
+_END_KIND: Final = -1
+"""Marks the `checksums` row that stores the blocks' last log index. Every update of `head` writes its page anyway."""
 
 
 class DamagedBlockError(DamagedFileError):
@@ -41,12 +41,12 @@ class DamagedBlockError(DamagedFileError):
 
 
 def compress(items: Sequence[bytes], level: int = SMALLER) -> bytes:
-    """In the format of zlib, which all releases read."""
+    """Compresses the items in zlib format, which all releases can read."""
     return isal_zlib.compress(b"".join(items), level)
 
 
 def inflate(raw: bytes) -> bytes:
-    """The items, one after the other. ValueError if they are damaged."""
+    """Decompresses a block into its concatenated items. Raises ValueError if it is damaged."""
     try:
         return isal_zlib.decompress(raw)
     except isal_zlib.error as error:  # type: ignore[misc]  # Its stub takes the class for an instance.
@@ -63,7 +63,7 @@ def block_row(head: Row, items: Sequence[bytes], level: int = SMALLER) -> Row:
 
 
 def check_columns(row: Row) -> Row:
-    """Checks a row of `blocks` without its items, and returns it."""
+    """Validates the metadata columns of a `blocks` row, but not its items. Returns the row."""
     raw = row[-1]
     if len(row) != _COLUMNS or not isinstance(raw, bytes):
         is_sound = False
@@ -77,12 +77,12 @@ def check_columns(row: Row) -> Row:
 
 
 def placeholder(row: Row) -> bytes:
-    """The only item of a lost block, since 0.6.0 fails on an empty one. It begins like a Head. No search wants it."""
+    """Returns the dummy item of a lost block, since 0.6.0 fails on empty blocks. It is a Head that no query matches."""
     return encode_plain((LOST, "", 0, *row[1:3]))
 
 
 def unpacked(row: Row) -> bytes:
-    """Checks a row of `blocks`, and returns its items, one after the other. A lost block has none."""
+    """Validates a `blocks` row, and returns its concatenated items. A lost block has none."""
     try:
         raw = inflate(check_columns(row)[-1])
     except msgspec.DecodeError as error:
@@ -100,28 +100,28 @@ def row_of_block(connection: Connection, number: int) -> Row | None:
 
 
 def read_block(connection: Connection, number: int, parts: list[bytes] | None = None) -> list[bytes]:
-    """No items if the block was removed or lost, or is newer than what the connection sees."""
+    """Returns a block's items: none if it was removed or lost, or is newer than the connection's snapshot."""
     if row := row_of_block(connection, number):
         return items_in(row, parts)
-    _refuse_hidden(connection, number, number)
+    _check_absent(connection, number, number)
     return []
 
 
 def read_fresh(connection: Connection, parts: list[bytes] | None = None) -> list[bytes]:
-    """The items that are in no block yet. `parts` is as in `items_with`."""
+    """Returns the items that are not in a block yet. `parts` filters them as in `items_with`."""
     return [item for raw, count in FRESH.all(connection) for item in items_with(raw, count, parts)]
 
 
 def rows_from(connection: Connection, first: int) -> Iterator[Row]:
-    """Yields the rows of the blocks from this number on. Only a conversion leaves out numbers."""
+    """Yields the `blocks` rows from number `first` on. Numbers are consecutive, except in files of the old layout."""
     for row in connection.execute("SELECT * FROM blocks WHERE number >= ? ORDER BY number", (first,)):
         if not isinstance(number := row[0], int) or number < first:
-            raise DamagedFileError(_DISAGREE)
+            raise DamagedFileError(_INDEX_MISMATCH)
         if number not in (first, FIRST_NEW_BLOCK) and not first <= LAST_LARGE_BLOCK < number:
-            _refuse_hidden(connection, first, number - 1)
+            _check_absent(connection, first, number - 1)
         yield row
         first = number + 1
-    _refuse_hidden(connection, first, MAX_INTEGER)
+    _check_absent(connection, first, MAX_INTEGER)
 
 
 def rows_after(connection: Connection, index: int) -> Iterator[Row]:
@@ -129,17 +129,17 @@ def rows_after(connection: Connection, index: int) -> Iterator[Row]:
     return rows_from(connection, block_at(connection, "last_index", index + 1) or MAX_INTEGER)
 
 
-def _refuse_hidden(connection: Connection, first: int, last: int) -> None:
-    """The table shows no block from `first` to `last`. Its index must agree."""
+def _check_absent(connection: Connection, first: int, last: int) -> None:
+    """Raises if SQLite's index shows a block from `first` to `last`, where the table has none."""
     sql = (
         "SELECT ? <= (SELECT number FROM blocks ORDER BY last_index DESC, number DESC LIMIT 1) "
         "AND ? >= (SELECT number FROM blocks ORDER BY last_index, number LIMIT 1)"
     )
     if connection.execute(sql, (first, last)).fetchone()[0]:
-        raise DamagedFileError(_DISAGREE)
+        raise DamagedFileError(_INDEX_MISMATCH)
 
 
-def _end(connection: Connection) -> int:
+def _end_index(connection: Connection) -> int:
     row = connection.execute("SELECT * FROM blocks ORDER BY number DESC LIMIT 1").fetchone()
     return 0 if row is None else int(check_columns(row)[1])
 
@@ -149,21 +149,23 @@ def _end_note(end: int, extent: Extent) -> bytes:
 
 
 def note_end(connection: Database, extent: Extent) -> None:
-    """Notes where the blocks end. The note holds only for this extent, since earlier releases do not renew it."""
+    """Stores the blocks' last log index. It is valid only for this extent, since earlier releases do not update it."""
     if connection.is_sealed:
-        connection.execute("REPLACE INTO checksums VALUES (?, 0, 0, 0, ?)", (_END, _end_note(_end(connection), extent)))
+        connection.execute(
+            "REPLACE INTO checksums VALUES (?, 0, 0, 0, ?)", (_END_KIND, _end_note(_end_index(connection), extent))
+        )
 
 
 def joins_head(connection: Database, extent: Extent) -> bool:
-    """False if the head was written with other blocks, as in a copy of a running node's files."""
+    """Whether the `head` row was written with these blocks. In a copy of a running node's files, it may not be."""
     sql = "SELECT crc FROM checksums WHERE kind = ? AND typeof(crc) = 'blob'"
-    (note,) = (connection.is_sealed and connection.execute(sql, (_END,)).fetchone()) or (b"",)
+    (note,) = (connection.is_sealed and connection.execute(sql, (_END_KIND,)).fetchone()) or (b"",)
     end = int.from_bytes(note[:8])
-    return note != _end_note(end, extent) or _end(connection) == end
+    return note != _end_note(end, extent) or _end_index(connection) == end
 
 
 def block_at(connection: Connection, column: str, least: int) -> int | None:
-    """The first block with this value or a higher one."""
+    """Returns the number of the first block whose `column` is at least `least`, or None."""
     least = min(least, MAX_INTEGER)
     sql = f"SELECT number, {column} FROM blocks WHERE {column} >= ? ORDER BY {column}, number LIMIT 1"  # noqa: S608
     found = connection.execute(sql, (least,)).fetchone()
@@ -171,12 +173,12 @@ def block_at(connection: Connection, column: str, least: int) -> int | None:
     sql = f"SELECT number, {column}, {column} BETWEEN ? AND ? FROM blocks WHERE number <= ? ORDER BY 1 DESC LIMIT 2"  # noqa: S608
     matches = [row[:2] for row in connection.execute(sql, (least, value, number)) if row[2]]
     if matches != ([found] if found else []):
-        raise DamagedFileError(_DISAGREE)
+        raise DamagedFileError(_INDEX_MISMATCH)
     return number if found else None
 
 
 def block_of_order(connection: Connection, order_id: int) -> int:
-    """The block that says when the order was accepted, or one before it."""
+    """Returns the number of the block that records the order's acceptance, or of an earlier block."""
     sql = "SELECT number FROM blocks WHERE first_order_id <= ? ORDER BY first_order_id DESC LIMIT 1"
     found = connection.execute(sql, (order_id,)).fetchone()
     sql = (
@@ -185,14 +187,14 @@ def block_of_order(connection: Connection, order_id: int) -> int:
     )
     nearby = connection.execute(sql, (order_id, found[0] if found else 0, _NEARBY_BLOCKS))
     if [row[:1] for row in nearby if row[1]] != ([found] if found else []):
-        raise DamagedFileError(_DISAGREE)
+        raise DamagedFileError(_INDEX_MISMATCH)
     return int(found[0]) if found else 0
 
 
 def next_first_order(connection: Connection, order_id: int, block: int) -> int | None:
-    """The first order id of the next block after `block`, which is the `block_of_order`."""
+    """Returns the lowest `first_order_id` after `block`, which must be the result of `block_of_order`."""
     sql = "SELECT CAST(min(first_order_id) AS INTEGER) FROM blocks WHERE first_order_id > ?"
     found: int | None = connection.execute(sql, (order_id,)).fetchone()[0]
     if block_of_order(connection, (found or MAX_INTEGER) - 1) != block:
-        raise DamagedFileError(_DISAGREE)
+        raise DamagedFileError(_INDEX_MISMATCH)
     return found

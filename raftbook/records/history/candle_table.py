@@ -22,9 +22,9 @@ class CandleTable:
     def __init__(self, connection: Database) -> None:
         self._connection = connection
         self._trimmed_symbols: set[str] | None = None
-        """The symbols that may have candles of removed trades. None if any symbol may."""
+        """The symbols whose candles may include removed trades. None means all symbols."""
         self._last_candles: dict[tuple[str, int], Candle] = {}
-        """The newest candles of the last write, by symbol and length. Any other change of candles clears this."""
+        """Cache of the newest candles written, by symbol and length. Any other change of candles clears it."""
 
     def forget_last(self) -> None:
         self._last_candles.clear()
@@ -49,24 +49,24 @@ class CandleTable:
             candles = shortest
             for length in KEPT:
                 candles = [*of_length(candles, length)]
-                rows += self._joined_rows(symbol, length, candles)
+                rows += self._merged_rows(symbol, length, candles)
         CANDLES.put(self._connection, rows)
 
     def add_details(self, symbol: str, minutes: list[Candle]) -> None:
-        """The candles count the trades of these minutes already, but may lack their details."""
+        """Backfills the DETAILS columns of stored candles, which already count the trades of these minutes."""
         for minute in minutes:
             kept = self._candle(symbol, MINUTE_NS, minute.start)
             if kept is not None and kept.detailed_count < kept.trade_count:
                 self._set_candle(symbol, MINUTE_NS, with_details(kept, minute))
         for part, length in pairwise(KEPT):
             for start in {minute.start - minute.start % length for minute in minutes}:
-                kept, whole = self._candle(symbol, length, start), self._of_parts(symbol, part, start, length)
-                # The limits may have removed some of its parts.
+                kept, whole = self._candle(symbol, length, start), self._roll_up(symbol, part, start, length)
+                # Compare the counts: retention may have removed some of the shorter candles.
                 if kept is not None and whole is not None and whole.trade_count == kept.trade_count:
                     self._set_candle(symbol, length, whole)
 
     def count_again(self, since: int, symbols: set[str], blocks: Iterable[list[Trade]]) -> None:
-        """Rebuild their candles that contain `since`: the minute from blocks, the hour from minutes, and so on.
+        """Rebuilds the symbols' candles that contain `since`: the minute from trades, the hour from minutes, etc.
 
         `blocks` has the trades of each block that ends in that minute or later.
         """
@@ -77,11 +77,11 @@ class CandleTable:
         for block in blocks:
             trades = (one for one in block if one.timestamp >= minute and one.symbol in symbols)
             for symbol, minutes in minutes_of(trades).items():
-                CANDLES.put(connection, self._joined_rows(symbol, MINUTE_NS, minutes))
+                CANDLES.put(connection, self._merged_rows(symbol, MINUTE_NS, minutes))
         for part, length in pairwise(KEPT):
             start = since - since % length
             for symbol in symbols:
-                if (whole := self._of_parts(symbol, part, start, length)) is not None:
+                if (whole := self._roll_up(symbol, part, start, length)) is not None:
                     self._set_candle(symbol, length, whole)
 
     def delete_ended(self, time: int) -> None:
@@ -95,8 +95,8 @@ class CandleTable:
                 self._trimmed_symbols.add(symbol)
                 self._connection.executemany(f"DELETE {begun}", [(symbol, length, time - length) for length in KEPT])
 
-    def _joined_rows(self, symbol: str, length: int, candles: list[Candle]) -> list[Row]:
-        """Returns the rows for these candles. They are the newest, so only the first can have begun before."""
+    def _merged_rows(self, symbol: str, length: int, candles: list[Candle]) -> list[Row]:
+        """Returns the rows for these new candles. Only the first can overlap a stored candle, and is merged with it."""
         before = self._last_candles.get((symbol, length))
         if before is None or before.start != candles[0].start:
             before = self._candle(symbol, length, candles[0].start)
@@ -109,8 +109,8 @@ class CandleTable:
         row = CANDLES.one(self._connection, symbol, length, start)
         return None if row is None else candle_from(row)
 
-    def _of_parts(self, symbol: str, part: int, start: int, length: int) -> Candle | None:
-        """The candle of this length, made of the shorter ones of the length `part`."""
+    def _roll_up(self, symbol: str, part: int, start: int, length: int) -> Candle | None:
+        """Builds the candle of `length` at `start` from the stored, shorter candles of length `part`."""
         rows = [*CANDLES.rows(self._connection, CANDLES_BETWEEN, symbol, part, start, start + length)]
         return reduce(joined, map(candle_from, rows))._replace(start=start) if rows else None
 

@@ -22,8 +22,8 @@ from isal.isal_zlib import crc32
 from raftbook.records.history.candle_rows import CANDLE_COLUMNS
 
 Row = tuple[Any, ...]
-_ROWS_AT_ONCE: Final = 500
-_ROWS_A_STATEMENT: Final = 64
+_ROWS_PER_STEP: Final = 500
+_ROWS_PER_STATEMENT: Final = 64
 _encode: Final = msgspec.msgpack.Encoder().encode
 
 
@@ -33,13 +33,13 @@ class DamagedFileError(Exception):
 
 @contextmanager
 def refusing_damage() -> Iterator[None]:
-    """Raises DamagedFileError for whatever shows that a file is damaged."""
+    """Converts decoding and SQLite errors that indicate corruption into DamagedFileError."""
     try:
         yield
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise DamagedFileError(str(error)) from error
     except sqlite3.OperationalError as error:
-        # Our statements are valid, unless the schema or a text is damaged.
+        # Our SQL is valid, so these errors mean that the schema or a text value is corrupt.
         if getattr(error, "sqlite_errorcode", None) == sqlite3.SQLITE_ERROR or "decode to UTF-8" in str(error):
             raise DamagedFileError("a table cannot be read") from error
         raise
@@ -54,7 +54,7 @@ class Database(sqlite3.Connection):
 
 
 class Table(NamedTuple):
-    """`kind` stands for the table in `checksums`. A table without a `key` has at most one row."""
+    """A table with checksums. `kind` is its id in `checksums`. A table without a `key` has at most one row."""
 
     kind: int
     name: str
@@ -62,7 +62,7 @@ class Table(NamedTuple):
     columns: str
 
     def rows(self, connection: sqlite3.Connection, condition: str = "", *values: object) -> Generator[Row]:
-        """Yields checked rows. `condition` names only the key, and must sort the rows if there can be several."""
+        """Yields verified rows. `condition` may use only key columns, and needs ORDER BY if several rows can match."""
         of_rows, of_checksums = _queries(self, condition)
         rows = connection.execute(of_rows, values)
         if not (isinstance(connection, Database) and connection.is_sealed):
@@ -81,11 +81,11 @@ class Table(NamedTuple):
         return next(self.rows(connection, _by_key(self.key), *key), None)
 
     def put(self, connection: sqlite3.Connection, rows: Sequence[Row]) -> None:
-        """Inserts or replaces whole rows, many in a statement: SQLite saves the pages of each one with a trigger."""
+        """Inserts or replaces rows in batches, since SQLite journals pages for each statement that fires a trigger."""
         done = 0
         while done < len(rows):
-            count = min(_ROWS_A_STATEMENT, 1 << (len(rows) - done).bit_length() - 1)  # So few statements are prepared.
-            connection.execute(_insertion(self.name, len(rows[0]), count), [*chain(*rows[done : done + count])])
+            count = min(_ROWS_PER_STATEMENT, 1 << (len(rows) - done).bit_length() - 1)  # Powers of 2 reuse statements.
+            connection.execute(_insert_sql(self.name, len(rows[0]), count), [*chain(*rows[done : done + count])])
             done += count
 
 
@@ -107,7 +107,7 @@ def checksum(*values: object) -> int:
 
 
 @cache
-def _insertion(name: str, width: int, count: int) -> str:
+def _insert_sql(name: str, width: int, count: int) -> str:
     row = f"({', '.join('?' * width)})"
     return f"REPLACE INTO {name} VALUES {', '.join([row] * count)}"  # noqa: S608
 
@@ -127,7 +127,7 @@ def _queries(table: Table, condition: str) -> tuple[str, str]:
 
 
 def _key_and_checksum(table: Table, row: str) -> tuple[str, str]:
-    """Returns both as SQL. The plus drops a column's affinity, which would keep SQLite from using the key."""
+    """Returns SQL for a row's key and checksum. Unary plus drops column affinity, which would prevent an index seek."""
     key = [str(table.kind), *(f"+{row}.{name}" for name in table.key), "0", "0", "0"][:4]
     return ", ".join(key), f"checksum({', '.join(f'{row}.{name}' for name in table.columns.split(', '))})"
 
@@ -139,7 +139,7 @@ def _schema_checksum(connection: sqlite3.Connection) -> int:
 
 
 def read_seal(connection: Database) -> None:
-    """Sets `is_sealed`. The seal is the checksum of the schema. If it is damaged, the file counts as sealed."""
+    """Sets `is_sealed`: whether all rows have checksums. Raises, and leaves it True, if the schema's checksum fails."""
     connection.is_sealed = True
     sql = "SELECT name FROM sqlite_master WHERE name IN ('checksums', 'sections_by_last')"
     is_current = connection.execute(sql).fetchall() == [("checksums",)]
@@ -159,7 +159,7 @@ def keep_checksums(connection: Database) -> None:
     for table in TABLES:
         (old_key, old), (new_key, new) = (_key_and_checksum(table, row) for row in ("old", "new"))
         of_old = f"WHERE (kind, a, b, c) = ({old_key})"
-        # An update adds the difference, so a damaged row does not get a valid checksum.
+        # UPDATE carries over any old mismatch, so that a damaged row never gets a valid checksum.
         updated = f"{new} + ifnull((SELECT crc - {old} FROM checksums {of_old}), 0)"  # noqa: S608
         for event, action in {
             "INSERT": f"REPLACE INTO checksums VALUES ({new_key}, {new})",  # noqa: S608
@@ -172,7 +172,7 @@ def keep_checksums(connection: Database) -> None:
 
 
 def sealing(connection: Database) -> Iterator[bool]:
-    """Gives all rows their checksums, and yields True between the steps. The file may be written meanwhile."""
+    """Backfills the checksums of all rows, and yields True between batches. Other writes may run meanwhile."""
     keep_checksums(connection)
     for table in TABLES:
         key, size = ", ".join(table.key) or "rowid", len(table.key)
@@ -180,9 +180,9 @@ def sealing(connection: Database) -> Iterator[bool]:
         after: Row = ()
         while True:
             rest = f"WHERE ({key}) > ({', '.join('?' * size)})" if after else ""
-            rows = connection.execute(f"{select} {rest} ORDER BY {key} LIMIT {_ROWS_AT_ONCE}", after).fetchall()
+            rows = connection.execute(f"{select} {rest} ORDER BY {key} LIMIT {_ROWS_PER_STEP}", after).fetchall()
             connection.executemany("REPLACE INTO checksums VALUES (?, ?, ?, ?, ?)", rows)
-            if len(rows) < _ROWS_AT_ONCE:
+            if len(rows) < _ROWS_PER_STEP:
                 break
             after = rows[-1][1 : 1 + size]
             yield True

@@ -29,14 +29,14 @@ from raftbook.vocabulary.codes import ORDER_CANCELED, TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import decode_trade, of_kind
 
 LAST_LARGE_BLOCK: Final = 1 << 31
-"""Large blocks have numbers up to this one, and small blocks higher ones."""
+"""The highest number of a large (old-layout) block. Small blocks have higher numbers."""
 FIRST_NEW_BLOCK: Final = 1 << 32
-"""New blocks count up from here, and converted ones count down."""
+"""New blocks are numbered upwards from here, and converted blocks downwards."""
 ITEMS_PER_LARGE_BLOCK: Final = 4_096
 ADDED_PAGES: Final = 18
 """The empty tables that this release adds to the file take at most this many pages."""
 _LEVEL: Final = 6
-"""Of zlib. Earlier releases use 1, so a copy of their blocks is a little smaller."""
+"""The compression level of large blocks. Earlier releases use 1, so a copy of their blocks is a little smaller."""
 _GROWTH: Final = 1.5
 """The conversion adds up to this many bytes for each byte of a large block."""
 _SAMPLE_BLOCKS: Final = 64
@@ -53,12 +53,12 @@ def _has_table(connection: Connection, name: str) -> bool:
 
 
 def head_table(connection: Connection) -> str:
-    """The name of the table that says where the history ends."""
+    """Returns the name of the table that stores the history's last log index."""
     return "state" if _has_table(connection, "state") else "head"
 
 
 def take_over(connection: Connection) -> str:
-    """The statements that make a file one of this release, before its tables are created."""
+    """Returns the SQL that migrates a file to this release's schema. Run it before creating the tables."""
     rename = "ALTER TABLE state RENAME TO head;" if _has_table(connection, "state") else ""
     columns = {name for (name,) in connection.execute("SELECT name FROM pragma_table_info('candles')")}
     lacking = [name for name in DETAILS if columns and name not in columns]
@@ -67,7 +67,7 @@ def take_over(connection: Connection) -> str:
 
 
 def large_blocks_with(connection: Connection, names: Sequence[str] | None, within: HistoryBlocks) -> Iterator[int]:
-    """The large blocks in which one of these accounts or symbols occurs. With None, all of them."""
+    """Yields the numbers of the large blocks that mention one of these accounts or symbols. None matches all."""
     order, limits = "DESC" if within.newest_first else "ASC", (within.first, min(within.last, LAST_LARGE_BLOCK))
     if names is None:
         sql = f"SELECT number FROM blocks WHERE number BETWEEN ? AND ? ORDER BY number {order}"  # noqa: S608
@@ -91,7 +91,7 @@ def last_large_index(connection: Connection) -> int:
 
 
 def growth_bytes(connection: Connection) -> int:
-    """An estimate of what the rest of the conversion adds to the file. It looks only at the oldest blocks."""
+    """Estimates the bytes that the remaining conversion will add, from a sample of the oldest blocks."""
     sql = "SELECT number, length(items) FROM blocks WHERE number <= ? ORDER BY number LIMIT ?"
     sample = connection.execute(sql, (LAST_LARGE_BLOCK, _SAMPLE_BLOCKS)).fetchall()
     if not sample:
@@ -126,7 +126,7 @@ def _names_in(items: list[bytes]) -> set[str]:
 
 
 def forget_large_block(connection: Connection, number: int, items: list[bytes]) -> None:
-    """Remove a large block, which has these items."""
+    """Deletes a large block and its rows in `places`. `items` is the block's content."""
     places = [(name, number) for name in _names_in(items)]
     connection.executemany("DELETE FROM places WHERE name = ? AND block = ?", places)
     connection.execute("DELETE FROM blocks WHERE number = ?", (number,))

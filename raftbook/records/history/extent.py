@@ -1,4 +1,4 @@
-"""Which log indexes a history covers. Pure."""
+"""The ranges of log indexes that a history covers. Pure."""
 
 from __future__ import annotations
 
@@ -26,10 +26,10 @@ def without(spans: Iterable[Span], taken: Span) -> tuple[Span, ...]:
 
 
 class Extent(Struct, frozen=True, array_like=True):
-    """A history has everything up to `index`, except for two things.
+    """The log indexes that a history covers: all up to `index`, with two exceptions.
 
-    Its limits have removed what came up to `removed_up_to`. It lacks its `gaps`, which are sorted, and asks other nodes
-    for them. It may have some items of both.
+    Retention has removed the entries up to `removed_up_to`. The sorted `gaps` are missing, and are requested from other
+    nodes. Some items of either range may still be in the file.
     """
 
     index: int = 0
@@ -38,7 +38,7 @@ class Extent(Struct, frozen=True, array_like=True):
 
     @property
     def complete_from(self) -> int:
-        """From this log index on, nothing is missing. 0 if nothing is missing at all."""
+        """The log index from which the history is complete, or 0 if nothing is missing at all."""
         last = self.gaps[-1].up_to if self.gaps else self.removed_up_to
         return last + 1 if last else 0
 
@@ -47,7 +47,7 @@ class Extent(Struct, frozen=True, array_like=True):
         return index <= self.removed_up_to or any(gap.after < index <= gap.up_to for gap in self.gaps)
 
     def next_part(self, after: int) -> Span:
-        """The first part without a gap that goes beyond `after`. If there is none, the last one, which may be empty."""
+        """Returns the first gap-free range that ends after `after`, or else the last range, which may be empty."""
         begin = self.removed_up_to
         for gap in self.gaps:
             if gap.after > max(begin, after):

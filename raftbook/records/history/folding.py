@@ -1,11 +1,11 @@
-"""Turns the sums of a section from sums by symbol into sums by asset, so that they do not grow with the instruments.
+"""Folds index sections: converts their sums by symbol into sums by asset, which do not grow with the instruments.
 
 A section is folded soon after it is written, and so are the sections of earlier releases, one in each transaction.
 Searches give the same answers before and after. A folded section has three more rows:
 
 | row | has |
 |---|---|
-| the sums of CAME_IN | what transfers have moved |
+| the sums of CAME_IN | the net amounts transferred |
 | the sums of `_FOLDED` | the number of its blocks; so a new parent is folded if all its children are |
 | `_TERMS`, only at level 0 | the terms of its symbols |
 
@@ -33,7 +33,7 @@ from raftbook.vocabulary.event_bytes import of_kind
 ALL_TRANSFERS: Final = Wanted((ANYBODY,), None, (TRANSFERS,))
 _FOLDED: Final = "+"
 _TERMS: Final = f"{YOUNG}terms"
-"""Parents do not get the rows whose names begin with YOUNG."""
+"""The prefix YOUNG keeps this row from being copied into parent sections."""
 _UNFOLDED: Final = f"""{sections.SECTIONS} WHERE NOT EXISTS (
     SELECT 1 FROM postings WHERE section = id AND name = '{SUMS}{_FOLDED}'
     AND CAST(row AS TEXT) = '{{"blocks":[' || (last - first + 1) || ']}}'
@@ -47,7 +47,7 @@ def is_folded(connection: Connection, section: Section) -> bool:
 
 
 def terms_in(connection: Connection, section: Section, terms: TermsCache) -> TermGroups:
-    """The terms of all trades with money in a section of level 0. They are in the cache afterwards."""
+    """Returns and caches the terms of all symbols that traded with money in a leaf section."""
     if not is_folded(connection, section):
         return grouped(terms.of(sections.sums_in(connection, section, (COLLECTED,)).symbols(COLLECTED)))
     groups: TermGroups = decode_terms(sections.row_in(connection, section, _TERMS))
@@ -56,7 +56,7 @@ def terms_in(connection: Connection, section: Section, terms: TermsCache) -> Ter
 
 
 def fees_wanted(groups: TermGroups) -> dict[tuple[str, str, int], Wanted]:
-    """The postings of fees, by fee account, asset and the side that pays."""
+    """Returns the index filters that find fees, by fee account, asset and paying side."""
     keys: dict[tuple[str, str, int], set[int]] = {}
     for terms, symbols in groups:
         for asset, side in ((terms.buyers_fee_asset, BUY), (terms.quote_asset, SELL)):
@@ -70,7 +70,7 @@ def add_transfers(sums: Sums, items: list[bytes]) -> None:
 
 
 def fold_next(connection: Connection, terms: TermsCache, read_block: Callable[[int], list[bytes]]) -> bool:
-    """Fold one section, children before parents. Returns False if there is none, or if terms are lacking."""
+    """Folds one section, children before parents. Returns False if none is left, or a symbol's terms are unknown."""
     found = connection.execute(f"{_UNFOLDED} ORDER BY level, last DESC LIMIT 1").fetchone()
     if found is None:
         return False
@@ -90,7 +90,7 @@ def fold_next(connection: Connection, terms: TermsCache, read_block: Callable[[i
         fees = [sections.row_in(connection, section, COLLECTED)]
         for (account, asset, _), wanted in fees_wanted(groups).items():
             if wanted.places(fees):
-                sums.add_amount(account, asset, 0)  # The ledger must find fees that add up to zero.
+                sums.add_amount(account, asset, 0)  # List the asset even if its fees net to zero, for the ledger.
         for number in sections.blocks_in_section(connection, section, ALL_TRANSFERS, section.blocks):
             add_transfers(sums, read_block(number))
         row = section.id, _TERMS, msgspec.msgpack.encode(groups)

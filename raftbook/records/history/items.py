@@ -1,4 +1,4 @@
-"""What the history keeps of the log: its items, in log order. Pure.
+"""Defines *items*: the records that the history stores for log entries, in log order. Pure.
 
 Most items are events, as the engine wrote them (vocabulary/event_bytes.py). All are MessagePack arrays that begin with
 the number of their kind.
@@ -6,19 +6,19 @@ the number of their kind.
 | item | says |
 |---|---|
 | `trade` | |
-| `order_accepted` | a list began; only that of its first order is kept |
+| `order_accepted` | an order list began; only its first order's event is kept |
 | `order_canceled` | an order ended, and was not filled; an order for an amount may have traded its whole quantity |
 | OrderFilled | an order ended with the trade before this item |
-| `transferred` | money came, left or moved |
+| `transferred` | a deposit, withdrawal or transfer |
 | `position_settled` | an account was paid for its position in a contract |
 | `money_moved` | a correction or a dividend gave an account money, or took it |
-| `fill_corrected` | one side of a trade was taken back |
+| `fill_corrected` | one side of a trade was busted |
 | `[ACCEPTED, nil, order id, log index, time]` | from this id on, orders were accepted by this entry |
 | `order_replaced`, `order_triggered`, `order_activated` | an order changed |
-| PreventedMatch | two orders of one account met; it stands before the end of either |
+| PreventedMatch | a self-trade was prevented; it precedes the end of either order |
 
 The last two rows are the *changes*. They are kept from CHANGES_LEVEL on, so that all nodes have the same items.
-A node asks others only for entries that its state has passed. So it gets no item of a level that it does not know.
+A node fetches only entries that its state already includes, so it gets no item of an unknown feature level.
 """
 
 from __future__ import annotations
@@ -48,11 +48,11 @@ PREVENTED: Final = 125
 LOST: Final = 124
 """The kind of the placeholder in a lost block (blocks.py)."""
 CHANGES_LEVEL: Final = 4
-"""A feature level."""
+"""The feature level from which order changes and prevented matches are stored."""
 
 
 class Head(Struct, array_like=True, gc=False):
-    """How every item about an order or a trade begins. `number` is the third field, whatever it is."""
+    """The leading fields of every item about an order or a trade. The meaning of `number` depends on the kind."""
 
     kind: int
     symbol: str | None
@@ -62,14 +62,14 @@ class Head(Struct, array_like=True, gc=False):
 
 
 class EndedOrder(Head, array_like=True, gc=False):
-    """`order` has the bytes of its OrderState. Without a `reason`, it was filled."""
+    """An order's final event, with its OrderState still encoded in `order`. No `reason` means that it was filled."""
 
     order: msgspec.Raw
     reason: str | None = None
 
 
 class OrderTerms(Struct, array_like=True, gc=False):
-    """An OrderState up to its status. It takes less time to decode than the whole."""
+    """The fields of an OrderState up to `status`, which decode faster than the whole state."""
 
     order_id: int
     client_order_id: msgspec.Raw
@@ -96,16 +96,16 @@ class _EndId(Head, array_like=True, gc=False):
 
 
 class End(Head, array_like=True, gc=False):
-    """An order that was filled or canceled, with what searches need of it."""
+    """The final event of a filled or canceled order, with only the fields that searches need."""
 
     order: OrderTerms
 
 
 class PreventedMatch(Struct, frozen=True, array_like=True, gc=False):
-    """Self-trade prevention has taken these quantities from two orders. It begins like a Head.
+    """The quantities that self-trade prevention canceled from two orders. The leading fields match Head.
 
     Each match ends at least one order. `ended_order_id` is the first of them, so it identifies the match. `price` is
-    the maker's. It is None if the maker has lost nothing, since no event shows the maker then.
+    the maker's. It is None if the maker is unchanged, since no event shows the maker then.
     """
 
     kind: int
@@ -122,7 +122,7 @@ class PreventedMatch(Struct, frozen=True, array_like=True, gc=False):
     maker_quantity: int
 
     def quantity_of(self, order_id: int) -> int:
-        """What one of its two orders has lost."""
+        """Returns the quantity canceled from this order, which is the taker or the maker."""
         return self.taker_quantity if order_id == self.taker_order_id else self.maker_quantity
 
 
@@ -169,7 +169,7 @@ def trade_id_of(trade: bytes) -> int:
 
 
 def prevented_matches(events: Iterable[Event]) -> list[PreventedMatch]:
-    """The matches that self-trade prevention stopped, in the events of whole commands. O(events)."""
+    """Returns the matches that self-trade prevention stopped. `events` must cover complete commands. O(events)."""
     arrivals: dict[int, OrderEvent] = {}
     losses: list[tuple[OrderEvent, int, OrderEvent]] = []
     for event in events:
@@ -180,8 +180,8 @@ def prevented_matches(events: Iterable[Event]) -> list[PreventedMatch]:
             arrivals[own_id] = event
         elif event.reason is Reason.SELF_TRADE and other_id is not None:
             if losses and _is_in_list_with(event.order, losses[-1][2].order):
-                continue  # It has only ended with its list.
-            # The taker is the one of the two that arrived last. That was in this entry.
+                continue  # This order was canceled only because its order list ended.
+            # The taker is the order that arrived last, and it must have arrived in this log entry.
             known = (arrivals[order_id] for order_id in (own_id, other_id) if order_id in arrivals)
             taker = max(known, key=lambda arrival: arrival.sequence or 0, default=None)
             if taker is not None and taker.log_index == event.log_index:
@@ -197,7 +197,7 @@ def _is_in_list_with(order: OrderState, other: OrderState) -> bool:
 
 
 def _match(taker: OrderEvent, maker_id: int, events: list[OrderEvent]) -> PreventedMatch:
-    """`events` are those of the orders that have lost something. One that stays loses what the other had left."""
+    """Builds a match from its cancels and restatements. A surviving order loses the other order's open quantity."""
     first, taker_id = events[0], taker.order.order_id
     ended = [event.order for event in events if event.kind is EventKind.ORDER_CANCELED]
     lost = {event.order.order_id: ended[0].quantity - ended[0].filled_quantity for event in events}

@@ -1,13 +1,13 @@
 """The ledger of an account: each change of its balances, and the balance after it.
 
-Items have no balances, and a history may lack some of its items. So a balance is counted from where it is known:
+Items have no balances, and a history may lack some of its items. So a balance is summed from a known starting point:
 
 | from | this needs |
 |---|---|
 | zero, at the beginning of the log | all items up to the line |
 | the balance that the exchange has now | all items after the line |
 
-If neither way is open, or if the two ways disagree, the line has no balance. The sections of the index have the sums of
+If neither sum is possible, or if they disagree, the line has no balance. The sections of the index have the sums of
 their blocks. So a page reads only the blocks of its own section and the newest ones, however long the history is.
 """
 
@@ -56,13 +56,13 @@ from raftbook.vocabulary.records import AssetRecord, BalanceRecord
 from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, Number, fine_units
 
 MOST_LARGE_BLOCKS: Final = 128
-"""The blocks of an earlier release have no sums. One way reads at most so many of them, so that the answer comes."""
+"""The most old-layout blocks that one balance sum may read. They have no stored sums, so more would take too long."""
 _FRESH: Final = MAX_INTEGER
-"""The number of a block that stands for the items in no block."""
+"""A pseudo block number for the items that are not in a block yet."""
 
 
 class Holdings(Struct, frozen=True, array_like=True):
-    """What the exchange knows at the log index `index`: the balances of the account, and the assets."""
+    """The account's balances and the exchange's assets at log index `index`."""
 
     index: int
     balances: list[BalanceRecord]
@@ -71,10 +71,10 @@ class Holdings(Struct, frozen=True, array_like=True):
 
 
 class Line(NamedTuple):
-    """A trade and its fees have a `trade_id` and a `symbol`, a payout has a `symbol`, and a transfer a `reference`.
+    """One change of a balance. It is number `position` among the account's lines in `block`.
 
-    The line of an adjustment has its event as `movement`.
-    `balance` is None if it is not known. The line is number `position` of the account's lines in `block`.
+    A trade and its fees have a `trade_id` and a `symbol`, a payout has a `symbol`, and a transfer a `reference`. An
+    adjustment has its event as `movement`. `balance` is None if it is unknown.
     """
 
     place: Place
@@ -89,7 +89,7 @@ class Line(NamedTuple):
 
 
 def lines_in(items: list[bytes], terms: TermsCache, is_wanted: Callable[[Change], bool], block: int = 0) -> list[Line]:
-    """The wanted lines of these items, in log order and without balances."""
+    """Returns the ledger lines of these items that pass `is_wanted`, in log order and without balances."""
     lines: list[Line] = []
     trades = {item: decode_trade(item) for item in of_kind(items, TRADE)}
     known = terms.of({trade.symbol for trade in trades.values() if trade.taker_fee is not None})
@@ -119,17 +119,17 @@ def lines_in(items: list[bytes], terms: TermsCache, is_wanted: Callable[[Change]
 
 
 class Ledger:
-    """The lines of one account, in one asset or in all."""
+    """Reads the ledger of one account, for one asset or for all."""
 
     def __init__(self, reader: Reader, account: str, asset: str | None, holdings: Holdings) -> None:
         self._reader, self._account, self._asset, self._holdings = reader, account, asset, holdings
         self._names = None if holdings.is_fee_account else (account,)
-        """One of these occurs in each wanted item. Trades do not name their fee account."""
+        """The account filter for items. None for a fee account, since trades do not name it."""
 
-    # Lines.
+    # Finding ledger lines.
 
     def pieces(self, within: HistoryBlocks) -> Iterator[list[Line]]:
-        """The lines of each block, up to the log index of the holdings. Those of a block are in log order."""
+        """Yields the ledger lines of each block, up to `holdings.index`. Each list is in log order."""
         for number in self._blocks(within):
             yield [line for line in self._lines_in(number) if line.place.log_index <= self._holdings.index]
 
@@ -154,7 +154,7 @@ class Ledger:
         return chain.from_iterable(reversed(parts) if within.newest_first else parts)
 
     def _may_have_lines(self, section: Section) -> bool:
-        """The folded sums of an account name every asset in which it has a line."""
+        """Whether the section may have ledger lines. Its folded sums list every asset in which the account has one."""
         connection, account = self._reader.connection, self._account
         if not is_folded(connection, section):
             return self._holdings.is_fee_account or bool(row_in(connection, section, SUMS + account))
@@ -167,14 +167,14 @@ class Ledger:
         return self._wanted(grouped(self._reader.terms.of(symbols)))
 
     def _wanted(self, groups: TermGroups) -> list[Wanted]:
-        """The postings of the lines, in blocks whose trades have these terms."""
+        """Returns the index filters that find this ledger's lines in blocks whose instruments are in `groups`."""
         account, asset = self._account, self._asset
         traded = (symbols for terms, symbols in groups if asset in (terms.base_asset, terms.quote_asset))
         fees = fees_wanted([group for group in groups if group[0].fee_account == account])
         return [
             Wanted((account,), None if asset is None else {*map(name_key, chain(*traded))}, (SETTLED,)),
             Wanted((account,), None if asset is None else {name_key(asset)}, (TRANSFERS, ADJUSTED)),
-            Wanted((account,), None, (PAYOUTS,)),  # Their contracts may have traded in other blocks.
+            Wanted((account,), None, (PAYOUTS,)),  # Any symbol: the contract may have traded only in other blocks.
             *(wanted for (_, paid_in, _), wanted in fees.items() if asset in (None, paid_in)),
         ]
 
@@ -191,15 +191,15 @@ class Ledger:
 
         return lines_in(self._items_in(number), self._reader.terms, is_wanted, number)
 
-    # Balances.
+    # Computing running balances.
 
     def with_balances(self, lines: Sequence[Line]) -> Generator[None, None, list[Line]]:
-        """The `lines` follow each other, oldest first."""
+        """Returns the lines with their running balances. `lines` must be consecutive, oldest first."""
         extent = self._reader.extent
         whole_up_to = 0 if extent.removed_up_to else extent.gaps[0].after if extent.gaps else extent.index
         whole_from = extent.complete_from if extent.index >= self._holdings.index else MAX_INTEGER
-        forward = yield from self._from_zero([*takewhile(lambda line: line.place.log_index <= whole_up_to, lines)])
-        backward = yield from self._from_now([*takewhile(lambda line: line.place.log_index >= whole_from, lines[::-1])])
+        forward = yield from self._sum_forward([*takewhile(lambda line: line.place.log_index <= whole_up_to, lines)])
+        backward = yield from self._sum_back([*takewhile(lambda line: line.place.log_index >= whole_from, lines[::-1])])
         found = []
         for before, line in enumerate(lines):
             after = len(lines) - 1 - before
@@ -208,9 +208,9 @@ class Ledger:
             )
         return found
 
-    def _from_zero(self, lines: Sequence[Line]) -> Generator[None, None, list[int]]:
-        """The balance after each line, in fine units. Empty if they cannot be counted."""
-        balances = (yield from self._got_in(HistoryBlocks(0, lines[0].block - 1))) if lines else None
+    def _sum_forward(self, lines: Sequence[Line]) -> Generator[None, None, list[int]]:
+        """Returns the balance after each line in `fine_units`, summed from zero. Empty if that would take too long."""
+        balances = (yield from self._net_change(HistoryBlocks(0, lines[0].block - 1))) if lines else None
         if balances is None:
             return []
         for line in self._lines_in(lines[0].block)[: lines[0].position]:
@@ -221,12 +221,12 @@ class Ledger:
             found.append(balances[line.change.asset])
         return found
 
-    def _from_now(self, lines: Sequence[Line]) -> Generator[None, None, list[int]]:
-        """As `_from_zero`, for lines of which the newest comes first."""
-        since = (yield from self._got_in(HistoryBlocks(lines[0].block + 1, _FRESH))) if lines else None
+    def _sum_back(self, lines: Sequence[Line]) -> Generator[None, None, list[int]]:
+        """Like `_sum_forward`, but works back from the current balances. `lines` are newest first."""
+        since = (yield from self._net_change(HistoryBlocks(lines[0].block + 1, _FRESH))) if lines else None
         if since is None:
             return []
-        balances = self._at_end()
+        balances = self._final_balances()
         balances.subtract(since)
         for line in self._lines_in(lines[0].block)[lines[0].position + 1 :]:
             balances[line.change.asset] -= _amount_of(line)
@@ -237,7 +237,7 @@ class Ledger:
         return found
 
     def balances_before(self, time: int, block: int) -> Generator[None, None, dict[str, Number] | None]:
-        """The balances that were not zero before `time`, by asset. None if a gap hides them, or the ways disagree.
+        """Returns the non-zero balances just before `time`, by asset. None if they are unknown or inconsistent.
 
         `block` is the first one that has an item of that time or later. The holdings must not be from before `time`.
         """
@@ -245,15 +245,15 @@ class Ledger:
         last_before, first_after = self._indexes_around(time, block)
         counted = []
         if not extent.removed_up_to and all(first_after <= gap.after for gap in extent.gaps):
-            got = yield from self._got_in(HistoryBlocks(0, block - 1))
+            got = yield from self._net_change(HistoryBlocks(0, block - 1))
             if got is not None:
                 got.update(_sums_of(line for line in lines if line.place.timestamp < time))
                 counted.append(got)
         if last_before >= extent.complete_from:
-            since = yield from self._got_in(HistoryBlocks(block + 1, _FRESH))
+            since = yield from self._net_change(HistoryBlocks(block + 1, _FRESH))
             if since is not None:
                 since.update(_sums_of(line for line in lines if line.place.timestamp >= time))
-                counted.append(self._at_end())
+                counted.append(self._final_balances())
                 counted[-1].subtract(since)
         if not counted or counted[0] != counted[-1] or extent.index < self._holdings.index:
             return None
@@ -266,7 +266,7 @@ class Ledger:
         return {asset: balance for asset, balance in balances.items() if balance.mantissa}
 
     def _indexes_around(self, time: int, block: int) -> tuple[int, int]:
-        """The log indexes of anybody's last item before `time`, and of the next item. 0 and MAX_INTEGER without one."""
+        """Returns the log indexes of the last item before `time` (or 0) and of the next item (or MAX_INTEGER)."""
         connection = self._reader.connection
         (previous,) = connection.execute("SELECT max(number) FROM blocks WHERE number < ?", (block,)).fetchone()
         items = [] if previous is None else read_block(connection, previous)[-1:]
@@ -277,8 +277,8 @@ class Ledger:
             min((place.log_index for place in places if place.timestamp >= time), default=MAX_INTEGER),
         )
 
-    def _at_end(self) -> Counter[str]:
-        """The balances at the end of the history, which may have gone on since the question. In fine units."""
+    def _final_balances(self) -> Counter[str]:
+        """Returns the balances in `fine_units` at the history's end, which may be later than the query's holdings."""
         balances = Counter({one.asset: fine_units(*one.balance) for one in self._holdings.balances})
         latest = (
             line for block in self._blocks(HistoryBlocks(0, _FRESH, True)) for line in self._lines_in(block)[::-1]
@@ -286,8 +286,8 @@ class Ledger:
         balances.update(_sums_of(takewhile(lambda line: line.place.log_index > self._holdings.index, latest)))
         return balances
 
-    def _got_in(self, within: HistoryBlocks) -> Generator[None, None, Counter[str] | None]:
-        """What the account got in these blocks, in fine units by asset. None if too many of them are large."""
+    def _net_change(self, within: HistoryBlocks) -> Generator[None, None, Counter[str] | None]:
+        """Returns the account's net change in these blocks, in `fine_units` by asset. None if too many are large."""
         if within.first > within.last:
             return Counter()
         if any(islice(self._large_blocks(within), MOST_LARGE_BLOCKS, None)):
@@ -317,7 +317,7 @@ def _sums_of(lines: Iterable[Line]) -> Counter[str]:
 
 
 def _agreed(line: Line, counted: set[int]) -> Number | None:
-    """The balance after the line, if the ways have `counted` one that the exchange can have."""
+    """Returns the balance after this line, if the forward and backward sums agree on a valid amount."""
     decimals = line.change.amount.decimals
     units = Number(counted.pop(), MAX_DECIMALS).to_units(decimals) if len(counted) == 1 else None
     return None if units is None or abs(units) > MAX_INTEGER else Number(units, decimals)

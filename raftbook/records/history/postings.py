@@ -1,7 +1,7 @@
 # Compiled with mypyc.
-"""Notes in which blocks each account, symbol and order occurs. Pure.
+"""Builds the inverted index from each account, symbol and order to the blocks in which it occurs. Pure.
 
-The notes are rows. A row has a name, and is a list of postings. A posting has 32 bits: a key, a class and the place of
+The index consists of rows, each a named posting list. A posting has 32 bits: a key, a class and the place of
 a block, which is its position in its section (sections.py).
 
 | name of the row | key | class |
@@ -14,7 +14,7 @@ a block, which is its position in its section (sections.py).
 
 An order is "young" in the section in which it was accepted, and "old" in all later sections.
 
-Nearly every block that a search finds in these rows has an answer. One exception is two symbols with the same hash.
+Nearly every block that a search finds in these rows has a match. One exception is two symbols with the same hash.
 Rows are plain bytes, since an object for each posting would take longer than all the rest of writing.
 """
 
@@ -81,14 +81,14 @@ TRADES: Final = 1
 TRANSFERS: Final = 2
 LISTS: Final = 3
 SETTLED: Final = 4
-"""Trades that were backed by money. TRADES are the others. Ended orders have the classes from 5 to 12."""
+"""The posting class of trades that moved money. Other trades have TRADES. Ended orders have the classes 5 to 12."""
 ADJUSTED: Final = 14
-"""Money that a correction or a dividend has moved."""
+"""The posting class of balance changes by a trade correction or a dividend."""
 PAYOUTS: Final = 15
 
 ANYBODY: Final = "*"
 YOUNG: Final = "!"
-"""The names of the rows of young orders begin with this. They sort before all other names."""
+"""The name prefix of the rows for orders accepted in the same section. It sorts before all other names."""
 _ORDER_BITS: Final = 8
 _ORDER_MASK: Final = (1 << _ORDER_BITS) - 1
 
@@ -98,7 +98,7 @@ def class_of_ends(status: int, side: int) -> int:
 
 
 def name_key(name: str) -> int:
-    """The key of a symbol or an asset."""
+    """Hashes a symbol or an asset into a posting key."""
     return crc32(name.encode()) & _KEY_MASK
 
 
@@ -107,19 +107,19 @@ def order_key(order_id: i64) -> i64:
 
 
 def young_row(order_id: int) -> str:
-    """The row of an order in the section in which it was accepted."""
+    """Returns the name of the order's index row in the section in which it was accepted."""
     return f"{YOUNG}{order_id >> _ORDER_BITS}"
 
 
 def old_row(order_id: int) -> str:
-    """The row of an order in all later sections."""
+    """Returns the name of the order's index row in the sections after its acceptance."""
     return f"#{order_id >> _ORDER_BITS}"
 
 
 def places_in(row: bytes, keys: set[int] | None, classes: i64) -> list[int]:
-    """The places of the postings with one of the keys (None: any), and a class whose bit is set in `classes`."""
+    """Returns the block positions of the postings that match `keys` (None: any) and the bit mask `classes`."""
     if keys is not None and len(keys) == 1:
-        row = _narrowed(row, min(keys))
+        row = _prefilter(row, min(keys))
     places: list[int] = []
     last: i64 = NONE
     at: i64
@@ -135,8 +135,8 @@ def places_in(row: bytes, keys: set[int] | None, classes: i64) -> list[int]:
     return places
 
 
-def _narrowed(row: bytes, key: int) -> bytes:
-    """The postings whose two high bytes fit the key. On an old venue, a row has millions of others."""
+def _prefilter(row: bytes, key: int) -> bytes:
+    """Returns the postings whose two high bytes match the key, by a fast byte search. A row can have millions."""
     high, out = (key << _KEY_SHIFT).to_bytes(_POSTING_BYTES, "little")[2:], BytesWriter()
     at = row.find(high)
     while at >= 0:
@@ -147,7 +147,7 @@ def _narrowed(row: bytes, key: int) -> bytes:
 
 
 def summary_of(row: bytes, place: i64) -> bytes:
-    """One posting with this place for each key and class of the row."""
+    """Summarizes a child's row for its parent: one posting for each distinct key and class, pointing to `place`."""
     out = BytesWriter()
     at: i64
     tags: set[int] = set()
@@ -161,7 +161,7 @@ def summary_of(row: bytes, place: i64) -> bytes:
 
 
 def orders_changed_by(item: bytes) -> list[int]:
-    """The ids of the orders, if the item is a change."""
+    """Returns the ids of the orders affected by a replace, trigger, activation or prevented match; otherwise none."""
     kind: i64 = kind_of(item)
     if kind == PREVENTED:
         match = decode_match(item)
@@ -170,7 +170,7 @@ def orders_changed_by(item: bytes) -> list[int]:
 
 
 def add_money(sums: Sums, items: list[bytes]) -> None:
-    """Add the trades, transfers, payouts and adjustments among these items."""
+    """Adds the trades, transfers, payouts and adjustments among these items to `sums`."""
     fields = Fields()
     for item in items:
         kind: i64 = kind_of(item)
@@ -202,27 +202,27 @@ class _Row:
         self.postings = BytesWriter()
         self.traded: int = NONE
         self.ended: int = NONE
-        """The last posting of a trade, and that of an ended order. They are kept so as not to write them twice."""
+        """The last postings written for a trade and for an ended order, kept to skip duplicates."""
 
 
 @final
 class Postings:
-    """The rows and the `sums` of up to PLACES blocks. The block with the number `first` has place 0."""
+    """The in-memory index and `sums` of up to PLACES blocks. Block number `first` has position 0."""
 
     def __init__(self, first: int) -> None:
         self.first = first
         self.block_count = 0
         self.last_trade_id: i64 = 0
-        """0 if these blocks have no trade."""
+        """The id of the last trade in these blocks, or 0 if they have none."""
         self.sums = Sums()
         self._fields = Fields()
         self._fees: set[int] = set()
-        """The postings for COLLECTED of the block at work."""
+        """The fee postings of the current block, for the row COLLECTED."""
         self._rows: dict[str, _Row] = {}
         self._young_from: int = MAX_INTEGER
-        """The first order that was accepted in these blocks."""
+        """The id of the first order accepted in these blocks."""
         self._order_rows: dict[int, BytesWriter] = {}
-        """The rows of orders again. Their key here is a number, which is faster to compute than a name."""
+        """The order rows of `_rows`, keyed by a number, which is faster to compute than a name."""
         self._symbol_bits: dict[str, int] = {}
         """The key of each symbol and asset, shifted to its bits in a posting."""
 
@@ -234,7 +234,7 @@ class Postings:
         return b"" if row is None else row.postings.getvalue()
 
     def add_block(self, items: list[bytes], minutes: Minutes) -> int | None:
-        """Note the next block, and add its trades to `minutes`. Returns the first order id that it accepted."""
+        """Indexes the next block, and adds its trades to `minutes`. Returns the id of its first accepted order."""
         place, fields, rows = self.block_count, self._fields, self._rows
         assert place < PLACES, "a section is full"
         first_order_id: int | None = None
@@ -251,7 +251,7 @@ class Postings:
                 minutes.add(
                     symbol, fields.timestamp, fields.trade_id, fields.price, fields.quantity, is_bought=fields.is_bought
                 )
-                posting = self._note_money(bits) if fields.is_settled else bits | TRADES << _PLACE_BITS
+                posting = self._index_settled_trade(bits) if fields.is_settled else bits | TRADES << _PLACE_BITS
                 for account in (fields.maker_account, fields.account):
                     row = rows.get(account) or self._row(account)
                     if row.traded != posting:
@@ -276,11 +276,11 @@ class Postings:
                     row.ended = posting
                     write_i32_le(row.postings, posting)
             elif kind in (ORDER_ACCEPTED, TRANSFERRED, POSITION_SETTLED):
-                posting = self._note_list(item, place) if kind == ORDER_ACCEPTED else self._note_payment(item, place)
+                posting = self._index_list(item, place) if kind == ORDER_ACCEPTED else self._index_payment(item, place)
             else:
                 if kind == ACCEPTED and first_order_id is None:
                     first_order_id = head_of(item).number
-                order_ids += self._note_other(item, place)
+                order_ids += self._index_other(item, place)
                 continue
             of_anybody.add(posting)
         self._young_from = min(self._young_from, first_order_id or MAX_INTEGER)
@@ -288,14 +288,14 @@ class Postings:
         return first_order_id
 
     def _end_block(self, of_anybody: set[int], order_ids: list[int]) -> None:
-        self._note(ANYBODY, of_anybody)
-        self._note(COLLECTED, self._fees)
+        self._add_postings(ANYBODY, of_anybody)
+        self._add_postings(COLLECTED, self._fees)
         self._fees.clear()
-        self._note_orders(order_ids, self.block_count)
+        self._index_orders(order_ids, self.block_count)
         self.block_count += 1
 
-    def _note_money(self, bits: int) -> int:
-        """Of the trade that was just read. `bits` are its key and its place. Returns the posting."""
+    def _index_settled_trade(self, bits: int) -> int:
+        """Records the sums and fees of the trade in `_fields`, and returns its posting. `bits` has key and position."""
         trade = self._fields
         _add_trade(self.sums, trade)
         side: int = trade.side
@@ -305,37 +305,37 @@ class Postings:
             self._fees.add(bits | (BUY + SELL - side) << _PLACE_BITS)
         return bits | SETTLED << _PLACE_BITS
 
-    def _note_payment(self, item: bytes, place: int) -> int:
-        """A transfer or a payout. Returns the posting."""
+    def _index_payment(self, item: bytes, place: int) -> int:
+        """Indexes a transfer or a payout, and returns its posting."""
         if kind_of(item) == POSITION_SETTLED:
             payout = decode_payout(item)
             self.sums.add_changes(changes_by_payout(payout))
             posting = self._bits_of(payout.symbol) | PAYOUTS << _PLACE_BITS | place
-            self._note(payout.account, {posting})
+            self._add_postings(payout.account, {posting})
             return posting
         transfer = decode_transfer(item)
         self.sums.add_changes(changes_by_transfer(transfer))
         posting = self._bits_of(transfer.asset) | TRANSFERS << _PLACE_BITS | place
         for account in {transfer.account, transfer.to_account or transfer.account}:
-            self._note(account, {posting})
+            self._add_postings(account, {posting})
         return posting
 
-    def _note_other(self, item: bytes, place: int) -> list[int]:
-        """An item that the row ANYBODY leaves out. Returns the ids of the orders that it has changed."""
+    def _index_other(self, item: bytes, place: int) -> list[int]:
+        """Indexes an item that has no posting in the row ANYBODY. Returns the ids of the orders that it changed."""
         if kind_of(item) == MONEY_MOVED:
             change = change_by_movement(decode_movement(item))
             self.sums.add_changes([change])
             posting = self._bits_of(change.asset) | ADJUSTED << _PLACE_BITS | place
-            self._note(change.account, {posting})
+            self._add_postings(change.account, {posting})
             if is_collected(change):
                 self._fees.add(posting)
         return orders_changed_by(item)
 
-    def _note_list(self, item: bytes, place: int) -> int:
-        """Returns the posting."""
+    def _index_list(self, item: bytes, place: int) -> int:
+        """Indexes the acceptance of an order list, and returns its posting."""
         self._fields.read_order(item)
         posting = self._bits_of(self._fields.symbol) | LISTS << _PLACE_BITS | place
-        self._note(self._fields.account, {posting})
+        self._add_postings(self._fields.account, {posting})
         return posting
 
     def _row(self, name: str) -> _Row:
@@ -344,7 +344,7 @@ class Postings:
             row = self._rows[name] = _Row()
         return row
 
-    def _note(self, name: str, postings: set[int]) -> None:
+    def _add_postings(self, name: str, postings: set[int]) -> None:
         if postings:
             row = self._row(name).postings
             for posting in postings:
@@ -356,12 +356,12 @@ class Postings:
             bits = self._symbol_bits[symbol] = name_key(symbol) << _KEY_SHIFT
         return bits
 
-    def _note_orders(self, order_ids: list[int], place: int) -> None:
+    def _index_orders(self, order_ids: list[int], place: int) -> None:
         rows, young_from = self._order_rows, self._young_from
         for order_id in order_ids:
             number = order_id >> _ORDER_BITS if order_id < young_from else ~(order_id >> _ORDER_BITS)
             row = rows.get(number)
             if row is None:
                 row = rows[number] = self._row(young_row(order_id) if number < 0 else old_row(order_id)).postings
-            posting = (order_id & _ORDER_MASK) << _KEY_SHIFT | place  # The class ORDER is 0.
+            posting = (order_id & _ORDER_MASK) << _KEY_SHIFT | place  # No class bits are needed: ORDER is 0.
             write_i32_le(row, posting)

@@ -1,9 +1,9 @@
 """Proofs of origin. They show which log a file belongs to, even after that log is compacted.
 
-A proof says that the entry at a log index executed a certain command: a sequence of an origin. An origin names one
-start of one node, and the state keeps the last sequence of each for good (`watermarks`). Another cluster has other
-origins. A restore restarts all nodes, so the restored log never gets the commands of the past that it abandons.
-So a log that has executed this command is the file's log up to that index.
+A proof says that the entry at a log index executed a certain command, identified by origin and sequence number. An
+origin is one run of one node, and the state keeps the last sequence of each forever (`watermarks`). Another cluster has
+other origins. A restore restarts all nodes, so the restored log never gets the commands that the restore discarded. So
+a log that has executed this command is the file's log up to that index.
 
 A cluster id would prove less: two restores of one backup have the same id, and so has a copied folder.
 """
@@ -21,7 +21,7 @@ PROOFS_TABLE: Final = (
     "WITHOUT ROWID;"
 )
 _ENTRIES_PER_PART: Final = 4_096
-"""The file keeps the newest proof of each origin in each such part of the log."""
+"""The file keeps one proof, the newest, for each origin in each range of this many log entries."""
 
 
 class Proof(NamedTuple):
@@ -46,7 +46,7 @@ def read_proofs(connection: Connection) -> Iterator[Proof]:
 
 
 def proven_index(proofs: Iterable[Proof], watermarks: Mapping[str, int]) -> int:
-    """The log index up to which a file with these proofs belongs to the log with these watermarks."""
+    """Returns the log index of the newest proof whose command this log has executed, or 0."""
     return next((proof.log_index for proof in proofs if proof.holds(watermarks)), 0)
 
 

@@ -1,8 +1,8 @@
-"""What can be asked of the history, and the answers. search/ finds them.
+"""The history's query and result types. search/ runs the queries.
 
 Items are found by their place in the log, which is the same on all nodes. So a cursor is valid on every node, and a
 page neither skips nor repeats anything while trades go on. A cursor is `(log index, count)`: the next page begins in
-that entry, after so many of the entry's answers.
+that entry, after its first `count` results.
 """
 
 from __future__ import annotations
@@ -21,16 +21,16 @@ Cursor = tuple[int, int]
 
 TAKER: Final = 1
 CLOSES: Final = 2
-"""What the note of a fill says: it is the taker's, and its order ended with it as `filled`."""
+"""Flags in a fill's `FoundItem.note`. TAKER: it is the taker's side. CLOSES: it filled the order completely."""
 LAST_MIDNIGHT: Final = MAX_INTEGER - MAX_INTEGER % DAY_NS
 
 
 class Find(Struct, frozen=True, array_like=True, tag="find"):
-    """Trades, fills, ended orders, transfers, settlements or lists that meet all conditions. None allows everything.
+    """A query for the trades, fills, ended orders, transfers, settlements or order lists that match all filters.
 
-    One of `accounts` takes part. Their time is not before `from_time`, and before `to_time`. Of `order_id`, only what
-    happened until it ended is found, and the oldest comes first. A list is found by its acceptance, whether it has
-    ended or not. The answer is the `order_accepted` of its first order.
+    A filter of None matches everything. A result involves one of `accounts`, and has `from_time <= time < to_time`.
+    With `order_id`, results come oldest first, and stop when that order ends. An order list is found by its acceptance,
+    whether it has ended or not. Its result is the `order_accepted` of its first order.
     """
 
     what: Literal["trades", "fills", "orders", "transfers", "lists", "settlements"]
@@ -49,7 +49,7 @@ class Find(Struct, frozen=True, array_like=True, tag="find"):
 
 
 class FindLedger(Struct, frozen=True, array_like=True, tag="ledger"):
-    """The lines of an account up to the log index of `holdings`. Of `page`, only times and paging count."""
+    """A query for an account's ledger up to `holdings.index`. Only the time range and paging of `page` are used."""
 
     account: str
     asset: str | None
@@ -58,7 +58,7 @@ class FindLedger(Struct, frozen=True, array_like=True, tag="ledger"):
 
 
 class FindBalances(Struct, frozen=True, array_like=True, tag="balances"):
-    """What an account had before the time `before`. Log time has reached that time at the log index of `holdings`."""
+    """A query for an account's balances just before the time `before`. `holdings` must be from that time or later."""
 
     account: str
     before: int
@@ -66,26 +66,26 @@ class FindBalances(Struct, frozen=True, array_like=True, tag="balances"):
 
 
 class FindFees(Struct, frozen=True, array_like=True, tag="fees"):
-    """The Totals of all fees: the folded row COLLECTED."""
+    """A query for the total fees collected. The result is a Totals with the row COLLECTED, by asset."""
 
 
 class FindCameIn(Struct, frozen=True, array_like=True, tag="came_in"):
-    """The Totals of all transfers up to this log index: the row CAME_IN."""
+    """A query for the net transfers up to log index `up_to`. The result is a Totals with the row CAME_IN."""
 
     up_to: int
 
 
 class FindRoom(Struct, frozen=True, array_like=True, tag="room"):
-    """How full the history is under this limit, and how it has grown until `time`."""
+    """A query for the history's size relative to `max_bytes`, and its growth up to `time`."""
 
     max_bytes: int
     time: int
 
 
 class FindCandles(Struct, frozen=True, array_like=True, tag="candles"):
-    """The latest `limit` candles that begin before `to_time`, or with `from_time` the first ones from there on.
+    """A query for the last `limit` candles that start before `to_time`, or the first `limit` from `from_time` on.
 
-    `interval` is one of ALL_INTERVALS, in the time zone `zone_ns` ahead of UTC. `from_time` is the beginning of one.
+    `interval` is one of ALL_INTERVALS, in the time zone `zone_ns` ahead of UTC. `from_time` must start an interval.
     """
 
     symbol: str
@@ -97,7 +97,7 @@ class FindCandles(Struct, frozen=True, array_like=True, tag="candles"):
 
 
 class FindWindows(Struct, frozen=True, array_like=True, tag="windows"):
-    """Of each symbol, one candle from `from_time` until `to_time`, both whole minutes, and the minute before."""
+    """A query for each symbol's candle over a window of whole minutes, and its last minute candle before that."""
 
     symbols: tuple[str, ...]
     from_time: int
@@ -105,7 +105,7 @@ class FindWindows(Struct, frozen=True, array_like=True, tag="windows"):
 
 
 class FindAggregates(Struct, frozen=True, array_like=True, tag="aggregates"):
-    """The first `limit` aggregates, or with `is_latest` the last ones. None begins before `from_trade_id`."""
+    """A query for the first `limit` aggregate trades that start from `from_trade_id` on; with `is_latest`, the last."""
 
     symbol: str
     limit: int
@@ -116,42 +116,42 @@ class FindAggregates(Struct, frozen=True, array_like=True, tag="aggregates"):
 
 
 class FindDays(Struct, frozen=True, array_like=True, tag="days"):
-    """Of each symbol, the last day with a trade, the 24 hours up to `time`, and the last minute before them."""
+    """A query for each symbol's candles: its last trading day, the 24 hours to `time`, and the last earlier minute."""
 
     symbols: tuple[str, ...]
     time: int
 
 
 class FindAcceptances(Struct, frozen=True, array_like=True, tag="acceptances"):
-    """When these orders were accepted, whether they have ended or not."""
+    """A query for the acceptance times of these orders, whether open or ended."""
 
     order_ids: tuple[int, ...]
 
 
 class FindEnds(Struct, frozen=True, array_like=True, tag="ends"):
-    """How these orders of an account ended, by rising id. Those that are open are left out."""
+    """A query for the final events of these orders of an account, by ascending id. Open orders are omitted."""
 
     account: str
     order_ids: tuple[int, ...]
 
 
 class FindChanges(Struct, frozen=True, array_like=True, tag="changes"):
-    """The changes (items.py) of each of these orders, oldest first. The note of an answer is the id of its order."""
+    """A query for the changes (items.py) of each order, oldest first. Each result's `note` is its order id."""
 
     order_ids: tuple[int, ...]
 
 
 class FindLastTrades(Struct, frozen=True, array_like=True, tag="last_trades"):
-    """The last trade of each of these orders. The note of an answer is the id of its order."""
+    """A query for the last trade of each order. Each result's `note` is its order id."""
 
     order_ids: tuple[int, ...]
 
 
 class FindItems(Struct, frozen=True, array_like=True, tag="items"):
-    """The next items after log index `after` and up to `up_to`, without the first `offset`, for another node.
+    """A peer's query for a page of the items after log index `after` and up to `up_to`, skipping the first `offset`.
 
-    With `wants_remains`, the remains (remains.py) stand in for items that were removed. An empty range then asks for
-    the remains up to its log index.
+    With `wants_remains`, removed items are replaced by their totals and daily candles (remains.py). An empty range then
+    asks only for those, up to its log index.
     """
 
     after: int
@@ -161,9 +161,9 @@ class FindItems(Struct, frozen=True, array_like=True, tag="items"):
 
 
 class FindStretch(Struct, frozen=True, array_like=True, tag="stretch"):
-    """All that `accounts` took part in, in the next items up to log index `up_to`. The cursor counts all items.
+    """A query for the next batch of activity of `accounts`, up to log index `up_to`.
 
-    `last` is that of the stretch before.
+    The cursor counts the items of all accounts. `last` is the previous result's `Stretch.last`.
     """
 
     cursor: Cursor
@@ -174,11 +174,11 @@ class FindStretch(Struct, frozen=True, array_like=True, tag="stretch"):
 
 
 class FindExtent(Struct, frozen=True, array_like=True, tag="extent"):
-    """Which log indexes the history covers."""
+    """A query for the log indexes that the history covers."""
 
 
 class FindChecksum(Struct, frozen=True, array_like=True, tag="checksum"):
-    """The checksum of the items after log index `after` and up to `up_to`, or of the first part of them."""
+    """A query for the checksum of the items after log index `after` and up to `up_to`. It may cover only a prefix."""
 
     after: int
     up_to: int
@@ -207,14 +207,14 @@ Query = (
 
 
 class FoundItem(Struct, frozen=True, array_like=True, gc=False):
-    """An item that was found. The note of an ended order is the time when it was accepted, 0 if that is not known."""
+    """One query result. For an ended order, `note` is its acceptance time, or 0 if that is unknown."""
 
     item: bytes
     note: int = 0
 
 
 class Page(Struct, frozen=True, array_like=True):
-    """`cursor` is that of the next page, None after the last one. From `complete_from` on, no log index is missing."""
+    """A page of results. `cursor` starts the next page, if any. No log index is missing from `complete_from` on."""
 
     complete_from: int
     answers: list[FoundItem]
@@ -230,13 +230,12 @@ class Lines(Struct, frozen=True, array_like=True):
 
 
 class Stretch(Struct, frozen=True, array_like=True):
-    """What each `Find.what` finds in a stretch, and its ledger lines without balances. `cursor` begins the next one.
+    """A batch of activity: results by `Find.what`, and ledger lines without balances. `cursor` starts the next.
 
-    If there are more items, `timestamp` is that of its last one. If the history lacks the beginning of the stretch, it
-    is empty, and `resumes_at` is the next log index that the history has.
-
-    `last` is the latest entry with items before the cursor. It has the time 0 at the start and after a gap. It is None
-    if the question's `last` does not match this history. `corrected_trades` are the ids of those that it takes back.
+    If more items follow, `timestamp` is the time of this batch's last item. If the history lacks the start of the
+    batch, the batch is empty, and `resumes_at` is the next log index that the history has. `last` is the latest entry
+    with items before the cursor. Its time is 0 at the start and after a gap. It is None if the query's `last` does not
+    match this history. `corrected_trades` are the ids of the trades busted in this batch.
     """
 
     cursor: Cursor
@@ -249,7 +248,7 @@ class Stretch(Struct, frozen=True, array_like=True):
 
 
 class Balances(Struct, frozen=True, array_like=True):
-    """The balances that are not zero, by asset. None if the history cannot count them."""
+    """The non-zero balances by asset, or None if the history cannot compute them."""
 
     balances: dict[str, Number] | None
 
@@ -269,47 +268,47 @@ class Room(Struct, frozen=True, array_like=True):
 
 
 class Totals(Struct, frozen=True, array_like=True):
-    """A row of money/sums.py. None if the history cannot add up the whole log."""
+    """An encoded row of sums (money/sums.py), or None if the history cannot total the whole log."""
 
     row: bytes | None
 
 
 class Candles(Struct, frozen=True, array_like=True):
-    """Oldest first. Trades before `known_from` (ns) are not in them."""
+    """Candles, oldest first. They may lack trades before `known_from` (ns)."""
 
     known_from: int
     candles: list[Candle]
 
 
 class Windows(Struct, frozen=True, array_like=True):
-    """By symbol: the candles of the window, and of the minute before. None without a trade."""
+    """By symbol: the window's candle, and the last minute candle before it. Each is None if there was no trade."""
 
     windows: dict[str, tuple[Candle | None, Candle | None]]
 
 
 class Aggregates(Struct, frozen=True, array_like=True):
-    """Oldest first."""
+    """Aggregate trades, oldest first."""
 
     aggregates: list[Aggregate]
 
 
 class Days(Struct, frozen=True, array_like=True):
-    """By symbol: the candles of the day, of the last 24 hours, and of the minute before. None without a trade."""
+    """By symbol: the three candles that FindDays asks for. Each is None if there was no trade."""
 
     days: dict[str, tuple[Candle | None, Candle | None, Candle | None]]
 
 
 class Acceptances(Struct, frozen=True, array_like=True):
-    """Times in ns, in the order of the question. 0 if a time is not known."""
+    """Acceptance times in ns, in the order of the query's ids. An unknown time is 0."""
 
     times: list[int]
 
 
 class Items(Struct, frozen=True, array_like=True):
-    """All items up to log index `through`, and perhaps the first ones of the next entry, compressed.
+    """A compressed page for a peer: all items up to log index `through`, and perhaps the start of the next entry.
 
-    From `complete_from` up to `through`, the node that answers misses none. If it lacks the first log index that was
-    asked for, there are no items, and `complete_from` says where its next part begins.
+    The sender's history is complete from `complete_from` to `through`. If it lacks the first requested log index, the
+    page is empty, and `complete_from` says where its data resumes.
     """
 
     complete_from: int
@@ -317,13 +316,13 @@ class Items(Struct, frozen=True, array_like=True):
     item_count: int
     items: bytes
     remains: bytes = b""
-    """The compressed Remains up to `through`, if they were wanted."""
+    """The compressed Remains up to `through`, if the query set `wants_remains`."""
 
 
 class Checksum(Struct, frozen=True, array_like=True):
     """The CRC-32 of the items up to log index `through`. It does not depend on how they are packed.
 
-    It ends at the first gap. If the range begins in a gap, `through` is the `after` of the question.
+    It ends at the first gap. If the range begins in a gap, `through` is the query's `after`.
     """
 
     through: int

@@ -28,7 +28,7 @@ from raftbook.records.history.selection import items_with
 _LOST_AND_FOUND: Final = "lost_and_found"
 _BLOCK_WIDTH: Final = 7
 _CHECKSUM_WIDTH: Final = 5
-"""A proof has as many columns."""
+"""The number of columns in `checksums`, and also in `proofs`."""
 
 
 def is_recovered(connection: Connection, *, is_damaged: bool = False) -> bool:
@@ -42,38 +42,38 @@ def is_recovered(connection: Connection, *, is_damaged: bool = False) -> bool:
     return _LOST_AND_FOUND in names or (is_rewritten and (is_damaged or names[-1:] != ["state"]))
 
 
-def _as_written(found: Row) -> Row:
-    """Turns a row of `lost_and_found` into that of its table. A primary key stands apart, and leaves a NULL."""
+def _original_row(found: Row) -> Row:
+    """Restores the original row from `lost_and_found`, which stores an integer primary key in a separate column."""
     _, _, width, key, first, *rest = found
     return (key if first is None else first, *rest)[:width]
 
 
 def _rows(connection: Connection, *tables: str) -> Iterator[tuple[int, Row]]:
-    """Yields the rows of these tables with their first column, and all lost ones with their negative rowid."""
+    """Yields (key, row) for these tables and `lost_and_found`. The key is column 0, or a lost row's negated rowid."""
     present = {name for (name,) in connection.execute("SELECT name FROM sqlite_master")}
     for table in present.intersection(tables):
         yield from ((row[0], row) for row in connection.execute(f"SELECT * FROM {table}"))  # noqa: S608
     if _LOST_AND_FOUND in present:
         yield from (
-            (-row[0], _as_written(row[1:])) for row in connection.execute("SELECT rowid, * FROM lost_and_found")
+            (-row[0], _original_row(row[1:])) for row in connection.execute("SELECT rowid, * FROM lost_and_found")
         )
 
 
 def _items(connection: Connection, key: int) -> list[bytes]:
     if key < 0:
         return items_in(
-            _as_written(connection.execute("SELECT * FROM lost_and_found WHERE rowid = -?", (key,)).fetchone())
+            _original_row(connection.execute("SELECT * FROM lost_and_found WHERE rowid = -?", (key,)).fetchone())
         )
     return items_in(connection.execute("SELECT * FROM blocks WHERE number = ?", (key,)).fetchone())
 
 
 class Recovered:
-    """The sound blocks of such a file. It takes O(file) to find them, and 16 bytes for each."""
+    """The intact blocks of a file made by `.recover`. Finding them takes O(file), and 16 bytes of memory per block."""
 
     def __init__(self, connection: Connection) -> None:
         """Raises DamagedFileError if the file does not say where the history had gaps."""
         self.proofs: list[Proof] = []
-        """Newest first."""
+        """The intact proofs, newest first."""
         self._last_indexes, self._keys = array("q"), array("q")
         checksums: set[Row] = set()
         connection.execute("CREATE TEMP TABLE sound (key, number, last_index, last_time, first_order_id)")
@@ -91,7 +91,7 @@ class Recovered:
 
     @staticmethod
     def _written_extent(connection: Connection, checksums: set[Row]) -> Extent:
-        """The extent that the history had, up to the end of its blocks at most."""
+        """Returns the extent stored in the file, truncated to where its blocks end."""
         head: Row = ()
         written, ends = None, []
         for _, row in _rows(connection, "head", "extent", "fresh"):
@@ -109,15 +109,15 @@ class Recovered:
         return Extent(index, written.removed_up_to, written.gaps).ending_at(min([index, *ends]))
 
     def _extent_of_runs(self, connection: Connection, extent: Extent) -> Extent:
-        """Notes the blocks in their order. Returns `extent` with a gap wherever one may be missing."""
+        """Records the order of the blocks. Returns `extent` with a gap wherever a block may be missing."""
         sql = "SELECT min(first_order_id) FROM sound WHERE number >= ?"
-        # Otherwise the limits have removed blocks, or the conversion of an older file has put some before this one.
+        # Order 1 marks the true start. Without it, retention has removed blocks, or converted blocks come earlier.
         has_beginning = connection.execute(sql, (FIRST_NEW_BLOCK,)).fetchone() == (1,)
         expected, last, latest = FIRST_NEW_BLOCK if has_beginning else 0, 0, 0
         sql = "SELECT * FROM sound WHERE last_index > ? AND last_index <= ? ORDER BY number, last_time DESC"
         for key, number, last_index, time, _ in connection.execute(sql, (extent.removed_up_to, extent.index)):
             if self._keys and (number < expected or time < latest or last_index < last):
-                continue  # A deleted block is older than the one that has its place.
+                continue  # Skip a deleted block that `.recover` brought back: it is older than its replacement.
             if number != expected:
                 items = _items(connection, key)
                 extent = extent.with_gap(Span(last - 1, log_index_of(items[0]) if items else last_index))

@@ -1,12 +1,12 @@
-"""What stays of the entries that the limits have removed: daily candles, the fees, and what transfers have moved.
+"""The *remains*: the daily candles, fee totals and net transfers of the entries that retention has removed.
 
 Entries are counted whole, up to `Extent.removed_up_to`, although some items of the last one may still be in the file.
-The sums are valid only if they have counted every entry up to there. They are not if a gap was removed, or if an
-earlier release has removed something. Sums and candles are kept in any case.
+The sums are valid only if they include every entry up to there. They do not if a gap was removed, or if an earlier
+release has removed something. Sums and candles are kept in any case.
 
-A file may be cut back to before the last counted entry, usually because the node has not applied its log yet. The
-remains then wait. They are valid again if their last item comes again, and their witness. That is their last item that
-is not at a whole second, since two different logs can have the same step of a schedule.
+A file may be truncated to before the last counted entry, usually because the node has not applied its log yet. The
+remains are then suspended until their last item and their *witness* are stored again. The witness is their last item
+that is not at a whole second, since two different logs can contain the same scheduled event.
 """
 
 from __future__ import annotations
@@ -40,13 +40,13 @@ CREATE TABLE IF NOT EXISTS removed_days (
 """
 SUMS: Final = "sums"
 DAYS: Final = "days"
-"""`is_whole` is 1, 0, or the one of these two parts that damage has spared. Earlier releases read a text as 0."""
+"""Values of `removed.is_whole` besides 1 and 0: only this part survived damage. Earlier releases read them as 0."""
 _SET_DAY: Final = f"INSERT OR REPLACE INTO removed_days VALUES (?, ?, {CANDLE_MARKS})"  # noqa: S608
 _SET_SUM: Final = "INSERT OR REPLACE INTO removed_sums VALUES (?, ?, ?)"
 
 
 class Remains(NamedTuple):
-    """The rows of the three tables, in a history that has removed the entries up to `up_to`. Peers send them too."""
+    """The rows of the three `removed*` tables, which summarize the entries up to `up_to`. Also sent between peers."""
 
     up_to: int
     removed: list[Row]
@@ -61,12 +61,12 @@ def read_remains(connection: Connection, up_to: int) -> Remains:
 def removed_days(
     connection: Connection, symbol: str, times: tuple[int, int], up_to: int, order: str = "ASC"
 ) -> Iterator[Candle]:
-    """Yields the days that begin between the two times, and have no trade after the log index `up_to`."""
+    """Yields the daily candles of removed trades that start within `times` and end by log index `up_to`."""
     condition = f"WHERE symbol = ? AND start >= ? AND start < ? ORDER BY start {order}"
     return (candle_from(row[2:]) for row in REMOVED_DAYS.rows(connection, condition, symbol, *times) if row[1] <= up_to)
 
 
-def _wholeness(connection: Connection, extent: Extent) -> int | str:
+def _completeness(connection: Connection, extent: Extent) -> int | str:
     if not extent.removed_up_to:
         return 1
     rows = REMOVED.all(connection)
@@ -74,12 +74,12 @@ def _wholeness(connection: Connection, extent: Extent) -> int | str:
 
 
 def are_whole(connection: Connection, extent: Extent, part: str = "") -> bool:
-    """Whether the remains, or one `part` of them, have counted all that was removed."""
-    return _wholeness(connection, extent) in (1, part)
+    """Whether the totals and daily candles, or only one `part` (SUMS or DAYS), include every removed entry."""
+    return _completeness(connection, extent) in (1, part)
 
 
 def removed_sums(connection: Connection, extent: Extent, name: str) -> Sums:
-    """The row COLLECTED or CAME_IN."""
+    """Returns the totals of the removed entries. `name` is COLLECTED for fees, or CAME_IN for transfers."""
     sums = Sums()
     if extent.removed_up_to:
         rows = REMOVED_SUMS.rows(connection, "WHERE name = ? ORDER BY key", name)
@@ -91,13 +91,13 @@ def cut_remains(connection: Connection, index: int) -> None:
     connection.execute("UPDATE removed SET cut_at = ?1 WHERE ifnull(cut_at, last_index) > ?1", (index,))
 
 
-def _waiting(connection: Connection) -> list[Row]:
+def _suspended_rows(connection: Connection) -> list[Row]:
     return [row for row in REMOVED.all(connection) if row[-1] is not None]
 
 
 def resumed(connection: Connection, items: Sequence[bytes], extent: Extent) -> Extent:
-    """Decide on waiting remains, if the new `items` have come as far. Returns the extent that goes with the remains."""
-    for index, last_item, witness, _, cut_at in _waiting(connection):
+    """Restores suspended remains if the new `items` confirm them, or drops them on a mismatch. Returns the extent."""
+    for index, last_item, witness, _, cut_at in _suspended_rows(connection):
         same_up_to = cut_at
         for at, item in ((log_index_of(witness) if witness else 0, witness), (index, last_item)):
             if same_up_to < at <= extent.index:
@@ -121,7 +121,7 @@ def write_remains(copy: Connection, remains: Remains) -> None:
 
 
 def begin_candles(copy: Connection, removed_up_to: int) -> None:
-    """The last removed day may have more trades, so a history without items begins its candles with that day."""
+    """Seeds an empty history's candles with the last removed day, since more trades of that day may follow."""
     copy.execute("DELETE FROM candles")
     copy.execute(
         f"INSERT INTO candles SELECT symbol, ?, {CANDLE_COLUMNS} FROM removed_days "  # noqa: S608
@@ -131,7 +131,7 @@ def begin_candles(copy: Connection, removed_up_to: int) -> None:
 
 
 class Removal:
-    """Counts the entries after those that `extent` has removed, up to `index`."""
+    """Accumulates the totals and daily candles of the entries being removed: after `removed_up_to`, up to `index`."""
 
     def __init__(self, extent: Extent, index: int) -> None:
         self._extent, self._index = extent, index
@@ -139,7 +139,7 @@ class Removal:
         self._last_indexes: dict[tuple[str, int], int] = {}
         self._sums = Sums()
         self.days: dict[tuple[str, int], Candle] = {}
-        """By symbol and start."""
+        """The daily candles of the removed trades, by symbol and start time."""
         self.is_whole = all(gap.after >= index for gap in extent.gaps)
 
     def add(self, items: list[bytes]) -> None:
@@ -156,13 +156,13 @@ class Removal:
 
     def write(self, connection: Connection, terms: TermsCache) -> None:
         after = self._extent.removed_up_to
-        if _waiting(connection):
+        if _suspended_rows(connection):
             return
         for (symbol, start), day in self.days.items():
             before = next(removed_days(connection, symbol, (start, start + 1), after), None)
             whole = day if before is None else joined(before, day)
             connection.execute(_SET_DAY, (symbol, self._last_indexes[symbol, start], *candle_row(whole)))
-        is_whole = self.is_whole and _wholeness(connection, self._extent)
+        is_whole = self.is_whole and _completeness(connection, self._extent)
         if not after:
             connection.execute("DELETE FROM removed_sums")
         self._write_sums(connection, terms)

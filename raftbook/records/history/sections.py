@@ -38,14 +38,14 @@ from raftbook.vocabulary.types import MAX_INTEGER
 
 BLOCKS_PER_SECTION: Final = PLACES
 CHILDREN: Final = 16
-_NAMES_AT_ONCE: Final = 200
-"""One step writes this many rows of a parent."""
+_ROWS_PER_STEP: Final = 200
+"""The number of rows that one step writes into a parent section."""
 
 SUMS: Final = "="
-"""No other name of a row begins with this."""
+"""The name prefix of the rows that hold sums. No other row name begins with it."""
 
 _ROOT: Final = 0
-"""The `parent` of a section without one."""
+"""The `parent` value of a top-level section."""
 _UNFINISHED: Final = -1
 """The `parent` of a section that does not have all its rows yet. Searches do not see it."""
 
@@ -59,7 +59,7 @@ SECTIONS: Final = "SELECT id, level, first, last, place FROM sections"
 
 
 class HistoryBlocks(NamedTuple):
-    """The numbers of history blocks from `first` to `last`, and the order in which they are wanted."""
+    """An inclusive range of block numbers, and the direction in which to scan it."""
 
     first: int
     last: int
@@ -67,7 +67,7 @@ class HistoryBlocks(NamedTuple):
 
 
 class Wanted(NamedTuple):
-    """The postings with one of the `keys` (None: any) and one of the `classes`, in the row of one of the `names`."""
+    """An index filter: matches the postings in the rows `names` with one of `keys` (None: any) and one of `classes`."""
 
     names: Sequence[str]
     keys: set[int] | None
@@ -79,7 +79,7 @@ class Wanted(NamedTuple):
 
 
 class Section(NamedTuple):
-    """It covers the blocks from `first` to `last`, and has this `place` in its parent."""
+    """A node of the index tree. It covers the blocks `first` to `last`, and is child number `place` of its parent."""
 
     id: int
     level: int
@@ -104,7 +104,7 @@ def children_of(connection: Connection, parent: int, within: HistoryBlocks | Non
 
 
 def blocks_with(connection: Connection, newest: Postings, wanted: Wanted, within: HistoryBlocks) -> Iterator[int]:
-    """The blocks that have what is wanted. `newest` is the index of the blocks after the last section."""
+    """Yields the numbers of the blocks that match `wanted`. `newest` indexes the blocks after the last section."""
     if within.newest_first:
         yield from blocks_in_memory(newest, wanted, within)
     for root in children_of(connection, _ROOT, within):
@@ -116,7 +116,7 @@ def blocks_with(connection: Connection, newest: Postings, wanted: Wanted, within
 def blocks_of_order(
     connection: Connection, newest: Postings, order_id: int, accepted_in: int, within: HistoryBlocks
 ) -> Iterator[int]:
-    """The blocks with fills, changes or the end of an order, which was accepted in the block `accepted_in`."""
+    """Yields the numbers of the blocks with an order's fills, changes or end. `accepted_in` is its first block."""
     keys = {order_key(order_id)}
     young, old = (Wanted((name,), keys, (ORDER,)) for name in (young_row(order_id), old_row(order_id)))
     home = next(leaves(connection, HistoryBlocks(accepted_in, MAX_INTEGER), lambda _: True), None)
@@ -125,7 +125,7 @@ def blocks_of_order(
     else:
         early = blocks_in_section(connection, home, young, within)
     late = blocks_with(connection, newest, old, within)
-    # The young row covers the section that accepted the order. The old rows cover the sections after it.
+    # An order's postings are in its `young_row` in the section of its acceptance, and in its `old_row` after that.
     for part in (late, early) if within.newest_first else (early, late):
         yield from part
 
@@ -153,19 +153,19 @@ def _inside(first: int, places: Iterable[int], within: HistoryBlocks) -> Iterato
 def leaves(
     connection: Connection, within: HistoryBlocks, may_match: Callable[[Section], bool], parent: int = _ROOT
 ) -> Iterator[Section]:
-    """The sections of level 0 that `may_match`, as all their parents do."""
+    """Yields the leaf sections that pass `may_match`, and skips the subtree of any section that fails it."""
     for section in filter(may_match, children_of(connection, parent, within)):
         yield from leaves(connection, within, may_match, section.id) if section.level else (section,)
 
 
 def row_in(connection: Connection, section: Section, name: str) -> bytes:
-    """Empty if the section has no such row."""
+    """Returns the section's row with this name, or empty bytes if there is none."""
     _, row = POSTINGS.one(connection, section.id, name) or (name, b"")
     return bytes(row)
 
 
 def sums_in(connection: Connection, section: Section, accounts: Iterable[str], sums: Sums | None = None) -> Sums:
-    """The sums of these accounts, added to `sums` if it is given."""
+    """Returns the section's sums for these accounts, added to `sums` if that is given."""
     sums = sums or Sums()
     for account in accounts:
         if row := row_in(connection, section, SUMS + account):
@@ -181,7 +181,7 @@ def add_all_sums(connection: Connection, sums: Sums, section: Section) -> None:
 
 
 def split_by_sections(connection: Connection, within: HistoryBlocks) -> tuple[list[Section], list[HistoryBlocks]]:
-    """The largest sections that lie wholly `within`, and the ranges of blocks that they leave out."""
+    """Splits a range of blocks into the largest sections that it contains, and the ranges left over."""
     whole = [*_whole_sections(connection, _ROOT, within)]
     if not whole:
         return [], [within]
@@ -218,7 +218,7 @@ def last_in_sections(connection: Connection) -> int:
 
 
 def fill_parent(connection: Connection) -> bool:
-    """Take one step to finish a parent. Returns whether there was one."""
+    """Writes the next rows of an unfinished parent section. Returns False if there is no such section."""
     for parent in children_of(connection, _UNFINISHED):
         _fill(connection, parent)
         return True
@@ -226,10 +226,10 @@ def fill_parent(connection: Connection) -> bool:
 
 
 def begin_parent(connection: Connection) -> bool:
-    """Begin a parent for sections that need one. Returns whether there were any. No other may be unfinished."""
+    """Creates a parent section if enough sections lack one, and returns whether it did. None may be unfinished."""
     for level, found in groupby(children_of(connection, _ROOT), attrgetter("level")):
         if len(run := [*found]) >= CHILDREN:
-            # Take all of them if the others would be too few for a parent. Those might never get one.
+            # Take the whole run if the remainder would be too short to get a parent of its own.
             children = run if len(run) < 2 * CHILDREN else run[:CHILDREN]
             places = [(place, child.id) for place, child in enumerate(children)]
             connection.executemany("UPDATE sections SET place = ? WHERE id = ?", places)
@@ -240,7 +240,7 @@ def begin_parent(connection: Connection) -> bool:
 
 
 def _fill(connection: Connection, parent: Section) -> None:
-    """Write the next rows of a parent. It gets no young rows, since searches read those directly from level 0."""
+    """Writes the next rows of a parent section. Skips YOUNG rows, which searches read directly from the leaves."""
     children = children_of(connection, _ROOT, HistoryBlocks(parent.first, parent.last))
     done, _ = next(POSTINGS.rows(connection, "WHERE section = ? ORDER BY name DESC", parent.id), (YOUNG + "~", b""))
 
@@ -250,33 +250,33 @@ def _fill(connection: Connection, parent: Section) -> None:
 
     cursors = [*map(rest_of, children)]
     rows = [
-        (parent.id, name, _joined_row(name, found))
-        for name, found in islice(groupby(heapq.merge(*cursors), itemgetter(0)), _NAMES_AT_ONCE)
+        (parent.id, name, _merged_row(name, found))
+        for name, found in islice(groupby(heapq.merge(*cursors), itemgetter(0)), _ROWS_PER_STEP)
     ]
     for cursor in cursors:
         cursor.close()
     POSTINGS.put(connection, rows)
-    if len(rows) < _NAMES_AT_ONCE:
+    if len(rows) < _ROWS_PER_STEP:
         changes = [(parent.id, child.id) for child in children]
         connection.executemany("UPDATE sections SET parent = ? WHERE id = ?", [*changes, (_ROOT, parent.id)])
 
 
-def _joined_row(name: str, found: Iterable[tuple[str, bytes, int]]) -> bytes:
-    """`found` has the rows of the children, each with its name and its child's place."""
+def _merged_row(name: str, found: Iterable[tuple[str, bytes, int]]) -> bytes:
+    """Merges the children's rows into the parent's row. `found` has (name, row, position of the child)."""
     if name.startswith(SUMS):
         return added_rows(row for _, row, _ in found)
     return b"".join(summary_of(row, place) for _, row, place in found)
 
 
 def drop_sections_before(connection: Connection, first: int) -> None:
-    """The blocks before `first` have been removed."""
+    """Deletes the sections that end before block `first`, after their blocks were removed."""
     _drop(connection, "last < ?", first)
 
 
 def cut_sections(connection: Connection, last: int, sums_of: Callable[[HistoryBlocks], Sums]) -> None:
-    """The blocks after `last` have been removed. New blocks may get the same numbers.
+    """Truncates the index after block `last`. New blocks may reuse the removed numbers.
 
-    The section with the last block gets new sums. Its parents go, and grow again.
+    The leaf that contains `last` gets new sums. Its ancestors are deleted, and rebuilt later.
     """
     _drop(connection, "first > ?", last)
     sql = "UPDATE sections SET parent = ? WHERE parent IN (SELECT id FROM sections WHERE last > ?)"

@@ -1,8 +1,8 @@
 # Compiled with mypyc.
-"""Finds the items among events, and reads the fields that the history needs of them. Pure.
+"""Selects the events that the history stores, and reads the fields that it indexes. Pure.
 
-Bytes are read in two ways. Compiled, a walk from field to field takes a fifth of msgspec's time. Interpreted, it takes
-five times as long. So each function that reads has both ways, and tests compare them.
+Each reader has two implementations, which tests compare. Walking the bytes field by field takes a fifth of msgspec's
+time when compiled, but five times as long when interpreted.
 """
 
 from __future__ import annotations
@@ -57,14 +57,14 @@ if TYPE_CHECKING:
 walks: bool = not __file__.endswith((".py", ".pyc"))
 
 _ORDER: Final[i64] = place_of(OrderEvent, "order")
-"""An OrderFilled has its order in the same place."""
+"""The position of the field `order`, which is the same in OrderEvent and OrderFilled."""
 _ORDER_ID: Final[i64] = place_of(OrderState, "order_id")
 _DUPLICATE: Final[i64] = place_of(TransferEvent, "duplicate")
 _SELF_TRADE: Final = encode_plain(Reason.SELF_TRADE)
 
 
-def _borders(raw: bytes, count: i64) -> list[int]:
-    """Where each of `count` events begins, and where the last one ends."""
+def _offsets(raw: bytes, count: i64) -> list[int]:
+    """Returns the start offset of each of `count` events, and the end offset of the last."""
     if walks:
         return borders_of(raw, count)
     return [0, *accumulate(map(len, split_raw(array_head(count) + raw)))]
@@ -72,7 +72,7 @@ def _borders(raw: bytes, count: i64) -> list[int]:
 
 @final
 class Fields(MainFields):
-    """Reads the fields that MainFields names: with its walks where they are faster, and otherwise with msgspec."""
+    """Reads the fields of MainFields: by walking the bytes when compiled, and otherwise with msgspec."""
 
     __slots__ = ()
 
@@ -120,7 +120,7 @@ def order_id_in(item: bytes) -> i64:
     return decode_end_id(item).order.order_id
 
 
-def _repeats_transfer(raw: bytes, begin: i64) -> bool:
+def _is_duplicate_transfer(raw: bytes, begin: i64) -> bool:
     cursor = Cursor()
     cursor.open(raw, begin)
     return cursor.flag(_DUPLICATE)
@@ -133,7 +133,7 @@ def _order_events(events: bytes, count: int) -> list[OrderEvent]:
 def items_of(
     events: bytes, event_count: int, filled_orders: bytes, filled_count: int, *, has_changes: bool = False
 ) -> list[bytes]:
-    """The items of some entries, whose `events` and `filled` stand one after the other here. O(size).
+    """Returns the items to store for some log entries, given their concatenated events and filled orders. O(size).
 
     `has_changes` says that the entries have CHANGES_LEVEL.
     """
@@ -142,7 +142,7 @@ def items_of(
     if has_changes and _SELF_TRADE in events:
         for match in prevented_matches(_order_events(events, event_count)):
             matches[match.ended_order_id] = encode_plain(match)
-    filled = _borders(filled_orders, filled_count)
+    filled = _offsets(filled_orders, filled_count)
     filled_by: list[int] = []
     for place in range(filled_count):
         fields.read_head(filled_orders, filled[place], filled[place + 1])
@@ -153,11 +153,11 @@ def items_of(
     trade_id: i64 = 0
     accepted_at: i64 = 0
     begin: i64 = 0
-    for end in _borders(events, event_count)[1:]:
+    for end in _offsets(events, event_count)[1:]:
         kind = kind_at(events, begin)
         if kind == ORDER_ACCEPTED:
             fields.read_head(events, begin, end)
-            if fields.log_index != accepted_at and fields.number != NONE:  # Without a sequence, it is a repetition.
+            if fields.log_index != accepted_at and fields.number != NONE:  # A duplicate has no sequence.
                 accepted_at = fields.log_index
                 fields.read_order(events[begin:end])
                 items.append(encode_plain((ACCEPTED, None, fields.order_id, accepted_at, fields.timestamp)))
@@ -167,7 +167,7 @@ def items_of(
             items.append(events[begin:end])
             if not trade_id:
                 fields.read_trade(items[-1])
-            trade_id = trade_id + 1 if trade_id else fields.trade_id  # They have no gaps.
+            trade_id = trade_id + 1 if trade_id else fields.trade_id  # Trade ids are consecutive.
             while filled_by[place] == trade_id:
                 items.append(filled_orders[filled[place] : filled[place + 1]])
                 place += 1
@@ -178,7 +178,7 @@ def items_of(
             items.append(item)
         elif (
             kind in (POSITION_SETTLED, MONEY_MOVED, FILL_CORRECTED)
-            or (kind == TRANSFERRED and not _repeats_transfer(events, begin))
+            or (kind == TRANSFERRED and not _is_duplicate_transfer(events, begin))
             or (has_changes and kind in (ORDER_REPLACED, ORDER_TRIGGERED, ORDER_ACTIVATED))
         ):
             items.append(events[begin:end])
@@ -188,11 +188,11 @@ def items_of(
 
 
 def items_with(raw: bytes, count: int, parts: list[bytes] | None) -> list[bytes]:
-    """Those of `count` items that may contain one of the `parts`; with None, all. It is faster than to decode them."""
+    """Splits `raw` into `count` items, and returns those that may contain one of `parts` (None: all), undecoded."""
     if parts is None:
         return split_events(raw, count)
     try:
-        borders = _borders(raw, count)
+        borders = _offsets(raw, count)
     except IndexError:
         borders = [NONE]
     if borders[-1] != len(raw):

@@ -22,7 +22,7 @@ def tiny_blocks(monkeypatch):
         "sections.BLOCKS_PER_SECTION": 4,
         "sections.CHILDREN": 2,
         "search.copies.PAGE_ITEMS": 8,
-        "salvage._ITEMS_AT_ONCE": 8,
+        "salvage._ITEMS_PER_STEP": 8,
         "proofs._ENTRIES_PER_PART": 10,
     }.items():
         monkeypatch.setattr(f"raftbook.records.history.{name}", value)

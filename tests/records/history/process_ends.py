@@ -51,7 +51,7 @@ class Node:
         give_up_at = self._now + 20
         while not condition():
             assert self._now < give_up_at, "the history never gets there"
-            if not self._process.take_turn():
+            if not self._process.run_slice():
                 self._now += 0.1
 
     def say(self, message) -> None:

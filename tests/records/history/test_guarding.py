@@ -157,7 +157,7 @@ class Node:
         for _ in range(2_000):
             if self.now >= ends_at or until():
                 return
-            is_busy = self._process.take_turn()
+            is_busy = self._process.run_slice()
             if not is_busy:
                 self._note_state()
             self.now += self.turn_s if is_busy else REST_S
@@ -251,7 +251,7 @@ def test_a_failed_write_is_tried_again(node, error):
 @pytest.mark.parametrize("is_durable", [False, True])
 def test_the_file_has_the_node_s_settings(node, is_durable):
     node.start(is_durable=is_durable)
-    assert [*map(node.store._figure, ("synchronous", "journal_size_limit"))] == [is_durable, MOST_BYTES // 8]
+    assert [*map(node.store._pragma, ("synchronous", "journal_size_limit"))] == [is_durable, MOST_BYTES // 8]
 
 
 def test_a_reader_blocks_the_checkpoint(node, disk):
@@ -638,7 +638,7 @@ def test_a_file_that_cannot_be_opened_is_rebuilt(node, was_open, has_head):
 
 @pytest.mark.parametrize("waiting", [2, 3])
 def test_a_long_repair_reports_progress_and_takes_entries_off_the_node(node, disk, monkeypatch, waiting):
-    monkeypatch.setattr("raftbook.records.history.worker.process._MOST_UNREAD", 3)
+    monkeypatch.setattr("raftbook.records.history.worker.process._MAX_QUEUED", 3)
     node.has(30, BAD_HEAD)
     node.turn_s = 0.6
     node.start(ASK, *(told(30 + one, 31 + one) for one in range(waiting)), seconds=9, until=node.is_copying)
@@ -659,7 +659,7 @@ def test_each_repair_reports_its_progress_anew(node):
 
 
 def test_a_repair_waits_for_a_disk_that_is_away_but_not_for_ever(node, monkeypatch):
-    monkeypatch.setattr("raftbook.records.history.worker.process._READS_OF_FAILING_DISK", 5)
+    monkeypatch.setattr("raftbook.records.history.worker.process._BAD_SECTOR_ATTEMPTS", 5)
     node.has(30, BAD_HEAD)
     with node.failing("open", OSError(errno.EIO, "Input/output error"), Path):
         node.start(ASK, seconds=9)

@@ -57,7 +57,7 @@ def deep_tree():
         patch.setattr(store_module, "BLOCKS_CONVERTED_AT_ONCE", 2)
         patch.setattr(sections, "BLOCKS_PER_SECTION", 6)
         patch.setattr(sections, "CHILDREN", 3)
-        patch.setattr(sections, "_NAMES_AT_ONCE", 4)
+        patch.setattr(sections, "_ROWS_PER_STEP", 4)
         yield
 
 

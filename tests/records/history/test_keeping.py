@@ -88,7 +88,7 @@ class Node:
         self.process.receive(b"".join(map(frame, messages)))
         for _ in range(seconds):
             self.now += 1.1
-            assert any(not self.process.take_turn() for _ in range(10_000)), "the history never rests"
+            assert any(not self.process.run_slice() for _ in range(10_000)), "the history never rests"
 
     def trade(self, after, up_to, *, has_proofs=True):
         for index in range(after + 10, up_to + 1, 10):
@@ -276,7 +276,7 @@ def test_searches_that_overlap_do_not_hold_up_the_log_for_ever(tmp_path, played,
         for number in range(400):
             if number % 10 == 0:
                 node.process.receive(frame(Ask(number, TRADES)) + frame(Sync(END, digest_at(END))) * (number > 10))
-            node.process.take_turn()
+            node.process.run_slice()
         answers = [message.index for message in node.heard if isinstance(message, Synced)]
         assert (answers[0], END in answers) == (0, True)
 

@@ -68,7 +68,7 @@ def small_and_quick(monkeypatch):
     monkeypatch.setattr(store_module, "BLOCKS_REMOVED_AT_ONCE", 4)
     monkeypatch.setattr(store_module, "_PAGE_BYTES", 2_048)
     monkeypatch.setattr("raftbook.records.history.sections.BLOCKS_PER_SECTION", 16)
-    for name in ("_WAIT_S", "_ASK_AGAIN_S", "_AWAIT_LOG_S", "_MEND_AGAIN_S", "_TIDY_AGAIN_S"):
+    for name in ("_WAIT_S", "_FETCH_RETRY_S", "_AWAIT_LOG_S", "_COPY_RETRY_S", "_INDEX_RETRY_S"):
         monkeypatch.setattr(f"raftbook.records.history.worker.process.{name}", 0.01)
 
 
@@ -124,7 +124,7 @@ def test_what_a_restarted_node_tells_again_counts_once(tmp_path, played, peer):
 
 
 def test_many_questions_that_waited_are_answered_a_few_at_a_time(tmp_path, monkeypatch):
-    monkeypatch.setattr("raftbook.records.history.worker.searches._MOST_SEARCHES", 2)
+    monkeypatch.setattr("raftbook.records.history.worker.searches._MAX_SEARCHES", 2)
     with history(tmp_path) as node:
         node.told(300, 300)
         missing = node.hear(Missing)
@@ -160,7 +160,7 @@ def test_a_search_that_nobody_waits_for_ends(tmp_path, monkeypatch):
             yield
         return reader.extent
 
-    monkeypatch.setattr("raftbook.records.history.worker.searches._MOST_SEARCHES", 1)
+    monkeypatch.setattr("raftbook.records.history.worker.searches._MAX_SEARCHES", 1)
     monkeypatch.setattr("raftbook.records.history.worker.searches.answer", endless)
     with history(tmp_path) as node:
         node.say(Ask(101, Find("trades", 1)))
@@ -214,7 +214,7 @@ def test_a_conversion_that_fails_holds_up_no_answer(tmp_path, played, peer, monk
 
     write_earlier_file(tmp_path / HISTORY_NAME, played.items(), played.index, items_per_block=30)
     monkeypatch.setattr("raftbook.records.history.sections.add_section", fail)
-    monkeypatch.setattr("raftbook.records.history.worker.process._TIDY_AGAIN_S", 3_600)
+    monkeypatch.setattr("raftbook.records.history.worker.process._INDEX_RETRY_S", 3_600)
     with history(tmp_path) as node:
         node.say(Confirmed(node.hear(Found)))
         assert "disk is full" in node.hear(Trouble).reason
@@ -405,8 +405,8 @@ def busy():
 @pytest.mark.system
 @pytest.mark.xdist_group("busy history")
 def test_the_files_stay_within_their_limit_while_searches_overlap(tmp_path, busy, monkeypatch):
-    monkeypatch.setattr("raftbook.records.history.worker.searches.TURN_S", 0.0002)
-    monkeypatch.setattr("raftbook.records.history.worker.process.TURN_S", 0.0002)
+    monkeypatch.setattr("raftbook.records.history.worker.searches.TIME_SLICE_S", 0.0002)
+    monkeypatch.setattr("raftbook.records.history.worker.process.TIME_SLICE_S", 0.0002)
     most_bytes = 400_000
     with history(tmp_path, most_bytes=most_bytes) as node:
         for index in range(0, 3_000, 10):
@@ -492,7 +492,7 @@ def test_a_copy_that_fills_the_disk_goes_before_any_item(tmp_path, played, monke
 @pytest.mark.parametrize("items_per_block", [24, 100_000])
 def test_what_is_too_old_goes_while_nothing_is_traded(tmp_path, played, monkeypatch, items_per_block):
     monkeypatch.setattr(store_module, "ITEMS_PER_BLOCK", items_per_block)
-    monkeypatch.setattr("raftbook.records.history.worker.process.TURN_S", 60.0)  # Trimming ends before the next answer.
+    monkeypatch.setattr("raftbook.records.history.worker.process.TIME_SLICE_S", 60.0)  # Trim fully before answering.
     monkeypatch.setattr(time, "time_ns", lambda: played.time + 365 * DAY_NS)  # The machine's clock does not count.
     with history(tmp_path, keep_days=2) as node:
         node.say(told_of(played, 0, played.index))

@@ -1,6 +1,6 @@
-"""What trades and transfers do to balances. Pure.
+"""Computes the balance changes that trades and transfers cause. Pure.
 
-terms.py       what the history must know of an instrument
-movements.py   what one event moves
-sums.py        what many of them move together
+terms.py       an instrument's assets, decimals and fee account
+movements.py   the balance changes of one event
+sums.py        the net changes of many events
 """

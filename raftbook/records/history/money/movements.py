@@ -1,4 +1,4 @@
-"""What a trade, a transfer, a payout or an adjustment moves. It follows from the event and the terms. Pure."""
+"""Derives the balance changes of a trade, transfer, payout or adjustment from its event and the instrument. Pure."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _OF_FEES: Final = (FEE, Cause.FEE_CORRECTION.label)
 
 
 class Change(NamedTuple):
-    """An account got `amount` of an asset, or paid it if that is negative. It has the decimals that the asset had then.
+    """A credit to an account, or a debit if `amount` is negative. `amount` has the asset's decimals at that time.
 
     `cause` is TRADE, FEE, SETTLEMENT, the `op` of a transfer or the Cause of an adjustment. `order_id` is the account's
     own order, so a fee that it collects has none. `other_account` is the other side of a `transfer`.
@@ -43,7 +43,7 @@ def fee_of(trade: Trade, instrument: Instrument | MoneyTerms, *, is_taker: bool)
 
 
 def changes_by_trade(trade: Trade, instrument: MoneyTerms) -> list[Change]:
-    """The base asset, the quote asset, the taker's fee and the maker's. An amount of zero is left out.
+    """Returns a trade's non-zero balance changes, in this order: base asset, quote asset, taker fee, maker fee.
 
     In a contract, each side first pays its stake into the collateral, less what it gets back. The buyer comes first.
     """
@@ -87,13 +87,13 @@ def _stakes(trade: Trade, instrument: MoneyTerms) -> list[Change]:
 
 
 def amount_of(notional: int, instrument: Instrument | MoneyTerms, quote: AssetRecord) -> int:
-    """In units of the quote asset. It is exact, since a tick times a lot is a whole number of them."""
+    """Converts a notional to units of the quote asset. This is exact: tick times lot is a whole number of units."""
     notional_decimals = instrument.price_decimals + instrument.quantity_decimals
     return notional * POWERS_OF_TEN[quote.decimals] // POWERS_OF_TEN[notional_decimals]
 
 
 def changes_by_payout(event: PositionEvent) -> list[Change]:
-    """An amount of zero is left out."""
+    """Returns the balance change of a settlement payout, or no change if the amount is zero."""
     return [Change(event.account, event.asset, event.amount, SETTLEMENT)] if event.amount.mantissa else []
 
 
@@ -102,7 +102,7 @@ def change_by_movement(event: MovementEvent) -> Change:
 
 
 def changes_by_transfer(event: TransferEvent) -> list[Change]:
-    """The event must not be a `duplicate`."""
+    """Returns the balance changes of a deposit, withdrawal or transfer. The event must not be a `duplicate`."""
     account, asset, amount, cause = event.account, event.asset, event.amount, event.op.label
     if event.op is TransferType.DEPOSIT:
         return [Change(account, asset, amount, cause)]

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""What many trades, transfers, payouts and adjustments have moved together, by account. Pure.
+"""Sums up the balance changes of trades, transfers, payouts and adjustments, by account. Pure.
 
 A trade does not name its assets or its fee account. So trades are first added up by symbol, and `fold` turns these
 sums into amounts of assets. The *row* of an account has:
@@ -11,9 +11,9 @@ sums into amounts of assets. The *row* of an account has:
 | `=` and an asset | the amount of its transfers, payouts, adjustments and folded trades, in fine units |
 
 The row COLLECTED has the fees of each symbol, as its fee account got them. Under `=` and an asset, it has the folded
-fees, less what corrections took back. Amounts are in fine units, since an asset can get other decimals.
+fees, less refunds by corrections. Amounts are in fine units (18 decimals), since an asset's decimals can change.
 
-The row CAME_IN has what deposits, withdrawals and transfers have moved. Its keys are an account, `=` and an asset.
+The row CAME_IN has the net deposits, withdrawals and transfers. Its keys are an account, `=` and an asset.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 COLLECTED: Final = "%"
 CAME_IN: Final = ">"
-"""No account has either name."""
+"""The names of the rows for collected fees and for net transfers. Neither is a valid account name."""
 _OF_ASSET: Final = "="
 
 # JSON, since sums may be beyond 64 bits.
@@ -44,13 +44,13 @@ _decode: Final = msgspec.json.Decoder(dict[str, list[int]]).decode
 
 @final
 class Sums:
-    """`rows` are by account."""
+    """Net balance changes, with one row for each account. The module's docstring has the layout."""
 
     def __init__(self) -> None:
         self.rows: dict[str, dict[str, list[int]]] = {}
 
     def add_fill(self, account: str, symbol: str, quantity: int, price: int, fee: int, closed: int) -> None:
-        """One side of a trade with money. The quantity of a seller is negative. `closed` is NONE outside contracts."""
+        """Adds one side of a funded trade. A seller's quantity is negative. `closed` is NONE except in contracts."""
         length = 4 if closed == NONE else 5
         own, collected = self._entry(account, symbol, length), self._entry(COLLECTED, symbol, length)
         if closed != NONE:
@@ -62,7 +62,7 @@ class Sums:
         collected[of_side] += fee
 
     def add_changes(self, changes: list[Change]) -> None:
-        """Those of a transfer, a payout or an adjustment."""
+        """Adds the balance changes of a transfer, a payout or an adjustment."""
         for change in changes:
             for name in [change.account, COLLECTED] if is_collected(change) else [change.account]:
                 self.add_amount(name, change.asset, fine_units(change.amount.mantissa, change.amount.decimals))
@@ -77,7 +77,7 @@ class Sums:
             entry[0] += fine_units(change.amount.mantissa, change.amount.decimals)
 
     def add_row(self, account: str, row: bytes) -> None:
-        """`row` is from `row_of`."""
+        """Adds an encoded row, as returned by `row_of`, to the account's sums."""
         for key, values in _decode(row).items():
             entry = self._entry(account, key, len(values))
             for place, value in enumerate(values):
@@ -96,11 +96,11 @@ class Sums:
         return entry
 
     def symbols(self, account: str) -> list[str]:
-        """The symbols of this row that are not folded."""
+        """Returns the symbols in the account's row that `fold` has not yet converted into assets."""
         return [key for key in self.rows.get(account, {}) if _OF_ASSET not in key]
 
     def fold(self, known: Mapping[str, MoneyTerms]) -> None:
-        """Turn the sums of the `known` symbols into amounts. Each fee account gets its fees."""
+        """Converts the sums of the `known` symbols into sums by asset, and credits the fees to the fee accounts."""
         for account in list(self.rows):
             row = self.rows[account]
             alike: dict[MoneyTerms, list[int]] = {}
@@ -117,7 +117,7 @@ class Sums:
                         self.add_amount(terms.fee_account, asset, amount)
 
     def amounts(self, account: str) -> dict[str, int]:
-        """What the account got, in fine units by asset. Its row must be folded."""
+        """Returns the account's net change, in `fine_units` by asset. Call `fold` first."""
         assert not self.symbols(account), "the node knows the terms of every trade with money"
         return {key[1:]: values[0] for key, values in self.rows.get(account, {}).items()}
 
@@ -138,12 +138,12 @@ def _amounts(values: list[int], terms: MoneyTerms) -> list[tuple[str, int]]:
 
 
 def fees_in(row: bytes) -> dict[str, int]:
-    """Reads a folded row COLLECTED: fine units by asset."""
+    """Decodes a folded COLLECTED row into the fees by asset, in `fine_units`."""
     return {key[1:]: values[0] for key, values in _decode(row).items()}
 
 
 def came_in_by_account(row: bytes) -> dict[str, dict[str, int]]:
-    """Reads the row CAME_IN: fine units by account and asset."""
+    """Decodes a CAME_IN row into the net transfers by account and asset, in `fine_units`."""
     found: dict[str, dict[str, int]] = {}
     for key, values in _decode(row).items():
         account, _, asset = key.partition(_OF_ASSET)
@@ -152,7 +152,7 @@ def came_in_by_account(row: bytes) -> dict[str, dict[str, int]]:
 
 
 def added_rows(rows: Iterable[bytes]) -> bytes:
-    """One row for these rows of an account."""
+    """Adds up several encoded rows of one account, and returns the encoded total."""
     sums = Sums()
     for row in rows:
         sums.add_row("", row)

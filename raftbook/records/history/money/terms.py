@@ -1,7 +1,7 @@
-"""The terms of instruments, which turn trades into amounts of assets. Pure.
+"""The *terms* of an instrument: the assets, decimals and fee account that its balance changes depend on. Pure.
 
 A trade does not name its assets or its fee account. The history asks its node for the terms of the symbols that it
-meets. Once an instrument has traded with money, its terms never change.
+reads. Once an instrument has traded with money, its terms never change.
 """
 
 from __future__ import annotations
@@ -15,13 +15,13 @@ from raftbook.vocabulary.records import AssetRecord, Instrument
 from raftbook.vocabulary.types import FeeAsset
 
 SYMBOLS_AT_ONCE: Final = 1_000
-"""The node looks up at most this many instruments in one turn of its loop."""
-_MOST_CACHED: Final = 100_000
+"""The node looks up at most this many instruments in one iteration of its event loop."""
+_MAX_CACHED: Final = 100_000
 """Beyond this many symbols, the cache is emptied."""
 
 
 class MoneyTerms(NamedTuple):
-    """The fields are those of Instrument. Many instruments have the same terms. Sections store them."""
+    """The instrument fields that balance changes depend on. Many instruments share them. Index sections store them."""
 
     price_decimals: int
     quantity_decimals: int
@@ -35,7 +35,7 @@ class MoneyTerms(NamedTuple):
 
     @property
     def buyers_fee_asset(self) -> str:
-        """Sellers always pay in the quote asset."""
+        """The asset in which buyers pay fees. Sellers always pay in the quote asset."""
         return self.base_asset if self.base_asset and self.fee_asset is FeeAsset.RECEIVED else self.quote_asset
 
     def decimals_of(self, asset: str) -> int:
@@ -43,12 +43,12 @@ class MoneyTerms(NamedTuple):
 
 
 TermGroups = list[tuple[MoneyTerms, list[str]]]
-"""Terms, each with the symbols that have them."""
+"""Symbols, grouped by their MoneyTerms."""
 decode_terms: Final = msgspec.msgpack.Decoder(TermGroups).decode
 
 
 def money_terms(instrument: Instrument, assets: Mapping[str, AssetRecord]) -> MoneyTerms | None:
-    """None if the instrument has no assets."""
+    """Returns the instrument's MoneyTerms, or None if it has no assets."""
     base, quote, fee_account = instrument.base_asset, instrument.quote_asset, instrument.fee_account
     if quote is None or fee_account is None:
         return None
@@ -68,7 +68,7 @@ def grouped(by_symbol: Mapping[str, MoneyTerms | None]) -> TermGroups:
 def look_up_terms(
     symbols: Iterable[str], instruments: Mapping[str, Instrument], assets: Mapping[str, AssetRecord]
 ) -> TermGroups:
-    """The node's answer. It leaves out symbols that are unknown or have no assets."""
+    """Answers the history's request for terms, on the node. Omits symbols that are unknown or have no assets."""
     return grouped({one.symbol: money_terms(one, assets) for one in map(instruments.get, symbols) if one is not None})
 
 
@@ -78,7 +78,7 @@ class TermsCache:
         self._known: dict[str, MoneyTerms] = {}
 
     def of(self, symbols: Collection[str]) -> dict[str, MoneyTerms]:
-        """The terms of those symbols that the node knows."""
+        """Returns the terms by symbol, and asks the node on a cache miss. Omits symbols that the node does not know."""
         found = {symbol: self._known[symbol] for symbol in symbols if symbol in self._known}
         lacking = [symbol for symbol in symbols if symbol not in found]
         for first in range(0, len(lacking), SYMBOLS_AT_ONCE):
@@ -86,8 +86,8 @@ class TermsCache:
         return found
 
     def learn(self, groups: TermGroups) -> dict[str, MoneyTerms]:
-        """Keeps these terms, and returns them by symbol."""
-        if len(self._known) > _MOST_CACHED:
+        """Caches these terms, and returns them by symbol."""
+        if len(self._known) > _MAX_CACHED:
             self._known.clear()
         found = {symbol: terms for terms, symbols in groups for symbol in symbols}
         self._known |= found

@@ -1,4 +1,4 @@
-"""Gives each question to its search."""
+"""Dispatches each query to its search function."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ from raftbook.records.history.store import Reader
 
 
 def answer(reader: Reader, question: Query) -> Steps[object]:
-    """Search in the history as `reader` sees it."""
+    """Returns a generator that runs the query on the snapshot of `reader`."""
     match question:
         case Find():
             steps: Steps[object] = find_page(reader, question)

@@ -1,4 +1,4 @@
-"""Finds what another node needs to copy this history, or to compare its own with it."""
+"""Queries with which a peer copies this history, or compares it with its own."""
 
 from __future__ import annotations
 
@@ -25,22 +25,22 @@ from raftbook.vocabulary.event_bytes import split_events
 from raftbook.vocabulary.types import MAX_INTEGER
 
 PAGE_ITEMS: Final = 4096
-"""How many items a node gets from another one at a time. They take about 100 kB. An entry can have a million."""
+"""The number of items in a page for a peer: about 100 kB. A single log entry can have a million items."""
 CHECKSUM_ITEMS: Final = 4_000_000
-"""A checksum ends with the next entry when it covers so many items, so that the answer comes within seconds."""
-_MOST_COUNTED_BLOCKS: Final = 16_384
-"""A node counts at most so many blocks into the remains for a peer. The peer would not wait for more."""
+"""After this many items, a checksum stops at the next entry boundary, so that the query ends within seconds."""
+_MAX_COUNTED_BLOCKS: Final = 16_384
+"""The most blocks that a node reads to compute Remains for a peer. With more, the peer would time out."""
 
 
 def _pieces_after(connection: Connection, after: int) -> Iterator[list[bytes]]:
-    """All items after this log index, in pieces that are not empty."""
+    """Yields all items after this log index, in non-empty batches."""
     for items in chain(map(items_in, rows_after(connection, after)), [read_fresh(connection)]):
         if rest := items[bisect_right(items, after, key=log_index_of) :]:
             yield rest
 
 
 def first_place_after(reader: Reader, after: int) -> Place | None:
-    """Returns the place of the first item after this log index."""
+    """Returns the log index and time of the first item after this log index."""
     return next((place_of(items[0]) for items in _pieces_after(reader.connection, after)), None)
 
 
@@ -68,13 +68,13 @@ def _page(
 
 
 def _packed_remains(reader: Reader, index: int) -> Steps[bytes]:
-    """The remains that this history would have after removing all up to `index`. Empty unless they are whole."""
+    """Returns compressed Remains as if all entries up to `index` were removed. Empty if incomplete or too costly."""
     connection, extent = reader.connection, reader.extent
     removal = remains.Removal(extent, index)
     if index > extent.index or not removal.is_whole or not remains.are_whole(connection, extent):
         return b""
     sql = "SELECT 1 FROM blocks WHERE last_index <= ? LIMIT 1 OFFSET ?"
-    if connection.execute(sql, (index, _MOST_COUNTED_BLOCKS)).fetchone():
+    if connection.execute(sql, (index, _MAX_COUNTED_BLOCKS)).fetchone():
         return b""
     for items in _pieces_after(connection, extent.removed_up_to):
         end = bisect_right(items, index, key=log_index_of)
@@ -99,7 +99,7 @@ def find_items(reader: Reader, question: FindItems) -> Steps[Items]:
 
 
 def items_among(pieces: Iterator[list[bytes]], extent: Extent, question: FindItems) -> Steps[Items]:
-    """`pieces` has the items after the question's first log index, as far as `extent` covers them."""
+    """Builds a page for a peer from `pieces`: the batches of items after `question.after` that `extent` covers."""
     part = extent.next_part(question.after)
     complete_from = part.after + 1 if part.after else 0
     if part.after > question.after:
@@ -122,7 +122,7 @@ def find_checksum(reader: Reader, question: FindChecksum) -> Steps[Checksum]:
         if count >= CHECKSUM_ITEMS:
             through = min(through, begins_at)
         if question.after < begins_at and last_index <= through:
-            count, value = count + item_count, crc32(raw, value)  # It need not be split, which takes longer.
+            count, value = count + item_count, crc32(raw, value)  # Fast path: the whole block is in range.
             begins_at = last_index
         else:
             items = split_events(raw, item_count)

@@ -1,4 +1,4 @@
-"""Picks the items of a piece that a question wants."""
+"""Filters a batch of items by the conditions of a query."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class PlacedItem(NamedTuple):
 
 
 def trades_in(items: list[bytes], question: Find) -> Iterator[tuple[int, bytes, Trade]]:
-    """The trades that may be wanted, of any account, with their positions."""
+    """Yields the trades that match the query's symbol and `from_trade_id`, with their positions in `items`."""
     for position, item in enumerate(items):
         if kind_of(item) == TRADE:
             trade = decode_trade(item)
@@ -50,7 +50,7 @@ def fills_in(items: list[bytes], question: Find) -> Iterator[PlacedItem]:
 
 
 def _filled_after(items: Sequence[bytes], position: int) -> list[int]:
-    """The orders that ended with the trade at `position`: at most two."""
+    """Returns the ids of the orders that the trade at `position` filled completely: at most two."""
     after = takewhile(lambda item: kind_of(item) == ORDER_FILLED, items[position + 1 : position + 3])
     return [decode_end(item).order.order_id for item in after]
 
@@ -109,7 +109,7 @@ FILTERS: Final = {
 
 
 def is_order_over(items: list[bytes], question: Find) -> bool:
-    """Whether these items show that no later ones are wanted: the order ended, or is of another account or symbol."""
+    """Whether a search by order id can stop here: the order has ended, or belongs to another account or symbol."""
     if question.order_id is None:
         return False
     anybody = Find(question.what, 0, order_id=question.order_id)

@@ -29,22 +29,22 @@ from raftbook.records.history.store import Reader
 from raftbook.vocabulary.event_bytes import of_kind
 from raftbook.vocabulary.types import MAX_INTEGER
 
-_ORDERS_A_STEP: Final = 16
+_ORDERS_PER_STEP: Final = 16
 _order_id_of: Final[Callable[[Head], int]] = attrgetter("number")
 
 
 class _AcceptanceTimes:
-    """When orders were accepted. Orders that end together mostly began close together, so marks are decoded once."""
+    """Looks up acceptance times in *marks* (ACCEPTED items). Caches them by block, since lookups tend to cluster."""
 
     def __init__(self, reader: Reader) -> None:
         self._connection, self._gaps = reader.connection, reader.extent.gaps
         self._fresh = _marks(read_fresh(reader.connection, [MARK_BEGINS]))
         self._first_ids: list[int] = []
         self._blocks: list[tuple[int, list[Head]]] = []
-        """For each of `_first_ids`, which are sorted: the first order id of the next block, and the marks."""
+        """Parallel to the sorted `_first_ids`: the next block's first order id, and this block's ACCEPTED items."""
 
     def of(self, order_id: int) -> int:
-        """When the order was accepted, in ns. 0 if that is not known."""
+        """Returns the order's acceptance time in ns, or 0 if it is unknown."""
         marks = self._fresh
         if not marks or order_id < _order_id_of(marks[0]):
             marks = self._marks_for(order_id)
@@ -56,11 +56,11 @@ class _AcceptanceTimes:
         if gap is not None and order_id != mark.number:
             following = marks[place:] or self._marks_after(order_id)
             if not following or following[0].log_index > gap.up_to:
-                return 0  # It may have been accepted in the gap.
+                return 0  # The order may have been accepted within the gap.
         return mark.timestamp
 
     def _marks_for(self, order_id: int) -> list[Head]:
-        """Those of the block that says when the order was accepted, or of one before it."""
+        """Returns the ACCEPTED items of the block that records the order's acceptance, or of an earlier block."""
         place = bisect_right(self._first_ids, order_id)
         if place and order_id < self._blocks[place - 1][0]:
             return self._blocks[place - 1][1]
@@ -76,7 +76,7 @@ class _AcceptanceTimes:
         return _marks(read_block(self._connection, number, [MARK_BEGINS]))
 
     def _marks_after(self, order_id: int) -> list[Head]:
-        """The marks of the next block that has any, or else the fresh ones."""
+        """Returns the ACCEPTED items of the next block that has any, or else the later ones not in a block yet."""
         found = next_first_order(self._connection, order_id, block_of_order(self._connection, order_id))
         return self._marks_for(found) if found else [mark for mark in self._fresh if _order_id_of(mark) > order_id]
 
@@ -86,13 +86,13 @@ def _acceptance_times(reader: Reader, order_ids: Iterable[int]) -> Steps[list[in
     times = []
     for count, order_id in enumerate(order_ids, 1):
         times.append(accepted.of(order_id))
-        if count % _ORDERS_A_STEP == 0:
+        if count % _ORDERS_PER_STEP == 0:
             yield
     return times
 
 
 def with_acceptances(reader: Reader, ends: list[tuple[bytes, int]]) -> Steps[list[FoundItem]]:
-    """Notes on each end when its order was accepted. `ends` are items with the ids of their orders."""
+    """Attaches each order's acceptance time to its final event. `ends` has (item, order id) pairs."""
     times = yield from _acceptance_times(reader, (order_id for _, order_id in ends))
     return [FoundItem(item, time) for (item, _), time in zip(ends, times, strict=True)]
 
@@ -114,7 +114,7 @@ def find_ends(reader: Reader, question: FindEnds) -> Steps[Page]:
     look_at(read_fresh(connection, parts))
     for order_id in wanted:
         if order_id not in ends:
-            # An order ends in the last of its blocks.
+            # An order's final event is in the last block that mentions the order.
             accepted_in = block_of_order(connection, order_id)
             within = HistoryBlocks(accepted_in, MAX_INTEGER, newest_first=True)
             for number in islice(blocks_of_order(connection, reader.newest, order_id, accepted_in, within), 1):

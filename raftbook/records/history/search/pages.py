@@ -56,7 +56,7 @@ def find_balances(reader: Reader, question: FindBalances) -> Steps[Balances]:
 
 
 def _page_of(pieces: Iterable[Iterable[_PlacedT]], question: Find) -> Steps[tuple[list[_PlacedT], Cursor | None]]:
-    """The answers on the page, and the cursor of the next one. The pieces are in the order of the question."""
+    """Returns one page of results, and the next page's cursor. `pieces` must come in the query's sort order."""
     found: list[_PlacedT] = []
     at, passed = question.cursor or (None, 0)
     for piece in pieces:
@@ -72,7 +72,7 @@ def _page_of(pieces: Iterable[Iterable[_PlacedT]], question: Find) -> Steps[tupl
 
 
 def _in_order(answers: Iterable[_PlacedT], question: Find) -> Iterator[_PlacedT]:
-    """The answers within the limits of the question, in its order."""
+    """Filters the results by the query's time range and cursor, and returns them in its sort order."""
     at = None if question.cursor is None else question.cursor[0]
     inside = (
         answer

@@ -14,11 +14,11 @@ from raftbook.vocabulary.types import DAY_NS, SECOND_NS
 
 _WARNING_PERCENT: Final = 80
 _MEASURED_NS: Final = 7 * DAY_NS
-"""A whole week, so that a weekend does not hide the growth."""
+"""The period over which growth is measured: a whole week, so that a weekend does not hide it."""
 
 
 def find_room(reader: Reader, question: FindRoom) -> Steps[Room]:
-    """The growth is the share of the blocks that were written lately, times the size. O(log blocks)."""
+    """Measures the size, and estimates growth as the size times the share of recent blocks. O(log blocks)."""
     yield
     connection, size = reader.connection, size_of(reader.connection)
     room = database_share(question.max_bytes, has_large_blocks=reader.has_large_blocks)
@@ -30,18 +30,18 @@ def find_room(reader: Reader, question: FindRoom) -> Steps[Room]:
     oldest = next(rows_from(connection, 0))
     since = next((place_of(item).timestamp for item in items_in(oldest)), oldest[2])  # A lost block has no items.
     kept_ns = max(SECOND_NS, question.time - since)
-    if kept_ns <= _MEASURED_NS or reader.has_large_blocks:  # Blocks of two sizes cannot be compared by their numbers.
+    if kept_ns <= _MEASURED_NS or reader.has_large_blocks:  # Mixed block sizes would distort the estimate.
         return Room(size, room, has_removed, kept_ns, size, kept_ns)
     recent = block_range(connection, Find("trades", 0, from_time=question.time - _MEASURED_NS)).first
     return Room(size, room, has_removed, kept_ns, size * max(0, last + 1 - recent) // (last + 1 - first), _MEASURED_NS)
 
 
 def filling_of(room: Room, keep_days: int) -> str | None:
-    """Says how full the history is, and when it will be full. None if that needs no operator."""
+    """Returns a warning that says how full the history is and when it will be full, or None if no action is needed."""
     percent = min(100, 100 * room.size_bytes // room.max_bytes)
     free_bytes = max(0, room.max_bytes - room.size_bytes)
     left_ns = free_bytes * room.measured_ns // room.grown_bytes if room.grown_bytes else None
-    # What `keep_days` removes makes room too. So it is enough if these days fit, now and at the latest rate.
+    # Expiry frees space too, so do not warn if `keep_days` of data fit, both now and at the recent growth rate.
     keep_ns = keep_days * DAY_NS
     fits = left_ns is None or (
         room.kept_ns + left_ns >= keep_ns and room.grown_bytes * keep_ns <= room.max_bytes * room.measured_ns

@@ -1,4 +1,4 @@
-"""Finds the history blocks that a search must read, and reads them in pieces."""
+"""Finds the blocks that a search must read, and reads them one at a time."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ from raftbook.vocabulary.types import MAX_INTEGER, OrderStatus, Side
 
 _T = TypeVar("_T")
 Steps = Generator[None, None, _T]
-"""A search, which returns its answer at the end."""
+"""A search as a generator: it yields to let other searches run, and returns its result."""
 _ENDED: Final = (OrderStatus.FILLED, OrderStatus.CANCELED, OrderStatus.EXPIRED)
 
 
 def block_range(connection: Connection, question: Find) -> HistoryBlocks:
-    """The blocks that a search needs. If the last is MAX_INTEGER, it also needs what is not in a block yet."""
+    """Returns the range of blocks to search. If it ends at MAX_INTEGER, it includes the items not in a block yet."""
     first: list[int | None] = [0]
     last: list[int | None] = []
     if question.from_time:
@@ -67,7 +67,7 @@ def _wanted(question: Find) -> Wanted:
 
 
 def _block_numbers(reader: Reader, question: Find, within: HistoryBlocks) -> Iterator[int]:
-    """The blocks that can have answers."""
+    """Returns the numbers of the blocks that may contain matches."""
     connection = reader.connection
     if question.order_id is None:
         small = blocks_with(connection, reader.newest, _wanted(question), within)
@@ -82,7 +82,7 @@ def _block_numbers(reader: Reader, question: Find, within: HistoryBlocks) -> Ite
 
 
 def pieces_for(reader: Reader, question: Find) -> Iterator[list[bytes]]:
-    """All items that can be wanted, in the order of the question. Those of a piece are in log order."""
+    """Yields the candidate items block by block, in the query's sort order. Each list is in log order."""
     within, parts = block_range(reader.connection, question), needles_of(question)
     has_fresh = within.last == MAX_INTEGER
     if has_fresh and question.newest_first:
@@ -94,20 +94,20 @@ def pieces_for(reader: Reader, question: Find) -> Iterator[list[bytes]]:
 
 
 def _names(question: Find) -> Sequence[str] | None:
-    """Returns the query's names, or None. Every matching item contains one of them."""
+    """Returns the query's accounts, or else its symbol, or None. Every matching item contains one of them."""
     if question.accounts is not None:
         return question.accounts
     return None if question.symbol is None else (question.symbol,)
 
 
 def needles_of(question: Find) -> list[bytes] | None:
-    """The bytes to search for. One of them occurs in every wanted item, and in the end of a wanted fill's order."""
+    """Returns byte patterns for prefiltering. Every match contains one, as does the OrderFilled of a matching fill."""
     values = _names(question) if question.order_id is None else (question.order_id,)
     return None if values is None else [*map(encode_plain, values)]
 
 
 def pieces_of_order(reader: Reader, order_id: int, fresh: list[bytes], *, newest_first: bool) -> Iterator[list[bytes]]:
-    """The items that may be about an order, without those in large blocks. `fresh` are those in no block."""
+    """Returns the items that may concern an order, by block. Skips large blocks. `fresh` are the items in no block."""
     connection = reader.connection
     accepted_in = block_of_order(connection, order_id)
     numbers = blocks_of_order(
@@ -118,7 +118,7 @@ def pieces_of_order(reader: Reader, order_id: int, fresh: list[bytes], *, newest
 
 
 def result_of(steps: Steps[_T]) -> _T:
-    """Runs a whole search."""
+    """Runs a search to completion, and returns its result."""
     while True:
         try:
             next(steps)

@@ -1,4 +1,4 @@
-"""Finds all that happened in the next stretch of the log, for programs that keep a copy of the history."""
+"""Finds all activity in the next range of the log, for programs that keep a copy of the history."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from raftbook.vocabulary.codes import FILL_CORRECTED, TRADE
 from raftbook.vocabulary.event_bytes import kind_of, of_kind
 
 _KINDS: Final = ("trades", "fills", "orders", "transfers", "settlements")
-_ENDS_OF_A_TRADE: Final = 2
+_MAX_ENDS_PER_TRADE: Final = 2
 
 
 def find_stretch(reader: Reader, question: FindStretch) -> Steps[Stretch]:
@@ -30,8 +30,8 @@ def find_stretch(reader: Reader, question: FindStretch) -> Steps[Stretch]:
     through, items = yield from page_of_items(reader, first - 1, up_to, passed, question.most_items)
     cursor = through + 1, 0
     if through < up_to:
-        # The page is full. A trade stays together with the orders that it filled, which are the next two items at most.
-        trades = [place for place in range(-_ENDS_OF_A_TRADE, 0) if kind_of(items[place]) == TRADE]
+        # The page is full. Do not separate a trade from the up to two OrderFilled items that follow it.
+        trades = [place for place in range(-_MAX_ENDS_PER_TRADE, 0) if kind_of(items[place]) == TRADE]
         if trades:
             through, items = place_of(items[trades[-1]]).log_index - 1, items[: trades[-1]]
         begun = sum(place_of(item).log_index > through for item in items)
@@ -55,7 +55,7 @@ def find_stretch(reader: Reader, question: FindStretch) -> Steps[Stretch]:
 
 
 def _has_same_past(reader: Reader, question: FindStretch, known_after: int) -> bool:
-    """Nodes that start from old copies of their folders keep the cluster's id, but write other entries."""
+    """Whether the caller's position matches this log. A cluster restarted from old files keeps its id, but diverges."""
     last = question.last
     if last.timestamp and last.log_index > known_after and first_place_after(reader, last.log_index - 1) != last:
         return False

@@ -1,4 +1,4 @@
-"""Finds the totals of the whole log: the fees, and what transfers have moved. They include what was removed."""
+"""Finds the total fees and net transfers of the whole log, including the entries that retention has removed."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def find_came_in(reader: Reader, question: FindCameIn) -> Steps[Totals]:
 def _total(
     reader: Reader, name: str, wanted: Wanted, add: Callable[[Sums, list[bytes]], None], up_to: int
 ) -> Steps[Sums | None]:
-    """The row `name` of all entries up to `up_to`. Where no section has it, `add` counts the `wanted` blocks."""
+    """Totals the row `name` up to log index `up_to`. Uses the sections' sums, and `add` for other `wanted` blocks."""
     connection, extent, after = reader.connection, reader.extent, reader.extent.removed_up_to
     if extent.gaps or not after <= up_to <= extent.index or not are_whole(connection, extent, SUMS):
         return None

@@ -1,14 +1,14 @@
-"""The process that keeps the history of a node, and answers its questions.
+"""The child process that stores a node's history, and answers its queries.
 
 confirmation.py  how much of a file belongs to this node's log
-joint_scan.py    looks for trades that a file lacks without saying so
+joint_scan.py    looks for trades that are missing outside the recorded gaps
 mending.py       fills a gap, in a copy of the file
-aside.py         keeps what is damaged until it is restored
+aside.py         keeps damaged data until it is restored
 adopted.py       fills a gap from a file of the operator
 searches.py      answers queries, a step at a time
 limits.py        keeps the files within their limits
-spool.py         messages that wait on the disk
-messages.py      what a node and its process say to each other
+spool.py         an on-disk queue of messages
+messages.py      the messages between the node and this process
 process.py       the process
 
 Only the operator's limits delete past trades. These are all places that delete, cut or replace a part of the history:
@@ -16,7 +16,7 @@ Only the operator's limits delete past trades. These are all places that delete,
 | place | why nothing else is lost |
 |---|---|
 | `Limits.enforce`, and a copy that exceeds `max_bytes` | they apply the operator's settings, and the log says so |
-| `_settle` cuts an unconfirmed end, or moves the file | that part is set aside, until the log has confirmed it |
+| `_reconcile` cuts an unconfirmed end, or moves the file | that part is set aside, until the log has confirmed it |
 | `_lose_block`, `_rebuilding` | the damaged bytes are set aside, until the main file has all that they held |
 | `_replace_file` | the copy has all items of the file, and is on the disk |
 | `Store.inherit` | the file has no items |

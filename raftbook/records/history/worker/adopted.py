@@ -1,4 +1,4 @@
-"""Fills gaps from a file that the operator has put beside the history, such as that of a backup. It only reads it."""
+"""Fills gaps by reading an *adopted* file, such as a backup, that the operator has put beside the history."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ ADOPTED_NAME: Final = "adopted.sqlite"
 
 @lru_cache(maxsize=1)
 def _recovered(path: Path, *_version: int) -> Recovered | str:
-    """Returns damage as text instead of raising, so that an unusable file is read only once."""
+    """Scans a `.recover` file. Returns an error as text instead of raising it, so that failures are cached too."""
     try:
         with refusing_damage(), closing(open_to_read(path)) as connection:
             return Recovered(connection)
@@ -38,7 +38,7 @@ def _recovered(path: Path, *_version: int) -> Recovered | str:
 
 
 def with_adopted(path: Path, missing: Missing, items: Items, watermarks: Mapping[str, int], terms: TermsCache) -> Items:
-    """Returns the file's page for `missing`, if it has more than the nodes' answer `items`. Otherwise returns these.
+    """Returns the adopted file's page for `missing` if it has more than the peers' page `items`, or else `items`.
 
     Raises StorageError if the file cannot be read, or if its proofs show that the missing part is of another log.
     """
@@ -73,7 +73,7 @@ def _page(path: Path, missing: Missing, watermarks: Mapping[str, int], terms: Te
             read_seal(connection)
             extent = reduce(Extent.with_gap, hidden_gaps_at_end(connection), joined_extent(connection))
             recovered, proofs = None, read_proofs(connection)
-        # A file without proofs is taken on the operator's word.
+        # A file without proofs cannot be verified, so trust the operator.
         if (newest := next(proofs, None)) is not None and not newest.holds(watermarks):
             extent = extent.ending_at(min(extent.index, proven_index(proofs, watermarks)))
             if extent.index <= max(missing.after, extent.removed_up_to):

@@ -23,9 +23,9 @@ from raftbook.vocabulary.types import MAX_INTEGER
 UNKNOWN: Final = "unknown.sqlite"
 _NAME: Final = re.compile(r"(damaged-\d+)-(\d+)-(\d+)\.(?:sqlite|block|wal)")
 _REPAIRED: Final = "repaired-"
-"""A finished copy has this prefix before the name that the damaged file gets."""
+"""The prefix of a repaired copy that is ready. The rest of its name is the name that the damaged file will get."""
 _RELIED_NAME: Final = "relied-on"
-"""This file has the log index up to which the write-ahead file may be the only copy."""
+"""The marker file that stores the log index up to which the write-ahead file may hold the only copy of entries."""
 
 
 def delete(path: Path, endings: tuple[str, ...] = ("", "-wal", "-shm")) -> None:
@@ -59,7 +59,7 @@ def finish_replacing(path: Path) -> None:
             repaired.unlink()
         else:
             move(path, repaired.name.removeprefix(_REPAIRED))
-            sync_names(path.parent)  # The copy must never meet the old write-ahead file.
+            sync_names(path.parent)  # SQLite must never apply the old write-ahead file to the copy.
             repaired.rename(path)
         sync_names(path.parent)
 
@@ -70,7 +70,7 @@ def keep_block(folder: Path, raw: bytes, gap: Span) -> None:
 
 
 def rely_on_write_ahead(path: Path, index: int) -> None:
-    """Notes that the node may compact its log up to `index`, although the main file ends earlier."""
+    """Records that the node may compact its log up to `index`, although the entries are not checkpointed yet."""
     write_whole(path.with_name(_RELIED_NAME), str(index).encode())
 
 
@@ -79,7 +79,7 @@ def end_reliance(path: Path) -> None:
 
 
 def keep_write_ahead(path: Path) -> None:
-    """Copies a write-ahead file that has lost entries which the node relied on. Call it before the file is written.
+    """Saves a copy of the write-ahead file if it has lost entries that the node relied on. Call it before any write.
 
     SQLite drops all that follows a bad frame, and then overwrites it.
     """
@@ -98,7 +98,7 @@ def keep_write_ahead(path: Path) -> None:
 
 
 def leave_to_operator(folder: Path, span: Span) -> None:
-    """Keeps the files that lost entries in `span` for good. The history may never get the same items there."""
+    """Exempts damaged files that lost entries in `span` from automatic deletion: those items may never be restored."""
     for path in sorted(folder.glob("damaged-*.sqlite")):
         if (named := _NAME.fullmatch(path.name)) and max(span.after, int(named[2])) < min(span.up_to, int(named[3])):
             move(path, f"{named[1]}-{UNKNOWN}")
@@ -106,14 +106,14 @@ def leave_to_operator(folder: Path, span: Span) -> None:
 
 
 def _is_restored(lost: Span, store: Store) -> bool:
-    """Entries that the limits have removed count as restored if the totals include them."""
+    """Whether the store has the `lost` range again. Entries removed by retention count if the totals include them."""
     extent = store.extent
     has_totals = lost.after >= min(lost.up_to, extent.removed_up_to) or store.has_whole_remains
     return has_totals and lost.up_to <= extent.index and without(extent.gaps, lost) == extent.gaps
 
 
 def delete_restored(folder: Path, store: Store) -> list[Path]:
-    """Returns the files that stay. The store must have caught up with its node."""
+    """Deletes the damaged files whose data is restored, and returns the others. The store must have caught up."""
     kept = []
     for path in sorted(folder.glob("damaged-*")):
         named = _NAME.fullmatch(path.name)

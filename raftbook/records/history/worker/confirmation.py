@@ -1,7 +1,7 @@
 """Finds how much of a file belongs to this node's log, if the log does not confirm the file's last digest.
 
 The file may be ahead of a log that was restored, or that is not applied yet. It may end before the node's snapshot, or
-come from another cluster. Three things show that it is right up to a log index:
+come from another cluster. Three things show that it matches the log up to a log index:
 
 - A *proof*: a command that the file has noted, and that this log has executed (proofs.py).
 - A *mark*. The file notes the digest at each snapshot, and the node knows that of the snapshot that it started from.
@@ -29,7 +29,7 @@ from raftbook.vocabulary.types import SECOND_NS
 
 
 def witnesses_in(items: Iterable[bytes], *, may_have_steps: bool) -> Iterator[Witness]:
-    """Items do not say whether a step caused them. But steps come at whole seconds, or they uncross an auction."""
+    """Yields the items that identify their log. Skips those a schedule may have caused: whole seconds and auctions."""
     for item in items:
         time = place_of(item).timestamp
         if not may_have_steps or (time % SECOND_NS and not (kind_of(item) == TRADE and decode_trade(item).auction)):
@@ -38,44 +38,44 @@ def witnesses_in(items: Iterable[bytes], *, may_have_steps: bool) -> Iterator[Wi
 
 @dataclass
 class Doubt:
-    """The evidence about an unconfirmed file."""
+    """Collects evidence of how far an unconfirmed history file matches the node's log."""
 
     found: Found
     evidence: Evidence | None = None
     lacks_room: bool = False
-    """Work has failed on a low disk. Queries then wait for the log, since a cut needs room for a copy."""
+    """Whether work failed on a nearly full disk. Queries then wait for the log: truncating needs space for a copy."""
     _confirmed: int = 0
-    """The file is right up to this log index."""
+    """The file is known to match the log up to this index."""
     _has_log: bool = False
     _has_seen_item: bool = False
     _is_refuted: bool = False
-    """The file lacks an item of the log, so waiting for more of the log is of no use."""
+    """Whether the file lacks an item of the log, so that further entries cannot confirm it."""
     _has_asked_peers: bool = False
 
     def told(self, store: Store, told: Told) -> None:
-        """The first item that the node applies shows whether the file is right where the log begins."""
+        """Looks up the node's first applied item in the file, to check that both match where the log begins."""
         self._has_log = told.index > 0
         if self._has_seen_item:
             return
         for first in islice(witnesses_in(told.items(), may_have_steps=told.has_changes), 1):
             self._has_seen_item = True
-            is_held = self._is_held(store, [first])
+            is_held = self._confirm_by_witness(store, [first])
             self._is_refuted = not is_held and place_of(first.part).log_index >= store.extent.complete_from
 
     def supplied(self, store: Store, items: list[bytes]) -> None:
-        """Compare the file with another node's items at the log index where the file's items end."""
+        """Compares the file's last entry with a peer's items for the same log index."""
         self._has_asked_peers = True
         may_have_steps = self.evidence is not None and self.evidence.may_have_steps
-        self._is_held(store, islice(witnesses_in(items, may_have_steps=may_have_steps), 1))
+        self._confirm_by_witness(store, islice(witnesses_in(items, may_have_steps=may_have_steps), 1))
 
     def weigh(self, store: Store, evidence: Evidence) -> None:
         marks, proven = store.marks(), min(store.index, proven_index(store.read_proofs(), evidence.watermarks))
         marked = [index for index, digest in evidence.beginnings if marks.get(index) == digest]
         self._confirmed = max(self._confirmed, proven, *marked)
-        self._is_held(store, evidence.witnesses)
+        self._confirm_by_witness(store, evidence.witnesses)
         self.evidence = evidence
 
-    def _is_held(self, store: Store, witnesses: Iterable[Witness]) -> bool:
+    def _confirm_by_witness(self, store: Store, witnesses: Iterable[Witness]) -> bool:
         index = next(filter(None, (store.index_of(*witness) for witness in witnesses)), 0)
         self._confirmed = max(self._confirmed, index)
         return index > 0
@@ -83,7 +83,7 @@ class Doubt:
     def verdict(self, store: Store, *, is_awaited: bool) -> int | Missing | None:
         """Returns the log index up to which to keep the file, a request to other nodes, or None to wait for the log.
 
-        Waiting is cheaper than taking the log in again. So a file that is ahead is cut only if an answer `is_awaited`.
+        Waiting is cheaper than storing entries again, so a file ahead of the log is truncated only if a query waits.
         """
         if self.evidence is None:
             return None

@@ -1,7 +1,7 @@
 """Fills a gap in the middle of a history.
 
 Blocks and candles can only grow at their end. So the history is copied into a second file, with the items of another
-node in place of the gap. The first file answers questions meanwhile, and is replaced when the copy has caught up.
+node in place of the gap. The first file answers queries meanwhile, and is replaced when the copy has caught up.
 """
 
 from __future__ import annotations
@@ -21,35 +21,35 @@ from raftbook.records.history.worker.messages import Missing
 
 
 class Mending:
-    """`copy` is an empty store like `source`. `gap` lies in a gap of `source`; if it is empty, nothing is filled."""
+    """Copies `source` into the empty store `copy`, and fills `gap`: a part of one of its gaps, or an empty span."""
 
     def __init__(self, source: Store, copy: Store, gap: Span, remains: Remains | None = None) -> None:
-        """With the `remains` of another node, the copy begins after them."""
+        """If `remains` are given, the copy starts after the removed entries that they summarize."""
         self._source = source
         self.copy = copy
         self.gap = gap
-        """What the copy gets from other nodes. It gets shorter if they stop answering."""
+        """The log range to fetch from peers. It is shortened if they stop answering."""
         copy.inherit(remains or source.read_remains())
         self.inherited = Span(0, copy.index)
         self._first_gaps = without(source.extent.gaps, self.inherited)
         self._joints = Joints()
         self.hidden_gaps: list[Span] = []
-        """Where the pieces of the finished copy do not join. Another node or an adopted file may have lacked trades."""
+        """The ranges in which the finished copy skips trade ids. A peer or an adopted file may have lacked trades."""
 
     @property
     def is_overtaken(self) -> bool:
-        """Whether the limits have removed uncopied items, which makes the copy useless."""
+        """Whether retention has removed items that were not copied yet, which makes the copy useless."""
         return self._source.extent.removed_up_to > self.copy.index
 
     @property
     def missing(self) -> Missing | None:
-        """What the copy needs from other nodes now."""
+        """The request for the next page from peers, or None while the copy is outside the gap."""
         if not self.gap.after <= self.copy.index < self.gap.up_to:
             return None
         return Missing(self.copy.index, self.gap.up_to, len(self.copy.begun), is_urgent=False)
 
     def supplied(self, page: tuple[int, list[bytes]] | None) -> None:
-        """Take in the page that is `missing`. If no node has it, the rest of the gap stays."""
+        """Stores the page requested by `missing`. If no peer has it, the rest of the gap stays unfilled."""
         try:
             if page is not None and self._has_own_entries(*page):
                 self.copy.add_page(*page)
@@ -61,14 +61,14 @@ class Mending:
         self.copy.skip(self.copy.index)
 
     def _has_own_entries(self, through: int, items: list[bytes]) -> bool:
-        """The source may still have some entries within the gap. A page that lacks them comes from a hidden hole."""
+        """Whether a peer's page has all entries that the source still holds in that range. If not, it is incomplete."""
         offered = [*map(log_index_of, (*self.copy.begun, *items))]
         with closing(self._source.connect()) as reader:
             _, own = result_of(page_of_items(reader, self.copy.index, through, 0, len(offered) + 1))
         return set(offered).issuperset(map(log_index_of, own))
 
     def step(self) -> bool:
-        """Copy a page, unless one is `missing`. Returns whether the copy can replace the source."""
+        """Copies one page, unless it must come from a peer. Returns whether the copy can replace the source."""
         source, copy = self._source, self.copy
         while not copy.is_packed:
             copy.pack()
@@ -84,7 +84,7 @@ class Mending:
         gaps = without(without(source.extent.gaps, self.gap), self.inherited)
         extent = Extent(source.index, source.extent.removed_up_to, gaps).removed(copy.extent.removed_up_to)
         self.hidden_gaps = self._joints.hidden_gaps(extent)
-        copied_gaps = (*gaps, *without(self._first_gaps, self.gap))  # The limits may have removed some since.
+        copied_gaps = (*gaps, *without(self._first_gaps, self.gap))  # Includes gaps removed meanwhile.
         copy.succeed(source, reduce(Extent.with_gap, self.hidden_gaps, extent), copied_gaps)
         copy.note_scan()
         return True

@@ -1,4 +1,4 @@
-"""Answers the node's queries. Each search takes short steps in turn, so that a long one holds up no other."""
+"""Answers the node's queries. Searches run round-robin in short steps, so that a long search blocks no other."""
 
 from __future__ import annotations
 
@@ -14,21 +14,21 @@ from raftbook.records.history.search.scan import Steps
 from raftbook.records.history.store import Reader, Store
 from raftbook.records.history.worker.messages import Answered, Ask, encode
 
-TURN_S: Final = 0.02
-"""The time for all searches together, until the process reads its messages again."""
-_GIVE_UP_S: Final = 60.0
+TIME_SLICE_S: Final = 0.02
+"""The time that all searches together may run before the process reads its messages again."""
+_QUERY_TIMEOUT_S: Final = 60.0
 """The age at which a query is dropped, since no caller waits that long."""
-_MOST_SEARCHES: Final = 64
+_MAX_SEARCHES: Final = 64
 """The limit of running searches, since each takes up to 2 MB for its connection. Further queries wait."""
 
 
-class _Asked(NamedTuple):
+class _Request(NamedTuple):
     ask: Ask
     at: float
 
 
 class _Search(NamedTuple):
-    asked: _Asked
+    asked: _Request
     steps: Steps[object]
     reader: Reader
 
@@ -39,13 +39,13 @@ class Searches:
     def __init__(self, send: Callable[[Answered], None], clock: Callable[[], float]) -> None:
         self._send = send
         self._clock = clock
-        self.waiting: deque[_Asked] = deque()
+        self.waiting: deque[_Request] = deque()
         self.running: deque[_Search] = deque()
-        self._blocked: list[_Asked] = []
-        """Queries that have met damage. They wait for the repaired file."""
+        self._blocked: list[_Request] = []
+        """Queries that hit damaged data, and wait for the repair."""
 
     def add(self, ask: Ask) -> None:
-        self.waiting.append(_Asked(ask, self._clock()))
+        self.waiting.append(_Request(ask, self._clock()))
 
     def forget(self, number: int) -> None:
         self.waiting = deque(asked for asked in self.waiting if asked.ask.number != number)
@@ -55,20 +55,20 @@ class Searches:
             search.reader.close()
 
     def longest_wait_s(self) -> float | None:
-        """Drops the queries that are too old, and returns the age of the oldest other one."""
+        """Drops expired queries, and returns the age of the oldest query that still waits."""
         now = self._clock()
-        while self.waiting and now > self.waiting[0].at + _GIVE_UP_S:
+        while self.waiting and now > self.waiting[0].at + _QUERY_TIMEOUT_S:
             self.waiting.popleft()
         return now - self.waiting[0].at if self.waiting else None
 
     def begin(self, store: Store) -> None:
         """Begins a search for each waiting query, up to the limit."""
-        while self.longest_wait_s() is not None and len(self.running) < _MOST_SEARCHES:
+        while self.longest_wait_s() is not None and len(self.running) < _MAX_SEARCHES:
             reader, asked = store.connect(), self.waiting.popleft()
             self.running.append(_Search(asked, answer(reader, asked.ask.question), reader))
 
     def interrupt(self) -> None:
-        """Closes all readers. The searches begin again in the next file."""
+        """Closes all readers, and requeues their queries to restart when the file is reopened."""
         for search in self.running:
             search.reader.close()
             self.waiting.append(search.asked)
@@ -76,9 +76,9 @@ class Searches:
         self.waiting += self._blocked
         self._blocked.clear()
 
-    def take_turn(self, *, is_repairing: bool) -> None:
-        """Runs the searches for up to TURN_S. Raises their errors, except for damage while a copy `is_repairing` it."""
-        until = self._clock() + TURN_S
+    def run_slice(self, *, is_repairing: bool) -> None:
+        """Runs the searches for up to TIME_SLICE_S. Raises their errors, except for damage while `is_repairing`."""
+        until = self._clock() + TIME_SLICE_S
         while self.running and (now := self._clock()) < until:
             search = self.running.popleft()
             try:
@@ -93,7 +93,7 @@ class Searches:
                     raise
                 self._blocked.append(search.asked)
             else:
-                if now < search.asked.at + _GIVE_UP_S:
+                if now < search.asked.at + _QUERY_TIMEOUT_S:
                     self.running.append(search)
                     continue
             search.reader.close()

@@ -1,4 +1,4 @@
-"""Messages that wait on the disk."""
+"""An on-disk queue of messages."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections import deque
 
 
 class Spool:
-    """A queue. Its file has no name, so it is deleted when the process ends."""
+    """A FIFO queue in an unnamed temporary file, which disappears when the process ends."""
 
     def __init__(self, folder: str) -> None:
         self._file = tempfile.TemporaryFile(buffering=0, dir=folder)  # noqa: SIM115 (it is open as long as the process runs)
@@ -22,7 +22,7 @@ class Spool:
         return self._ends_at
 
     def put(self, body: bytes) -> None:
-        """OSError if the disk is full. The next message then replaces what was written of this one."""
+        """Appends a message. Raises OSError if the disk is full; the next message then overwrites the partial write."""
         self._file.seek(self._ends_at)
         rest = memoryview(body)
         while rest:

@@ -85,11 +85,11 @@ class SimulatedHistory(HistoryKeeper):
         history, sent, self._sent, self._wakes_at = self._history, self._sent, [], inf
         history.receive(b"".join(sent))
         if b"" in sent:
-            while history.receive(b"") and history.take_turn():
+            while history.receive(b"") and history.run_slice():
                 pass
             self.kill()
         else:
-            while history.take_turn():
+            while history.run_slice():
                 pass
             self._wake_in(max(1.0, self._pause_s))
 
