@@ -28,8 +28,8 @@ async def test_a_feed_resumes_within_the_bound_and_gets_a_snapshot_beyond(venue,
             assert (await anext(feed))["type"] == kind
     assert kept.past().tapes == []
 
-@pytest.mark.interpreted
 
+@pytest.mark.interpreted
 async def test_sent_messages_are_not_kept_and_a_later_subscriber_gets_the_same(venue, monkeypatch):
     instance = await venue.instance()
     kept = instance.auditor.tape_reader.feed
