@@ -48,7 +48,7 @@ def test_a_negative_limit_is_malformed():
 
 @pytest.mark.sweep
 @pytest.mark.parametrize("seed", seeds(60, quick=10))
-def test_what_a_failed_fok_pays_does_not_tell_what_icebergs_hide(seed):
+def test_the_allowance_charged_for_a_failed_fok_does_not_reveal_hidden_quantity(seed):
     """Two books look the same. An own order, a price band or too large a notional stops the order in one of them."""
     numbers = Random(seed)
     pick, large = numbers.choice, numbers.choice((1, 10**16))
@@ -74,7 +74,7 @@ def test_what_a_failed_fok_pays_does_not_tell_what_icebergs_hide(seed):
             assert tried[0].registry.limits.used_until == tried[1].registry.limits.used_until
 
 
-def test_an_order_that_is_tried_uses_no_allowance_and_looks_only_so_far():
+def test_a_dry_run_of_an_order_uses_no_allowance_and_scans_a_bounded_depth():
     asks = [f"maker sell 1 ACME @ 10 id=m{n}" for n in range(60)]
     exchange = exchange_after(*MONEY, "account_limits allowance=1", *asks, "limits ACME min_quantity=20")
     before = exchange.to_snapshot()
@@ -87,7 +87,7 @@ def test_an_order_that_is_tried_uses_no_allowance_and_looks_only_so_far():
 
 
 @pytest.mark.wide
-def test_the_times_of_accounts_that_have_their_allowance_back_are_dropped():
+def test_usage_records_are_dropped_once_an_account_has_its_full_allowance_again():
     exchange = exchange_after(*MONEY, "account_limits allowance=1", "maker sell 1 ACME @ 10 id=m")
     for second in range(5):
         run(exchange, *(f"poor-{second}-{n} buy 1 ACME market id=a" for n in range(1000)), time=second * 10**9)
@@ -134,7 +134,7 @@ class TestSnapshot:
             level=level,
         )
 
-    def test_it_has_the_limits_and_what_is_used(self):
+    def test_a_snapshot_keeps_the_limits_and_their_usage(self):
         exchange = self.exchange()
         restored = copy.deepcopy(exchange)
         for usage in (("alice", 1, 5, 2, 1, 10, True), ("bob", 0, 5, 0, 0, 3, True)):
@@ -151,7 +151,7 @@ class TestSnapshot:
             ("snapshot[0] = 5", "account_limits: this field of ExchangeRow needs feature level 6"),
         ],
     )
-    def test_it_names_what_is_wrong(self, alteration, complaint):
+    def test_a_snapshot_with_invalid_limits_is_refused_with_the_cause(self, alteration, complaint):
         snapshot = self.exchange(ACCOUNT_LIMITS_LEVEL).to_snapshot()
         exec(alteration, {"snapshot": snapshot, "limits": snapshot[15][0], "used": snapshot[15][1]})
         with pytest.raises(ValueError, match=f"snapshot: .*{complaint}"):

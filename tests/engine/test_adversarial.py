@@ -91,7 +91,7 @@ def name_of(attack_of_size):
 @pytest.mark.parametrize("attack_of_size", GROWING, ids=name_of)
 @pytest.mark.interpreted
 @pytest.mark.campaign
-def test_twice_the_size_costs_no_more_than_twice_as_much(attack_of_size):
+def test_the_cost_of_an_attack_grows_linearly_with_its_size(attack_of_size):
     small, large = cost_of(attack_of_size(SIZE)), cost_of(attack_of_size(2 * SIZE))
     assert small > SIZE / 2, "the attack does something for each"
     assert large <= LINEAR * small
@@ -100,7 +100,7 @@ def test_twice_the_size_costs_no_more_than_twice_as_much(attack_of_size):
 @pytest.mark.parametrize("attack_of_size", FLAT, ids=name_of)
 @pytest.mark.interpreted
 @pytest.mark.campaign
-def test_what_only_waits_costs_nothing(attack_of_size):
+def test_untouched_resting_orders_add_no_cost(attack_of_size):
     small, large = cost_of(attack_of_size(SIZE)), cost_of(attack_of_size(2 * SIZE))
     assert large <= CONSTANT * small
 
@@ -192,11 +192,11 @@ class TestSixtyFourBits:
             (MAX_INTEGER, 2, False),
         ],
     )
-    def test_an_order_fits_or_is_out_of_range(self, side, price, quantity, fits):
+    def test_an_order_that_overflows_64_bits_is_rejected_as_out_of_range(self, side, price, quantity, fits):
         [answer] = self.answers(limit_order("c1", side, price, quantity))
         assert answer.reason is (None if fits else Reason.OUT_OF_RANGE)
 
-    def test_a_level_fits_or_the_last_order_is_out_of_range(self):
+    def test_an_order_that_overflows_its_price_level_is_rejected(self):
         half = 2**62
         rests, too_much, rests_too = self.answers(
             limit_order("c1", Side.BUY, 1, half),
@@ -205,14 +205,14 @@ class TestSixtyFourBits:
         )
         assert (rests.reason, too_much.reason, rests_too.reason) == (None, Reason.OUT_OF_RANGE, None)
 
-    def test_a_trade_of_everything_there_is(self):
+    def test_orders_trade_at_the_maximum_price_or_quantity(self):
         for price, quantity in ((MAX_INTEGER, 1), (1, MAX_INTEGER)):
             _, trade = self.answers(
                 limit_order("c1", Side.SELL, price, quantity), limit_order("c2", Side.BUY, price, quantity)
             )
             assert (trade.price, trade.quantity) == (price, quantity)
 
-    def test_a_day_that_ends_beyond_all_time_ends_with_it(self):
+    def test_the_expiry_of_a_day_order_is_capped_at_the_maximum_timestamp(self):
         order = limit_order("c1", Side.BUY, 1, 1)._replace(time_in_force=TimeInForce.DAY)
         [accepted] = self.answers(order, time=MAX_INTEGER - 1)
         assert accepted.order.expire_time == MAX_INTEGER
@@ -220,7 +220,7 @@ class TestSixtyFourBits:
     @given(data=st.data())
     @settings(max_examples=tries(40))
     @pytest.mark.campaign
-    def test_whatever_stands_at_the_edge_is_answered(self, data):
+    def test_commands_with_boundary_values_give_events_that_fit_64_bits(self, data):
         edge = st.sampled_from(EDGES)
         number = edge.map(partial(Number, decimals=0))
         percent = st.none() | st.sampled_from((Number(1, 2), Number(100, 0), Number(MOST_PERCENT, 2)))

@@ -332,24 +332,24 @@ def crowded_life(seed: int) -> Counter[str]:
 
 @pytest.mark.sweep
 @pytest.mark.parametrize("seed", range(1, 6))
-def test_both_forget_the_same_references_and_invitations(seed):
+def test_engine_and_oracle_forget_the_same_references_and_invitations(seed):
     assert crowded_life(seed)["node_rejected: node_exists"]
 
 
 @pytest.mark.campaign
 @pytest.mark.parametrize("seed", range(6, 6 + tries(10)))
-def test_both_have_the_same_sessions(seed):
+def test_engine_matches_oracle_with_sessions(seed):
     assert live_with_sessions(seed).reached["session_changed"]
 
 
 @pytest.mark.campaign
 @pytest.mark.parametrize("seed", range(13, 13 + tries(4)))
-def test_both_have_the_same_schedules_and_contracts_and_no_trade_lowers_what_is_free(seed):
+def test_engine_matches_oracle_with_schedules_and_contracts_and_no_trade_lowers_free_funds(seed):
     assert live_at_a_venue(seed).reached["schedule_changed"]
 
 
 @pytest.mark.wide
-def test_both_make_the_same_corrections_and_pay_the_same_dividends():
+def test_engine_matches_oracle_with_corrections_and_dividends():
     assert live_with_adjustments(1).reached["fill_corrected"]
 
 
@@ -360,7 +360,7 @@ KINDS_OF_LIVES = (partial(live, lists=True), live_with_sessions, live_at_a_venue
 @pytest.mark.parametrize(
     ("level", "names"), [("5", OF_LEVEL_5), (UPGRADE, OF_AN_UPGRADE), ("6", OF_LIMITS)], ids=["5", UPGRADE, "6"]
 )
-def test_both_meet_the_limits_of_work_alike(level, names):
+def test_engine_matches_oracle_under_work_limits(level, names):
     reached = sum((life(1, tight=True, level=level).reached for life in KINDS_OF_LIVES), Counter())
     assert [name for name in names if not reached[name]] == []
     assert level != "6" or not reached["order_canceled: too_many_matches"]
@@ -369,12 +369,12 @@ def test_both_meet_the_limits_of_work_alike(level, names):
 @pytest.mark.campaign
 @pytest.mark.parametrize("life", KINDS_OF_LIVES)
 @pytest.mark.parametrize("seed", range(2, 2 + tries(10)))
-def test_both_meet_the_limits_of_work_alike_in_life_after_life(life, seed):
+def test_engine_matches_oracle_under_work_limits_for_many_seeds(life, seed):
     assert life(seed, tight=True).commands >= COMMANDS_PER_LIFE
 
 
 @pytest.mark.parametrize("seed", seeds(10, quick=2, first=1))
-def test_both_count_the_same_looks_where_the_notional_of_a_fok_order_nears_64_bits(seed):
+def test_engine_and_oracle_count_the_same_work_for_fok_orders_near_overflow(seed):
     choice, both, one = random.Random(seed).choice, SideBySide(CLOSED_ORDERS_KEPT), Number(1, 0)
     instrument = AddInstrument("ACME", 0, 0, one, one, market_protection=Number(60, 0) if seed % 2 else None)
     both.apply(0, (RaiseLevel(6), instrument, SetAccountLimits(allowance=1_000)))
@@ -401,7 +401,7 @@ def test_both_count_the_same_looks_where_the_notional_of_a_fok_order_nears_64_bi
 
 @pytest.mark.wide
 @pytest.mark.interpreted
-def test_both_agree_when_dictionaries_have_many_parts(monkeypatch):
+def test_engine_matches_oracle_when_dictionaries_are_split_into_many_parts(monkeypatch):
     monkeypatch.setattr("raftbook.engine.state.steady_dict.PART", 4)
     assert live_with_sessions(1, tight=True).reached["entry was cut"]
 
@@ -426,12 +426,12 @@ def reached_by_endless_dividends():
     return both.reached
 
 
-def test_both_take_only_so_many_adjustments():
+def test_engine_and_oracle_reject_adjustments_beyond_the_limit():
     assert reached_by_endless_dividends()["adjustment_rejected: too_many_adjustments"] == 1
 
 
 @pytest.mark.campaign
-def test_the_flow_reaches_every_kind_of_event_and_every_reason():
+def test_the_random_flow_covers_every_event_kind_and_reason():
     """Or the comparison would say less than it seems to."""
     reached = sum((live(seed).reached for seed in range(1, 1 + LIVES_FOR_ALL_EVENTS)), crowded_life(1))
     reached += sum((live_with_sessions(seed).reached for seed in range(1, 6)), Counter())
@@ -446,14 +446,14 @@ def test_the_flow_reaches_every_kind_of_event_and_every_reason():
 
 @pytest.mark.parametrize("first_seed", range(1 + LIVES_FOR_ALL_EVENTS, 1 + LIVES, CHUNK))
 @pytest.mark.campaign
-def test_the_engine_does_what_the_naive_book_does_in_life_after_life(first_seed):
+def test_engine_matches_oracle_on_random_commands_for_many_seeds(first_seed):
     """`python -m tests.engine.against_naive_book --seed S --commands 1` repeats one life."""
     for seed in range(first_seed, first_seed + CHUNK):
         assert live(seed).commands >= COMMANDS_PER_LIFE
 
 
 @pytest.mark.campaign
-def test_a_life_is_the_same_every_time():
+def test_the_same_seed_gives_the_same_random_run():
     assert live(1) == live(1)
     assert live(1).digest != live(2).digest
 
@@ -503,7 +503,7 @@ def command_of(drawn, refused: list[NewOrder], now: int, lifetime: int | None):
 
 @given(timed_order_commands, st.data())
 @pytest.mark.campaign
-def test_copies_of_refused_orders_are_answered_as_the_naive_book_answers_them(timed_commands, data):
+def test_engine_matches_oracle_when_rejected_orders_are_resent(timed_commands, data):
     both = SideBySide(CLOSED_ORDERS_KEPT)
     both.apply(0, INSTRUMENTS)
     restore_at = data.draw(st.integers(0, len(timed_commands)), label="restore at")
@@ -522,7 +522,7 @@ def test_copies_of_refused_orders_are_answered_as_the_naive_book_answers_them(ti
 
 @pytest.mark.wide
 @given(timed_order_commands)
-def test_once_refused_no_copy_is_accepted_whose_not_after_is_no_later(timed_commands):
+def test_a_rejected_order_stays_rejected_when_resent_without_a_later_deadline(timed_commands):
     """The guarantee itself, for whoever does not exceed the bounds of memory."""
     exchange = Exchange()
     exchange.apply(1, Entry(0, (Run("n1.1", 1, INSTRUMENTS),)))
@@ -574,7 +574,7 @@ def test_each_submission_is_executed_once_and_in_its_origins_order(entries):
 
 @pytest.mark.wide
 @pytest.mark.parametrize("seed", seeds(4, quick=1))
-def test_the_engine_does_what_the_naive_book_does_on_realistic_flow(seed):
+def test_engine_matches_oracle_on_realistic_order_flow(seed):
     flow = OrderFlow(seed, symbols=("ACME", "BTC"), accounts=("alice", "bob", "carol"))
     both = SideBySide(50)
     numbers = random.Random(seed)

@@ -107,7 +107,7 @@ def test_a_contract_is_live_until_its_last_holder_is_paid():
     assert not exchange.live_books
 
 
-def test_an_answer_that_was_ruled_out_waits_for_the_corrections_of_its_question():
+def test_an_eliminated_outcome_is_archived_only_after_its_questions_correction_period():
     ruled_out = "question RACE answers ANN BEN CAT quote=USD\nstatus RACE-CAT ended\nsettle RACE-CAT 0"
     exchange = venue(lines=f"asset USD decimals=2\n{ruled_out}", now=3 * MONTH)
     execute(exchange, 3 * MONTH + 5, "question RACE won_by ANN")
@@ -117,7 +117,7 @@ def test_an_answer_that_was_ruled_out_waits_for_the_corrections_of_its_question(
     assert len(archived(exchange)) == 3
 
 
-def test_after_an_upgrade_old_books_are_archived_in_steps_and_alike_on_a_restored_node():
+def test_after_an_upgrade_old_books_are_archived_in_the_same_steps_with_or_without_a_restore():
     exchange = venue(6, lines=PAST + ended_products(ARCHIVED_PER_ENTRY), now=9 * MONTH)
     assert (archived(exchange), exchange.next_archiving) == ([], None)
     other = restored(exchange)
@@ -159,7 +159,7 @@ def test_one_entry_can_touch_any_number_of_archived_books_twice():
     assert execute(packed, 0, lines).events == execute(kept, 0, lines).events
 
 
-def test_a_plain_call_counts_in_the_sequence_of_an_archived_book():
+def test_a_rejected_direct_call_advances_the_sequence_of_an_archived_book():
     exchange = venue()
     before = exchange.books["RAIN"].sequence
     assert exchange.limit("RAIN", "alice", "late", Side.BUY, 4, 1).reason is Reason.INSTRUMENT_ENDED
@@ -167,7 +167,7 @@ def test_a_plain_call_counts_in_the_sequence_of_an_archived_book():
 
 
 @pytest.mark.parametrize("symbol", ENDED)
-def test_reads_give_the_same_answers(symbol):
+def test_archiving_a_book_does_not_change_query_results(symbol):
     def answers(exchange):
         state = SimpleNamespace(exchange=exchange)
         return ticker_of(state, symbol), outlook_of(state, symbol, 0, MONTH), [*fees_of(state, "alice", symbol)]
@@ -176,7 +176,7 @@ def test_reads_give_the_same_answers(symbol):
     assert kept_trades(SimpleNamespace(exchange=venue()), symbol) == ([], symbol not in ("RAIN", "SPOT"))
 
 
-def test_an_archived_market_still_gives_its_asset_a_price_and_its_trades_can_be_taken_back():
+def test_an_archived_market_still_prices_its_asset_and_its_trades_can_be_busted():
     kept, packed = SimpleNamespace(exchange=venue(6)), SimpleNamespace(exchange=restored(venue()))
     trade = recent_trades(kept, "SPOT")[-1]
     correction = with_trade(CorrectTrade(trade.trade_id, "mistyped"), trade, kept.exchange.instruments["SPOT"])

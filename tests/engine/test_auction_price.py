@@ -91,18 +91,18 @@ XETRA = {
 
 
 @pytest.mark.parametrize(("bids", "asks", "quantity", "prices"), XETRA.values(), ids=XETRA)
-def test_the_cases_of_xetras_market_model(bids, asks, quantity, prices):
+def test_auction_prices_match_the_examples_of_xetras_market_model(bids, asks, quantity, prices):
     for last_price, price in prices.items():
         assert auction(bids, asks, last_price).indication("A")[:2] == (price, quantity)
 
 
-def test_of_two_orders_at_the_price_the_earlier_one_is_filled():
+def test_the_earlier_of_two_orders_at_the_auction_price_is_filled_first():
     exchange = auction([(300, 200), (300, 200)], [(400, 200)])
     exchange.submit(Uncross("A", TradingStatus.TRADING))
     assert [(order.client_order_id, order.leaves_quantity) for order in exchange.orders()] == [("buy1", 200)]
 
 
-def test_a_plain_call_can_name_the_floor_of_a_contract_as_0():
+def test_a_direct_call_can_use_price_0_for_the_floor_of_a_contract():
     exchange = auction([(1, 1)], [(2, 0)], is_contract=True)
     assert exchange.replace("ann", "buy0", price=0).reason is None
     assert exchange.indication("A") == (0, 1, 1, Side.SELL)
@@ -110,7 +110,7 @@ def test_a_plain_call_can_name_the_floor_of_a_contract_as_0():
 
 @pytest.mark.parametrize("is_contract", [False, True])
 @pytest.mark.campaign
-def test_no_order_with_a_better_limit_than_the_price_is_left_over(is_contract):
+def test_every_order_priced_better_than_the_auction_price_is_filled(is_contract):
     """Also, no other price trades more, no order trades beyond its limit, and the indication was true."""
     numbers = Random(1)
     prices = range(0 if is_contract else 1, WIDTH + 1)

@@ -48,7 +48,7 @@ steps = st.one_of(
 @pytest.mark.wide
 @settings(max_examples=tries(5))
 @given(st.lists(steps, min_size=25, max_size=40), st.integers(0, 3))
-def test_the_oracle_has_the_same_prices_and_stops(steps, old_trades):
+def test_engine_matches_oracle_on_last_price_and_stops_after_busts(steps, old_trades):
     both, trades, standing = SideBySide(3), {}, []
     old_orders = [order for name in range(old_trades) for order in trade_at(9 + name, f"old{name}")]
     both.apply(0, [parse_command("level 6"), parse_command(ACME), *old_orders])
@@ -73,7 +73,7 @@ def test_the_oracle_has_the_same_prices_and_stops(steps, old_trades):
 
 @pytest.mark.parametrize("is_archived", [True, pytest.param(False, marks=pytest.mark.campaign)])
 @pytest.mark.parametrize("arrange", [list.sort, list.reverse, lambda places: Random(1).shuffle(places)])
-def test_more_trades_than_a_book_knows_are_taken_back_in_any_order(arrange, is_archived):
+def test_the_last_price_stays_right_when_more_trades_are_busted_than_the_book_remembers(arrange, is_archived):
     exchange, trades = traded(range(1, 31 if is_archived else 2_101))
     if is_archived:
         exchange.submit(parse_command("status ACME ended"))
@@ -90,7 +90,7 @@ def test_more_trades_than_a_book_knows_are_taken_back_in_any_order(arrange, is_a
 
 
 @pytest.mark.parametrize(("level", "last_prices"), [(7, [7, 5]), (6, [7, None])])
-def test_without_the_other_trades_the_engine_uses_what_it_knows_and_guesses_nothing(level, last_prices):
+def test_a_bust_without_neighbouring_trades_takes_the_last_price_only_from_remembered_trades(level, last_prices):
     exchange, trades = traded([5, 6, 7], level)
     exchange.submit(parse_command("level 7"))
     commands = [with_trade(CorrectTrade(one.trade_id, "x"), one, exchange.instruments["ACME"]) for one in trades[1:]]
@@ -100,12 +100,12 @@ def test_without_the_other_trades_the_engine_uses_what_it_knows_and_guesses_noth
 @pytest.mark.parametrize(
     "odd", [{"previous_trade_id": 2}, {"latest_trade_id": 3}, {"latest_price": None}, {"previous_price": Number(0, 0)}]
 )
-def test_other_trades_that_cannot_have_happened_are_refused(odd):
+def test_a_bust_that_names_impossible_neighbouring_trades_is_rejected(odd):
     exchange, trades = traded([5, 6])
     assert exchange.submit(correction(exchange, trades, 1)._replace(**odd)).events[0].reason is Reason.UNKNOWN_TRADE
 
 
-def test_a_correction_gives_a_trailing_stop_no_price_from_the_middle_of_a_sweep():
+def test_a_bust_does_not_reprice_a_trailing_stop_from_the_middle_of_a_sweep():
     exchange, trades = traded([100])
     exchange.submit(parse_command("cat sell 1 ACME trailing_percent=10 id=t"))
     sweep = map(parse_command, ("bob buy 1 ACME @ 120 id=x", "bob buy 1 ACME @ 100 id=y", "ann sell 2 ACME @ 100 id=z"))

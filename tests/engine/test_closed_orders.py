@@ -27,7 +27,7 @@ def known(both):
     return [order.account for order in both.exchange.orders(open_only=False)]
 
 
-def test_from_level_2_on_all_accounts_share_one_memory():
+def test_from_level_2_on_all_accounts_share_the_limit_of_remembered_closed_orders():
     both = SideBySide(closed_orders_kept=1)
     both.apply(0, [RaiseLevel(2), ACME, *(ioc(f"a{number}") for number in range(KEPT_IN_ALL))])
     assert both.apply(0, [ioc("a0")])[0].events[0].duplicate
@@ -38,7 +38,7 @@ def test_from_level_2_on_all_accounts_share_one_memory():
     assert known(both)[0] == "a4"
 
 
-def test_what_is_known_beyond_the_limit_when_the_level_is_raised_goes_two_orders_at_a_time():
+def test_after_an_upgrade_excess_closed_orders_are_evicted_two_at_a_time():
     both = SideBySide(closed_orders_kept=1)
     both.apply(0, [ACME, limit("late", "a1", Side.BUY, 90, 5), *(ioc(f"a{n}") for n in range(KEPT_IN_ALL + 2))])
     both.apply(0, [ReplaceOrder("late", None, "a1", None, Number(0, 0)), RaiseLevel(2)])
@@ -52,7 +52,7 @@ def test_what_is_known_beyond_the_limit_when_the_level_is_raised_goes_two_orders
     assert len(known(both)) == KEPT_IN_ALL
 
 
-def test_refused_orders_of_all_accounts_have_a_limit_too():
+def test_remembered_rejections_have_a_limit_across_all_accounts():
     both = SideBySide(closed_orders_kept=1)
     refused = [limit(f"a{n}", "a1", Side.BUY, 100, 0)._replace(not_after=900 + n % 7) for n in range(KEPT_IN_ALL + 3)]
     both.apply(0, [RaiseLevel(2), ACME, *refused])
@@ -63,7 +63,7 @@ def test_refused_orders_of_all_accounts_have_a_limit_too():
     both.exchange.check()
 
 
-def test_refused_orders_beyond_the_limit_when_the_level_is_raised_stay_until_their_time_has_passed():
+def test_after_an_upgrade_excess_rejections_are_kept_until_they_expire():
     both = SideBySide(closed_orders_kept=1)
     refused = [limit(f"a{n}", "a1", Side.BUY, 100, 0)._replace(not_after=900) for n in range(KEPT_IN_ALL + 3)]
     both.apply(0, [ACME, *refused, RaiseLevel(2)])

@@ -86,7 +86,7 @@ def test_the_logs_of_released_levels_keep_their_digests(all_logs):
     )
 
 
-def test_the_logs_of_the_newest_level_have_the_digests_that_are_kept(all_logs):
+def test_the_logs_of_the_newest_level_match_their_golden_digests(all_logs):
     advice = "`pytest --rewrite tests/engine/test_determinism.py` writes them, until that level is released"
     assert f"level-{NEWEST_LEVEL}-work" in all_logs, f"feature level {NEWEST_LEVEL} has no logs yet; {advice}"
     assert not changed(log for log in all_logs.values() if not is_released(log.name)), (
@@ -94,7 +94,7 @@ def test_the_logs_of_the_newest_level_have_the_digests_that_are_kept(all_logs):
     )
 
 
-def test_rewriting_touches_only_the_logs_that_are_not_released(tmp_path):
+def test_regenerating_golden_logs_leaves_released_levels_untouched(tmp_path):
     golden = shutil.copytree(GOLDEN, tmp_path / "golden")
     digests = golden / KEPT.name
     digests.write_text(KEPT.read_text().replace("dense-1 state ", "dense-1 state 00"))  # As if the engine had changed.
@@ -114,7 +114,7 @@ def test_rewriting_touches_only_the_logs_that_are_not_released(tmp_path):
     ("hash_seed", "options"), [("0", []), ("1", []), ("4294967295", ["-O"])], ids=["seed-0", "seed-1", "optimized"]
 )
 @pytest.mark.system
-def test_under_another_hash_seed_they_are_the_same(hash_seed, options):
+def test_digests_do_not_depend_on_the_hash_seed(hash_seed, options):
     done = subprocess.run(
         [sys.executable, *options, "-m", "tests.engine.determinism"],
         cwd=PROJECT_ROOT,
@@ -130,7 +130,7 @@ def test_under_another_hash_seed_they_are_the_same(hash_seed, options):
 
 @pytest.mark.campaign
 @pytest.mark.parametrize("name", LOG_NAMES)
-def test_restored_at_any_point_it_goes_on_as_if_nothing_had_been(all_logs, expected, name):
+def test_restoring_from_snapshots_at_random_points_does_not_change_the_digests(all_logs, expected, name):
     log, numbers = all_logs[name], Random(name)
     machine = state_machine(log.closed_orders_kept)
     restored = 0
@@ -145,7 +145,7 @@ def test_restored_at_any_point_it_goes_on_as_if_nothing_had_been(all_logs, expec
 
 @pytest.mark.campaign
 @pytest.mark.parametrize("name", LOG_NAMES)
-def test_decoded_and_encoded_again_it_is_the_same_log(all_logs, expected, name):
+def test_decoding_and_reencoding_a_log_does_not_change_its_digests(all_logs, expected, name):
     log = all_logs[name]
     machine = state_machine(log.closed_orders_kept)
     again = []
@@ -175,7 +175,7 @@ def encoded_again(raw):
 
 
 @pytest.mark.campaign
-def test_the_logs_hold_everything_there_is(all_logs):
+def test_the_golden_logs_cover_every_event_kind_status_and_order_type(all_logs):
     kinds, statuses, terms, names = set(), set(), set(), set()
     for log in all_logs.values():
         machine = state_machine(log.closed_orders_kept)
@@ -226,7 +226,7 @@ class TestBatches:
         ]
         return stripped, snapshot
 
-    def test_one_by_one_by_the_hundred_and_anyhow_it_is_the_same(self):
+    def test_results_do_not_depend_on_how_commands_are_batched(self):
         one_by_one = self.outcome(lambda: 1)
         assert one_by_one[0]
         kinds = {event.kind for execution in one_by_one[0] for event in execution.events}

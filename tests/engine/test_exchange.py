@@ -55,19 +55,19 @@ def test_exchanges_in_several_threads_share_nothing():
     assert [hash(events) for events in together] == [hash(events_of(account)) for account in "abc"]
 
 
-def test_a_program_may_give_more_decimals_than_the_log_takes():
+def test_a_price_with_more_decimals_than_the_log_allows_is_rejected_as_too_precise():
     [execution] = executions_of(limit("alice", "a", Side.BUY, 100, 1)._replace(price=Number(1, 24)))
     assert execution.events[0].reason is Reason.PRICE_TOO_PRECISE
 
 
 @pytest.mark.parametrize("length", [23, 24, 255, 256])
-def test_a_program_gets_its_client_order_id_back_unchanged(length):
+def test_a_client_order_id_of_any_length_is_returned_unchanged(length):
     [execution] = executions_of(limit("alice", "x" * length, Side.BUY, 100, 1))
     assert execution.order.client_order_id == "x" * length
 
 
 class TestLog:
-    def test_an_entry_must_come_after_every_earlier_one(self):
+    def test_an_entry_whose_log_index_does_not_increase_is_refused(self):
         exchange = exchange_with()
         with pytest.raises(AssertionError, match="entry 1 after entry 1"):
             exchange.apply(1, Entry(0, ()))
@@ -80,14 +80,14 @@ class TestLog:
         [execution] = exchange.apply(2, Entry(40, (Run("n1.1", 1, (Tick(),)),)))
         assert exchange.time == execution.timestamp == 50
 
-    def test_what_was_executed_is_passed_over_and_what_follows_in_the_run_is_executed(self):
+    def test_executed_commands_are_skipped_and_the_rest_of_their_batch_runs(self):
         exchange = Exchange()
         exchange.apply(1, Entry(0, (Run("n1.1", 1, (Tick(), Tick())),)))
         executions = exchange.apply(2, Entry(0, (Run("n1.1", 1, (Tick(), Tick(), Tick())),)))
         assert [execution.sequence for execution in executions] == [3]
         assert exchange.watermarks == {"n1.1": 3}
 
-    def test_what_leaves_a_gap_is_passed_over_and_executed_when_it_comes_again(self):
+    def test_a_command_after_a_sequence_gap_is_skipped_and_runs_when_resent_in_order(self):
         exchange = Exchange()
         with pytest.warns(RuntimeWarning, match="'n1.1' begins with command 2, but the next one of this origin is 1"):
             assert exchange.apply(1, Entry(0, (Run("n1.1", 2, (Tick(),)),))) == []
@@ -96,13 +96,13 @@ class TestLog:
         assert [execution.sequence for execution in executions] == [1, 2]
 
     @pytest.mark.filterwarnings("error")
-    def test_nothing_is_executed_if_the_warning_of_a_gap_is_an_error(self):
+    def test_an_entry_changes_nothing_if_its_sequence_gap_warning_is_raised_as_an_error(self):
         exchange = Exchange()
         with pytest.raises(RuntimeWarning, match="begins with command 3, but the next one of this origin is 2"):
             exchange.apply(1, Entry(5, (Run("n1.1", 1, (Tick(),)), Run("n1.1", 3, (Tick(),)))))
         assert exchange.to_snapshot() == Exchange().to_snapshot()
 
-    def test_an_empty_run_does_nothing(self):
+    def test_an_empty_batch_of_commands_changes_nothing(self):
         exchange = Exchange()
         assert exchange.apply(1, Entry(0, (Run("n1.1", 1, ()),))) == []
         assert exchange.watermarks == {}
@@ -113,12 +113,12 @@ class TestLevelOfLater:
 
     LATER = RaiseLevel(NEWEST_LEVEL + 1, not_after=50)
 
-    def test_it_names_the_entry_and_what_to_do(self):
+    def test_an_unknown_feature_level_raises_an_error_with_the_entry_and_the_remedy(self):
         raw = encode_entry(50, [RawRun("n1.1", 1, tuple(map(encode_command, (Tick(), self.LATER, Tick()))))])
         with pytest.raises(LevelUnknownError, match=f"entry 7 .* level to {NEWEST_LEVEL + 1}, .*; install the release"):
             Exchange().execute(7, raw)
 
-    def test_it_goes_on_where_the_command_is_not_executed(self):
+    def test_an_unknown_feature_level_is_harmless_if_its_command_is_expired_or_skipped(self):
         exchange = Exchange()
         [execution] = exchange.apply(1, Entry(51, (Run("n1.1", 1, (self.LATER,)),)))
         assert not execution.accepted
@@ -136,7 +136,7 @@ class TestMemory:
         assert len(exchange.orders(open_only=False)) == CLOSED_ORDERS_KEPT + 1
 
     @pytest.mark.campaign
-    def test_as_many_refused_orders_are_remembered_per_account(self):
+    def test_ten_thousand_rejected_orders_are_remembered_per_account(self):
         exchange = exchange_with()
 
         def executed(command):
@@ -156,7 +156,7 @@ class TestMemory:
         assert executed(refused(1)).events[0].duplicate
         assert not executed(refused(0)).events[0].duplicate
 
-    def test_refused_orders_are_forgotten_when_their_time_has_passed_whoever_sends_what(self):
+    def test_rejected_orders_are_forgotten_at_their_deadline_even_without_new_commands(self):
         exchange = trading_exchange()
         for time, left in ((80, 4), (81, 2), (90, 2), (91, 0)):
             exchange.apply(time, Entry(time, ()))
@@ -168,7 +168,7 @@ class TestMemory:
 
 class TestReads:
     @pytest.mark.interpreted
-    def test_a_page_of_orders_costs_no_more_states_than_it_has(self, monkeypatch):
+    def test_reading_a_page_of_orders_builds_only_the_orders_on_that_page(self, monkeypatch):
         exchange = trading_exchange()
         everything = exchange.orders(open_only=False)
         made: list[int] = []
@@ -183,14 +183,14 @@ class TestReads:
         assert page == everything[1:3]
         assert made == [2, 3]
 
-    def test_all_orders_of_an_account_are_its_part_of_all_orders(self):
+    def test_the_orders_of_an_account_equal_all_orders_filtered_by_that_account(self):
         exchange = trading_exchange()
         for account in ("alice", "bob", "nobody"):
             expected = [order for order in exchange.orders(open_only=False) if order.account == account]
             assert exchange.orders(account, open_only=False) == expected
         assert any(order.status is not OrderStatus.OPEN for order in exchange.orders("bob", open_only=False))
 
-    def test_orders_by_account_symbol_side_and_status(self):
+    def test_orders_can_be_filtered_by_account_symbol_side_and_status(self):
         exchange = trading_exchange()
 
         def names(**conditions):
@@ -203,14 +203,14 @@ class TestReads:
         assert names(account="nobody") == names(symbol="NONE") == []
         assert names(symbol="ACME", side=Side.BUY) == [("alice", "b1"), ("alice", "b2"), ("bob", "b1")]
 
-    def test_an_order_by_its_ids(self):
+    def test_an_order_is_found_by_order_id_or_client_order_id(self):
         exchange = trading_exchange()
         assert exchange.order(1) == exchange.order_by_client_id("alice", "b1") == exchange.orders()[0]
         assert exchange.order(99) is None
         assert exchange.order_by_client_id("alice", "s1") is None
         assert exchange.order_by_client_id("nobody", "b1") is None
 
-    def test_depth_and_level3_best_first(self):
+    def test_depth_and_level3_list_the_best_price_first(self):
         exchange = trading_exchange()
         assert exchange.depth("ACME") == ([(100, 8), (99, 5)], [(101, 5)])
         assert exchange.depth("ACME", 1) == ([(100, 8)], [(101, 5)])

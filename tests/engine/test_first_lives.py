@@ -10,5 +10,5 @@ from tests.tiers import seeds
 
 @pytest.mark.wide
 @pytest.mark.parametrize("seed", seeds(12, quick=4, first=1))
-def test_the_engine_does_what_the_naive_book_does_in_a_life(seed):
+def test_engine_matches_oracle_on_random_commands(seed):
     assert live(seed).commands >= COMMANDS_PER_LIFE

@@ -106,7 +106,7 @@ class TestCheck:
             ("exchange.adjustments.previous_trades[2] = 1, 5", "is linked to an earlier one"),
         ],
     )
-    def test_it_names_the_broken_invariant(self, broken, invariant):
+    def test_check_names_a_broken_invariant_of_basic_orders_and_books(self, broken, invariant):
         from raftbook.engine.state.price_level import PriceLevel  # noqa: PLC0415 - names for the broken statements
         from raftbook.vocabulary.types import OrderStatus  # noqa: PLC0415
 
@@ -267,7 +267,7 @@ class TestCheck:
             ("exchange.nodes['n2'] = node('n2', 'n2')._replace(added_at=3)", "was added, then removed, by the log"),
         ],
     )
-    def test_it_names_the_broken_invariant_of_the_rarer_kinds(self, broken, invariant):
+    def test_check_names_a_broken_invariant_of_rarer_features(self, broken, invariant):
         exchange = rich_exchange()
         registry, acme = exchange.registry, exchange.books["ACME"]
 
@@ -366,7 +366,7 @@ class TestCheck:
             ),
         ],
     )
-    def test_it_names_the_broken_invariant_of_money(self, broken, invariant):
+    def test_check_names_a_broken_invariant_of_money(self, broken, invariant):
         exchange = backed_exchange()
         alice = exchange.registry.accounts["alice"]
         names = {"exchange": exchange, "alice": alice, "bid": alice.open_orders[b"bid"], "AccountRecord": AccountRecord}
@@ -420,7 +420,7 @@ class TestCheck:
             ("change('alice', 'again', generation=None)", "found under its account and its client order id"),
         ],
     )
-    def test_it_names_the_broken_invariant_of_level_4(self, broken, invariant):
+    def test_check_names_a_broken_invariant_of_feature_level_4(self, broken, invariant):
         exchange = listed_exchange()
         registry = exchange.registry
 
@@ -469,7 +469,7 @@ class TestCheck:
             ("exchange.registry.find('alice', 'low').exposure = None", "its position knows what it can cost"),
         ],
     )
-    def test_it_names_the_broken_invariant_of_a_venue(self, broken, invariant):
+    def test_check_names_a_broken_invariant_of_schedules_and_contracts(self, broken, invariant):
         exchange = venue_exchange()
         power, rain = exchange.books["POWER"], exchange.books["RAIN"]
         contract = power.listing.contract
@@ -501,7 +501,7 @@ class TestCheck:
             ("exchange.books['GOLD'].listing.settlement.exposures.clear()", "orders of each account are added up"),
         ],
     )
-    def test_it_names_the_broken_invariant_of_adjustments(self, broken, invariant):
+    def test_check_names_a_broken_invariant_of_adjustments(self, broken, invariant):
         units = "price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1"
         exchange = exchange_after(f"""
             level 6
@@ -531,17 +531,17 @@ class TestCheck:
             exchange.check()
 
 
-def test_every_invariant_is_seen_to_break():
+def test_every_invariant_has_a_test_that_violates_it():
     """Each is named by what one of the broken states of TestCheck expects."""
     expected = [
         complaint
         for test in (
-            TestCheck.test_it_names_the_broken_invariant,
-            TestCheck.test_it_names_the_broken_invariant_of_the_rarer_kinds,
-            TestCheck.test_it_names_the_broken_invariant_of_money,
-            TestCheck.test_it_names_the_broken_invariant_of_level_4,
-            TestCheck.test_it_names_the_broken_invariant_of_a_venue,
-            TestCheck.test_it_names_the_broken_invariant_of_adjustments,
+            TestCheck.test_check_names_a_broken_invariant_of_basic_orders_and_books,
+            TestCheck.test_check_names_a_broken_invariant_of_rarer_features,
+            TestCheck.test_check_names_a_broken_invariant_of_money,
+            TestCheck.test_check_names_a_broken_invariant_of_feature_level_4,
+            TestCheck.test_check_names_a_broken_invariant_of_schedules_and_contracts,
+            TestCheck.test_check_names_a_broken_invariant_of_adjustments,
         )
         for mark in test.pytestmark
         for _, complaint in mark.args[1]
@@ -570,7 +570,7 @@ def test_only_the_full_check_decodes_closed_orders():
         exchange.check()
 
 
-def test_trusted_closed_orders_are_counted():
+def test_a_check_that_skips_decoding_closed_orders_still_counts_them():
     exchange = trading_exchange()
     exchange.registry.closed.queues["bob"].clear()
     with pytest.raises(AssertionError, match="every closed order waits to be forgotten"):
@@ -578,6 +578,6 @@ def test_trusted_closed_orders_are_counted():
 
 
 @pytest.mark.parametrize("make", [trading_exchange, backed_exchange, listed_exchange, rich_exchange, venue_exchange])
-def test_a_restore_that_trusts_closed_orders_gives_the_same_state(make):
+def test_a_restore_that_skips_validating_closed_orders_gives_the_same_state(make):
     snapshot = make().to_snapshot()
     assert Exchange.from_snapshot(snapshot, trust_closed=True).to_snapshot() == snapshot

@@ -19,7 +19,7 @@ def height(tree):
 
 
 @pytest.mark.parametrize("seed", seeds(3, quick=1))
-def test_it_finds_the_level_that_a_quantity_reaches(seed):
+def test_the_tree_finds_the_price_level_at_a_cumulative_quantity(seed):
     numbers, tree, levels = Random(seed), LevelTree(), {}
     for size, floors in ((WIDTH**2, 3), (WIDTH, None), (2 * WIDTH, None), (1, 1), (0, 0)):
         while len(levels) < size:

@@ -28,7 +28,7 @@ def executed(*commands):
     return executions
 
 
-def test_the_examples_of_the_page_hold():
+def test_the_examples_of_the_manual_pass_as_doctests():
     result = doctest.testfile(str(PAGE), module_relative=False)
     assert result.attempted > 10
     assert result.failed == 0
@@ -60,7 +60,7 @@ def test_a_copy_of_the_instruments_or_books_is_a_dict_of_its_own(name, copy_of):
 
 
 @pytest.mark.parametrize("name", ["instruments", "books"])
-def test_instruments_and_books_join_with_a_dict_and_the_right_side_wins(name):
+def test_instruments_and_books_support_the_dict_union_operator(name):
     mapping, mine = getattr(exchange_with(), name), {"MINE": 1, "ACME": 2}
     assert list((mapping | mine).items()) == [("ACME", 2), ("MINE", 1)]
     assert mine | mapping == {"MINE": 1, "ACME": mapping["ACME"]}
@@ -69,7 +69,7 @@ def test_instruments_and_books_join_with_a_dict_and_the_right_side_wins(name):
 @pytest.mark.parametrize("copy_of", [copy.deepcopy, sent_to_another_process])
 class TestCopies:
     @pytest.mark.parametrize("make", [rich_exchange, backed_exchange])
-    def test_an_exchange_and_its_copy_go_on_alike_and_apart(self, copy_of, make):
+    def test_a_copy_of_an_exchange_is_independent_and_gives_the_same_results(self, copy_of, make):
         exchange = make()
         before, other = exchange.to_snapshot(), copy_of(exchange)
         index, entry = exchange.log_index + 1, Entry(0, (Run("mine", 1, (ORDER, CancelAll("bob"))),))
@@ -78,7 +78,7 @@ class TestCopies:
         assert exchange.apply(index, entry) == executions
         assert exchange.to_snapshot() == other.to_snapshot() != before
 
-    def test_a_subclass_keeps_its_attributes(self, copy_of):
+    def test_a_copy_of_a_subclass_keeps_its_attributes(self, copy_of):
         exchange = CountingExchange("mine")
         exchange.apply(1, Entry(0, (Run("mine", 1, (ACME,)),)))
         other = copy_of(exchange)
@@ -86,7 +86,7 @@ class TestCopies:
         assert (other.name, other.entries, exchange.entries) == ("mine", [1, 2], [1])
         assert other.depth("ACME") == ([(10_000, 5)], [])
 
-    def test_executions(self, copy_of):
+    def test_copied_executions_equal_the_originals(self, copy_of):
         executions = executed(ORDER, CANCEL)
         assert copy_of(executions) == executions
 
@@ -97,7 +97,7 @@ def test_an_execution_shows_the_names_of_its_fields():
     )
 
 
-def test_an_entry_may_have_lists_and_the_numbers_of_numpy():
+def test_an_entry_accepts_lists_and_numpy_numbers():
     exchange = exchange_with()
     [execution] = exchange.apply(np.int64(2), Entry(np.float64(1.5e9), [Run("mine", np.int64(1), [ORDER])]))
     assert (execution.log_index, execution.timestamp) == (2, 1_500_000_000)
@@ -123,7 +123,7 @@ def test_an_entry_may_have_lists_and_the_numbers_of_numpy():
         (BETA._replace(price_decimals=np.int64(2)), BETA),
     ],
 )
-def test_a_value_that_has_a_form_in_the_declared_type_is_converted(given, meant):
+def test_a_convertible_value_is_converted_to_the_type_of_its_field(given, meant):
     assert executed(given) == executed(meant)
 
 
@@ -151,7 +151,7 @@ def test_a_number_far_beyond_64_bits_is_refused_with_its_reason(mantissa, reason
         (BETA._replace(tick_size=0.01), "tick_size must be a Number of two integers"),
     ],
 )
-def test_any_other_value_is_refused_by_the_name_of_its_field_and_the_entry_goes_on(command, detail):
+def test_an_invalid_value_is_rejected_with_its_field_name_and_later_commands_still_run(command, detail):
     refused, next_one = executed(command, ORDER)
     assert refused.events[0].reason is Reason.MALFORMED
     assert refused.events[0].detail.startswith(detail)
@@ -172,6 +172,6 @@ junk = st.none() | st.booleans() | integers | st.floats() | st.text(max_size=3) 
 @given(
     st.sampled_from([ORDER, CANCEL, ReplaceOrder("bob", None, "b1", None, Number(2, 0)), CancelAll("bob")]), st.data()
 )
-def test_no_value_in_any_field_ends_an_entry(command, data):
+def test_junk_in_any_field_never_aborts_an_entry(command, data):
     changes = data.draw(st.dictionaries(st.sampled_from(command._fields), junk, min_size=1, max_size=3))
     assert len(executed(command._replace(**changes), BETA)) == 2

@@ -66,7 +66,7 @@ def test_the_stored_bytes_of_a_list_never_change():
         ("fields[5] = 4", "list_type is none of the numbers"),
     ],
 )
-def test_other_bytes_are_malformed(alteration, detail):
+def test_an_altered_encoding_of_an_order_list_is_malformed(alteration, detail):
     fields = cbor2.loads(encode_command(LIST))
     exec(alteration, {"fields": fields, "orders": fields[6]})
     assert detail in decode_command(cbor2.dumps(fields)).detail
@@ -83,7 +83,7 @@ def longest_list() -> NewList:
     return NewList(order.symbol, order.account, "l" * 62, ListType.OTOCO, (order,) * 3, MAX_INTEGER)
 
 
-def test_the_longest_list_fits_the_log():
+def test_the_largest_order_list_fits_the_command_size_limit():
     longest = longest_list()
     assert command_from_json(json.dumps(command_to_json(longest))) == longest
     assert len(encode_command(longest)) == 997 <= MAX_COMMAND_BYTES
@@ -91,7 +91,7 @@ def test_the_longest_list_fits_the_log():
 
 
 @pytest.mark.parametrize("level", [1, 2, 3])
-def test_below_level_4_the_details_are_those_of_earlier_releases(level):
+def test_below_level_4_rejection_texts_match_earlier_releases(level):
     order = parse_command("a sell A proceeds=5 id=c")
     instrument = parse_command(
         "instrument A price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1 fee_asset=quote"
@@ -104,7 +104,7 @@ def test_below_level_4_the_details_are_those_of_earlier_releases(level):
     assert Exchange(feature_level=level).submit(LIST).detail == "unknown command type"
 
 
-def test_json_gives_the_orders_their_names_and_needs_no_quantity_of_an_exit():
+def test_a_json_list_gets_client_order_ids_and_needs_no_exit_quantity():
     assert command_from_json(json.dumps(LIST_JSON)) == LIST
     fields = {name: value for name, value in LIST_JSON.items() if name not in ("op", "client_list_id")}
     assert command_from_fields("new_list", fields, generate_client_order_id=lambda: "l") == LIST
@@ -144,7 +144,7 @@ def test_an_error_in_json_names_the_order_and_its_field(changes, field, message)
         ({"client_list_id": "a b"}, "client_list_id must be 1 to 62"),
     ],
 )
-def test_the_library_refuses_a_list_that_the_log_cannot_have(changes, detail):
+def test_the_library_rejects_an_order_list_that_cannot_be_logged(changes, detail):
     outcome = Exchange(feature_level=4).submit(LIST._replace(**changes))
     assert (outcome.reason, outcome.detail[: len(detail)]) == (Reason.MALFORMED, detail)
 
@@ -171,7 +171,7 @@ def test_a_trigger_price_beyond_64_bits_is_given_as_the_highest_price():
     assert (outcome.status, exchange.trigger_price(outcome.order_id)) == (OrderStatus.UNTRIGGERED, MAX_INTEGER)
 
 
-def test_a_list_is_recognized_by_the_orders_that_are_still_known():
+def test_a_resent_list_is_a_duplicate_while_any_of_its_orders_is_remembered():
     both = SideBySide(closed_orders_kept=1)
     instrument = parse_command("instrument A price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1")
     others = [parse_command(f"b buy 1 A market id={number}") for number in range(50)]
@@ -190,7 +190,7 @@ def life(exchange: Exchange, seed: int, count: int):
         yield from flow.commands(0, exchange.orders(), exchange.statuses)
 
 
-def test_a_trial_changes_nothing_and_gives_the_answer_that_the_command_gets():
+def test_a_dry_run_changes_nothing_and_predicts_the_real_result():
     tried, other, reasons = Exchange(), Exchange(), set()
     for command, _ in zip(life(tried, 1, 150), life(other, 1, 150), strict=True):
         refusal = tried.refusal_of(command) if isinstance(command, NewOrder | NewList) else None
@@ -205,7 +205,7 @@ def test_a_trial_changes_nothing_and_gives_the_answer_that_the_command_gets():
     assert Exchange().refusal_of(LIST) == (Reason.MALFORMED, Malformed("unknown command type").detail)
 
 
-def test_nothing_that_the_exchange_drops_is_part_of_a_cycle():
+def test_the_exchange_leaves_no_cyclic_garbage():
     """A node's garbage collector would never find it."""
     exchange = Exchange(closed_orders_kept=1)
     gc.freeze()  # So that the collection looks only at what is new.
@@ -219,6 +219,6 @@ def test_nothing_that_the_exchange_drops_is_part_of_a_cycle():
 
 
 @pytest.mark.campaign
-def test_an_exit_is_checked_for_its_quantity_before_the_price_of_its_stop():
+def test_an_exit_orders_quantity_is_validated_before_its_stop_price():
     """This life has an exit that fails both checks."""
     assert live(1170, lists=True, entries_per_check=100).reached["list_rejected: quantity_too_small"] > 0

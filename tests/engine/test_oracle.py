@@ -143,7 +143,7 @@ CROSSED = ("buy 10 @ 103", "buy 10 @ 101", "sell 5 @ 100", "sell 10 @ 102")
         (("buy 5",), 100, None, 0, 0),
     ],
 )
-def test_the_auction_price(exchange_type, orders, last, price, quantity, imbalance):
+def test_the_auction_price_matches_hand_worked_examples(exchange_type, orders, last, price, quantity, imbalance):
     market = Market(exchange_type)
     if last is not None:
         market.trade_at(last)
@@ -154,7 +154,7 @@ def test_the_auction_price(exchange_type, orders, last, price, quantity, imbalan
     assert [(e.price, e.quantity, e.imbalance_quantity, e.imbalance_side) for e in told] == expected
 
 
-def test_the_middle_is_rounded_down_to_a_tick(exchange_type):
+def test_a_midpoint_auction_price_is_rounded_down_to_a_tick(exchange_type):
     market = Market(exchange_type, tick_size=5)
     market.say(AUCTION)
     assert market.enter("buy 1 @ 120", "sell 1 @ 105")[-1].price == 110
@@ -170,7 +170,7 @@ def test_hidden_quantity_counts_in_the_auction_price(exchange_type):
 # Auctions.
 
 
-def test_market_orders_trade_first_then_the_better_price_then_who_came_first(exchange_type):
+def test_an_auction_fills_market_orders_first_then_by_price_and_time(exchange_type):
     """7 are bid for at 105 and 11 below, 6 are offered: at 105 the least is left."""
     market = Market(exchange_type)
     market.say(AUCTION)
@@ -180,7 +180,7 @@ def test_market_orders_trade_first_then_the_better_price_then_who_came_first(exc
     assert what_happened(events)[3:] == ["auction_uncrossed", "trading"]
 
 
-def test_who_entered_first_is_the_maker_of_an_auction_trade(exchange_type):
+def test_the_earlier_order_is_the_maker_of_an_auction_trade(exchange_type):
     market = Market(exchange_type)
     market.say(AUCTION)
     market.enter("sell 1 @ 10", "buy 3 @ 10", "sell 2 @ 10")
@@ -189,7 +189,7 @@ def test_who_entered_first_is_the_maker_of_an_auction_trade(exchange_type):
     assert (second.maker_order_id, second.taker_order_id, second.taker_side) == (2, 3, Side.SELL)
 
 
-def test_after_the_uncross_who_cannot_wait_is_canceled_and_then_stops_are_elected(exchange_type):
+def test_after_the_uncross_ioc_remainders_are_canceled_before_stops_trigger(exchange_type):
     market = Market(exchange_type)
     market.trade_at(100)
     market.say(market.order("sell 1", stop_price=90), AUCTION)
@@ -203,7 +203,7 @@ def test_after_the_uncross_who_cannot_wait_is_canceled_and_then_stops_are_electe
     ]
 
 
-def test_a_lot_of_an_iceberg_at_a_time_trades_in_an_auction(exchange_type):
+def test_an_iceberg_trades_one_peak_at_a_time_in_an_auction(exchange_type):
     market = Market(exchange_type)
     market.say(AUCTION, market.order("sell 5 @ 10", display_quantity=2))
     market.enter("sell 2 @ 10", "buy 6 @ 10")
@@ -213,7 +213,7 @@ def test_a_lot_of_an_iceberg_at_a_time_trades_in_an_auction(exchange_type):
 # Icebergs and own orders.
 
 
-def test_the_next_tip_waits_behind_the_others_of_its_level(exchange_type):
+def test_a_refreshed_iceberg_peak_loses_time_priority(exchange_type):
     market = Market(exchange_type)
     market.say(market.order("sell 6 @ 10", display_quantity=2))
     market.enter("sell 3 @ 10")
@@ -222,7 +222,7 @@ def test_the_next_tip_waits_behind_the_others_of_its_level(exchange_type):
     ]
 
 
-def test_a_decrement_takes_the_hidden_part_first(exchange_type):
+def test_a_self_trade_decrement_reduces_hidden_quantity_first(exchange_type):
     market = Market(exchange_type)
     market.say(market.order("sell 10 @ 10", "ann", display_quantity=3))
     taker = market.order("buy 8 @ 10", "ann", self_trade_prevention=SelfTradePrevention.DECREMENT_AND_CANCEL)
@@ -239,7 +239,7 @@ def test_a_decrement_takes_the_hidden_part_first(exchange_type):
         (SelfTradePrevention.NONE, ["4 accepted", "1 @ 10", "1 @ 10"]),
     ],
 )
-def test_fok_looks_ahead_as_its_prevention_would_walk(exchange_type, mode, expected):
+def test_the_fok_check_accounts_for_self_trade_prevention(exchange_type, mode, expected):
     market = Market(exchange_type)
     market.say(market.order("sell 1 @ 10"), market.order("sell 5 @ 10", "ann"), market.order("sell 1 @ 10"))
     fok = market.order("buy 2 @ 10", "ann", time_in_force=TimeInForce.FOK, self_trade_prevention=mode)
@@ -249,7 +249,7 @@ def test_fok_looks_ahead_as_its_prevention_would_walk(exchange_type, mode, expec
 # Stops.
 
 
-def test_what_a_stops_trade_elects_comes_behind_it(exchange_type):
+def test_a_stop_triggered_by_another_stops_trade_executes_after_that_stop(exchange_type):
     market = Market(exchange_type)
     market.trade_at(100)
     market.enter("sell 1 @ 101", "sell 1 @ 103", "sell 1 @ 104")
@@ -259,7 +259,7 @@ def test_what_a_stops_trade_elects_comes_behind_it(exchange_type):
     ]
 
 
-def test_of_stops_elected_together_the_furthest_through_comes_first_then_who_came_first(exchange_type):
+def test_stops_triggered_together_execute_by_stop_price_then_by_time(exchange_type):
     market = Market(exchange_type)
     market.trade_at(100)
     market.enter("sell 5 @ 103")
@@ -270,7 +270,7 @@ def test_of_stops_elected_together_the_furthest_through_comes_first_then_who_cam
     ]
 
 
-def test_a_stop_whose_condition_already_holds_is_elected_at_once(exchange_type):
+def test_a_stop_whose_condition_already_holds_triggers_immediately(exchange_type):
     market = Market(exchange_type)
     market.trade_at(100)
     market.enter("buy 1 @ 99")
@@ -313,7 +313,7 @@ def test_orders_expire_by_time_then_by_id_before_the_commands_of_an_entry(exchan
 # Numbers that would leave 64 bits.
 
 
-def test_where_both_would_leave_64_bits_in_an_auction_the_buy_goes_and_the_sell_goes_on(exchange_type):
+def test_if_both_sides_would_overflow_in_an_auction_only_the_buy_is_canceled(exchange_type):
     market = Market(exchange_type)
     market.trade_at(4)
     market.say(AUCTION)
@@ -323,7 +323,7 @@ def test_where_both_would_leave_64_bits_in_an_auction_the_buy_goes_and_the_sell_
     assert (events[2].quantity, events[2].imbalance_quantity, events[2].imbalance_side) == (5, 5, Side.BUY)
 
 
-def test_a_sell_that_an_auction_paid_more_than_it_asked_for_may_be_too_much_to_wait_on(exchange_type):
+def test_the_rest_of_a_sell_is_canceled_if_its_notional_could_overflow_after_an_auction(exchange_type):
     """4 * (2**61 - 1) are 4 less than 2**63; 2**61 + 1 are left to sell at 1."""
     market = Market(exchange_type)
     market.trade_at(4)
@@ -334,7 +334,7 @@ def test_a_sell_that_an_auction_paid_more_than_it_asked_for_may_be_too_much_to_w
     ]
 
 
-def test_an_elected_stop_that_finds_too_much_at_its_price_is_canceled(exchange_type):
+def test_a_triggered_stop_that_would_overflow_its_price_level_is_canceled(exchange_type):
     market = Market(exchange_type)
     market.trade_at(3)
     market.say(market.order("sell 2 @ 1", stop_price=2))
@@ -344,7 +344,7 @@ def test_an_elected_stop_that_finds_too_much_at_its_price_is_canceled(exchange_t
     ]
 
 
-def test_a_taker_stops_where_its_notional_would_leave_64_bits(exchange_type):
+def test_a_taker_is_canceled_before_its_notional_overflows(exchange_type):
     market = Market(exchange_type)
     market.enter(f"sell 3 @ {2**61}", f"sell 1 @ {2**61 + 1}")
     assert what_happened(market.enter("buy 4")) == ["3 accepted", f"3 @ {2**61}", "3 canceled out_of_range"]

@@ -31,7 +31,7 @@ class TestGeneratedFlow:
         assert first != other
 
     @pytest.mark.campaign
-    def test_its_shape(self):
+    def test_generated_flow_trades_often_builds_depth_and_is_mostly_accepted(self):
         symbols, accounts = ("ACME", "BTC"), ("alice", "bob", "carol")
         flow = OrderFlow(5, symbols, accounts, client_order_id_prefix="x-")
         commands = [*flow.instruments(), *islice(flow, 20_000)]
@@ -60,7 +60,7 @@ class TestGeneratedFlow:
             assert len(bids) > 10
             assert len(asks) > 10
 
-    def test_cancels_name_earlier_orders_of_their_account_and_each_once(self):
+    def test_generated_cancels_target_each_earlier_order_of_their_account_at_most_once(self):
         placed, canceled = set(), set()
         for command in islice(OrderFlow(9), 5_000):
             if isinstance(command, NewOrder):
@@ -71,7 +71,7 @@ class TestGeneratedFlow:
                 assert name not in canceled
                 canceled.add(name)
 
-    def test_it_remembers_no_more_orders_than_it_may(self):
+    def test_generated_flow_keeps_its_open_orders_within_the_limit(self):
         flow = OrderFlow(4, max_placed=10)
         open_count = 0
         for command in islice(flow, 2_000):

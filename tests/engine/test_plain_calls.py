@@ -157,7 +157,7 @@ steps = st.one_of(
 
 @pytest.mark.wide
 @given(st.lists(steps, min_size=10, max_size=30))
-def test_plain_calls_give_the_events_and_the_state_that_apply_gives(steps):
+def test_direct_calls_give_the_same_events_and_state_as_log_entries(steps):
     twins = Twins()
     for name, *arguments in steps:
         getattr(twins, name)(*arguments)
@@ -165,7 +165,7 @@ def test_plain_calls_give_the_events_and_the_state_that_apply_gives(steps):
     assert twins.plain.to_snapshot() == twins.applied.to_snapshot()
 
 
-def test_the_trades_of_a_call_have_their_fees_and_say_if_an_auction_made_them():
+def test_trades_from_direct_calls_carry_their_fees_and_auction_flag():
     twins = Twins()
     twins.limit("COIN", "bob", "b1", SELL, 100, 9, TimeInForce.GTC, False)
     twins.market("COIN", "ann", "a1", BUY, 2, TimeInForce.IOC)
@@ -184,7 +184,7 @@ def exchange():
     return exchange
 
 
-def test_an_instrument_has_its_steps_in_units():
+def test_add_instrument_takes_tick_and_lot_size_in_integer_units():
     plain, applied = Exchange(), Exchange()
     outcome = plain.add_instrument("ACME", price_decimals=2, quantity_decimals=3, tick_size=5, lot_size=100)
     assert outcome.events == applied.submit(AddInstrument("ACME", 2, 3, Number(5, 2), Number(1, 1))).events
@@ -236,7 +236,7 @@ def test_a_wrong_argument_is_named_and_changes_nothing(exchange, call, changes, 
     assert exchange.to_snapshot() == before
 
 
-def test_the_values_of_numpy_count_as_plain_ones(exchange):
+def test_numpy_values_are_accepted_like_python_values(exchange):
     other = copy.deepcopy(exchange)
     of_numpy = {name: np.array([value])[0] for name, value in ORDER.items()} | {"quantity": np.int8(9)}
     outcome = exchange.limit(**of_numpy, post_only=np.False_)
@@ -244,14 +244,14 @@ def test_the_values_of_numpy_count_as_plain_ones(exchange):
     assert copy.deepcopy(exchange).to_snapshot() == other.to_snapshot()
 
 
-def test_a_repeated_order_says_so_and_trades_once(exchange):
+def test_a_repeated_order_is_marked_duplicate_and_trades_once(exchange):
     first, again = exchange.limit(**ORDER), exchange.limit(**ORDER)
     assert (first.duplicate, len(first.trades), again.duplicate, again.trades) == (False, 1, True, ())
     assert repr(again) == "<Outcome duplicate, filled, order 2, 2 filled, 0 open>"
     assert exchange.limit(**ORDER | {"price": 99}).reason is Reason.DUPLICATE_CLIENT_ORDER_ID
 
 
-def test_an_outcome_stays_as_it_was_and_can_be_copied(exchange):
+def test_an_outcome_is_unaffected_by_later_commands_and_can_be_copied(exchange):
     outcome = exchange.limit(**ORDER | {"quantity": 7})
     assert exchange.cancel("ann", order_id=outcome.order_id).reason is Reason.REQUESTED
     for one in (pickle.loads(pickle.dumps(outcome)), copy.deepcopy(outcome), outcome):
@@ -259,6 +259,6 @@ def test_an_outcome_stays_as_it_was_and_can_be_copied(exchange):
         assert (one.events, one.trades, one.reason) == (outcome.events, outcome.trades, None)
 
 
-def test_orders_are_not_searched_for_a_side_that_is_text():
+def test_filtering_orders_by_a_side_given_as_text_raises_type_error():
     with pytest.raises(TypeError):
         Exchange().orders(side="sell")

@@ -15,7 +15,7 @@ STATUSES = [chosen for count in range(len(OrderStatus) + 1) for chosen in combin
 @pytest.mark.parametrize("account", [None, "alice", "bob", "nobody"])
 @pytest.mark.parametrize("symbol", [None, "ACME", "NONE"])
 @pytest.mark.parametrize("side", [None, Side.BUY, Side.SELL])
-def test_the_orders_that_meet_all_conditions_are_those_of_all_orders_that_do(account, symbol, side):
+def test_every_combination_of_order_filters_matches_a_naive_scan(account, symbol, side):
     exchange = rich_exchange()
     everything = exchange.orders(open_only=False)
     assert len({order.status for order in everything}) > 2
@@ -33,7 +33,7 @@ def test_the_orders_that_meet_all_conditions_are_those_of_all_orders_that_do(acc
 
 
 @pytest.mark.parametrize("levels", [None, 0, 1, 2, 3, 4])
-def test_so_many_levels_of_either_side_best_first(levels):
+def test_depth_returns_the_requested_number_of_levels_best_first(levels):
     exchange = exchange_with(
         *(limit("alice", f"b{price}", Side.BUY, price, 5) for price in (98, 100, 99)),
         *(limit("bob", f"s{price}", Side.SELL, price, 5) for price in (102, 101, 103)),

@@ -69,12 +69,12 @@ def live_with_churn(seed):
 
 
 @pytest.mark.parametrize("seed", seeds(30, quick=3))
-def test_orders_that_outlast_many_cancels_trigger_and_meet_in_their_order(seed):
+def test_orders_keep_their_trigger_and_match_priority_after_many_cancels(seed):
     live_with_churn(seed)
 
 
 @pytest.mark.interpreted
-def test_the_flows_reach_every_rebuild_if_its_limit_is_small(monkeypatch):
+def test_the_random_flows_trigger_every_rebuild_when_thresholds_are_lowered(monkeypatch):
     unreached = {}
     for name, (text, limits) in REBUILDS.items():
         module = import_module(f"raftbook.engine.{name}")

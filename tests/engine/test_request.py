@@ -77,12 +77,12 @@ def assert_read_as(raw, command, level=NEWEST_LEVEL):
 
 @pytest.mark.wide
 @given(commands)
-def test_every_field_is_read(command):
+def test_the_fast_decoder_reads_every_field(command):
     assert_read_as(encode_command(command), command)
 
 
 @pytest.mark.parametrize("amount", ["spend", "proceeds"])
-def test_an_order_for_an_amount_has_no_quantity(amount):
+def test_the_fast_decoder_reads_an_order_with_a_cash_amount_and_no_quantity(amount):
     order = ORDER._replace(quantity=NO_QUANTITY, **{amount: Number(1, 0)})
     assert_read_as(encode_command(order), order)
 
@@ -90,7 +90,7 @@ def test_an_order_for_an_amount_has_no_quantity(amount):
 @pytest.mark.wide
 @settings(max_examples=tries(200))
 @given(commands, st.data())
-def test_it_takes_what_the_general_decoder_takes(command, data):
+def test_the_fast_decoder_matches_the_general_decoder_on_mutated_commands(command, data):
     assert_read_as_decoded(mutated(data, encode_command(command)))
 
 
@@ -100,7 +100,7 @@ def test_it_takes_what_the_general_decoder_takes(command, data):
     [ORDER, CancelOrder("alice", 300, None), ReplaceOrder("alice", None, "a1", Number(1, 0), None)],
     ids=lambda command: type(command).__name__,
 )
-def test_it_takes_what_the_general_decoder_takes_whichever_byte_is_changed(command):
+def test_the_fast_decoder_matches_the_general_decoder_on_every_single_byte_change(command):
     raw = encode_command(command)
     for at in range(len(raw)):
         for byte in range(256):
@@ -109,12 +109,12 @@ def test_it_takes_what_the_general_decoder_takes_whichever_byte_is_changed(comma
 
 
 @pytest.mark.parametrize("raw", MALFORMED.values(), ids=MALFORMED.keys())
-def test_it_takes_nothing_that_the_general_decoder_refuses(raw):
+def test_the_fast_decoder_accepts_nothing_that_the_general_decoder_refuses(raw):
     assert_read_as_decoded(raw)
     assert_read_as(raw, decode_command(raw))
 
 
 @pytest.mark.parametrize("raw", VALID_FROM_LEVEL_4.values(), ids=VALID_FROM_LEVEL_4.keys())
-def test_it_takes_the_prices_of_contracts_from_level_4_on(raw):
+def test_the_fast_decoder_accepts_contract_prices_from_level_4_on(raw):
     for level in (3, 4):
         assert_read_as(raw, decode_command(raw, level), level)

@@ -32,7 +32,7 @@ def run(session, lines):
         (f"level 4; status ACME auction; {CROSSED}", "level 5", "auction"),
     ],
 )
-def test_it_is_the_one_before_the_halt_or_that_of_a_later_phase(before, during, status):
+def test_a_halted_instrument_resumes_in_its_prior_status_or_a_later_scheduled_phase(before, during, status):
     session = Session()
     run(session, f"at 2027-01-11T12:00; {LISTING}; {before}; status ACME halted; {during}; pass")
     for exchange in (session.exchange, Exchange.from_snapshot(session.exchange.to_snapshot())):

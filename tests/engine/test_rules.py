@@ -191,7 +191,7 @@ def kind_of(command):
     return type(command).__name__
 
 
-def test_no_kind_of_command_is_forgotten_here():
+def test_the_examples_in_this_file_cover_every_command_type():
     assert {type(command) for command in COMMANDS} == set(get_args(Command)) - {Malformed}
     assert {type(command) for command, _ in REFUSED} == set(get_args(Command)) - {
         *(Tick, RaiseLevel, SetAccountLimits, SetAccountStatus, CancelAfter)
@@ -199,7 +199,7 @@ def test_no_kind_of_command_is_forgotten_here():
 
 
 @pytest.mark.parametrize("command", COMMANDS, ids=kind_of)
-def test_every_command_is_late_a_nanosecond_after_its_not_after_and_carried_out_until_then(command):
+def test_every_command_is_valid_until_its_deadline_and_expires_a_nanosecond_later(command):
     late = command._replace(not_after=NOW - 1)
     [execution] = answer(exchange_now(), late)
     [event] = execution.events
@@ -211,7 +211,7 @@ def test_every_command_is_late_a_nanosecond_after_its_not_after_and_carried_out_
 
 
 @pytest.mark.parametrize(("command", "reason"), REFUSED, ids=lambda value: getattr(value, "value", kind_of(value)))
-def test_a_refusal_says_what_was_refused(command, reason):
+def test_a_rejection_carries_its_command_and_changes_no_order(command, reason):
     exchange = exchange_now()
     orders = exchange.orders(open_only=False)
     [execution] = answer(exchange, command)
@@ -224,7 +224,7 @@ def test_a_refusal_says_what_was_refused(command, reason):
     assert exchange.orders(open_only=False) == orders
 
 
-def test_a_run_that_is_passed_over_does_not_keep_back_those_behind_it():
+def test_a_skipped_batch_does_not_block_later_batches_of_the_entry():
     exchange = exchange_now()
     again, gap, new = Run("n1.1", 1, (Tick(),)), Run("n1.1", 999, (Tick(),)), Run("n2.1", 1, (Tick(),))
     with pytest.warns(RuntimeWarning, match="begins with command 999"):
@@ -233,7 +233,7 @@ def test_a_run_that_is_passed_over_does_not_keep_back_those_behind_it():
 
 
 @pytest.mark.interpreted
-def test_an_auction_in_which_nothing_happened_or_was_only_refused_is_not_calculated_again(monkeypatch):
+def test_the_auction_price_is_not_recalculated_for_an_unchanged_book(monkeypatch):
     exchange = exchange_now()
     answer(exchange, ACME._replace(symbol="CALL"), SetStatus("CALL", TradingStatus.AUCTION))
     calculated = []

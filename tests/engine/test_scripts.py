@@ -40,7 +40,7 @@ def executions_of(path: Path):
 
 
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
-def test_script(path: Path, request: pytest.FixtureRequest):
+def test_each_script_gives_its_recorded_output(path: Path, request: pytest.FixtureRequest):
     written = path.read_text()
     answered, _ = played(path)
     if request.config.getoption("--rewrite"):
@@ -57,7 +57,7 @@ class WithoutRestarts(Session):
 
 @pytest.mark.wide
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
-def test_the_answers_are_the_same_without_restarts(path: Path):
+def test_scripts_give_the_same_output_without_restarts(path: Path):
     assert run_script(path.read_text(), WithoutRestarts())[0] == played(path)[0]
 
 
@@ -72,7 +72,7 @@ def assert_keeps_released_answers(written: str, answered: str) -> None:
             )
 
 
-def test_rewriting_adds_answers_but_keeps_those_of_released_levels():
+def test_regenerating_script_output_cannot_change_answers_of_released_levels():
     released, new = (f"level {n}\n----\n- level_raised {n}\n\ntick" for n in (RELEASED_LEVEL, RELEASED_LEVEL + 1))
     assert_keeps_released_answers(released, f"{released}\n----\nyes")
     assert_keeps_released_answers(f"{new}\n----\nno", f"{new}\n----\nyes")
@@ -105,7 +105,7 @@ def without_details(execution):
 
 @pytest.mark.campaign
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
-def test_the_oracle_answers_the_same(path: Path):
+def test_the_oracle_matches_the_engine_on_every_script(path: Path):
     """What is written in a script is then not only what the engine happened to answer when it was rewritten."""
     run_script(path.read_text(), BesideTheOracle())
 
@@ -116,26 +116,26 @@ def all_events():
 
 
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
-def test_the_only_event_of_a_command_about_an_order_is_about_this_order(path: Path):
+def test_an_order_command_with_a_single_event_reports_only_its_own_order(path: Path):
     """So the desk need not hide anything in its report."""
     for execution in executions_of(path):
         if execution.event_count == 1 and execution.order is not None:
             assert execution.events[0].order.order_id == execution.order.order_id
 
 
-def test_the_scripts_reach_every_reason(all_events):
+def test_the_scripts_cover_every_reason_code(all_events):
     reached = {getattr(event, "reason", None) for event in all_events}
     assert [reason for reason in Reason if reason not in reached] == []
 
 
-def test_the_scripts_reach_every_kind_of_event_and_each_kind_of_refusal_for_lateness(all_events):
+def test_the_scripts_cover_every_event_kind_and_every_expired_command_rejection(all_events):
     reached = {event.kind for event in all_events}
     assert [kind for kind in EventKind if kind not in reached] == []
     late = {event.kind for event in all_events if getattr(event, "reason", None) is Reason.SUBMISSION_EXPIRED}
     assert late == {kind for kind in EventKind if kind.label.endswith("_rejected")}
 
 
-def test_the_scripts_reach_every_status_of_an_order_that_exists(all_events):
+def test_the_scripts_cover_every_order_status_except_rejected(all_events):
     reached = {event.order.status for event in all_events if getattr(event, "order", None) is not None}
     assert reached == set(OrderStatus) - {OrderStatus.REJECTED}
 
@@ -169,7 +169,7 @@ def test_the_scripts_refuse_orders_of_every_type_and_time_in_force(all_events):
     assert [time_in_force for time_in_force in TimeInForce if time_in_force not in times_in_force] == []
 
 
-def test_the_scripts_let_time_and_auctions_speak_without_a_submission():
+def test_the_scripts_cover_events_that_time_and_auctions_cause_without_a_command():
     executions = [execution for path in SCRIPTS for execution in executions_of(path)]
     reached = {event.kind for execution in executions if execution.origin == NO_ORIGIN for event in execution.events}
     assert {kind.label for kind in reached} == {
@@ -185,7 +185,7 @@ def test_the_scripts_let_time_and_auctions_speak_without_a_submission():
     }
 
 
-def test_the_scripts_repeat_every_refusal_that_is_remembered(all_events):
+def test_the_scripts_cover_a_duplicate_of_every_remembered_rejection(all_events):
     refusals = [event for event in all_events if isinstance(event, Rejection)]
     reached = {event.reason for event in refusals if event.kind is EventKind.ORDER_REJECTED}
     repeated = {event.reason for event in refusals if event.kind is EventKind.ORDER_REJECTED and event.duplicate}

@@ -63,7 +63,7 @@ def test_the_bytes_of_the_commands_never_change():
 
 
 @pytest.mark.parametrize("command", ONE_OF_EACH, ids=SESSION_COMMANDS)
-def test_only_the_decoder_of_the_log_knows_a_command_and_it_has_one_form(command):
+def test_session_commands_have_one_encoding_that_only_the_log_decoder_accepts(command):
     raw, numbers = encode_logged(command), Random(1)
     assert (decode_logged(raw), decode_command(raw)) == (command, UNKNOWN_TYPE)
     others = [raw[:-1], raw + b"\x00", *(damaged(raw, numbers) for _ in range(60))]
@@ -75,13 +75,13 @@ def test_only_the_decoder_of_the_log_knows_a_command_and_it_has_one_form(command
     exchange.check()
 
 
-def test_below_level_4_the_bytes_are_no_command():
+def test_below_level_4_session_commands_decode_as_an_unknown_type():
     exchange = Exchange(feature_level=3)
     result = exchange.execute(1, encode_entry(1, [RawRun("n1.1", 1, tuple(map(encode_logged, ONE_OF_EACH)))]))
     assert {execution.events[0].command for execution in result} == {UNKNOWN_TYPE}
 
 
-def test_the_longest_commands_fit_the_log():
+def test_the_largest_session_commands_fit_the_command_size_limit():
     """FIX has no label for an order."""
     longest = longest_list()
     longest = longest._replace(orders=tuple(order._replace(label=None) for order in longest.orders))
@@ -91,7 +91,7 @@ def test_the_longest_commands_fit_the_log():
         assert decode_logged(encode_logged(command)) == command
 
 
-def test_a_plain_call_takes_no_command_of_a_session_but_is_reported():
+def test_direct_calls_refuse_session_commands_but_still_report_to_sessions():
     exchange = exchange_after(*TRADED)
     with pytest.raises(TypeError, match="must be a command"):
         exchange.submit(ONE_OF_EACH[0])
@@ -103,7 +103,7 @@ def test_a_plain_call_takes_no_command_of_a_session_but_is_reported():
 # Limits.
 
 
-def test_each_new_session_takes_room_from_the_others_until_there_are_too_many():
+def test_each_new_session_shrinks_the_other_outboxes_until_the_session_limit():
     notes = [SessionRefusal(1, 1, 2, f"note {number}") for number in range(120)]
     exchange = exchange_after("logon alice seen=0", *notes, closed_orders_kept=10)
     outbox = exchange.sessions.get(1).outbox
@@ -118,7 +118,7 @@ def test_each_new_session_takes_room_from_the_others_until_there_are_too_many():
 
 
 @pytest.mark.parametrize(("accounts", "most"), [(1, 10), (100, 500)])
-def test_drop_copies_leave_half_of_the_places_to_traders(accounts, most):
+def test_drop_copies_may_use_only_half_of_the_session_slots(accounts, most):
     copies = [
         SessionLogon(f"a{one % accounts}", f"c{one}", SessionType.DROP_COPY, 0, "n1.1", 0) for one in range(most + 1)
     ]
@@ -126,7 +126,7 @@ def test_drop_copies_leave_half_of_the_places_to_traders(accounts, most):
     assert (last.accepted, beyond.events[0].reason, trader.accepted) == (True, Reason.TOO_MANY_SESSIONS, True)
 
 
-def test_names_and_marks_take_no_more_room_than_the_reports():
+def test_stored_order_names_and_sequence_marks_are_bounded_like_the_reports():
     exchange = exchange_after(
         INSTRUMENT, "logon alice seen=0", "1.1 in=2: alice buy 5 A @ 9 id=a", closed_orders_kept=1
     )
@@ -167,7 +167,7 @@ class Crowd:
         return [session.outbox.count for session in self.both.exchange.sessions.by_id.values()]
 
 
-def test_unsent_and_waiting_reports_have_a_pool_each_and_the_session_with_the_most_loses():
+def test_a_full_pool_of_unsent_or_waiting_reports_evicts_from_the_largest_session():
     crowd = Crowd(4)
     crowd.apply(INSTRUMENT, "3.1 in=2: a3 buy 1000 A @ 1 id=a", "4.1 in=2: a4 sell 1000 A @ 2 id=a")
     crowd.apply("3.1 logoff", "4.1 logoff", *(f"x sell 1 A @ 1 id=s{number}" for number in range(79)))
@@ -182,7 +182,7 @@ def test_unsent_and_waiting_reports_have_a_pool_each_and_the_session_with_the_mo
     assert crowd.counts() == [10, 161, 10, 21]
 
 
-def test_old_sent_reports_give_way_to_new_ones_unless_their_client_was_cut_off():
+def test_old_sent_reports_are_evicted_first_unless_their_client_was_disconnected():
     crowd = Crowd(25)
     for session_id in range(1, 26):
         crowd.report(session_id, 4, sends=True)
@@ -192,7 +192,7 @@ def test_old_sent_reports_give_way_to_new_ones_unless_their_client_was_cut_off()
     assert crowd.counts() == [4, 1, 1, *[4] * 21, 11], "the last one was not sent yet when it came"
 
 
-def test_a_mark_gives_numbers_to_a_limited_count_of_reports_from_level_5_on():
+def test_from_level_5_on_a_sequence_mark_numbers_a_limited_count_of_reports():
     notes = ["1.1 in=2 refusal x"] * 5
     exchange = exchange_after("logon alice seen=0", "1.1 in=2 mark reports out=1", *notes, closed_orders_kept=2)
     apply(exchange, "level 5")
@@ -206,7 +206,7 @@ def test_a_mark_gives_numbers_to_a_limited_count_of_reports_from_level_5_on():
 
 
 @pytest.mark.wide
-def test_a_flood_of_logons_replaces_its_own_sessions():
+def test_a_flood_of_logons_evicts_only_its_own_sessions():
     exchange = exchange_after("logon alice seen=0", "1.1 logoff", feature_level=5)
     for number in range(2, MOST_SESSIONS + 50):
         assert apply(exchange, f"logon a{number} seen=0", f"{number}.1 logoff")[0].accepted
@@ -214,7 +214,7 @@ def test_a_flood_of_logons_replaces_its_own_sessions():
     exchange.check()
 
 
-def test_only_a_session_with_nothing_to_lose_gives_way():
+def test_a_logon_evicts_only_a_session_with_nothing_to_lose():
     crowd = Crowd(0)
     crowd.apply(INSTRUMENT, *(f"logon alice@{number} seen=0" for number in range(1, 21)), "logon bob seen=0")
     crowd.apply("1.1 in=2 refusal waits", "2.1 in=2: alice buy 1 A @ 1 id=a")
@@ -234,7 +234,7 @@ def test_only_a_session_with_nothing_to_lose_gives_way():
     assert (gone_for("logon alice@b seen=0"), gone_for("logon alice@c seen=0")) == ({4}, set())
 
 
-def test_an_entry_forgets_sessions_until_many_reports_are_gone():
+def test_session_expiry_per_entry_is_bounded_by_the_reports_dropped():
     crowd = Crowd(3)
     for session_id in (1, 2, 3):
         crowd.report(session_id, 6)
@@ -246,7 +246,7 @@ def test_an_entry_forgets_sessions_until_many_reports_are_gone():
         crowd.both.assert_equal_state()
 
 
-def test_a_mass_cancel_may_have_any_name_and_leaves_it_free():
+def test_the_id_of_a_mass_cancel_never_collides_with_a_client_order_id():
     crowd = Crowd(1)
     crowd.apply(INSTRUMENT, "1.1 in=2 name=q: a1 cancel_all", "1.1 in=3: a1 buy 1 A @ 1 id=q")
     assert len(crowd.both.exchange.orders()) == 1
@@ -257,7 +257,7 @@ def test_a_mass_cancel_may_have_any_name_and_leaves_it_free():
 # What others read.
 
 
-def test_a_door_finds_sessions_and_orders_by_their_names():
+def test_sessions_and_their_orders_can_be_looked_up_by_name():
     exchange = exchange_after(*TRADED)
     sessions = exchange.sessions
     trading, copy = (sessions.find("alice", None, session_type) for session_type in SessionType)
@@ -267,7 +267,7 @@ def test_a_door_finds_sessions_and_orders_by_their_names():
     assert (sessions.name_of("alice", 1), sessions.name_of("bob", 2)) == ("c", None)
 
 
-def test_a_request_has_the_events_of_its_command_so_the_history_has_the_same_items():
+def test_a_command_gives_the_same_history_items_with_or_without_a_session():
     commands = ("alice sell 5 A @ 100 id=a", "alice replace a quantity=6", "bob buy 2 A @ 100 id=x", "alice cancel a")
     requests = [f"1.1 in={at}: {one}" if one.startswith("alice") else one for at, one in enumerate(commands, 2)]
     direct = apply(exchange_after(INSTRUMENT), *commands)
@@ -288,7 +288,7 @@ def test_a_request_has_the_events_of_its_command_so_the_history_has_the_same_ite
 SESSIONS_AT = ExchangeRow.__struct_fields__.index("sessions")
 
 
-def test_a_snapshot_has_sessions_only_if_there_was_one_and_their_ids_are_not_used_again():
+def test_a_snapshot_omits_sessions_until_the_first_logon_and_never_reuses_their_ids():
     exchange = exchange_after(INSTRUMENT)
     assert len(exchange.to_snapshot()) == ExchangeRow.__struct_fields__.index("money")
     apply(exchange, "logon alice seen=0", "session 1 forget")

@@ -57,7 +57,7 @@ class TestSnapshot:
         other.apply(1, Entry(0, (Run("n2.1", 1, (Tick(),)), Run("n1.1", 1, (ACME,)))))
         assert one.to_snapshot() == other.to_snapshot()
 
-    def test_it_holds_nothing_but_plain_values(self):
+    def test_a_snapshot_contains_only_primitive_values_and_lists(self):
         def types_in(value):
             if type(value) is list:
                 return {list}.union(*(types_in(item) for item in value))
@@ -65,7 +65,7 @@ class TestSnapshot:
 
         assert types_in(trading_exchange().to_snapshot()) <= {list, int, str, bool, type(None)}
 
-    def test_tuples_do_as_well_as_lists(self):
+    def test_restore_accepts_tuples_in_place_of_lists(self):
         def with_tuples(value):
             return tuple(with_tuples(item) for item in value) if isinstance(value, list) else value
 
@@ -76,7 +76,7 @@ class TestSnapshot:
         "nonsense",
         [None, 7, "", [], [2], [1, 0, 0, 0, 0, 1, [], [], [], []], [2, 0, 0, 0, 0, 1, [], [], []], {}],
     )
-    def test_what_is_no_snapshot_is_refused(self, nonsense):
+    def test_restore_refuses_a_value_that_is_not_a_snapshot(self, nonsense):
         with pytest.raises(ValueError, match="snapshot: "):
             Exchange.from_snapshot(nonsense)
 
@@ -93,7 +93,7 @@ class TestSnapshot:
             ("snapshot[5] = 2", "a bounded memory of refusals"),
         ],
     )
-    def test_it_names_what_is_wrong_with_a_refused_order(self, alteration, complaint):
+    def test_restore_names_the_fault_in_an_invalid_rejected_order(self, alteration, complaint):
         snapshot = copy.deepcopy(trading_exchange().to_snapshot())
         exec(alteration, {"snapshot": snapshot, "refused": snapshot[9]})
         with pytest.raises(ValueError, match=f"snapshot: .*{complaint}"):
@@ -118,7 +118,7 @@ class TestSnapshot:
             ("closed[0] = order[0]", "occurs twice"),
         ],
     )
-    def test_it_names_what_is_wrong_with_an_order(self, alteration, complaint):
+    def test_restore_names_the_fault_in_an_invalid_order(self, alteration, complaint):
         snapshot = copy.deepcopy(trading_exchange().to_snapshot())
         exec(alteration, {"order": snapshot[7][0][6][0], "closed": snapshot[8][0][1][0]})
         with pytest.raises(ValueError, match=f"snapshot: .*{complaint}"):
@@ -133,7 +133,7 @@ class TestSnapshot:
             (lambda closed: closed[:3] + b"\xcc" + closed[3:], "are not canonical"),
         ],
     )
-    def test_it_checks_the_bytes_of_a_closed_order(self, alter, complaint):
+    def test_restore_validates_the_bytes_of_a_closed_order(self, alter, complaint):
         snapshot = exchange_with_closed_orders(CLOSED_BYTES_LEVEL).to_snapshot()
         closed = snapshot[8][0][1]
         closed[0] = alter(closed[0])
@@ -141,7 +141,7 @@ class TestSnapshot:
             Exchange.from_snapshot(snapshot)
 
     @pytest.mark.parametrize("alter", [lambda closed: closed[:9], lambda closed: closed.replace(b"ACME", b"NONE")])
-    def test_trusted_bytes_that_cannot_be_read_are_no_snapshot(self, alter):
+    def test_restore_refuses_unreadable_closed_orders_even_when_trusting_them(self, alter):
         snapshot = exchange_with_closed_orders(CLOSED_BYTES_LEVEL).to_snapshot()
         snapshot[8][0][1][0] = alter(snapshot[8][0][1][0])
         with pytest.raises(ValueError, match="is cut off, or belongs to an unknown instrument"):
@@ -149,7 +149,7 @@ class TestSnapshot:
 
     @pytest.mark.parametrize("trust_closed", [False, True])
     @pytest.mark.parametrize(("level", "kinds"), [(4, [list, list]), (CLOSED_BYTES_LEVEL, [bytes, list])])
-    def test_a_closed_order_is_bytes_from_level_5_on_unless_it_was_replaced(self, level, kinds, trust_closed):
+    def test_from_level_5_on_closed_orders_are_stored_as_bytes_unless_replaced(self, level, kinds, trust_closed):
         snapshot = exchange_with_closed_orders(level).to_snapshot()
         assert [type(order) for order in snapshot[8][0][1]] == kinds
         assert Exchange.from_snapshot(snapshot, trust_closed=trust_closed).to_snapshot() == snapshot
@@ -171,7 +171,7 @@ class TestSnapshot:
             ("snapshot[9][0][0][1][1] = 'bob'", "the symbol and the account of its list"),
         ],
     )
-    def test_it_names_what_is_wrong_with_a_list_or_a_trailing_stop(self, alteration, complaint):
+    def test_restore_names_the_fault_in_an_invalid_list_or_trailing_stop(self, alteration, complaint):
         snapshot = copy.deepcopy(listed_exchange().to_snapshot())
         exec(alteration, {"snapshot": snapshot, "acme": snapshot[7][0], "shut": snapshot[7][1]})
         with pytest.raises(ValueError, match=f"snapshot: .*{complaint}"):
@@ -197,14 +197,14 @@ class TestSnapshot:
             ("snapshot[0] -= 1", "feature level"),
         ],
     )
-    def test_it_names_what_is_wrong_with_a_schedule_or_a_contract(self, alteration, complaint):
+    def test_restore_names_the_fault_in_an_invalid_schedule_or_contract(self, alteration, complaint):
         snapshot = copy.deepcopy(venue_exchange().to_snapshot())
         power, rain = (book[12] for book in snapshot[7])
         exec(alteration, {"snapshot": snapshot, "power": power, "rain": rain, "Instrument": Instrument})
         with pytest.raises(ValueError, match=f"snapshot: .*{complaint}"):
             Exchange.from_snapshot(snapshot)
 
-    def test_one_that_is_used_up_gives_the_same_and_its_orders_go_as_they_are_read(self):
+    def test_a_consuming_restore_gives_the_same_state_and_frees_the_snapshots_orders(self):
         snapshot = rich_exchange().to_snapshot()
         used = copy.deepcopy(snapshot)
         assert Exchange.from_snapshot(used, use_up=True).to_snapshot() == snapshot
@@ -212,7 +212,7 @@ class TestSnapshot:
         assert all(orders == [] for _, orders in used[8])
         assert Exchange.from_snapshot(snapshot).to_snapshot() == snapshot
 
-    def test_however_far_apart_their_ids_are_orders_are_known_by_id(self):
+    def test_restore_indexes_orders_by_id_even_if_ids_are_sparse(self):
         snapshot = copy.deepcopy(rich_exchange().to_snapshot())
         snapshot[3] *= 5_000
         listed = [orders for book in snapshot[7] for orders in book[6:]] + [orders for _, orders in snapshot[8]]
@@ -222,7 +222,7 @@ class TestSnapshot:
         assert restored.to_snapshot() == snapshot
         assert list(restored.registry.orders) == sorted(order[0] for orders in listed for order in orders)
 
-    def test_names_that_many_orders_share_are_one_object_each(self):
+    def test_restore_interns_account_names_and_symbols(self):
         snapshot = copy.deepcopy(rich_exchange().to_snapshot())
         fresh = json.loads(json.dumps(snapshot))
         orders = [order for order in Exchange.from_snapshot(fresh).registry.orders.values() if isinstance(order, Order)]
@@ -252,19 +252,19 @@ class TestSnapshot:
             ("nodes[0][4] = 9", "was added, then removed, by the log"),
         ],
     )
-    def test_it_names_what_is_wrong_with_an_api_key_or_a_node(self, alteration, complaint):
+    def test_restore_names_the_fault_in_an_invalid_api_key_or_node(self, alteration, complaint):
         snapshot = copy.deepcopy(rich_exchange().to_snapshot())
         exec(alteration, {"snapshot": snapshot, "keys": snapshot[10][1], "nodes": snapshot[11]})
         with pytest.raises(ValueError, match=f"snapshot: .*{complaint}"):
             Exchange.from_snapshot(snapshot)
 
-    def test_before_there_is_a_key_it_is_what_older_releases_read_and_write(self):
+    def test_a_snapshot_without_api_keys_has_the_format_of_older_releases(self):
         snapshot = trading_exchange().to_snapshot()
         assert snapshot[0] == 2
         assert len(snapshot) == 10
         assert Exchange.from_snapshot(snapshot).to_snapshot() == snapshot
 
-    def test_the_version_says_the_feature_level_and_a_level_of_later_is_not_read(self):
+    def test_the_snapshot_version_follows_the_feature_level_and_newer_versions_are_refused(self):
         assert Exchange(feature_level=1).to_snapshot()[0] == 2
         for level in range(2, NEWEST_LEVEL + 1):
             snapshot = Exchange(feature_level=level).to_snapshot()
@@ -273,7 +273,7 @@ class TestSnapshot:
         with pytest.raises(LevelUnknownError, match=f"feature level {NEWEST_LEVEL + 1}, but .* up to {NEWEST_LEVEL};"):
             Exchange.from_snapshot([NEWEST_LEVEL + 3, "whatever later releases write"])
 
-    def test_the_exchange_of_the_next_tests_has_something_of_everything(self):
+    def test_the_sample_exchange_covers_every_kind_of_state(self):
         exchange = rich_exchange()
         orders = exchange.orders(open_only=False)
         assert {order.status for order in orders} == set(OrderStatus) - {OrderStatus.REJECTED, OrderStatus.INACTIVE}
@@ -306,7 +306,7 @@ class TestSnapshot:
         [None, *(pytest.param(more, marks=pytest.mark.campaign) for more in (-1, 1, True, 0, 2**63, "~"))],
         ids=repr,
     )
-    def test_a_snapshot_with_nonsense_anywhere_is_refused_or_restores_to_what_it_says(self, exchange, nonsense):
+    def test_a_snapshot_with_junk_in_any_field_is_refused_or_round_trips(self, exchange, nonsense):
         snapshot = exchange().to_snapshot()
         refusals = 0
         for place, position in scalar_places(snapshot):
@@ -317,7 +317,7 @@ class TestSnapshot:
 
     @pytest.mark.wide
     @given(data=st.data())
-    def test_a_snapshot_altered_anywhere_is_refused_or_restores_to_what_it_says(self, data):
+    def test_a_randomly_altered_snapshot_is_refused_or_round_trips(self, data):
         snapshot = copy.deepcopy(
             data.draw(st.sampled_from((rich_exchange, backed_exchange, listed_exchange)))().to_snapshot()
         )

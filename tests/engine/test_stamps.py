@@ -37,7 +37,7 @@ def exchange():
     return Exchange(feature_level=8)
 
 
-def test_each_number_runs_once_and_after_the_one_that_it_names(exchange):
+def test_each_sequence_number_executes_once_and_only_after_its_predecessor(exchange):
     assert outcomes(exchange, copy(2, 1), copy(1), copy(1), copy(2, 1)) == ["too_early", "ran", "not_held", "ran"]
     assert outcomes(exchange, copy(4), copy(3), copy(3, sender=8)) == ["ran", "not_held", "ran"]
 
@@ -45,12 +45,12 @@ def test_each_number_runs_once_and_after_the_one_that_it_names(exchange):
 @pytest.mark.parametrize(
     ("content", "reason"), [(REFUSAL, "refused"), (b"?", "malformed"), (encode_command(Tick(0)), "submission_expired")]
 )
-def test_a_refusal_uses_up_the_number(exchange, content, reason):
+def test_a_rejected_command_consumes_its_sequence_number(exchange, content, reason):
     refused = copy(1, content=content)
     assert outcomes(exchange, refused, refused, copy(1), copy(2, 1)) == [reason, "not_held", "not_held", "ran"]
 
 
-def test_a_sender_is_known_exactly_as_long_as_one_of_its_copies_is_in_time(exchange):
+def test_a_sender_is_remembered_until_its_last_stamp_expires(exchange):
     first = copy(1, until=MINUTE + 1)
     outcomes(exchange, first, copy(2))
     assert outcomes(exchange, first, copy(2), now=2 * MINUTE) == ["not_held", "too_late"]
@@ -71,7 +71,7 @@ def test_a_snapshot_with_impossible_senders_is_refused(exchange, rows):
         Exchange.from_snapshot([*others, rows])
 
 
-def test_no_bytes_in_a_stamp_stop_the_engine_or_its_snapshot(exchange):
+def test_random_stamp_bytes_break_neither_the_engine_nor_its_snapshot(exchange):
     random = Random(1)
     contents = (b"", TICK, REFUSAL[:9], encode_logged(copy(1)))
     raws = [b"\xc6" + random.randbytes(random.randint(18, 21)) + random.choice(contents) for _ in range(2_000)]
@@ -99,12 +99,12 @@ def test_the_engine_agrees_with_the_oracle_also_across_snapshots(seed):
     assert skipped > 10
 
 
-def test_a_copy_that_is_too_early_or_too_late_names_no_other_command(exchange):
+def test_a_command_skipped_as_too_early_or_too_late_refers_to_no_other_command(exchange):
     result = exchange.execute(1, raw_entry(1, 1, (copy(2, 1), copy(1, until=0))))
     assert result.runs[0].skips == {0: ("too_early", b""), 1: ("too_late", b"")}
 
 
-def test_the_senders_are_swept_only_once_a_minute(exchange):
+def test_expired_senders_are_purged_only_once_a_minute(exchange):
     outcomes(exchange, copy(1))
     rows = exchange.senders.rows
     outcomes(exchange, copy(2), now=MINUTE)
@@ -112,5 +112,5 @@ def test_the_senders_are_swept_only_once_a_minute(exchange):
     assert (rows[7].sender, rows[7].last) == (7, 2)
 
 
-def test_a_stamp_is_in_time_at_the_first_moment_of_the_log(exchange):
+def test_a_stamp_with_deadline_zero_is_valid_at_log_time_zero(exchange):
     assert outcomes(exchange, copy(1, until=0), now=0) == ["ran"]

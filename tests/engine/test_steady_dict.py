@@ -8,7 +8,7 @@ from raftbook.engine.state.steady_dict import PART, SteadyDict
 
 
 @pytest.mark.wide
-def test_it_acts_like_a_dict_across_its_parts():
+def test_a_steady_dict_split_into_parts_behaves_like_a_dict():
     steady, plain, draw = SteadyDict(), {}, Random(1)
     for key in range(3 * PART):
         steady.add(key, -key)
@@ -32,7 +32,7 @@ def test_it_acts_like_a_dict_across_its_parts():
 
 
 @pytest.mark.wide
-def test_parts_that_keep_one_item_each_do_not_pile_up():
+def test_nearly_empty_parts_do_not_accumulate():
     steady = SteadyDict()
     for first in range(0, 4 * PART, PART):
         for key in range(first, first + PART):

@@ -105,7 +105,7 @@ def reworded(kept: Counter[str], found: Counter[str]) -> list[str]:
 
 
 @pytest.mark.wide
-def test_released_texts_stay_as_they_are(request):
+def test_released_rejection_texts_never_change(request):
     rows = [line.split(" ", 2) for line in KEPT.read_text().splitlines()]
     levels = {json.loads(text): int(level) for level, _, text in rows}
     kept = Counter({json.loads(text): int(uses) for _, uses, text in rows})
@@ -146,7 +146,7 @@ def check(size, buys):
         ("{size}", "{size!r}", True),
     ],
 )
-def test_only_other_words_count_as_a_change(old, new, is_reworded):
+def test_only_rewording_counts_as_a_change_of_a_text(old, new, is_reworded):
     def texts(source):
         names = {}
         exec(source, names)

@@ -94,7 +94,7 @@ def test_at_level_5_the_longest_entry_costs_little_more_in_a_book_that_is_ten_ti
 
 
 @pytest.mark.campaign
-def test_without_the_limits_it_costs_far_more():
+def test_without_work_limits_the_longest_entry_grows_with_the_book():
     assert most_work(0, LARGE, NO_WORK_LIMITS) > 5 * most_work(0, SMALL, NO_WORK_LIMITS)
 
 
@@ -128,7 +128,7 @@ def work_of_attack(name, requests, limits):
 
 @pytest.mark.campaign
 @pytest.mark.parametrize("name", ATTACKS)
-def test_ten_times_as_many_requests_cause_no_more_work_than_their_own(name):
+def test_account_limits_bound_the_extra_work_of_ten_times_as_many_requests(name):
     """Without the limits, they do."""
     limits = "max_open_orders=10 allowance=" + ("40" if "pile" in name else "4")
     assert work_of_attack(name, 100, limits) <= 1.5 * work_of_attack(name, 10, limits)
