@@ -12,7 +12,7 @@ from raftbook.vocabulary.commands import RevokeKey
 from tests.support.keyed_venue import ALICE
 
 
-async def test_only_a_folder_that_has_worked_waits_for_the_venue_and_says_why(venue):
+async def test_an_instance_waits_for_an_unreachable_venue_only_if_it_has_run_before(venue):
     await (await venue.instance()).stop()
     for listener in venue.listeners.values():
         listener.cut(refuse=True)
@@ -27,13 +27,13 @@ async def test_only_a_folder_that_has_worked_waits_for_the_venue_and_says_why(ve
     assert (await old.status())["status"] == "confirmed"
 
 
-async def test_an_error_answer_ends_the_start_of_any_folder(venue):
+async def test_a_revoked_key_stops_startup_even_if_the_instance_has_run_before(venue):
     await (await venue.instance()).stop()
     venue.leader.execute(RevokeKey(ALICE.key_id))
     assert (await (await venue.instance(waits=False)).fault()).code == "key_revoked"
 
 
-async def test_the_record_outlives_its_temporary_folder(venue):
+async def test_the_audit_record_survives_deletion_of_its_temporary_folder(venue):
     instance = await venue.instance(is_temporary=True)
     for _ in range(2):
         await venue.trade(1)

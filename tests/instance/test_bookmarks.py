@@ -58,7 +58,7 @@ def grown(path, lines=0, first_block=0):
         return folder.record
 
 
-def test_a_start_reads_few_lines_at_any_length_of_the_record(tmp_path, lines_read):
+def test_startup_reads_few_lines_regardless_of_the_audit_records_length(tmp_path, lines_read):
     for lines in (30, 1, 1, 1, 1):
         record = grown(tmp_path, lines)
         lines_read.clear()
@@ -66,7 +66,7 @@ def test_a_start_reads_few_lines_at_any_length_of_the_record(tmp_path, lines_rea
         assert len(lines_read) <= 4
 
 
-def test_bookmarks_that_do_not_fit_are_made_again(tmp_path):
+def test_missing_or_outdated_bookmarks_are_rebuilt(tmp_path):
     """They are missing in the folder of an earlier release, old after a crash, and ahead after a restore."""
     path, others = tmp_path / "own" / "bookmarks", []
     for lines, first_block in ((6, 0), (17, 0), (30, 0), (15, 2)):
@@ -97,7 +97,7 @@ def test_a_crash_at_a_line_with_a_bookmark_loses_at_most_that_line(tmp_path, mon
     assert grown(tmp_path) == record
 
 
-def test_each_earlier_root_is_found_and_a_recent_one_from_a_bookmark(tmp_path, lines_read):
+def test_every_earlier_merkle_root_is_found_by_reading_few_lines(tmp_path, lines_read):
     grown(tmp_path, 20)
     with closing(InstanceFolder(tmp_path)) as folder:
         for size in range(41):
@@ -106,14 +106,14 @@ def test_each_earlier_root_is_found_and_a_recent_one_from_a_bookmark(tmp_path, l
         assert len(lines_read) <= 4
 
 
-def test_bookmarks_do_not_hide_that_the_record_has_lost_its_end(tmp_path):
+def test_a_truncated_audit_record_is_detected_despite_bookmarks(tmp_path):
     grown(tmp_path, 20)
     os.truncate(tmp_path / "blocks", 1_000)
     with pytest.raises(StorageError, match="blocks is damaged"):
         InstanceFolder(tmp_path)
 
 
-def test_a_start_removes_the_drafts_that_a_crash_has_left(tmp_path):
+def test_startup_removes_temporary_files_left_by_a_crash(tmp_path):
     grown(tmp_path, 1)
     (tmp_path / "checkpoint.0123abcd.new").touch()
     grown(tmp_path)

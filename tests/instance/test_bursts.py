@@ -30,13 +30,15 @@ async def after_burst(tmp_path, stack, entries):
 
 @pytest.mark.parametrize("step_bytes", [delivery.STEP_TAPE_BYTES, 600], ids=["at once", "in steps"])
 @pytest.mark.campaign
-async def test_a_burst_of_more_events_than_a_node_keeps_is_checked(tmp_path, stack, monkeypatch, step_bytes):
+async def test_trades_are_audited_in_a_burst_larger_than_the_nodes_event_buffer(
+    tmp_path, stack, monkeypatch, step_bytes
+):
     monkeypatch.setattr(delivery, "STEP_TAPE_BYTES", step_bytes)
     assert await after_burst(tmp_path, stack, 30) == ([], ["some fills of an account are not checked"])
 
 
 @pytest.mark.wide
-async def test_a_burst_of_more_tape_than_a_node_keeps_brings_warnings(tmp_path, stack):
+async def test_a_burst_larger_than_the_nodes_tape_buffer_is_reported_as_unchecked(tmp_path, stack):
     unchecked, warnings = await after_burst(tmp_path, stack, 100)
     assert len(unchecked) == 1
     assert warnings[-3:] == [

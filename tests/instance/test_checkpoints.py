@@ -94,7 +94,7 @@ async def test_a_node_that_withholds_checkpoints_is_left_and_no_check_is_missed(
 
 
 @pytest.mark.wide
-async def test_a_false_log_time_does_not_hide_a_growing_delay(venue, monkeypatch):
+async def test_a_false_log_time_does_not_hide_increasingly_late_checkpoints(venue, monkeypatch):
     await venue.instance()
     monkeypatch.setattr(RaftbookClient, "log_time_now", 0)
     tell, sending = CheckpointWatch._tell, []
@@ -123,7 +123,7 @@ async def test_an_instance_closes_connections_that_send_nothing(venue):
 
 
 @pytest.mark.wide
-async def test_if_no_node_sends_checkpoints_the_instance_moves_less_and_less_often(venue, monkeypatch):
+async def test_failover_backs_off_if_no_node_sends_checkpoints(venue, monkeypatch):
     instance = await venue.instance()
     monkeypatch.setattr(CheckpointWatch, "_collect", lambda *_: asyncio.sleep(0))
     asked = record_requests(venue)
@@ -133,7 +133,7 @@ async def test_if_no_node_sends_checkpoints_the_instance_moves_less_and_less_oft
 
 
 @pytest.mark.wide
-async def test_an_old_checkpoint_does_not_hide_a_withheld_tape_until_the_next_nonce(venue, monkeypatch):
+async def test_a_withheld_tape_is_detected_promptly_despite_a_replayed_checkpoint(venue, monkeypatch):
     instance = await venue.instance()
     liar = instance.source
     forge_checkpoints(monkeypatch, venue.nodes[liar], FORGERIES["the same"])
@@ -144,7 +144,7 @@ async def test_an_old_checkpoint_does_not_hide_a_withheld_tape_until_the_next_no
 
 
 @pytest.mark.wide
-async def test_books_that_lack_blocks_are_replaced_in_a_quiet_market(venue):
+async def test_books_that_missed_tape_blocks_are_reloaded_even_in_a_quiet_market(venue):
     instance = await venue.instance()
     forge_tapes(venue.nodes[instance.source], lambda _: b"")
     venue.enter("bob sell 1 ACME @ 100 id=s")
@@ -153,7 +153,7 @@ async def test_books_that_lack_blocks_are_replaced_in_a_quiet_market(venue):
 
 
 @pytest.mark.wide
-async def test_at_nodes_that_lack_the_operation_the_instance_stays_and_asks_each_second(venue, monkeypatch):
+async def test_an_instance_polls_each_second_if_nodes_cannot_push_checkpoints(venue, monkeypatch):
     read = session.read_frame
     monkeypatch.setattr(session, "read_frame", lambda data, form: read(data.replace(b"watch_check", b"unknown_"), form))
     instance = await venue.instance()
@@ -174,7 +174,7 @@ async def test_a_voter_does_not_sign_for_a_future_second(venue):
 
 
 @pytest.mark.wide
-async def test_a_node_stops_collecting_when_the_last_instance_is_gone(venue):
+async def test_a_node_stops_collecting_checkpoints_when_its_last_instance_disconnects(venue):
     def collecting():
         return sum(task.get_name() == "checkpoints" for task in asyncio.all_tasks())
 

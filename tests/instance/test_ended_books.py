@@ -73,7 +73,7 @@ async def test_an_instance_answers_for_an_ended_instrument_as_a_node_does(venue)
 
 
 @pytest.mark.wide
-async def test_it_keeps_the_last_ended_books_and_those_with_subscribers(venue, monkeypatch):
+async def test_an_instance_keeps_only_recent_ended_books_and_those_with_subscribers(venue, monkeypatch):
     monkeypatch.setattr(tape_reader, "ENDED_KEPT", 3)
     monkeypatch.setattr(tape_reader, "EVENTS_KEPT", 1)
     venue.enter(*FUNDS, *traded_contract("SEEN"))
@@ -93,7 +93,7 @@ async def test_it_keeps_the_last_ended_books_and_those_with_subscribers(venue, m
         assert (held(instance), local.sequence) == (["ACME"], venue.leader.state.exchange.books["SEEN"].sequence)
 
 
-async def test_a_book_that_the_tape_has_not_brought_yet_is_not_taken_from_a_node(venue, monkeypatch):
+async def test_a_book_not_yet_seen_on_the_tape_is_not_fetched_from_a_node(venue, monkeypatch):
     venue.enter(*FUNDS, *ended("OLD"))
     instance = await venue.instance()
     reader, late = instance.auditor.tape_reader, []
@@ -112,7 +112,7 @@ async def test_a_book_that_the_tape_has_not_brought_yet_is_not_taken_from_a_node
 
 
 @pytest.mark.parametrize("level_before", [6, 7])
-async def test_the_level_rises_and_a_book_ends_between_the_snapshot_and_its_witnesses(
+async def test_an_upgrade_and_a_book_ending_during_snapshot_verification_raise_no_warning(
     at_level_6, monkeypatch, level_before
 ):
     venue, witness = at_level_6, TapeReader._witness
@@ -131,7 +131,7 @@ async def test_the_level_rises_and_a_book_ends_between_the_snapshot_and_its_witn
     assert (warnings(logs), held(instance)) == ([], ["ACME"])
 
 
-async def test_voters_sign_the_books_of_an_earlier_instance_which_drops_no_trades(venue):
+async def test_voters_sign_the_book_digest_in_the_format_of_an_older_instance(venue):
     venue.enter(*FUNDS, *traded_contract("NEXT"), *ended("OLD"))
     state, first = venue.leader.state, venue.leader.state.index
     mirror = Mirror(encode_books(state.exchange), first, state.exchange.time)
@@ -149,7 +149,7 @@ async def test_voters_sign_the_books_of_an_earlier_instance_which_drops_no_trade
 
 
 @pytest.mark.wide
-async def test_it_starts_at_nodes_that_know_no_live_books_and_goes_on_at_level_7(at_level_6, monkeypatch):
+async def test_an_instance_starts_at_older_nodes_and_continues_after_the_upgrade_to_level_7(at_level_6, monkeypatch):
     monkeypatch.delitem(requests._PARAMETERS["subscribe"], "books")
     with capture_logs() as logs:
         instance = await at_level_6.instance()
@@ -159,7 +159,7 @@ async def test_it_starts_at_nodes_that_know_no_live_books_and_goes_on_at_level_7
     assert (warnings(logs), (await assert_sound(instance, at_level_6))["checked_trades"]) == ([], 1)
 
 
-async def test_instances_that_start_together_share_one_digest_but_get_no_old_one(venue, monkeypatch):
+async def test_concurrent_digest_requests_share_a_computation_but_never_get_a_stale_result(venue, monkeypatch):
     venue.enter("bob sell 1 ACME @ 200 id=first")
     client = await venue.client(url := next(iter(venue.nodes)))
     children = read_by_children(monkeypatch)

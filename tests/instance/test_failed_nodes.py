@@ -58,7 +58,9 @@ async def sending(way, client, stack):
 @pytest.mark.parametrize("fault", FAULTS)
 @pytest.mark.parametrize("way", ["submit", "session", "pipeline", "submit_once"])
 @pytest.mark.usefixtures("without_stamps")
-async def test_without_stamps_the_second_call_at_the_latest_is_answered(venue, follower, client, stack, way, fault):
+async def test_without_stamps_a_mass_cancel_succeeds_by_the_second_try_after_a_node_fails(
+    venue, follower, client, stack, way, fault
+):
     send = await sending(way, client, stack)
     await send(new("a1"))
     FAULTS[fault](venue, follower)
@@ -73,7 +75,9 @@ async def test_without_stamps_the_second_call_at_the_latest_is_answered(venue, f
 @pytest.mark.parametrize("fault", FAULTS)
 @pytest.mark.parametrize("way", ["submit", "session"])
 @pytest.mark.usefixtures("without_stamps")
-async def test_without_stamps_an_order_is_accepted_at_the_first_call(venue, follower, client, stack, way, fault):
+async def test_without_stamps_an_order_succeeds_on_the_first_try_after_a_node_fails(
+    venue, follower, client, stack, way, fault
+):
     send = await sending(way, client, stack)
     await send(new("a1"))
     FAULTS[fault](venue, follower)
@@ -102,7 +106,7 @@ async def test_a_session_keeps_its_reports_while_the_whole_venue_pauses(venue, c
 @pytest.mark.sweep
 @pytest.mark.parametrize("fault", FAULTS)
 @pytest.mark.parametrize("way", ["submit", "session", "pipeline"])
-async def test_with_stamps_the_trader_notices_nothing(venue, follower, client, stack, way, fault):
+async def test_with_stamps_a_replace_in_flight_survives_a_node_failure(venue, follower, client, stack, way, fault):
     """The follower passes the command on, and fails before it can answer."""
     venue.enter("bob sell 9 ACME @ 101 id=ask")
     send = await sending(way, client, stack)
@@ -118,7 +122,7 @@ async def test_with_stamps_the_trader_notices_nothing(venue, follower, client, s
 
 @pytest.mark.sweep
 @pytest.mark.parametrize("fault", FAULTS)
-async def test_a_pipeline_goes_through_whole_and_in_order(venue, follower, client, fault):
+async def test_a_pipeline_answers_every_command_in_order(venue, follower, client, fault):
     commands = [one for order in numbered(20) for one in (order, {"op": "nwe"}, new("b", account="bob"), CANCEL_ALL)]
     reports = []
 
@@ -140,7 +144,7 @@ async def test_an_invalid_command_in_a_session_is_an_error_and_holds_up_no_other
 
 
 @pytest.mark.wide
-async def test_no_stamp_drops_a_pending_order(venue, follower, client):
+async def test_a_later_stamp_does_not_fence_an_order_reported_as_pending(venue, follower, client):
     venue.nodes[follower].lose_majority()
     (pending,) = await client.submit_once([new("late", valid_for_s=60)], wait_s=2)
     await client.submit(new("next", valid_for_s=60), wait_s=20)

@@ -18,7 +18,7 @@ def returns_soon(monkeypatch):
 
 
 @pytest.mark.wide
-async def test_it_tries_each_feed_address_then_the_others_and_returns_without_a_gap(venue):
+async def test_an_instance_tries_feed_addresses_before_others_and_returns_without_a_gap(venue):
     for_orders, *for_feeds = venue.listeners
     instance = await venue.instance(feed_urls=for_feeds)
     sources = []
@@ -36,7 +36,7 @@ async def test_it_tries_each_feed_address_then_the_others_and_returns_without_a_
 
 
 @pytest.mark.wide
-async def test_it_starts_while_its_feed_address_is_down(venue):
+async def test_an_instance_starts_while_its_feed_address_is_down(venue):
     *_, for_feeds = venue.listeners
     venue.listeners[for_feeds].cut(refuse=True)
     with capture_logs() as logs:
@@ -46,7 +46,7 @@ async def test_it_starts_while_its_feed_address_is_down(venue):
 
 
 @pytest.mark.wide
-async def test_it_does_not_return_to_a_feed_address_that_has_lied(venue):
+async def test_an_instance_does_not_return_to_a_feed_address_that_sent_false_data(venue):
     *_, liar = venue.listeners
     instance = await venue.instance(feed_urls=liar)
     assert instance.source == liar

@@ -35,7 +35,9 @@ async def test_an_outage_is_logged_once_and_so_is_its_end(venue):
 
 
 @pytest.mark.wide
-async def test_it_says_so_although_its_books_are_confirmed_and_does_not_flood_the_log(venue, monkeypatch):
+async def test_a_forwarding_failure_shows_in_the_status_and_is_logged_once_while_books_are_confirmed(
+    venue, monkeypatch
+):
     """The tape's connection stands, but the instance can open no further WebSocket."""
     instance = await venue.instance()
     upstream = instance.auditor.tape_reader._client._http
@@ -88,7 +90,7 @@ async def late_tape(venue):
 
 @pytest.mark.wide
 @pytest.mark.parametrize("way", ["submit", "session", "pipeline", "submit_once", "pending"])
-async def test_a_book_waits_for_the_own_order_and_the_order_does_not_wait(venue, late_tape, way):
+async def test_a_book_read_waits_for_a_forwarded_order_but_the_report_does_not_wait_for_the_tape(venue, late_tape, way):
     instance, tape = late_tape
     venue.leader.cluster_nodes.delay_s = 0.01
     report = await order_in(way, instance.client)
@@ -100,7 +102,7 @@ async def test_a_book_waits_for_the_own_order_and_the_order_does_not_wait(venue,
 
 
 @pytest.mark.wide
-async def test_a_book_answers_without_the_order_if_the_tape_stays_away(late_tape):
+async def test_a_book_read_stops_waiting_for_a_forwarded_order_if_the_tape_is_late(late_tape):
     client = late_tape[0].client
     await client.submit(new("mine"))
 

@@ -18,7 +18,9 @@ async def quote(venue, entries, orders):
 
 
 @pytest.mark.parametrize(("entries", "orders", "reach"), [(13, 1, 11), (3, 40, 80)], ids=["lone orders", "bursts"])
-async def test_a_feed_resumes_within_the_bound_and_gets_a_snapshot_beyond(venue, monkeypatch, entries, orders, reach):
+async def test_a_feed_resumes_within_the_event_buffer_and_otherwise_gets_a_snapshot(
+    venue, monkeypatch, entries, orders, reach
+):
     monkeypatch.setattr(tape_reader, "EVENTS_KEPT", 100)
     instance = await venue.instance()
     await quote(venue, entries, orders)
@@ -30,7 +32,7 @@ async def test_a_feed_resumes_within_the_bound_and_gets_a_snapshot_beyond(venue,
 
 
 @pytest.mark.interpreted
-async def test_sent_messages_are_not_kept_and_a_later_subscriber_gets_the_same(venue, monkeypatch):
+async def test_encoded_messages_are_not_cached_and_a_later_subscriber_gets_identical_messages(venue, monkeypatch):
     instance = await venue.instance()
     kept = instance.auditor.tape_reader.feed
     first = kept.sequence("ACME")

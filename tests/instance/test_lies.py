@@ -61,7 +61,7 @@ def evidence(instance, name):
 
 
 @pytest.mark.wide
-async def test_false_first_books_are_never_served(venue):
+async def test_a_forged_initial_book_snapshot_is_never_served(venue):
     venue.enter(*QUEUE)
     jump_queue(venue.leader)
     with capture_logs() as logs:
@@ -86,7 +86,7 @@ def with_other_taker(tape):
 
 @pytest.mark.wide
 @pytest.mark.parametrize("forge", [with_other_maker, with_other_taker, lambda _: b"nonsense", lambda _: b""])
-async def test_a_false_tape_of_one_node_brings_a_warning_and_new_books(venue, forge):
+async def test_a_forged_tape_from_one_node_causes_a_warning_and_a_book_reload(venue, forge):
     venue.enter(*QUEUE)
     instance = await venue.instance()
     liar, local = instance.source, instance.client.local_book("ACME", level=3)
@@ -106,7 +106,7 @@ async def test_a_false_tape_of_one_node_brings_a_warning_and_new_books(venue, fo
 
 @pytest.mark.wide
 @pytest.mark.parametrize("trade_id", [7, "9" * 5000, "one"], ids=["unknown", "huge", "no number"])
-async def test_a_fill_that_only_one_node_tells_brings_a_warning(venue, trade_id):
+async def test_an_instance_leaves_a_node_that_reports_an_unconfirmed_fill(venue, trade_id):
     instance = await venue.instance()
     liar = instance.source
     reader = instance.auditor.tape_reader
@@ -118,7 +118,7 @@ async def test_a_fill_that_only_one_node_tells_brings_a_warning(venue, trade_id)
 
 
 @pytest.mark.wide
-async def test_a_node_that_answers_like_a_stopped_instance_accuses_nobody(venue):
+async def test_a_node_that_claims_a_forked_history_raises_no_venue_fault(venue):
     instance, apps = await venue.instance(), dict(venue.apps)
     claim = JSONResponse({"status": 410, "code": "history_forked", "detail": "believe me"}, 410)
     for url, app in apps.items():
@@ -165,7 +165,7 @@ async def assert_stalled(instance):
 
 @pytest.mark.parametrize("trades_between", [0, 2], ids=["the last one", "an earlier one"])
 @pytest.mark.campaign
-async def test_a_replayed_checkpoint_makes_the_books_stale_and_accuses_nobody(venue, trades_between):
+async def test_a_replayed_checkpoint_makes_the_books_stale_without_a_venue_fault(venue, trades_between):
     instance = await venue.instance()
     await venue.trade(1)
     old = (instance.path / "checkpoint").read_text()
@@ -175,7 +175,7 @@ async def test_a_replayed_checkpoint_makes_the_books_stale_and_accuses_nobody(ve
 
 
 @pytest.mark.campaign
-async def test_false_hashes_from_all_addresses_accuse_nobody(venue):
+async def test_false_block_hashes_from_all_nodes_stall_the_instance_without_a_venue_fault(venue):
     instance = await venue.instance()
     await instance.stop()
     await venue.trade(2)
@@ -186,7 +186,7 @@ async def test_false_hashes_from_all_addresses_accuse_nobody(venue):
 
 
 @pytest.mark.campaign
-async def test_books_that_a_majority_has_signed_earlier_do_not_count(venue):
+async def test_a_replayed_signature_of_earlier_books_is_not_accepted(venue):
     client = await venue.client(next(iter(venue.nodes)))
     old = await client.signed("/v1/checkpoint", {"live_books": "true"}, await client.voters())
     venue.enter("tick")
@@ -223,7 +223,7 @@ async def test_one_node_that_refuses_the_key_does_not_stop_the_instance(venue):
 # A majority signs.
 
 
-async def test_a_confirmed_trade_that_passes_an_order_stops_the_instance_with_a_proof(venue):
+async def test_a_signed_trade_that_violates_priority_stops_the_instance_with_a_proof(venue):
     venue.enter(*QUEUE)
     instance = await venue.instance()
     for node in venue.nodes.values():
@@ -267,7 +267,7 @@ def go_back(venue, blocks):
 @pytest.mark.parametrize(
     ("later_blocks", "words"), [(0, "a majority has only"), (2, "signs another root"), (5, "do not continue")]
 )
-async def test_a_venue_that_goes_back_has_forked_its_history(venue, later_blocks, words):
+async def test_a_venue_rollback_is_reported_as_a_forked_history(venue, later_blocks, words):
     await venue.trade(1)
     instance, old = await venue.instance(), venue.leader.state.blocks.to_snapshot()
     await venue.trade(2)
@@ -282,7 +282,7 @@ async def test_a_venue_that_goes_back_has_forked_its_history(venue, later_blocks
 
 
 @pytest.mark.wide
-async def test_a_second_history_shows_when_two_participants_compare(venue):
+async def test_comparing_checkpoints_between_participants_reveals_a_forked_history(venue):
     await venue.trade(1)
     alice, old = await venue.instance(), venue.leader.state.blocks.to_snapshot()
     await venue.trade(1)
@@ -296,7 +296,7 @@ async def test_a_second_history_shows_when_two_participants_compare(venue):
 
 
 @pytest.mark.wide
-async def test_a_checkpoint_that_is_changed_or_outside_the_record_decides_nothing(venue):
+async def test_comparing_an_altered_or_out_of_range_checkpoint_raises_no_venue_fault(venue):
     alice = await venue.instance()
     early = (alice.path / "checkpoint").read_text()
     await venue.trade(3)
@@ -315,14 +315,14 @@ async def test_a_checkpoint_that_is_changed_or_outside_the_record_decides_nothin
     await assert_sound(bob, venue)
 
 
-async def test_other_voters_than_the_published_ones_are_refused(venue):
+async def test_voters_that_differ_from_the_published_list_are_refused(venue):
     verifiers = tuple(Signer(f"n{number}", bytes([number]) * 32).verifier for number in (1, 2, 3))
     instance = await venue.instance(voters=Voters(venue.leader.cluster_id, 1, verifiers))
     assert (await instance.fault()).code == "voters_changed"
 
 
 @pytest.mark.wide
-async def test_a_recovered_cluster_needs_a_new_folder(venue):
+async def test_an_instance_folder_cannot_be_reused_after_cluster_recovery(venue):
     instance = await venue.instance()
     venue.leader.recover()
     assert (await instance.fault()).code == "wrong_cluster"
@@ -333,7 +333,7 @@ async def test_a_recovered_cluster_needs_a_new_folder(venue):
 
 
 @pytest.mark.wide
-async def test_after_a_restart_the_missed_blocks_must_fit_and_count_as_unchecked(venue):
+async def test_blocks_missed_during_a_restart_are_listed_as_unchecked(venue):
     instance = await venue.instance()
     await venue.trade(1)
     await instance.stop()
@@ -350,7 +350,7 @@ async def test_after_a_restart_the_missed_blocks_must_fit_and_count_as_unchecked
 
 
 @pytest.mark.wide
-async def test_if_the_hashes_are_gone_it_begins_a_new_record_and_keeps_the_old_one(venue, monkeypatch):
+async def test_an_instance_archives_its_record_and_starts_anew_if_block_hashes_have_expired(venue, monkeypatch):
     monkeypatch.setattr(auditor, "HASHES_KEPT", 2)
     instance = await venue.instance()
     await instance.stop()
@@ -367,7 +367,7 @@ def flipped(content):
 
 
 @pytest.mark.wide
-async def test_a_damaged_folder_names_the_file_and_does_not_accuse_the_venue(venue):
+async def test_a_damaged_instance_file_raises_a_storage_error_with_its_name(venue):
     instance = await venue.instance()
     await venue.trade(3)
     await instance.stop()
@@ -386,7 +386,7 @@ async def test_two_instances_cannot_share_a_folder(venue):
         InstanceFolder((await venue.instance()).path)
 
 
-def test_the_folder_of_a_node_is_refused(tmp_path):
+def test_an_instance_refuses_a_nodes_data_folder(tmp_path):
     (tmp_path / "signing.key").touch()
     with pytest.raises(StorageError, match="is the folder of a node"):
         InstanceFolder(tmp_path)

@@ -25,7 +25,7 @@ async def book(instance):
 
 @pytest.mark.wide
 @pytest.mark.parametrize("silent", ["node", "instance"])
-async def test_a_silence_marks_the_book_and_closes_no_connection(instance, book, silent):
+async def test_a_silent_node_makes_the_book_stale_without_a_reconnect(instance, book, silent):
     source = instance.source
     with pytest.raises(TimeoutError):
         await asyncio.wait_for(book.changed(), 6)
@@ -46,7 +46,7 @@ async def test_the_instance_leaves_a_node_that_stays_silent(instance, book):
 
 
 @pytest.mark.wide
-async def test_the_book_is_marked_as_soon_as_the_nodes_say_that_they_are_stale(venue, book, monkeypatch):
+async def test_the_book_goes_stale_as_soon_as_the_nodes_report_staleness(venue, book, monkeypatch):
     monkeypatch.setattr(type(venue.leader), "stale_since", property(lambda _: 1))
     await asyncio.sleep(0.6)
     assert book.stale_since is not None
@@ -67,7 +67,7 @@ async def test_the_book_returns_after_a_long_outage(venue, book):
 
 @pytest.mark.wide
 @pytest.mark.parametrize("cut", ["node", "instance"])
-async def test_the_book_stays_stale_until_it_has_what_it_missed(venue, instance, monkeypatch, cut):
+async def test_a_reconnected_book_stays_stale_until_it_has_the_missed_updates(venue, instance, monkeypatch, cut):
     catch_up = Delivery._catch_up
 
     async def after_other_reads(delivery, subscription):

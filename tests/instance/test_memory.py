@@ -47,7 +47,7 @@ async def test_books_that_are_replaced_again_and_again_take_no_more_memory(venue
 
 
 @pytest.mark.usefixtures("tuned_collector")
-async def test_an_old_cycle_is_freed_within_an_hour():
+async def test_an_old_reference_cycle_is_collected_within_an_hour():
     class Cycle:
         pass
 

@@ -49,7 +49,7 @@ async def client(venue):
 
 
 @pytest.mark.wide
-async def test_receipts_come_with_all_signatures(client):
+async def test_receipts_fetched_through_one_address_carry_all_voter_signatures(client):
     voters = await client.voters()
     for receipt in (await client.fill_receipt(1), await client.balance_receipt()):
         assert check_receipt(receipt, voters).signers == ("n1", "n2", "n3")
@@ -69,7 +69,7 @@ async def test_an_instance_does_not_wait_for_silent_addresses_again_and_again(ve
 
 
 @pytest.mark.wide
-async def test_an_instance_goes_back_to_the_voters_when_it_reaches_them(venue):
+async def test_an_instance_contacts_the_voters_directly_once_they_are_reachable(venue):
     public, _ = hide_others(venue)
     instance = await venue.instance()
     for url, listener in venue.listeners.items():
@@ -96,14 +96,14 @@ async def test_the_voter_checks_the_key_and_the_request_itself(venue, client):
     assert await refusal(client.get(FILL[0], {**FILL[1], "voter": "n9"})) == (404, "unknown_node")
 
 
-async def test_a_key_that_is_revoked_while_the_voter_waits_gets_nothing(venue, client):
+async def test_a_signature_request_fails_if_its_key_is_revoked_while_the_voter_waits(venue, client):
     asking = asyncio.create_task(client.get(FILL[0], {**FILL[1], "at_least": str(venue.leader.state.index + 1)}))
     await asyncio.sleep(0.1)
     venue.leader.execute(RevokeKey(ALICE.key_id))
     assert await refusal(asking) == (401, "key_revoked")
 
 
-async def test_a_voter_works_on_only_so_many_requests_of_a_client(venue, client, monkeypatch):
+async def test_a_voter_limits_concurrent_signature_requests_per_client(venue, client, monkeypatch):
     monkeypatch.setattr(peer_signatures, "MOST_OF_A_CLIENT", 1)
     waiting = {**FILL[1], "at_least": str(venue.leader.state.index + 1), "wait_s": "60"}
     first = asyncio.create_task(client.get(FILL[0], waiting, wait_s=60))
@@ -113,7 +113,7 @@ async def test_a_voter_works_on_only_so_many_requests_of_a_client(venue, client,
     assert (await first).document == (await client.get(*FILL)).document
 
 
-async def test_a_request_ends_when_the_connection_to_the_voter_does(venue, client):
+async def test_a_signature_request_fails_when_the_connection_to_the_voter_breaks(venue, client):
     asking = asyncio.create_task(client.at(client.url).get(FILL[0], {**FILL[1], "at_least": "999"}))
     await asyncio.sleep(0.1)
     venue.leader.disconnect("n2")
@@ -142,7 +142,7 @@ def problem(status, code, **members):
     return JSONResponse({"status": status, "code": code, "detail": "no", **members}, status)
 
 
-async def test_a_node_of_an_older_release_leaves_the_matter_undecided(venue, client):
+async def test_an_older_node_that_cannot_fetch_signatures_gives_no_quorum(venue, client):
     instead_of_voters(venue, client.url, problem(400, "malformed", field="voter"))
     with pytest.raises(NoQuorumError, match="does not fetch signatures"):
         await client.fill_receipt(1)
@@ -209,7 +209,7 @@ async def test_an_instance_does_not_return_to_the_fastest_node_after_its_lie(ven
 
 
 @pytest.mark.campaign
-async def test_an_outage_behind_a_proxy_is_no_lie(venue):
+async def test_an_outage_behind_a_proxy_is_not_treated_as_false_data(venue):
     public, _ = hide_others(venue, silently=True)
     instance = await venue.instance()
     app, venue.apps[public] = venue.apps[public], PlainTextResponse("Bad Gateway", 502)
@@ -224,7 +224,7 @@ async def test_an_outage_behind_a_proxy_is_no_lie(venue):
     assert (await assert_sound(instance, venue))["unchecked"] == []
 
 
-async def test_the_error_says_to_remove_lost_voters_and_that_is_enough(venue, client):
+async def test_receipts_work_again_after_removing_lost_voters_as_the_error_advises(venue, client):
     venue.leader.execute(RemoveNode("n3"))
     venue.leader.peer_signatures.disconnected("n2")
     with pytest.raises(NoQuorumError, match="first remove them with `raftbook cluster remove-node`"):
@@ -233,7 +233,7 @@ async def test_the_error_says_to_remove_lost_voters_and_that_is_enough(venue, cl
     assert check_receipt(await client.fill_receipt(1), await client.voters()).signers == ("n1",)
 
 
-async def test_what_a_node_tells_of_refusals_does_not_count_while_another_node_answers(venue):
+async def test_refusals_relayed_by_a_node_do_not_count_while_another_node_signs(venue):
     venue.enter(*TRADE)
     first, second, third = venue.listeners
     client = await venue.client(first)

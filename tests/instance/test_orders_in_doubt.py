@@ -21,7 +21,7 @@ from tests.client.commands import new
     ],
     ids=["one order", "a batch with an invalid element"],
 )
-async def test_over_http(venue, path, body, positions, ids, reasons):
+async def test_a_504_over_http_lists_the_orders_in_doubt(venue, path, body, positions, ids, reasons):
     instance = await venue.instance()
     await instance.client.submit(new("first"))
     for listener in venue.listeners.values():
@@ -35,7 +35,7 @@ async def test_over_http(venue, path, body, positions, ids, reasons):
     assert [report and report["reason"] for report in members["reports"]] == reasons
 
 
-async def test_over_the_stream(venue):
+async def test_an_outcome_unknown_error_over_the_websocket_lists_the_orders_in_doubt(venue):
     stream = await (await venue.instance()).client._streams().open()
     await stream.send(new("first"))
     await stream.receive()
@@ -49,7 +49,7 @@ async def test_over_the_stream(venue):
     assert (answer["error"]["code"], answer["error"]["client_order_ids"]) == ("outcome_unknown", ["a"])
 
 
-async def test_an_order_that_is_known_to_be_pending_gets_that_report(venue, monkeypatch):
+async def test_an_order_known_to_be_pending_gets_a_pending_report(venue, monkeypatch):
     stream = await (await venue.instance()).client._streams().open()
     lost = asyncio.get_running_loop().create_future()
     lost.set_exception(OutcomeUnknownError("lost", [0], ["a"], [{"status": "pending"}]))

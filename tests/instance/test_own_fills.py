@@ -43,7 +43,7 @@ async def after_move(instance, *, has_lied=False):
 
 
 @pytest.mark.parametrize(("foreign", "late"), [(0, 3), (20, 0), (20, 3)], ids=["late", "quiet", "quiet, then late"])
-async def test_fills_resume_after_the_last_one_that_came(venue, foreign, late):
+async def test_fill_checks_resume_after_the_last_received_fill_on_failover(venue, foreign, late):
     instance = await venue.instance()
     await trade(venue, "alice", 1)
     await trade(venue, "carol", foreign)
@@ -53,7 +53,7 @@ async def test_fills_resume_after_the_last_one_that_came(venue, foreign, late):
 
 @pytest.mark.wide
 @pytest.mark.parametrize("limit", [("HISTORY_S", 0), ("RECENT_FILLS", 2)], ids=["timeout", "full page"])
-async def test_late_fills_are_checked_if_the_history_does_not_show_the_first(venue, monkeypatch, limit):
+async def test_late_fills_are_checked_even_if_the_history_lookup_misses_the_first(venue, monkeypatch, limit):
     instance = await venue.instance()
     await trade_with_late_fills(venue, 3)
     monkeypatch.setattr(tape_reader, *limit)
@@ -61,7 +61,7 @@ async def test_late_fills_are_checked_if_the_history_does_not_show_the_first(ven
 
 
 @pytest.mark.wide
-async def test_an_account_is_checked_from_the_moment_it_is_watched(venue):
+async def test_an_accounts_fills_are_checked_from_the_start_of_the_watch(venue):
     instance = await venue.instance(key=ADMIN)
     instance.auditor.tape_reader.watch("alice")
     await trade_with_late_fills(venue, 3)
@@ -69,7 +69,7 @@ async def test_an_account_is_checked_from_the_moment_it_is_watched(venue):
 
 
 @pytest.mark.wide
-async def test_fills_before_new_books_are_reported_as_unchecked(venue):
+async def test_fills_before_a_book_reload_are_reported_as_unchecked(venue):
     instance = await venue.instance()
     await trade(venue, "alice", 2)
     await trade_with_late_fills(venue, 3)

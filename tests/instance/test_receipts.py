@@ -54,7 +54,7 @@ async def test_a_fill_receipt_has_the_fields_of_the_fill(venue, client):
 
 
 @pytest.mark.wide
-async def test_a_new_receipt_of_a_corrected_fill_says_so_and_the_old_one_stays_valid(venue, client):
+async def test_a_new_receipt_marks_a_corrected_fill_and_the_old_receipt_stays_valid(venue, client):
     venue.enter(*TRADE)
     before, voters = await client.fill_receipt(1), await client.voters()
     take_back(venue.leader, 1)
@@ -63,7 +63,7 @@ async def test_a_new_receipt_of_a_corrected_fill_says_so_and_the_old_one_stays_v
     assert body(await client.balance_receipt())[2:] == ["balance USD 1000.0000"]
 
 
-async def test_a_voter_that_lags_does_not_sign_a_corrected_fill_as_standing(venue, client, monkeypatch):
+async def test_a_lagging_voter_does_not_sign_a_busted_fill_as_valid(venue, client, monkeypatch):
     venue.enter(*TRADE)
     url, lagging = list(venue.nodes.items())[1]
     with monkeypatch.context() as patched:
@@ -96,14 +96,14 @@ async def test_an_instance_raises_no_alarm_at_adjustments(venue, client):
     ) == (0, 3)
 
 
-async def test_a_trade_with_oneself_has_both_fills(venue, client):
+async def test_the_receipt_of_a_self_trade_has_both_fills(venue, client):
     venue.enter("alice sell 1 ACME @ 10 id=1", "alice buy 1 ACME @ 10 id=2")
     sides = [line for line in body(await client.fill_receipt(1)) if line.startswith(("side", "liquidity"))]
     assert sides == ["side sell", "liquidity maker", "side buy", "liquidity taker"]
 
 
 @pytest.mark.wide
-async def test_a_balance_receipt_counts_what_happened_before_its_time(venue, client):
+async def test_a_balance_receipt_includes_only_changes_before_its_time(venue, client):
     venue.enter(*TRADE)
     traded_at = venue.leader.state.exchange.time
     assert body(await client.balance_receipt(before=1)) == ["account alice", "before 1"]
@@ -127,7 +127,7 @@ async def test_no_voter_signs_a_balance_across_a_gap_of_its_history(venue, clien
     assert body(await client.balance_receipt())[2:] == ["balance COIN 2", "balance USD 984.9800"]
 
 
-async def test_no_voter_signs_a_fill_of_a_gap_though_it_has_the_trade(venue, client):
+async def test_no_voter_signs_a_fill_inside_a_history_gap_even_if_it_knows_the_trade(venue, client):
     first, second, third = venue.nodes.values()
     with first.by_snapshot(), second.by_snapshot(), third.by_snapshot():
         venue.enter(*TRADE)
@@ -136,14 +136,14 @@ async def test_no_voter_signs_a_fill_of_a_gap_though_it_has_the_trade(venue, cli
 
 
 @pytest.mark.wide
-async def test_a_voter_waits_for_a_time_that_is_just_ahead(venue, client):
+async def test_a_balance_receipt_for_the_near_future_waits_for_that_time(venue, client):
     before = venue.leader.log_time_now + 600_000_000
     asyncio.get_running_loop().call_later(0.1, venue.enter, "alice deposits 5 USD ref=meanwhile")
     assert body(await client.balance_receipt(before=before))[1:] == [f"before {before}", "balance USD 1005.0000"]
 
 
 @pytest.mark.wide
-async def test_the_fill_of_a_contract_has_its_real_price_and_any_client_order_id_stays_on_its_line(venue, client):
+async def test_a_contract_fill_receipt_has_the_real_price_and_the_verbatim_client_order_id(venue, client):
     name = '"\\+%~'
     sell, buy = trade("POWER", "-12.50", "1")
     deposits = [{**one, "reference": "more"} for one in CONTRACTS[3:]]
@@ -154,7 +154,7 @@ async def test_the_fill_of_a_contract_has_its_real_price_and_any_client_order_id
 
 
 @pytest.mark.wide
-async def test_what_has_not_happened_or_is_anothers_is_refused(venue, client):
+async def test_receipts_for_other_accounts_unknown_fills_or_future_times_are_refused(venue, client):
     venue.enter(*TRADE, "carol sell 1 ACME @ 10 id=1", "bob buy 1 ACME @ 10 id=2")
     assert await refusal(client.fill_receipt(1, "bob")) == (403, "forbidden")
     assert await refusal(client.balance_receipt("bob")) == (403, "forbidden")
@@ -175,7 +175,7 @@ async def test_a_receipt_needs_a_majority(venue, client):
         await client.fill_receipt(1)
 
 
-async def test_a_receipt_that_is_changed_too_long_foreign_or_without_a_majority_is_invalid(venue, client):
+async def test_an_altered_oversized_foreign_or_minority_signed_receipt_is_invalid(venue, client):
     venue.enter(*TRADE)
     receipt, voters = await client.fill_receipt(1), await client.voters()
     text, _, signatures = receipt.partition("\n\n")
@@ -201,7 +201,7 @@ async def test_receipts_and_instances_need_feature_level_5(tmp_path, stack):
     assert (await (await venue.instance()).fault()).code == "feature_not_enabled"
 
 
-async def test_a_node_signs_recent_sizes_and_has_their_hashes(venue, client):
+async def test_a_node_serves_checkpoints_and_block_hashes_for_recent_tree_sizes(venue, client):
     await venue.trade(3)
     page = (await client.get("/v1/tape/blocks", {"from": "1"})).document
     assert (page["first"], len(page["hashes"])) == (1, page["size"] - 1)
@@ -209,7 +209,7 @@ async def test_a_node_signs_recent_sizes_and_has_their_hashes(venue, client):
     assert await refusal(client.get("/v1/checkpoint", {"size": "99"})) == (503, "not_caught_up")
 
 
-async def test_the_digest_of_large_books_takes_turns_with_other_large_reads(venue, client):
+async def test_the_digest_of_large_books_queues_behind_other_large_reads(venue, client):
     venue.enter(*(f"bob sell 1 ACME @ 900 id=s{number}" for number in range(SMALL_READING + 1)))
     await asyncio.sleep(1)
     async with venue.apps[client.url].desk.slices.reading("another client", SMALL_READING + 1):

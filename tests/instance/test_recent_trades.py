@@ -64,7 +64,7 @@ class Comparison:
 
 
 @pytest.mark.parametrize("size", [1, 3, 7, 100])
-def test_fills_are_judged_right_on_a_random_tape_with_busts(monkeypatch, size):
+def test_packed_trades_verify_fills_correctly_on_a_random_tape_with_busts(monkeypatch, size):
     venue, random, busts = Venue(), Random(size), 0
     venue.enter("level 7", CENTS)
     trade(venue, 11, 12)
@@ -86,7 +86,7 @@ def test_fills_are_judged_right_on_a_random_tape_with_busts(monkeypatch, size):
 
 @pytest.mark.long
 @pytest.mark.parametrize("seed", range(8))
-def test_fills_are_judged_right_at_a_random_venue_with_auctions_and_contracts(monkeypatch, seed):
+def test_packed_trades_verify_fills_correctly_with_auctions_and_contracts(monkeypatch, seed):
     entries = life(seed, 400, level=7)
     comparison = Comparison(monkeypatch, next(entries)[0], 1 + seed)
     for _, result in entries:
@@ -94,7 +94,7 @@ def test_fills_are_judged_right_at_a_random_venue_with_auctions_and_contracts(mo
     comparison.assert_counts()
 
 
-def test_the_largest_numbers_and_the_most_accounts_fit(monkeypatch):
+def test_packed_trades_hold_the_largest_values_and_account_count(monkeypatch):
     venue = Venue()
     venue.machine.index = venue.machine.exchange.writer.last_trade_id = MAX_INTEGER - 2
     venue.machine.exchange.registry.last_order_id = MAX_INTEGER - 4

@@ -11,7 +11,7 @@ from tests.support.sample_orders import order
 
 
 @pytest.mark.wide
-async def test_cancels_pass_an_instance_after_refused_orders(venue):
+async def test_an_instance_forwards_cancels_while_the_venue_refuses_orders(venue):
     client = (await venue.instance()).client
     venue.enter(*(f"alice buy 1 ACME @ 100 id=a{number}" for number in range(3)))
     for node in venue.nodes.values():

@@ -69,7 +69,7 @@ async def test_after_all_disks_were_replaced_an_old_receipt_is_valid_and_an_inst
 
 
 @pytest.mark.wide
-async def test_a_running_instance_follows_changes_without_a_pause_between_them(venue):
+async def test_a_running_instance_follows_back_to_back_voter_changes(venue):
     instance = await venue.instance()
     replace_disks(venue, "n2", "n3")
     await venue.trade(3)
@@ -77,14 +77,14 @@ async def test_a_running_instance_follows_changes_without_a_pause_between_them(v
     assert (status["voters_version"], status["unchecked"]) == (5, [])
 
 
-async def test_a_removed_voter_signs_the_handover_that_needs_it(venue, client):
+async def test_a_removed_voter_signs_the_handover_that_needs_its_signature(venue, client):
     trusted = await client.voters()
     venue.leader.execute(RemoveNode("n3"))
     venue.leader.execute(RemoveNode("n2"))
     assert Voters.parse(await client.voters(trusted)).names == ("n1",)
 
 
-async def test_the_chain_skips_a_list_that_could_sign_nothing(venue, client):
+async def test_the_handover_chain_skips_a_voter_list_without_a_signing_majority(venue, client):
     for number in (4, 5, 6):
         venue.leader.execute(AddNode(f"n{number}", f"127.0.0.1:710{number}", f"127.0.0.1:{number}", is_voter=True))
     venue.leader.execute(RemoveNode("n6"))
@@ -112,7 +112,7 @@ def false_balance(venue, *keys):
     return signed_by(keys, balance_text(venue.leader.cluster_id, "alice", 1, {"USD": "1000000"})).format()
 
 
-async def test_a_key_that_another_node_has_entered_for_a_voter_proves_nothing(venue, client):
+async def test_a_key_registered_for_a_voter_by_another_node_cannot_sign_receipts(venue, client):
     n3 = venue.leader.cluster_nodes["n3"]
     n3._handover_keeper._vouches = lambda *_: True
     enter_key(venue, FALSE_KEY)
@@ -124,7 +124,7 @@ async def test_a_key_that_another_node_has_entered_for_a_voter_proves_nothing(ve
         check_receipt(false_balance(venue, FALSE_KEY, n3.signer), published)
 
 
-async def test_voters_that_a_node_has_added_for_a_while_prove_nothing(venue, client):
+async def test_voters_briefly_added_by_a_rogue_node_cannot_sign_receipts(venue, client):
     keys = [signers.signer("n4"), signers.signer("n5")]
     for number, key in enumerate(keys, 4):
         venue.leader.execute(AddNode(f"n{number}", f"127.0.0.1:710{number}", f"127.0.0.1:{number}", is_voter=True))
@@ -137,7 +137,7 @@ async def test_voters_that_a_node_has_added_for_a_while_prove_nothing(venue, cli
 
 
 @pytest.mark.parametrize(("hands_over", "error"), [(False, None), (True, VotersChangedError)])
-async def test_a_node_with_removed_keys_cannot_lead_a_client_to_its_own_list(venue, client, hands_over, error):
+async def test_removed_keys_cannot_make_a_client_trust_a_forged_voter_list(venue, client, hands_over, error):
     """The honest nodes answer later than the liar."""
     old = Voters.parse(await client.voters())
     lost = replace_disks(venue, "n2", "n3")
@@ -172,7 +172,7 @@ async def test_a_client_keeps_the_handovers_that_the_nodes_no_longer_show(venue,
 
 
 @pytest.mark.wide
-async def test_if_a_majority_loses_its_keys_at_once_the_operator_is_warned_and_the_instance_needs_the_list(venue):
+async def test_if_a_majority_loses_its_keys_the_operator_is_warned_and_instances_need_the_new_list(venue):
     instance = await venue.instance()
     with capture_logs() as logs:
         for node in list(venue.nodes.values())[1:]:
@@ -202,7 +202,7 @@ def restarted(node):
     return HandoverKeeper(node.signer, node._folder, node.transport, node.state, node.loop.writer.call, node.jobs)
 
 
-async def test_a_node_has_its_handovers_after_a_restart_and_starts_with_a_damaged_file(venue):
+async def test_handovers_survive_a_restart_and_a_damaged_file_only_logs_a_warning(venue):
     replace_disks(venue, "n2")
     node = venue.leader
     await asyncio.sleep(1)
@@ -221,14 +221,14 @@ async def test_a_node_that_restarts_while_a_voter_is_gone_still_vouches_for_its_
     assert versions(await client.voters())[0] == (3, 4)
 
 
-async def test_a_peer_that_names_many_keys_displaces_only_its_own(venue):
+async def test_a_peer_that_announces_many_keys_evicts_only_its_own_keys(venue):
     for number in range(9):
         venue.leader.on_message("n3", KeyNotice(bytes([number]) * 32))
     names = [key.name for key in venue.leader._handover_keeper._named_keys]
     assert names == ["n2", *["n3"] * handover_keeper.MOST_KEYS]
 
 
-async def test_a_peer_cannot_push_the_chain_out_with_false_handovers(venue, client, monkeypatch):
+async def test_forged_handovers_from_a_peer_cannot_evict_the_real_chain(venue, client, monkeypatch):
     monkeypatch.setattr(handover_keeper, "MOST_KEPT", 4)
     replace_disks(venue, "n2")
     first = signers.voters("x", 1, venue.leader.cluster_id)

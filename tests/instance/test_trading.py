@@ -48,7 +48,7 @@ async def test_two_participants_trade_through_their_instances_and_have_the_books
 
 @pytest.mark.wide
 @pytest.mark.parametrize("channel", ["book", "l3", "trades", "orders"])
-async def test_the_stream_has_the_messages_of_a_node(venue, channel):
+async def test_an_instance_streams_the_same_messages_as_a_node(venue, channel):
     instance = await venue.instance()
     clients = instance.client, await venue.client(instance.source)
     feeds = [one.own_orders("alice") if channel == "orders" else one.feed(channel, "ACME") for one in clients]
@@ -75,7 +75,7 @@ async def test_a_corrected_fill_reaches_the_owner_and_raises_no_alarm(venue):
     assert (await instance.status())["status"] == "confirmed"
 
 
-async def test_its_last_price_and_its_feed_follow_a_broken_trade(venue):
+async def test_a_bust_updates_the_last_price_and_the_feed_of_an_instance(venue):
     instance = await venue.instance()
     venue.enter(*(f"{who} 1 ACME @ {price} id={price}" for price in (100, 10) for who in ("bob sell", "alice buy")))
     await asyncio.sleep(1)
@@ -93,7 +93,7 @@ async def test_its_last_price_and_its_feed_follow_a_broken_trade(venue):
 @pytest.mark.parametrize(
     ("form", "kind"), [({}, "snapshot"), ({"books": "all"}, "update"), ({"books": "live"}, "update")]
 )
-async def test_a_reader_of_an_earlier_release_gets_new_books_in_place_of_a_bust(venue, form, kind):
+async def test_an_older_tape_reader_gets_a_book_snapshot_instead_of_a_bust(venue, form, kind):
     instance = await venue.instance()
     connection = await (await venue.client(instance.source))._streams().open()
 
@@ -115,7 +115,7 @@ async def test_a_reader_of_an_earlier_release_gets_new_books_in_place_of_a_bust(
 
 
 @pytest.mark.wide
-async def test_it_can_do_and_learn_only_what_its_key_can_and_only_for_whoever_has_that_key(venue):
+async def test_an_instance_serves_only_its_own_key_and_only_with_that_keys_rights(venue):
     instance, reader = await venue.instance(), await venue.instance("reader", ALICES_READER)
     assert await refusal(instance.client.orders(account="bob")) == (403, "forbidden")
     assert (await instance.client.sell("ACME", 1, price=1, account="bob"))["reason"] == "forbidden"
@@ -140,7 +140,7 @@ async def test_a_receipt_from_an_instance_has_the_signatures_of_a_majority(venue
 
 
 @pytest.mark.wide
-async def test_it_goes_on_at_another_node_without_a_gap(venue):
+async def test_an_instance_fails_over_without_an_audit_gap(venue):
     instance = await venue.instance()
     lost = instance.source
     venue.listeners[lost].cut(refuse=True)
@@ -152,7 +152,7 @@ async def test_it_goes_on_at_another_node_without_a_gap(venue):
 
 
 @pytest.mark.wide
-async def test_it_counts_each_confirmed_trade_and_own_fill_once(venue):
+async def test_an_instance_counts_each_confirmed_trade_and_own_fill_once(venue):
     async def counts():
         status = await instance.status()
         return status["checked_trades"], status["found_fills"]
@@ -182,7 +182,7 @@ async def test_a_participant_is_never_told_to_start_a_node(venue):
 
 
 @pytest.mark.wide
-async def test_without_a_link_the_books_are_stale_and_commands_are_not_taken(venue):
+async def test_a_disconnected_instance_has_stale_books_and_refuses_commands(venue):
     instance = await venue.instance()
     feed = instance.client.feed("book", "ACME")
     reading = asyncio.create_task(anext(feed))
@@ -233,14 +233,14 @@ async def test_a_command_without_an_answer_has_an_unknown_outcome(venue):
 
 
 @pytest.mark.wide
-async def test_it_stops_when_its_key_is_revoked(venue):
+async def test_an_instance_stops_when_its_key_is_revoked(venue):
     instance = await venue.instance()
     venue.leader.execute(RevokeKey(ALICE.key_id))
     assert (await instance.fault()).code == "key_revoked"
 
 
 @pytest.mark.wide
-async def test_the_trades_that_a_long_report_omits_are_read_at_the_instance(venue):
+async def test_trades_omitted_from_a_long_report_can_be_read_from_the_instance(venue):
     shorten_reports(venue.leader)
     sell_many(venue.leader)
     alice = await venue.instance()
@@ -250,7 +250,7 @@ async def test_the_trades_that_a_long_report_omits_are_read_at_the_instance(venu
     assert len((await alice.client.get(path, dict(parse_qsl(query)))).document) == ORDERS
 
 
-async def test_its_owner_reads_what_its_account_uses(venue):
+async def test_an_instance_returns_the_limit_usage_of_its_owners_account(venue):
     venue.enter("alice buy 9 ACME @ 99 display=3 id=a", "bob buy 1 ACME @ 99 id=b")
     instance = await venue.instance("alice", ALICE)
     assert [(row["account"], row["allowance_held"]) for row in await instance.client.usage()] == [("alice", 2)]

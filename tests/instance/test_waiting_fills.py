@@ -41,7 +41,7 @@ def hold_tape(monkeypatch, instance):
     return url
 
 
-async def test_an_undecided_fill_does_not_delay_the_proof_of_a_hidden_one(venue):
+async def test_an_unverifiable_fill_does_not_delay_proving_that_another_is_missing_from_the_tape(venue):
     venue.enter(*QUEUE)
     instance = await venue.instance()
     refuse(venue, "trade_id=777")
@@ -53,7 +53,7 @@ async def test_an_undecided_fill_does_not_delay_the_proof_of_a_hidden_one(venue)
     assert "trade_id 1\n" in evidence(instance, "receipt")
 
 
-async def test_an_undecided_fill_outlasts_the_lies_of_another_node_and_the_books_stay_confirmed(venue):
+async def test_an_unverifiable_fill_stays_suspect_when_another_node_lies_and_books_stay_confirmed(venue):
     instance = await venue.instance()
     refuse(venue, "trade_id=777")
     undecided, liar = add_suspect(instance, instance.source, 777), list(venue.nodes)[-1]
@@ -64,9 +64,7 @@ async def test_an_undecided_fill_outlasts_the_lies_of_another_node_and_the_books
     assert (await assert_sound(instance, venue))["node_url"] == undecided.url
 
 
-async def test_the_fills_of_two_accounts_wait_for_a_node_that_stays_behind_and_are_found_at_the_next(
-    venue, monkeypatch
-):
+async def test_fills_waiting_on_a_lagging_node_are_verified_after_failover(venue, monkeypatch):
     instance = await venue.instance(key=ADMIN)
     for account in ("alice", "bob"):
         instance.auditor.tape_reader.watch(account)
@@ -76,7 +74,7 @@ async def test_the_fills_of_two_accounts_wait_for_a_node_that_stays_behind_and_a
     assert (status["node_url"] != behind, status["found_fills"], status["unchecked"]) == (True, 10, [])
 
 
-async def test_a_node_is_left_when_waiting_and_suspect_fills_together_pass_the_limit(venue, monkeypatch):
+async def test_an_instance_fails_over_when_waiting_and_suspect_fills_exceed_the_limit(venue, monkeypatch):
     monkeypatch.setattr(tape_reader, "MOST_FILLS", 3)
     instance = await venue.instance()
     refuse(venue, "trade_id=777")
@@ -91,7 +89,7 @@ async def test_a_node_is_left_when_waiting_and_suspect_fills_together_pass_the_l
     assert (await assert_sound(instance, venue))["node_url"] != behind
 
 
-async def test_each_wait_ends_at_its_own_index_or_time_limit_while_the_tape_keeps_coming(venue):
+async def test_each_wait_for_the_tape_ends_at_its_own_index_or_timeout(venue):
     reader = (await venue.instance()).auditor.tape_reader
     writer = reader.feed.exchange.writer
     waits = [asyncio.create_task(reader.reach(lambda n=n: writer.last_trade_id >= n, 1)) for n in (9, 2, 1)]
@@ -101,7 +99,7 @@ async def test_each_wait_ends_at_its_own_index_or_time_limit_while_the_tape_keep
         assert [wait.result() if wait.done() else None for wait in waits] == expected
 
 
-async def test_a_busy_auditor_finds_only_the_newest_checkpoint(venue):
+async def test_a_busy_auditor_skips_to_the_newest_checkpoint(venue):
     reader = tape_reader.TapeReader(await venue.client(next(iter(venue.nodes))), lambda: None)
     for note in ("first", "second", "third"):
         reader._take_note(note)
