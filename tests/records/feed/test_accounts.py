@@ -50,13 +50,13 @@ def test_a_public_event_names_no_trader(events):
 
 
 @pytest.mark.campaign
-def test_only_keys_adjustments_and_the_refusals_of_sessions_are_neither_public_nor_of_an_account(events):
+def test_only_key_adjustment_and_session_rejection_events_are_hidden_from_all_feeds(events):
     hidden = {event.kind for event, _ in events if not is_public(event) and not accounts_of(event)}
     of_adjustments = {EventKind.ADJUSTMENT_MADE, EventKind.ADJUSTMENT_REJECTED}
     assert hidden == {EventKind.KEY_CREATED, EventKind.KEY_REVOKED, EventKind.SESSION_REJECTED, *of_adjustments}
 
 
-def test_a_kind_of_event_that_nobody_has_thought_of_is_private():
+def test_an_unknown_event_type_is_private():
     class ListEvent(Struct):
         account: str
 

@@ -211,7 +211,7 @@ def live(seed: int) -> Counter[str]:
 
 @pytest.mark.campaign
 @pytest.mark.parametrize("seed", range(LIVES))
-def test_subscribers_of_either_node_know_what_the_exchange_knows(seed: int):
+def test_subscribers_match_the_exchange_across_restarts_and_failovers(seed: int):
     seen = live(seed)
     # The life had what it is about: nobody is told everything by snapshots, and some have to be.
     assert seen["restart"]
@@ -221,7 +221,7 @@ def test_subscribers_of_either_node_know_what_the_exchange_knows(seed: int):
 
 
 @pytest.mark.wide
-def test_a_position_that_is_held_is_continued_by_any_node_with_the_same_messages():
+def test_any_node_resumes_a_retained_sequence_with_identical_messages():
     """Byte for byte, from every sequence, also in the middle of an entry, and also where nobody listened."""
     numbers = Random("every position")
     flow = DenseFlow(numbers)

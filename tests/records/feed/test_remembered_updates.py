@@ -83,21 +83,21 @@ def made(monkeypatch) -> list[int]:
 
 
 @pytest.mark.wide
-def test_no_update_is_made_for_nobody_however_large_the_book_is(venue, made):
+def test_no_book_update_is_built_without_a_subscriber(venue, made):
     venue.apply(*(venue.order() for _ in range(5_000)))
     venue.come_and_go(KEPT)
     assert venue.feed.resting_order_count("ACME") == 5_000
     assert made == []
 
 
-def test_an_update_is_made_once_for_all_who_read_it(venue, made):
+def test_an_update_is_built_once_for_all_subscribers(venue, made):
     venue.come_and_go(2)
     for _ in range(2):
         assert [held.update.sequence for held in venue.feed.updates_after("ACME", 3)] == [4, 5]
     assert made == [4, 5]
 
 
-def test_for_one_who_resumes_far_behind_updates_are_made_in_steps(venue, made, monkeypatch):
+def test_updates_for_a_subscriber_far_behind_are_built_in_steps(venue, made, monkeypatch):
     monkeypatch.setattr(symbol_feed, "EVENTS_A_STEP", 4)
     venue.come_and_go(6)
     assert not venue.feed.make_updates_after("ACME", 3)
@@ -116,14 +116,14 @@ def test_only_the_latest_events_are_remembered(venue, made):
     assert len(venue.feed.updates_after("ACME", oldest)) == KEPT
 
 
-def test_a_quiet_symbol_is_forgotten_too(venue):
+def test_old_events_of_an_idle_symbol_are_evicted_too(venue):
     venue.come_and_go(1)
     venue.apply(*[Tick()] * KEPT)
     assert venue.feed.updates_after("ACME", 2) is None
     assert venue.feed.updates_after("ACME", 3) == []
 
 
-def test_the_orders_of_a_snapshot_are_no_changes(venue):
+def test_orders_restored_from_a_snapshot_do_not_appear_as_updates(venue):
     venue.apply(venue.order(), venue.order())
     venue.restart()
     assert venue.feed.updates_after("ACME", 2) is None
@@ -133,7 +133,7 @@ def test_the_orders_of_a_snapshot_are_no_changes(venue):
     assert not any(held.update[7:])
 
 
-def test_each_update_names_the_trade_before_it_also_after_a_snapshot(venue):
+def test_each_update_has_the_previous_trade_id_also_after_a_snapshot(venue):
     for _ in range(3):
         venue.apply(venue.order(), venue.order(Side.SELL))
     venue.come_and_go(1)
@@ -145,14 +145,14 @@ def test_each_update_names_the_trade_before_it_also_after_a_snapshot(venue):
     assert [held.previous_trade_id for held in venue.feed.updates_after("ACME", sequence)] == [3]
 
 
-def test_a_gap_is_noticed(venue):
+def test_a_missing_event_raises_a_sequence_gap_error(venue):
     venue.execute(venue.order())
     with pytest.raises(SequenceGapError, match="ACME: expected event 2, got 3; start again"):
         venue.apply(venue.order())
     assert venue.feed.sequence("ACME") == 1
 
 
-def test_a_symbol_that_begins_without_its_beginning_is_noticed(venue):
+def test_a_symbol_whose_first_event_is_missing_raises_a_sequence_gap_error(venue):
     stranger = Feed(StateMachine().exchange, 0, events_kept=KEPT)
     with pytest.raises(SequenceGapError, match="ACME: expected event 1, got 2; start again"):
         stranger.apply(venue.execute(venue.order()))

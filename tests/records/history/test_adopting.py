@@ -71,7 +71,7 @@ def put_block(path, place, items, last_index, time, first_order_id=None):
         file.execute("REPLACE INTO blocks VALUES (?, ?, ?, ?, ?, ?, ?)", block_row(head, items or [placeholder(head)]))
 
 
-def test_the_file_is_read_only_if_no_node_has_the_next_part(path):
+def test_an_adopted_file_is_read_only_if_no_node_has_the_next_range(path):
     assert page_of(path, 5) is NOTHING
     path.touch()
     for page in (Items(6, 9, 0, b""), Items(20, 19, 0, b"", b"remains")):
@@ -80,21 +80,21 @@ def test_the_file_is_read_only_if_no_node_has_the_next_part(path):
         page_of(path, 5, of_nodes=Items(7, 6, 0, b""))
 
 
-def test_it_gives_its_remains_its_items_or_the_place_where_they_go_on(path):
+def test_an_adopted_file_supplies_pruned_totals_items_or_the_end_of_a_gap(path):
     filled(path, 30, gaps=[(16, 20)], removals=1).close()
     assert (adopted(path), bool(page_of(path, 0).remains), page_of(path, 8, 3).item_count) == ("9-16 21-30", True, 5)
     assert [page_of(path, 19), page_of(path, 30)] == [Items(21, 40, 0, NOTHING.items), NOTHING]
     assert page_of(path, 16, of_nodes=Items(19, 18, 0, b"")).complete_from == 19
 
 
-def test_a_page_may_have_a_part_of_an_entry_or_no_items(path):
+def test_a_page_from_an_adopted_file_may_be_empty_or_end_inside_an_entry(path):
     with closing(filled(path, 0)) as store:
         store.add(5, [trade(1, number) for number in range(1, 21)])
     assert [(page.through, page.item_count) for page in (page_of(path, 0), page_of(path, 1))] == [(0, 8), (5, 0)]
 
 
 @pytest.mark.parametrize("lost_tables", [None, (), TABLES], ids=["sound", "recovered", "without its schema"])
-def test_it_ends_with_the_last_proof_that_holds(path, lost_tables):
+def test_adoption_stops_at_the_last_valid_proof(path, lost_tables):
     filled(path, 30).close()
     if lost_tables is not None:
         as_recovered(path, *lost_tables)
@@ -125,7 +125,7 @@ def test_a_damaged_file_is_refused(path, damage):
         ({"removals": 1}, "", "10-27"),
     ],
 )
-def test_a_recovered_file_has_only_the_entries_within_runs_of_blocks(path, lost_tables, past, loss, found):
+def test_a_recovered_file_supplies_only_entries_within_consecutive_blocks(path, lost_tables, past, loss, found):
     filled(path, 30, **past).close()
     change(path, loss)
     as_recovered(path, *lost_tables)
@@ -134,7 +134,7 @@ def test_a_recovered_file_has_only_the_entries_within_runs_of_blocks(path, lost_
 
 @pytest.mark.parametrize(("first_order_id", "found"), [(1, "1-27"), (2, "2-27")])
 @pytest.mark.parametrize("loss", ["", "DELETE FROM extent"])
-def test_the_first_order_shows_that_no_block_came_before(path, first_order_id, found, loss):
+def test_the_first_order_id_proves_that_no_earlier_block_is_missing(path, first_order_id, found, loss):
     filled(path, 30).close()
     put_block(path, 0, trades(0, 4), 4, time_of(4), first_order_id)
     change(path, loss)
@@ -152,14 +152,14 @@ def test_the_first_order_shows_that_no_block_came_before(path, first_order_id, f
     ],
     ids=["older", "earlier in the log", "after the fresh items", "lost"],
 )
-def test_a_deleted_block_that_has_come_back_counts_for_nothing(path, place, items, last_index, time, found):
+def test_a_deleted_block_resurrected_by_recovery_is_ignored(path, place, items, last_index, time, found):
     filled(path, 30).close()
     put_block(path, place, items, last_index, time)
     as_recovered(path)
     assert adopted(path) == found
 
 
-def test_of_two_blocks_with_one_number_the_newer_counts(path):
+def test_the_newer_of_two_blocks_with_the_same_number_is_used(path):
     filled(path, 30).close()
     as_recovered(path, "blocks")
     change(path, "CREATE TABLE blocks (number, a, b, c, d, e, f)")
@@ -174,7 +174,7 @@ def test_a_recovered_entry_may_fill_several_blocks(path):
     assert (page_of(path, 4).through, page_of(path, 4).item_count) == (5, 8)
 
 
-def test_a_recovered_file_needs_its_head_and_is_read_again_when_it_changes(path):
+def test_a_recovered_file_needs_a_valid_head_row_and_is_reread_after_a_change(path):
     filled(path, 30).close()
     as_recovered(path)
     change(path, "UPDATE head SET last_index = 31")

@@ -66,7 +66,7 @@ def expire(store: Store, time: int) -> None:
 
 @pytest.mark.wide
 @pytest.mark.parametrize("lives", [8, pytest.param(30, marks=pytest.mark.campaign)])
-def test_the_totals_are_those_of_the_ledgers_whatever_was_removed(tmp_path, lives):
+def test_totals_match_the_ledgers_after_any_pruning(tmp_path, lives):
     played, numbers = adjusted_market(), Random(lives)
     lines = [line for lines in true_ledgers(played, tmp_path / "whole").values() for line in lines]
     for life in range(lives):
@@ -82,7 +82,7 @@ def test_the_totals_are_those_of_the_ledgers_whatever_was_removed(tmp_path, live
 
 
 @pytest.mark.wide
-def test_days_and_totals_outlive_the_limits_and_shorter_candles_do_not(tmp_path):
+def test_daily_candles_and_totals_survive_pruning_and_shorter_candles_do_not(tmp_path):
     played = weeks()
     with closing(filled(tmp_path / "a", played)) as store:
         before = lasting(store)
@@ -95,7 +95,7 @@ def test_days_and_totals_outlive_the_limits_and_shorter_candles_do_not(tmp_path)
 
 
 @pytest.mark.wide
-def test_they_outlive_a_copy_while_both_files_are_trimmed(tmp_path, monkeypatch):
+def test_daily_candles_and_totals_survive_a_copy_while_both_files_are_pruned(tmp_path, monkeypatch):
     monkeypatch.setattr("raftbook.records.history.search.copies.PAGE_ITEMS", 100)
     with closing(filled(tmp_path / "a", weeks())) as store:
         before = lasting(store)
@@ -113,7 +113,7 @@ def test_they_outlive_a_copy_while_both_files_are_trimmed(tmp_path, monkeypatch)
 @pytest.mark.parametrize("is_same_log", [True, False])
 @pytest.mark.parametrize("step_ns", [3 * HOUR_NS + 1, 3 * HOUR_NS], ids=["commands", "whole seconds"])
 @pytest.mark.campaign
-def test_after_a_cut_into_the_removed_part_they_hold_only_if_the_same_log_comes_again(tmp_path, is_same_log, step_ns):
+def test_totals_survive_truncation_into_pruned_history_only_if_the_same_log_is_replayed(tmp_path, is_same_log, step_ns):
     played = weeks(step_ns)
     with closing(filled(tmp_path / "a", played)) as store:
         before = lasting(store)
@@ -130,7 +130,7 @@ def test_after_a_cut_into_the_removed_part_they_hold_only_if_the_same_log_comes_
 
 
 @pytest.mark.parametrize("loss", ["gap", "damage", "earlier release"])
-def test_totals_that_have_missed_something_are_unknown(tmp_path, loss):
+def test_totals_are_unknown_if_pruned_history_was_incomplete(tmp_path, loss):
     played = weeks()
     with closing(Store(tmp_path / "a", is_durable=False, terms=played.terms)) as store:
         store.skip(5 if loss == "gap" else 0)
@@ -148,7 +148,7 @@ def test_totals_that_have_missed_something_are_unknown(tmp_path, loss):
 
 
 @pytest.mark.wide
-def test_the_sections_of_an_earlier_release_give_the_same_answers_while_they_are_folded(tmp_path):
+def test_answers_stay_the_same_while_an_older_releases_index_sections_are_merged(tmp_path):
     played = adjusted_market()
     with closing(Store(tmp_path / "a", is_durable=False)) as store:
         store.add(played.index, played.items())
@@ -181,7 +181,7 @@ def products(path, count: int, asked: list[str]) -> Store:
 
 
 @pytest.mark.wide
-def test_nine_times_the_instruments_cost_no_more(tmp_path):
+def test_the_work_stays_flat_with_nine_times_as_many_instruments(tmp_path):
     def work(count: int) -> tuple[int, int, int]:
         asked, sizes, instructions = [], [], []
         with closing(products(tmp_path / str(count), count, asked)) as store:
@@ -207,7 +207,7 @@ def test_nine_times_the_instruments_cost_no_more(tmp_path):
 
 
 @pytest.mark.wide
-def test_the_days_that_are_left_come_from_the_last_week(tmp_path):
+def test_the_estimate_of_days_until_full_uses_last_weeks_growth(tmp_path):
     with closing(products(tmp_path / "a", 24 * 28, [])) as store:
         limit = store.size_bytes() * 4 // 3 * 1_000 // 845  # The write-ahead file gets a quarter.
         said = [filling_of(answered(store, FindRoom(limit, START_NS + day * DAY_NS)), 0) for day in (28, 33, 36)]
@@ -219,5 +219,5 @@ def test_the_days_that_are_left_come_from_the_last_week(tmp_path):
     ("size", "daily", "keep_days", "warns"),
     [(79, 1, 0, False), (80, 1, 0, True), (90, 1, 90, False), (90, 1, 101, True), (90, 2, 90, True)],
 )
-def test_it_warns_from_80_percent_on_unless_the_days_to_keep_fit(size, daily, keep_days, warns):
+def test_the_history_warns_at_80_percent_full_unless_keep_days_fits(size, daily, keep_days, warns):
     assert bool(filling_of(Room(size, 100, False, size * DAY_NS, daily, DAY_NS), keep_days)) == warns

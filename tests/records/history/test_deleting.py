@@ -42,7 +42,7 @@ def remove_up_to(store, index):
         pass
 
 
-def test_an_item_goes_only_if_it_is_older_than_the_time(store):
+def test_pruning_removes_only_items_older_than_the_cutoff(store):
     for index in range(1, 23):
         assert (store.remove_before(time_of(index)), trades_of(store)) == (False, f"{index}-22")
         assert store.remove_before(time_of(index) + 1)
@@ -53,13 +53,13 @@ def test_an_item_goes_only_if_it_is_older_than_the_time(store):
     assert (trades_of(store), lasting(store)) == ("23-28", (28, [4] * 7))
 
 
-def test_an_entry_of_many_blocks_counts_once(store):
+def test_an_entry_spanning_many_blocks_counts_once_in_the_pruned_totals(store):
     store.add(23, [trade(23, number) for number in range(23, 50)])
     while store.remove_oldest():
         assert lasting(store) == (49, [4, 4, 4, 4, 4, 29])
 
 
-def test_the_short_candles_of_a_new_symbol_go_too(store):
+def test_pruning_also_removes_the_intraday_candles_of_a_new_symbol(store):
     store.remove_oldest()
     store.add(32, [trade(23, symbol="BETA"), *trades(23, 32)])
     remove_up_to(store, 24)
@@ -67,7 +67,7 @@ def test_the_short_candles_of_a_new_symbol_go_too(store):
 
 
 @pytest.mark.parametrize(("gap", "is_reached"), [((7, 9), True), ((8, 9), False)])
-def test_a_removal_that_reaches_into_a_gap_is_foreseen_and_spoils_the_totals(tmp_path, gap, is_reached):
+def test_pruning_into_a_gap_is_predicted_and_invalidates_the_totals(tmp_path, gap, is_reached):
     with closing(filled(tmp_path / "a", 22, gaps=[gap])) as store:
         assert store.may_remove_next(Span(*gap)) == is_reached
         store.remove_oldest()
@@ -76,7 +76,7 @@ def test_a_removal_that_reaches_into_a_gap_is_foreseen_and_spoils_the_totals(tmp
 
 
 @pytest.mark.parametrize("index", [8, 10, 12, 17, 22])
-def test_a_peer_counts_the_remains_up_to_any_entry_that_it_has(tmp_path, store, index):
+def test_a_peer_computes_totals_up_to_any_entry_that_it_holds(tmp_path, store, index):
     store.remove_oldest()
     assert not answered(store, FindItems(23, 23, 0, True)).remains
     packed = answered(store, FindItems(index, index, 0, True)).remains
@@ -89,7 +89,7 @@ def test_a_peer_counts_the_remains_up_to_any_entry_that_it_has(tmp_path, store, 
 
 
 @pytest.mark.parametrize("index", [0, 3, 4, 5, 10, 16, 19, 20, 21])
-def test_a_cut_forgets_all_of_an_abandoned_past(store, index):
+def test_truncation_removes_all_data_after_the_index(store, index):
     store.mark(10, b"ten")
     store.cut(index)
     assert ([one.log_index for one in store.read_proofs()], sum(days_of(store))) == ([10] * (index >= 10), index)
@@ -100,7 +100,7 @@ def test_a_cut_forgets_all_of_an_abandoned_past(store, index):
 
 @pytest.mark.parametrize("page", [1, 30])
 @pytest.mark.parametrize(("cut_at", "differs_at"), [(0, None), (10, None), (11, None), (4, 10), (4, 12), (10, 12)])
-def test_after_a_cut_the_remains_hold_only_if_the_same_log_comes_again(tmp_path, cut_at, differs_at, page):
+def test_pruned_totals_survive_truncation_only_if_the_same_log_is_replayed(tmp_path, cut_at, differs_at, page):
     """The entries 11 and 12 are at whole seconds, like the steps of a schedule. So entry 10 is the witness."""
     items = [trade(index, time=time_of(index) - (index in (11, 12))) for index in range(1, 23)]
     with closing(filled(tmp_path / "a", 0)) as store:
@@ -123,7 +123,7 @@ def test_after_a_cut_the_remains_hold_only_if_the_same_log_comes_again(tmp_path,
 
 
 @pytest.mark.parametrize("price", [10, 11], ids=["the same log", "another log"])
-def test_what_is_removed_again_after_a_cut_counts_once(store, price):
+def test_items_pruned_again_after_truncation_count_once(store, price):
     remove_up_to(store, 12)
     store.cut(0)
     store.add(8, trades(0, 8, price=price))
@@ -151,7 +151,7 @@ def enforce(limits, store):
 
 
 @pytest.mark.parametrize("is_enough", [False, True])
-def test_room_is_counted_to_the_byte(limits, store, disk, is_enough):
+def test_disk_space_thresholds_are_exact_to_the_byte(limits, store, disk, is_enough):
     disk.free = ROOM_BYTES - 1 + is_enough
     assert limits().has_room() == limits().allows(Needs(1 << 20, ROOM_BYTES)) == is_enough
     assert limits().allows(Needs((1 << 20) + 1 - is_enough, 0)) == is_enough
@@ -179,7 +179,7 @@ def test_a_file_may_be_exactly_as_large_as_its_limit(limits, store, disk, free_b
     assert (store.file_bytes() < size_bytes, store.extent.removed_up_to < 50) == (True, True)
 
 
-def test_on_a_low_disk_the_history_says_what_it_takes_and_what_no_limit_frees(limits, store, disk, tmp_path):
+def test_on_a_low_disk_the_history_reports_its_total_and_unprunable_size(limits, store, disk, tmp_path):
     chosen, path = limits(), tmp_path / "a"
     for days in (5, 6):
         disk.free = ROOM_BYTES
@@ -198,7 +198,7 @@ def test_on_a_low_disk_the_history_says_what_it_takes_and_what_no_limit_frees(li
     assert chosen.footprint(store, tmp_path / "gone", 5) is None
 
 
-def test_a_copy_is_not_full_because_of_items_that_await_compression(limits, store):
+def test_uncompressed_items_do_not_make_a_copy_count_as_full(limits, store):
     assert not limits(most_bytes=limit_for(store.size_bytes() - 1)).is_copy_full(store)
 
 
@@ -213,7 +213,7 @@ def test_keep_days_counts_back_from_the_cluster_s_time(limits, store):
 @pytest.mark.parametrize("prefers_trading", [False, True])
 @pytest.mark.parametrize("is_low", [False, True])
 @pytest.mark.parametrize("surplus", [-1, 0, 1])
-def test_on_a_low_disk_spare_pages_are_given_back_or_kept_for_trading(
+def test_on_a_low_disk_free_pages_are_released_unless_prefer_trading_is_set(
     limits, store, disk, monkeypatch, tmp_path, prefers_trading, is_low, surplus
 ):
     store._connection.executescript("CREATE TABLE gone AS SELECT zeroblob(9000); DROP TABLE gone")
@@ -227,7 +227,7 @@ def test_on_a_low_disk_spare_pages_are_given_back_or_kept_for_trading(
 
 
 @pytest.mark.parametrize("is_low", [False, True])
-def test_on_a_low_disk_free_pages_go_before_more_trades(limits, store, disk, is_low):
+def test_on_a_low_disk_free_pages_are_released_before_trades_are_pruned(limits, store, disk, is_low):
     store._connection.executescript("CREATE TABLE gone AS SELECT zeroblob(9000); DROP TABLE gone")
     disk.free = ROOM_BYTES - is_low
     assert limits(most_bytes=1_000).enforce(store)
@@ -242,17 +242,17 @@ class TestTheFileOfAnEarlierRelease:
         with closing(filled(tmp_path / "a", 22)) as store:
             yield store
 
-    def test_it_loses_one_large_block_at_a_time(self, store):
+    def test_an_old_format_file_is_pruned_one_large_block_at_a_time(self, store):
         assert (store.remove_oldest(), trades_of(store)) == (True, "6-22")
 
-    def test_it_is_copied_once_its_items_fit_and_its_file_does_not(self, limits, store):
+    def test_an_old_format_file_is_compacted_once_only_its_free_pages_exceed_the_limit(self, limits, store):
         sizes = store.size_bytes() - 1, store.size_bytes(), store.file_bytes() - 1, store.file_bytes()
         each = [limits(most_bytes=size - ADDED_PAGES * store.page_bytes) for size in sizes]
         assert [one.needs_copy(store) for one in each] == [False, True, True, False]
         assert not each[1].enforce(store)
 
     @pytest.mark.parametrize("growth_bytes", [1_000, 1 << 30])
-    def test_its_conversion_must_leave_as_much_room_again(self, limits, store, growth_bytes, monkeypatch):
+    def test_converting_an_old_format_file_needs_twice_the_space(self, limits, store, growth_bytes, monkeypatch):
         monkeypatch.setattr(store, "growth_bytes", lambda: growth_bytes)
         twice = 2 * (store.size_bytes() + growth_bytes + CONVERSION_STEP_BYTES)
         needs = limits().conversion_needs(store)

@@ -25,7 +25,7 @@ def stored(folder, entries):
 
 
 @pytest.mark.wide
-def test_a_file_that_cannot_shrink_in_place_promises_nothing(tmp_path):
+def test_a_file_that_cannot_shrink_in_place_reports_no_reclaimable_space(tmp_path):
     played = stored(tmp_path, 99)
     with closing(sqlite3.connect(tmp_path / HISTORY_NAME)) as connection:
         connection.executescript("PRAGMA auto_vacuum=0; VACUUM")
@@ -36,7 +36,7 @@ def test_a_file_that_cannot_shrink_in_place_promises_nothing(tmp_path):
 
 
 @pytest.mark.system
-def test_entries_that_wait_on_the_disk_make_way_for_a_removal(tmp_path):
+def test_entries_spooled_to_a_full_disk_do_not_block_pruning(tmp_path):
     with small_file_system(tmp_path, 16 << 20):
         played = stored(tmp_path, 2_999)
         limit = (tmp_path / HISTORY_NAME).stat().st_size * 3 // 4
@@ -49,7 +49,7 @@ def test_entries_that_wait_on_the_disk_make_way_for_a_removal(tmp_path):
 
 
 @pytest.mark.wide
-def test_a_query_waits_for_the_replay_if_the_disk_has_no_room_to_cut_the_file_back(tmp_path):
+def test_a_query_waits_for_the_replay_if_there_is_no_room_to_truncate_the_file(tmp_path):
     played = stored(tmp_path, 2_999)
     with Node(tmp_path, played, is_final=False, watermarks={}, room_bytes=1 << 60) as node:
         node.say(told_of(played, 0, 100), Ask(1, TRADES), seconds=5)

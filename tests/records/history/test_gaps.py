@@ -44,7 +44,7 @@ def extent_of(entries: str) -> Extent:
     return Extent(len(entries), entries.count("x"), runs(entries, "-"))
 
 
-def test_an_extent_agrees_with_a_list_of_its_entries():
+def test_the_tracked_ranges_and_gaps_match_a_naive_list_of_entries():
     for entries in (
         "x" * removed + "".join(rest) for removed in range(6) for rest in product("+-", repeat=5 - removed)
     ):
@@ -80,7 +80,7 @@ def test_an_extent_agrees_with_a_list_of_its_entries():
         ({3: 1, 5: 3}, 3, "++++-+", []),
     ],
 )
-def test_trades_that_do_not_join_show_a_gap_unless_a_known_one_explains_it(ids, last_id, entries, hidden):
+def test_a_jump_in_trade_ids_reveals_a_gap_unless_a_known_gap_explains_it(ids, last_id, entries, hidden):
     joints = Joints()
     joints.add([trade(index, trade_id) for index, trade_id in ids.items()])
     joints.end(last_id, 6)
@@ -96,7 +96,7 @@ def test_a_missing_or_repeated_trade_is_refused(ids):
 
 
 @pytest.mark.parametrize("way", ["add", "page", "copied page", "skip", "cut"])
-def test_only_the_log_gives_a_digest(way):
+def test_only_entries_from_the_local_log_record_a_digest(way):
     with closing(filled(":memory:", 6)) as store:
         store.mark(5, b"five")
         assert store.marks() == {5: b"five", 6: digest_of(6)}
@@ -113,7 +113,7 @@ def test_only_the_log_gives_a_digest(way):
         assert store.begun == []
 
 
-def test_a_gap_keeps_the_known_trades_in_it_and_drops_a_begun_entry(tmp_path):
+def test_a_gap_keeps_its_known_trades_and_drops_a_partial_entry(tmp_path):
     with closing(filled(tmp_path / "a", 6)) as store:
         store.add_page(6, [trade(7)])
         store.skip(9, trades(0, 20))
@@ -122,7 +122,7 @@ def test_a_gap_keeps_the_known_trades_in_it_and_drops_a_begun_entry(tmp_path):
 
 
 @pytest.mark.parametrize(("complete_from", "removals", "gap"), [(2, 0, (0, 1)), (13, 1, (8, 12))])
-def test_all_before_what_an_earlier_release_calls_complete_is_a_gap(tmp_path, complete_from, removals, gap):
+def test_the_range_before_an_older_releases_complete_from_index_is_a_gap(tmp_path, complete_from, removals, gap):
     filled(path := tmp_path / "a", 20, removals=removals).close()
     change(path, f"UPDATE head SET complete_from = {complete_from}")
     with closing(open_to_read(path)) as file:
@@ -130,7 +130,7 @@ def test_all_before_what_an_earlier_release_calls_complete_is_a_gap(tmp_path, co
 
 
 @pytest.mark.parametrize(("index", "removals", "gap"), [(1, 0, (0, 4)), (5, 0, (3, 8)), (9, 1, (8, 12))])
-def test_a_lost_block_costs_its_entries_and_the_last_one_before(tmp_path, index, removals, gap):
+def test_the_gap_of_a_lost_block_covers_its_entries_and_the_preceding_entry(tmp_path, index, removals, gap):
     with closing(filled(tmp_path / "a", 20, removals=removals)) as store:
         row = store._connection.execute(f"SELECT * FROM blocks {block(index)}").fetchone()
         assert (store.span_of(row), store.span_of((*row[:-1], b"a failed read"))) == (gap, None)
@@ -141,7 +141,7 @@ def test_a_lost_block_costs_its_entries_and_the_last_one_before(tmp_path, index,
         assert days_of(store) == [4] * 5
 
 
-def test_a_block_of_an_earlier_release_or_the_next_one_cannot_become_a_gap_in_place(tmp_path):
+def test_old_format_blocks_and_their_successor_cannot_be_dropped_in_place(tmp_path):
     write_earlier_file(tmp_path / "a", trades(0, 8), 8, items_per_block=8)
     with closing(filled(tmp_path / "a", 16)) as store:
         rows = store._connection.execute("SELECT * FROM blocks").fetchall()
@@ -158,14 +158,14 @@ def test_a_block_of_an_earlier_release_or_the_next_one_cannot_become_a_gap_in_pl
         (6, "blocks", [(0, 5)]),
     ],
 )
-def test_the_end_of_a_file_must_join(up_to, loss, hidden):
+def test_missing_trades_at_the_end_of_a_file_are_detected(up_to, loss, hidden):
     with closing(filled(":memory:", up_to)) as store:
         store._connection.execute(f"DELETE FROM {loss}")
         assert store.hidden_gaps_at_end() == hidden
 
 
 @pytest.mark.parametrize("lost", [block(8), ""], ids=["the last", "all"])
-def test_a_file_notices_lost_blocks_unless_an_earlier_release_has_moved_its_head(tmp_path, lost):
+def test_lost_blocks_are_detected_unless_an_older_release_changed_the_head_row(tmp_path, lost):
     with closing(filled(tmp_path / "a", 10)) as store:
         assert joins_head(store._connection, store.extent)
         store._connection.execute(f"DELETE FROM blocks {lost}")
@@ -174,7 +174,7 @@ def test_a_file_notices_lost_blocks_unless_an_earlier_release_has_moved_its_head
 
 
 @pytest.mark.parametrize("removals", [0, 3])
-def test_a_scan_reads_long_entries_whole_while_the_oldest_are_removed(tmp_path, removals):
+def test_a_scan_reads_multiblock_entries_whole_during_pruning(tmp_path, removals):
     items = [trade(1 + (number - 1) // 20, number) for number in range(1, 121) if number != 110]
     with closing(filled(tmp_path / "a", 0)) as store:
         store.add_page(6, items, may_have_gaps=True)
@@ -199,7 +199,7 @@ def test_a_scan_reads_long_entries_whole_while_the_oldest_are_removed(tmp_path, 
         (FindItems(20, 30), (25, 24, "", False)),
     ],
 )
-def test_a_peer_gets_only_whole_parts_and_whole_remains(tmp_path, question, page):
+def test_a_peer_is_sent_only_complete_ranges_and_complete_totals(tmp_path, question, page):
     with closing(filled(tmp_path / "a", 30, gaps=[(20, 24)], removals=1)) as store:
         found = answered(store, question)
     items = ranges(decompress(found.items, found.item_count))
@@ -226,7 +226,7 @@ class TestMending:
         ],
         ids=["whole", "no node has it", "a hole", "a hole at the end"],
     )
-    def test_a_gap_shrinks_by_what_has_come_whole(self, stores, last_page, gaps, kept):
+    def test_a_gap_shrinks_only_by_fully_received_entries(self, stores, last_page, gaps, kept):
         mending, copy = Mending(*stores, Span(12, 20)), stores[1]
         assert not any(mending.step() for _ in range(4))
         mending.supplied((14, trades(12, 15)))
@@ -237,14 +237,14 @@ class TestMending:
         assert (copy.marks(), copy.is_scanned) == ({10: b"ten", 30: digest_of(30)}, True)
         assert [*copy.read_proofs()] == [*stores[0].read_proofs()]
 
-    def test_a_copy_is_useless_once_the_limits_have_removed_more_than_it_has(self, stores):
+    def test_a_copy_is_obsolete_once_pruning_overtakes_it(self, stores):
         mending = Mending(*stores, Span(0, 0))
         mending.step()
         assert [stores[0].remove_oldest() and mending.is_overtaken for _ in range(2)] == [False, True]
 
     @pytest.mark.parametrize("trimmed", [0, 1], ids=["source", "copy"])
     @pytest.mark.parametrize("gap", [Span(0, 1), Span(0, 0)], ids=["filled", "copied"])
-    def test_a_gap_that_is_removed_meanwhile_spoils_the_totals_unless_it_was_filled(self, stores, trimmed, gap):
+    def test_pruning_an_unfilled_gap_during_a_copy_invalidates_the_totals(self, stores, trimmed, gap):
         mending = Mending(*stores, gap)
         if mending.missing:
             mending.supplied((1, [trade(1)]))
@@ -253,7 +253,7 @@ class TestMending:
         assert any(mending.step() for _ in range(4))
         assert (stores[1].has_whole_remains, stores[1].extent.gaps) == (gap == (0, 1), ((12, 20),))
 
-    def test_the_remains_of_a_peer_close_the_gaps_before_them(self, stores):
+    def test_pruned_totals_from_a_peer_close_the_gaps_that_they_cover(self, stores):
         with closing(filled(":memory:", 30, removals=3)) as peer:
             mending = Mending(*stores, Span(24, 24), peer.read_remains())
         assert mending.step()

@@ -231,7 +231,7 @@ def expiry(index):
 # Storing.
 
 
-def test_entries_count_once_and_snapshots_leave_marks(node):
+def test_resent_entries_are_stored_once_and_snapshots_record_their_digests(node):
     node.start(told(0, 10), told(5, 20), told(8, 9), told(9, 20), told(15, 15), sync(21), Sync(19, b""), ASK, seconds=2)
     assert node.heard.pop("Filled").ratio == round(node.store.size_bytes() / (0.75 * MOST_BYTES), 3)
     assert node.store.marks() == {15: digest_of(15), 20: digest_of(20)}
@@ -249,12 +249,12 @@ def test_a_failed_write_is_tried_again(node, error):
 
 
 @pytest.mark.parametrize("is_durable", [False, True])
-def test_the_file_has_the_node_s_settings(node, is_durable):
+def test_sqlite_uses_the_nodes_durability_and_size_settings(node, is_durable):
     node.start(is_durable=is_durable)
     assert [*map(node.store._pragma, ("synchronous", "journal_size_limit"))] == [is_durable, MOST_BYTES // 8]
 
 
-def test_a_reader_blocks_the_checkpoint(node, disk):
+def test_an_outside_reader_delays_the_sqlite_checkpoint_until_it_leaves(node, disk):
     node.start(told(0, 10), sync(10))
     for index in (20, 40):
         with node.reader():
@@ -268,14 +268,14 @@ def test_a_reader_blocks_the_checkpoint(node, disk):
         node.say(sync(index + 10))
 
 
-def test_new_searches_wait_for_an_overdue_checkpoint_and_are_not_blamed_on_another_program(node):
+def test_new_searches_wait_for_an_overdue_sqlite_checkpoint_without_a_false_alert(node):
     node.start(told(0, 10), SLOW, SLOW, SLOW)
     node.say(told(10, 20), sync(20), seconds=8)
     node.say(sync(20), ASK, seconds=27)
     node.say(sync(20), ASK, seconds=20)
 
 
-def test_nothing_is_written_while_a_search_keeps_a_full_write_ahead_file(node):
+def test_writes_pause_while_a_search_pins_a_full_write_ahead_file(node):
     node.start(told(0, 10), SLOW, most_bytes=200_000)
     node.say(told(10, 11))
     node.store._connection.executescript("CREATE TABLE gone AS SELECT zeroblob(60000); DROP TABLE gone")
@@ -284,7 +284,7 @@ def test_nothing_is_written_while_a_search_keeps_a_full_write_ahead_file(node):
 
 
 @pytest.mark.parametrize("harm", ["deleted", "replaced"])
-def test_another_program_takes_the_file(node, harm):
+def test_a_file_replaced_or_deleted_by_another_program_is_refilled_from_a_peer(node, harm):
     node.start(told(0, 20))
     node.peer_has(20)
     filled(other := node.path.with_name("other"), 10).close()
@@ -297,7 +297,7 @@ def test_another_program_takes_the_file(node, harm):
 # Confirming.
 
 
-def test_an_unconfirmed_file_answers_nothing_and_loses_nothing(node, disk):
+def test_a_file_not_yet_verified_against_the_log_is_neither_served_nor_pruned(node, disk):
     node.has(20)
     node.verdict = None
     with node.with_free(disk):
@@ -307,7 +307,7 @@ def test_an_unconfirmed_file_answers_nothing_and_loses_nothing(node, disk):
 
 
 @pytest.mark.parametrize(("index", "removals"), [(0, 0), (10, 0), (10, 2), (30, 0)])
-def test_what_the_log_does_not_confirm_is_set_aside(node, index, removals):
+def test_history_that_the_log_does_not_confirm_is_set_aside(node, index, removals):
     with closing(filled(node.path, 30, removals=removals)) as store:
         store.add(35, [])
     for name in ("1-0-1", "2-30-31"):
@@ -325,7 +325,7 @@ def test_an_unconfirmed_file_without_items_is_not_kept(node):
     node.start(told(0, 3), ASK)
 
 
-def test_nothing_is_cut_before_it_is_set_aside(node, disk):
+def test_unconfirmed_history_is_saved_aside_before_truncation(node, disk):
     node.has(30)
     node.verdict = proven(10, is_final=False)
     node.start(told(0, 10), seconds=3)
@@ -346,7 +346,7 @@ def test_only_a_peer_that_has_the_last_entry_whole_confirms_the_file(node, compl
     node.say(Supply(node.heard["Missing"], Items(complete_from, 20, 1, compress([trade(20)]))))
 
 
-def test_trades_that_do_not_follow_set_the_file_aside(node):
+def test_a_jump_in_trade_ids_sets_the_file_aside(node):
     node.start(told(0, 10), told(10, 11, [trade(11, 50)]), ASK)
 
 
@@ -355,7 +355,7 @@ def test_trades_that_do_not_follow_set_the_file_aside(node):
 
 @pytest.mark.parametrize("peer", [{}, {"removals": 2}, {"gaps": [(12, 16)]}], ids=["all", "removed", "gap"])
 @pytest.mark.parametrize("own", [0, 10])
-def test_a_skipped_part_is_fetched_before_any_answer(node, own, peer):
+def test_a_skipped_range_is_fetched_before_queries_are_answered(node, own, peer):
     node.has(own)
     node.peer_has(30, **peer)
     node.turn_s = 0.3
@@ -365,7 +365,7 @@ def test_a_skipped_part_is_fetched_before_any_answer(node, own, peer):
     node.note(f"fees {fees_of(node.store)}, {node.store.extent}")
 
 
-def test_a_long_entry_comes_in_several_pages(node):
+def test_a_large_entry_is_fetched_in_several_pages(node):
     node.has(10, removals=1)
     node.peer_has(10).add(11, [trade(11, number) for number in range(11, 31)])
     node.start(told(11, 11), ASK)
@@ -380,7 +380,7 @@ def test_a_long_entry_comes_in_several_pages(node):
     ],
     ids=["a hole", "damaged", "the latest trades"],
 )
-def test_a_bad_page_leaves_a_gap(node, page):
+def test_an_invalid_page_from_a_peer_leaves_a_gap(node, page):
     node.source = None
     node.start(told(0, 10), SLOW)
     node.say(told(20, 22), ASK, Supply(Missing(0, 20, 0), Items(0, 20, 0, compress([]))), seconds=17)
@@ -389,7 +389,7 @@ def test_a_bad_page_leaves_a_gap(node, page):
 
 @pytest.mark.parametrize("free_bytes", [100, ROOM_BYTES - 1], ids=["full", "low"])
 @pytest.mark.parametrize("silent", ["verdict", "source"])
-def test_entries_wait_on_the_disk_only_if_it_has_room(node, disk, free_bytes, silent):
+def test_waiting_entries_are_spooled_to_disk_only_if_there_is_room(node, disk, free_bytes, silent):
     node.has(10)
     setattr(node, silent, None)
     node.start(told(12, 14))
@@ -410,7 +410,7 @@ def test_after_a_failed_write_on_a_low_disk_the_waiting_entries_are_fetched_agai
     node.say(ASK)
 
 
-def test_gaps_are_asked_for_in_turn_and_filled_as_far_as_a_peer_can(node):
+def test_gaps_are_requested_round_robin_and_filled_as_far_as_a_peer_can(node):
     node.has(30, gaps=[(10, 12), (14, 18), (20, 22)])
     node.start(told(30, 30), seconds=8)
     node.peer_has(30, gaps=[(0, 17)])
@@ -422,7 +422,7 @@ def test_gaps_are_asked_for_in_turn_and_filled_as_far_as_a_peer_can(node):
 
 
 @pytest.mark.parametrize("own", [{}, {"removals": 1}], ids=["a gap", "a removed gap"])
-def test_a_peer_s_remains_restore_the_totals(node, own):
+def test_lost_totals_are_restored_from_a_peer(node, own):
     node.has(30, gaps=[(0, 12)], **own)
     node.path.with_name("damaged-1-0-1.sqlite").touch()
     node.start(told(30, 30), seconds=3)
@@ -431,7 +431,7 @@ def test_a_peer_s_remains_restore_the_totals(node, own):
     assert fees_of(node.store) == 30
 
 
-def test_a_copy_waits_for_room_and_gives_way_to_new_entries(node, disk):
+def test_a_repair_copy_waits_for_disk_space_and_yields_to_new_entries(node, disk):
     node.has(30, gaps=[(10, 14)])
     node.start(told(30, 30))
     node.peer_has(30)
@@ -450,14 +450,14 @@ def test_a_copy_waits_for_room_and_gives_way_to_new_entries(node, disk):
     node.say(seconds=62)
 
 
-def test_a_copy_begins_again_if_the_limits_overtake_it(node):
+def test_a_repair_copy_restarts_if_pruning_overtakes_it(node):
     node.has(40, gaps=[(30, 34)])
     node.peer_has(40)
     node.start(told(40, 40), until=node.is_copying)
     node.say(expiry(4), seconds=4)
 
 
-def test_the_answer_for_a_dropped_copy_is_not_awaited(node, disk):
+def test_an_abandoned_repair_copy_does_not_wait_for_its_peer_request(node, disk):
     node.has(30, gaps=[(10, 14)])
     node.peer_has(30)
     node.start(told(30, 30), until=node.is_copying)
@@ -471,7 +471,7 @@ def test_the_answer_for_a_dropped_copy_is_not_awaited(node, disk):
 
 
 @pytest.mark.parametrize("reason", ["a gap is filled", "the file is replaced"])
-def test_a_new_file_does_not_meet_the_write_ahead_file_that_a_reader_holds(node, reason):
+def test_a_replacement_file_does_not_reuse_a_write_ahead_file_held_by_a_reader(node, reason):
     node.has(30, gaps=[(10, 14)])
     node.start()
     with node.reader():
@@ -500,7 +500,7 @@ def test_a_copy_of_an_earlier_release_s_file_keeps_its_large_blocks(node, reason
         assert (copy.last_large_index(), path.stat().st_size < 400_000) == (30, True)
 
 
-def test_a_copy_keeps_to_the_limit(node):
+def test_a_repair_copy_is_pruned_to_the_size_limit(node):
     node.has(200, gaps=[(20, 180)])
     node.peer_has(200)
     node.note = lambda _: None  # The sizes depend on the build of SQLite.
@@ -514,20 +514,20 @@ def test_a_copy_keeps_to_the_limit(node):
     )
 
 
-def test_a_peer_that_hides_a_hole_is_asked_only_once_a_minute(node):
+def test_a_peer_that_silently_lacks_trades_is_asked_only_once_a_minute(node):
     node.has(30, gaps=[(10, 14)])
     node.peer_has(10).add_page(30, trades(14, 30), may_have_gaps=True)
     node.start(told(30, 30), seconds=62)
 
 
-def test_missing_trades_are_named_at_the_end_at_once_and_elsewhere_after_a_scan(node):
+def test_missing_trades_are_reported_at_once_at_the_file_end_and_otherwise_after_a_scan(node):
     with closing(filled(node.path, 0)) as store:
         store.add_page(30, [trade(index) for index in range(1, 31) if index not in (5, 11, 17, 28)], may_have_gaps=True)
     node.start(told(30, 30), ASK)
     assert node.store.is_scanned
 
 
-def test_an_adopted_file_holds_up_nothing_and_its_alert_ends_with_the_gap(node):
+def test_an_adopted_file_blocks_nothing_and_its_alert_clears_when_the_gap_is_gone(node):
     (adopted := node.path.with_name(ADOPTED_NAME)).touch()
     node.start(told(10, 20), seconds=5)
     filled(adopted, 9, removals=1).close()
@@ -540,13 +540,13 @@ def test_an_adopted_file_holds_up_nothing_and_its_alert_ends_with_the_gap(node):
 # Deleting.
 
 
-def test_removals_are_logged_once_a_minute(node):
+def test_pruning_is_logged_once_a_minute(node):
     node.start(told(0, 30), expiry(3))
     node.say(expiry(6))
     node.say(expiry(20), ASK, seconds=62)
 
 
-def test_a_long_removal_holds_up_no_answer(node, monkeypatch):
+def test_slow_pruning_does_not_delay_queries(node, monkeypatch):
     def slowly(*arguments):
         node.now += 0.1
         return remove(*arguments)
@@ -559,7 +559,7 @@ def test_a_long_removal_holds_up_no_answer(node, monkeypatch):
 
 
 @pytest.mark.parametrize("case", ["a peer", "no peer", "a silent node", "a low disk"])
-def test_the_limits_wait_for_one_attempt_to_fill_a_gap(node, disk, case):
+def test_pruning_waits_for_one_attempt_to_fill_a_gap(node, disk, case):
     node.has(40, gaps=[(10, 12), (30, 32)])
     if case == "a peer":
         node.peer_has(40)
@@ -570,7 +570,7 @@ def test_the_limits_wait_for_one_attempt_to_fill_a_gap(node, disk, case):
 
 
 @pytest.mark.parametrize("is_low", [False, True])
-def test_on_a_low_disk_a_lower_limit_comes_before_new_entries(node, disk, is_low):
+def test_on_a_low_disk_the_file_shrinks_to_a_lowered_limit_before_storing_new_entries(node, disk, is_low):
     node.has(200)
     node.verdict, node.note, disk.free = None, lambda _: None, ROOM_BYTES - is_low
     node.start(most_bytes=80_000)
@@ -637,7 +637,7 @@ def test_a_file_that_cannot_be_opened_is_rebuilt(node, was_open, has_head):
 
 
 @pytest.mark.parametrize("waiting", [2, 3])
-def test_a_long_repair_reports_progress_and_takes_entries_off_the_node(node, disk, monkeypatch, waiting):
+def test_a_long_repair_reports_progress_and_keeps_accepting_entries(node, disk, monkeypatch, waiting):
     monkeypatch.setattr("raftbook.records.history.worker.process._MAX_QUEUED", 3)
     node.has(30, BAD_HEAD)
     node.turn_s = 0.6
@@ -658,7 +658,7 @@ def test_each_repair_reports_its_progress_anew(node):
         node._process._close()
 
 
-def test_a_repair_waits_for_a_disk_that_is_away_but_not_for_ever(node, monkeypatch):
+def test_a_repair_retries_a_failing_disk_a_limited_number_of_times(node, monkeypatch):
     monkeypatch.setattr("raftbook.records.history.worker.process._BAD_SECTOR_ATTEMPTS", 5)
     node.has(30, BAD_HEAD)
     with node.failing("open", OSError(errno.EIO, "Input/output error"), Path):
@@ -677,14 +677,14 @@ def test_damaged_data_stays_until_the_history_has_caught_up_with_its_node(node):
 # The index.
 
 
-def test_failed_work_on_the_index_pauses_for_a_minute(node):
+def test_failed_indexing_is_retried_after_a_minute(node):
     with node.failing("pack"):
         node.start(told(0, 30), ASK, seconds=3)
     node.say(seconds=60)
     assert node.store.is_packed
 
 
-def test_a_conversion_waits_for_room_and_for_searches(node, disk):
+def test_a_format_conversion_waits_for_disk_space_and_running_searches(node, disk):
     write_earlier_file(node.path, trades(0, 30), 30, items_per_block=5)
     with node.with_free(disk):
         node.start(told(30, 30), seconds=62)

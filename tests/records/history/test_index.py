@@ -72,7 +72,7 @@ def pack(store: Store) -> None:
 
 
 @pytest.mark.wide
-def test_the_market_has_every_kind_of_item():
+def test_the_sample_market_has_every_kind_of_history_item():
     oracle = Oracle(market().items())
     assert all(oracle.find(Find("orders", 0, statuses=(status,))) for status in ENDED[:2])
     assert any(decode_plain(one.item)[8] for one in oracle.find(Find("transfers", 0)))
@@ -195,7 +195,7 @@ EVERYTHING = [
     order_ids=st.lists(_ORDER_IDS, min_size=10, max_size=10),
 )
 @pytest.mark.campaign
-def test_whatever_happens_to_a_file_it_answers_as_the_oracle(earlier, steps, asked, order_ids):
+def test_queries_match_the_oracle_after_random_file_operations(earlier, steps, asked, order_ids):
     played = market()
     with tempfile.TemporaryDirectory() as folder:
         path = Path(folder) / "history.sqlite"
@@ -241,7 +241,7 @@ def test_a_search_sees_the_history_as_it_was_when_it_began(tmp_path):
                 assert answer_of(reader, question).answers == Oracle(played.items(100)).find(question)
 
 
-def test_the_index_goes_with_its_blocks(tmp_path):
+def test_pruning_blocks_also_removes_their_index_rows(tmp_path):
     with closing(Store(tmp_path / "history.sqlite", is_durable=False)) as store:
         store.add(ENTRIES, market().items())
         pack(store)
@@ -278,9 +278,7 @@ def convert(store: Store) -> None:
 
 
 @pytest.mark.parametrize("cut_to", [None, EARLIER - 9])
-def test_candles_of_an_earlier_release_have_true_details_or_none_until_they_are_converted(
-    earlier_file, tmp_path, cut_to
-):
+def test_old_format_candles_have_correct_or_absent_details_until_converted(earlier_file, tmp_path, cut_to):
     charts = [FindCandles(symbol, interval, 1_000) for symbol in SYMBOLS for interval in ("1m", "1h", "1d")]
     exact = [FindWindows(SYMBOLS, START_NS - START_NS % MINUTE_NS), FindCandles("ACME", "1s", 1_000)]
     with (
@@ -354,7 +352,7 @@ def test_a_full_disk_stops_a_conversion_and_loses_nothing(earlier_file):
     assert failures
 
 
-def test_an_earlier_release_refuses_the_file_and_leaves_it_whole(earlier_file):
+def test_an_earlier_release_refuses_a_converted_file_without_damaging_it(earlier_file):
     with closing(Store(earlier_file, is_durable=False)) as store:
         store.convert()
     for _ in range(2):  # In the middle of the conversion, and after it.
@@ -453,7 +451,7 @@ def work_of(store: Store, question, monkeypatch) -> tuple[int, int]:
 
 
 @pytest.mark.campaign
-def test_no_question_takes_more_work_in_a_long_history(tmp_path, monkeypatch):
+def test_query_work_grows_at_most_logarithmically_with_the_history(tmp_path, monkeypatch):
     """It is 27 times as long, so its tree has twice as many levels. Only those may cost something."""
     few, many = 8 * 27 + 3, 8 * 27 * 27 + 3
     with closing(long_history(tmp_path / "a", few)) as short, closing(long_history(tmp_path / "b", many)) as long:

@@ -148,7 +148,7 @@ def with_log(story, monkeypatch):
     monkeypatch.setattr(history_keeper, "traceback_of", lambda error: f"traceback of {error}")
 
 
-async def test_entries_are_sent_together_and_again_until_they_are_kept(story):
+async def test_entries_are_batched_and_resent_until_acknowledged(story):
     async with Keeper(story) as keeper:
         for count in (2, 1, 1):
             keeper.trade(count)
@@ -159,7 +159,7 @@ async def test_entries_are_sent_together_and_again_until_they_are_kept(story):
         keeper.trade()
 
 
-async def test_many_events_are_sent_at_once(story, monkeypatch):
+async def test_a_batch_of_events_is_sent_immediately_at_the_size_threshold(story, monkeypatch):
     async with Keeper(story) as keeper:
         keeper.trade(2)
         await keeper.say(seconds=1)
@@ -170,7 +170,7 @@ async def test_many_events_are_sent_at_once(story, monkeypatch):
         await keeper.say(seconds=1)
 
 
-async def test_a_snapshot_and_a_new_feature_level_each_begin_a_message(story):
+async def test_a_snapshot_or_a_feature_level_change_starts_a_new_batch_of_entries(story):
     async with Keeper(story, MemoryNode(is_upgraded=False)) as keeper:
         keeper.trade()
         keeper.node.execute(RaiseLevel(CHANGES_LEVEL))
@@ -183,7 +183,9 @@ async def test_a_snapshot_and_a_new_feature_level_each_begin_a_message(story):
 
 
 @pytest.mark.parametrize(("messages", "trouble"), [(4.5, ""), (0.5, "locked")])
-async def test_a_process_that_is_far_behind_is_replaced_and_gets_the_newer_half(story, monkeypatch, messages, trouble):
+async def test_a_lagging_history_process_is_restarted_with_the_newer_half_of_its_backlog(
+    story, monkeypatch, messages, trouble
+):
     async with Keeper(story) as keeper:
         for index in (4, 5):
             keeper.trade()
@@ -198,7 +200,7 @@ async def test_a_process_that_is_far_behind_is_replaced_and_gets_the_newer_half(
             await keeper.say(seconds=2)
 
 
-async def test_a_file_is_confirmed_by_its_digest_or_gets_evidence(story):
+async def test_the_node_confirms_a_file_by_digest_or_else_sends_evidence_from_its_log(story):
     async with Keeper(story) as keeper:
         keeper.trade(3)
         for found in (keeper.found(5), keeper.found(5, b"another"), keeper.found(6, b""), keeper.found(8)):
@@ -209,12 +211,12 @@ async def test_a_file_is_confirmed_by_its_digest_or_gets_evidence(story):
 @pytest.mark.parametrize(
     "sign", [Synced(0), Synced(1), Answered(9, msgspec.Raw(encode(0)))], ids=["none", "sync", "answer"]
 )
-async def test_a_file_without_a_digest_is_trusted_once_it_has_worked(story, sign):
+async def test_a_file_without_a_digest_is_trusted_after_its_process_has_synced_or_answered(story, sign):
     async with Keeper(story) as keeper:
         await keeper.say(sign, Synced(0), keeper.found(3, b""), keeper.found(3, b"another"), keeper.found(4))
 
 
-async def test_a_usual_start_needs_no_witnesses(story):
+async def test_a_normal_start_verifies_the_file_without_sample_trades(story):
     async with Keeper(story) as keeper:
         keeper.node.restore_from_itself()
         keeper.trade()
@@ -226,14 +228,14 @@ async def test_a_usual_start_needs_no_witnesses(story):
         await keeper.say(keeper.found(9, b"", marks))
 
 
-async def test_a_node_with_its_whole_log_needs_no_witnesses(story):
+async def test_a_node_with_its_whole_log_verifies_the_file_without_sample_trades(story):
     async with Keeper(story, SimpleNamespace(state=StateMachine())) as keeper:
         keeper.node = MemoryNode()
         keeper.trade()
         await keeper.say(keeper.found(9))
 
 
-async def test_the_witnesses_are_the_newest_trades_and_transfers_that_the_file_can_have(story, monkeypatch):
+async def test_a_file_is_verified_against_the_newest_trades_and_transfers_it_can_contain(story, monkeypatch):
     monkeypatch.setattr(history_keeper, "_WITNESSES", 3)
     async with Keeper(story) as keeper:
         keeper.trade(3)
@@ -248,12 +250,12 @@ async def test_the_witnesses_are_the_newest_trades_and_transfers_that_the_file_c
         assert keeper.sent[Evidence].witnesses[0].part == encode_plain("y")
 
 
-def test_the_commands_that_every_cluster_has_prove_nothing():
+def test_founding_commands_are_not_used_as_proof_of_a_logs_identity():
     founding = Exchange().execute_entry(1, Entry(1, (Run(CONFIGURATION_ORIGIN, 1, (Tick(),)),)))
     assert not [*history_keeper._proofs([founding])]
 
 
-async def test_a_question_outlasts_a_restart_until_its_time_is_up(story):
+async def test_a_query_survives_a_process_restart_until_its_timeout(story):
     async with Keeper(story) as keeper:
         keeper.trade()
         calls = [asyncio.create_task(keeper.ask(FindExtent(), tuple, timeout_s=limit_s)) for limit_s in (2, 2, 4)]
@@ -268,7 +270,7 @@ async def test_a_question_outlasts_a_restart_until_its_time_is_up(story):
             await call
 
 
-async def test_a_snapshot_asks_once_at_a_time_and_is_overdue_after_a_minute_without_progress(story, monkeypatch):
+async def test_a_snapshot_has_one_open_sync_request_and_is_overdue_after_a_stalled_minute(story, monkeypatch):
     def review(index):
         story.note(f"snapshot {index}: synced {keeper.has_synced(index)}, overdue {keeper.is_overdue}")
 
@@ -287,7 +289,7 @@ async def test_a_snapshot_asks_once_at_a_time_and_is_overdue_after_a_minute_with
         review(9)
 
 
-async def test_the_operator_learns_why_the_history_fails_and_when_it_works_again(story):
+async def test_history_failures_and_recoveries_are_reported_with_their_cause(story):
     async with Keeper(story) as keeper:
         await keeper.say(Notice("look", {"a": 1}), Notice("fine", {}, is_warning=False))
         for cause in ("full", "", "full"):
@@ -313,7 +315,7 @@ async def test_the_cluster_s_time_is_sent_once_it_is_known(story, monkeypatch):
 
 
 @pytest.mark.parametrize("process", ["hangs", "has just ended", "is awaited"])
-async def test_a_node_stops_in_time_whatever_its_process_does(story, process):
+async def test_a_node_stops_in_time_even_if_its_history_process_hangs(story, process):
     await Keeper(story).stop()
     async with Keeper(story) as keeper:
         keeper.is_hanging = True

@@ -122,7 +122,7 @@ def with_free_bytes(monkeypatch, free):
 
 
 @pytest.mark.wide
-def test_a_low_disk_removes_nothing(tmp_path, played, monkeypatch):
+def test_low_disk_space_alone_prunes_no_history(tmp_path, played, monkeypatch):
     with_free_bytes(monkeypatch, 0)
     with Node(tmp_path, played, room_bytes=1) as node:
         node.trade(0, END)
@@ -138,7 +138,7 @@ def test_a_low_disk_removes_nothing(tmp_path, played, monkeypatch):
         ("keep_days", {"keep_days": 1}),
     ],
 )
-def test_the_log_says_what_was_removed_and_why(tmp_path, played, why, settings):
+def test_pruning_logs_its_range_and_reason(tmp_path, played, why, settings):
     with Node(tmp_path, played, **settings) as node:
         node.trade(0, END)
         node.say(AgreedTime(played.trades[50].timestamp + DAY_NS), seconds=60)
@@ -163,7 +163,7 @@ def test_a_lower_limit_frees_a_full_disk(tmp_path):
 
 
 @pytest.mark.system
-def test_keep_days_frees_a_low_disk(tmp_path, monkeypatch):
+def test_pruning_by_keep_days_frees_space_on_a_low_disk(tmp_path, monkeypatch):
     monkeypatch.setattr("raftbook.records.history.worker.limits._SPARE_PAGES", 8)
     played = Played(seed=5, entries=999)
     with small_file_system(tmp_path, 16 << 20):
@@ -177,7 +177,7 @@ def test_keep_days_frees_a_low_disk(tmp_path, monkeypatch):
 
 
 @pytest.mark.system
-def test_a_replay_of_the_log_leaves_room_to_shrink(tmp_path):
+def test_the_history_can_shrink_on_a_full_disk_during_log_replay(tmp_path):
     played = Played(seed=5, entries=2_999)
     with small_file_system(tmp_path, 16 << 20):
         with closing(Store(tmp_path / HISTORY_NAME, is_durable=False)) as store:
@@ -199,7 +199,7 @@ def index_in_main_file(folder):
         return read_extent(alone).index
 
 
-def test_the_log_may_go_only_when_the_main_file_has_its_entries(tmp_path, played):
+def test_log_compaction_is_allowed_only_after_entries_reach_the_main_file(tmp_path, played):
     with Node(tmp_path, played) as node:
         node.trade(0, 100)
         with closing(open_to_read(tmp_path / HISTORY_NAME)) as reader:
@@ -228,7 +228,7 @@ def blocked_by_reader(node):
         yield
 
 
-def test_a_reader_raises_an_alert_and_the_write_ahead_file_counts_while_the_disk_has_room(
+def test_a_blocking_reader_raises_an_alert_and_the_wal_counts_as_synced_while_space_lasts(
     tmp_path, played, monkeypatch
 ):
     with Node(tmp_path, played, room_bytes=1) as node:
@@ -244,7 +244,7 @@ def test_a_reader_raises_an_alert_and_the_write_ahead_file_counts_while_the_disk
 
 
 @pytest.mark.parametrize("has_bad_bit", [False, True])
-def test_a_write_ahead_file_that_loses_entries_is_kept(tmp_path, played, has_bad_bit):
+def test_a_write_ahead_file_that_lost_entries_is_kept_for_the_operator(tmp_path, played, has_bad_bit):
     (running := tmp_path / "running").mkdir()
     with Node(running, played) as node, blocked_by_reader(node):
         crashed = shutil.copytree(running, tmp_path / "crashed", ignore=shutil.ignore_patterns("*-shm"))
@@ -263,7 +263,7 @@ def test_a_write_ahead_file_that_loses_entries_is_kept(tmp_path, played, has_bad
             assert (node.extent, node.trade_count) == (Extent(END), len(played.trades))
 
 
-def test_searches_that_overlap_do_not_hold_up_the_log_for_ever(tmp_path, played, monkeypatch):
+def test_overlapping_searches_do_not_block_log_compaction_forever(tmp_path, played, monkeypatch):
     def lasting_three_seconds(_reader, _question):
         ends_at = node.now + 3
         while node.now < ends_at:
@@ -291,7 +291,7 @@ def write_history(folder, played, up_to, *, has_proofs=True):
     return folder / HISTORY_NAME
 
 
-def test_a_history_of_this_log_that_ends_early_is_kept(tmp_path, played):
+def test_a_history_that_ends_before_the_snapshot_is_kept_with_a_gap(tmp_path, played):
     write_history(tmp_path, played, 150)
     with Node(tmp_path, played) as node:
         node.start_at_end()
@@ -300,7 +300,9 @@ def test_a_history_of_this_log_that_ends_early_is_kept(tmp_path, played):
 
 
 @pytest.mark.parametrize(("watermarks", "confirmed"), [({"n1.1": 105, "n1.2": END}, 100), ({"n1.2": END}, 0)])
-def test_an_abandoned_or_foreign_past_is_set_aside_and_cannot_be_adopted(tmp_path, played, watermarks, confirmed):
+def test_history_from_a_rolled_back_or_foreign_log_is_set_aside_and_cannot_be_adopted(
+    tmp_path, played, watermarks, confirmed
+):
     write_history(tmp_path, played, 150)
     with Node(tmp_path, played, watermarks=watermarks) as node:
         node.start_at_end()
@@ -314,7 +316,7 @@ def test_an_abandoned_or_foreign_past_is_set_aside_and_cannot_be_adopted(tmp_pat
 
 
 @pytest.mark.parametrize("proven", [0, 100])
-def test_the_operator_may_adopt_what_has_no_proof(tmp_path, played, proven):
+def test_the_operator_can_adopt_history_that_the_log_cannot_verify(tmp_path, played, proven):
     with Node(tmp_path, played) as node:
         node.trade(0, proven)
         node.trade(proven, 150, has_proofs=False)
@@ -338,7 +340,7 @@ def test_a_backup_fills_a_gap_and_the_newer_trades_stay(tmp_path, played):
 
 
 @pytest.mark.parametrize("is_proven", [True, False])
-def test_what_was_set_aside_for_an_early_answer_goes_once_the_log_confirms_it(tmp_path, played, is_proven):
+def test_history_set_aside_during_replay_is_deleted_once_the_log_confirms_it(tmp_path, played, is_proven):
     write_history(tmp_path, played, END)
     with Node(tmp_path, played, watermarks={"n1.1": 100}, is_final=False) as node:
         node.say(told_of(played, 0, 100), Ask(1, TRADES), seconds=3)

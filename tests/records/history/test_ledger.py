@@ -110,7 +110,7 @@ def live(path, played: Played, numbers: Random, losses=("remove", "expire", "gap
 @pytest.mark.parametrize(
     ("seed", "lives"), [(1, 2), *(pytest.param(seed, 25, marks=pytest.mark.long) for seed in (2, 3))]
 )
-def test_a_line_has_the_true_balance_wherever_it_can_be_counted_and_none_elsewhere(tmp_path, seed, lives):
+def test_a_ledger_line_has_the_correct_balance_unless_gaps_lie_on_both_sides(tmp_path, seed, lives):
     played, numbers = adjusted_market(seed), Random(seed)
     true = true_ledgers(played, tmp_path / "whole")
     assert {line.change.asset for line in true["venue"] if line.change.cause == "fee"} == {"USD", "COIN"}
@@ -142,7 +142,7 @@ def test_a_line_has_the_true_balance_wherever_it_can_be_counted_and_none_elsewhe
 @pytest.mark.parametrize(
     ("seed", "lives"), [(1, 4), *(pytest.param(seed, 25, marks=pytest.mark.long) for seed in (2, 3))]
 )
-def test_the_balances_before_a_time_are_the_true_ones_or_none_and_need_only_one_side_to_be_whole(tmp_path, seed, lives):
+def test_a_past_balance_is_correct_if_the_history_is_complete_on_either_side_and_else_unknown(tmp_path, seed, lives):
     played, numbers = adjusted_market(seed), Random(seed)
     true, places = true_ledgers(played, tmp_path / "whole"), [*map(place_of, played.items())]
     for life in range(lives):
@@ -164,7 +164,7 @@ def test_the_balances_before_a_time_are_the_true_ones_or_none_and_need_only_one_
 
 
 @pytest.mark.campaign
-def test_the_fees_are_those_of_the_ledger_and_unknown_if_a_part_is_missing(tmp_path):
+def test_fee_totals_match_the_ledger_or_are_unknown_if_history_is_missing(tmp_path):
     played, numbers, outcomes = adjusted_market(), Random(1), set()
     lines = [line for lines in true_ledgers(played, tmp_path / "whole").values() for line in lines]
     collected = [line for line in lines if line.change.cause.startswith("fee") and line.change.order_id is None]
@@ -197,7 +197,7 @@ def test_a_history_that_does_not_add_up_gives_no_balance(tmp_path):
     assert {(line.change.asset, line.balance is None) for line in lines} == {(one, one == "USD") for one in ASSETS}
 
 
-def test_far_from_both_ends_of_an_unconverted_file_there_is_no_balance(tmp_path, monkeypatch):
+def test_ledger_lines_deep_inside_an_old_format_file_have_no_balance(tmp_path, monkeypatch):
     monkeypatch.setattr(ledger, "MOST_LARGE_BLOCKS", 2)
     played, path = money_market(), tmp_path / "history.sqlite"
     write_earlier_file(path, played.items(60), 60, items_per_block=20)
@@ -211,7 +211,7 @@ def test_far_from_both_ends_of_an_unconverted_file_there_is_no_balance(tmp_path,
     assert all(new.balance and old.balance in (None, new.balance) for old, new in zip(before, after, strict=True))
 
 
-def test_a_line_has_the_decimals_that_its_asset_had_then(tmp_path):
+def test_a_ledger_line_uses_the_assets_decimals_at_that_time(tmp_path):
     moves = (("DEPOSIT", (15, 1)), ("WITHDRAW", (15, 1)), ("DEPOSIT", (MAX_INTEGER, 0)))
     items = [
         encode_plain((TRANSFERRED, index, index, TransferType[op], "a", "X", amount, f"r{index}", None, False))
@@ -258,7 +258,7 @@ def long_questions(trade_count: int) -> list[FindLedger | FindFees]:
 
 
 @pytest.mark.campaign
-def test_no_page_takes_more_work_in_a_long_history(tmp_path, monkeypatch):
+def test_the_work_for_a_ledger_page_grows_at_most_logarithmically_with_the_history(tmp_path, monkeypatch):
     """It is 27 times as long, so its tree has twice as many levels. Only those may cost something."""
     few, many = 12 * 27 + 5, 12 * 27 * 27 + 5
     with closing(long_history(tmp_path / "a", few)) as short, closing(long_history(tmp_path / "b", many)) as long:

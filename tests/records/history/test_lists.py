@@ -31,7 +31,7 @@ def acceptances(played) -> dict[int, int]:
     return played.live | {ended.order.order_id: ended.accepted_at for ended in played.ended}
 
 
-def test_ends_fills_acceptances_and_lists_are_what_the_exchange_did(store):
+def test_queried_orders_fills_acceptance_times_and_lists_match_the_exchange(store):
     played = money_market()
     store.add(played.index, played.items())
     ended = [one.order for one in played.ended]
@@ -58,7 +58,7 @@ def test_ends_fills_acceptances_and_lists_are_what_the_exchange_did(store):
 
 
 @pytest.mark.parametrize("end", [100, 101, 150])
-def test_an_order_that_was_accepted_in_a_gap_has_no_time(store, end):
+def test_an_order_accepted_inside_a_gap_never_gets_a_wrong_acceptance_time(store, end):
     played = money_market()
     store.add(50, played.items(50))
     store.skip(100)

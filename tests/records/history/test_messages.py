@@ -9,7 +9,7 @@ from raftbook.records.history.worker.messages import Frames, encode, frame
 
 
 @given(st.lists(st.text(max_size=300), max_size=6), st.data())
-def test_a_body_comes_with_its_last_byte_wherever_the_stream_is_cut(messages, data):
+def test_a_frame_is_delivered_with_its_last_byte_however_the_stream_is_chunked(messages, data):
     stream, due = b"", {}
     for message in messages:
         stream += frame(message)

@@ -116,14 +116,14 @@ def supply_until_filled(node, store: Store) -> None:
     assert message.event == "a gap of the history is filled"
 
 
-def test_what_a_restarted_node_tells_again_counts_once(tmp_path, played, peer):
+def test_entries_resent_by_a_restarted_node_are_stored_once(tmp_path, played, peer):
     with history(tmp_path) as node:
         node.say(told_of(played, 0, 120))
         node.say(told_of(played, 80, played.index))
         assert_same(node, peer)
 
 
-def test_many_questions_that_waited_are_answered_a_few_at_a_time(tmp_path, monkeypatch):
+def test_queued_queries_beyond_the_concurrency_limit_are_all_answered_in_order(tmp_path, monkeypatch):
     monkeypatch.setattr("raftbook.records.history.worker.searches._MAX_SEARCHES", 2)
     with history(tmp_path) as node:
         node.told(300, 300)
@@ -135,7 +135,7 @@ def test_many_questions_that_waited_are_answered_a_few_at_a_time(tmp_path, monke
 
 
 @pytest.mark.parametrize("room_bytes", [0, 1 << 62])
-def test_what_follows_a_missing_part_waits_on_the_disk_if_there_is_room(tmp_path, room_bytes):
+def test_entries_after_a_missing_range_are_spooled_to_disk_if_there_is_room(tmp_path, room_bytes):
     with history(tmp_path, room_bytes=room_bytes) as node:
         node.told(300, 300)
         assert node.hear(Missing) == Missing(0, 300, 0)
@@ -150,7 +150,7 @@ def test_what_follows_a_missing_part_waits_on_the_disk_if_there_is_room(tmp_path
         assert node.hear(Synced) == Synced(400)
 
 
-def test_a_search_that_nobody_waits_for_ends(tmp_path, monkeypatch):
+def test_an_abandoned_search_is_canceled(tmp_path, monkeypatch):
     """The first search would never end. The second one waits for its turn, and must not begin."""
     begun = []
 
@@ -177,7 +177,7 @@ CONVERTING = "the history of an earlier release is being converted"
 CONVERTED = "the history is converted"
 
 
-def test_an_earlier_file_is_converted_while_entries_and_questions_come(tmp_path, played, peer):
+def test_an_old_format_file_is_converted_while_entries_and_queries_arrive(tmp_path, played, peer):
     write_earlier_file(tmp_path / HISTORY_NAME, played.items(200), 200, items_per_block=30)
     with history(tmp_path) as node:
         node.say(Confirmed(node.hear(Found)))
@@ -208,7 +208,7 @@ def test_a_conversion_waits_for_room_and_removes_nothing(tmp_path, played, peer,
             assert [node.hear(Notice).event for _ in range(2)] == [CONVERTING, CONVERTED]
 
 
-def test_a_conversion_that_fails_holds_up_no_answer(tmp_path, played, peer, monkeypatch):
+def test_a_failed_conversion_does_not_block_queries(tmp_path, played, peer, monkeypatch):
     def fail(*_):
         raise sqlite3.OperationalError("database or disk is full")
 
@@ -235,7 +235,7 @@ def test_the_file_of_a_later_release_is_refused_and_kept(tmp_path, played):
 # --- Gaps -------------------------------------------------------------------------------------------------------------
 
 
-def test_another_node_may_have_lost_more_than_is_missing(tmp_path):
+def test_a_peer_that_lacks_more_than_the_requested_range_does_not_widen_the_gap(tmp_path):
     with history(tmp_path) as node:
         node.told(300, 300)
         node.say(Supply(node.hear(Missing), Items(500, 300, 0, NOTHING)))
@@ -243,7 +243,7 @@ def test_another_node_may_have_lost_more_than_is_missing(tmp_path):
         assert node.ask(Find("trades", 10), Page) == Page(301, [])
 
 
-def test_a_damaged_page_leaves_a_gap_and_costs_nothing_else(tmp_path, played):
+def test_a_corrupt_page_from_a_peer_leaves_only_its_range_as_a_gap(tmp_path, played):
     with history(tmp_path) as node:
         node.say(told_of(played, 0, 100))
         node.told(200, 200)
@@ -252,7 +252,7 @@ def test_a_damaged_page_leaves_a_gap_and_costs_nothing_else(tmp_path, played):
 
 
 @pytest.mark.parametrize("gap", [Span(0, 200), Span(100, 200), Span(100, 300)])
-def test_a_gap_is_asked_for_until_it_is_filled_and_nothing_counts_twice(tmp_path, played, peer, gap, monkeypatch):
+def test_a_gap_is_requested_until_filled_and_no_item_is_duplicated(tmp_path, played, peer, gap, monkeypatch):
     monkeypatch.setattr("raftbook.records.history.search.copies.PAGE_ITEMS", 7)
     with history(tmp_path) as node:
         node.say(told_of(played, 0, gap.after))
@@ -271,7 +271,7 @@ def test_a_gap_is_asked_for_until_it_is_filled_and_nothing_counts_twice(tmp_path
     assert sorted(path.name for path in tmp_path.glob("[ch]*")) == [HISTORY_NAME]
 
 
-def test_two_nodes_that_each_have_a_part_of_a_gap_fill_it(tmp_path, played, peer):
+def test_a_gap_is_filled_from_two_peers_that_each_hold_a_part(tmp_path, played, peer):
     early, late = written(tmp_path / "early.sqlite", played, 150), Store(tmp_path / "late.sqlite")
     late.skip(120)
     for index in range(121, played.index + 1):
@@ -285,7 +285,7 @@ def test_two_nodes_that_each_have_a_part_of_a_gap_fill_it(tmp_path, played, peer
         assert_same(node, peer)
 
 
-def test_what_came_of_a_gap_is_kept_if_the_other_node_stops(tmp_path, played, peer, monkeypatch):
+def test_a_partly_filled_gap_keeps_its_progress_if_the_peer_stops(tmp_path, played, peer, monkeypatch):
     monkeypatch.setattr("raftbook.records.history.search.copies.PAGE_ITEMS", 50)
     with history(tmp_path) as node:
         node.say(told_of(played, 200, played.index))
@@ -299,7 +299,7 @@ def test_what_came_of_a_gap_is_kept_if_the_other_node_stops(tmp_path, played, pe
         assert_same(node, peer)
 
 
-def test_a_node_with_a_gap_gives_others_only_what_it_has_whole(tmp_path, played):
+def test_a_node_with_a_gap_serves_peers_only_complete_ranges(tmp_path, played):
     with contextlib.closing(written(tmp_path / HISTORY_NAME, played, 100)) as store:
         store.skip(200, [*map(encode_event, played.trades)])
         take_in(store, 201, played.told[201])
@@ -308,7 +308,7 @@ def test_a_node_with_a_gap_gives_others_only_what_it_has_whole(tmp_path, played)
     assert pages[1].item_count == 0
 
 
-def test_what_an_earlier_release_has_skipped_is_a_gap(tmp_path, played, peer):
+def test_a_range_skipped_by_an_earlier_release_becomes_a_gap(tmp_path, played, peer):
     """It has also taken trades in twice."""
     with contextlib.closing(written(tmp_path / HISTORY_NAME, played, 100)) as store:
         twice = [encode_event(trade) for trade in played.trades if trade.log_index <= 200]
@@ -328,14 +328,14 @@ def test_what_an_earlier_release_has_skipped_is_a_gap(tmp_path, played, peer):
 
 
 @pytest.mark.parametrize("index", [1, 37, 150, 151, 299])
-def test_a_history_that_is_cut_is_what_it_was_then(tmp_path, played, peer, index):
+def test_a_truncated_history_answers_as_it_did_at_that_index(tmp_path, played, peer, index):
     peer.cut(index)
     with contextlib.closing(written(tmp_path / "then.sqlite", played, index)) as then:
         assert [answered(peer, one) for one in QUESTIONS] == [answered(then, one) for one in QUESTIONS]
 
 
 @pytest.mark.parametrize("proof", ["mark", "witness"])
-def test_a_file_that_is_ahead_tells_only_what_the_log_has(tmp_path, played, proof):
+def test_a_file_ahead_of_the_log_serves_only_entries_in_the_log(tmp_path, played, proof):
     with history(tmp_path) as node:
         node.say(told_of(played, 0, played.index))
         node.say(Sync(100, digest_at(100) if proof == "mark" else b""))
@@ -448,7 +448,7 @@ def whole(busy, tmp_path_factory):
 @pytest.mark.parametrize("case", ["full", "full and too long", "full with a gap", "new trades fit"])
 @pytest.mark.system
 @pytest.mark.xdist_group("busy history")
-def test_an_upgrade_keeps_all_that_the_earlier_release_would(tmp_path, busy, whole, case, monkeypatch):
+def test_an_upgrade_prunes_no_more_than_the_earlier_release_would(tmp_path, busy, whole, case, monkeypatch):
     monkeypatch.setattr("raftbook.records.history.worker.limits.CONVERSION_STEP_BYTES", 0)
     per_block = len(busy.items()) // 2 - 10  # So a copy has many more fresh items for a while than the file has.
     monkeypatch.setattr("raftbook.records.history.conversion.ITEMS_PER_LARGE_BLOCK", per_block)
@@ -472,7 +472,7 @@ def test_an_upgrade_keeps_all_that_the_earlier_release_would(tmp_path, busy, who
         assert_same(node, whole, is_converted=False)
 
 
-def test_a_copy_that_fills_the_disk_goes_before_any_item(tmp_path, played, monkeypatch):
+def test_a_repair_copy_that_fills_the_disk_is_dropped_before_any_item_is_pruned(tmp_path, played, monkeypatch):
     copy, begun = tmp_path / "copy.sqlite", []
 
     def usage(_folder):
@@ -490,7 +490,7 @@ def test_a_copy_that_fills_the_disk_goes_before_any_item(tmp_path, played, monke
 
 
 @pytest.mark.parametrize("items_per_block", [24, 100_000])
-def test_what_is_too_old_goes_while_nothing_is_traded(tmp_path, played, monkeypatch, items_per_block):
+def test_expired_history_is_pruned_even_without_trading(tmp_path, played, monkeypatch, items_per_block):
     monkeypatch.setattr(store_module, "ITEMS_PER_BLOCK", items_per_block)
     monkeypatch.setattr("raftbook.records.history.worker.process.TIME_SLICE_S", 60.0)  # Trim fully before answering.
     monkeypatch.setattr(time, "time_ns", lambda: played.time + 365 * DAY_NS)  # The machine's clock does not count.

@@ -35,11 +35,11 @@ def witness(index, **fields):
     return Witness(time_of(index), trade(index, **fields))
 
 
-def test_a_proof_holds_once_the_log_has_executed_its_command():
+def test_a_proof_of_log_identity_is_valid_once_its_command_was_executed():
     assert [Proof("a", 1, 9).holds(marks) for marks in ({"b": 1}, {"a": 1}, {"a": 2})] == [False, True, True]
 
 
-def test_the_newest_sound_proof_of_each_part_is_kept(store):
+def test_the_newest_valid_proof_of_each_stored_range_is_kept(store):
     assert [*store.read_proofs()] == [(ORIGIN, 25, 25), (ORIGIN, 10, 10)]
     store._connection.execute("UPDATE proofs SET sequence = 1 WHERE log_index = 25")
     assert [*store.read_proofs()] == [(ORIGIN, 10, 10)]
@@ -49,13 +49,13 @@ def test_the_newest_sound_proof_of_each_part_is_kept(store):
     assert [*store.read_proofs()] == []
 
 
-def test_a_witness_is_found_in_any_block_by_its_time_and_its_bytes(store):
+def test_a_sample_item_is_found_in_any_block_by_its_time_and_bytes(store):
     assert [store.index_of(*witness(index)) for index in range(8, 27)] == [0, *range(9, 26), 0]
     assert store.index_of(time_of(14), trade(15)) == store.index_of(*witness(14, price=11)) == 0
 
 
 @pytest.mark.parametrize(("may_have_steps", "count"), [(False, 3), (True, 1)])
-def test_what_a_schedule_may_have_caused_is_no_witness(may_have_steps, count):
+def test_items_that_a_schedule_may_have_caused_are_not_used_to_verify_a_file(may_have_steps, count):
     items = [trade(1), trade(2, is_auction=True), STEP]
     assert [one.part for one in witnesses_in(items, may_have_steps=may_have_steps)] == items[:count]
 
@@ -71,7 +71,7 @@ def test_what_a_schedule_may_have_caused_is_no_witness(may_have_steps, count):
         ({"witnesses": [witness(20, price=11), witness(18), witness(12)]}, 18),
     ],
 )
-def test_the_newest_evidence_counts(store, fields, index):
+def test_a_file_is_confirmed_up_to_the_newest_matching_evidence(store, fields, index):
     doubt = Doubt(FOUND)
     assert doubt.verdict(store, is_awaited=True) is None
     for one in (evidence(**fields), evidence()):
@@ -92,14 +92,16 @@ def test_the_newest_evidence_counts(store, fields, index):
         (25, [told(25, 26, [STEP], has_changes=True)], None, None),
     ],
 )
-def test_a_file_that_is_ahead_waits_for_the_log_unless_that_refutes_it(store, begins_at, entries, verdict, if_awaited):
+def test_a_file_ahead_of_the_log_waits_for_replay_unless_the_log_contradicts_it(
+    store, begins_at, entries, verdict, if_awaited
+):
     (doubt := Doubt(FOUND)).weigh(store, evidence(begins_at, is_final=False))
     for one in entries:
         doubt.told(store, one)
     assert [doubt.verdict(store, is_awaited=one) for one in (False, True)] == [verdict, if_awaited]
 
 
-def test_the_first_entry_can_be_a_witness():
+def test_the_first_log_entry_can_confirm_a_file():
     with closing(filled(":memory:", 5)) as store:
         (doubt := Doubt(FOUND)).weigh(store, evidence(is_final=False))
         doubt.told(store, told(0, 1))
@@ -109,7 +111,7 @@ def test_the_first_entry_can_be_a_witness():
 @pytest.mark.parametrize(
     ("items", "may_have_steps", "index"), [([STEP], False, 26), ([STEP], True, 0), ([trade(26), STEP], False, 0)]
 )
-def test_peers_are_asked_once_about_a_last_item_that_the_log_no_longer_has(store, items, may_have_steps, index):
+def test_peers_are_asked_once_to_verify_a_last_item_that_the_log_has_compacted(store, items, may_have_steps, index):
     (doubt := Doubt(FOUND)).weigh(store, evidence(26, may_have_steps=may_have_steps))
     assert doubt.verdict(store, is_awaited=False) == Missing(25, 26, 0)
     doubt.supplied(store, items)

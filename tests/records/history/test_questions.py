@@ -140,7 +140,7 @@ def test_trades_and_fills_are_found_page_by_page(store, played, limit, newest_fi
 
 
 @pytest.mark.parametrize("newest_first", [False, True])
-def test_ended_orders_have_their_last_state_and_the_times_of_both_ends(store, played, newest_first):
+def test_closed_orders_have_their_final_state_and_their_accept_and_close_times(store, played, newest_first):
     found = [order_of(answer) for answer in pages(store, Find("orders", limit=13, newest_first=newest_first))]
     assert sorted(found, key=repr) == sorted(map(tuple, played.ended), key=repr)
     assert all((one[0] >= other[0]) if newest_first else (one[0] <= other[0]) for one, other in pairwise(found))
@@ -153,7 +153,7 @@ def test_ended_orders_have_their_last_state_and_the_times_of_both_ends(store, pl
     )
 
 
-def test_the_fills_of_one_order(store, played):
+def test_fills_can_be_filtered_by_order_id(store, played):
     most_traded = max(
         (ended.order for ended in played.ended), key=lambda order: len(fills_of(played, order_id=order.order_id))
     )
@@ -163,7 +163,7 @@ def test_the_fills_of_one_order(store, played):
             assert [(trade_of(answer), answer.note) for answer in found] == fills_of(played, order_id=order.order_id)
 
 
-def test_a_time_and_a_trade_id_to_begin_with(store, played):
+def test_trades_can_be_queried_from_a_time_or_a_trade_id(store, played):
     first, last = played.trades[len(played.trades) // 3], played.trades[len(played.trades) // 2]
     expected = [trade for trade in played.trades if first.timestamp <= trade.timestamp < last.timestamp]
     question = Find("trades", limit=11, from_time=first.timestamp, to_time=last.timestamp)
@@ -200,12 +200,12 @@ def test_pages_neither_skip_nor_repeat_while_trades_go_on(tmp_path):
     store.close()
 
 
-def test_when_orders_were_accepted(store, played):
+def test_acceptance_times_are_found_by_order_id(store, played):
     expected = played.live | {ended.order.order_id: ended.accepted_at for ended in played.ended}
     assert answered(store, FindAcceptances((*expected,))).times == [*expected.values()]
 
 
-def test_how_orders_of_an_account_ended(store, played):
+def test_final_order_states_are_found_by_account_and_order_id(store, played):
     of_alice = sorted((one for one in played.ended if one.order.account == "alice"), key=lambda one: one.order.order_id)
     chosen = of_alice[5::17]
     still_open = next(iter(played.live))
@@ -245,12 +245,12 @@ def assert_candles_are_the_trades(store: Store, played: Played, name: str, zone_
     assert ask(2, from_time=found[len(found) // 2].start) == found[len(found) // 2 :][:2], name
 
 
-def test_candles_of_all_intervals_are_the_trades(store, played):
+def test_candles_of_every_interval_match_the_trades(store, played):
     for name in ALL_INTERVALS:
         assert_candles_are_the_trades(store, played, name, 0)
 
 
-def test_candles_of_time_zones_and_windows_are_the_trades(tmp_path):
+def test_candles_in_time_zones_and_rolling_windows_match_the_trades(tmp_path):
     market = Played(seed=9, entries=250, step_ns=37 * MINUTE_NS)
     with closing(opened(tmp_path, market)) as store:
         for name in ("1s", "30m", "1h", "6h", "1d", "1w", "1M"):
@@ -266,7 +266,7 @@ def test_candles_of_time_zones_and_windows_are_the_trades(tmp_path):
             assert found["NONE"] == (None, None)
 
 
-def test_aggregates_are_whole_wherever_a_page_or_a_block_ends(store, played):
+def test_aggregate_trades_are_not_split_at_page_or_block_boundaries(store, played):
     def taker_and_price(trade):
         return trade.trade_id if trade.auction else (trade.taker_order_id, trade.price, trade.log_index)
 
@@ -288,7 +288,7 @@ def test_aggregates_are_whole_wherever_a_page_or_a_block_ends(store, played):
         assert ask(2, from_time=first.timestamp + 1) == expected[len(until) :][:2]
 
 
-def test_a_month_begins_with_its_first_day():
+def test_a_monthly_candle_starts_on_the_first_day_of_the_month():
     month = CANDLE_INTERVALS["1M"]
     for date in ("1970-01-01", "2024-02-01", "2024-03-01", "2026-12-01"):
         start = int(datetime.fromisoformat(f"{date}T00:00:00Z").timestamp()) * 10**9
@@ -313,7 +313,7 @@ def test_the_last_24_hours_end_with_the_present_minute(tmp_path):
     store.close()
 
 
-def test_what_is_removed_is_the_oldest_and_every_answer_says_so(store, played):
+def test_pruning_removes_the_oldest_items_and_answers_say_where_history_starts(store, played):
     whole = fills_of(played)
     before = store.size_bytes()
     charts = {name: answered(store, FindCandles("ACME", name, 10_000)).candles for name in CANDLE_INTERVALS}
@@ -340,7 +340,7 @@ def test_what_is_removed_is_the_oldest_and_every_answer_says_so(store, played):
 
 
 @pytest.mark.parametrize("most_items", [50, 100_000])
-def test_a_checksum_is_that_of_the_items_however_they_are_packed(store, played, monkeypatch, most_items):
+def test_a_checksum_does_not_depend_on_how_items_are_packed(store, played, monkeypatch, most_items):
     monkeypatch.setattr("raftbook.records.history.search.copies.CHECKSUM_ITEMS", most_items)
     told = played.told.values()
     items = [item for one in told for item in items_of(one.events, one.event_count, one.filled, one.filled_count)]
@@ -352,7 +352,7 @@ def test_a_checksum_is_that_of_the_items_however_they_are_packed(store, played, 
         assert (found.item_count, found.value) == (len(inside), zlib.crc32(b"".join(inside)))
 
 
-def test_a_search_under_way_holds_up_no_sync(tmp_path, monkeypatch):
+def test_a_running_search_does_not_block_a_sync(tmp_path, monkeypatch):
     """A checkpoint would wait for the search, which never ends here."""
     monkeypatch.setattr("raftbook.records.history.store._BUSY_MS", 3_600_000)
     store = Store(tmp_path / "history.sqlite")
@@ -365,7 +365,7 @@ def test_a_search_under_way_holds_up_no_sync(tmp_path, monkeypatch):
     store.close()
 
 
-def test_a_page_says_how_far_it_goes_even_if_entries_led_to_nothing(tmp_path):
+def test_a_page_reports_its_last_index_even_if_entries_produced_no_items(tmp_path):
     store = Store(tmp_path / "history.sqlite", is_durable=False)
     for index in (1, 9):
         store.add(index, [encode_plain((ACCEPTED, None, index, index, 0))])
@@ -375,9 +375,7 @@ def test_a_page_says_how_far_it_goes_even_if_entries_led_to_nothing(tmp_path):
 
 
 @pytest.mark.parametrize("page_items", [2, 100])
-def test_a_node_that_gets_the_items_of_another_one_gives_the_same_answers(
-    tmp_path, store, played, monkeypatch, page_items
-):
+def test_a_history_copied_from_a_peer_gives_the_same_answers(tmp_path, store, played, monkeypatch, page_items):
     """Some entries have more items than the smaller page."""
     monkeypatch.setattr("raftbook.records.history.search.copies.PAGE_ITEMS", page_items)
     other = Store(tmp_path / "other.sqlite", is_durable=False)

@@ -90,7 +90,7 @@ def adopted_entries(folder, played, watermarks=WATERMARKS) -> set[int]:
         "DELETE FROM extent",
     ],
 )
-def test_a_missing_or_wrong_row_costs_only_its_entries(tmp_path, played, loss):
+def test_a_missing_or_corrupt_row_loses_only_its_own_entries(tmp_path, played, loss):
     path = written(tmp_path, played).rename(tmp_path / ADOPTED_NAME)
     with closing(sqlite3.connect(path)) as connection:
         connection.executescript(f"{loss}; CREATE TABLE lost_and_found (root, page, width, key, c0)")
@@ -110,7 +110,7 @@ def test_a_copy_from_vacuum_into_is_adopted_whole(tmp_path, played):
     assert len(adopted_entries(tmp_path, played)) == played.index
 
 
-def test_a_vacuumed_file_that_has_lost_a_block_gives_the_rest(tmp_path, played):
+def test_a_vacuumed_file_with_a_lost_block_supplies_its_other_entries(tmp_path, played):
     with closing(sqlite3.connect(written(tmp_path, played).rename(tmp_path / ADOPTED_NAME))) as connection:
         connection.executescript(f"DELETE FROM blocks WHERE number = {FIRST_NEW_BLOCK + 9}; VACUUM")
     assert 0.8 * played.index < len(adopted_entries(tmp_path, played)) < played.index
@@ -123,7 +123,7 @@ def test_a_file_that_lacks_its_last_block_is_refused(tmp_path, played):
         adopted_entries(tmp_path, played)
 
 
-def test_a_file_is_adopted_only_up_to_where_a_restore_has_abandoned_its_past(tmp_path, played):
+def test_a_file_is_adopted_only_up_to_the_point_where_a_restore_diverged(tmp_path, played):
     path = written(tmp_path, played).rename(tmp_path / ADOPTED_NAME)
     with closing(sqlite3.connect(path, isolation_level=None)) as connection:
         write_proofs(connection, [Proof("n1-b", 3, 50)])
@@ -134,7 +134,7 @@ def test_a_file_is_adopted_only_up_to_where_a_restore_has_abandoned_its_past(tmp
 
 @pytest.mark.system
 @pytest.mark.parametrize("table", [None, "blocks"])
-def test_all_but_the_last_block_comes_back_without_the_schema_or_the_root(tmp_path, played, table):
+def test_all_but_the_last_block_is_recovered_without_the_schema_or_root_page(tmp_path, played, table):
     require_sqlite()
     path = written(tmp_path, played)
     zero(path, root_of(path, table) if table else 1)
@@ -160,7 +160,7 @@ def with_abandoned_past(store):
 
 @pytest.mark.parametrize("step", [pytest.param(13, marks=pytest.mark.system), pytest.param(1, marks=pytest.mark.long)])
 @pytest.mark.parametrize("change", [with_gap, with_abandoned_past, Store.remove_oldest])
-def test_no_zeroed_page_makes_a_wrong_part_count_as_complete(tmp_path, played, change, step, monkeypatch):
+def test_a_zeroed_page_never_makes_incorrect_data_count_as_complete(tmp_path, played, change, step, monkeypatch):
     require_sqlite()
     monkeypatch.setattr("raftbook.records.history.store.BLOCKS_REMOVED_AT_ONCE", 8)
     path = written(tmp_path, played, change)

@@ -107,7 +107,9 @@ def salvaged(path, copy):
         ("removed sums", REMOVED, "9-22", (25, 8), (0, 8), None),
     ],
 )
-def test_what_each_damage_costs(tmp_path, copy, damage, past, kept, extent, lost, fees):
+def test_salvage_loses_only_the_expected_range_for_each_kind_of_damage(
+    tmp_path, copy, damage, past, kept, extent, lost, fees
+):
     salvage, is_sound = salvaged(damaged(tmp_path / "a", damage, **past), copy)
     assert (trades_of(copy), copy.extent) == (kept, Extent(*extent[:2], extent[2:]))
     assert (salvage.lost, fees_of(copy), is_sound) == (lost, fees, not damage)
@@ -116,7 +118,7 @@ def test_what_each_damage_costs(tmp_path, copy, damage, past, kept, extent, lost
     assert next(copy.read_proofs()).log_index == (12 if kept == "1-12" else 22)
 
 
-def test_the_sound_days_and_sums_outlast_two_repairs(tmp_path, copy):
+def test_undamaged_daily_candles_and_totals_survive_two_repairs(tmp_path, copy):
     with closing(filled(tmp_path / "b", 0)) as first:
         salvaged(damaged(tmp_path / "a", "day", removals=2), first)
     change(tmp_path / "b", "UPDATE removed_days SET high = 11 WHERE last_index = 8")
@@ -125,7 +127,7 @@ def test_the_sound_days_and_sums_outlast_two_repairs(tmp_path, copy):
 
 
 @pytest.mark.parametrize("removed", [0, 1])
-def test_damaged_totals_are_a_loss_only_if_something_was_removed(tmp_path, copy, removed):
+def test_damaged_totals_count_as_lost_only_if_history_was_pruned(tmp_path, copy, removed):
     with closing(filled(path := tmp_path / "a", 22)) as store:
         store.remove_before(time_of(1) + removed)
         sums = store.read_remains().sums
@@ -150,21 +152,21 @@ def zero_root(path, name):
         ("blocks_by_index blocks_by_time blocks_by_trade", ((0, 1), (19, 21))),
     ],
 )
-def test_two_lists_of_the_blocks_must_agree_or_more_may_have_been_at_both_ends(tmp_path, copy, names, gaps):
+def test_salvage_assumes_gaps_at_both_ends_unless_two_block_listings_agree(tmp_path, copy, names, gaps):
     path = damaged(tmp_path / "a")
     for name in names.split():
         zero_root(path, name)
     assert (salvaged(path, copy)[1], trades_of(copy), copy.extent.gaps) == (False, "1-22", gaps)
 
 
-def test_a_damaged_definition_of_another_table_costs_nothing(tmp_path, copy):
+def test_a_damaged_schema_of_the_candles_table_loses_no_data(tmp_path, copy):
     sql = "PRAGMA writable_schema=ON; UPDATE sqlite_master SET sql = 'CREATE ?' WHERE name = 'candles'"
     change(path := damaged(tmp_path / "a"), sql)
     assert (salvaged(path, copy)[1], copy.extent, sum(days_of(copy))) == (False, Extent(25), 22)
 
 
 @pytest.mark.parametrize(("failures", "kept"), [(1, "1-22"), (2, "1-20")])
-def test_a_read_is_tried_twice(tmp_path, copy, monkeypatch, failures, kept):
+def test_salvage_retries_a_failed_read_once(tmp_path, copy, monkeypatch, failures, kept):
     errors, read = [sqlite3.DatabaseError()] * failures, salvage_module.read_fresh
 
     def failing(file):
@@ -176,14 +178,14 @@ def test_a_read_is_tried_twice(tmp_path, copy, monkeypatch, failures, kept):
     assert (salvaged(damaged(tmp_path / "a"), copy)[1], trades_of(copy)) == (failures == 1, kept)
 
 
-def test_entries_of_several_blocks_stay_whole_and_a_removed_one_does_not_come_back(tmp_path, copy):
+def test_salvage_keeps_multiblock_entries_whole_and_revives_no_pruned_entry(tmp_path, copy):
     with closing(filled(path := tmp_path / "a", 0)) as store:
         store.add(4, [trade(1 + (number - 1) // 10, number) for number in range(1, 41)])
         store.remove_oldest()
     assert (salvaged(path, copy)[1], copy.extent, trades_of(copy), fees_of(copy)) == (True, Extent(4, 1), "11-40", 40)
 
 
-def test_a_block_out_of_order_is_a_loss(tmp_path):
+def test_a_block_out_of_order_counts_as_lost(tmp_path):
     with closing(filled(path := tmp_path / "a", 8)) as store:
         store.add_page(12, trades(0, 4) + trades(8, 12), may_have_gaps=True)
     with closing(open_to_read(path)) as file:
@@ -192,7 +194,7 @@ def test_a_block_out_of_order_is_a_loss(tmp_path):
         assert salvage.lost == (3, 5)
 
 
-def test_the_blocks_of_an_earlier_release_stay_large(tmp_path, copy):
+def test_salvage_keeps_the_large_blocks_of_an_earlier_release(tmp_path, copy):
     write_earlier_file(path := tmp_path / "a", trades(0, 10), 10, items_per_block=5)
     filled(path, 22).close()
     assert (salvaged(path, copy)[1], trades_of(copy), copy.last_large_index()) == (True, "1-22", 10)
@@ -228,14 +230,14 @@ class TestWhatIsSetAside:
         aside.finish_replacing(tmp_path / "h")
         assert self.files(tmp_path) == {"h": "h"}
 
-    def test_a_file_stays_for_good_if_other_items_may_take_the_place_of_its_lost_ones(self, tmp_path):
+    def test_a_damaged_file_is_kept_forever_if_other_items_may_replace_its_lost_range(self, tmp_path):
         self.make(tmp_path, *(f"damaged-{one}.sqlite" for one in ("1-0-5", "2-0-6", "3-8-20", "4-9-20", "5-unknown")))
         aside.leave_to_operator(tmp_path, Span(5, 9))
         names = "1-0-5", "2-unknown", "3-unknown", "4-9-20", "5-unknown"
         assert sorted(self.files(tmp_path)) == [f"damaged-{one}.sqlite" for one in names]
 
     @pytest.mark.parametrize("has_totals", [False, True])
-    def test_it_goes_once_the_main_file_has_all_that_was_lost(self, tmp_path, has_totals):
+    def test_a_damaged_file_is_deleted_once_its_lost_range_is_restored(self, tmp_path, has_totals):
         restored, lacking = ["0-0.sqlite", "8-12.block", "16-22.wal"], ["11-13.block", "16-23.wal", "unknown.sqlite"]
         (restored if has_totals else lacking).append("7-9.sqlite")
         self.make(tmp_path, *(f"damaged-1-{name}" for name in (*restored, *lacking, "unknown.sqlite-wal")))
@@ -261,7 +263,7 @@ class TestWhatIsSetAside:
             (26, "a-wal", None),
         ],
     )
-    def test_a_write_ahead_file_is_copied_once_if_it_lacks_what_the_node_relied_on(self, tmp_path, relied, harm, kept):
+    def test_a_write_ahead_file_that_lacks_acknowledged_entries_is_saved_aside_once(self, tmp_path, relied, harm, kept):
         aside.rely_on_write_ahead(path := damaged(tmp_path / "a"), relied)
         self.make(tmp_path, "a-wal")
         if harm == "overwritten":

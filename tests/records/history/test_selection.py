@@ -25,7 +25,7 @@ _VALUES = st.recursive(
 @pytest.mark.campaign
 @given(st.lists(_VALUES, max_size=5))
 @example([[-33, -(2**15), -(2**31)], "x" * 32, "x" * 256, "x" * 2**16, b"x" * 256, b"x" * 2**16, [0] * 16, [0] * 2**16])
-def test_the_end_of_any_value_is_found(values):
+def test_the_byte_scanner_finds_the_end_of_any_encoded_value(values):
     written = [encode_plain([value]) for value in values]
     assert items_with(b"".join(written), len(written), [b"\x91"]) == written  # Each begins with this byte.
     at = 0
@@ -35,13 +35,13 @@ def test_the_end_of_any_value_is_found(values):
 
 
 @pytest.mark.parametrize("count", [1, 3])
-def test_a_wrong_count_of_items_is_damage(count):
+def test_a_wrong_item_count_raises_a_decode_error(count):
     with pytest.raises(msgspec.DecodeError):
         items_with(encode_plain([1]) * 2, count, [b"x"])
 
 
 @pytest.mark.parametrize("fee", [0, 127, 2**15, 2**63 - 1, -1, -32, -33, -(2**15) - 1, -(2**63)])
-def test_a_walk_reads_any_fee(fee, monkeypatch):
+def test_the_byte_scanner_reads_a_fee_of_any_size(fee, monkeypatch):
     monkeypatch.setattr(selection, "walks", True)
     fields = selection.Fields()
     fields.read_trade(
@@ -53,7 +53,7 @@ def test_a_walk_reads_any_fee(fee, monkeypatch):
 @pytest.mark.wide
 @pytest.mark.interpreted
 @pytest.mark.parametrize("has_contracts", [False, True])
-def test_a_walk_reads_what_msgspec_reads(monkeypatch, has_contracts):
+def test_the_byte_scanner_matches_msgspec(monkeypatch, has_contracts):
     played = money_market() if has_contracts else Played(seed=11, entries=600, backed=("COIN",))
 
     def read(*, walks: bool):

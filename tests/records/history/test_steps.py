@@ -43,7 +43,7 @@ def played_with(deposit: str) -> Played:
     return Played(0, 1, step_ns=HOUR_NS + 1, flow=Batches(deposit))
 
 
-def test_a_trade_of_a_step_is_found_at_the_time_of_the_step(tmp_path):
+def test_a_scheduled_auction_trade_is_found_at_its_scheduled_time(tmp_path):
     played = played_with("1")
     hour = played.time - played.time % HOUR_NS
     with closing(Store(tmp_path / "history.sqlite", is_durable=False)) as store:
@@ -53,7 +53,7 @@ def test_a_trade_of_a_step_is_found_at_the_time_of_the_step(tmp_path):
     assert decode_trade(found.item).timestamp == candle.start == hour < played.time
 
 
-def test_the_same_step_in_another_log_confirms_nothing():
+def test_an_identical_scheduled_event_in_another_log_does_not_confirm_a_file():
     written = played_with("1")
 
     def kept_up_to(log: Played) -> object:

@@ -16,7 +16,7 @@ pytestmark = pytest.mark.quick
 
 
 @pytest.mark.parametrize("from_time", [0, None], ids=["oldest", "latest"])
-def test_candles_of_a_second_are_whole_wherever_a_page_and_a_block_end(tmp_path, monkeypatch, from_time):
+def test_one_second_candles_are_not_split_at_page_or_block_boundaries(tmp_path, monkeypatch, from_time):
     monkeypatch.setattr("raftbook.records.history.store.ITEMS_PER_BLOCK", 4)
     with closing(Store(tmp_path / "history.sqlite", is_durable=False)) as store:
         for index in range(1, 29):

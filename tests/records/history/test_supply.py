@@ -133,7 +133,7 @@ async def test_a_silent_peer_is_asked_last_until_it_answers(node):
 
 @pytest.mark.parametrize("missing", [URGENT, GAP], ids=["urgent", "gap"])
 @pytest.mark.parametrize("other", ["absent", "behind", "old", "lacking"])
-async def test_it_waits_only_for_a_peer_that_may_help_and_only_if_the_history_waits(node, missing, other):
+async def test_a_fetch_waits_only_if_urgent_and_only_for_a_peer_that_may_have_the_range(node, missing, other):
     node.connect("n2")
     if other != "absent":
         node.connect("n3", version=HISTORY_VERSION - 1)
@@ -148,14 +148,14 @@ async def test_it_waits_only_for_a_peer_that_may_help_and_only_if_the_history_wa
 
 
 @pytest.mark.parametrize("missing", [URGENT, GAP], ids=["urgent", "gap"])
-async def test_a_gap_ends_where_the_own_log_begins(node, missing):
+async def test_a_gap_ends_where_replay_of_the_local_log_can_start(node, missing):
     node.peers = []
     for node.snapshot_index, node.replay.complete_from in ((30, 11), (30, 17), (11, 0), (10, 0)):
         node.note(f"the snapshot is at {node.snapshot_index}, and a replay begins at {node.replay.complete_from}")
         node.miss(missing)
 
 
-async def test_the_own_log_comes_after_the_peers_unless_its_replay_runs_already(node):
+async def test_peers_are_asked_before_the_local_log_unless_its_replay_is_running(node):
     node.peers, node.logged = ["n2"], (GAP, Missing(10, 10, 0, is_urgent=False))
     node.connect("n2")
     node.miss(GAP)
@@ -173,7 +173,7 @@ async def test_the_own_log_comes_after_the_peers_unless_its_replay_runs_already(
     node.replayed(GAP, Items(12, 11, 0, compress([])))
 
 
-async def test_remains_come_in_pieces_up_to_a_limit_and_only_from_the_asked_peer(node, monkeypatch):
+async def test_pruned_totals_arrive_in_chunks_up_to_a_limit_and_only_from_the_asked_peer(node, monkeypatch):
     monkeypatch.setattr(history_supply, "_MOST_REMAINS_BYTES", 4)
     node.connect("n2", "n3")
     node.fetcher.got_piece("n2", RemainsPiece(0, b"early"))
@@ -185,7 +185,7 @@ async def test_remains_come_in_pieces_up_to_a_limit_and_only_from_the_asked_peer
         node.hear("n3", 15, 14)
 
 
-async def test_it_asks_again_and_again_whether_a_peer_has_what_the_log_is_to_drop(node):
+async def test_a_node_keeps_asking_whether_a_peer_has_the_history_before_compaction(node):
     async def review(index, times=1):
         for _ in range(times):
             node.note(f"a peer has {index}: {node.fetcher.is_at_a_peer(index)}")
@@ -203,7 +203,7 @@ async def test_it_asks_again_and_again_whether_a_peer_has_what_the_log_is_to_dro
     await review(50)
 
 
-async def test_it_answers_one_request_of_a_peer_at_a_time(node, monkeypatch):
+async def test_a_node_serves_one_history_request_per_peer_at_a_time(node, monkeypatch):
     monkeypatch.setattr(history_supply, "_PIECE_BYTES", 2)
     node.connect("n2")
     node.miss(GAP)
