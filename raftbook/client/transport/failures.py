@@ -74,7 +74,7 @@ def cause_of(error: BaseException) -> str:
     return str(error) if is_worded else f"{type(error).__name__}: {error}"
 
 
-def no_turn(waited_s: float) -> ProblemError:
+def no_slot(waited_s: float) -> ProblemError:
     return ProblemError(
         429,
         BusyError.code,

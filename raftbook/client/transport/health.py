@@ -8,7 +8,7 @@ from typing import Final
 from raftbook.client.transport.failures import LostAnswerError
 from raftbook.client.transport.http import HttpExchange
 from raftbook.client.transport.nodes import Nodes
-from raftbook.client.transport.turns import first_of
+from raftbook.client.transport.slots import first_of
 from raftbook.errors import RaftbookError
 
 SUSPECT_S: Final = 1.0

@@ -150,7 +150,7 @@ class _Tunnels(_ClientDialler):
             raise DialError(f"proxy {self._proxy}: {reason}") from error
 
     async def _log_in(self, target: str, timeout_s: float) -> socket.socket:
-        """Waits for its turn, and opens a tunnel. The attempt outlasts a cancel, so that no refusal is missed."""
+        """Waits in the queue, and opens a tunnel. The attempt outlasts a cancel, so that no refusal is missed."""
         loop = asyncio.get_running_loop()
         async with self._time_limit(timeout_s):
             while not self._logins.begin(target, loop.time(), timeout_s):  # noqa: ASYNC110 (see Logins)

@@ -16,7 +16,7 @@ from raftbook.errors import RaftbookError
 _T = TypeVar("_T")
 
 
-class Turns:
+class Slots:
     """Admits as many callers as its `window` allows. The others wait, and are admitted oldest first."""
 
     def __init__(self, limit: int) -> None:
@@ -27,27 +27,27 @@ class Turns:
         self._waiting: deque[asyncio.Future[None]] = deque()
 
     async def take(self, limit_s: float) -> bool:
-        """Waits for a turn, which the caller must give back. Returns False after `limit_s` without `progress`."""
+        """Waits for a slot, which the caller must give back. Returns False after `limit_s` without `progress`."""
         if self.running < self.window.size and not self._waiting:
             self.running += 1
             return True
-        self._waiting.append(turn := asyncio.get_running_loop().create_future())
+        self._waiting.append(slot := asyncio.get_running_loop().create_future())
         try:
             with suppress(TimeoutError):
                 async with running_timeout(limit_s, lambda: self.progress):
-                    await turn
+                    await slot
         except BaseException:
-            if not (turn.cancel() or turn.cancelled()):  # The turn came together with the cancel.
+            if not (slot.cancel() or slot.cancelled()):  # The slot came together with the cancel.
                 self.give_back()
             raise
-        return not turn.cancelled()
+        return not slot.cancelled()
 
     def give_back(self) -> None:
         self.running -= 1
         while self._waiting and self.running < self.window.size:
-            if not (turn := self._waiting.popleft()).done():
+            if not (slot := self._waiting.popleft()).done():
                 self.running += 1
-                turn.set_result(None)
+                slot.set_result(None)
         if not self.running:
             self.window.reset()
 
