@@ -33,7 +33,7 @@ CONSUMERS = {"all", "any", "dict", "list", "max", "min", "next", "set", "sorted"
 def test_the_engine_and_all_that_stands_between_it_and_the_log_is_compiled():
     modules = [*PROJECT_ROOT.glob("raftbook/engine/**/*.py"), *PROJECT_ROOT.glob("raftbook/vocabulary/*.py")]
     plain = {module.stem for module in modules if str(module.relative_to(PROJECT_ROOT)) not in SOURCES}
-    assert plain == {*DECLARATIONS, "turns", "by_symbol", "stamps"}, f"begin the file with {hatch_build.MARK!r}"
+    assert plain == {*DECLARATIONS, "yielding", "by_symbol", "stamps"}, f"begin the file with {hatch_build.MARK!r}"
     assert "raftbook/state_machine.py" in SOURCES
 
 

@@ -41,7 +41,7 @@ Each file imports only files that stand below it, but for two types that order.p
     trading/mass_endings.py     ends many orders: mass cancels and expiry
     trading/validation.py       converts a command to the instrument's integer units, or says why it is refused
     trading/auction.py          the one price for a whole gathered book, and the trades at it
-    trading/triggers.py         stops and exits: they wait for their turn, and run as arriving orders
+    trading/triggers.py         stops and exits: they wait in a queue, and run as arriving orders
     trading/matching.py         price-time matching: the one place where an order trades with the book
     trading/self_trade.py       what happens where an order meets one of its own account
     trading/endings.py          ends an order, and tells its list

@@ -51,7 +51,6 @@ from raftbook.vocabulary.event_bytes import decode_order, may_be_of_list, order_
 from raftbook.vocabulary.events import NO_INDICATION, SET_BY_ENGINE
 from raftbook.vocabulary.records import AccountRecord
 from raftbook.vocabulary.stamp_bytes import minute_of
-from raftbook.vocabulary.turns import let_others_run
 from raftbook.vocabulary.types import (
     ALL_ACCOUNTS,
     DAY_NS,
@@ -70,6 +69,7 @@ from raftbook.vocabulary.types import (
     Side,
     row_of,
 )
+from raftbook.vocabulary.yielding import let_others_run
 
 if TYPE_CHECKING:
     from mypy_extensions import i64

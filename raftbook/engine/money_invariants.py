@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 from raftbook.engine.instrument.contract import NO_EXPOSURE
 from raftbook.vocabulary.codes import BUY, ENDED, NONE, OPEN, SELL
-from raftbook.vocabulary.turns import let_others_run
 from raftbook.vocabulary.types import CLEARING_LEVEL, DEBTS_LEVEL, MAX_INTEGER, WINNING_PRICE
+from raftbook.vocabulary.yielding import let_others_run
 
 if TYPE_CHECKING:
     from raftbook.engine.instrument.contract import Contract, Exposure

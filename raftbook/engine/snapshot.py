@@ -75,7 +75,6 @@ from raftbook.vocabulary.snapshot_rows import (
     read_row,
     write_row,
 )
-from raftbook.vocabulary.turns import let_others_run
 from raftbook.vocabulary.types import (
     CLOSED_BYTES_LEVEL,
     LIVE_STATUSES,
@@ -85,6 +84,7 @@ from raftbook.vocabulary.types import (
     Number,
     row_of,
 )
+from raftbook.vocabulary.yielding import let_others_run
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -127,7 +127,7 @@ def take_snapshot(state: State, sessions: Sessions) -> list[PlainValue]:
             rows.append(order if keeps_bytes and order_id not in closed.entered_terms else closed.row(order))
         if rows:
             closed_rows.append([name, rows])
-    turns = {book.symbol: turn for turn, book in enumerate(state.timetable.unpaid)}
+    ranks = {book.symbol: rank for rank, book in enumerate(state.timetable.unpaid)}
     values: list[PlainValue] = [
         level + _ABOVE_LEVEL if has_keys else _VERSION_WITHOUT_KEYS,
         writer.log_index,
@@ -137,7 +137,7 @@ def take_snapshot(state: State, sessions: Sessions) -> list[PlainValue]:
         closed.kept,
         [[origin, sequence] for origin, sequence in sorted(state.watermarks.items())],
         [
-            _book_to_list(state, book, known_net_quantity[book.symbol], turns.get(book.symbol))
+            _book_to_list(state, book, known_net_quantity[book.symbol], ranks.get(book.symbol))
             for book in state.catalog.unarchived()
         ],
         closed_rows,
@@ -165,7 +165,7 @@ def _what_was_bought(cursor: Cursor, closed: bytes) -> tuple[i64, str, i64]:
     return order_id, symbol, filled if side == BUY else -filled
 
 
-def _book_to_list(state: State, book: OrderBook, known_net_quantity: int, turn: int | None) -> list[PlainValue]:
+def _book_to_list(state: State, book: OrderBook, known_net_quantity: int, rank: int | None) -> list[PlainValue]:
     """`known_net_quantity` is what the closed orders in the snapshot had bought minus what they had sold."""
     closed_net_quantity: int = book.listing.closed_net_quantity  # Compiled, its own type holds only 64 bits.
     stops, level = book.stops(), state.feature_level
@@ -185,7 +185,7 @@ def _book_to_list(state: State, book: OrderBook, known_net_quantity: int, turn: 
         [*book.due_lists],
         [[stop.order_id, book.trail_of(stop).best_price(stop)] for stop in stops if stop.is_trailing],
     ]
-    venue = _venue_of(state, book, turn, _unfinished_of(state, book))
+    venue = _venue_of(state, book, rank, _unfinished_of(state, book))
     first_ids: list[PlainValue] = [book.trail_of(stop).first_trade_id(stop) for stop in stops if stop.is_trailing]
     for_corrections: list[PlainValue] = [
         book.standing.packed(book.phase) or None,
@@ -203,7 +203,7 @@ def _unfinished_of(state: State, book: OrderBook) -> PlainValue:
     return None if level5 is None else level5.unfinished_in(book)
 
 
-def _venue_of(state: State, book: OrderBook, turn: int | None, unfinished: PlainValue) -> list[PlainValue] | None:
+def _venue_of(state: State, book: OrderBook, rank: int | None, unfinished: PlainValue) -> list[PlainValue] | None:
     """A VenueRow. None if it would be empty."""
     contract, level = book.listing.contract, state.feature_level
     correctable: PlainValue = None
@@ -214,7 +214,7 @@ def _venue_of(state: State, book: OrderBook, turn: int | None, unfinished: Plain
         None if book.calendar is None else plain(book.calendar.schedule, level),
         or_none(book.volatile_since),
         None if contract is None else contract.settlement_price,
-        turn,
+        rank,
         plain([PositionRow(position.account, position.quantity, position.paid) for position in holders], level),
         plain(book.halt, level),
         unfinished,
@@ -625,9 +625,9 @@ def _restore_venue(state: State, book: OrderBook, row: VenueRow) -> None:
 
 def _restore_unpaid(state: State, rows: list[BookRow]) -> None:
     venues = {row.instrument.symbol: row.venue for row in rows if row.venue is not None}
-    turns = [(venue.turn, symbol) for symbol, venue in venues.items() if venue.turn is not None]
-    for place, (turn, symbol) in enumerate(sorted(turns)):
-        if turn != place:
+    ranks = [(venue.turn, symbol) for symbol, venue in venues.items() if venue.turn is not None]
+    for place, (rank, symbol) in enumerate(sorted(ranks)):
+        if rank != place:
             raise ValueError("snapshot: the contracts that are to be paid do not count up from 0")
         state.timetable.add_unpaid(state.books[symbol])
 

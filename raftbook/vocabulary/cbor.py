@@ -9,7 +9,7 @@ import cbor2
 from librt.strings import BytesWriter, read_i32_be, read_i64_be, write_i16_be, write_i32_be, write_i64_be
 from mypy_extensions import i64
 
-from raftbook.vocabulary.turns import let_others_run
+from raftbook.vocabulary.yielding import let_others_run
 
 if TYPE_CHECKING:
     from collections.abc import Callable

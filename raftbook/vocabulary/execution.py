@@ -254,7 +254,7 @@ class Execution:
         return self._events
 
     def each_event(self) -> Iterator[Event]:
-        """The events, each decoded only when its turn comes. An uncross can have millions."""
+        """The events, each decoded only when it is read. An uncross can have millions."""
         if self.result is None:
             yield from self.events
             return

@@ -4,7 +4,7 @@ The rows of records and orders take their fields from the declarations of those 
 A row gets a new field as a record does (layouts.py).
 
 `Any` and `list[Any]` stand for lists that may be long. The engine reads their items one by one, so that other threads
-get their turn (turns.py).
+can run (yielding.py).
 """
 
 from __future__ import annotations

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 from raftbook.engine.sessions.table import forget_time
 from raftbook.engine.state.order import Order
 from raftbook.vocabulary.event_bytes import decode_report
-from raftbook.vocabulary.turns import let_others_run
 from raftbook.vocabulary.types import MOST_SESSIONS, MOST_SESSIONS_OF_ACCOUNT, SESSIONS_LEVEL
+from raftbook.vocabulary.yielding import let_others_run
 
 if TYPE_CHECKING:
     from raftbook.engine.sessions.session import Session

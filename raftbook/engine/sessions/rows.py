@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from raftbook.engine.sessions.session import Session
 from raftbook.engine.state.order import Order
 from raftbook.vocabulary.snapshot_rows import SessionRow, plain, read_row, write_row
-from raftbook.vocabulary.turns import let_others_run
+from raftbook.vocabulary.yielding import let_others_run
 
 if TYPE_CHECKING:
     from raftbook.engine.sessions.table import Sessions

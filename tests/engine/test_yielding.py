@@ -1,4 +1,4 @@
-"""A thread that takes in a large state leaves turns to the others, also where the engine is machine code."""
+"""A thread that loads a large state yields to other threads, also where the engine is machine code."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from raftbook.engine import Entry, Exchange, Run
 from raftbook.engine.state.order import Order
 from raftbook.trials.simulation.workload import OrderFlow
 from raftbook.vocabulary.cbor import load_in_pieces
-from raftbook.vocabulary.turns import let_others_run
+from raftbook.vocabulary.yielding import let_others_run
 from tests.engine.exchanges import backed_exchange
 
 
@@ -24,23 +24,23 @@ def exchange_with_orders() -> Exchange:
     return exchange
 
 
-def turns_of(work) -> int:
+def yields_of(work) -> int:
     """How often Python is called for the sake of others; machine code is seen as well."""
-    turns = 0
+    yields = 0
 
     def count(frame, event, _argument):
-        nonlocal turns
-        turns += event == "call" and frame.f_code is let_others_run.__code__
+        nonlocal yields
+        yields += event == "call" and frame.f_code is let_others_run.__code__
 
     sys.setprofile(count)
     try:
         work()
     finally:
         sys.setprofile(None)
-    return turns
+    return yields
 
 
-def test_it_is_python_and_never_machine_code():
+def test_let_others_run_is_never_compiled():
     assert type(let_others_run) is FunctionType
 
 
@@ -49,42 +49,42 @@ def live_orders(exchange: Exchange) -> int:
 
 
 @pytest.mark.wide
-def test_a_check_of_the_state_leaves_turns_for_every_account_every_order_and_every_one_that_waits():
+def test_state_check_yields_for_every_account_order_and_waiting_order():
     exchange = exchange_with_orders()
     sides = [side for book in exchange.books.values() for side in (book.bids, book.asks)]
     levels = sum(len(list(side.best_levels())) + 1 for side in sides)  # And those without a price.
     assert live_orders(exchange) > 50
     # All orders; the open ones of each account (twice), group and queue; each queue; each book and its four trees.
     of_orders = len(exchange.registry.orders) + 4 * live_orders(exchange) + levels + 5 * len(exchange.books)
-    assert turns_of(exchange.check) == of_orders + len(exchange.registry.accounts)
+    assert yields_of(exchange.check) == of_orders + len(exchange.registry.accounts)
 
 
-def turns_for_orders(exchange: Exchange) -> int:
+def yields_for_orders(exchange: Exchange) -> int:
     """Each is read and sorted. A live one is also taken in, grouped and queued. All are in one range of ids."""
     return 2 * len(exchange.registry.orders) + 3 * live_orders(exchange) + 1
 
 
 @pytest.mark.wide
-def test_a_restore_leaves_turns_for_every_order():
+def test_restore_yields_for_every_order():
     exchange = exchange_with_orders()
     snapshot = exchange.to_snapshot()
-    of_check, of_restore = turns_of(exchange.check), turns_of(lambda: Exchange.from_snapshot(snapshot))
-    assert of_restore == of_check + turns_for_orders(exchange) + len(exchange.registry.accounts)
+    of_check, of_restore = yields_of(exchange.check), yields_of(lambda: Exchange.from_snapshot(snapshot))
+    assert of_restore == of_check + yields_for_orders(exchange) + len(exchange.registry.accounts)
 
 
-def test_a_restore_leaves_turns_for_every_balance_and_every_transfer():
+def test_restore_yields_for_every_balance_and_every_transfer():
     exchange = backed_exchange()
     snapshot = exchange.to_snapshot()
     _, balances, _, _, transfers = snapshot[-1]
     assert balances
     assert transfers
-    of_check, of_restore = turns_of(exchange.check), turns_of(lambda: Exchange.from_snapshot(snapshot))
-    assert of_restore == of_check + turns_for_orders(exchange) + len(exchange.registry.accounts) + len(balances) + len(
+    of_check, of_restore = yields_of(exchange.check), yields_of(lambda: Exchange.from_snapshot(snapshot))
+    assert of_restore == of_check + yields_for_orders(exchange) + len(exchange.registry.accounts) + len(balances) + len(
         transfers
     )
 
 
 @pytest.mark.wide
-def test_the_decoding_of_a_snapshot_leaves_a_turn_for_every_piece():
+def test_snapshot_decoding_yields_for_every_piece():
     raw = cbor2.dumps([0] * 1_000_000)
-    assert turns_of(lambda: load_in_pieces(raw, max_depth=2)) > 10
+    assert yields_of(lambda: load_in_pieces(raw, max_depth=2)) > 10
