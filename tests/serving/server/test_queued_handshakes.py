@@ -15,7 +15,7 @@ from tests.tiers import needs_linux
 
 
 class EndlessQueue(listening.Handshakes):
-    async def turn(self):
+    async def wait_for_slot(self):
         await asyncio.Event().wait()
 
 

@@ -220,7 +220,7 @@ async def test_a_few_handshakes_begin_in_each_turn_and_the_newest_go_first():
     handshakes, begun = listening.Handshakes(), []
 
     async def begin(number: int) -> None:
-        await handshakes.turn()
+        await handshakes.wait_for_slot()
         begun.append(number)
 
     tasks = [asyncio.create_task(begin(number)) for number in range(50)]
