@@ -25,7 +25,7 @@ def name_of_position(account: str, symbol: str) -> str:
 
 
 class Positions:
-    """The positions in one contract or in all, for a read that takes turns while the exchange goes on.
+    """The positions in one contract or in all, for a read that yields while the exchange goes on.
 
     `symbols` are the contracts that have holders when this is made, sorted.
     """

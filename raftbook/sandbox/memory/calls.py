@@ -21,7 +21,7 @@ from raftbook.serving.doors.v1.door import Router, door_of_node
 from raftbook.serving.doors.v1.http.endpoint import Copy, EndpointRoute, Handler, HttpAnswer, Reading
 from raftbook.serving.doors.v1.reading.query import Query
 from raftbook.serving.server.conversation import IS_HANDSHAKE, Begin
-from raftbook.serving.server.formats.long_lists import has_parts, pieces_in_turns
+from raftbook.serving.server.formats.long_lists import has_parts, sliced_pieces
 from raftbook.serving.server.formats.media_types import JSON
 from raftbook.serving.server.formats.problems import problem_of, problem_response, unexpected
 from raftbook.serving.server.formats.slices import pieces_of
@@ -38,7 +38,7 @@ _TARGETS_KEPT: Final = 1_024
 
 
 class _Desk(NodeDesk):
-    """A node holds a single command for a turn of its loop, to enter it with those of others. Here are no others."""
+    """A node holds a single command for one loop iteration, to enter it with those of others. Here are no others."""
 
     def submit(
         self,
@@ -79,7 +79,7 @@ class Calls:
                 result = await result.read()
             if type(result) is HttpAnswer:
                 if has_parts(result.document):
-                    content = b"".join([one async for one in pieces_in_turns(result.document, JSON, self._desk.slices)])
+                    content = b"".join([one async for one in sliced_pieces(result.document, JSON, self._desk.slices)])
                 else:
                     content = b"".join(pieces_of(result.document, JSON))
                 return result.status, result.log_index, result.headers, content

@@ -47,7 +47,7 @@ def _must_wait(service: Service, caller: Caller) -> bool:
     return not service.has_joined or service.submissions.has_batch_of(caller.name)
 
 
-async def _wait_for_turn(service: Service, caller: Caller, wait_s: float, *, follows_batches: bool = True) -> float:
+async def _wait_to_enter(service: Service, caller: Caller, wait_s: float, *, follows_batches: bool = True) -> float:
     """Waits until the node has joined, and has executed the caller's batches. Raises RaftbookError.
 
     Returns the deadline for the reports, on the event loop's clock.
@@ -69,15 +69,15 @@ async def _batch_of(service: Service, caller: Caller, *, is_rest: bool) -> str |
     earlier parts of the request are already entered. The rest waits only briefly, and then queues behind them.
     """
     try:
-        takes_turns = await service.submissions.wait_before_batch(timeout_s=0.0 if is_rest else SUBMISSION_WAIT_S)
+        uses_batch_origin = await service.submissions.wait_before_batch(timeout_s=0.0 if is_rest else SUBMISSION_WAIT_S)
     except BusyError:
         if not is_rest:
             raise
-        takes_turns = False
+        uses_batch_origin = False
     if not is_rest:
         check_not_draining(service)
     caller.check_current()
-    return caller.name if takes_turns else None
+    return caller.name if uses_batch_origin else None
 
 
 async def _submit_together(
@@ -93,12 +93,12 @@ async def _submit_together(
 
     A large batch is entered in parts, so that other clients' commands can run in between. But a client that does not
     wait fetches its reports later by consecutive sequence numbers. So its batch is entered whole, under the origin for
-    batches, which takes turns with the other origins.
+    batches, which alternates with the other origins.
     """
     check_not_draining(service)
     # A batch that is entered whole need not wait for earlier batches: their common origin keeps them in order.
     is_whole = wait_s == 0 and len(commands) > PART
-    until = await _wait_for_turn(service, caller, wait_s, follows_batches=not is_whole)
+    until = await _wait_to_enter(service, caller, wait_s, follows_batches=not is_whole)
     stamps = [] if stamp is None else stamping.logged_batch(caller, stamp, len(commands))
     when_joined()
     clock = asyncio.get_running_loop().time
@@ -143,7 +143,7 @@ def _nothing(*_: object) -> None:
 class Reception:
     """Passes one connection's commands to the node, and answers them. `Visit.enter` has checked the caller's rights.
 
-    All commands that arrive in one turn of the loop go to the node together, and all reports of one turn are answered
+    All commands that arrive in one loop iteration go to the node together, and that iteration's reports are answered
     together.
     """
 
@@ -153,7 +153,7 @@ class Reception:
         self._caller = caller
         self._answer = answer
         self._arrived: list[Request] = []
-        """Commands that the node does not have yet. They go to it in this loop turn, unless they must wait."""
+        """Commands that the node does not have yet. They go to it in this loop iteration, unless they must wait."""
         self._behind_batches: set[Caller] = set()
         """Each `Request.caller` in `_arrived` that had an unexecuted batch when its command arrived."""
         self._without_terms: list[Request] = []
@@ -163,7 +163,7 @@ class Reception:
         """The groups that still have unanswered commands, by their first sequence number."""
         self._waiting_count = 0
         self._reported: list[tuple[_Entered, Sequence[Report]]] = []
-        """Reports that are answered in this turn."""
+        """Reports that are answered in this iteration."""
         self._alarm = Alarm()
 
     @property
@@ -194,7 +194,7 @@ class Reception:
         self._reported.clear()
 
     def hand_over(self) -> None:
-        """Enters the commands that have arrived, or lets them wait for their turn."""
+        """Enters the commands that have arrived, or lets them wait in a queue."""
         if self._holding is not None or not self._arrived:
             return
         if self._without_terms:
@@ -205,7 +205,7 @@ class Reception:
             # together for the batch.
             count = len(self._arrived) if self._service.has_joined else 1
             callers, self._behind_batches = [self._caller, *self._behind_batches], set()
-            self._holding = asyncio.create_task(self._enter_in_turn(self._arrived[:count], callers))
+            self._holding = asyncio.create_task(self._wait_and_enter(self._arrived[:count], callers))
             return
         arrived, self._arrived = self._arrived, []
         if self._service.draining:
@@ -233,12 +233,12 @@ class Reception:
                 raise
             return door_refusal(request.caller or self._caller, error)
 
-    async def _enter_in_turn(self, requests: list[Request], callers: list[Caller]) -> None:
+    async def _wait_and_enter(self, requests: list[Request], callers: list[Caller]) -> None:
         clock = asyncio.get_running_loop().time
         began_at = clock()
         try:
             for caller in callers:
-                await _wait_for_turn(self._service, caller, requests[0].wait_s)
+                await _wait_to_enter(self._service, caller, requests[0].wait_s)
         except Exception as error:  # noqa: BLE001 (it is the answer)
             self._answer(refused(requests, error))
         else:
@@ -253,7 +253,7 @@ class Reception:
         entered = _Entered(requests, asyncio.get_running_loop().time())
         commands = [request.command for request in requests]
         try:
-            self._caller.check_current()  # The key may have been revoked in this turn.
+            self._caller.check_current()  # The key may have been revoked in this iteration.
             for request in requests:
                 if request.caller is not None:
                     request.caller.check_current()
@@ -295,7 +295,7 @@ class Reception:
 
     def _take_reports(self, entered: _Entered, reports: Sequence[Report]) -> None:
         if not self._reported:
-            # Answer later in this turn, so that the node can first go on with the log.
+            # Answer later in this iteration, so that the node can first go on with the log.
             asyncio.get_running_loop().call_soon(self._tell)
         self._reported.append((entered, reports))
 

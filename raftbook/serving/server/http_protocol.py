@@ -78,7 +78,7 @@ class NodeHttpProtocol(ClientConnection):
         super().__init__(state, bodies, on_closed)
         self._parser: httptools.HttpRequestParser | None = self._new_parser()
         self._exchanges: deque[Exchange] = deque()
-        """Requests without a whole answer. The application works on the first; the others wait for their turn."""
+        """Requests without a whole answer. The application works on the first; the others wait in a queue."""
         self._incoming: Exchange | None = None
         """The request whose body is arriving. None if it is already answered, and the rest of its body is dropped."""
         self._offer: RequestHead | None = None

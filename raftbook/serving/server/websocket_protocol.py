@@ -7,7 +7,7 @@ This file limits the work that a client can cause without the door seeing it:
 
 | limit | when it is exceeded |
 |---|---|
-| SLICE_BYTES of input in one turn of the loop | the rest waits for the next turn, and reading pauses |
+| SLICE_BYTES of input in one loop iteration | the rest waits for the next iteration, and reading pauses |
 | MAX_CONTROL_FRAMES_PER_S: pings and pongs | close (1008) |
 | MAX_TINY_FRAGMENTS_PER_S, in the middle of messages | close (1008) |
 | MAX_FRAGMENTS of a message | close (1009) |
@@ -63,7 +63,7 @@ LEAVING_CLOSE_TIMEOUT_S: Final = 1.0
 """The shorter close timeout during a shutdown, which does not wait for clients that do not read."""
 
 SLICE_BYTES: Final = 8 << 10
-"""The most input that is parsed in one turn of the loop. In the smallest frames, of 6 bytes, it takes about 15 ms."""
+"""The most input that is parsed in one loop iteration. In the smallest frames, of 6 bytes, it takes about 15 ms."""
 BACKLOG_SLICE_BYTES: Final = 1 << 18
 MAX_CONTROL_FRAMES_PER_S: Final = 200
 TINY_FRAGMENT_BYTES: Final = 16
@@ -87,7 +87,7 @@ class NodeWebSocketProtocol(ClientConnection):
         self._conversation: Conversation | None = None
         self._holding: asyncio.Task[None] | None = None
         self._untaken = b""
-        """Received bytes that are not processed yet. They wait for a loop turn, the door, or the rest of a frame."""
+        """Received bytes, not yet processed. They wait for a loop iteration, the door, or the rest of a frame."""
         self._is_paused = False
         self._fragments: list[bytes] = []
         self._is_text = False
@@ -141,7 +141,7 @@ class NodeWebSocketProtocol(ClientConnection):
         vars(self._library).clear()
 
     def _end_conversation(self) -> None:
-        """Marks the socket closed. The door is told in a later turn of the loop, since it may be writing right now."""
+        """Marks the socket closed. The door is told in a later loop iteration, since it may be writing right now."""
         self._is_open, self._hear_pings = False, None
         conversation, self._conversation = self._conversation, None
         if conversation is not None:
@@ -190,7 +190,7 @@ class NodeWebSocketProtocol(ClientConnection):
             self.transport.resume_reading()
 
     def _take(self) -> None:
-        """Processes one loop turn's share of the buffered input: SLICE_BYTES, or a single larger frame."""
+        """Processes one loop iteration's share of the buffered input: SLICE_BYTES, or a single larger frame."""
         came = data = self._untaken
         if len(came) > SLICE_BYTES:
             data = came[: max(SLICE_BYTES, min(frame_bytes(came, 0) or 0, MAX_WHOLE_FRAME_BYTES))]
@@ -323,7 +323,7 @@ class NodeWebSocketProtocol(ClientConnection):
     def _send_soon(self) -> None:
         if self._backlog and not self._is_sending and self.writable.is_set():
             self._is_sending = True
-            self.state.write_in_turn(self._send_backlog)
+            self.state.queue_write(self._send_backlog)
 
     def _send_backlog(self) -> None:
         """Writes one slice of the backlog. More could stall the loop, since TLS encrypts all that it gets at once."""

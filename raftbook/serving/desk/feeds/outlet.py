@@ -32,7 +32,7 @@ class Outlet:
         self.flush()
 
     def say_soon(self, message: Json, encoding: Encoding) -> None:
-        """Writes the message at the end of this turn of the loop, together with others."""
+        """Writes the message at the end of this loop iteration, together with others."""
         self.write_soon(encoding.frame(message))
 
     def write_soon(self, frames: bytes) -> None:
@@ -44,7 +44,7 @@ class Outlet:
     def queue(self, frames: bytes) -> bool:
         """Queues frames until `flush`. Returns True if nothing was queued before.
 
-        A delivery may flush some turns of the loop later. So flush before you write to the connection in another way.
+        A delivery may flush some loop iterations later. So flush before you write to the connection in another way.
         """
         self._queued.append(frames)
         return len(self._queued) == 1

@@ -52,7 +52,7 @@ TICK_S: Final = 1.0
 JOIN_S: Final = 5.0
 _PROPERTY: Final = "combined"
 _AT_ONCE: Final = 32
-"""How many subscriptions are made in one turn of the loop."""
+"""How many subscriptions are made in one loop iteration."""
 
 _UNKNOWN_PROPERTY: Final = Fault(400, 0, "Unknown property")
 _NO_BOOLEAN: Final = Fault(400, 1, "Invalid value type: expected Boolean")

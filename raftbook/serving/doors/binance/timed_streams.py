@@ -27,7 +27,7 @@ from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.records import Instrument
 
 _AT_ONCE: Final = 64
-"""How many tickers are written in one turn of the loop."""
+"""How many tickers are written in one loop iteration."""
 
 
 class Timed(Stream):
@@ -178,7 +178,7 @@ async def _summarize(source: Source, streams: Sequence[Summaries], desk: NodeDes
     for instrument in wanted:
         answers[instrument.symbol] = write(instrument)
         if len(answers) % _AT_ONCE == 0:
-            await desk.slices.turn()
+            await desk.slices.yield_now()
     for stream in streams:
         stream.take(answers, now // MILLISECOND_NS)
 

@@ -2,8 +2,8 @@
 """The open requests of one connection to /ws-api/v3: who signed them, and how they are answered.
 
 `order.place` and `order.cancel` take the desk's short way, without a task, a future or a timer. Every other request has
-a task, which begins in the next turn of the loop. Requests must begin in their order, so an order that comes before
-that turn gets a task too. With or without a task, all commands enter through the connection's visit, in one queue.
+a task, which begins in the next loop iteration. Requests must begin in their order, so an order that comes before
+that iteration gets a task too. With or without a task, all commands enter through the connection's visit, in one queue.
 """
 
 from __future__ import annotations
@@ -164,7 +164,7 @@ class OpenRequests:
         given.pop("returnRateLimits", None)
         return signer
 
-    # Answers. Those of one turn of the loop are written at once.
+    # Answers. Those of one loop iteration are written at once.
 
     def answer_orders(self, requests: Sequence[Request]) -> None:
         for request in requests:

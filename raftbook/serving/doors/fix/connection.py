@@ -75,7 +75,7 @@ class FixConnection(ClientConnection):
         self.wake()
 
     def wake(self) -> None:
-        """Polls the session in the next turn of the loop."""
+        """Polls the session in the next loop iteration."""
         if not self._is_woken:
             self._is_woken = True
             self.loop.call_soon(self._poll_when_woken)

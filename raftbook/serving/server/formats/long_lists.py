@@ -10,7 +10,7 @@ from raftbook.serving.server.formats.slices import MAP, Slices, pieces_of
 from raftbook.vocabulary.cbor import ARRAY, head
 
 PART_ROWS: Final = 100
-"""The number of rows that are built in one turn of the loop. It takes up to 10 ms."""
+"""The number of rows that are built in one loop iteration. It takes up to 10 ms."""
 HELD_BYTES: Final = 1 << 20
 """An answer up to this size is buffered, and sent with its length."""
 
@@ -51,7 +51,7 @@ def has_parts(document: object) -> bool:
     return type(document) is Parts or (type(document) is dict and Parts in map(type, document.values()))
 
 
-async def pieces_in_turns(document: object, media_type: str, slices: Slices) -> AsyncGenerator[bytes]:
+async def sliced_pieces(document: object, media_type: str, slices: Slices) -> AsyncGenerator[bytes]:
     """Yields the encoded document in chunks, and lets other work run between the batches of its Parts."""
     is_cbor = media_type == CBOR
     if type(document) is Parts:
@@ -62,7 +62,7 @@ async def pieces_in_turns(document: object, media_type: str, slices: Slices) -> 
         for place, (name, member) in enumerate(document.items()):
             key = b"".join(pieces_of(name, media_type))
             yield key if is_cbor else b"%b%b:" % (b"," if place else b"", key)
-            async for piece in pieces_in_turns(member, media_type, slices):
+            async for piece in sliced_pieces(member, media_type, slices):
                 yield piece
         if not is_cbor:
             yield b"}"
@@ -75,7 +75,7 @@ async def _rows(parts: Parts, media_type: str, slices: Slices) -> AsyncIterator[
     for first in range(0, len(parts.names), parts.at_once):
         make = await parts.prepare(parts.names[first : first + parts.at_once])
         if first or not slices.may_read_now(len(parts.names)):
-            await slices.turn_of_list(len(parts.names))
+            await slices.yield_for_list(len(parts.names))
         if rows := make():
             yield len(rows), b"".join(pieces_of(rows, media_type))
 

@@ -20,7 +20,7 @@ def response_of(pieces: Sequence[bytes], status: int, media_type: str, headers: 
 
 
 class _LongResponse(Response):
-    """Sends one piece in each turn of the loop."""
+    """Sends one piece in each loop iteration."""
 
     def __init__(self, pieces: Sequence[bytes], status: int, media_type: str, headers: Mapping[str, str]) -> None:
         super().__init__(None, status, {**headers, "content-length": str(sum(map(len, pieces)))}, media_type)

@@ -4,8 +4,8 @@ A read first declares its size: the most orders or price levels that it will loo
 
 | size                | who reads the state                  | when                                    |
 |---------------------|--------------------------------------|-----------------------------------------|
-| up to SMALL_READING | the loop                             | at once, unless this turn has had many  |
-| up to LARGEST_COPY  | the loop                             | one at a time, with clients in turn     |
+| up to SMALL_READING | the loop                             | at once, unless many just ran           |
+| up to LARGEST_COPY  | the loop                             | one at a time, alternating by client    |
 | larger              | a forked child, from its own memory  | the same, in a queue of their own       |
 
 Most of the time goes into turning orders, events and reports into JSON or CBOR. So a handler returns them as Items,
@@ -33,19 +33,19 @@ from raftbook.serving.server.formats.media_types import CBOR
 from raftbook.vocabulary.cbor import ARRAY, head
 
 SLICE_BYTES: Final = 1 << 17
-"""The bytes of an answer that are encoded in one turn of the loop. It takes 2 to 4 ms."""
+"""The bytes of an answer that are encoded in one loop iteration. It takes 2 to 4 ms."""
 FIRST_SLICE_BYTES: Final = 1 << 13
-"""The first slice is smaller, because many answers may begin in one turn of the loop."""
+"""The first slice is smaller, because many answers may begin in one loop iteration."""
 SMALL_READING: Final = 500
 """A read request that looks at up to this many orders does not queue behind larger ones."""
 LARGEST_COPY: Final = 5_000
 """The most orders that the loop itself copies for one read. It takes up to 15 ms, about as long as a fork."""
-SMALL_IN_A_TURN: Final = 2_000
-"""The total size of the small reads that may start at once in one turn of the loop. Further ones wait."""
+SMALL_PER_ITERATION: Final = 2_000
+"""The total size of the small reads that may start at once in one loop iteration. Further ones wait."""
 TINY_READING: Final = 20
 """A read of up to this many orders never waits, since it costs no more than its request."""
 PART: Final = 500
-"""The number of values of a long list that are processed in one turn of the loop."""
+"""The number of values of a long list that are processed in one loop iteration."""
 
 _T = TypeVar("_T")
 _TOGETHER: Final = 16
@@ -107,63 +107,63 @@ class Slices:
         self.may_fork = CAN_FORK
         self._slice, self._long_lists = asyncio.Lock(), asyncio.Lock()
         self._small, self._large, self._forked = _Queue(), _Queue(), _Queue()
-        self._read_in_turn = 0
+        self._read_in_iteration = 0
 
-    async def turn(self) -> None:
-        """Waits until the caller may hold the loop for a slice. Callers take turns in the order of their arrival."""
+    async def yield_now(self) -> None:
+        """Yields to the event loop until the caller may hold it for a slice. Callers resume in order of arrival."""
         async with self._slice:
             await asyncio.sleep(0)
 
-    async def turn_of_list(self, size: int) -> None:
-        """Waits for a long list's turn, like `turn`.
+    async def yield_for_list(self, size: int) -> None:
+        """Yields before a slice of a long list, like `yield_now`.
 
         All long lists share one place in the queue, so any number of them delay another read by only one slice.
         """
         async with self._long_lists if size > LARGEST_COPY else nullcontext():
-            await self.turn()
+            await self.yield_now()
 
     def may_read_now(self, size: int) -> bool:
-        """Whether a read of `size` orders may start at once. If so, it is charged to this turn's budget."""
+        """Whether a read of `size` orders may start at once. If so, it is charged to this iteration's budget."""
         if size <= TINY_READING:
             return True
-        if size > SMALL_READING or self._read_in_turn + size > SMALL_IN_A_TURN:
+        if size > SMALL_READING or self._read_in_iteration + size > SMALL_PER_ITERATION:
             return False
-        if not self._read_in_turn:
-            asyncio.get_running_loop().call_soon(self._begin_turn)
-        self._read_in_turn += size
+        if not self._read_in_iteration:
+            asyncio.get_running_loop().call_soon(self._begin_iteration)
+        self._read_in_iteration += size
         return True
 
-    def _begin_turn(self) -> None:
-        self._read_in_turn = 0
+    def _begin_iteration(self) -> None:
+        self._read_in_iteration = 0
 
     @asynccontextmanager
     async def reading(self, client: str, size: int) -> AsyncIterator[None]:
         """Waits until a read of `size` orders may run. Large reads enter this context one at a time.
 
-        The work inside must be short, or call `turn` between its steps.
+        The work inside must be short, or call `yield_now` between its steps.
         """
         if self.may_read_now(size):
             yield
         elif size <= SMALL_READING:
             async with self._small.place(client):
-                await self.turn()
+                await self.yield_now()
             yield
         else:
             async with self._large.place(client):
-                await self.turn()
+                await self.yield_now()
                 yield
 
     async def pieces(self, client: str, size: int, begin: Callable[[], Iterable[bytes]]) -> list[bytes]:
         """Runs a read of `size` orders, on the loop or in a forked child, and returns the answer in chunks.
 
-        `begin` is called on the loop when the read has its turn. It must be quick, and return a lazy iterable such as a
+        `begin` runs on the loop when the read leaves the queue. It must be quick, and return a lazy iterable such as a
         generator. Up to its first piece, that sees the same state as `begin`. Raises as `written_by_child` does.
         """
         if size <= LARGEST_COPY or not self.may_fork:
             async with self.reading(client, size):
                 return await self._collected(begin())
         async with self._forked.place(client):
-            await self.turn()
+            await self.yield_now()
             return await written_by_child(_in_slices(begin()))
 
     async def values(self, client: str, size: int, begin: Callable[[], Iterable[bytes]]) -> Sequence[bytes]:
@@ -172,19 +172,19 @@ class Slices:
             async with self.reading(client, size):
                 return list(begin())
         async with self._forked.place(client):
-            await self.turn()
+            await self.yield_now()
             parts, packed = await written_by_child(_packed_parts(begin())), Packed()
             parts.reverse()
             while parts:
                 packed.extend(msgspec.msgpack.decode(parts.pop()))
-                await self.turn()
+                await self.yield_now()
         return packed
 
     async def parts(self, values: Sequence[_T]) -> AsyncIterator[Sequence[_T]]:
         """Yields the values in batches of PART, and lets other work run between them."""
         for first in range(0, len(values), PART):
             if first:
-                await self.turn()
+                await self.yield_now()
             yield values[first : first + PART]
 
     async def encoded(self, document: object, media_type: str) -> list[bytes]:
@@ -201,7 +201,7 @@ class Slices:
             if size_bytes >= SLICE_BYTES:
                 collected.append(b"".join(written))
                 written, size_bytes = [], 0
-                await self.turn()
+                await self.yield_now()
         return [*collected, b"".join(written)] if written or not collected else collected
 
 

@@ -15,7 +15,7 @@ from raftbook.serving.doors.binance.common.forms import check_forms
 from raftbook.serving.doors.binance.common.keys import Signatures
 from raftbook.serving.doors.binance.common.rate_limits import RateLimits
 from raftbook.serving.doors.binance.common.time_unit import in_microseconds
-from raftbook.serving.server.formats.long_lists import has_parts, pieces_in_turns
+from raftbook.serving.server.formats.long_lists import has_parts, sliced_pieces
 from raftbook.serving.server.formats.media_types import JSON
 from raftbook.vocabulary.types import Role
 
@@ -29,7 +29,7 @@ class Backend:
         self.keys = Signatures(desk)
         self.limits = limits
         self.rules = rules_of(desk.reads)
-        self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._account_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     def call(self, request: Request, given: dict[str, str], caller: Caller, signer: Signer | None) -> Call:
         if self.rules is not None:
@@ -54,13 +54,13 @@ class Backend:
         if has_microseconds:
             document = in_microseconds(document)
         if request.role is not Role.TRADE and has_parts(document):
-            return pieces_in_turns(document, JSON, self.desk.slices)
+            return sliced_pieces(document, JSON, self.desk.slices)
         return await self.desk.encoded(caller, document, JSON)
 
     async def _handle_by_rules(self, request: Request, call: Call) -> object:
-        """The commands of an account take turns, so that the filters count the orders that were sent just before."""
+        """An account's commands run one at a time, so that the filters count the orders sent just before."""
         if request.role is Role.TRADE:
-            async with self._turns.setdefault(call.known_signer.account, asyncio.Lock()):
+            async with self._account_locks.setdefault(call.known_signer.account, asyncio.Lock()):
                 document = await request.handle(call)
         else:
             document = await request.handle(call)

@@ -157,7 +157,7 @@ async def _with_status(call: Call) -> list[str]:
 
     symbols = _named(call)
     if symbols is None:
-        await call.desk.slices.turn()
+        await call.desk.slices.yield_now()
         symbols = (pair_symbols if wanted in (None, ended) else live_pairs)(call.reads.state)
     found: list[str] = []
     async for part in call.desk.slices.parts(symbols):

@@ -68,7 +68,7 @@ The answer to the TestRequest after the Logon ends the wait too: a client with a
 """
 STEPS_A_POLL: Final = 128
 BYTES_A_POLL: Final = 64 << 10
-"""A poll ends after either, so that other connections get their turn."""
+"""A poll ends after either, so that other connections are served."""
 
 _MAX_KIND_CHARACTERS: Final = 8
 _ANSWERED: Final = ""
@@ -280,7 +280,7 @@ class Session:
             self._refuse(reason, logout_number or (1 if self._logon.number == 1 else None))
 
     def send(self, message: Outgoing | Iterator[Outgoing]) -> None:
-        """Queues an own message. Those of an iterator are made when their turn comes. A Logout ends the session."""
+        """Queues an own message. Those of an iterator are made just before they are sent. A Logout ends the session."""
         if self._state in (_OPEN, _DECIDING):
             message = _routed(message, self.route) if self.route else message
             self._own.append(message)
@@ -395,7 +395,7 @@ class Session:
     def _end_of_fill(self, first: int, stop: int) -> int:
         """The Logon of a continued session ends a gap fill, since a ResendRequest may follow it.
 
-        QuickFIX counts an early Logon when its turn comes, and then ignores the gap fill that begins with it. But it
+        QuickFIX counts an early Logon when its number is next, then ignores the gap fill that begins with it. But it
         does not count an early ResendRequest. It would see a new gap, and the fill of that would skip the next answer.
         """
         logon = self._logon_number
@@ -561,7 +561,7 @@ class Session:
                 self.send(reject.message())
                 self.log_out(reject.text)
             elif number > expected and not is_reset:
-                self._ask_for_resend(number)  # It is rejected when it comes again, in its turn.
+                self._ask_for_resend(number)  # It is rejected when it comes again, in sequence.
             else:
                 service.reject(reject, self.next_incoming)
 

@@ -26,7 +26,7 @@ from raftbook.serving.doors.v1.reading.body import has_no_fields
 from raftbook.serving.doors.v1.reading.proofs import key_in_headers
 from raftbook.serving.doors.v1.reading.query import PATH_PARAMETERS, READ_PARAMETERS, Parameter, Query, by_name
 from raftbook.serving.server.formats.bodies import has_body
-from raftbook.serving.server.formats.long_lists import has_parts, pieces_in_turns
+from raftbook.serving.server.formats.long_lists import has_parts, sliced_pieces
 from raftbook.serving.server.formats.media_types import CBOR, JSON, accepted_media_type
 from raftbook.serving.server.formats.problems import LOG_INDEX_HEADER, malformed
 from raftbook.serving.server.formats.responses import response_of, streamed_response
@@ -47,7 +47,7 @@ class HttpAnswer(NamedTuple):
 
 
 class Reading(NamedTuple):
-    """An answer that `read` makes from the state at one log index, when it is its turn. See slices.py.
+    """An answer that `read` makes from the state at one log index, after a wait in the queue. See slices.py.
 
     `size` is the largest number of orders that it may look at.
     """
@@ -171,7 +171,7 @@ async def _response(request: Request, answer: HttpAnswer, media_type: str) -> Re
         headers[LOG_INDEX_HEADER] = str(answer.log_index)
     desk, caller = desk_of(request.scope), caller_of(request.scope)
     if has_parts(answer.document):
-        pieces = pieces_in_turns(answer.document, media_type, desk.slices)
+        pieces = sliced_pieces(answer.document, media_type, desk.slices)
         return await streamed_response(pieces, media_type, headers, caller.check_current)
     body = await desk.encoded(caller, answer.document, media_type)
     return response_of(body, answer.status, media_type, headers)

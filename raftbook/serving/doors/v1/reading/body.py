@@ -36,7 +36,7 @@ from raftbook.vocabulary.cbor import ARRAY, WITHOUT_TAGS
 from raftbook.vocabulary.commands import Command
 
 PART: Final = 250
-"""How many commands of an array are read in one turn of the loop. It takes 2 ms in JSON, 4 ms in CBOR."""
+"""How many commands of an array are read in one loop iteration. It takes 2 ms in JSON, 4 ms in CBOR."""
 
 _MAX_DEPTH: Final = 4
 """An array of maps of plain values needs two. The orders of a list need two more."""
@@ -97,7 +97,7 @@ async def read_array(
     found: list[_ReadT | InvalidCommandError] = []
     for element in elements_from_cbor(body, most) if is_cbor else _elements_from_json(body, most):
         if found and len(found) % PART == 0:
-            await desk_of(request.scope).slices.turn()
+            await desk_of(request.scope).slices.yield_now()
         try:
             found.append(read(json_from_cbor(element) if is_cbor else element))
         except InvalidCommandError as error:

@@ -28,7 +28,7 @@ DATED_PATH: Final = "/dated-checkpoint"
 SECOND: Final = integer_parameter("second", "A second of log time that has begun.")._replace(required=True)
 HASHES_PER_PAGE: Final = 4_096
 _HASHES_AN_ORDER: Final = 50
-"""The digest of 50 hashes counts as the work for one order, when large reads take turns."""
+"""The digest of 50 hashes counts as the work for one order, in the queue of large reads."""
 
 _OF_CHECKPOINT: Final = (
     integer_parameter("size", f"The number of blocks: one of the last {TREES_KEPT} sizes. Default: the newest."),
@@ -76,7 +76,7 @@ class TapeHandlers(SigningHandlers):
             return self.sign(*self._live_books)
 
     async def _written(self, client: str, cluster_id: str, query: Query) -> tuple[str, int]:
-        """Returns the text of a checkpoint and its log index, once the client has had its turn."""
+        """Returns the text of a checkpoint and its log index, after the client's wait in the queue."""
         state, work, log_index = self._reads.state, 0, 0
         if query["hashes_from"] is not None:
             work += max(0, state.blocks.tree.size - query["hashes_from"]) // _HASHES_AN_ORDER

@@ -17,7 +17,7 @@ from raftbook.notary.voters import Voters
 from raftbook.serving.desk.feeds.outlet import Outlet
 from raftbook.serving.desk.service import Node
 from raftbook.serving.doors.v1.signed.tape import DATED_PATH, TapeHandlers
-from raftbook.serving.doors.v1.stream.cluster_watch import WATCHERS_A_TURN
+from raftbook.serving.doors.v1.stream.cluster_watch import WATCHERS_PER_ITERATION
 from raftbook.serving.server.formats.frames import Encoding
 from raftbook.vocabulary.types import SECOND_NS
 
@@ -82,5 +82,5 @@ class CheckpointWatch:
         for count, (outlet, encoding) in enumerate(list(self._watchers.items()), 1):
             outlet.queue(frames[encoding])
             outlet.flush()
-            if count % WATCHERS_A_TURN == 0:
+            if count % WATCHERS_PER_ITERATION == 0:
                 await asyncio.sleep(0)

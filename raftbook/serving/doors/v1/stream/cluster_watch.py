@@ -14,8 +14,8 @@ from raftbook.serving.server.formats.frames import Encoding
 
 INTERVAL_S: Final = 0.8
 """A page polls when it has heard nothing for a second."""
-WATCHERS_A_TURN: Final = 100
-"""Further watchers are told in the next turn of the loop, so that orders do not wait for all the writes."""
+WATCHERS_PER_ITERATION: Final = 100
+"""Further watchers are told in the next loop iteration, so that orders do not wait for all the writes."""
 
 
 class ClusterWatch:
@@ -43,10 +43,10 @@ class ClusterWatch:
 
     def _tell_some(self, untold: list[tuple[Outlet, tuple[Caller, Encoding]]]) -> None:
         frame = cache(self._frame)
-        for outlet, (caller, encoding) in untold[:WATCHERS_A_TURN]:
+        for outlet, (caller, encoding) in untold[:WATCHERS_PER_ITERATION]:
             outlet.queue(frame(encoding, sees_all=caller.sees_all))
             outlet.flush()
-        if rest := untold[WATCHERS_A_TURN:]:
+        if rest := untold[WATCHERS_PER_ITERATION:]:
             asyncio.get_running_loop().call_soon(self._tell_some, rest)
 
     def _frame(self, encoding: Encoding, *, sees_all: bool) -> bytes:

@@ -13,7 +13,7 @@ from raftbook.vocabulary.fields import pattern_of
 from raftbook.vocabulary.types import IDENTIFIER_PATTERN, SYMBOL_PATTERN
 
 SLICE_NAMES: Final = 2_500
-"""How many names are looked at in one turn of the loop."""
+"""How many names are looked at in one loop iteration."""
 
 NEXT_PAGE: Final = {CURSOR_HEADER: "If there is more: the `cursor` of the next page. A page may be short all the same."}
 CURSOR: Final = Parameter(
@@ -24,9 +24,9 @@ CURSOR: Final = Parameter(
 
 
 async def first_names(
-    names: Iterable[str], cursor: str | None, count: int, turn: Callable[[], Awaitable[None]]
+    names: Iterable[str], cursor: str | None, count: int, yield_now: Callable[[], Awaitable[None]]
 ) -> list[str]:
-    """The first `count` different names from `cursor` on. `names` must not change while this waits for `turn`."""
+    """The first `count` different names from `cursor` on. `names` must not change while this awaits `yield_now`."""
     unread, start = iter(names), cursor or ""
     first: list[str] = []
     while True:
@@ -35,7 +35,7 @@ async def first_names(
             first = list(dict.fromkeys(sorted(first + new)))[:count]
         if len(part) < SLICE_NAMES:
             return first
-        await turn()
+        await yield_now()
 
 
 def next_page(names: Sequence[str], limit: int) -> dict[str, str]:

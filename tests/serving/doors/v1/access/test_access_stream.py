@@ -82,7 +82,7 @@ async def test_watchers_of_the_cluster_share_messages_and_see_digests_only_with_
         told = [await stream.hear() for stream in (admin, alice, bob)]
         assert [one["cluster"]["nodes"][0]["digest"] is None for one in told] == [False, True, True]
         assert len(made) == 2
-        monkeypatch.setattr(cluster_watch, "WATCHERS_A_TURN", 1)
+        monkeypatch.setattr(cluster_watch, "WATCHERS_PER_ITERATION", 1)
         await bob.ask("watch_cluster", encoding="cbor")
         report = (await alice.ask("new", **order("watched")))["report"]
         assert (await bob.hear())["log_index"] == report["log_index"] > told[0]["log_index"]

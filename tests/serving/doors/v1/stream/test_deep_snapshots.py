@@ -78,7 +78,7 @@ async def test_a_snapshot_that_nobody_waits_for_any_more_is_given_up(deep_market
 async def test_subscribers_get_a_large_snapshot_in_turn_and_a_deaf_one_only_delays_them(
     deep_market, client, monkeypatch, is_cached
 ):
-    for name, value in (("SNAPSHOT_TURN_BYTES", 1), ("STEP_TAPE_BYTES", 0), ("SNAPSHOT_BYTES_PER_S", 10_000)):
+    for name, value in (("SNAPSHOT_SLICE_BYTES", 1), ("STEP_TAPE_BYTES", 0), ("SNAPSHOT_BYTES_PER_S", 10_000)):
         monkeypatch.setattr(stream_delivery, name, value)
     if is_cached:
         await client.ask("subscribe", **DEEP_BOOK)

@@ -13,7 +13,7 @@ import { stepInWords } from "../basics/reasons.js";
 /** @typedef {V1.Instrument & Partial<V1.Ticker>} Listing */
 /** @typedef {Record<string, (venue: Venue, listing: Listing) => unknown>} ListingActions */
 
-/** Each indication takes a request, so the auctions take turns. */
+/** Each indication takes a request, so the auctions alternate. */
 const INDICATIONS_AT_ONCE = 8;
 /** The node lists these needs once for a question. */
 const FOR_ALL_ANSWERS = new Set(["halted", "not_settled"]);
@@ -94,8 +94,8 @@ export function instrumentsView(venue) {
   async function loadIndications() {
     const wanted = new Set(found().slice(0, MOST_ROWS).filter(({ status }) => status === "auction").map(({ symbol }) => symbol));
     for (const symbol of indications.keys()) if (!wanted.has(symbol)) indications.delete(symbol);
-    const inTurn = [...[...wanted].filter((symbol) => !indications.has(symbol)), ...indications.keys()];
-    for (const symbol of inTurn.slice(0, INDICATIONS_AT_ONCE)) {
+    const inOrder = [...[...wanted].filter((symbol) => !indications.has(symbol)), ...indications.keys()];
+    for (const symbol of inOrder.slice(0, INDICATIONS_AT_ONCE)) {
       const { indication } = await venue.read(`/v1/book/${symbol}?depth=1`);
       indications.delete(symbol);
       indications.set(symbol, indication);

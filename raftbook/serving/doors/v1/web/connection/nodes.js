@@ -86,8 +86,8 @@ export class NodeList {
   moveOn() {
     this.#current.failures += 1;
     const from = this.#nodes.indexOf(this.#current);
-    const inTurn = [...this.#nodes.slice(from + 1), ...this.#nodes.slice(0, from + 1)];
-    this.#current = inTurn.reduce((best, node) => (node.failures < best.failures ? node : best));
+    const inOrder = [...this.#nodes.slice(from + 1), ...this.#nodes.slice(0, from + 1)];
+    this.#current = inOrder.reduce((best, node) => (node.failures < best.failures ? node : best));
     return this.#current;
   }
 }
