@@ -79,7 +79,7 @@ class Director:
         self._has_limits = has_limits
         self._network = PeerNetwork(plan.config.nodes)
         self._nodes = Nodes(folder, tasks, {name: getattr(self, name) for name in _CALLS}, self._network)
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
         """Held to trade, to reset, to kill a node and to add a fault, so that these never overlap."""
         self._resets = 0
         self._narration: asyncio.Task[None] | None = None
@@ -148,7 +148,7 @@ class Director:
     async def _narrate_leaders(self) -> None:
         named = None
         while len(self.urls) > 1:
-            async with self._turn:
+            async with self._lock:
                 with contextlib.suppress(RaftbookError):  # The node has just ended.
                     leader = (await self._nodes.call_one("status"))["leader"]
                     if leader in self._nodes.connected and leader != named:
@@ -162,7 +162,7 @@ class Director:
         played_at = time.monotonic()
         while True:
             await asyncio.sleep(_TICK_S if self._playbacks else max(_POLL_S, self._steps_at - time.monotonic()))
-            async with self._turn:
+            async with self._lock:
                 # If the machine was suspended or cannot keep up, the recording waits.
                 played_s, played_at = min(time.monotonic() - played_at, _STEP_S), time.monotonic()
                 for symbol, playback in self._playbacks.items():
@@ -196,12 +196,12 @@ class Director:
         check_symbol(symbol, self.plan.pairs)
         instrument = next(one for one in self.plan.config.instruments if one.symbol == symbol)
         target = checked_price(Decimal(text), instrument, self.plan.prices[symbol])
-        async with self._turn:
+        async with self._lock:
             resets, began_at = self._resets, time.monotonic()
             first = (await self._nodes.call_one("status"))["prices"].get(symbol, target)
         while True:
             await asyncio.sleep(max(0.0, min(_TICK_S, began_at + over_s - time.monotonic())))
-            async with self._turn:
+            async with self._lock:
                 if resets != self._resets:
                     raise ProblemError(409, "price_not_reached", "the sandbox was reset while the price moved")
                 left = max(0.0, 1 - (time.monotonic() - began_at) / over_s) if over_s else 0.0
@@ -223,7 +223,7 @@ class Director:
         self._steps_at = time.monotonic() + _STEP_S
 
     async def reset(self) -> dict[str, int]:
-        async with self._turn:
+        async with self._lock:
             await self._bring_back()
             serving, self._nodes.serving = self._nodes.serving, set()
             await self._nodes.call(serving, "close")
@@ -243,7 +243,7 @@ class Director:
             return {**document, "killed": await self.kill_leader(fault.seconds, asked_at)}
         if fault.kind == "partition":
             return {**document, "cut_off": await self._partition(fault.seconds)}
-        async with self._turn:
+        async with self._lock:
             if fault.kind == "disconnect":
                 await self._nodes.call_all("disconnect", fault.path or "")
             elif fault.kind in OF_STREAMS:
@@ -269,7 +269,7 @@ class Director:
         """Returns its id."""
         if len(self.urls) == 1:
             raise ProblemError(409, "one_node", "this sandbox has one node; start it with --nodes 3 to kill leaders")
-        async with self._turn:
+        async with self._lock:
             leader = await self._leader_to_fail()
             narrator.info("fault: the leader %s is killed", leader)
             if leader == asked_at:
@@ -285,7 +285,7 @@ class Director:
         if len(self.urls) < 3:
             detail = "a partition needs three nodes, so that two can trade on; start the sandbox with --nodes 3"
             raise ProblemError(409, "one_node" if len(self.urls) == 1 else "majority_needed", detail)
-        async with self._turn:
+        async with self._lock:
             leader = self._nodes.cut_off = await self._leader_to_fail()
             self._network.cut(leader)
             narrator.info("fault: the leader %s is cut off from the other nodes", leader)

@@ -29,7 +29,7 @@ _MOST_POINTS: Final = 16
 _TINY_GAP: Final = 0.001
 """A share of the price. The quotes at an open reach further."""
 _MOST_MOVES: Final = 32
-"""The most moves in one turn. The rest of the recording waits for the next turn."""
+"""The most moves in one call of `advance`. The rest of the recording waits for the next call."""
 
 
 class Prices:

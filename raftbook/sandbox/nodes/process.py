@@ -149,7 +149,7 @@ class Node:
         service = self._service
         pushed: dict[str, float] = {}
         commands: list[Command] = []
-        async with service.traders_turn():
+        async with service.holding_refills():
             exchange = service.state.exchange
             for symbol, price in prices.items():
                 if (fair := service.traders.fair_price(exchange, symbol, price)) != price:
@@ -164,7 +164,7 @@ class Node:
         if len(self._config.nodes) > 1:
             await service.submissions.barrier(timeout_s=WAIT_S)  # An order may have come in at another node just now.
         target = units_of(price, service.state.exchange.instruments[symbol])
-        async with service.traders_turn():
+        async with service.holding_refills():
             for commands in service.traders.move(lambda: service.state.exchange, symbol, target, is_gap=is_gap):
                 if not await service.submit_own(commands):
                     detail = "the sandbox has no leader, so the price may have moved only in part; try again"

@@ -131,7 +131,7 @@ class SandboxService(NodeService):
         self._refilled = asyncio.Event()
         """Clear while a refill waits for the log."""
         self._refilled.set()
-        self._has_turn = False
+        self._refills_are_held = False
         """True while the traders make a step or a move."""
         super().__init__(
             config,
@@ -159,14 +159,14 @@ class SandboxService(NodeService):
         return reports[-1].execution is not None
 
     @contextlib.asynccontextmanager
-    async def traders_turn(self) -> AsyncIterator[None]:
+    async def holding_refills(self) -> AsyncIterator[None]:
         """For a step or a move. No refill comes between what the traders read and what they submit."""
-        self._has_turn = True
+        self._refills_are_held = True
         try:
             await self._wait_for_refill()
             yield
         finally:
-            self._has_turn = False
+            self._refills_are_held = False
             self._refill()
 
     def executed(self, result: EntryResult, watermarks: Mapping[str, int]) -> None:
@@ -175,7 +175,7 @@ class SandboxService(NodeService):
         super().executed(result, watermarks)
 
     def _refill(self) -> None:
-        if self.loop.timers.is_stopped or self._has_turn or not self._refilled.is_set():
+        if self.loop.timers.is_stopped or self._refills_are_held or not self._refilled.is_set():
             return
         commands = self._refills.due(self.state.exchange)
         left = len(commands)
