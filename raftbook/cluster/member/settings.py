@@ -38,7 +38,7 @@ class MemberSettings(NamedTuple):
     `founding_limits` set the limits of accounts. They come last, and only in a cluster that begins at the newest level.
     In any other, `raftbook cluster upgrade` sets them.
 
-    A snapshot is due after `snapshot_entries` entries, the first one sooner so that the members take turns, or when the
+    A snapshot is due after `snapshot_entries` entries, the first one sooner to stagger the members, or when the
     commands held in memory exceed `snapshot_log_bytes`. It is also due when the commands since the last one exceed both
     `replay_bytes()` and the last one's size. For a member that stops, `stop_snapshot_log_bytes` and a quarter of that
     size are enough. Compaction keeps the last entries before a snapshot, within `retain_entries` and

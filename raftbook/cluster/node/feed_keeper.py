@@ -1,8 +1,8 @@
 # Compiled with mypyc.
 """Keeps a node's feed in step with the replicated state, and notifies the listeners that deliver it.
 
-Listeners are called two turns of the event loop after an execution, once for all new entries. Clients that wait for
-their reports resume in that turn too (`asyncio.wait` takes the first), and are answered first. While no listener is
+Listeners are called two loop iterations after an execution, once for all new entries. Clients that wait for
+their reports resume in the second too (`asyncio.wait` takes the first), and are answered first. While no listener is
 interested, nothing is scheduled.
 """
 
@@ -32,7 +32,7 @@ class FeedKeeper:
         self._is_scheduled = False
 
     def listen(self, listener: Callable[[], None], is_interested: Callable[[], bool]) -> None:
-        """Register `listener`, which is called after new entries, once for all that came in two turns of the loop.
+        """Register `listener`, which is called after new entries, once for all that came in two loop iterations.
 
         `is_interested` is asked after each entry. If it says no, `listener` need not be called for that entry.
         """
@@ -57,9 +57,9 @@ class FeedKeeper:
         for is_interested in self._interests:
             if not self._is_scheduled and is_interested():
                 self._is_scheduled = True
-                asyncio.get_running_loop().call_soon(self._wait_a_turn)
+                asyncio.get_running_loop().call_soon(self._wait_one_iteration)
 
-    def _wait_a_turn(self) -> None:
+    def _wait_one_iteration(self) -> None:
         asyncio.get_running_loop().call_soon(self._run, self._tell)
 
     def _tell(self) -> None:

@@ -237,7 +237,7 @@ def _reap(process_id: int) -> None:
 
 
 async def _read(descriptor: int) -> list[bytes] | None:
-    """Read the child's pieces until the pipe closes, a chunk per turn of the loop. None if they are incomplete."""
+    """Read the child's pieces until the pipe closes, a chunk per loop iteration. None if they are incomplete."""
     loop, readable = asyncio.get_running_loop(), asyncio.Event()
     pieces: list[bytes] = []
     rest = bytearray()

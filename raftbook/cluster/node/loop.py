@@ -2,7 +2,7 @@
 """Schedules the steps of a node's member, and the writes of its log.
 
 Whenever something has arrived, was synced or is due, the member steps, its messages leave, and the log gets written.
-Steps are coalesced: many messages in one turn of the event loop make one step.
+Steps are coalesced: many messages in one iteration of the event loop make one step.
 
 An idle node sleeps until the member has something due. Only a busy node runs its housekeeping every few milliseconds
 (pulse.py).

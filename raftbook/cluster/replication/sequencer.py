@@ -11,7 +11,7 @@ were not executed are proposed again. A command that is in the log twice is exec
 
 Commands pile up while there is no leader or no majority. The leader takes such a *backlog* in the order in which it
 learned of the commands, so that its own clients do not go first. No other node's clock counts. If the backlog is too
-large to be in flight at once, the origins take turns, as under any flood.
+large to be in flight at once, the origins alternate, as under any flood.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class Sequencer:
         self._limits = limits
         self._term: int | None = None
         self._proposed: dict[str, int] = {}
-        self._turn = ""
+        self._next_origin = ""
         self._packed_all_of = -1
         """The value of `intake.taken` at the last time that nothing was left to pack."""
         self._restarts = 0
@@ -76,7 +76,7 @@ class Sequencer:
         """
         self._commands_after_cut = max(MIN_COMMANDS_AFTER_CUT, 2 * executed_count)
         self._restarts = 2
-        self._backlog.clear()  # Its commands are costly, so the origins must take turns.
+        self._backlog.clear()  # Its commands are costly, so the origins must alternate.
 
     def restart_if_due(self, watermarks: Mapping[str, int], in_flight: int) -> None:
         """After a cut, rewinds to the state's `watermarks` once no entry is in flight. Call it before `pack`."""
@@ -88,7 +88,7 @@ class Sequencer:
     def pack(self, intake: Intake, in_flight: int) -> list[RawRun]:
         """Returns the next entry's commands, as runs. Empty if none wait, or too much is in flight.
 
-        Origins take turns at being first, so that a busy one cannot keep the others out of a full entry. It is O(1) if
+        The first place rotates, so that a busy origin cannot keep the others out of a full entry. It is O(1) if
         all was packed and nothing new has arrived, as at most steps of a leader.
         """
         most_in_flight = 1 if self._restarts > 0 else self._limits.max_in_flight
@@ -102,7 +102,7 @@ class Sequencer:
         if self._backlog and (runs := self._pack_backlog(intake)):
             return runs
         origins = intake.origins()
-        start = next((place for place, origin in enumerate(origins) if origin >= self._turn), 0)
+        start = next((place for place, origin in enumerate(origins) if origin >= self._next_origin), 0)
         runs = []
         commands_left, bytes_left = self._limits.max_entry_commands, self._limits.max_entry_bytes
         if self._restarts > 0:
@@ -121,7 +121,7 @@ class Sequencer:
                 commands_left -= len(commands)
                 bytes_left -= size_bytes
         if runs:
-            self._turn = runs[0].origin + "\0"
+            self._next_origin = runs[0].origin + "\0"
         else:
             self._packed_all_of = intake.taken
         return runs
@@ -130,7 +130,7 @@ class Sequencer:
         self.has_paused = False
         self._backlog = deque([one for one in intake.arrivals if one[1] > self._proposed.get(one[0], 0)])
         if self._backlog:
-            self._turn = self._backlog[0][0]
+            self._next_origin = self._backlog[0][0]
         if self._restarts > 0 or len(intake) > self._limits.max_in_flight * self._limits.max_entry_commands:
             self._backlog.clear()
 

@@ -1,4 +1,4 @@
-"""A trader who piles up all that the venue accepts and sets it off, and the check that others still get their turn."""
+"""A trader who piles up all that the venue accepts and sets it off, and the check that others are still served."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _PRICE: Final = 100
 
 
 class HeavyTrader:
-    """It has an instrument of its own. Each of its rounds is one batch, which takes turns with the node's commands."""
+    """It has an instrument of its own. Each of its rounds is one batch, which alternates with the node's commands."""
 
     def __init__(self, cluster: SimulatedCluster) -> None:
         self._cluster = cluster

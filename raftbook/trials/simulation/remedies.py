@@ -345,10 +345,10 @@ _remedy("a minority of wrong clocks is outvoted", OWN, Clocks, "agreed_ns")(lamb
 _remedy("what is not executed is sent again", OWN, Gossip, "review")(lambda *_: None)
 
 
-@_remedy("origins take turns", OWN, Sequencer, "pack")
+@_remedy("origins alternate", OWN, Sequencer, "pack")
 def _last_origin_first(pack: Any, sequencer: Sequencer, intake: Any, in_flight: int) -> Any:
     """The origin of a batch comes first in every entry."""
-    sequencer._turn = next((origin for origin in intake.origins() if origin.endswith("-batch")), "")
+    sequencer._next_origin = next((origin for origin in intake.origins() if origin.endswith("-batch")), "")
     return pack(sequencer, intake, in_flight)
 
 
@@ -494,7 +494,7 @@ _FOCUS: Final = {
     "nothing is executed late": _focus("isolate", "clock jump"),
     "a minority of wrong clocks is outvoted": _focus("clock jump", "hand over"),
     "what is not executed is sent again": _focus("break a connection", "flood", "disk full"),
-    "origins take turns": _focus("rest", features=(Feature.HEAVY_TRADER,)),
+    "origins alternate": _focus("rest", features=(Feature.HEAVY_TRADER,)),
     "the voters change one by one": _focus(*_MEMBERSHIP, "slow network"),
     "a node gets its vote last": _focus(*_MEMBERSHIP, "kill", "isolate"),
     "a list of voters outlives the log": _focus(*_MEMBERSHIP, "snapshot"),

@@ -26,7 +26,7 @@ FIRST_TRIED = {
     "a dot that such a leader repeats is executed once": 7,
     "a transfer counts once": 3,
     "what is not executed is sent again": 4,
-    "origins take turns": 20,
+    "origins alternate": 20,
     "the voters change one by one": 3,
     "a node gets its vote last": 8,
     "a list of voters outlives the log": 3,

@@ -273,7 +273,7 @@ def _rest(records: NaiveRecords, order: NaiveOrder) -> None:
 
 
 def run_queue(records: NaiveRecords, book: NaiveBook) -> None:
-    """Runs after every command. Exits and triggered stops take their turns, and those that their trades cause follow.
+    """Runs after every command. Exits and triggered stops run in order, and those that their trades cause follow.
 
     A filled entry stands in the queue for its exits.
     """
@@ -291,7 +291,7 @@ def run_queue(records: NaiveRecords, book: NaiveBook) -> None:
         queue += stops
         if not queue or budget_before - records.budget >= records.limits.command_events:
             break
-        _take_turn(records, queue.pop(0))
+        _run_due_order(records, queue.pop(0))
     book.filled_entries[:0] = [order for order in queue if order.status is OrderStatus.FILLED]
     book.untriggered += [order for order in queue if order.status is OrderStatus.UNTRIGGERED]
     book.is_behind = len(queue + book.filled_entries) > 0 or any(_is_due(book, stop) for stop in book.untriggered)
@@ -307,7 +307,7 @@ def _is_due(book: NaiveBook, stop: NaiveOrder) -> bool:
     return last >= book.trigger_price(stop) if stop.buys else last <= book.trigger_price(stop)
 
 
-def _take_turn(records: NaiveRecords, order: NaiveOrder) -> None:
+def _run_due_order(records: NaiveRecords, order: NaiveOrder) -> None:
     if order.status is OrderStatus.FILLED:
         exits = records.others(order)
         if not records.end_if_ending(exits[0]):
@@ -323,7 +323,7 @@ def _take_turn(records: NaiveRecords, order: NaiveOrder) -> None:
 
 
 def _triggered(records: NaiveRecords, book: NaiveBook, places: int) -> tuple[list[NaiveOrder], int]:
-    """Every stop looks at the last trade. Those that are triggered leave the others, in the order of their turns.
+    """Every stop looks at the last trade. Those that are triggered leave the others, in the order in which they run.
 
     Each of them takes one of the places, and so does each that starts to trail. Also returns the places that are left.
     """

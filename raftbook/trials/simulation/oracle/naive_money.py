@@ -244,7 +244,7 @@ class NaiveMoney:
         return (*fees, of_maker, of_taker) if instrument.fee_asset else fees
 
     def unpaid(self) -> list[tuple[NaiveContract, str]]:
-        """The accounts of settled contracts, in their turn."""
+        """The accounts of settled contracts, in the order of payment."""
         return [(contract, account) for contract in self.settled for account in contract.positions]
 
     def pay_holders(self) -> None:

@@ -54,7 +54,7 @@ class ClusterSettings(NamedTuple):
     """Monotonic clocks run too fast or too slow by up to this share."""
     reports_kept: int = 50_000
     history_pause_s: float = 60.0
-    """The process of a history rests so long between its turns, unless the node waits for it."""
+    """The process of a history rests so long between its steps, unless the node waits for it."""
 
 
 def add_node(node_id: str, port: int = 0, *, is_voter: bool = False) -> AddNode:
