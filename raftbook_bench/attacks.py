@@ -149,7 +149,7 @@ def ladder(size: int, first: int = 0, **changes: Any) -> list[NewOrder]:
 
 
 def crossing(size: int) -> list[NewOrder]:
-    """Sells and buys in turn, each at its own price. Every buy crosses every sell."""
+    """Sells and buys alternately, each at its own price. Every buy crosses every sell."""
     return [limit(at, BUY, 3 * size + at) if at % 2 else limit(at, SELL, 1 + at) for at in range(size)]
 
 

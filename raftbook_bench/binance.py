@@ -1,10 +1,10 @@
-"""The same orders over /v1 and over the API for Binance's clients, in turn: what the translation costs the leader."""
+"""The same orders over /v1 and over Binance's API, alternately: what the translation costs the leader."""
 
 from __future__ import annotations
 
 from typing import Final
 
-from raftbook_bench.kit.load import Load, Result, accounts_of, cost_beside_v1, run_turn
+from raftbook_bench.kit.load import Load, Result, accounts_of, cost_beside_v1, run_round
 from raftbook_bench.kit.measurement import Bench, Measurement
 from raftbook_bench.kit.processes import nodes_of, spot_market
 
@@ -21,18 +21,18 @@ async def measure_binance(bench: Bench) -> list[Measurement]:
     results: dict[tuple[str, str], list[Result]] = {(kind, api): [] for kind in LOADS for api in APIS}
     async with spot_market(bench.folder / "binance", SYMBOL, accounts) as cluster:
         nodes = await nodes_of(cluster)
-        for turn in range(bench.turns):
+        for number in range(bench.rounds):
             for (kind, api), found in results.items():
-                bench.announce(f"{api} {kind}, turn {turn + 1}")
+                bench.announce(f"{api} {kind}, round {number + 1}")
                 load = LOADS[kind]._replace(is_binance=APIS[api])
-                found.append(await run_turn(bench.turn_s, load, [(nodes[0].address, SYMBOL)], nodes))
+                found.append(await run_round(bench.round_s, load, [(nodes[0].address, SYMBOL)], nodes))
     measured = []
-    for (kind, api), turns in results.items():
+    for (kind, api), rounds in results.items():
         load = LOADS[kind]
         how = (
             f"{load.outstanding} orders and cancels open at a time on {load.connections} connections to the leader of "
             "three nodes with fsync, in a market with money. Each of Binance's requests is signed, and no keys are "
-            f"required. {bench.about_turns}"
+            f"required. {bench.about_rounds}"
         )
-        measured.append(cost_beside_v1(f"{api} {kind}", how, turns, results[kind, "/v1"])._replace(kind=kind))
+        measured.append(cost_beside_v1(f"{api} {kind}", how, rounds, results[kind, "/v1"])._replace(kind=kind))
     return measured

@@ -46,13 +46,13 @@ WAYS: Final[dict[str, tuple[Callable[[RaftbookClient, Orders], Awaitable[None]],
     "session": (_session, 2_000, f"`Session.send`, {MAX_OUTSTANDING} at a time; binary if compiled"),
     "pipeline": (_pipeline, 2_000, "`pipeline`, over HTTP"),
 }
-"""Each with the number of orders in one of its turns, and what it calls."""
+"""Each with the number of orders in one of its rounds, and what it calls."""
 
 
 async def measure_client(bench: Bench) -> list[Measurement]:
-    """The ways take turns, so that they meet the same load of the machine."""
+    """The ways alternate, so that they meet the same load of the machine."""
     flow = map(as_document, OrderFlow(SEED, client_order_id_prefix=PREFIX.decode()))
-    cpu_s, elapsed_s, turns = dict.fromkeys(WAYS, 0.0), dict.fromkeys(WAYS, 0.0), 0
+    cpu_s, elapsed_s, rounds = dict.fromkeys(WAYS, 0.0), dict.fromkeys(WAYS, 0.0), 0
     async with (
         three_nodes(bench.folder / "client") as cluster,
         RaftbookClient(cluster.url(await leader_of(cluster))) as client,
@@ -60,14 +60,14 @@ async def measure_client(bench: Bench) -> list[Measurement]:
         bench.announce("the Python client")
         await _submit(client, list(islice(flow, 10)))
         while sum(elapsed_s.values()) < bench.seconds:
-            turns += 1
+            rounds += 1
             for name, (send, count, _) in WAYS.items():
                 orders = list(islice(flow, count))
                 began_at, cpu_began_at = time.perf_counter(), time.thread_time()
                 await send(client, orders)
                 cpu_s[name] += time.thread_time() - cpu_began_at
                 elapsed_s[name] += time.perf_counter() - began_at
-    costs_s = {name: cpu_s[name] / (turns * count) for name, (_, count, _) in WAYS.items()}
+    costs_s = {name: cpu_s[name] / (rounds * count) for name, (_, count, _) in WAYS.items()}
     return [
         Measurement(
             name,
@@ -75,7 +75,7 @@ async def measure_client(bench: Bench) -> list[Measurement]:
             {
                 "client_cpu_us_per_order": round(1e6 * costs_s[name], 1),
                 "client_cpu_to_http": round(costs_s[name] / next(iter(costs_s.values())), 3),
-                "orders_per_s": round(turns * count / elapsed_s[name]),
+                "orders_per_s": round(rounds * count / elapsed_s[name]),
             },
         )
         for name, (_, count, called) in WAYS.items()

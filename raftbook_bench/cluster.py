@@ -22,7 +22,7 @@ from raftbook.errors import ConfigError
 from raftbook.trials.processes.local_cluster import LocalCluster
 from raftbook.trials.simulation.workload import OrderFlow
 from raftbook.vocabulary import encode_command
-from raftbook_bench.kit.load import Load, Result, run_load, run_turn
+from raftbook_bench.kit.load import Load, Result, run_load, run_round
 from raftbook_bench.kit.measurement import (
     SEED,
     SYMBOL,
@@ -30,7 +30,7 @@ from raftbook_bench.kit.measurement import (
     BenchmarkFailedError,
     Measurement,
     milliseconds,
-    over_turns,
+    over_rounds,
     percentiles,
     resting_orders,
     with_ratios,
@@ -71,7 +71,7 @@ LONG_RUN: Final = 10
 RESTARTS: Final = 3
 """After the lasting run: so many after a kill, and so many after a clean stop."""
 TO_ETCD: Final = {"rate_to_etcd": ("orders_per_s", "etcd_orders_per_s"), "p50_to_etcd": ("p50_ms", "etcd_p50_ms")}
-IN_TURNS: Final = ("orders_per_s", "p50_ms", "p99_ms", "leader_cpu_us_per_order", "follower_cpu_us_per_order")
+IN_ROUNDS: Final = ("orders_per_s", "p50_ms", "p99_ms", "leader_cpu_us_per_order", "follower_cpu_us_per_order")
 """The figures that a comparison with etcd has of both sides."""
 STOCK_SETTINGS: Final[dict[str, dict[str, Any]]] = {
     "at once": {"appendEntriesUseBatch": False},
@@ -141,47 +141,47 @@ def _in_binary(load: Load) -> Load:
 
 
 def count_cluster_steps(bench: Bench, scenarios: Sequence[Scenario]) -> int:
-    return len(scenarios) + bench.turns * len(_sides_with_etcd(scenarios))
+    return len(scenarios) + bench.rounds * len(_sides_with_etcd(scenarios))
 
 
 async def measure_cluster(bench: Bench, scenarios: Sequence[Scenario], folder: Path) -> list[Measurement]:
     """Measures the scenarios. The lasting run and the comparison with etcd get new clusters."""
     measured = await _measure_loads(bench, [one for one in scenarios if one.kind != LASTING], folder)
     measured += [await measure_lasting(bench, folder / "lasting") for one in scenarios if one.kind == LASTING]
-    return measured + await compare_with_etcd(bench, scenarios, folder / "turns")
+    return measured + await compare_with_etcd(bench, scenarios, folder / "rounds")
 
 
 async def measure_lasting(bench: Bench, folder: Path, *, has_short_runs: bool = True) -> Measurement:
-    """One cluster gets the long run in turns, and then restarts. Before each turn, a new cluster gets a short run.
+    """One cluster gets the long run in rounds, and then restarts. Before each round, a new cluster gets a short run.
 
-    The rates are those of all turns together, since a median would hide the turns with snapshots.
+    The rates are those of all rounds together, since a median would hide the rounds with snapshots.
     """
-    name, turn_s = f"{LASTING} at the leader", max(bench.turn_s, LONG_RUN * bench.seconds / bench.turns)
+    name, round_s = f"{LASTING} at the leader", max(bench.round_s, LONG_RUN * bench.seconds / bench.rounds)
     bench.announce(name)
 
     async def load(cluster: LocalCluster, seconds: float) -> Result:
         nodes = await nodes_of(cluster)
-        return await run_turn(seconds, LOADS["512 outstanding"], [(nodes[0].address, SYMBOL)], nodes)
+        return await run_round(seconds, LOADS["512 outstanding"], [(nodes[0].address, SYMBOL)], nodes)
 
     began_at = time.perf_counter()
     async with three_nodes(folder / "long") as cluster:
         await _first_order(cluster)
         start_s = time.perf_counter() - began_at
         shorts, longs = [], []
-        for turn in range(bench.turns):
+        for number in range(bench.rounds):
             if has_short_runs:
-                async with three_nodes(folder / f"short-{turn}") as new:
-                    shorts.append(await load(new, bench.turn_s))
-            longs.append(await load(cluster, turn_s))
+                async with three_nodes(folder / f"short-{number}") as new:
+                    shorts.append(await load(new, bench.round_s))
+            longs.append(await load(cluster, round_s))
         sizes = _sizes(await nodes_of(cluster))
         logs = [cluster.log_path(node_id).read_bytes() for node_id in cluster.node_ids]
         sizes["snapshots"] = sum(log.count(b'"snapshot written"') for log in logs)
-        restarts = await _restarts(cluster, min(RESTARTS, bench.turns))
+        restarts = await _restarts(cluster, min(RESTARTS, bench.rounds))
     times_s = [time_s for long in longs for time_s in long.times_s]
     figures = {"orders_per_s": round(_rate(*longs)), **percentiles(times_s)}
-    turns = [{"orders_per_s": round(_rate(long)), **percentiles(long.times_s)} for long in longs]
+    rounds = [{"orders_per_s": round(_rate(long)), **percentiles(long.times_s)} for long in longs]
     how = (
-        f"Three nodes get 512 outstanding orders in {bench.turns} turns. Each has {turn_s:g} s of load, and lasts "
+        f"Three nodes get 512 outstanding orders in {bench.rounds} rounds. Each has {round_s:g} s of load, and lasts "
         "until all work is done. Then the nodes are killed and started, and then stopped and started. A start lasts "
         "until all nodes are ready and an order is accepted. The first start turns off `founding_wait_s`, which is 2 s "
         "by default"
@@ -190,13 +190,13 @@ async def measure_lasting(bench: Bench, folder: Path, *, has_short_runs: bool = 
     if has_short_runs:
         ratios["rate_to_short_run"] = ("orders_per_s", "short_run_orders_per_s")
         figures["short_run_orders_per_s"] = round(_rate(*shorts))
-        for of_turn, short in zip(turns, shorts, strict=True):
-            of_turn["short_run_orders_per_s"] = round(_rate(short))
-        how += f". Before each turn, three new nodes get the load for {bench.turn_s:g} s"
+        for of_round, short in zip(rounds, shorts, strict=True):
+            of_round["short_run_orders_per_s"] = round(_rate(short))
+        how += f". Before each round, three new nodes get the load for {bench.round_s:g} s"
     figures = with_ratios(figures, ratios) | {"orders": sum(long.commands for long in longs), **sizes}
-    figures |= {"load_s": bench.turns * turn_s, "turn_s": turn_s}
+    figures |= {"load_s": bench.rounds * round_s, "turn_s": round_s}
     figures |= {"start_s": round(start_s, 2), **restarts.figures}
-    spread = {**over_turns(name, how, turns, ratios).spread, **restarts.spread}
+    spread = {**over_rounds(name, how, rounds, ratios).spread, **restarts.spread}
     return Measurement(name, how, figures, LASTING, LASTING, times_s, spread, ratios)
 
 
@@ -231,17 +231,17 @@ async def _restarts(cluster: LocalCluster, times: int) -> Measurement:
         await until_at_rest(await nodes_of(cluster))
         return took_s
 
-    turns, stops_s = [], []
+    rounds, stops_s = [], []
     for _ in range(times):
         cluster.kill(*cluster.node_ids)
-        turns.append({"restart_after_kill_s": await start()})
-    for turn in turns:
+        rounds.append({"restart_after_kill_s": await start()})
+    for one in rounds:
         began_at = time.perf_counter()
         if any((codes := await cluster.terminate(timeout_s=2 * DEADLINE_S)).values()):
             raise BenchmarkFailedError(f"the nodes did not stop cleanly; their exit codes are {codes}")
         stops_s.append(round(time.perf_counter() - began_at, 2))
-        turn["restart_s"] = await start()
-    measured = over_turns("", "", turns)
+        one["restart_s"] = await start()
+    measured = over_rounds("", "", rounds)
     return measured._replace(figures={**measured.figures, "first_stop_s": stops_s[0]})
 
 
@@ -269,32 +269,32 @@ def _sides_with_etcd(scenarios: Sequence[Scenario]) -> dict[Scenario, list[Scena
 
 
 async def compare_with_etcd(bench: Bench, scenarios: Sequence[Scenario], folder: Path) -> list[Measurement]:
-    """Raftbook and etcd get each load in turns, so that both meet the same changes in the speed of the machine."""
+    """Raftbook and etcd get each load alternately, so that both meet the same changes in the speed of the machine."""
     if not (sides := _sides_with_etcd(scenarios)):
         return []
-    measured, how = [], f"raftbook and etcd get the load in turn. {bench.about_turns}. A ratio is that of two medians"
+    measured, how = [], f"raftbook and etcd alternate. {bench.about_rounds}. A ratio is that of two medians"
     for system in ("raftbook", "etcd"):
         (folder / system).mkdir(parents=True)
-    turn = partial(run_turn, bench.turn_s)
+    run = partial(run_round, bench.round_s)
     async with (
-        _raftbook(bench, folder / "raftbook", [*chain(*sides.values())], turn) as run_own,
-        _etcd(bench, folder / "etcd", (), turn) as run_etcd,
+        _raftbook(bench, folder / "raftbook", [*chain(*sides.values())], run) as run_own,
+        _etcd(bench, folder / "etcd", (), run) as run_etcd,
     ):
         for other, own in sides.items():
-            turns: dict[Scenario, list[dict[str, float]]] = {one: [] for one in own}
-            for number in range(bench.turns):
-                bench.announce(f"{other.kind}, beside etcd, turn {number + 1}")
-                ours = {one: _of_turn(await run_own(one)) for one in own}
-                theirs = {f"etcd_{name}": value for name, value in _of_turn(await run_etcd(other)).items()}
+            rounds: dict[Scenario, list[dict[str, float]]] = {one: [] for one in own}
+            for number in range(bench.rounds):
+                bench.announce(f"{other.kind}, beside etcd, round {number + 1}")
+                ours = {one: _of_round(await run_own(one)) for one in own}
+                theirs = {f"etcd_{name}": value for name, value in _of_round(await run_etcd(other)).items()}
                 for one, figures in ours.items():
-                    turns[one].append(dict.fromkeys(TO_ETCD, 0.0) | figures | theirs)
-            measured += [over_turns(f"{one.name}, to etcd", how, found, TO_ETCD) for one, found in turns.items()]
+                    rounds[one].append(dict.fromkeys(TO_ETCD, 0.0) | figures | theirs)
+            measured += [over_rounds(f"{one.name}, to etcd", how, found, TO_ETCD) for one, found in rounds.items()]
     return measured
 
 
-def _of_turn(result: Result) -> dict[str, float]:
+def _of_round(result: Result) -> dict[str, float]:
     figures = _figures(result)
-    found = {name: figures[name] for name in (*IN_TURNS, "log_bytes_per_order") if name in figures}
+    found = {name: figures[name] for name in (*IN_ROUNDS, "log_bytes_per_order") if name in figures}
     return found | {"finishing_s": round(result.finishing_s, 2)}
 
 

@@ -229,7 +229,7 @@ def measure_engine(bench: Bench) -> list[Measurement]:
 
 
 def _measure(name: str, scenario: Callable[[Engine, Bench], Chunks], bench: Bench) -> list[Measurement]:
-    """The bare book executes the mixed flow in turn with the engine, so both meet the same load of the machine."""
+    """The bare book executes the mixed flow alternately with the engine, so both meet the same load of the machine."""
     engine = Engine(digests=name == "state machine")
     measured: dict[str, Engine | BareBook] = {name: engine}
     if name == "mixed flow":
@@ -273,7 +273,7 @@ Traded = list[tuple[Any, int, int]]
 
 
 def measure_plain_calls(bench: Bench) -> list[Measurement]:
-    """Each round begins with empty books. The libraries take turns, so all meet the same load of the machine."""
+    """Each round begins with empty books. The libraries alternate, so all meet the same load of the machine."""
     flow = (command for command in OrderFlow(SEED) if isinstance(command, NewOrder | CancelOrder))
     calls = [_call_of(command) for command in islice(flow, bench.resting_orders)]
     kinds: dict[str, type[PlainCalls | MatchingEngine]] = {PLAIN_CALLS: PlainCalls}

@@ -118,10 +118,10 @@ async def follow(address: str, subscribers: int, interval_ms: int) -> Told:
         await asyncio.get_running_loop().create_connection(lambda one=one: one, host, int(port))  # type: ignore[misc]
         everybody.append(one)
     began_at, began_cpu_s, last = time.perf_counter(), time.process_time(), f'["{LAST_PRICE}",'.encode()
-    for turn in count():
+    for polls in count():
         if last in stream[-10_000:] and all(one.position == len(stream) or one.is_closed for one in everybody):
             break
-        if turn % 250 == 0:  # Nodes ping clients that say nothing, and pings would be no part of what all get.
+        if polls % 250 == 0:  # Nodes ping clients that say nothing, and pings would be no part of what all get.
             for one in everybody:
                 one.transport.write(b"\x8a\x80" + bytes(4))
         await asyncio.sleep(0.02)

@@ -1,10 +1,10 @@
-"""The same orders as JSON over /v1/stream and over FIX, in turn: what a session in the log costs."""
+"""The same orders as JSON over /v1/stream and over FIX, alternately: what a session in the log costs."""
 
 from __future__ import annotations
 
 from typing import Final
 
-from raftbook_bench.kit.load import Load, Result, cost_beside_v1, run_turn
+from raftbook_bench.kit.load import Load, Result, cost_beside_v1, run_round
 from raftbook_bench.kit.measurement import Bench, Measurement
 from raftbook_bench.kit.processes import fix_market, nodes_of
 
@@ -21,14 +21,14 @@ async def measure_fix(bench: Bench) -> list[Measurement]:
     results: dict[str, list[Result]] = {name: [] for name in LOADS}
     async with fix_market(bench.folder / "fix", *(load.protocol.upper() for load in LOADS.values())) as cluster:
         nodes = await nodes_of(cluster)
-        for turn in range(bench.turns):
+        for number in range(bench.rounds):
             for name, load in LOADS.items():
-                bench.announce(f"{name}, turn {turn + 1}")
+                bench.announce(f"{name}, round {number + 1}")
                 address = nodes[0].fix_address if load.protocol == "fix" else nodes[0].address
-                results[name].append(await run_turn(bench.turn_s, load, [(address, load.protocol.upper())], nodes))
+                results[name].append(await run_round(bench.round_s, load, [(address, load.protocol.upper())], nodes))
     return [
-        cost_beside_v1(name, f"{_HOW}. {bench.about_turns}", turns, results["/v1/stream"])._replace(
+        cost_beside_v1(name, f"{_HOW}. {bench.about_rounds}", rounds, results["/v1/stream"])._replace(
             group="JSON and FIX", kind=name
         )
-        for name, turns in results.items()
+        for name, rounds in results.items()
     ]

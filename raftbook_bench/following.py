@@ -45,7 +45,7 @@ SHARE: Final = 10
 """One in so many of `Bench.trades` is copied."""
 STEADY: Final = Load("websocket", 9, rate=1_000)
 HIGHEST: Final = Load("websocket", 9, 512)
-LEAST_TURNS: Final = 4
+LEAST_ROUNDS: Final = 4
 """For a standard error."""
 _POLL_S: Final = 0.02
 
@@ -160,11 +160,11 @@ async def _last_trade_id(node: Node) -> int:
 async def _cost(bench: Bench, leader: Node, follower: int, ask: Ask, into: str) -> Measurement:
     """Pauses and resumes the follower under one load, so that both rates are measured under the same conditions.
 
-    A turn begins a while after its signal, since the node may still work on a request from before.
+    A round begins a while after its signal, since the node may still work on a request from before.
     """
-    turns, turn_s, settle_s = max(LEAST_TURNS, bench.turns), bench.turn_s, bench.turn_s / 2
-    running_s, round_s = turn_s + settle_s / 2, 2 * turn_s + 1.6 * settle_s
-    unbroken = bench._replace(seconds=turns * round_s)
+    rounds, round_s, settle_s = max(LEAST_ROUNDS, bench.rounds), bench.round_s, bench.round_s / 2
+    running_s, cycle_s = round_s + settle_s / 2, 2 * round_s + 1.6 * settle_s
+    unbroken = bench._replace(seconds=rounds * cycle_s)
     load = asyncio.create_task(run_load(unbroken, HIGHEST, [(leader.address, SYMBOL)]))
 
     async def taken(at_s: float) -> tuple[float, float]:
@@ -174,7 +174,7 @@ async def _cost(bench: Bench, leader: Node, follower: int, ask: Ask, into: str) 
         return usage["entry_submissions_sum"], usage["at_s"]
 
     async def rate(from_s: float) -> float:
-        (before, began_at), (after, ended_at) = await taken(from_s), await taken(from_s + turn_s)
+        (before, began_at), (after, ended_at) = await taken(from_s), await taken(from_s + round_s)
         return (after - before) / (ended_at - began_at)
 
     def copied() -> int:
@@ -188,10 +188,10 @@ async def _cost(bench: Bench, leader: Node, follower: int, ask: Ask, into: str) 
             commands, now = await taken(now + _POLL_S)
         await taken(now := now + unbroken.warm_up_s / 2)
         first, cpu_s = copied(), cpu_seconds(follower)
-        for turn in range(turns):
-            beside.append(await rate(now + turn * round_s + running_s - turn_s))
+        for number in range(rounds):
+            beside.append(await rate(now + number * cycle_s + running_s - round_s))
             os.kill(follower, signal.SIGSTOP)
-            without.append(await rate(now + (turn + 1) * round_s - turn_s))
+            without.append(await rate(now + (number + 1) * cycle_s - round_s))
             os.kill(follower, signal.SIGCONT)
         trades, cpu_s = copied() - first, cpu_seconds(follower) - cpu_s
         await load
@@ -203,9 +203,9 @@ async def _cost(bench: Bench, leader: Node, follower: int, ask: Ask, into: str) 
     figures = {
         "orders_per_s": round(mean(beside)),
         "orders_per_s_without": round(usual),
-        "ratio_standard_error": round(stdev(map(sub, beside, without)) / turns**0.5 / usual, 3),
-        "trades_per_s": round(trades / (turns * running_s)),
-        "follower_cpu": round(cpu_s / (turns * running_s), 3),
+        "ratio_standard_error": round(stdev(map(sub, beside, without)) / rounds**0.5 / usual, 3),
+        "trades_per_s": round(trades / (rounds * running_s)),
+        "follower_cpu": round(cpu_s / (rounds * running_s), 3),
     }
-    how = f"512 outstanding orders, in {turns} turns with the follower stopped, and while it copies {into}"
+    how = f"512 outstanding orders, in {rounds} rounds with the follower stopped, and while it copies {into}"
     return Measurement(STEPS[2], how, with_ratios(figures, {"ratio": ("orders_per_s", "orders_per_s_without")}))

@@ -93,9 +93,9 @@ async def measure_history(bench: Bench) -> list[Measurement]:
         for name, question in questions(bench.trades).items():
             bench.announce(name)
             of_few = questions(few, long_pause_ns)[name]
-            turns = [(_time_s(store, question), _time_s(short, of_few)) for _ in range(REPETITIONS)]
-            times_s = [time_s for time_s, _ in turns]
-            growth = round(statistics.median(time_s / short_s for time_s, short_s in turns), 2)
+            rounds = [(_time_s(store, question), _time_s(short, of_few)) for _ in range(REPETITIONS)]
+            times_s = [time_s for time_s, _ in rounds]
+            growth = round(statistics.median(time_s / short_s for time_s, short_s in rounds), 2)
             how = f"asked {REPETITIONS} times; growth is its time against that with {few:,} trades"
             found.append(Measurement(name, how, {**percentiles(times_s), "growth": growth}, times_s=times_s))
     return [size, *found]

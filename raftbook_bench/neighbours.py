@@ -53,7 +53,7 @@ from raftbook_bench.kit.measurement import (
     limit,
     market,
     milliseconds,
-    over_turns,
+    over_rounds,
 )
 from raftbook_bench.kit.processes import DEADLINE_S, Node, cpu_seconds, fill, nodes_of, one_node, spot_market
 
@@ -136,7 +136,7 @@ async def measure_mass_events(bench: Bench) -> list[Measurement]:
             await venue.measure("an uncross", f"It makes {size:,} trades", partial(venue.end, symbol, Uncross(symbol)))
     measured = [one._replace(figures={**one.figures, "orders": size}) for one in venue.measured]
     return [
-        over_turns(one.name, one.how, [same.figures for same in measured[at::2]]) for at, one in enumerate(measured[:2])
+        over_rounds(one.name, one.how, [run.figures for run in measured[at::2]]) for at, one in enumerate(measured[:2])
     ]
 
 

@@ -19,7 +19,7 @@ from raftbook.client.local_book import LiveBook
 from raftbook.client.session import Session
 from raftbook.trials.processes.local_cluster import LocalCluster
 from raftbook_bench.instances import measure_costs
-from raftbook_bench.kit.measurement import SYMBOL, Bench, BenchmarkFailedError, Measurement, over_turns, percentiles
+from raftbook_bench.kit.measurement import SYMBOL, Bench, BenchmarkFailedError, Measurement, over_rounds, percentiles
 from raftbook_bench.kit.processes import DEADLINE_S, nodes_of, spot_market, until_at_rest
 
 STEPS: Final = ("sessions", "sessions with books", "until all books show an order")
@@ -40,13 +40,13 @@ async def measure_participants(bench: Bench) -> list[Measurement]:
         async with _connected(cluster, accounts, has_books=True) as (sessions, books):
             shown = await _until_shown(STEPS[2], _WHERE, sessions, books, bench.seconds)
         between = await _between_instances(bench, cluster, accounts[0])
-        turns: dict[str, list[dict[str, float]]] = {name: [] for name in STEPS[:2]}
-        for name in STEPS[:2] * bench.turns:
+        rounds: dict[str, list[dict[str, float]]] = {name: [] for name in STEPS[:2]}
+        for name in STEPS[:2] * bench.rounds:
             bench.announce(name)
-            turns[name].append(await _rate(cluster, accounts[::5], bench.turn_s, has_books=name == STEPS[1]))
-    how = f"Each session has {_OUTSTANDING} commands outstanding. {_WHERE}. {bench.about_turns}"
+            rounds[name].append(await _rate(cluster, accounts[::5], bench.round_s, has_books=name == STEPS[1]))
+    how = f"Each session has {_OUTSTANDING} commands outstanding. {_WHERE}. {bench.about_rounds}"
     return [
-        *(over_turns(name, how, figures) for name, figures in turns.items()),
+        *(over_rounds(name, how, figures) for name, figures in rounds.items()),
         shown,
         *between,
         *await measure_costs(bench),
@@ -151,17 +151,17 @@ async def _between_instances(bench: Bench, cluster: LocalCluster, account: str) 
         watcher.local_book(SYMBOL) as book,
     ):
         delays, rates = [], []
-        for _ in range(bench.turns):
+        for _ in range(bench.rounds):
             bench.announce(BETWEEN_INSTANCES)
-            delays.append(await _until_shown(BETWEEN_INSTANCES, where, {account: session}, [book], bench.turn_s))
-        for _ in range(bench.turns):
+            delays.append(await _until_shown(BETWEEN_INSTANCES, where, {account: session}, [book], bench.round_s))
+        for _ in range(bench.rounds):
             bench.announce(THROUGH_INSTANCES)
-            rates.append(await _rate_of(cluster, {account: session}, [book], bench.turn_s, INSTANCE_OUTSTANDING))
+            rates.append(await _rate_of(cluster, {account: session}, [book], bench.round_s, INSTANCE_OUTSTANDING))
     await cluster.terminate(*urls)
-    how = f"It has {INSTANCE_OUTSTANDING} commands outstanding. {where}. {bench.about_turns}"
+    how = f"It has {INSTANCE_OUTSTANDING} commands outstanding. {where}. {bench.about_rounds}"
     return [
-        over_turns(BETWEEN_INSTANCES, f"{delays[0].how}. {bench.about_turns}", [one.figures for one in delays]),
-        over_turns(THROUGH_INSTANCES, how, rates),
+        over_rounds(BETWEEN_INSTANCES, f"{delays[0].how}. {bench.about_rounds}", [one.figures for one in delays]),
+        over_rounds(THROUGH_INSTANCES, how, rates),
     ]
 
 

@@ -85,12 +85,12 @@ class Clients:
         return [batch.answered_at - batch.began_at for batch in self.batches if start <= batch.answered_at < end]
 
     async def _trade(self, number: int) -> None:
-        name, turns = uuid.uuid4().hex[:8], count(number)
+        name, node_numbers = uuid.uuid4().hex[:8], count(number)
         flow = OrderFlow(SEED + number, accounts=[f"{name}-a", f"{name}-b"], client_order_id_prefix=f"{name}-")
         while not self._is_ending:
             records, began_at = self._door.ledger.add(islice(flow, BATCH)), time.monotonic()
             while records and time.monotonic() < began_at + PATIENCE_S:
-                attempts = await self._door.send(self._node_ids[next(turns) % len(self._node_ids)], records)
+                attempts = await self._door.send(self._node_ids[next(node_numbers) % len(self._node_ids)], records)
                 self.commands.update(COUNTED_AS[attempt.outcome] for attempt in attempts)
                 if not (records := [record for record in records if not record.is_settled]):
                     self.batches.append(Batch(began_at, attempts[0].sent_at, time.monotonic()))

@@ -32,12 +32,12 @@ def count_steps(bench: Bench, subjects: Sequence[str], scenarios: Sequence[Scena
         "recovery": len(STEPS),
         "feed": len(feed_steps(bench)),
         "instances": len(instance_steps(bench)),
-        "shards": bench.turns * len(WAYS),
+        "shards": bench.rounds * len(WAYS),
         "neighbours": neighbours.STEPS,
-        "binance": bench.turns * len(LOADS) * len(APIS),
-        "fix": bench.turns * len(fix.LOADS),
+        "binance": bench.rounds * len(LOADS) * len(APIS),
+        "fix": bench.rounds * len(fix.LOADS),
         "client": 1,
-        "participants": 3 + 4 * bench.turns,
+        "participants": 3 + 4 * bench.rounds,
         "age": len(ages(bench)),
         "history": -(-bench.trades // 1_000_000) + len(questions(0)) + len(following.STEPS),
     }
@@ -57,7 +57,7 @@ def measure(bench: Bench, subjects: Sequence[str], scenarios: Sequence[Scenario]
 
 
 async def _measure_clusters(bench: Bench, subjects: Sequence[str], scenarios: Sequence[Scenario]) -> list[Measurement]:
-    """Compared systems take turns in each run, so that they meet the same load of the machine."""
+    """Compared systems alternate in each run, so that they meet the same load of the machine."""
     measured: list[Measurement] = []
     if "cluster" in subjects:
         folders = [bench.folder / f"cluster-{run}" for run in range(bench.runs)]

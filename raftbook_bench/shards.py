@@ -17,8 +17,8 @@ from raftbook.basics.child_processes import module_command
 from raftbook.basics.listening import free_ports
 from raftbook.client import RaftbookClient
 from raftbook.errors import RaftbookError
-from raftbook_bench.kit.load import Load, Result, run_turn
-from raftbook_bench.kit.measurement import Bench, Measurement, over_turns, percentiles
+from raftbook_bench.kit.load import Load, Result, run_round
+from raftbook_bench.kit.measurement import Bench, Measurement, over_rounds, percentiles
 from raftbook_bench.kit.processes import DEADLINE_S, Node, nodes_of, started, three_nodes
 
 SYMBOLS: Final = ("BENCH0", "BENCH1")
@@ -47,19 +47,19 @@ async def measure_shards(bench: Bench) -> list[Measurement]:
             cluster = await stack.enter_async_context(three_nodes(bench.folder / name, *symbols))
             shards.append(await nodes_of(cluster))
         gateways = [await stack.enter_async_context(_gateway(bench.folder, shards[:count])) for count in (1, 2)]
-        for turn in range(bench.turns):
+        for number in range(bench.rounds):
             for way in WAYS:
-                bench.announce(f"{way.name}, turn {turn + 1}")
+                bench.announce(f"{way.name}, round {number + 1}")
                 used, gateway = shards[: way.shards], gateways[way.shards - 1]
                 entered = [gateway.address] if way.has_gateway else [leader.address for leader, *_ in used]
                 targets = [(entered[at % len(entered)], symbol) for at, symbol in enumerate(SYMBOLS)]
                 processes = [Node(one.process_id) for one in (*chain(*used), *[gateway] * way.has_gateway)]
-                results[way].append(await run_turn(bench.turn_s, LOAD, targets, processes))
+                results[way].append(await run_round(bench.round_s, LOAD, targets, processes))
     how = (
         f"{LOAD.rate:,} new orders a second for two symbols, each over its own WebSocket. Processor time of the three "
-        f"nodes of each shard, with fsync, divided by the number of all orders. {bench.about_turns}"
+        f"nodes of each shard, with fsync, divided by the number of all orders. {bench.about_rounds}"
     )
-    return [over_turns(way.name, how, [_figures(way, turn) for turn in found]) for way, found in results.items()]
+    return [over_rounds(way.name, how, [_figures(way, one) for one in found]) for way, found in results.items()]
 
 
 def _figures(way: Way, result: Result) -> dict[str, float]:

@@ -1,6 +1,6 @@
 """Measures raftbook's own code beside the library calls that it replaces, for raftbook/ARCHITECTURE.md.
 
-Run `python tools/libraries.py` after `make compiled`. The two sides take turns. Times are medians of processor time.
+Run `python tools/libraries.py` after `make compiled`. The two sides alternate. Times are medians of processor time.
 """
 # ruff: noqa: SLF001 (it measures private parts)
 
@@ -35,7 +35,7 @@ from raftbook.trials.simulation.workload import OrderFlow
 from raftbook.vocabulary import cbor, encode_command
 from raftbook.vocabulary.entry_bytes import RawRun, encode_entry, read_entry
 
-TURNS: Final = 151
+ROUNDS: Final = 151
 CALLS: Final = 100
 ORDERS: Final = 20
 
@@ -136,11 +136,11 @@ def time_us(work: Callable[[], object]) -> float:
     return 1e6 * (time.thread_time() - began_at)
 
 
-def main(turns: int = TURNS) -> None:
+def main(rounds: int = ROUNDS) -> None:
     sys.stdout.write(f"{'interpreted' if cbor.__file__.endswith('.py') else 'compiled'}: ours, the library, ratio\n")
     for pairs in (price_levels, encodings, frames, in_memory):
         for pair in pairs():
-            times = [(time_us(pair.ours), time_us(pair.library)) for _ in range(turns)]
+            times = [(time_us(pair.ours), time_us(pair.library)) for _ in range(rounds)]
             ours, library = (median(side) / pair.times for side in zip(*times, strict=True))
             sys.stdout.write(f"{pair.job:40} {ours:8.2f} µs {library:8.2f} µs {library / ours:7.2f}\n")
 

@@ -40,7 +40,7 @@ from raftbook_bench.kit.measurement import (
     Bench,
     BenchmarkFailedError,
     Measurement,
-    over_turns,
+    over_rounds,
     percentiles,
     resting_orders,
 )
@@ -87,7 +87,7 @@ class Result:
     """`busy` commands were not taken by the node. `usage` has what each node used.
 
     `reported_at` has the time (ns since the epoch) of the first report of each log entry, in an open loop.
-    `finishing_s` is the part of a turn's `elapsed_s` that came after its last answer.
+    `finishing_s` is the part of a round's `elapsed_s` that came after its last answer.
     """
 
     commands: int = 0
@@ -102,23 +102,23 @@ class Result:
 
 
 async def run_load(bench: Bench, load: Load, targets: Sequence[tuple[str, str]], nodes: Sequence[Node] = ()) -> Result:
-    """Sends orders from another process. Its connections take turns at the `targets`: addresses, each with a symbol."""
+    """Sends orders from another process. It spreads connections over the `targets`: addresses, each with a symbol."""
     return await in_process(Generator(load, targets, nodes).run, bench.seconds, bench.warm_up_s)
 
 
-async def run_turn(seconds: float, load: Load, targets: Sequence[tuple[str, str]], nodes: Sequence[Node]) -> Result:
+async def run_round(seconds: float, load: Load, targets: Sequence[tuple[str, str]], nodes: Sequence[Node]) -> Result:
     """As `run_load`, for one side of a comparison. It measures from the first order until the nodes are at rest.
 
-    So a turn pays for all its work, and none of that runs in the other side's turn.
+    So a round pays for all its work, and none of that runs in the other side's round.
     """
-    return await in_process(Generator(load, targets, nodes).run_turn, seconds)
+    return await in_process(Generator(load, targets, nodes).run_round, seconds)
 
 
-def cost_beside_v1(name: str, how: str, turns: Sequence[Result], of_v1: Sequence[Result]) -> Measurement:
-    """What an order costs in these turns, and in those of /v1 between them. The first node is the leader."""
+def cost_beside_v1(name: str, how: str, rounds: Sequence[Result], of_v1: Sequence[Result]) -> Measurement:
+    """What an order costs in these rounds, and in those of /v1 between them. The first node is the leader."""
     ours, theirs = "leader_cpu_us_per_order", "v1_leader_cpu_us_per_order"
-    figures = [{**_costs_of(turn), theirs: _costs_of(other)[ours]} for turn, other in zip(turns, of_v1, strict=True)]
-    return over_turns(name, how, figures, {"leader_cpu_to_v1": (ours, theirs)})
+    figures = [{**_costs_of(one), theirs: _costs_of(other)[ours]} for one, other in zip(rounds, of_v1, strict=True)]
+    return over_rounds(name, how, figures, {"leader_cpu_to_v1": (ours, theirs)})
 
 
 def _costs_of(result: Result) -> dict[str, float]:
@@ -510,7 +510,7 @@ class Generator:
         await self._end(sending)
         return result
 
-    async def run_turn(self, seconds: float) -> Result:
+    async def run_round(self, seconds: float) -> Result:
         result = self._result
         await self._connect(seconds)
         before = await self._usage()

@@ -36,7 +36,7 @@ class Bench(NamedTuple):
     `backlog` is the number of commands that a node has missed, and of orders in a snapshot. Attacks take part of their
     full size (`attack_share`), and the book that doubles grows to `largest_book` orders. The history has so many
     `trades`, and is copied into `database`, or into a file. If `observers` is not 0, a cluster has so many under all
-    its loads. In a comparison, each side gets the load in so many `turns`. The old venue has traded for `days`.
+    its loads. In a comparison, each side gets the load in so many `rounds`. The old venue has traded for `days`.
     """
 
     folder: Path
@@ -56,18 +56,18 @@ class Bench(NamedTuple):
     database: str | None = None
     against_matching_engine: bool = False
     days: int = 365
-    turns: int = 5
-    shortest_turn_s: float = 5.0
+    rounds: int = 5
+    shortest_round_s: float = 5.0
     participants: int = 100
 
     @property
-    def turn_s(self) -> float:
-        """The turns of one side share `seconds`. But a short turn would measure only a burst."""
-        return max(self.shortest_turn_s, self.seconds / self.turns)
+    def round_s(self) -> float:
+        """The rounds of one side share `seconds`. But a short round would measure only a burst."""
+        return max(self.shortest_round_s, self.seconds / self.rounds)
 
     @property
-    def about_turns(self) -> str:
-        return f"Medians of {self.turns} turns. Each has {self.turn_s:g} s of load, and lasts until all work is done"
+    def about_rounds(self) -> str:
+        return f"Medians of {self.rounds} rounds. Each has {self.round_s:g} s of load, and lasts until all work is done"
 
     @property
     def warm_up_s(self) -> float:
@@ -86,8 +86,8 @@ QUICK: Final = {
     "trades": 20_000,
     "days": 2,
     "participants": 10,
-    "turns": 2,
-    "shortest_turn_s": 1.0,
+    "rounds": 2,
+    "shortest_round_s": 1.0,
 }
 
 
@@ -132,11 +132,11 @@ def _median(alike: Sequence[Measurement]) -> Measurement:
     )
 
 
-def over_turns(
-    name: str, how: str, turns: Sequence[Mapping[str, float]], ratios: Mapping[str, tuple[str, str]] = _NO_RATIOS
+def over_rounds(
+    name: str, how: str, rounds: Sequence[Mapping[str, float]], ratios: Mapping[str, tuple[str, str]] = _NO_RATIOS
 ) -> Measurement:
     """The median and the range of each figure. A ratio is the quotient of two medians."""
-    return _median([Measurement(name, how, with_ratios(turn, ratios), ratios=ratios) for turn in turns])
+    return _median([Measurement(name, how, with_ratios(one, ratios), ratios=ratios) for one in rounds])
 
 
 def with_ratios(figures: Mapping[str, float], ratios: Mapping[str, tuple[str, str]]) -> dict[str, float]:

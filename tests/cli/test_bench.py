@@ -51,7 +51,7 @@ from raftbook_bench.attacks import Ground, one_order_takes_one_level
 from raftbook_bench.engine import BareBook, bare_command
 from raftbook_bench.kit import processes
 from raftbook_bench.kit.load import PREFIX, Generator, Load, Result, WebSocket, _requests
-from raftbook_bench.kit.measurement import Bench, BenchmarkFailedError, Measurement, medians, over_turns, percentile
+from raftbook_bench.kit.measurement import Bench, BenchmarkFailedError, Measurement, medians, over_rounds, percentile
 from tests.support.postgres import NEEDS_POSTGRES, postgres
 from tests.support.prepared_processes import PreparedCluster
 from tests.support.waiting import until
@@ -102,8 +102,8 @@ def bench(tmp_path, monkeypatch):
         subscribers=20,
         orders_per_s=200,
         interval_ms=0,
-        turns=1,
-        shortest_turn_s=0.4,
+        rounds=1,
+        shortest_round_s=0.4,
     )
     assert processes_of(tmp_path) == []
     assert announced
@@ -230,7 +230,7 @@ async def test_a_lasting_run_with_its_start_and_restarts(bench, monkeypatch):
 
 @NEEDS_ETCD
 @pytest.mark.long
-async def test_etcd_takes_turns_with_raftbook(bench):
+async def test_etcd_alternates_with_raftbook(bench):
     scenarios = cluster.choose_scenarios(["etcd"], ["64 outstanding at the leader, binary"], [])
     [compared] = await cluster.compare_with_etcd(bench, scenarios, bench.folder)
     assert compared.name == "64 outstanding at the leader, binary, to etcd"
@@ -240,20 +240,20 @@ async def test_etcd_takes_turns_with_raftbook(bench):
     assert compared.spread.keys() == figures.keys()
 
 
-def test_a_ratio_is_that_of_two_medians_and_has_the_range_of_its_turns():
-    turns = [{"ours": ours, "theirs": theirs} for ours, theirs in ((10_049, 5_000), (30_000, 4_000), (20_049, 10_000))]
-    run = over_turns("name", "how", turns, {"ratio": ("ours", "theirs")})
+def test_a_ratio_is_that_of_two_medians_and_has_the_range_of_its_rounds():
+    rounds = [{"ours": ours, "theirs": theirs} for ours, theirs in ((10_049, 5_000), (30_000, 4_000), (20_049, 10_000))]
+    run = over_rounds("name", "how", rounds, {"ratio": ("ours", "theirs")})
     assert run.figures == {"ours": 20_000, "theirs": 5_000, "ratio": 4}, "the median of the ratios is 2"
     assert run.spread == {"ours": (10_000, 30_000), "theirs": (4_000, 10_000), "ratio": (2, 7.5)}
-    [repeated] = medians([[over_turns("name", "how", [turn], run.ratios)] for turn in turns])
+    [repeated] = medians([[over_rounds("name", "how", [one], run.ratios)] for one in rounds])
     assert repeated.figures == run.figures
 
 
-def test_a_turn_takes_at_least_five_seconds(tmp_path):
-    assert [Bench(tmp_path, print, seconds=seconds).turn_s for seconds in (1, 10, 50)] == [5, 5, 10]
+def test_a_round_takes_at_least_five_seconds(tmp_path):
+    assert [Bench(tmp_path, print, seconds=seconds).round_s for seconds in (1, 10, 50)] == [5, 5, 10]
 
 
-async def test_a_turn_lasts_until_the_children_of_the_nodes_have_done_their_work(tmp_path):
+async def test_a_round_lasts_until_the_children_of_the_nodes_have_done_their_work(tmp_path):
     """The child stands for a history that lags. The node itself is idle."""
     work = "echo >began; while [ $((i+=1)) -lt 500000 ]; do :; done; echo >done"
     script = f"(i=0; {work}) & exec sleep 60"
@@ -269,7 +269,7 @@ async def test_a_turn_lasts_until_the_children_of_the_nodes_have_done_their_work
 
 @pytest.mark.long
 async def test_participants_trade_and_all_their_books_show_each_order(bench):
-    small = bench._replace(participants=6, seconds=0.2, turns=1, shortest_turn_s=0.2)
+    small = bench._replace(participants=6, seconds=0.2, rounds=1, shortest_round_s=0.2)
     *rates, shown, between, through, of_client, of_instance = await participants.measure_participants(small)
     assert [(one.figures["participants"], one.figures["orders_per_s"] > 0) for one in rates] == [(2, True)] * 2
     assert len(shown.times_s) == 20

@@ -13,7 +13,7 @@ pytestmark = pytest.mark.campaign
 
 
 def test_the_page_has_a_row_for_each_comparison(capsys):
-    libraries.main(turns=1)
+    libraries.main(rounds=1)
     measured = re.findall(r"^(.+?) +[\d.]+ µs", capsys.readouterr().out, re.MULTILINE)
     page = (PROJECT_FOLDER / "raftbook/ARCHITECTURE.md").read_text()
     assert measured

@@ -31,8 +31,8 @@ TRIAL: Final[Mapping[str, Any]] = {
     "seconds": 0.2,
     "trades": 10_000,
     "runs": 2,
-    "turns": 1,
-    "shortest_turn_s": 0.5,
+    "rounds": 1,
+    "shortest_round_s": 0.5,
     "repetitions": 1,
     "resting_orders": 2_000,
     "backlog": 3_000,
@@ -55,7 +55,7 @@ async def _lasting(bench: Bench) -> list[Measurement]:
 async def _copy(bench: Bench) -> list[Measurement]:
     with postgres() as server:
         return await following.measure_following(
-            bench._replace(database=server.url, seconds=bench.turn_s), has_cost=False
+            bench._replace(database=server.url, seconds=bench.round_s), has_cost=False
         )
 
 

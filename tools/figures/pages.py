@@ -134,7 +134,7 @@ def _fix(of: Figures) -> str:
 
 def _lasting(of: Figures) -> str:
     return _table(
-        (f"{of.size(_LASTING, 'load_s')} s of load in JSON, in turns of {of.size(_LASTING, 'turn_s')} s", ""),
+        (f"{of.size(_LASTING, 'load_s')} s of load in JSON, in rounds of {of.size(_LASTING, 'turn_s')} s", ""),
         ("orders a second", of.ranged(_LASTING, "orders_per_s")),
         ("latency with 512 outstanding, p50", of.ranged(_LASTING, "p50_ms")),
         ("the same, p99.9", of.ranged(_LASTING, "p99_9_ms")),
