@@ -40,7 +40,7 @@ def bench(
         parser=options.one_of(SUBJECTS), metavar="[" + "|".join(SUBJECTS) + "]", default="all"
     ),
     seconds: float | None = options.duration(
-        "--seconds", "How long each step takes. A comparison takes 5 turns of at least 5 s. Default: 10.", metavar="N"
+        "--seconds", "How long each step takes. A comparison takes 5 rounds of at least 5 s. Default: 10.", metavar="N"
     ),
     repetitions: int | None = options.number(
         "--repetitions", "How many failovers (default: 5), or runs of engine and cluster (default: 1)."

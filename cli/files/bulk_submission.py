@@ -155,7 +155,7 @@ def commands_of(
         if stat.S_ISREG(status.st_mode) and (status.st_size or file != STDIN):
             lines = lines_of_file(name, descriptor, decimals, sheet, columns)
             order_file = OrderFile(name, lines, rows, batch=batch or "", decimals=decimals)
-            yield _in_turn(order_file.commands(from_line), decimals), order_file.count
+            yield _from_file(order_file.commands(from_line), decimals), order_file.count
         elif batch is None:
             arriving = lines_of_pipe(name, descriptor, decimals, sheet, columns)
             yield _from_pipe(arriving, from_line, lost_answers, decimals, retry_s), None
@@ -374,7 +374,7 @@ async def _with_account(command: FileCommand, decimals: NodeDecimals) -> FileCom
     return command
 
 
-async def _in_turn(commands: Iterator[FileCommand], decimals: NodeDecimals) -> AsyncIterator[FileCommand | Json]:
+async def _from_file(commands: Iterator[FileCommand], decimals: NodeDecimals) -> AsyncIterator[FileCommand | Json]:
     for command in commands:
         yield await _with_account(command, decimals)
 
