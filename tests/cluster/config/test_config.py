@@ -33,7 +33,7 @@ def test_shipped_configurations_load_by_their_bare_name(name: str, node_count: i
     assert [*config.instruments] == [AddInstrument("ACME", 2, 0, Number(1, 2), Number(1, 0))]
 
 
-def test_what_the_file_leaves_out_has_its_documented_default():
+def test_omitted_settings_have_their_documented_defaults():
     config = parse(MINIMAL)
     assert config.cluster.durability is Durability.FSYNC
     assert config.limits == LimitsConfig()
@@ -48,7 +48,7 @@ def test_the_defaults_pass_their_own_checks():
 
 
 @pytest.mark.parametrize("name", ["single", "spot", "prediction", "power"])
-def test_a_shipped_venue_does_not_give_up_past_trades(name: str):
+def test_shipped_configurations_do_not_sacrifice_history_to_keep_trading(name: str):
     assert not load_config(name, {}).history.prefer_trading
 
 
@@ -63,7 +63,7 @@ def test_a_path_wins_over_a_shipped_name(tmp_path: Path, monkeypatch: pytest.Mon
     assert load_config(tmp_path / "local-3", {}).cluster.name == "tiny"
 
 
-def test_a_name_that_is_neither_file_nor_shipped_lists_the_shipped_ones():
+def test_an_unknown_configuration_name_gets_a_list_of_the_shipped_names():
     with pytest.raises(
         ConfigError,
         match=r"no configuration 'local-4'.*\(local-3, local-5, power, prediction, shard-1, .*, tls-3\)",
@@ -84,7 +84,7 @@ def test_a_file_that_cannot_be_read_says_why(tmp_path: Path):
         load_config(tmp_path / "huge.toml", {})
 
 
-def test_node_by_id():
+def test_a_node_is_found_by_id_and_an_unknown_id_is_an_error():
     config = load_config("local-3", {})
     assert config.node("n2").api == Address("127.0.0.1", 8102)
     with pytest.raises(ConfigError, match="cluster local-3 has no node 'n4'; its nodes are n1, n2, n3"):
@@ -275,13 +275,13 @@ FAULTS = [
 
 
 @pytest.mark.parametrize(("written", "instead", "message"), FAULTS)
-def test_a_fault_is_one_sentence_with_place_and_cure(written: str, instead: str, message: str):
+def test_a_config_error_names_the_place_and_the_fix_in_one_sentence(written: str, instead: str, message: str):
     assert written in MINIMAL
     assert error_of(MINIMAL.replace(written, instead, 1)) == message
 
 
 @pytest.mark.parametrize("host", ["localhost", "127.0.0.1", "127.3.2.1", "[::1]"])
-def test_every_loopback_address_is_welcome(host: str):
+def test_every_loopback_address_is_accepted(host: str):
     assert parse(MINIMAL.replace("127.0.0.1:8101", f"{host}:8101")).node("n1").api == Address(host.strip("[]"), 8101)
 
 
@@ -290,12 +290,12 @@ def test_every_loopback_address_is_welcome(host: str):
     ["", ":", "host", "host:", ":7101", "host:0", "host:65536", "host:7101x", "host: 7101", "host:-1", "::1:7101",
      "[::1]", "[::1]7101", "[host]:7101", "host:1000000", "[]:7101", "host:\u0667\u0661", "[::1%lo]:7101"],
 )  # fmt: skip
-def test_what_is_no_address(text: str):
+def test_a_malformed_address_is_refused(text: str):
     with pytest.raises(ConfigError, match="is not HOST:PORT with a port from 1 to 65535"):
         parse_address(text)
 
 
-def test_a_fix_address_has_the_rules_of_the_others_and_counts_only_if_fix_is_enabled():
+def test_a_fix_address_is_validated_like_other_addresses_and_used_only_if_fix_is_enabled():
     assert load_config("local-3", {}).fix_address("n2") == ("127.0.0.1", 9102)
     assert load_config("local-3", {"RAFTBOOK_FIX_ENABLED": "false"}).fix_address("n2") is None
     assert "fix_address: 127.0.0.1:8101 is also the api_address" in error_of(two_nodes(fix_address="127.0.0.1:8101"))
@@ -307,7 +307,7 @@ def two_nodes(**second: str) -> str:
     return MINIMAL + "[[nodes]]\n" + "".join(f'{key} = "{value}"\n' for key, value in values.items())
 
 
-def test_ids_and_addresses_occur_once():
+def test_duplicate_node_ids_and_addresses_are_refused():
     assert len(parse(two_nodes()).nodes) == 2
     assert (
         error_of(two_nodes(id="n1"))
@@ -326,7 +326,7 @@ def test_more_nodes_than_a_cluster_can_use_are_refused():
     assert "there are 10 nodes, but at most 9 are supported" in error_of('[cluster]\nname = "many"\n' + nodes)
 
 
-def test_variables_win_over_the_file():
+def test_environment_variables_override_the_file():
     text = MINIMAL + "[limits]\nmax_body_bytes = 4096\n"
     variables = {
         "RAFTBOOK_CLUSTER_NAME": "other",
@@ -362,11 +362,11 @@ def test_variables_win_over_the_file():
         ),
     ],
 )
-def test_a_fault_in_a_variable_names_the_variable(variable: str, value: str, message: str):
+def test_an_invalid_environment_variable_is_named_in_the_error(variable: str, value: str, message: str):
     assert error_of(MINIMAL, **{variable: value}) == f"variable {variable}: {message}"
 
 
-def test_variables_of_the_clients_and_of_the_tests_are_left_alone():
+def test_environment_variables_of_clients_and_tests_are_ignored():
     others = {"RAFTBOOK_URL": "x", "RAFTBOOK_API_KEY": "x", "RAFTBOOK_TEST_DATA": "x", "RAFTBOOK_LOG_LEVEL": "x"}
     assert parse(MINIMAL, **others) == parse(MINIMAL)
 
@@ -380,7 +380,7 @@ joins = true
 """
 
 
-def test_a_node_that_joins_is_no_founder_and_needs_one():
+def test_a_joining_node_is_not_a_founder_and_a_cluster_needs_a_founder():
     config = parse(MINIMAL + JOINING)
     assert [node.id for node in config.founders] == ["n1"]
     assert parse(dumps(config)) == config

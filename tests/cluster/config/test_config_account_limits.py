@@ -27,7 +27,9 @@ MAKER = '[[account_limits]]\naccount = "maker"\nallowance = 0'
         ((VENUE, MAKER), [SetAccountLimits("maker", None, 0), SetAccountLimits(None, 50, 10_000)]),
     ],
 )
-def test_the_venue_has_defaults_and_comes_last(tables: tuple[str, ...], limits: list[SetAccountLimits]) -> None:
+def test_venue_wide_limits_have_defaults_and_follow_the_per_account_limits(
+    tables: tuple[str, ...], limits: list[SetAccountLimits]
+) -> None:
     config = parse(*tables)
     assert list(config.founding_limits) == limits
     assert parse_config(dumps(config), file="again.toml", environ={}) == config
@@ -43,16 +45,16 @@ def test_the_venue_has_defaults_and_comes_last(tables: tuple[str, ...], limits: 
         (("[[account_limits]]\nmax_orders = 1",), "max_orders"),
     ],
 )
-def test_a_wrong_table_is_named(tables: tuple[str, ...], words: str) -> None:
+def test_an_invalid_limits_table_is_named_in_the_error(tables: tuple[str, ...], words: str) -> None:
     with pytest.raises(ConfigError, match=f"tiny.toml: .*account_limits.*{words}"):
         parse(*tables)
 
 
-def test_nodes_do_not_compare_them() -> None:
+def test_account_limits_are_not_among_the_settings_that_nodes_compare() -> None:
     assert shared_settings(parse(VENUE, MAKER)) == shared_settings(parse())
 
 
-async def test_a_new_cluster_has_them_and_a_changed_file_is_noticed() -> None:
+async def test_a_new_cluster_gets_the_configured_limits_and_later_file_changes_are_detected() -> None:
     config = replace(make_config(), account_limits=parse(VENUE, MAKER).account_limits)
     exchange = MemoryNode(config).state.exchange
     limits = [(usage.max_open_orders, usage.allowance) for usage in map(exchange.usage, ("maker", "other"))]
@@ -62,7 +64,7 @@ async def test_a_new_cluster_has_them_and_a_changed_file_is_noticed() -> None:
     assert limits_other_than_configured(changed, exchange) == ["the venue", "maker"]
 
 
-async def test_a_cluster_that_begins_beside_an_older_release_is_sent_none() -> None:
+async def test_a_cluster_founded_with_an_older_release_gets_no_account_limits() -> None:
     config = replace(make_config(), account_limits=parse(VENUE).account_limits)
     exchange = MemoryNode(config, is_upgraded=False).state.exchange
     assert (exchange.feature_level, exchange.watermarks) == (1, {})

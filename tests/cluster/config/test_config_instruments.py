@@ -10,7 +10,7 @@ from raftbook.vocabulary.types import Number, SelfTradePrevention
 from tests.support.config_texts import error_of, parse, with_instruments
 
 
-def test_instruments_are_the_commands_that_add_them():
+def test_instrument_tables_are_parsed_into_add_instrument_commands():
     config = parse(with_instruments(("ETH-USD", 2, 18, "0.05", "0.000000000000000001"), ("B", 0, 0, "5", "100")))
     assert [*config.instruments] == [
         AddInstrument("ETH-USD", 2, 18, Number(5, 2), Number(1, 18)),
@@ -79,7 +79,7 @@ def test_an_instrument_may_have_limits():
 
 
 @pytest.mark.parametrize("line", LIMITS.strip().splitlines())
-def test_each_limit_may_stand_alone(line: str):
+def test_each_instrument_limit_can_be_set_without_the_others(line: str):
     config = parse(with_limits(line))
     name = line.partition(" ")[0]
     command = config.instruments[0]
@@ -96,7 +96,7 @@ def test_a_number_needs_no_quotes():
 
 
 @pytest.mark.parametrize("mode", SelfTradePrevention)
-def test_every_mode_of_prevention_has_its_word(mode: SelfTradePrevention):
+def test_every_self_trade_prevention_mode_can_be_configured(mode: SelfTradePrevention):
     config = parse(with_limits(f'self_trade_prevention = "{mode.label}"'))
     assert config.instruments[0].self_trade_prevention is mode
 
@@ -137,6 +137,6 @@ def test_a_limit_that_the_engine_would_refuse_is_refused_here(limits: str, messa
     assert any(words in error for words in message.split("|"))
 
 
-def test_symbols_occur_once():
+def test_a_duplicate_symbol_is_refused():
     twice = ("A", 2, 0, "0.01", "1")
     assert "[[instruments]] no. 2: instrument exists; correct it there" in error_of(with_instruments(twice, twice))

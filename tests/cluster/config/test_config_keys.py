@@ -53,7 +53,7 @@ def table(**changes: str) -> str:
 TRADE = {"id": '"trader01"', "role": '"trade"', "public_key": f'"{OTHER_PUBLIC_KEY}"'}
 
 
-def test_founding_keys_follow_the_instruments_in_the_log():
+def test_configured_keys_are_logged_after_the_instruments():
     config = parse(table(accounts=None), table(**TRADE, accounts='["bob", "alice"]'))
     assert [decode_command(raw) for raw in member_settings(config).founding_commands] == [
         *config.instruments,
@@ -82,20 +82,20 @@ def test_founding_keys_follow_the_instruments_in_the_log():
         ({"secret": '"x"'}, "'secret': unknown field"),
     ],
 )
-def test_a_key_that_could_not_be_created_is_refused_where_it_stands(changes, message):
+def test_an_invalid_key_is_refused_with_its_position_in_the_file(changes, message):
     with pytest.raises(ConfigError) as caught:
         parse(table(**changes))
     assert f"tiny.toml: [[keys]] no. 1: {message}" in str(caught.value)
 
 
 @pytest.mark.parametrize("changes", [{"id": '"operator"'}, {"public_key": f'"{PUBLIC_KEY}"'}])
-def test_each_key_is_there_once(changes):
+def test_a_duplicate_key_id_or_public_key_is_refused(changes):
     with pytest.raises(ConfigError) as caught:
         parse(table(), table(**TRADE | {"accounts": '["a"]'} | changes))
     assert "[[keys]] no. 2: another key has this id or this public key" in str(caught.value)
 
 
-def test_a_node_that_requires_keys_starts_only_where_somebody_may_make_them():
+def test_a_node_that_requires_keys_needs_a_configured_admin_key_to_start():
     secured = "[security]\nrequire_keys = true\n"
     check_founding_admin(parse(), "n1")
     check_founding_admin(parse(secured, table()), "n1")

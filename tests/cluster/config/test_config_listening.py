@@ -40,7 +40,7 @@ def test_addresses_that_share_a_host_need_their_own_ports():
     assert "have the same port" in error_of(f'{text}listen_host = "127.0.0.1"\n')
 
 
-def test_it_replaces_an_address_that_the_machine_does_not_have():
+def test_listen_host_is_bound_instead_of_the_announced_address():
     announced, foreign = ("127.0.0.2", 0), OSError(errno.EADDRNOTAVAIL, "not available")
     with ListenAddress.for_peers("n1", announced, "127.0.0.1").bind() as listener:
         assert listener.getsockname()[0] == "127.0.0.1"
@@ -49,7 +49,7 @@ def test_it_replaces_an_address_that_the_machine_does_not_have():
     assert wrong.endswith("on 127.0.0.3:0: not available. Set listen_host of node n1 to an address of this machine")
 
 
-def test_a_node_that_listens_out_of_reach_gets_a_warning(monkeypatch):
+def test_a_node_warns_if_peers_cannot_reach_its_listen_address(monkeypatch):
     def warning(host: str, address: str, more: str = "") -> str | None:
         found = {"one": [(socket.AF_INET, (address, 0))]}
         monkeypatch.setattr("raftbook.cluster.config.own_names.addresses_to_listen_on", found.__getitem__)
@@ -72,7 +72,7 @@ def test_a_node_that_listens_out_of_reach_gets_a_warning(monkeypatch):
         ("both.test", ["::1", "127.0.0.1"], "127.0.0.1"),
     ],
 )
-def test_a_name_is_looked_up_once_and_means_ipv6_if_it_has_nothing_else(monkeypatch, name, hosts, bound):
+def test_a_host_name_is_resolved_once_and_uses_ipv6_only_without_ipv4(monkeypatch, name, hosts, bound):
     answers = [[socket.getaddrinfo(host, 0)[0] for host in hosts]]
     monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: answers.pop())
     for _ in range(2):

@@ -27,7 +27,7 @@ quote_asset = "USDT"
 DEPOSIT = '[[deposits]]\naccount = "alice"\nasset = "USDT"\namount = "100000"\n'
 
 
-def test_assets_and_deposits_become_commands_around_the_instruments():
+def test_assets_are_added_before_the_instruments_and_deposits_after():
     fees = 'maker_fee = "-0.05"\ntaker_fee = "0.1"\nfee_account = "venue"\nmax_notional = "5"\n'
     config = parse(MINIMAL + ASSETS + INSTRUMENT + fees + DEPOSIT + DEPOSIT)
     instrument = AddInstrument(
@@ -82,7 +82,7 @@ def test_assets_and_deposits_become_commands_around_the_instruments():
         (ASSETS + 2 * DEPOSIT.replace("100000", "600000000000000"), "[[deposits]] no. 2: all balances"),
     ],
 )
-def test_what_the_engine_would_refuse_is_refused_here(text: str, message: str):
+def test_money_settings_that_the_engine_would_reject_are_config_errors(text: str, message: str):
     error = error_of(MINIMAL + text)
     assert error.startswith("tiny.toml: [[")
     assert message in error
@@ -99,7 +99,7 @@ def test_the_shipped_markets_have_play_money(name: str):
     assert load_config("spot", {}).founding_commands == load_config("spot-3", {}).founding_commands
 
 
-def test_a_cluster_that_begins_at_level_1_says_once_that_it_refused_the_money():
+def test_a_cluster_founded_at_level_1_logs_once_that_its_money_settings_were_rejected():
     config = load_config("spot", {})
     run = Run(CONFIGURATION_ORIGIN, 1, config.founding_commands)
     with capture_logs() as lines:

@@ -25,7 +25,7 @@ def config_of(old="", new=""):
     return parse_config(TEXT.replace(old, new), file="race.toml", environ={})
 
 
-def test_a_new_cluster_gets_its_questions():
+def test_a_new_cluster_lists_its_configured_prediction_questions():
     config, exchange = config_of(), Exchange(feature_level=NEWEST_LEVEL)
     exchange.apply(1, Entry(1, (Run("configuration", 1, config.founding_commands),)))
     assert [one.max_position for one in exchange.instruments.values()] == [7, 5, 5]
@@ -44,12 +44,12 @@ def test_a_new_cluster_gets_its_questions():
         ("title =", "titel =", "titel"),
     ],
 )
-def test_a_wrong_question_is_refused_with_its_place(old, new, words):
+def test_an_invalid_question_is_refused_with_its_position_in_the_file(old, new, words):
     with pytest.raises(ConfigError, match=rf"race.toml: \[\[questions\]\].*{words}"):
         config_of(old, new)
 
 
-def test_a_question_has_rules_and_a_deadline_and_the_ranking_its_defaults():
+def test_question_rules_end_time_and_ranking_defaults_are_parsed():
     snow = (
         '{ question = "SNOW", title = "Snow?", quote_asset = "USD", rules = "a\\nb", end_time = 2050-01-01T00:00:00Z }'
     )

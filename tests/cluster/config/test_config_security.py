@@ -35,7 +35,7 @@ def error_of(text: str, **variables: str) -> str:
     return str(caught.value)
 
 
-def test_without_the_table_there_is_neither_tls_nor_keys():
+def test_tls_and_keys_are_off_without_a_security_table():
     config = parse(document())
     assert config.security == SecurityConfig()
     assert (config.security.has_tls, config.security.require_keys) == (False, False)
@@ -52,14 +52,14 @@ def test_every_node_has_its_own_files_in_the_folder_of_the_configuration():
     assert parse(dumps(config)) == config
 
 
-def test_an_absolute_path_stays_and_one_in_a_variable_is_relative_to_where_the_node_starts():
+def test_absolute_paths_are_kept_and_environment_paths_are_relative_to_the_working_folder():
     text = document(TLS.replace('"certs/ca.pem"', '"/run/secrets/ca.pem"'))
     files = parse(text, RAFTBOOK_SECURITY_KEY_FILE="here.key").security.tls_files("n1")
     assert files is not None
     assert (files.ca_file, files.key_file) == (Path("/run/secrets/ca.pem"), Path("here.key"))
 
 
-def test_a_file_that_is_read_gives_its_folder_and_a_shipped_one_the_working_folder(tmp_path: Path):
+def test_paths_are_relative_to_the_config_file_or_for_shipped_configs_to_the_working_folder(tmp_path: Path):
     (tmp_path / "cluster.toml").write_text(document(TLS))
     files = load_config(tmp_path / "cluster.toml", {}).security.tls_files("n1")
     assert files is not None
@@ -72,7 +72,7 @@ def test_a_file_that_is_read_gives_its_folder_and_a_shipped_one_the_working_fold
 
 
 @pytest.mark.parametrize("missing", ["ca_file", "certificate_file", "key_file"])
-def test_the_three_files_go_together(missing: str):
+def test_tls_needs_the_ca_certificate_and_key_files_together(missing: str):
     lines = [line for line in TLS.splitlines(keepends=True) if not line.startswith(missing)]
     message = error_of(document("".join(lines)))
     assert message.startswith(f"tiny.toml: [security] {missing}: missing; TLS needs all three files. ")
@@ -86,7 +86,7 @@ def test_client_certificates_need_tls():
     assert parse(document(TLS + "require_client_certificates = true\n")).security.require_client_certificates
 
 
-def test_the_key_of_the_ca_lies_beside_the_certificates_and_needs_them():
+def test_the_ca_key_file_needs_tls_and_is_relative_to_the_config_folder():
     message = error_of(document('[security]\nca_key_file = "certs/ca.key"\n'))
     assert message.startswith("tiny.toml: [security] ca_file: missing; TLS needs all three files. ")
     config = parse(document(TLS + 'ca_key_file = "certs/ca.key"\n'))
@@ -138,12 +138,12 @@ def test_with_tls_and_keys_a_node_may_listen_anywhere(host: str):
 @pytest.mark.parametrize(
     "host", ["0.0.0.0", "[::]", "224.0.0.1", "a b", "-n1", "n1-", "x" * 64, "n1..example", "n\u00e9"]
 )
-def test_an_address_is_one_that_others_can_dial(host: str):
+def test_an_address_that_peers_cannot_dial_is_refused(host: str):
     message = error_of(document(TLS + KEYS, host=host))
     assert "is not the address of one machine" in message or "is not a valid host name; write one" in message
 
 
-def test_one_host_under_two_spellings_is_one():
+def test_duplicate_addresses_are_detected_regardless_of_case():
     assert "is also the" in error_of(
         document(TLS + KEYS, host="N1.example").replace("N1.example:8101", "n1.EXAMPLE:7101")
     )
@@ -154,7 +154,7 @@ PROXIED = (
 )
 
 
-def test_a_reverse_proxy_is_trusted_where_it_is_named():
+def test_a_reverse_proxy_is_trusted_only_if_configured():
     config = parse(document(PROXIED))
     assert config.security.trusted_proxies == ("10.0.0.7", "2001:db8::/48")
     assert config.security.allowed_origins == ("https://exchange.example",)
@@ -162,7 +162,7 @@ def test_a_reverse_proxy_is_trusted_where_it_is_named():
     assert parse(document()).security.trusted_proxies == parse(document()).security.allowed_origins == ()
 
 
-def test_in_a_variable_commas_stand_between_the_items_of_a_list():
+def test_a_list_in_an_environment_variable_is_comma_separated():
     security = parse(document(PROXIED), RAFTBOOK_SECURITY_TRUSTED_PROXIES="10.0.0.8, 10.1.0.0/24").security
     assert security.trusted_proxies == ("10.0.0.8", "10.1.0.0/24")
     assert parse(document(PROXIED), RAFTBOOK_SECURITY_TRUSTED_PROXIES="").security.trusted_proxies == ()

@@ -91,12 +91,12 @@ def configs(draw: st.DrawFn) -> Config:
 
 
 @given(configs())
-def test_what_dumps_writes_is_read_back_equal(config: Config):
+def test_a_configuration_round_trips_through_dumps_and_parse(config: Config):
     assert parse(dumps(config)) == config
 
 
 @given(st.integers(0, 900), st.integers(0, 30), st.text(max_size=10) | st.sampled_from(["[", "[[x]]", "-1", '"', "{}"]))
-def test_a_damaged_file_is_read_or_refused_but_never_anything_else(start: int, length: int, instead: str):
+def test_a_damaged_file_either_parses_or_raises_config_error(start: int, length: int, instead: str):
     text = dumps(parse(with_instruments(("ACME", 2, 0, "0.01", "1"))))
     damaged = text[:start] + instead + text[start + length :]
     try:

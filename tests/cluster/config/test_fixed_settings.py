@@ -8,7 +8,7 @@ from raftbook.cluster.config.cluster_file import load_config
 from raftbook.vocabulary.types import Number
 
 
-def test_only_fixed_settings_are_named_and_each_with_its_way():
+def test_each_changed_immutable_setting_is_reported_with_its_remedy():
     config = load_config("spot", {})
     first, second, third = config.instruments
     instruments = (

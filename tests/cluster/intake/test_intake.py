@@ -93,13 +93,13 @@ class TestLaws:
         assert absorb(intake, intake).state() == before
 
     @given(histories, st.randoms(use_true_random=False))
-    def test_what_is_seen_counts_and_not_in_which_order_or_how_often(self, history, random):
+    def test_the_state_does_not_depend_on_the_order_or_repetition_of_updates(self, history, random):
         shuffled = history + random.choices(history, k=3) if history else []
         random.shuffle(shuffled)
         assert replica(shuffled).state() == replica(history).state()
 
     @given(histories, histories, st.integers(1, 4), st.integers(1, 40))
-    def test_deltas_carry_the_state_in_pieces(self, ours, theirs, max_items, max_bytes):
+    def test_merging_bounded_deltas_equals_merging_the_whole_state(self, ours, theirs, max_items, max_bytes):
         sender, whole, in_pieces = replica(theirs), replica(ours), replica(ours)
         _, vector = sender.state()
         for receiver in (whole, in_pieces):
@@ -115,7 +115,7 @@ class TestLaws:
         assert in_pieces.state() == whole.state()
 
     @given(histories, watermarks, histories)
-    def test_what_is_done_never_comes_back(self, before, done, after):
+    def test_an_executed_submission_never_becomes_pending_again(self, before, done, after):
         intake = replica(before)
         origin, watermark = done
         intake.advance(origin, watermark)
@@ -127,7 +127,7 @@ class TestLaws:
         check(intake)
 
     @given(histories)
-    def test_its_own_submissions_are_nobody_elses_to_tell(self, history):
+    def test_peers_cannot_change_a_nodes_own_submissions(self, history):
         intake = Intake("a", WIDE)
         intake.submit([("account", raw_of("a", sequence)) for sequence in (1, 2)])
         for event in history:
@@ -138,7 +138,7 @@ class TestLaws:
 
 class TestOwnSubmissions:
     @given(st.lists(st.integers(0, 5), max_size=10))
-    def test_they_are_numbered_without_gaps_in_the_order_in_which_they_came(self, counts):
+    def test_local_submissions_are_numbered_consecutively_in_arrival_order(self, counts):
         intake = Intake("a", WIDE)
         expected: list[bytes] = []
         for count in counts:
@@ -156,7 +156,7 @@ class TestOwnSubmissions:
             max_size=20,
         )
     )
-    def test_all_are_taken_or_none_and_the_bounds_hold(self, rounds):
+    def test_a_local_submit_is_all_or_nothing_and_respects_the_limits(self, rounds):
         limits = IntakeLimits(max_items=8, max_bytes=20, account_max_items=4)
         intake = Intake("a", limits)
         held: dict[int, tuple[str, bytes]] = {}
@@ -181,7 +181,7 @@ class TestOwnSubmissions:
             assert intake.state()[0].get("a", {}) == {sequence: raw for sequence, (_account, raw) in held.items()}
             check(intake)
 
-    def test_a_full_intake_says_what_is_full(self):
+    def test_a_full_intake_names_the_exceeded_limit(self):
         intake = Intake("a", IntakeLimits(max_items=2, max_bytes=100, account_max_items=1))
         intake.submit([("x", b"1")])
         with pytest.raises(BusyError, match="account x"):
@@ -194,7 +194,7 @@ class TestOwnSubmissions:
 
 class TestPeersSubmissions:
     @given(st.lists(deltas, max_size=30))
-    def test_the_bounds_hold_and_what_is_left_out_may_come_again(self, offered):
+    def test_peer_submissions_respect_the_limits_and_fit_again_after_execution(self, offered):
         limits = IntakeLimits(peer_max_items=6, peer_max_bytes=20)
         intake = Intake("me", limits)
         for delta in offered:
@@ -214,7 +214,7 @@ class TestPeersSubmissions:
         assert (len(intake), intake.size_bytes) == (0, 0)
         assert intake.merge(delta_of("a", 101, 102)) == 2
 
-    def test_its_own_clients_have_room_though_peers_fill_theirs(self):
+    def test_local_clients_can_submit_while_the_quota_for_peers_is_full(self):
         intake = Intake("me", IntakeLimits(max_items=1, peer_max_items=1))
         assert intake.merge(delta_of("a", 1, 5)) == 1
         intake.submit([("x", b"1")])
@@ -222,12 +222,12 @@ class TestPeersSubmissions:
 
 
 class TestReading:
-    def test_a_late_submission_hides_none_that_follow_it(self):
+    def test_a_submission_that_arrives_out_of_order_does_not_hide_later_submissions(self):
         intake = replica([delta_of("a", 3, 4), delta_of("a", 1, 2)])
         assert intake.newest() == {"a": 4}
         assert intake.delta({"a": 2}, 10, 1000) == [delta_of("a", 3, 4)]
 
-    def test_a_run_stops_at_a_gap_and_at_the_limits(self):
+    def test_reading_consecutive_submissions_stops_at_a_gap_or_a_limit(self):
         intake = replica([delta_of("a", 1, 3), delta_of("a", 5, 6)])
         assert len(intake.run("a", 1, 100, 1000)) == 3
         assert len(intake.run("a", 1, 2, 1000)) == 2
@@ -236,12 +236,12 @@ class TestReading:
         assert intake.run("a", 4, 100, 1000) == ()
         assert intake.run("z", 1, 100, 1000) == ()
 
-    def test_a_delta_goes_on_behind_a_gap(self):
+    def test_a_delta_includes_submissions_after_a_sequence_gap(self):
         intake = replica([delta_of("a", 5, 6)])
         assert intake.delta({}, 10, 1000) == [delta_of("a", 5, 6)]
         assert intake.delta({"a": 6}, 10, 1000) == []
 
-    def test_what_the_receiver_has_is_not_looked_through(self):
+    def test_building_a_delta_does_not_scan_submissions_that_the_receiver_has(self):
         """`delta` is asked for at every step of a node, whatever waits to be executed."""
 
         class LookedThrough(dict[int, bytes]):
@@ -259,7 +259,7 @@ class TestReading:
 class TestFullOfWhatCannotBeExecuted:
     """Found by the simulator: the leader's intake was full of later submissions, and never took the one before them."""
 
-    def test_an_earlier_submission_takes_the_place_of_later_ones_of_its_origin(self):
+    def test_a_full_intake_evicts_later_submissions_for_an_earlier_submission_of_their_origin(self):
         intake = Intake("me", IntakeLimits(peer_max_items=4))
         intake.merge(delta_of("a", 3, 6))
         assert intake.merge(delta_of("a", 1, 2)) == 2
@@ -268,7 +268,7 @@ class TestFullOfWhatCannotBeExecuted:
         assert intake.run("a", 1, 10, 1000) == tuple(raw_of("a", sequence) for sequence in (1, 2, 3, 4))
         assert intake.delta({"a": 4}, 10, 1000) == [], "what was left out is not there to be passed on"
 
-    def test_what_waits_behind_a_gap_makes_room_for_another_origin(self):
+    def test_submissions_after_a_gap_are_evicted_for_another_origin(self):
         intake = Intake("me", IntakeLimits(peer_max_items=4))
         intake.merge(delta_of("a", 3, 6))
         assert intake.merge(delta_of("b", 1, 2)) == 2
@@ -277,7 +277,7 @@ class TestFullOfWhatCannotBeExecuted:
         assert sorted(held["a"]) == [3, 4]
         assert [delta.first_sequence for delta in intake.delta({}, 10, 1000)] == [3, 1]
 
-    def test_what_can_be_executed_is_kept_and_what_comes_later_waits(self):
+    def test_a_full_intake_keeps_executable_submissions_and_refuses_new_arrivals(self):
         intake = Intake("me", IntakeLimits(peer_max_items=4))
         intake.merge(delta_of("a", 1, 4))
         assert intake.merge(delta_of("b", 1, 2)) == 0
@@ -287,7 +287,7 @@ class TestFullOfWhatCannotBeExecuted:
         intake.advance("a", 2)
         assert intake.merge(delta_of("b", 1, 2)) == 2
 
-    def test_the_same_where_bytes_are_short(self):
+    def test_at_the_byte_limit_an_earlier_submission_evicts_later_submissions(self):
         intake = Intake("me", IntakeLimits(peer_max_bytes=12))
         intake.merge(delta_of("a", 3, 6))
         assert intake.size_bytes == 12
@@ -296,7 +296,7 @@ class TestFullOfWhatCannotBeExecuted:
         assert 2 in intake.state()[0]["a"]
 
     @given(st.lists(deltas | watermarks, max_size=40))
-    def test_its_counts_stay_right(self, history):
+    def test_item_and_byte_counts_stay_correct_under_eviction(self, history):
         intake = Intake("me", IntakeLimits(peer_max_items=5))
         for step in history:
             if isinstance(step, RawRun):
@@ -310,7 +310,7 @@ class TestFullOfWhatCannotBeExecuted:
             intake.delta({}, 100, 10_000)
 
     @given(st.lists(deltas | watermarks | st.integers(1, 3), max_size=40))
-    def test_whoever_remembers_how_much_it_took_learns_that_something_has_come(self, history):
+    def test_the_taken_counter_rises_whenever_a_new_submission_arrives(self, history):
         intake = Intake("me", IntakeLimits(peer_max_items=5))
         taken, dots = intake.taken, set()
         for step in history:
@@ -327,7 +327,7 @@ class TestFullOfWhatCannotBeExecuted:
 
 
 @pytest.mark.parametrize("limit", ["max_items", "max_bytes", "account_max_items"])
-def test_batches_have_the_limits_of_own_submissions_and_take_nobodys_room(limit):
+def test_batches_have_their_own_capacity_equal_to_that_of_local_submissions(limit):
     intake, one = Intake("me", IntakeLimits(peer_max_items=1, **{limit: 2})), [("alice", b"x")]
     intake.submit(one * 2, intake.batch_origin)
     with pytest.raises(BusyError):
@@ -339,7 +339,7 @@ def test_batches_have_the_limits_of_own_submissions_and_take_nobodys_room(limit)
     assert intake.submit(one, intake.batch_origin) == 3
 
 
-def test_the_newest_submission_is_named_only_if_the_next_one_is_there():
+def test_newest_omits_an_origin_whose_next_submission_is_missing():
     intake = replica([delta_of("a", 1, 1), delta_of("b", 2, 3), ("c", 4), delta_of("c", 5, 5)])
     intake.submit([("x", b"1")] * 2)
     intake.submit([("x", b"123")], intake.batch_origin)
@@ -352,7 +352,7 @@ def test_the_newest_submission_is_named_only_if_the_next_one_is_there():
 
 
 @pytest.mark.parametrize(("max_items", "max_bytes", "counts"), [(2, 99, [2]), (3, 99, [2, 1]), (9, 6, [2])])
-def test_the_origins_of_a_delta_share_its_limits(max_items, max_bytes, counts):
+def test_the_size_limits_of_a_delta_apply_across_all_origins(max_items, max_bytes, counts):
     intake = replica([delta_of(origin, 1, 2) for origin in ORIGINS])
     assert [len(run.raw_commands) for run in intake.delta({}, max_items, max_bytes)] == counts
 
@@ -363,7 +363,7 @@ def test_a_delta_exceeds_its_bytes_by_one_command_at_most(max_bytes, counts):
     assert [len(run.raw_commands) for run in intake.delta({}, 99, max_bytes)] == counts
 
 
-def test_a_delta_has_nothing_that_is_executed_and_skips_origins_that_are_known():
+def test_a_delta_omits_submissions_that_are_executed_or_known_to_the_receiver():
     intake = replica([delta_of("a", 1, 2), delta_of("b", 1, 3), ("b", 1), delta_of("b", 5, 5)])
     assert intake.delta({"a": 2}, 9, 99) == [delta_of("b", 2, 3)]
     assert intake.delta({"a": 2, "b": 3}, 9, 99) == [delta_of("b", 5, 5)]
@@ -382,14 +382,14 @@ def test_a_delta_has_nothing_that_is_executed_and_skips_origins_that_are_known()
         ([delta_of("a", 1, 3), delta_of("b", 2, 2)], delta_of("a", 4, 4), {"a": [1, 2, 3, 4]}),
     ],
 )
-def test_a_full_intake_evicts_only_what_cannot_be_executed_yet(held, offered, kept):
+def test_a_full_intake_evicts_only_submissions_that_cannot_execute_yet(held, offered, kept):
     intake = Intake("me", IntakeLimits(peer_max_items=4))
     for step in (*held, offered):
         intake.merge(step) if isinstance(step, RawRun) else intake.advance(*step)
     assert {origin: sorted(items) for origin, items in intake.state()[0].items()} == kept
 
 
-def test_a_command_that_does_not_fit_ends_its_run():
+def test_a_merge_stops_at_the_first_command_that_does_not_fit():
     intake = Intake("me", IntakeLimits(peer_max_bytes=3))
     assert intake.merge(RawRun("a", 1, (b"1", b"long", b"3"))) == 1
 
@@ -402,7 +402,7 @@ def test_a_command_that_does_not_fit_ends_its_run():
         ("account_max_items", "1 submissions of account x are waiting to be ordered, which is the limit"),
     ],
 )
-def test_a_refusal_names_the_limit_and_what_to_do(limit, text):
+def test_a_busy_error_names_the_limit_and_advises_a_retry(limit, text):
     intake = Intake("me", IntakeLimits(**{limit: 1}))
     intake.submit([("x", b"1")])
     with pytest.raises(BusyError, match=f"^{text}; try again shortly$"):
@@ -413,11 +413,11 @@ def test_only_the_latest_arrivals_are_remembered():
     assert Intake("me").arrivals.maxlen == MAX_ARRIVALS
 
 
-def test_a_merge_skips_what_is_executed_or_pending_and_takes_the_rest():
+def test_a_merge_skips_executed_and_pending_submissions_and_adds_the_rest():
     assert replica([("a", 1), delta_of("a", 2, 2)]).merge(delta_of("a", 1, 3)) == 1
 
 
-def test_an_executed_submission_frees_its_bytes_and_its_place_in_the_account():
+def test_an_executed_submission_frees_its_bytes_and_its_account_quota():
     intake = Intake("me", IntakeLimits(account_max_items=2))
     for watermark in (2, 4):
         intake.submit([("x", b"1")])
@@ -426,7 +426,7 @@ def test_an_executed_submission_frees_its_bytes_and_its_place_in_the_account():
         intake.advance("me", watermark)
 
 
-def test_a_watermark_drops_only_what_it_covers_and_never_falls():
+def test_a_watermark_drops_only_covered_submissions_and_never_decreases():
     intake = Intake("me")
     intake.submit([("x", b"1")] * 3)
     for watermark in (2, 1):
@@ -434,5 +434,5 @@ def test_a_watermark_drops_only_what_it_covers_and_never_falls():
         assert (len(intake), intake.state()[1]) == (1, {"me": 2})
 
 
-def test_the_oldest_submission_of_a_peer_may_arrive_last():
+def test_the_oldest_submission_is_found_by_sequence_and_not_by_arrival():
     assert replica([delta_of("a", 2, 2), delta_of("a", 1, 1)]).oldest() == {"a": 1}

@@ -26,7 +26,7 @@ def config_of(count):
 
 
 @pytest.mark.parametrize("count", [1, 3])
-async def test_a_new_key_counts_when_it_is_committed_and_leaves_a_record(count):
+async def test_a_new_admin_key_takes_effect_on_commit_and_is_logged(count):
     nodes, entry = MemoryNode(config_of(count)).cluster_nodes, KeyEntry(NEW, timeout_s=60)
     node = nodes[f"n{count}"]
     assert not entry.watch(node)
@@ -47,7 +47,7 @@ async def test_without_a_majority_no_key_is_submitted():
     assert (entry.is_done, node.taken) == (False, 0)
 
 
-async def test_a_refusal_is_reported():
+async def test_a_rejected_admin_key_raises_an_error_with_the_reason():
     node, entry = MemoryNode(config_of(1)), KeyEntry(NEW._replace(public_key=LOST.public_key), timeout_s=60)
     entry.watch(node)
     node.cluster_nodes.run()
@@ -55,7 +55,7 @@ async def test_a_refusal_is_reported():
         entry.watch(node)
 
 
-def test_the_node_must_have_a_log_be_stopped_and_require_keys(tmp_path):
+def test_key_recovery_needs_a_stopped_node_that_has_a_log_and_requires_keys(tmp_path):
     with pytest.raises(DataFolderError, match="has no log"):
         check_stopped_node(config_of(1), "n1", tmp_path)
     assert not any(tmp_path.iterdir())
@@ -68,7 +68,7 @@ def test_the_node_must_have_a_log_be_stopped_and_require_keys(tmp_path):
 
 
 @pytest.mark.parametrize("added", [NEW, NEW._replace(key_id=LOST.key_id)], ids=["new id", "new secret"])
-async def test_a_key_that_is_added_to_the_configuration_is_only_logged(added):
+async def test_a_key_added_to_the_config_after_founding_is_logged_but_not_created(added):
     node = MemoryNode(config_of(1))
     node.config = replace(node.config, keys=(LOST, added))
     with capture_logs() as logs:

@@ -27,7 +27,7 @@ def test_the_folder_is_moved_aside_whole(tmp_path):
     assert [path.name for path in folder.iterdir()] == ["rebuilt.txt"]
 
 
-def test_the_reserve_gives_its_room_to_the_new_folder(tmp_path):
+def test_rebuild_frees_the_disk_reserve_of_the_old_folder(tmp_path):
     disk = FileDisk(tmp_path / "n2")
     disk.reserve(1 << 20)
     disk.close()
@@ -37,7 +37,7 @@ def test_the_reserve_gives_its_room_to_the_new_folder(tmp_path):
     assert FileDisk(aside).reserve_bytes() == 0
 
 
-def test_a_running_node_keeps_its_folder(tmp_path):
+def test_rebuild_refuses_a_running_node(tmp_path):
     disk = FileDisk(tmp_path / "n2")
     disk.lock()
     try:
@@ -53,7 +53,7 @@ def test_a_node_without_files_needs_no_rebuild(tmp_path):
         set_aside(load_config("local-3", {}), "n2", tmp_path, NOW)
 
 
-def test_the_only_node_has_nobody_to_come_back_from(tmp_path):
+def test_rebuild_refuses_a_single_node_cluster(tmp_path):
     folder = tmp_path / "n1"
     folder.mkdir()
     with pytest.raises(ConfigError, match=r"Move .* away.*`raftbook node join URL --id n1`.*`raftbook restore BACKUP"):
@@ -61,7 +61,7 @@ def test_the_only_node_has_nobody_to_come_back_from(tmp_path):
     assert folder.is_dir()
 
 
-def test_of_two_nodes_neither_could_go_on_after_a_rebuild(tmp_path):
+def test_rebuild_refuses_a_two_node_cluster(tmp_path):
     folder = tmp_path / "n1"
     folder.mkdir()
     three = load_config("local-3", {})

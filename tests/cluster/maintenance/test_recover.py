@@ -35,7 +35,7 @@ def lists_of_voters(node):
         return [(entry.log_index, entry.term, entry.voters) for entry in stored.entries() if entry.voters]
 
 
-def test_the_only_vote_is_an_entry_of_a_new_term(node, tmp_path):
+def test_recovery_makes_the_node_the_sole_voter_by_an_entry_in_a_new_term(node, tmp_path):
     node.close()
     assert vote_alone(THREE, "n1", tmp_path, accept_loss=False) == (5, None)
     assert lists_of_voters(node) == []
@@ -43,7 +43,7 @@ def test_the_only_vote_is_an_entry_of_a_new_term(node, tmp_path):
     assert lists_of_voters(node) == [(6, 2, ("n1",))]
 
 
-def test_each_recovery_makes_a_new_id_and_remembers_the_old_one(node, tmp_path):
+def test_each_recovery_creates_a_cluster_id_and_remembers_the_previous_id(node, tmp_path):
     node.close()
     first, second = (vote_alone(THREE, "n1", tmp_path, accept_loss=True).cluster_id for _ in range(2))
     assert first != second
@@ -66,7 +66,7 @@ def test_a_node_that_has_not_caught_up_is_refused(node, tmp_path):
     assert lists_of_voters(node) == []
 
 
-async def test_a_node_that_refuses_the_inquiry_is_not_said_to_have_a_log(node, tmp_path):
+async def test_recovery_does_not_claim_that_a_peer_refusing_its_probe_has_a_log(node, tmp_path):
     node.close()
     async with single_node(tmp_path / "other") as of_another_name:
         address = of_another_name.config.nodes[0].peer_address

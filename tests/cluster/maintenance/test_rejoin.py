@@ -42,7 +42,7 @@ def way_back(told):
     return Rejoin(3, timeout_s=TIMEOUT_S, tell=told.append)
 
 
-def test_each_step_is_told_once_and_the_last_ends_it(way_back, told):
+def test_each_rejoin_step_is_reported_once_until_the_node_votes_again(way_back, told):
     steps = [
         status(),
         status(),
@@ -68,7 +68,7 @@ def test_each_step_is_told_once_and_the_last_ends_it(way_back, told):
     ]
 
 
-def test_it_is_told_now_and_then_how_far_it_has_come(way_back, told):
+def test_catch_up_progress_is_reported_periodically(way_back, told):
     for eighth in range(1, 50):
         way_back.observe(status(leader="n1", peers=["n1", "n3"], applied_index=eighth), None, eighth / 8)
     assert told == [f"catching up with leader n1: at index {eighth}" for eighth in (1, 17, 33, 49)]
@@ -84,14 +84,14 @@ def test_it_is_told_now_and_then_how_far_it_has_come(way_back, told):
         (status("follower", "n1", ["n3"], 9), RejoinPhase.WAITING_FOR_PEERS),
     ],
 )
-def test_without_a_leader_it_is_given_up_after_the_timeout(way_back, alone, phase):
+def test_rejoin_times_out_without_a_leader(way_back, alone, phase):
     assert not way_back.observe(alone, None, 100.0)
     assert not way_back.observe(alone, None, 100.0 + TIMEOUT_S - 0.1)
     assert way_back.observe(alone, None, 100.0 + TIMEOUT_S)
     assert (way_back.is_done, way_back.phase) == (False, phase)
 
 
-def test_a_leader_has_all_the_time_that_a_snapshot_takes(way_back):
+def test_rejoin_does_not_time_out_while_there_is_a_leader(way_back):
     helped = status(leader="n1", peers=["n1", "n3"])
     for minute in range(60):
         assert not way_back.observe(helped, 500, 60.0 * minute)
@@ -99,9 +99,9 @@ def test_a_leader_has_all_the_time_that_a_snapshot_takes(way_back):
     assert way_back.observe(status(peers=["n3"]), None, 60.0 * 59 + TIMEOUT_S)
 
 
-def test_a_node_that_has_its_vote_needs_no_third_one(way_back):
+def test_rejoin_ends_once_the_node_votes_even_if_the_third_node_is_down(way_back):
     assert way_back.observe(status("follower", "n3", ["n3"], 9, ready=True), 9, 0.0)
 
 
-def test_it_may_even_lead_by_then(way_back):
+def test_rejoin_ends_if_the_node_has_already_become_leader(way_back):
     assert way_back.observe(status("leader", "n2", ["n3"], 9, ready=True), None, 0.0)

@@ -83,14 +83,14 @@ def test_the_history_of_an_earlier_release_is_restored_whole(tmp_path):
     assert (page.complete_from, page.through, decompress(page.items, page.item_count)) == (0, 22, items)
 
 
-def test_another_backup_gives_another_id(backup, tmp_path):
+def test_different_backups_restore_to_different_cluster_ids(backup, tmp_path):
     create_backup(tmp_path / "old" / "n1", tmp_path / "other", *N1)
     first = restore_same_cluster(backup, THREE, "n1", tmp_path)
     assert restore_same_cluster(Backup.open(tmp_path / "other"), THREE, "n2", tmp_path).cluster_id != first.cluster_id
 
 
 @pytest.mark.parametrize("node_id", ["n2", "n4"])
-def test_a_node_for_practice_knows_no_other(backup, tmp_path, node_id):
+def test_a_node_restored_for_practice_knows_no_node_of_the_live_cluster(backup, tmp_path, node_id):
     own = replace(THREE.nodes[0], id=node_id, peer_address="127.0.0.1:3")
     config = replace(THREE, cluster=replace(THREE.cluster, data_dir=str(tmp_path)), nodes=(own,))
     restore_for_practice(backup, config, node_id)
@@ -105,7 +105,7 @@ def test_a_node_for_practice_knows_no_other(backup, tmp_path, node_id):
     storage.close()
 
 
-def test_no_folder_with_files_is_touched(backup, tmp_path):
+def test_restore_refuses_a_target_that_has_files_or_is_inside_the_backup(backup, tmp_path):
     before = fingerprint(tmp_path)
     with pytest.raises(DataFolderError, match="has files"):
         restore_same_cluster(backup, THREE, "n1", tmp_path / "old")
@@ -151,7 +151,7 @@ def test_no_node_starts_from_an_interrupted_restore(backup, tmp_path, monkeypatc
 @pytest.mark.parametrize("manifest", ["backup.json", "backup.unfinished"])
 @pytest.mark.parametrize("data_dir", [".", "n1"])
 @pytest.mark.parametrize("use", [run, set_aside, lambda *where: vote_alone(*where, accept_loss=True)])
-def test_no_node_uses_a_backup(backup, tmp_path, manifest, data_dir, use):
+def test_a_backup_cannot_be_used_as_a_data_folder(backup, tmp_path, manifest, data_dir, use):
     folder = backup.folder.rename(tmp_path / "n1")
     (folder / "backup.json").rename(folder / manifest)
     before = fingerprint(folder)

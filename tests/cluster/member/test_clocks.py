@@ -52,7 +52,9 @@ def agreed_s(clocks, own_ahead_s, voters, later_s=0):
         (5, 7, {"n2": 3}, 3),
     ],
 )
-def test_the_agreed_clock(member_count, own_ahead_s, peers_ahead_s, agreed):
+def test_the_agreed_time_is_the_median_voter_clock_or_earlier_if_clocks_are_unknown(
+    member_count, own_ahead_s, peers_ahead_s, agreed
+):
     assert agreed_s(clocks_of(**peers_ahead_s), own_ahead_s, voters_of(member_count)) == agreed
 
 
@@ -72,25 +74,25 @@ def test_an_observer_goes_by_the_clocks_of_the_voters(voters, peers_ahead_s, agr
     assert agreed_s(clocks_of(**peers_ahead_s), 1, voters) == agreed
 
 
-def test_the_agreed_clock_follows_the_voters():
+def test_the_agreed_clock_changes_with_the_set_of_voters():
     clocks = clocks_of(n2=HOUR_S, n3=HOUR_S)
     assert agreed_s(clocks, 0, ("n1", "n2", "n3")) == HOUR_S
     assert agreed_s(clocks, 0, ("n1", "n2")) == 0
     assert agreed_s(clocks, 0, ("n1",)) == 0
 
 
-def test_clocks_go_on_while_their_nodes_say_nothing():
+def test_peer_clocks_are_extrapolated_between_reports():
     assert agreed_s(clocks_of(n2=0, n3=0), HOUR_S, voters_of(3), later_s=600) == 600
 
 
-def test_a_clock_that_has_been_put_right_counts_as_it_is_now():
+def test_a_corrected_peer_clock_replaces_its_earlier_reading():
     clocks = clocks_of(n2=HOUR_S, n3=HOUR_S)
     assert agreed_s(clocks, 0, voters_of(3)) == HOUR_S
     clocks.told("n2", NOON_NS, BOOTED_S)
     assert agreed_s(clocks, 0, voters_of(3)) == 0
 
 
-def test_every_known_clock_is_compared_with_the_agreed_one():
+def test_each_known_clock_has_its_offset_from_the_agreed_clock():
     ahead_s = clocks_of(n2=2, n4=-30).ahead_s(NOON_NS + HOUR_S * SECOND_NS, BOOTED_S, voters_of(5))
     assert ahead_s == {"n1": HOUR_S + 30, "n2": 32, "n4": 0}
 
@@ -107,7 +109,7 @@ def members(draw):
 
 
 @given(members(), st.randoms(use_true_random=False))
-def test_a_minority_of_wrong_clocks_never_carries_time_ahead_nor_back_where_all_are_known(drawn, draw):
+def test_a_wrong_minority_never_advances_time_nor_delays_it_if_all_clocks_are_known(drawn, draw):
     member_count, right, wrong = drawn
     own, *others = draw.sample(right + wrong, len(right) + len(wrong))
     clocks = clocks_of(**{f"n{number}": ahead for number, ahead in enumerate(others, 2)})
@@ -135,6 +137,8 @@ def test_a_minority_of_wrong_clocks_never_carries_time_ahead_nor_back_where_all_
         ((), 0, {"n2": 5}, []),
     ],
 )
-def test_the_rivals_of_a_clock_are_those_that_may_be_the_median(voters, own_ahead_s, peers_ahead_s, rivals_s):
+def test_differing_peer_clocks_that_could_be_the_median_are_listed_as_alternatives(
+    voters, own_ahead_s, peers_ahead_s, rivals_s
+):
     ahead_ns = clocks_of(**peers_ahead_s).rivals_ahead_ns(NOON_NS + own_ahead_s * SECOND_NS, BOOTED_S, voters)
     assert [own_ahead_s + ahead / SECOND_NS for ahead in ahead_ns] == rivals_s

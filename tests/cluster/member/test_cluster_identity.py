@@ -81,7 +81,7 @@ def recover(node):
         ),
     ],
 )
-def test_both_nodes_come_to_the_same_answer(binding, commit_index, words):
+def test_both_nodes_agree_on_whether_they_belong_to_the_same_cluster(binding, commit_index, words):
     ours, theirs = ClusterNotice(Binding(A, 3), 9), ClusterNotice(binding, commit_index)
     for reason in (why_apart("n1", ours, "n2", theirs), why_apart("n2", theirs, "n1", ours)):
         assert reason is None if words is None else words in reason
@@ -98,7 +98,7 @@ def test_the_id_is_in_the_log_in_snapshots_and_in_each_folder():
             assert StorageFolder(node.disk, CLUSTER_NAME, node.node_id, 1).binding.cluster_id == cluster_id
 
 
-def test_an_id_that_was_not_committed_binds_nobody():
+def test_an_uncommitted_cluster_id_is_discarded_after_a_leader_change():
     with make_cluster() as cluster:
         first = cluster.wait_for_leader()
         cluster.wait(lambda: first.journal.last_index == 3)
@@ -117,7 +117,7 @@ def test_an_id_that_was_not_committed_binds_nobody():
         assert cluster_id.encode() not in lost
 
 
-def test_a_running_cluster_gets_its_id_with_the_feature_level():
+def test_a_running_cluster_gets_its_id_when_the_feature_level_is_raised():
     with make_cluster(has_id=False) as cluster:
         trade(cluster, 3)
         for node in cluster.running:
@@ -133,7 +133,7 @@ def test_a_running_cluster_gets_its_id_with_the_feature_level():
         assert cluster.protocol_errors == 0
 
 
-def test_an_empty_founder_elects_no_survivor_that_may_lack_what_was_acknowledged():
+def test_a_wiped_founder_does_not_elect_a_survivor_that_may_lack_acknowledged_entries():
     with make_cluster() as cluster:
         trade(cluster, 1)
         lagging, first, second = cluster.running
@@ -162,7 +162,7 @@ def test_orders_pass_only_between_nodes_that_both_know_the_id():
         assert len(node.member.intake) == 1
 
 
-def test_the_leader_of_a_cluster_without_an_id_stops_no_node_that_has_one():
+def test_a_leader_without_a_cluster_id_cannot_halt_a_node_with_an_id():
     with make_cluster() as cluster:
         trade(cluster, 1)
         leader = cluster.wait_for_leader()
@@ -173,7 +173,7 @@ def test_the_leader_of_a_cluster_without_an_id_stops_no_node_that_has_one():
             node.member.received(peer.node_id, first_append)
 
 
-def test_founders_that_are_being_rebuilt_found_nothing():
+def test_founders_under_rebuild_do_not_bootstrap_a_new_cluster():
     with make_cluster() as cluster:
         trade(cluster, 1)
         survivor, *others = cluster.running
@@ -191,7 +191,7 @@ def test_founders_that_are_being_rebuilt_found_nothing():
 @pytest.mark.parametrize("new_commands", [0, 10, 30])
 @pytest.mark.parametrize("has_id", [True, False])
 @pytest.mark.campaign
-def test_two_empty_founders_leave_the_survivor_all_that_it_has(has_id, new_commands, snapshot_entries):
+def test_two_wiped_founders_do_not_overwrite_the_survivors_state(has_id, new_commands, snapshot_entries):
     with make_cluster(has_id=has_id, snapshot_entries=snapshot_entries, retain_entries=2) as cluster:
         trade(cluster, 10)
         survivor, *others = cluster.running
@@ -214,7 +214,7 @@ def test_two_empty_founders_leave_the_survivor_all_that_it_has(has_id, new_comma
         assert survivor.state.to_snapshot() == had
 
 
-def test_empty_founders_that_reach_a_member_found_nothing():
+def test_wiped_founders_that_reach_a_member_do_not_bootstrap_a_new_cluster():
     with make_cluster() as cluster:
         trade(cluster, 3)
         empty(*cluster.running[1:])
@@ -222,7 +222,7 @@ def test_empty_founders_that_reach_a_member_found_nothing():
         assert [node.status.role for node in cluster.running] == ["follower", "learner", "learner"]
 
 
-def test_a_founder_with_an_id_in_its_configuration_founds_nothing_and_opens_no_other_folder():
+def test_a_founder_with_a_configured_id_neither_bootstraps_nor_opens_a_foreign_folder():
     with make_cluster(1) as cluster:
         trade(cluster, 1)
         (node,) = cluster.running
@@ -248,7 +248,7 @@ def test_empty_nodes_with_the_old_id_in_their_configuration_join_a_recovered_clu
         assert ids_of(cluster.running) == {survivor.state.cluster_id} != {old_id}
 
 
-def test_a_recovered_node_goes_on_if_it_meets_an_old_node_that_it_has_never_heard_of():
+def test_a_recovered_node_keeps_leading_when_an_unknown_node_of_the_old_cluster_connects():
     with make_cluster() as cluster:
         trade(cluster, 1)
         cluster.network.cut_off("n1")
@@ -318,7 +318,7 @@ def test_without_ids_a_node_follows_no_leader_that_its_log_has_removed(monkeypat
         assert (survivor.leads, survivor.raft.term) == (True, term)
 
 
-def test_a_node_that_runs_from_an_old_copy_has_no_vote_until_it_has_caught_up():
+def test_a_node_started_from_a_stale_folder_has_no_vote_until_it_has_caught_up():
     with make_cluster() as cluster:
         trade(cluster, 3)
         leader = cluster.settle()

@@ -15,7 +15,7 @@ def heard(comparison: DigestComparison, peer: str, index: int, digest: str | Non
     return comparison.differences
 
 
-def test_peers_that_agree_raise_the_index_of_a_majority():
+def test_matching_peer_digests_advance_the_majority_confirmed_index():
     comparison = DigestComparison("a")
     assert comparison.agreed_index(200, OF_FIVE) == 0
     assert heard(comparison, "b", 150) == []
@@ -29,11 +29,11 @@ def test_peers_that_agree_raise_the_index_of_a_majority():
     assert comparison.differences == []
 
 
-def test_a_member_alone_agrees_with_itself():
+def test_a_single_node_confirms_its_own_digest():
     assert DigestComparison("a").agreed_index(17, ("a",)) == 17
 
 
-def test_one_of_three_that_differs_is_the_others_affair():
+def test_a_single_diverging_peer_of_three_does_not_outvote_this_node():
     comparison = DigestComparison("a")
     first = [Difference("b", 150, "own-150", "other")]
     assert heard(comparison, "b", 150, "other") == first
@@ -41,7 +41,7 @@ def test_one_of_three_that_differs_is_the_others_affair():
     assert heard(comparison, "b", 160, "other") == first
 
 
-def test_a_member_from_which_most_differ_is_outvoted():
+def test_a_node_whose_digest_differs_from_the_majority_is_outvoted():
     comparison = DigestComparison("a")
     heard(comparison, "c", 150, "other")
     heard(comparison, "b", 140, "other")
@@ -56,7 +56,7 @@ def test_a_member_from_which_most_differ_is_outvoted():
     assert of_five.is_outvoted(OF_FIVE)
 
 
-def test_a_claim_about_a_later_index_waits_until_that_is_reached_and_is_not_replaced():
+def test_a_peer_digest_for_a_future_index_is_kept_until_that_index_is_applied():
     comparison = DigestComparison("a")
     comparison.claimed("b", Claim(180, "other"))
     comparison.review(179, OWN.get)
@@ -66,7 +66,7 @@ def test_a_claim_about_a_later_index_waits_until_that_is_reached_and_is_not_repl
     assert [difference.log_index for difference in comparison.differences] == [180]
 
 
-def test_a_claim_about_an_index_whose_digest_is_not_held_says_nothing():
+def test_a_peer_digest_is_ignored_if_the_local_digest_for_its_index_is_gone():
     comparison = DigestComparison("a")
     assert heard(comparison, "b", 50, "other") == []
     assert comparison.agreed_index(200, OF_THREE) == 0
@@ -74,13 +74,13 @@ def test_a_claim_about_an_index_whose_digest_is_not_held_says_nothing():
     assert comparison.agreed_index(200, OF_THREE) == 150
 
 
-def test_a_peer_without_a_digest_claims_nothing():
+def test_an_empty_peer_digest_is_ignored():
     comparison = DigestComparison("a")
     assert heard(comparison, "b", 150, "") == []
     assert comparison.agreed_index(200, OF_THREE) == 0
 
 
-def test_a_peer_that_was_gone_is_judged_anew():
+def test_a_disconnect_clears_the_comparison_with_that_peer():
     comparison = DigestComparison("a")
     heard(comparison, "b", 150, "other")
     heard(comparison, "c", 150)
@@ -92,7 +92,7 @@ def test_a_peer_that_was_gone_is_judged_anew():
     assert comparison.agreed_index(200, OF_THREE) == 160
 
 
-def test_only_voters_count():
+def test_only_the_digests_of_voters_count_towards_a_majority():
     comparison = DigestComparison("a")
     heard(comparison, "b", 150)
     heard(comparison, "x", 180)

@@ -138,7 +138,7 @@ def make_node(monkeypatch):
     use_clock(before)
 
 
-def test_an_expiry_that_is_due_is_logged_and_nothing_before_it(make_node):
+def test_an_expiry_entry_is_logged_when_due_and_not_earlier(make_node):
     node = make_node()
     expire_time = node.wall_ns + 3 * SECOND_NS
     node.enter(order("gone", expire_time), order("stays"))
@@ -167,7 +167,7 @@ def test_orders_that_expire_together_expire_in_one_entry_and_others_later(make_n
     assert node.statuses()["b"] is OrderStatus.EXPIRED
 
 
-def test_what_waits_to_be_ordered_moves_log_time_by_itself(make_node):
+def test_a_pending_command_expires_orders_without_an_extra_entry(make_node):
     node = make_node()
     node.enter(order("gone", node.wall_ns + SECOND_NS))
     index = node.last_index
@@ -178,7 +178,7 @@ def test_what_waits_to_be_ordered_moves_log_time_by_itself(make_node):
     assert node.statuses() == {"gone": OrderStatus.EXPIRED}
 
 
-def test_while_an_entry_is_under_way_there_is_no_other_however_late_it_gets(make_node):
+def test_no_expiry_entry_is_proposed_while_another_entry_is_in_flight(make_node):
     """Also where several may be under way, and where its time is one before the expiry."""
     node = make_node(max_in_flight=8)
     node.enter(order("gone", node.wall_ns + SECOND_NS))
@@ -194,7 +194,7 @@ def test_while_an_entry_is_under_way_there_is_no_other_however_late_it_gets(make
     assert node.statuses() == {"gone": OrderStatus.EXPIRED}
 
 
-def test_an_expiry_that_is_under_way_is_logged_once_however_long_it_takes(make_node):
+def test_an_expiry_is_logged_once_even_if_the_disk_stalls(make_node):
     node = make_node()
     node.enter(order("gone", node.wall_ns + SECOND_NS))
     index = node.last_index
@@ -224,7 +224,7 @@ def test_a_leader_whose_clock_is_behind_log_time_logs_nothing_before_it_gets_to_
 
 @pytest.mark.wide
 @pytest.mark.parametrize("log_time_ahead_s", [0, 3600])
-def test_entries_that_only_pay_holders_leave_pauses_for_orders(make_node, log_time_ahead_s):
+def test_settlement_payout_entries_are_spaced_out_to_let_orders_through(make_node, log_time_ahead_s):
     node = make_node()
     node.enter(RaiseLevel(NEWEST_LEVEL))
     node.wall_ns += log_time_ahead_s * SECOND_NS
@@ -241,7 +241,7 @@ def test_entries_that_only_pay_holders_leave_pauses_for_orders(make_node, log_ti
     assert (node.last_index - index, len(exchange.positions())) == (2, 0)
 
 
-def test_a_clock_that_stands_still_logs_nothing(make_node):
+def test_no_expiry_is_logged_while_the_wall_clock_is_frozen(make_node):
     node = make_node()
     node.enter(order("stays", node.wall_ns + SECOND_NS))
     index = node.last_index
@@ -249,7 +249,7 @@ def test_a_clock_that_stands_still_logs_nothing(make_node):
     assert node.last_index == index
 
 
-def test_nothing_is_logged_for_an_order_that_is_gone_already(make_node):
+def test_no_expiry_is_logged_for_a_canceled_order(make_node):
     node = make_node()
     node.enter(order("gone", node.wall_ns + SECOND_NS))
     node.enter(CancelOrder("alice", None, "gone"))
@@ -258,7 +258,7 @@ def test_nothing_is_logged_for_an_order_that_is_gone_already(make_node):
     assert node.last_index == index
 
 
-def test_a_node_that_does_nothing_logs_nothing(make_node):
+def test_an_idle_node_appends_no_entries(make_node):
     node = make_node()
     node.enter(order("stays"))
     index = node.last_index

@@ -24,20 +24,20 @@ def fill(space, free_bytes=10 * MIB, reserve_bytes=RESERVE_BYTES):
     space.measured(StorageFigures(free_bytes, reserve_bytes))
 
 
-def test_everybody_has_space_until_something_else_is_known(space):
+def test_nodes_are_assumed_to_have_space_until_they_report_otherwise(space):
     space.check(OTHERS, VOTERS, is_voter=True)
     assert space.may_propose(OTHERS, VOTERS)
     assert space.peers_with_space(OTHERS) == ["n2", "n3"]
 
 
-def test_one_full_peer_of_two_changes_nothing_for_the_others(space):
+def test_one_full_disk_of_three_does_not_block_commands(space):
     space.told("n2", storage_full=True, is_voter=True)
     space.check(OTHERS, VOTERS, is_voter=True)
     assert space.may_propose(OTHERS, VOTERS)
     assert space.peers_with_space(OTHERS) == ["n3"]
 
 
-def test_a_member_whose_own_disk_is_full_says_how_full_and_sends_clients_on(space):
+def test_a_full_node_reports_its_free_space_and_refers_clients_to_other_nodes(space):
     fill(space)
     assert not space.may_propose(OTHERS, VOTERS)
     with pytest.raises(StorageFullError) as refused:
@@ -49,7 +49,7 @@ def test_a_member_whose_own_disk_is_full_says_how_full_and_sends_clients_on(spac
     assert refused.value.retry_after_s > 0
 
 
-def test_the_only_copy_refuses_new_orders_below_one_and_a_half_margins_until_an_eighth_more_is_free(space):
+def test_a_node_with_the_only_history_refuses_orders_early_and_resumes_with_hysteresis(space):
     space.keeps_only_copy = True
     for free_mib, refuses in ((384, False), (383, True), (415, True), (416, False), (384, False)):
         fill(space, free_mib * MIB)
@@ -57,13 +57,13 @@ def test_the_only_copy_refuses_new_orders_below_one_and_a_half_margins_until_an_
         space.check((), ("n1",), is_voter=True)
 
 
-def test_a_member_whose_reserve_was_broken_into_says_so(space):
+def test_a_node_refuses_commands_until_its_disk_reserve_is_restored(space):
     fill(space, free_bytes=300 * MIB, reserve_bytes=RESERVE_BYTES - 1)
     with pytest.raises(StorageFullError, match="n1 was full, and its reserve has not been restored yet"):
         space.check(OTHERS, VOTERS, is_voter=True)
 
 
-def test_without_a_majority_that_has_space_nobody_takes_anything(space):
+def test_commands_are_refused_if_no_majority_has_disk_space(space):
     space.told("n2", storage_full=True, is_voter=True)
     space.told("n3", storage_full=True, is_voter=True)
     assert not space.may_propose(OTHERS, VOTERS)
@@ -77,14 +77,14 @@ def test_without_a_majority_that_has_space_nobody_takes_anything(space):
     assert space.may_propose(OTHERS, VOTERS)
 
 
-def test_a_full_member_without_a_majority_elsewhere_sends_nobody_on(space):
+def test_a_full_node_suggests_no_other_node_if_no_majority_has_space(space):
     fill(space)
     space.told("n2", storage_full=True, is_voter=True)
     with pytest.raises(StorageFullError, match=r"free some space there$"):
         space.check(OTHERS, VOTERS, is_voter=True)
 
 
-def test_who_is_not_connected_is_not_counted(space):
+def test_a_disconnected_peer_does_not_count_towards_the_majority_with_space(space):
     space.told("n2", storage_full=True, is_voter=True)
     with pytest.raises(StorageFullError):
         # n3 does not answer: with n2 there would be a majority, if it had space.
@@ -93,7 +93,7 @@ def test_who_is_not_connected_is_not_counted(space):
     space.check(("n3",), VOTERS, is_voter=True)
 
 
-def test_a_learner_with_space_makes_no_majority():
+def test_a_recovering_peer_does_not_count_towards_the_majority_with_space():
     """What it acknowledges does not count, so with the only other voter full nothing can be ordered."""
     space = FreeSpace("n1", MARGIN_BYTES)
     space.told("n2", storage_full=True, is_voter=True)
@@ -105,7 +105,7 @@ def test_a_learner_with_space_makes_no_majority():
     assert space.may_propose(["n2", "n3"], VOTERS)
 
 
-def test_a_learner_counts_itself_as_little():
+def test_a_recovering_node_does_not_count_itself_towards_the_majority_with_space():
     space = FreeSpace("n3", MARGIN_BYTES)
     space.told("n1", storage_full=False, is_voter=True)
     space.told("n2", storage_full=True, is_voter=True)
@@ -114,7 +114,7 @@ def test_a_learner_counts_itself_as_little():
     space.check(["n1", "n2"], VOTERS, is_voter=True)
 
 
-def test_an_observers_space_is_its_own_affair(space):
+def test_an_observers_disk_space_does_not_affect_the_majority(space):
     space.told("n2", storage_full=True, is_voter=True)
     space.told("n4", storage_full=False, is_voter=True)
     assert not space.may_propose(("n2", "n4"), VOTERS)

@@ -38,7 +38,7 @@ def node() -> Node:
     return Node("b", "c")
 
 
-def test_submissions_go_to_the_leader_at_once_and_once(node):
+def test_submissions_are_sent_to_the_leader_immediately_and_only_once(node):
     node.submit(b"1", b"2")
     assert node.sends("b") == {"b": [b"1", b"2"]}
     assert node.sends("b") == {}
@@ -46,26 +46,26 @@ def test_submissions_go_to_the_leader_at_once_and_once(node):
     assert node.sends("b") == {"b": [b"3"]}
 
 
-def test_without_a_leader_they_go_to_everyone(node):
+def test_without_a_leader_submissions_are_sent_to_all_peers(node):
     node.submit(b"1")
     assert node.sends(None) == {"b": [b"1"], "c": [b"1"]}
 
 
-def test_a_new_leader_gets_what_is_still_pending(node):
+def test_a_new_leader_is_sent_the_pending_submissions(node):
     node.submit(b"1", b"2")
     node.sends("b")
     node.intake.advance("a", 1)
     assert node.sends("c") == {"c": [b"2"]}
 
 
-def test_what_is_overdue_spreads_to_everyone(node):
+def test_overdue_submissions_are_sent_to_all_peers(node):
     node.submit(b"1")
     node.sends("b")
     node.pass_time(2 * SPREAD_AFTER_S + 0.05)
     assert node.sends("b") == {"c": [b"1"]}
 
 
-def test_what_stays_overdue_is_sent_again(node):
+def test_submissions_that_stay_overdue_are_resent(node):
     node.submit(b"1")
     node.pass_time(2 * SPREAD_AFTER_S + 0.05)
     node.sends("b")
@@ -73,7 +73,7 @@ def test_what_stays_overdue_is_sent_again(node):
     assert node.sends("b") == {"b": [b"1"], "c": [b"1"]}
 
 
-def test_what_gets_through_is_neither_spread_nor_repeated(node):
+def test_submissions_executed_in_time_are_neither_broadcast_nor_resent(node):
     for number in range(100):
         node.submit(b"%d" % number)
         assert node.sends("b") == {"b": [b"%d" % number]}
@@ -81,12 +81,12 @@ def test_what_gets_through_is_neither_spread_nor_repeated(node):
         node.intake.advance("a", number + 1)
 
 
-def test_what_others_submitted_is_passed_on(node):
+def test_submissions_of_other_nodes_are_forwarded_to_the_leader(node):
     node.intake.merge(RawRun("z", 1, (b"of z",)))
     assert node.sends("b") == {"b": [b"of z"]}
 
 
-def test_a_new_connection_knows_nothing(node):
+def test_pending_submissions_are_resent_after_a_reconnect(node):
     node.submit(b"1")
     node.sends("b")
     node.gossip.disconnected("b")
@@ -95,7 +95,7 @@ def test_a_new_connection_knows_nothing(node):
     assert node.sends("b") == {"b": [b"1"]}
 
 
-def test_a_backlog_goes_in_pieces_and_a_bounded_number_at_a_time(node):
+def test_a_backlog_is_sent_in_a_bounded_number_of_chunks_at_a_time(node):
     count = DELTA_ITEMS * (DELTAS_AT_ONCE + 2)
     node.submit(*[b"%d" % number for number in range(count)])
     pieces = list(node.gossip.due("b"))

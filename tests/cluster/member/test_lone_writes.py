@@ -43,7 +43,7 @@ def warmed_up(cluster):
     return leader
 
 
-def test_a_lone_order_costs_each_node_one_write_and_one_sync_and_the_mark_follows_in_a_pause():
+def test_a_single_order_costs_one_write_and_sync_per_node_and_the_sync_mark_follows_when_idle():
     with make_cluster() as cluster:
         leader = warmed_up(cluster)
         costs = []
@@ -57,14 +57,14 @@ def test_a_lone_order_costs_each_node_one_write_and_one_sync_and_the_mark_follow
         cluster.wait(lambda: not any(node._folder.wal.lacks_mark for node in cluster.running), timeout_s=0.06)
 
 
-def test_a_large_batch_is_left_to_the_thread():
+def test_a_large_batch_is_written_by_the_writer_thread():
     with make_cluster() as cluster:
         assert order(cluster, warmed_up(cluster), bytes(SMALL_BATCH_BYTES)) == set()
 
 
 @pytest.mark.sweep
 @pytest.mark.parametrize(("members", "down", "on_loop"), [(1, 0, 0), (2, 0, 0), (3, 1, 0), (5, 1, 4), (5, 2, 0)])
-def test_a_node_that_the_cluster_needs_leaves_all_to_the_thread(members, down, on_loop):
+def test_a_node_needed_for_the_quorum_never_writes_on_its_event_loop(members, down, on_loop):
     with make_cluster(member_count=members) as cluster:
         leader = warmed_up(cluster)
         for node in cluster.others(leader)[:down]:
@@ -73,7 +73,7 @@ def test_a_node_that_the_cluster_needs_leaves_all_to_the_thread(members, down, o
         assert len(order(cluster, leader)) == on_loop
 
 
-def test_a_slow_disk_is_left_to_the_thread_until_it_is_fast_again():
+def test_the_writer_thread_handles_a_slow_disk_until_the_disk_is_fast_again():
     with make_cluster() as cluster:
         leader = warmed_up(cluster)
         leader.sync_s = (0.008, 0.008)
@@ -83,7 +83,7 @@ def test_a_slow_disk_is_left_to_the_thread_until_it_is_fast_again():
 
 
 @pytest.mark.wide
-def test_a_sync_that_nearly_caused_an_election_is_remembered_for_a_minute():
+def test_inline_writes_stop_for_a_minute_after_an_fsync_nearly_causes_an_election():
     with make_cluster() as cluster:
         leader = warmed_up(cluster)
         leader.sync_s = (0.3, 0.3)
@@ -95,7 +95,7 @@ def test_a_sync_that_nearly_caused_an_election_is_remembered_for_a_minute():
         assert order(cluster, leader) == {"n1", "n2", "n3"}
 
 
-def test_a_leader_that_hangs_in_its_own_write_loses_its_place_and_its_entry_is_executed():
+def test_a_leader_stuck_in_an_inline_write_is_replaced_and_its_entry_is_executed():
     with make_cluster() as cluster:
         old = warmed_up(cluster)
         others = [node.node_id for node in cluster.others(old)]
@@ -111,7 +111,7 @@ def test_a_leader_that_hangs_in_its_own_write_loses_its_place_and_its_entry_is_e
         cluster.checks.finished()
 
 
-def test_a_follower_that_hangs_in_its_own_write_holds_nobody_up_and_causes_no_election():
+def test_a_follower_stuck_in_an_inline_write_blocks_no_commit_and_causes_no_election():
     with make_cluster() as cluster:
         leader = warmed_up(cluster)
         follower, term = cluster.others(leader)[0], leader.raft.term
@@ -136,7 +136,7 @@ def test_nodes_whose_common_disk_pauses_keep_their_leader():
         assert (leader.leads, {node.raft.term for node in cluster.running}) == (True, {term})
 
 
-def test_a_follower_confirms_an_entry_before_it_executes_the_one_before(monkeypatch):
+def test_a_follower_acknowledges_an_entry_before_applying_the_previous_entry(monkeypatch):
     with make_cluster() as cluster:
         leader = warmed_up(cluster)
         follower, applied_then = cluster.others(leader)[0], {}
@@ -156,7 +156,7 @@ def test_a_follower_confirms_an_entry_before_it_executes_the_one_before(monkeypa
     [(COMMAND, None, True), (bytes(SMALL_BATCH_BYTES), None, False), (COMMAND, 105_000, False)],
     ids=["small batches", "large batches", "little room"],
 )
-def test_zeros_are_written_for_small_batches_on_a_disk_with_room(command, free_bytes, has_zeros):
+def test_the_log_is_preallocated_for_small_batches_if_the_disk_has_room(command, free_bytes, has_zeros):
     with make_cluster(zeros_bytes=100_000, storage_margin_bytes=4_000) as cluster:
         for node in cluster.running:
             node.disk.capacity_bytes = free_bytes and free_bytes + cluster.settings.storage_margin_bytes
@@ -166,7 +166,7 @@ def test_zeros_are_written_for_small_batches_on_a_disk_with_room(command, free_b
         assert {node.disk.operation_counts["overwrite"] > 0 for node in cluster.running} == {has_zeros}
 
 
-def test_a_full_disk_is_left_to_the_thread():
+def test_a_node_with_a_full_disk_does_not_write_on_its_event_loop():
     with make_cluster() as cluster:
         leader = warmed_up(cluster)
         follower = cluster.others(leader)[0]

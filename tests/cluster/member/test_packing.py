@@ -6,7 +6,7 @@ from tests.cluster.member.test_expiry import make_node as make_node  # noqa: PLC
 from tests.cluster.member.test_expiry import order
 
 
-def test_what_comes_during_a_sync_is_one_entry_after_it(make_node):
+def test_orders_that_arrive_during_an_fsync_share_the_next_entry(make_node):
     node = make_node()
     index, wal = node.last_index, node._folder.wal
     node.member.submit([order("alone")])

@@ -48,7 +48,7 @@ def served(feed: Feed):
 
 
 @pytest.mark.parametrize("events_kept", [1, 40, 1_000_000])
-def test_the_next_feed_serves_the_same_and_goes_on_alike(events_kept):
+def test_a_restored_feed_serves_the_same_messages_as_the_original(events_kept):
     flow, stamps = DenseFlow(Random(events_kept)), StampFlow(Random(events_kept))
     first = second = StateMachine()
     feeds = {first: Feed(first.exchange, 0, events_kept=events_kept)}
@@ -83,7 +83,7 @@ def traded() -> tuple[StateMachine, Feed, EntryResult]:
     return machine, feed, result
 
 
-def test_results_that_only_reports_need_are_kept_too():
+def test_results_needed_only_for_order_reports_are_saved_too():
     machine, feed, result = traded()
     feed.apply(machine.apply_entry(2, Entry(2, (Run("test", 5, [RaiseLevel(5)]),))))
     assert feed.entries_after(0) is None

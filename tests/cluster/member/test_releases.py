@@ -20,6 +20,6 @@ NEW = Release("0.3.0", 3)
         ({"n1": NEW}, "n2, n3 may not know feature level 3, since this node has not heard from there; start"),
     ],
 )
-def test_it_names_the_nodes_and_what_to_do(releases, expected):
+def test_a_blocked_feature_level_upgrade_names_the_nodes_and_the_remedy(releases, expected):
     reason = why_not(3, ("n1", "n2", "n3"), releases)
     assert reason is None if expected is None else reason.startswith(expected)

@@ -29,7 +29,9 @@ def test_a_snapshot_that_came_from_the_leader_is_not_written_again():
 @pytest.mark.parametrize(
     ("entries", "replay_bytes"), [(20_000, 30), (400_000, 600)], ids=["its size", "a raised limit"]
 )
-def test_one_is_due_when_the_commands_since_the_last_exceed_the_limit_and_its_size(entries, replay_bytes, monkeypatch):
+def test_a_snapshot_is_due_when_new_log_bytes_exceed_the_limit_and_the_last_snapshots_size(
+    entries, replay_bytes, monkeypatch
+):
     monkeypatch.setattr("raftbook.cluster.member.settings.REPLAY_BYTES", 30)
     settings = ClusterSettings(member_count=1, snapshot_entries=entries, retain_entries=1)
     with SimulatedCluster(seed=1, settings=settings) as cluster:
@@ -46,7 +48,7 @@ def test_one_is_due_when_the_commands_since_the_last_exceed_the_limit_and_its_si
 
 
 @pytest.mark.wide
-def test_members_write_them_in_turns():
+def test_members_stagger_their_snapshots():
     """So that never more than one of them is held up by its fork, and shares its processor with a child."""
     entries = 150
     settings = ClusterSettings(snapshot_entries=entries, retain_entries=0)

@@ -80,7 +80,7 @@ def test_a_voter_that_cannot_vote_is_no_part_of_a_working_majority(report):
     ("fourth", "is_third_dead", "is_refused"),
     [("observer", True, True), ("future voter", True, False), ("absent voter", False, False)],
 )
-def test_a_node_that_waits_for_its_vote_counts_for_a_removal_only_if_it_works(fourth, is_third_dead, is_refused):
+def test_a_pending_voter_counts_towards_the_quorum_for_a_removal_only_if_healthy(fourth, is_third_dead, is_refused):
     with make_cluster() as cluster:
         leader = cluster.settle()
         removed, third = cluster.others(leader)
@@ -127,7 +127,7 @@ def test_a_silent_node_holds_the_feature_level_back_until_it_is_removed():
         cluster.wait(lambda: leader.state.exchange.feature_level == 3)
 
 
-def test_as_long_as_nobody_joins_or_leaves_the_log_has_no_list():
+def test_the_log_has_no_voter_list_until_membership_changes():
     with make_cluster() as cluster:
         leader = cluster.settle()
         cluster.run_for(3.0)
@@ -135,7 +135,7 @@ def test_as_long_as_nobody_joins_or_leaves_the_log_has_no_list():
         assert leader.status.last_index <= 2 + 3, "the founding, and the key of each node"
 
 
-def test_an_observer_reads_who_votes():
+def test_an_observer_learns_the_voters_from_the_log():
     with make_cluster() as cluster:
         cluster.settle()
         enter(cluster, add("n4"))

@@ -24,19 +24,19 @@ def told(*reviews):
 
 
 @pytest.mark.parametrize("ahead_s", [HOUR_S, -HOUR_S, 1.5])
-def test_a_clock_that_turns_wrong_and_right_is_told_once_each(ahead_s):
+def test_a_clock_error_and_its_recovery_are_each_logged_once(ahead_s):
     assert told(RIGHT, RIGHT | {"n2": ahead_s}, RIGHT | {"n2": ahead_s + 0.2}, RIGHT) == [
         ("clock is wrong", "n2", ahead_s),
         ("clock is right again", "n2", None),
     ]
 
 
-def test_a_wrong_clock_that_jumps_is_told_again_and_one_that_drifts_is_not():
+def test_a_wrong_clock_is_logged_again_after_a_jump_but_not_after_drift():
     drifting = [RIGHT | {"n3": 10.0 + number / 10} for number in range(30)]
     assert told(*drifting, RIGHT | {"n3": -60.0}) == [("clock is wrong", "n3", 10.0), ("clock is wrong", "n3", -60.0)]
 
 
-def test_clocks_that_are_right_or_seem_wrong_for_a_moment_are_not_told():
+def test_small_or_brief_clock_offsets_are_not_logged():
     log = ClockLog()
     with capture_logs() as lines:
         for ahead_s in (RIGHT, RIGHT | {"n1": HOUR_S}, RIGHT, RIGHT | {"n1": 0.9}, RIGHT):
@@ -44,7 +44,7 @@ def test_clocks_that_are_right_or_seem_wrong_for_a_moment_are_not_told():
     assert lines == []
 
 
-def test_the_line_says_what_to_do():
+def test_the_clock_warning_says_on_which_machines_to_check_ntp():
     for ahead_s, where in (
         ({"n1": 0.0, "n2": HOUR_S, "n3": 0.0}, "the machine of n2"),
         ({"n1": 0.0, "n2": HOUR_S}, "the machines of n1 and n2"),
@@ -56,7 +56,7 @@ def test_the_line_says_what_to_do():
         assert [line["fix"] for line in lines] == [f"check that NTP runs on {where}"]
 
 
-def test_log_time_that_is_ahead_is_told_once_with_its_end():
+def test_log_time_ahead_of_the_clock_is_logged_once_with_the_catch_up_time():
     log = ClockLog()
     with capture_logs() as lines:
         for passed_s in range(100):

@@ -26,7 +26,7 @@ def started_with(free_bytes):
 
 
 @pytest.mark.parametrize(("is_alone", "free_mib"), [(True, 0), (True, 300), (False, 0), (False, 200)])
-def test_the_missing_bytes_are_exactly_enough(is_alone, free_mib):
+def test_freeing_exactly_the_advised_bytes_lets_the_node_accept_orders(is_alone, free_mib):
     disk, watch = started_with(free_mib * MIB)
     space = FreeSpace("n1", MARGIN)
     space.keeps_only_copy = is_alone
@@ -50,14 +50,14 @@ def test_the_missing_bytes_are_exactly_enough(is_alone, free_mib):
         (None, "; the history has not reported"),
     ],
 )
-def test_the_advice_names_a_limit_only_if_that_frees_enough(history, words):
+def test_the_advice_suggests_a_history_limit_only_if_it_would_free_enough_space(history, words):
     space = FreeSpace("n1", MARGIN)
     space.keeps_only_copy = True
     space.measured(StorageFigures(0, 64 * MIB))
     assert advise(space, MARGIN, history).startswith(f"free 436,207,616 bytes on its disk{words}")
 
 
-def test_a_start_on_a_full_disk_lends_three_quarters_of_the_reserve_until_the_loan_ends():
+def test_a_start_on_a_full_disk_temporarily_releases_three_quarters_of_the_reserve():
     _, watch = started_with(0)
     watch.lend_if_full()  # A second start lends no more.
     assert watch.measure(0) == watch.measure(0) == StorageFigures(48 * MIB, 16 * MIB)
@@ -65,12 +65,12 @@ def test_a_start_on_a_full_disk_lends_three_quarters_of_the_reserve_until_the_lo
     assert watch.measure(0) == StorageFigures(24 * MIB, 40 * MIB)
 
 
-def test_a_start_with_room_for_the_history_lends_nothing():
+def test_a_start_with_room_for_the_history_keeps_the_whole_reserve():
     disk, _ = started_with(64 * MIB)
     assert disk.reserve_bytes() == 64 * MIB
 
 
-def test_a_reserve_file_from_a_higher_setting_is_lent_too():
+def test_an_oversized_reserve_file_is_also_released_on_a_full_disk():
     disk = SimulatedDisk()
     disk.reserve(64 * MIB)
     disk.capacity_bytes = 64 * MIB

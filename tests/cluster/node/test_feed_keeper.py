@@ -13,7 +13,7 @@ from tests.support.memory_node import MemoryNode
 from tests.support.sample_orders import ACME, order
 
 
-async def test_reports_come_first_and_what_a_turn_applies_is_told_once():
+async def test_reports_are_delivered_before_a_single_feed_notification_per_loop_iteration():
     service = MemoryNode()
     told: list[str] = []
 
@@ -31,7 +31,7 @@ async def test_reports_come_first_and_what_a_turn_applies_is_told_once():
     assert told == ["report 0", "report 1", "report 2", "feed at 4"]
 
 
-async def test_the_feed_takes_no_turn_of_the_loop_while_no_listener_is_interested():
+async def test_the_feed_schedules_no_work_while_no_listener_is_interested():
     turns, interests = [], [False, False]
     keeper = FeedKeeper(StateMachine, events_kept=10, run=turns.append)
     for number in range(2):
@@ -44,7 +44,7 @@ async def test_the_feed_takes_no_turn_of_the_loop_while_no_listener_is_intereste
         interests[1] = True
 
 
-async def test_the_feed_holds_all_that_is_applied_whenever_it_is_asked_for():
+async def test_the_feed_includes_every_applied_entry_when_read():
     service = MemoryNode()
     await service.submissions.submit([command_from_fields("add_instrument", ACME)], wait_s=1.0)
     await service.submissions.submit([command_from_fields("new", order())], wait_s=1.0)
@@ -53,7 +53,7 @@ async def test_the_feed_holds_all_that_is_applied_whenever_it_is_asked_for():
     assert [(held.update.first_sequence, held.update.sequence) for held in updates] == [(1, 1), (2, 2)]
 
 
-async def test_an_index_that_holds_nothing_is_passed_over():
+async def test_the_feed_skips_a_log_index_without_results():
     keeper = FeedKeeper(StateMachine, events_kept=10, run=lambda action: action())
     keeper.applied(1)
     keeper.executed(EntryResult(2, 0))
@@ -61,7 +61,7 @@ async def test_an_index_that_holds_nothing_is_passed_over():
     assert keeper.feed.index == 2
 
 
-async def test_the_feed_goes_on_with_the_state_of_a_snapshot():
+async def test_the_feed_continues_from_an_installed_snapshot():
     states = [StateMachine()]
     keeper = FeedKeeper(lambda: states[-1], events_kept=10, run=lambda action: action())
     states.append(await state_with_a_bid())

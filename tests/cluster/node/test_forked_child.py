@@ -24,7 +24,7 @@ def descriptors() -> list[Path]:
     return sorted(Path("/dev/fd").iterdir())
 
 
-async def test_it_sees_the_state_as_it_was_and_the_loop_goes_on(tmp_path):
+async def test_a_child_sees_the_state_at_the_fork_while_the_event_loop_keeps_running(tmp_path):
     state, changed = bytearray(b"at the fork"), tmp_path / "changed"
 
     def compute() -> bytes:
@@ -40,7 +40,7 @@ async def test_it_sees_the_state_as_it_was_and_the_loop_goes_on(tmp_path):
 
 
 @pytest.mark.parametrize("is_cancelled", [False, True])
-async def test_one_that_takes_too_long_is_ended_and_leaves_no_zombie(monkeypatch, is_cancelled):
+async def test_a_child_that_times_out_is_killed_and_leaves_no_zombie(monkeypatch, is_cancelled):
     forked, fork = [], os.fork
 
     def remember() -> int:
@@ -64,14 +64,14 @@ async def test_one_that_takes_too_long_is_ended_and_leaves_no_zombie(monkeypatch
                 await asyncio.sleep(0.002)
 
 
-async def test_a_child_collects_no_garbage_from_its_first_moment(monkeypatch):
+async def test_a_child_has_garbage_collection_disabled_from_the_fork(monkeypatch):
     collects_at_fork, fork = [], os.fork
     monkeypatch.setattr(os, "fork", lambda: collects_at_fork.append(gc.isenabled()) or fork())
     assert await computed_by_child(lambda: str(gc.isenabled()).encode(), timeout_s=60) == b"False"
     assert (collects_at_fork, gc.isenabled()) == ([False], True)
 
 
-async def test_one_that_fails_says_why(capfd):
+async def test_a_failed_child_reports_its_error_without_secrets(capfd):
     def fail() -> bytes:
         raise ValueError("no such state: /v1/stream?token=hunter2")
 
@@ -81,7 +81,7 @@ async def test_one_that_fails_says_why(capfd):
 
 
 @pytest.mark.parametrize("ending", [signal.SIGTERM, signal.SIGINT])
-async def test_a_signal_to_all_processes_of_a_node_is_left_to_the_node(capfd, ending):
+async def test_a_child_ignores_termination_signals_meant_for_the_node(capfd, ending):
     def compute() -> bytes:
         os.kill(os.getpid(), ending)
         return b"went on"
@@ -109,13 +109,13 @@ async def test_no_descriptor_is_left_open(monkeypatch):
     assert descriptors() == open_before
 
 
-async def test_the_kernel_kills_a_child_before_its_parent():
+async def test_the_oom_killer_prefers_a_child_to_its_parent():
     needs_linux("oom_score_adj")
     assert await computed_by_child(Path("/proc/self/oom_score_adj").read_bytes, timeout_s=60) == b"1000\n"
 
 
 @pytest.mark.parametrize(("kills", "words"), [(0, "by signal 9"), (2, "lack of memory"), (None, "lack of memory")])
-async def test_one_that_is_killed_is_named_so(monkeypatch, kills, words):
+async def test_the_error_for_a_killed_child_says_that_it_was_killed(monkeypatch, kills, words):
     monkeypatch.setattr("raftbook.basics.child_processes._kills_for_memory", lambda: kills)
     with pytest.raises(NotReadyError, match=words):
         await computed_by_child(lambda: os.kill(os.getpid(), signal.SIGKILL), timeout_s=60)

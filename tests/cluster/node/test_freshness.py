@@ -36,7 +36,7 @@ def node():
     return node
 
 
-def test_a_node_that_starts_is_stale_until_it_has_what_the_majority_has():
+def test_a_starting_node_is_stale_until_it_reaches_the_commit_index():
     node = Node()
     node.live(5, lambda now: Confirmation(now, 100), applied_index=40)
     assert node.stale_since_s == -3600
@@ -44,7 +44,7 @@ def test_a_node_that_starts_is_stale_until_it_has_what_the_majority_has():
     assert node.stale_since_s is None
 
 
-def test_an_election_is_no_reason_for_alarm(node):
+def test_a_short_election_does_not_make_a_node_stale(node):
     node.live(2.5, None)
     assert node.stale_since_s is None
     node.live(0.25, lambda now: Confirmation(now, 101), applied_index=101)
@@ -77,7 +77,7 @@ def test_a_node_that_is_always_a_little_behind_is_not_stale(node):
         assert node.stale_since_s is None
 
 
-def test_a_node_that_stood_still_reads_what_came_meanwhile_before_it_judges(node):
+def test_a_paused_node_reads_pending_messages_before_declaring_itself_stale(node):
     node.now += 60
     node.live(0.25, None)
     assert node.stale_since_s is None

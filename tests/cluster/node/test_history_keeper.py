@@ -110,7 +110,7 @@ async def test_a_restart_from_a_snapshot_changes_no_answer(tmp_path):
         assert len((await fills(service)).answers) == 82
 
 
-async def test_the_process_asks_once_for_the_terms_that_it_needs_and_a_start_walks_no_ended_books(tmp_path):
+async def test_instrument_terms_are_fetched_once_and_startup_scans_no_ended_books(tmp_path):
     units = "price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1 quote=USD floor=0 cap=200 taker=1"
     lines = ["asset USD decimals=2", "a deposits 500 USD ref=r", "b deposits 500 USD ref=r"]
     lines += [f"instrument P{number} {units}" for number in range(50)]
@@ -151,7 +151,7 @@ def test_a_node_on_uvloop_goes_on_when_it_writes_to_a_process_that_has_just_ende
     uvloop.run(live())
 
 
-async def test_one_entry_beyond_the_limit_of_waiting_bytes_is_kept(tmp_path, monkeypatch):
+async def test_an_entry_larger_than_the_backlog_limit_still_reaches_the_history(tmp_path, monkeypatch):
     async with market(tmp_path) as service:
         await fills(service)
         await until(lambda: not service.history._waiting)
@@ -161,7 +161,7 @@ async def test_one_entry_beyond_the_limit_of_waiting_bytes_is_kept(tmp_path, mon
         assert (len((await fills(service)).answers), service.history._process) == (2, process)
 
 
-async def test_a_process_that_is_too_far_behind_misses_nothing(tmp_path, monkeypatch):
+async def test_a_history_process_that_falls_too_far_behind_loses_no_fill(tmp_path, monkeypatch):
     async with market(tmp_path) as service:
         await fills(service)
         await until(lambda: not service.history._waiting)
@@ -199,7 +199,7 @@ async def test_without_its_file_the_history_is_made_again_from_the_log(tmp_path,
         assert len((await fills(service)).answers) == len(page.answers) + 2
 
 
-async def test_a_process_that_starts_again_sees_what_its_file_lacks(tmp_path):
+async def test_a_restarted_history_process_rebuilds_its_deleted_file(tmp_path):
     async with market(tmp_path) as service:
         await trade(service, 1, 5)
         await fills(service)
@@ -225,7 +225,7 @@ async def test_orders_are_executed_while_another_program_has_locked_the_file(tmp
         assert len((await fills(service)).answers) == 6
 
 
-async def test_a_node_that_ends_starts_no_other_process(tmp_path, monkeypatch):
+async def test_a_stopping_node_does_not_restart_its_history_process(tmp_path, monkeypatch):
     """Even if this one hangs, so that it has to be killed."""
     monkeypatch.setattr("raftbook.cluster.node.history_keeper._STOP_S", 0.1)
     monkeypatch.setattr("raftbook.cluster.node.history_keeper._RESTART_S", 0.0)
@@ -238,7 +238,7 @@ async def test_a_node_that_ends_starts_no_other_process(tmp_path, monkeypatch):
     assert service.history._process is hanging
 
 
-async def test_whoever_asks_a_node_that_ends_is_sent_to_another_one(tmp_path):
+async def test_a_history_query_to_a_stopping_node_is_referred_to_another_node(tmp_path):
     async with market(tmp_path) as service:
         await fills(service)
         stopping = asyncio.create_task(service.history.stop())
@@ -261,7 +261,7 @@ async def test_a_restart_loses_nothing_while_the_history_does_not_work(tmp_path,
         assert (page.complete_from, len(page.answers)) == (0, 80)
 
 
-async def test_the_log_grows_only_within_memory_and_disk(tmp_path):
+async def test_the_log_may_grow_only_within_its_memory_and_disk_limits(tmp_path):
     async with market(tmp_path) as service:
         folder, space, settings = service._folder, service._member.space, member_settings(service.config)
         tight = FreeSpace("n1", space.figures.free_bytes // 2)
@@ -290,7 +290,7 @@ async def test_a_single_node_does_not_compact_past_a_failing_history(tmp_path, m
             assert len((await fills(service)).answers) == 80
 
 
-async def test_the_write_ahead_file_counts_only_when_the_log_has_no_room(tmp_path, monkeypatch):
+async def test_compaction_relies_on_the_history_wal_only_when_the_log_has_no_room(tmp_path, monkeypatch):
     async with market(tmp_path) as service:
         history = SimpleNamespace(has_synced=lambda _: False, is_overdue=True, write_ahead_index=7, fault=None)
         with monkeypatch.context() as blocked:
@@ -325,7 +325,7 @@ async def test_a_snapshot_waits_as_long_as_a_repair_makes_progress(tmp_path):
     assert (keeper.has_synced(5), keeper.is_overdue) == (False, True)
 
 
-async def test_a_history_that_keeps_failing_says_so_everywhere_until_it_works(tmp_path, monkeypatch):
+async def test_a_failing_history_shows_in_every_status_until_it_recovers(tmp_path, monkeypatch):
     monkeypatch.setattr("raftbook.cluster.node.history_keeper._RESTART_S", 0.02)
     monkeypatch.setattr(
         "cli.commands.operating.cluster.HISTORY_WAIT_S", 60
@@ -346,7 +346,7 @@ async def test_a_history_that_keeps_failing_says_so_everywhere_until_it_works(tm
         assert (await client.node())["history_fault"] is None
 
 
-async def test_the_history_of_another_log_is_not_taken_for_its_own(tmp_path):
+async def test_a_history_file_from_another_log_is_not_used(tmp_path):
     async with market(tmp_path / "one") as service:
         await trade(service, 1, 8)
         await fills(service)
@@ -389,7 +389,7 @@ def take_history(source: Path, target: Path) -> None:
 
 
 @pytest.mark.parametrize("trades", [True, False])
-async def test_a_history_that_is_ahead_of_a_restored_log_tells_nothing_that_the_log_lacks(tmp_path, trades):
+async def test_a_history_ahead_of_a_restored_log_serves_only_entries_of_that_log(tmp_path, trades):
     question = FILLS if trades else Find("transfers", 1000)
     await life(tmp_path / "live", 1, trades=trades)
     shutil.copytree(tmp_path / "live", tmp_path / "backup")
@@ -401,7 +401,7 @@ async def test_a_history_that_is_ahead_of_a_restored_log_tells_nothing_that_the_
 
 
 @pytest.mark.parametrize("trades", [True, False])
-async def test_a_lone_node_keeps_its_history_that_ends_before_the_snapshot_and_counts_nothing_twice(tmp_path, trades):
+async def test_a_single_node_keeps_a_history_older_than_its_snapshot_without_double_counting(tmp_path, trades):
     await life(tmp_path / "live", 1, trades=trades)
     shutil.copytree(tmp_path / "live", tmp_path / "backup")
     await life(tmp_path / "live", 16, trades=trades)
@@ -416,7 +416,7 @@ async def test_a_lone_node_keeps_its_history_that_ends_before_the_snapshot_and_c
             assert sum(day.trade_count for day in days.candles) == 30
 
 
-async def test_the_node_gives_its_history_a_proof_for_its_last_command(tmp_path):
+async def test_the_history_records_the_last_command_as_proof_of_its_logs_identity(tmp_path):
     async with market(tmp_path) as service:
         await trade(service, 1, 2)
         await fills(service)
@@ -427,7 +427,7 @@ async def test_the_node_gives_its_history_a_proof_for_its_last_command(tmp_path)
     assert not [*_proofs([founding])], "every cluster has that origin"
 
 
-async def test_the_history_of_another_log_is_not_told_though_it_ends_before_the_snapshot(tmp_path):
+async def test_a_history_from_another_log_is_not_served_even_if_it_ends_before_the_snapshot(tmp_path):
     await life(tmp_path / "other", 100, trades=False)
     await life(tmp_path / "own", 1)
     await life(tmp_path / "own", 16)
@@ -437,7 +437,7 @@ async def test_the_history_of_another_log_is_not_told_though_it_ends_before_the_
         assert len((await fills(service)).answers) == 60
 
 
-async def test_a_node_that_ends_while_its_process_starts_leaves_no_process(tmp_path):
+async def test_stopping_a_node_during_history_startup_leaves_no_process(tmp_path):
     keeper = HistoryKeeper(Settings(str(tmp_path), False, 1 << 20, 0, 0), StateMachine, lambda: None, Jobs())
     keeper.start(lambda _missing: None)
     await asyncio.sleep(0)
@@ -446,9 +446,7 @@ async def test_a_node_that_ends_while_its_process_starts_leaves_no_process(tmp_p
 
 
 @pytest.mark.interpreted
-async def test_a_quiet_history_expires_by_the_time_of_the_cluster_and_only_while_the_node_is_ready(
-    tmp_path, monkeypatch
-):
+async def test_idle_history_is_pruned_by_cluster_time_and_only_while_the_node_is_ready(tmp_path, monkeypatch):
     monkeypatch.setattr("raftbook.cluster.node.history_keeper._TELL_TIME_S", 0.01)
     monkeypatch.setattr("raftbook.cluster.node.history_keeper._AWAIT_TIME_S", 0.01)
     async with market(tmp_path, keep_days=2) as service:
@@ -464,7 +462,7 @@ async def test_a_quiet_history_expires_by_the_time_of_the_cluster_and_only_while
 
 
 @pytest.mark.parametrize("end", ["deadline", "cancel"])
-async def test_the_process_is_told_when_nobody_waits_for_an_answer(tmp_path, monkeypatch, end):
+async def test_a_canceled_or_timed_out_query_is_withdrawn_from_the_history_process(tmp_path, monkeypatch, end):
     keeper = HistoryKeeper(Settings(str(tmp_path), False, 1 << 20, 0, 0), StateMachine, lambda: None, Jobs())
     said = []
     monkeypatch.setattr(keeper, "_write", said.append)
@@ -477,7 +475,7 @@ async def test_the_process_is_told_when_nobody_waits_for_an_answer(tmp_path, mon
     assert said == [frame(Ask(1, FILLS)), frame(Forget(1))]
 
 
-async def test_changes_are_kept_from_the_entry_that_raises_the_level(tmp_path):
+async def test_order_changes_are_recorded_from_the_entry_that_raises_the_feature_level(tmp_path):
     """So every node has the same items, however it has packed the entries."""
     node = MemoryNode(is_upgraded=False)
     keeper = node.history = HistoryKeeper(
@@ -496,7 +494,7 @@ async def test_changes_are_kept_from_the_entry_that_raises_the_level(tmp_path):
     assert decode_order_event(kept).order.price == 10200
 
 
-async def test_the_log_gives_the_same_pages_as_the_history(tmp_path):
+async def test_log_replay_gives_the_same_pages_as_the_history_file(tmp_path):
     async with market(tmp_path) as service:
         await trade(service, 1, 5)
         end = service.state.index - 1
@@ -513,7 +511,7 @@ async def test_the_log_gives_the_same_pages_as_the_history(tmp_path):
             assert found == decompress(kept.items, kept.item_count) != []
 
 
-async def test_a_compacted_log_fills_what_follows_its_snapshot_after_a_failed_attempt(tmp_path, monkeypatch):
+async def test_replay_of_a_compacted_log_is_retried_and_fills_the_history_after_the_snapshot(tmp_path, monkeypatch):
     monkeypatch.setattr("raftbook.cluster.node.log_replay._RETRY_S", 0.5)
     await life(tmp_path, 1)
     async with market(tmp_path) as service:
@@ -543,7 +541,7 @@ async def test_a_process_that_crashes_names_the_cause(tmp_path, monkeypatch):
     assert "Is a directory" in jobs.failing()[0]
 
 
-async def test_a_snapshot_that_fails_is_listed_with_its_cause_until_one_is_written(tmp_path, monkeypatch):
+async def test_a_failed_snapshot_is_listed_with_its_cause_until_a_snapshot_succeeds(tmp_path, monkeypatch):
     monkeypatch.setattr("raftbook.cluster.node.snapshots.RETRY_S", 0.0)
     async with market(tmp_path, **COMPACTING) as service:
         with monkeypatch.context() as patch:

@@ -26,7 +26,7 @@ from raftbook.records.history.worker.messages import Missing
 @pytest.mark.parametrize("version", [REMAINS_VERSION - 1, REMAINS_VERSION])
 @pytest.mark.parametrize("after", [0, 50], ids=["for a gap", "for what it has removed"])
 @pytest.mark.parametrize("absent", [(), ("n3",)])
-async def test_large_remains_come_whole_from_a_new_release_unless_an_absent_peer_may_have_more(version, after, absent):
+async def test_large_pruned_totals_are_fetched_whole_unless_an_absent_peer_may_have_more(version, after, absent):
     loop, remains = asyncio.get_running_loop(), random.Random(1).randbytes(700_000)
     supplied = loop.create_future()
 
@@ -56,7 +56,7 @@ async def test_large_remains_come_whole_from_a_new_release_unless_an_absent_peer
     [(0, 200, True), (101, 200, True), (102, 200, False), (0, 199, False)],
     ids=["all", "all since the snapshot", "a gap of its own", "not yet"],
 )
-def test_the_log_may_drop_only_what_a_peer_says_that_it_has(complete_from, through, has_it):
+def test_history_counts_as_replicated_only_after_a_peer_confirms_it(complete_from, through, has_it):
     now, sent = 0, []
     transport = SimpleNamespace(connected=("n2",), send=lambda *message: sent.append(message))
     supply = HistorySupply(None, transport, lambda: ["n2"], None, lambda: now, None, lambda: 100)

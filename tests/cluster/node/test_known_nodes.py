@@ -15,7 +15,7 @@ FIRST = NodeRecord("n1", "127.0.0.1:7101", "127.0.0.1:8101", is_voter=True, adde
 SECOND = NodeRecord("n2", "127.0.0.1:7102", "127.0.0.1:8102", is_voter=False, added_at=3, removed_at=7, invitation="i2")
 
 
-def test_the_next_start_reads_what_was_written_last():
+def test_the_last_saved_node_list_is_read_back():
     disk = SimulatedDisk()
     assert KeptNodes.read(disk) == KeptNodes()
     for kept in (KeptNodes(1, {"n1": FIRST}), KeptNodes(7, {"n1": FIRST, "n2": SECOND})):
@@ -24,7 +24,7 @@ def test_the_next_start_reads_what_was_written_last():
     assert disk.names() == ["nodes.json"]
 
 
-def test_on_a_full_disk_the_old_ones_stay():
+def test_a_full_disk_keeps_the_previous_node_list():
     disk = SimulatedDisk()
     old, new = KeptNodes(1, {"n1": FIRST}), KeptNodes(7, {"n2": SECOND})
     old.write(disk)
@@ -37,14 +37,14 @@ def test_on_a_full_disk_the_old_ones_stay():
 
 
 @pytest.mark.parametrize("raw", [b"", b"{}", b'[7,[["n1","n1:7101","n1:8101",true,1,null,null,null,null,"new"]]]'])
-def test_an_empty_file_or_one_of_a_later_release_counts_for_nothing(raw):
+def test_an_empty_or_newer_format_node_file_is_ignored(raw):
     disk = SimulatedDisk()
     disk.create("nodes.json")
     disk.append("nodes.json", raw)
     assert KeptNodes.read(disk) == KeptNodes()
 
 
-def test_a_node_whose_address_cannot_exist_is_a_member_that_nobody_connects_to():
+def test_a_node_with_an_invalid_address_stays_a_member_but_is_not_dialled():
     """Commands may name a port that is too high. The other nodes must go on."""
     third = FIRST._replace(node_id="n3", peer_address="127.0.0.1:7103")
     wrong = FIRST._replace(node_id="n4", peer_address="127.0.0.1:90389")
@@ -59,7 +59,7 @@ def test_a_node_is_dialled_at_its_addresses_in_the_log_and_in_the_configuration(
     assert known.peers == {"n2": (("127.0.0.1", 9102), ("127.0.0.1", 7102))}
 
 
-def test_a_recovered_node_dials_only_those_of_its_configuration_those_added_since_and_voters():
+def test_a_recovered_node_dials_only_configured_nodes_newly_added_nodes_and_voters():
     table = {
         f"n{number}": FIRST._replace(node_id=f"n{number}", peer_address=f"127.0.0.1:910{number}", added_at=added_at)
         for number, added_at in ((1, 2), (2, 2), (4, 30), (5, 50))

@@ -65,7 +65,7 @@ async def served(service: NodeService, origin: str) -> list[object]:
     ]
 
 
-async def test_the_next_start_executes_nothing_again_and_has_the_reports_the_feeds_and_the_log(tmp_path):
+async def test_a_restart_after_a_shutdown_snapshot_replays_nothing_and_keeps_reports_feeds_and_log(tmp_path):
     service, failures = await after_a_trade(tmp_path, log_retain_entries=0)
     before = await served(service, service.origin)
     assert await leave(service) is None
@@ -77,7 +77,7 @@ async def test_the_next_start_executes_nothing_again_and_has_the_reports_the_fee
 
 
 @pytest.mark.wide
-async def test_the_log_that_several_stops_have_kept_can_still_be_replayed(tmp_path):
+async def test_the_log_can_still_be_replayed_after_several_shutdown_snapshots(tmp_path):
     service, _failures = await after_a_trade(tmp_path, log_retain_entries=0)
     service.loop.snapshots.writer.start(*service._member.snapshot_point(), service._member.encode_state)
     await until(lambda: service.status().base_index > 0)
@@ -102,7 +102,7 @@ async def test_a_small_log_is_not_worth_a_snapshot(tmp_path):
     assert left_in(tmp_path) == []
 
 
-async def test_a_node_starts_without_recent_results_that_are_damaged(tmp_path):
+async def test_a_node_ignores_a_damaged_recent_results_file_at_startup(tmp_path):
     service, _failures = await after_a_trade(tmp_path)
     await leave(service)
     (path,) = tmp_path.glob("recent-*")
@@ -115,7 +115,7 @@ async def test_a_node_starts_without_recent_results_that_are_damaged(tmp_path):
         await served(again, service.origin)
 
 
-async def test_it_takes_the_place_of_a_snapshot_that_is_under_way(tmp_path):
+async def test_the_shutdown_snapshot_replaces_a_snapshot_in_progress(tmp_path):
     service, _failures = await after_a_trade(tmp_path)
     service.loop.snapshots.writer.start(1, 1, lambda: time.sleep(600) or b"")
     assert await leave(service) is None
@@ -126,7 +126,7 @@ async def test_it_takes_the_place_of_a_snapshot_that_is_under_way(tmp_path):
     ("trouble", "reason"),
     [("signal", "told again"), ("time", "not enough time"), ("disk", "disk space"), ("history", "history does not")],
 )
-async def test_it_waits_for_the_history_and_is_given_up_in_trouble(tmp_path, trouble, reason):
+async def test_the_shutdown_snapshot_waits_for_the_history_and_is_abandoned_on_trouble(tmp_path, trouble, reason):
     service, failures = await after_a_trade(tmp_path)
     asked: list[int] = []
     service.loop.snapshots.is_in_history = lambda index: asked.append(index) or False
@@ -164,7 +164,7 @@ async def test_a_state_that_contradicts_itself_halts_the_node(tmp_path):
 
 
 @pytest.mark.parametrize("peer", ["agrees", "has agreed and is gone", "differs", "is gone"])
-async def test_it_counts_only_if_a_majority_had_the_same_state(tmp_path, peer):
+async def test_the_shutdown_snapshot_is_kept_only_if_a_majority_confirms_its_state(tmp_path, peer):
     service, peers, failures = make_service(tmp_path, 3)
     take_for_large(service)
     service.start()

@@ -42,17 +42,17 @@ async def refusal(node, successor=None):
 
 
 @pytest.mark.parametrize("asked", ["n1", "n2", "n3"])
-async def test_any_node_answers_when_the_successor_leads(nodes, asked):
+async def test_a_transfer_requested_at_any_node_returns_once_the_successor_leads(nodes, asked):
     assert await transfer(nodes[asked], "n3") == "n3"
     assert nodes["n3"].status().role == "leader"
 
 
-async def test_without_a_name_a_voter_that_can_lead_is_chosen(nodes):
+async def test_a_transfer_without_a_target_picks_an_eligible_voter(nodes):
     nodes["n1"].disconnect("n2")
     assert await transfer(nodes["n1"]) == "n3"
 
 
-async def test_naming_the_leader_succeeds_only_if_a_majority_confirms_it(nodes):
+async def test_a_transfer_to_the_current_leader_succeeds_only_with_a_majority(nodes):
     term = nodes["n1"].status().term
     assert (await transfer(nodes["n1"], "n1"), nodes["n1"].status().term) == ("n1", term)
     nodes["n1"].disconnect("n1")
@@ -73,11 +73,11 @@ async def test_a_node_that_cannot_lead_is_refused_with_the_reason(nodes, asked):
     assert "n3 can lead only when it is connected" in await refusal(nodes[asked], "n3")
 
 
-async def test_a_single_node_refuses():
+async def test_a_single_node_refuses_a_leadership_transfer():
     assert "the only voter" in await refusal(MemoryNode())
 
 
-async def test_a_leader_of_an_older_release_is_not_asked(nodes):
+async def test_a_transfer_is_refused_if_the_leader_runs_an_older_release(nodes):
     nodes["n2"]._leader_transfers.connected("n1", Hello(TRANSFER_VERSION - 1, "test", "n1", 1, False, 1))
     assert "n1 runs a release before 0.7.0" in await refusal(nodes["n2"])
 

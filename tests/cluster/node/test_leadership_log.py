@@ -35,7 +35,7 @@ def raise_term(cluster, leader):
         (raise_term, "another node stood for election in a later term"),
     ],
 )
-def test_every_node_tells_who_leads_and_the_old_leader_why_it_does_not(happens, reason):
+def test_every_node_logs_the_new_leader_and_the_old_leader_logs_why_it_stepped_down(happens, reason):
     with SimulatedCluster(seed=1) as cluster, capture_logs() as lines:
         cluster.run_for(4.0)
         leader = cluster.settle()

@@ -51,7 +51,7 @@ class Node:
         )
 
 
-async def test_reports_come_when_the_last_submission_is_executed():
+async def test_a_waiter_gets_its_reports_once_its_last_submission_is_executed():
     node = Node()
     waiting = node.wait("a", 1, 3)
     await asyncio.sleep(0)
@@ -67,20 +67,20 @@ async def test_reports_come_when_the_last_submission_is_executed():
     ]
 
 
-async def test_what_is_executed_already_is_answered_at_once():
+async def test_an_already_executed_submission_is_reported_immediately():
     node = Node()
     executions = node.execute("a", 1, 2)
     assert fields(await node.wait("a", 1, 2)) == [("a", 1, executions[0]), ("a", 2, executions[1])]
 
 
-async def test_what_is_pending_when_the_time_is_over_says_so():
+async def test_a_submission_not_executed_by_the_timeout_is_reported_as_pending():
     node = Node()
     (executed,) = node.execute("a", 1)
     assert fields(await node.wait("a", 1, 2, wait_s=0.01)) == [("a", 1, executed), ("a", 2, None)]
     assert fields(await node.wait("a", 1, 2, wait_s=0.0)) == [("a", 1, executed), ("a", 2, None)]
 
 
-async def test_an_executed_submission_that_is_no_longer_held_is_never_called_pending():
+async def test_an_evicted_report_raises_not_held_instead_of_showing_as_pending():
     node = Node(reports_kept=2)
     node.execute("a", 1)
     node.execute("a", 2, 3)
@@ -95,7 +95,7 @@ async def test_an_executed_submission_that_is_no_longer_held_is_never_called_pen
         await waiting
 
 
-async def test_a_snapshot_wakes_those_whose_executions_it_covers():
+async def test_a_snapshot_wakes_the_waiters_for_the_submissions_it_covers():
     node = Node()
     covered, later = node.wait("a", 1, 1), node.wait("a", 2, 1)
     await asyncio.sleep(0)
@@ -108,7 +108,7 @@ async def test_a_snapshot_wakes_those_whose_executions_it_covers():
     assert fields(await later) == [("a", 2, executed)]
 
 
-async def test_runs_of_one_origin_that_are_apart_in_an_entry_are_reported_together():
+async def test_nonadjacent_commands_of_an_origin_in_an_entry_are_reported_together():
     node = Node()
     waiting = node.wait("a", 1, 2)
     await asyncio.sleep(0)
@@ -116,7 +116,7 @@ async def test_runs_of_one_origin_that_are_apart_in_an_entry_are_reported_togeth
     assert [report.execution for report in await waiting] == [executions[0], executions[2]]
 
 
-async def test_what_an_entry_did_by_itself_answers_nobody_and_is_not_kept():
+async def test_executions_without_a_submission_are_neither_reported_nor_kept():
     node = Node(reports_kept=2)
     waiting = node.wait("a", 1, 1)
     await asyncio.sleep(0)
@@ -143,7 +143,7 @@ def test_a_listener_is_told_of_each_submission_once_as_it_is_executed():
     assert node.publisher._listeners == {}
 
 
-def test_a_listener_that_has_stopped_is_told_no_more():
+def test_a_removed_listener_gets_no_more_reports():
     node, told = Node(), []
     node.publisher.listen("a", 1, 3, told.extend)
     node.publisher.listen("a", 4, 1, told.extend)
@@ -155,7 +155,7 @@ def test_a_listener_that_has_stopped_is_told_no_more():
     node.publisher.stop_listening("a", 4)
 
 
-def test_a_listener_is_told_what_a_snapshot_covers_without_its_execution():
+def test_a_listener_gets_reports_without_executions_for_submissions_in_a_snapshot():
     node, told = Node(), []
     node.publisher.listen("a", 1, 3, told.extend)
     node.publisher.restored({"a": 2})
@@ -173,7 +173,7 @@ async def test_only_the_newest_reports_are_kept():
     assert held == list(range(91, 101))
 
 
-async def test_a_run_is_forgotten_whole_when_the_newer_ones_are_enough():
+async def test_a_batch_of_reports_is_evicted_whole_once_newer_reports_fill_the_limit():
     node = Node(reports_kept=10)
     node.execute("a", *range(1, 9))
     node.execute("b", *range(1, 10))
@@ -183,7 +183,7 @@ async def test_a_run_is_forgotten_whole_when_the_newer_ones_are_enough():
     assert all(report.execution for report in node.publisher.reports("b", 1, 10))
 
 
-async def test_an_index_is_waited_for():
+async def test_wait_for_index_returns_when_the_index_is_applied_or_times_out():
     publisher = Publisher(1)
     await publisher.wait_for_index(5, applied_index=5, timeout_s=0.0)
     waiting = asyncio.ensure_future(publisher.wait_for_index(7, applied_index=5, timeout_s=5.0))
@@ -197,7 +197,7 @@ async def test_an_index_is_waited_for():
         await publisher.wait_for_index(9, applied_index=8, timeout_s=0.01)
 
 
-async def test_who_gives_up_leaves_nothing_behind():
+async def test_canceled_and_timed_out_waiters_are_removed():
     node = Node()
     await node.wait("never", 1, 1, wait_s=0.001)
     abandoned = [node.wait("never", 1, 1) for _ in range(3)]

@@ -46,7 +46,7 @@ def looked_at():
     gc.enable()
 
 
-def test_it_beats_after_work_until_everything_young_was_looked_at_and_then_rests(looked_at):
+def test_the_pulse_stops_after_work_once_the_young_gc_generations_are_collected(looked_at):
     timers, beats = Timers(), []
     pulse = Pulse(lambda: beats.append(None), RegularLooks().look, timers.later)
     assert timers.waiting == []
@@ -63,7 +63,7 @@ def test_it_beats_after_work_until_everything_young_was_looked_at_and_then_rests
         assert timers.waiting == []
 
 
-def test_it_goes_on_while_there_is_work(looked_at):
+def test_the_pulse_keeps_beating_while_there_is_work(looked_at):
     timers, beats = Timers(), []
     pulse = Pulse(lambda: beats.append(None), RegularLooks().look, timers.later)
     for _ in range(10):

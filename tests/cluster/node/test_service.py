@@ -113,7 +113,7 @@ def make_service(
     return service, peers, failures
 
 
-async def test_configured_instruments_come_before_orders_that_wait_already(tmp_path):
+async def test_configured_instruments_are_added_before_waiting_orders_execute(tmp_path):
     service, _peers, failures = make_service(tmp_path, 1)
     waiting = asyncio.ensure_future(service.submissions.submit([ORDER], wait_s=5.0))
     await asyncio.sleep(0)
@@ -126,7 +126,7 @@ async def test_configured_instruments_come_before_orders_that_wait_already(tmp_p
 
 
 @pytest.mark.interpreted
-async def test_what_a_step_sends_leaves_before_the_disk_is_turned_to(tmp_path, monkeypatch):
+async def test_each_step_flushes_its_messages_before_the_log_write(tmp_path, monkeypatch):
     service, peers, failures = make_service(tmp_path, 1)
     done: list[str] = []
     for owner, name in ((service._member, "step"), (peers, "flush"), (service.loop.writer, "kick")):
@@ -147,7 +147,7 @@ async def test_what_a_step_sends_leaves_before_the_disk_is_turned_to(tmp_path, m
     assert not failures
 
 
-async def test_a_large_request_is_taken_whole_and_others_come_in_while_it_is_encoded(tmp_path):
+async def test_encoding_a_large_request_neither_blocks_other_requests_nor_splits_it(tmp_path):
     service, _peers, _failures = make_service(tmp_path, 3)
     orders = [ORDER._replace(client_order_id=f"order-{number}") for number in range(4 * ENCODED_AT_ONCE)]
     large, small = await asyncio.gather(
@@ -158,7 +158,7 @@ async def test_a_large_request_is_taken_whole_and_others_come_in_while_it_is_enc
     await service.stop()
 
 
-async def test_a_full_intake_does_not_keep_a_new_leader_from_adding_them(tmp_path):
+async def test_a_full_intake_does_not_keep_a_new_leader_from_adding_configured_instruments(tmp_path):
     service, _peers, failures = make_service(
         tmp_path, 1, intake_max_items=1, account_max_items=1, max_commands_per_request=1
     )
@@ -212,7 +212,7 @@ async def test_a_node_that_has_just_started_takes_orders_when_it_has_caught_up_w
     await service.stop()
 
 
-async def test_a_node_that_finds_no_leader_takes_orders_that_wait_for_one(tmp_path):
+async def test_a_starting_node_stops_holding_back_orders_if_it_finds_no_leader(tmp_path):
     service, _peers, _failures = make_service(tmp_path, 3)
     began_at = service.clock()
     service.start()
@@ -236,7 +236,7 @@ async def test_a_node_that_is_behind_since_its_disk_is_full_says_that_it_is_full
     await service.stop()
 
 
-async def test_nobody_waits_for_a_leader_longer_than_for_an_answer(tmp_path):
+async def test_the_wait_for_a_leader_ends_at_the_request_timeout(tmp_path):
     service, _peers, _failures = make_service(tmp_path, 3)
     service.start()
     began_at = service.clock()
@@ -274,7 +274,7 @@ async def test_a_leader_goes_by_the_clocks_of_its_peers_and_says_that_its_own_is
     await service.stop()
 
 
-async def test_a_clock_that_was_ahead_once_does_not_make_every_later_order_late(tmp_path):
+async def test_a_past_clock_jump_ahead_does_not_expire_later_orders(tmp_path):
     clock = WallClock()
     service, _peers, _failures = make_service(tmp_path, 1, wall_clock_ns=clock)
     clock.ahead_ns = 3_600_000_000_000
@@ -322,7 +322,7 @@ async def test_a_stall_of_an_idle_node_is_measured_from_its_beginning(tmp_path):
     await service.stop()
 
 
-async def test_nothing_is_taken_on_a_full_disk_not_even_in_the_first_moment(tmp_path):
+async def test_a_node_with_a_full_disk_refuses_commands_from_the_start(tmp_path):
     service, _peers, _failures = make_service(tmp_path, 1, storage_reserve_bytes=1 << 40)
     with pytest.raises(StorageFullError, match="storage_reserve_bytes"):
         await service.submissions.submit([ORDER], wait_s=0.0)
@@ -354,7 +354,7 @@ async def test_a_snapshot_under_way_is_given_up_when_the_log_needs_the_room(tmp_
         await service.stop()
 
 
-async def test_what_needs_another_feature_level_is_not_taken(tmp_path):
+async def test_a_command_above_the_current_feature_level_is_refused(tmp_path):
     service, _peers, failures = make_service(tmp_path, 1)
     service._member.releases["n2"] = BEFORE_LEVELS  # So the cluster begins at level 1.
     service.start()
@@ -376,7 +376,7 @@ async def test_what_needs_another_feature_level_is_not_taken(tmp_path):
     await service.stop()
 
 
-async def test_a_node_that_votes_alone_halts_when_it_meets_a_node_that_its_log_should_name(tmp_path):
+async def test_a_sole_voter_halts_when_it_meets_an_unknown_node_that_has_a_log(tmp_path):
     """Its disk was replaced: it has founded a new cluster, while the old one lives on."""
     service, peers, failures = make_service(tmp_path, 1)
     service.start()
@@ -391,7 +391,7 @@ async def test_a_node_that_votes_alone_halts_when_it_meets_a_node_that_its_log_s
 
 
 @pytest.mark.interpreted
-async def test_a_node_that_comes_back_without_the_others_names_them(tmp_path, monkeypatch):
+async def test_a_node_that_restarts_without_its_peers_logs_the_voters(tmp_path, monkeypatch):
     alone, _peers, _failures = make_service(tmp_path, 1)
     alone.start()
     await alone.submissions.submit([ORDER], wait_s=5.0)
@@ -409,7 +409,7 @@ async def test_a_node_that_comes_back_without_the_others_names_them(tmp_path, mo
 
 
 @pytest.mark.interpreted
-async def test_a_node_that_nobody_has_added_says_how(tmp_path, monkeypatch):
+async def test_a_joining_node_that_was_not_added_logs_the_add_node_command(tmp_path, monkeypatch):
     monkeypatch.setattr(service_module, "STARTUP_TICKS", 1)
     with capture_logs() as logs:
         service, peers, failures = make_service(tmp_path, 2, joins=True)

@@ -7,13 +7,13 @@ import pytest
 from raftbook.cluster.node.pulse import StallMeter
 
 
-def test_a_timer_in_time_is_no_stall():
+def test_a_punctual_timer_records_no_stall():
     meter = StallMeter()
     assert [meter.timer_came(due_at, now) for due_at, now in ((5.0, 5.0), (5.01, 5.01), (6.0, 5.999))] == [0, 0, 0]
     assert meter.longest_s == 0
 
 
-def test_the_longest_is_kept_for_ever_and_the_longest_of_late_until_it_is_asked_for():
+def test_reading_resets_the_recent_maximum_stall_but_not_the_overall_maximum():
     meter = StallMeter()
     assert meter.timer_came(1.0, 1.5) == pytest.approx(0.5)
     assert meter.timer_came(2.0, 2.1) == pytest.approx(0.1)

@@ -74,7 +74,7 @@ def make_writer(wal: WriteAheadLog, **callbacks: object) -> LogWriter:
 
 
 class TestLogWriter:
-    async def test_what_comes_during_a_sync_is_the_next_batch(self):
+    async def test_entries_appended_during_an_fsync_form_the_next_batch(self):
         disk = SlowDisk()
         wal, _ = WriteAheadLog.open(disk, IDENTITY)
         durable: list[int] = []
@@ -91,7 +91,7 @@ class TestLogWriter:
         assert durable == [1, 4]
         await writer.close()
 
-    async def test_closing_writes_what_waits(self):
+    async def test_closing_the_writer_flushes_pending_entries(self):
         disk = SimulatedDisk()
         wal, _ = WriteAheadLog.open(disk, IDENTITY)
         writer = make_writer(wal)
@@ -99,7 +99,7 @@ class TestLogWriter:
         await writer.close()
         assert wal.durable_index == 1
 
-    async def test_compaction_is_not_put_off_by_a_log_that_never_rests(self):
+    async def test_continuous_appends_do_not_starve_compaction(self):
         disk = SimulatedDisk()
         wal, _ = WriteAheadLog.open(disk, IDENTITY)
         index = 0
@@ -126,7 +126,7 @@ class TestLogWriter:
         assert index < 1000
         await writer.close()
 
-    async def test_the_thread_has_left_the_disk_when_the_loop_hears_of_a_batch(self):
+    async def test_the_writer_thread_finishes_all_disk_work_before_reporting_a_batch(self):
         """The loop may write the next one at once."""
         disk = SimulatedDisk()
         wal, _ = WriteAheadLog.open(disk, IDENTITY)
@@ -136,7 +136,7 @@ class TestLogWriter:
         await writer.close()
         assert seen == [(False, 1)]
 
-    async def test_the_loop_only_writes_and_syncs_and_leaves_the_rest_to_the_thread(self):
+    async def test_an_inline_write_leaves_the_sync_mark_and_disk_check_to_the_writer_thread(self):
         disk = SimulatedDisk()
         wal, _ = WriteAheadLog.open(disk, IDENTITY)
         watch, done = Watch(), []
@@ -151,7 +151,7 @@ class TestLogWriter:
         assert set(watch.threads) == {"log-writer"}
         assert not wal.lacks_mark
 
-    async def test_no_work_follows_a_failed_write_of_the_loop(self):
+    async def test_the_writer_does_no_more_work_after_a_failed_inline_write(self):
         disk = SimulatedDisk()
         wal, _ = WriteAheadLog.open(disk, IDENTITY)
         writer = make_writer(
@@ -164,7 +164,7 @@ class TestLogWriter:
         writer.mark()
         assert wal.durable_index == 0
 
-    async def test_the_disk_is_measured_on_demand_and_where_a_batch_makes_it_due_in_the_writers_thread(self):
+    async def test_the_writer_thread_measures_free_space_on_demand_and_after_large_batches(self):
         disk = SlowDisk()
         wal, _ = WriteAheadLog.open(disk, IDENTITY)
         watch = Watch()
@@ -234,7 +234,7 @@ class TestSnapshotWriter:
         assert store.load(info) == b"at the fork"
         assert not writer.is_busy
 
-    def test_the_body_is_freed_before_the_recent_results_are_encoded(self, tmp_path: Path):
+    def test_the_snapshot_body_is_freed_before_recent_results_are_encoded(self, tmp_path: Path):
         store = SnapshotStore(FileDisk(tmp_path), IDENTITY)
         writer, bodies = snapshot_writer(store), [memoryview(b"state")]
         body = weakref.ref(bodies[0])
@@ -242,7 +242,7 @@ class TestSnapshotWriter:
         wait_for_snapshot(writer)
         assert store.load_recent() == b"freed"
 
-    def test_what_is_written_is_not_the_newest_before_that_is_allowed(self, tmp_path: Path):
+    def test_a_written_snapshot_becomes_the_latest_only_after_approval(self, tmp_path: Path):
         disk = FileDisk(tmp_path)
         store = SnapshotStore(disk, IDENTITY)
         writer = snapshot_writer(store)
@@ -260,7 +260,7 @@ class TestSnapshotWriter:
         info = wait_for_snapshot(writer)
         assert (info.index, store.latest()) == (7, info)
 
-    def test_recent_results_are_those_of_the_newest_snapshot_and_go_with_their_own(self, tmp_path: Path):
+    def test_recent_results_load_only_for_the_newest_snapshot_and_are_deleted_with_their_snapshot(self, tmp_path: Path):
         store = SnapshotStore(FileDisk(tmp_path), IDENTITY)
         writer = snapshot_writer(store)
         writer.start(7, 2, lambda: b"state", lambda: b"results")
@@ -271,7 +271,9 @@ class TestSnapshotWriter:
             store.adopt(index, 2)
             assert (store.load_recent(), len([*tmp_path.glob("recent-*")])) == (None, files)
 
-    def test_a_child_that_fails_says_why_and_is_an_error(self, tmp_path: Path, capfd: pytest.CaptureFixture[str]):
+    def test_a_failed_snapshot_child_prints_its_cause_and_raises_an_error(
+        self, tmp_path: Path, capfd: pytest.CaptureFixture[str]
+    ):
         store = SnapshotStore(FileDisk(tmp_path), IDENTITY)
         writer = snapshot_writer(store)
 
@@ -311,7 +313,9 @@ class TestSnapshotWriter:
             wait_for_snapshot(writer)
         assert disk.names() == []
 
-    def test_no_room_for_a_child_is_an_error_that_halts_nobody(self, tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    def test_a_failed_fork_raises_a_storage_error_and_leaves_the_writer_idle(
+        self, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    ):
         def refuse() -> int:
             raise BlockingIOError("no more processes")
 
@@ -377,7 +381,7 @@ class TestSnapshotWriter:
             assert writer.poll(any_index) is None
         assert disk.names() == [snapshot]
 
-    def test_a_child_that_hangs_is_ended_and_the_next_one_may_begin(self, tmp_path: Path):
+    def test_a_hung_snapshot_child_is_killed_and_the_next_snapshot_succeeds(self, tmp_path: Path):
         now_s = 0.0
         disk = FileDisk(tmp_path)
         writer = snapshot_writer(SnapshotStore(disk, IDENTITY), time_limit_s=100, clock=lambda: now_s)
@@ -394,7 +398,7 @@ class TestSnapshotWriter:
         writer.start(8, 2, lambda: b"state")
         assert wait_for_snapshot(writer).index == 8
 
-    def test_it_is_known_how_long_the_child_took(self, tmp_path: Path):
+    def test_the_snapshot_writer_records_the_duration_of_its_child(self, tmp_path: Path):
         writer = snapshot_writer(SnapshotStore(FileDisk(tmp_path), IDENTITY))
         began_at = time.monotonic()
         writer.start(7, 2, lambda: time.sleep(0.2) or b"")
@@ -416,7 +420,9 @@ class TestPreparing:
                 raise self.failure
 
     @pytest.mark.parametrize("failure", [None, StorageError("disk"), AssertionError("bug")])
-    async def test_the_loop_goes_on_and_is_told_once_what_became_of_it(self, failure: Exception | None):
+    async def test_a_snapshot_is_prepared_off_the_event_loop_and_its_result_is_reported_once(
+        self, failure: Exception | None
+    ):
         slow = self.Slow(failure)
         told: list[tuple[object, Exception | None, str]] = []
 

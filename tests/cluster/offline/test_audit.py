@@ -43,7 +43,7 @@ def audit_of(node, after):
     return replay, audit, [movement_to_json(movement, assets) for movement in movements]
 
 
-def test_it_says_what_came_in_and_went_out_and_which_trade_moved_what(audited):
+def test_an_audit_lists_deposits_withdrawals_and_the_movements_of_each_trade(audited):
     replay, audit, movements = audit_of(audited, after=0)
     told = [" ".join(str(value) for value in list(movement.values())[2:]) for movement in movements]
     assert told == [
@@ -76,7 +76,7 @@ def test_it_says_what_came_in_and_went_out_and_which_trade_moved_what(audited):
     ]
 
 
-def test_it_can_begin_at_a_snapshot(audited):
+def test_an_audit_can_start_from_a_snapshot(audited):
     replay, audit, movements = audit_of(audited, after=4)
     assert {movement["cause"] for movement in movements} == {"trade", "fee"}
     [usd, _] = audit_to_json(audit, replay.state.exchange)["assets"]
@@ -92,7 +92,7 @@ def test_it_can_begin_at_a_snapshot(audited):
         ("audit.flows['USD']['deposits'] += 1", "the balances of USD are not its deposits minus its withdrawals"),
     ],
 )
-def test_it_finds_what_is_not_as_the_events_say(audited, fault, problem):
+def test_an_audit_finds_balances_that_disagree_with_the_events(audited, fault, problem):
     replay, audit, _ = audit_of(audited, after=0)
     balance = replay.state.exchange.registry.accounts["alice"].balances["USD"]
     exec(fault, {"audit": audit, "balance": balance})
@@ -100,7 +100,7 @@ def test_it_finds_what_is_not_as_the_events_say(audited, fault, problem):
     assert audit.problems[0].startswith(problem)
 
 
-def test_it_follows_lists_and_fees_in_the_base_asset():
+def test_an_audit_tracks_order_lists_and_fees_in_the_base_asset():
     exchange, flow = Exchange(feature_level=4), MoneyFlow(seed=2)
     audit = Audit(exchange)
     collected = 0
@@ -123,7 +123,7 @@ def test_it_follows_lists_and_fees_in_the_base_asset():
         ("contract.positions['bob'].quantity = 0", "what trade 2 closes for bob does not fit its position"),
     ],
 )
-def test_it_follows_a_contract_from_any_state_to_its_payout(fault, problem):
+def test_an_audit_tracks_a_contract_from_any_state_to_its_payout(fault, problem):
     exchange = Exchange(feature_level=4)
 
     def apply(*lines):
@@ -153,7 +153,7 @@ def test_it_follows_a_contract_from_any_state_to_its_payout(fault, problem):
         assert problem in audit.problems[0]
 
 
-def test_it_follows_a_refund():
+def test_an_audit_tracks_a_refund():
     exchange = Exchange(feature_level=8)
     audit = Audit(exchange)
     lines = (
@@ -167,7 +167,7 @@ def test_it_follows_a_refund():
     assert [(one.account, one.amount) for one in movements[-3:]] == [("alice", 900), ("bob", 102), ("fees", -2)]
 
 
-def test_sums_in_the_units_from_before_a_correction_are_left_out():
+def test_an_audit_drops_totals_from_before_a_change_of_an_assets_decimals():
     exchange, one = Exchange(closed_orders_kept=1, feature_level=4), Number(1, 0)
     audit = Audit(exchange)
     used = (AddAsset("OLD", 0), AddAsset("USD", 0), Deposit("a", "OLD", one, "in"), Withdraw("a", "OLD", one, "out"))
@@ -178,7 +178,7 @@ def test_sums_in_the_units_from_before_a_correction_are_left_out():
 
 
 @pytest.mark.wide
-def test_it_adds_up_after_corrections_and_dividends():
+def test_an_audit_balances_after_corrections_and_dividends():
     """The log is drawn from tests/engine/adjustment_flow.py. A new audit also begins in the middle of it."""
     (log,) = (log for log in logs() if log.name == "level-7-adjustments")
     machine = state_machine(log.closed_orders_kept)

@@ -68,7 +68,7 @@ def after_opening(monkeypatch, step):
     monkeypatch.setattr(StoredNode, "open", opened)
 
 
-def test_it_is_a_private_copy_with_a_manifest(node, target):
+def test_a_backup_has_a_manifest_and_owner_only_permissions(node, target):
     manifest = create_backup(node.folder, target, *N1)
     checked = manifest.checked
     assert (checked.cluster, checked.node, checked.log_index, checked.digest) == (*N1, 21, node.digests[21])
@@ -81,7 +81,7 @@ def test_it_is_a_private_copy_with_a_manifest(node, target):
     assert create_backup(node.folder, target.with_name("tuesday"), *N1).backup_id != manifest.backup_id
 
 
-def test_all_is_synced_before_the_manifest_gets_its_name(node, target, monkeypatch):
+def test_all_files_are_synced_before_the_manifest_appears(node, target, monkeypatch):
     synced = set()
 
     def note(file):
@@ -110,18 +110,18 @@ async def test_a_running_node_is_copied_with_its_history(tmp_path):
         assert 0 < checked.snapshot_index <= checked.history.last_index <= checked.log_index
 
 
-def test_what_the_history_takes_in_meanwhile_is_not_copied(node, target, monkeypatch):
+def test_history_written_during_a_backup_is_not_copied(node, target, monkeypatch):
     after_opening(monkeypatch, lambda: write_history(node, 21))
     assert create_backup(node.folder, target, *N1).checked.history.last_index == 15
 
 
-def test_a_snapshot_that_comes_meanwhile_leaves_no_gap(node, target, monkeypatch):
+def test_a_snapshot_taken_during_a_backup_leaves_no_history_gap(node, target, monkeypatch):
     after_opening(monkeypatch, lambda: (write_history(node, 21), node.snapshot()))
     checked = create_backup(node.folder, target, *N1).checked
     assert (checked.snapshot_index, checked.history) == (21, CheckedHistory(0, 21, gaps=()))
 
 
-def test_a_gap_within_the_history_is_named(node, target):
+def test_the_manifest_lists_a_gap_in_the_history(node, target):
     with closing(Store(node.folder / HISTORY_PATH, is_durable=False)) as store:
         store.skip(18)
     write_history(node, 21)
@@ -156,7 +156,7 @@ def spoil_index(node):
         (lambda node: write_history(node, 16, "00"), DamagedLogError, "belongs to another log"),
     ],
 )
-def test_a_folder_that_is_not_sound_is_refused_and_nothing_is_left(node, target, monkeypatch, spoil, error, words):
+def test_a_backup_of_a_damaged_folder_fails_and_leaves_no_files(node, target, monkeypatch, spoil, error, words):
     monkeypatch.setattr(backup, "_PAUSE_S", 0)
     spoil(node)
     with pytest.raises(error, match=words):
@@ -170,7 +170,7 @@ def spoil_items(node):
 
 
 @pytest.mark.parametrize("spoil", [spoil_index, spoil_items, lambda node: flip(node.folder / HISTORY_PATH, 0)])
-def test_a_backup_of_a_damaged_history_is_written_and_says_what_it_lacks(node, target, spoil):
+def test_a_backup_of_a_damaged_history_succeeds_and_records_the_damage(node, target, spoil):
     spoil(node)
     manifest = create_backup(node.folder, target, *N1)
     assert manifest.checked.history.is_damaged
@@ -179,7 +179,7 @@ def test_a_backup_of_a_damaged_history_is_written_and_says_what_it_lacks(node, t
 
 
 @pytest.mark.parametrize("failures", [1, 99], ids=["one failed read", "a bad sector"])
-def test_a_failed_read_costs_a_backup_only_what_stays_unreadable(node, target, monkeypatch, failures):
+def test_a_backup_retries_a_failed_read_and_omits_only_unreadable_data(node, target, monkeypatch, failures):
     path, pread, attempts = node.folder / HISTORY_PATH, os.pread, []
 
     def copy(*arguments, **options):
@@ -228,7 +228,7 @@ def test_a_node_that_is_a_moment_behind_is_waited_for(node, target):
     assert create_backup(node.folder, target, *N1, go_on).checked.log_index == 24
 
 
-def test_wrong_folders_are_refused_and_left_as_they_are(node, tmp_path):
+def test_invalid_source_or_target_folders_are_refused_and_left_unchanged(node, tmp_path):
     (tmp_path / "used").mkdir()
     (tmp_path / "used" / "mine").write_text("kept")
     for folder, target, node_id, words in (
@@ -244,7 +244,7 @@ def test_wrong_folders_are_refused_and_left_as_they_are(node, tmp_path):
     assert (tmp_path / "used" / "mine").read_text() == "kept"
 
 
-def test_until_the_end_it_counts_as_unfinished(node, target, monkeypatch):
+def test_an_interrupted_backup_does_not_verify_and_is_cleaned_up(node, target, monkeypatch):
     def interrupt(_):
         with pytest.raises(DataFolderError, match="was not finished"):
             verify_backup(target)
@@ -259,7 +259,7 @@ def test_until_the_end_it_counts_as_unfinished(node, target, monkeypatch):
 
 @pytest.mark.parametrize("has_history", [True, False])
 @pytest.mark.system
-def test_a_full_disk_is_named(node, tmp_path, has_history):
+def test_a_backup_to_a_full_disk_reports_the_cause_and_leaves_no_files(node, tmp_path, has_history):
     if not has_history:
         (node.folder / HISTORY_PATH).unlink()
     with small_file_system(tmp_path / "small", 8_192):
@@ -268,7 +268,7 @@ def test_a_full_disk_is_named(node, tmp_path, has_history):
         assert list((tmp_path / "small").iterdir()) == []
 
 
-def test_a_file_manager_does_not_spoil_a_backup(node, target):
+def test_file_manager_metadata_files_do_not_invalidate_a_backup(node, target):
     manifest = create_backup(node.folder, target, *N1)
     for name in (".DS_Store", "._backup.json", "Thumbs.db"):
         (target / name).write_bytes(b"?")

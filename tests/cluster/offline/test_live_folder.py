@@ -42,7 +42,7 @@ def read_everything(node):
 
 
 class TestNothingChanges:
-    def test_in_the_folder_of_a_node_that_holds_its_lock(self, written):
+    def test_reading_the_locked_folder_of_a_node_changes_no_file(self, written):
         with pytest.raises(DataFolderError):
             FileDisk(written.folder).lock()
         before = fingerprint(written.folder)
@@ -50,14 +50,14 @@ class TestNothingChanges:
             assert read_everything(node) == written.digests[41]
         assert fingerprint(written.folder) == before
 
-    def test_in_a_copy(self, written, tmp_path):
+    def test_reading_a_copied_folder_changes_no_file(self, written, tmp_path):
         shutil.copytree(written.folder, tmp_path / "copy")
         before = fingerprint(tmp_path / "copy")
         with StoredNode.open(tmp_path / "copy") as node:
             assert read_everything(node) == written.digests[41]
         assert fingerprint(tmp_path / "copy") == before
 
-    def test_where_a_crash_left_something(self, written):
+    def test_reading_a_folder_with_crash_leftovers_changes_no_file(self, written):
         """A node would cut the tail off, and remove what is half-written."""
         with written.path("log").open("ab") as log:
             log.write(b"torn")
@@ -69,7 +69,7 @@ class TestNothingChanges:
             assert node.problems == []
         assert fingerprint(written.folder) == before
 
-    def test_where_it_is_damaged(self, written):
+    def test_reading_a_damaged_folder_changes_no_file(self, written):
         data = bytearray(written.path("log", 0).read_bytes())
         data[-10] ^= 1
         written.path("log", 0).write_bytes(bytes(data))
@@ -82,7 +82,7 @@ class TestNothingChanges:
 
 class TestWhileItIsWritten:
     @pytest.mark.campaign
-    def test_every_reading_is_a_moment_of_the_log(self, written):
+    def test_every_read_during_writes_gives_a_consistent_past_state(self, written):
         """A writer writes over zeros, begins segments, takes snapshots, compacts and truncates without a pause."""
         stop, failures = threading.Event(), []
 
@@ -124,7 +124,7 @@ class TestWhileItIsWritten:
         assert written.log.last_index > 41 + MOMENTS
 
     @pytest.mark.wide
-    async def test_a_running_node_s_folder_is_what_the_node_says(self, tmp_path):
+    async def test_replaying_a_running_nodes_folder_gives_the_nodes_digests(self, tmp_path):
         async with single_node(tmp_path, snapshot_entries=10, log_retain_entries=5) as service:
             await service.submissions.submit([AddInstrument("ACME", 2, 0, Number(1, 2), Number(1, 0))], wait_s=10)
             for number in range(60):
@@ -143,7 +143,7 @@ class TestWhileItIsWritten:
 
 
 class TestReadOnlyDisk:
-    def test_what_comes_and_goes_later_is_not_seen(self, tmp_path):
+    def test_a_read_only_disk_does_not_see_file_changes_after_opening(self, tmp_path):
         for name in ("a", "b", "other"):
             (tmp_path / name).write_bytes(b"0123456789")
         disk = ReadOnlyDisk(tmp_path, lambda name: len(name) == 1)
@@ -164,7 +164,7 @@ class TestReadOnlyDisk:
         assert disk.names() == []
 
     @pytest.mark.parametrize("zero_bytes", [10, 200_000])
-    def test_what_replaces_zeros_later_is_not_seen(self, tmp_path, zero_bytes):
+    def test_a_read_only_disk_does_not_see_later_writes_into_preallocated_space(self, tmp_path, zero_bytes):
         before = b"01\x003" + bytes(zero_bytes)
         (tmp_path / "a").write_bytes(before)
         disk = ReadOnlyDisk(tmp_path, lambda _: True)
@@ -174,7 +174,7 @@ class TestReadOnlyDisk:
         assert (disk.read("a"), disk.read("a", 3, 3), disk.read("a", 5, 2)) == (before, b"3\0\0", b"\0\0")
         disk.close()
 
-    def test_names_that_change_while_they_are_opened_are_opened_anew(self, tmp_path):
+    def test_opening_is_retried_if_the_file_list_changes_meanwhile(self, tmp_path):
         (tmp_path / "a").write_bytes(b"1")
         seen = []
 
@@ -189,12 +189,12 @@ class TestReadOnlyDisk:
         assert {name: disk.read(name) for name in disk.names()} == {"b": b"2"}
         disk.close()
 
-    def test_names_that_never_stand_still_are_an_error(self, tmp_path):
+    def test_opening_fails_if_the_file_list_keeps_changing(self, tmp_path):
         (tmp_path / "a").write_bytes(b"")
         listings = itertools.count()
         with pytest.raises(StorageError, match="change too fast to be read together; read a copy"):
             ReadOnlyDisk(tmp_path, lambda _: next(listings) % 2 == 0)
 
-    def test_a_folder_that_is_not_there(self, tmp_path):
+    def test_opening_a_missing_folder_is_an_error(self, tmp_path):
         with pytest.raises(StorageError, match=f"cannot read {tmp_path}/missing: No such file"):
             ReadOnlyDisk(tmp_path / "missing", lambda _: True)

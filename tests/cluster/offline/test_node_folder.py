@@ -20,17 +20,17 @@ def data(tmp_path):
     return tmp_path / "data"
 
 
-def test_a_node_s_own_folder_is_it(data):
+def test_the_path_of_a_node_folder_resolves_to_itself(data):
     assert find_node_folder(data / "n1") == data / "n1"
 
 
-def test_the_only_node_s_folder_within_is_it(data):
+def test_a_parent_with_a_single_node_folder_resolves_to_that_folder(data):
     (data / "notes").mkdir()
     (data / "log-book.txt").write_text("no segment")
     assert find_node_folder(data) == data / "n1"
 
 
-def test_of_several_one_must_be_named(data):
+def test_a_parent_with_several_node_folders_asks_the_user_to_choose(data):
     shutil.copytree(data / "n1", data / "n2")
     shutil.copytree(data / "n1", data / "n2.set-aside-20260102T030405.000000Z")
     with pytest.raises(DataFolderError) as refusal:
@@ -39,21 +39,21 @@ def test_of_several_one_must_be_named(data):
     assert f"choose one: --data-dir {data}/n1" in str(refusal.value)
 
 
-def test_a_folder_without_a_log(tmp_path):
+def test_a_folder_without_a_log_is_refused(tmp_path):
     (tmp_path / "empty").mkdir()
     with pytest.raises(DataFolderError, match=r"neither .* holds the log of a node"):
         StoredNode.open(tmp_path)
 
 
 @pytest.mark.parametrize("name", ["missing", "file"])
-def test_what_is_no_folder(tmp_path, name):
+def test_a_path_that_is_not_a_folder_is_refused(tmp_path, name):
     (tmp_path / "file").write_bytes(b"")
     with pytest.raises(DataFolderError, match=f"there is no folder .*/{name}"):
         StoredNode.open(tmp_path / name)
     assert not (tmp_path / "missing").exists()
 
 
-def test_a_folder_that_cannot_be_read(data):
+def test_an_unreadable_folder_raises_a_storage_error(data):
     loop = data / "n1" / "log-0000000000000009"
     loop.symlink_to(loop)
     with pytest.raises(StorageError, match=r"cannot read .*; check"):

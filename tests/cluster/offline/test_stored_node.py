@@ -61,7 +61,7 @@ def states_of(written, node, indexes):
 
 
 class TestEntries:
-    def test_each_kind_says_what_it_is(self, written):
+    def test_each_log_entry_is_decoded_with_its_kind_and_timestamp(self, written):
         written.append(NO_OP)
         written.enter(ACME)
         written.enter(order("a1"), CancelOrder("alice", None, "a1"))
@@ -99,7 +99,7 @@ class TestEntries:
             ],
         }
 
-    def test_a_part_is_what_was_asked_for(self, trading):
+    def test_entries_returns_the_requested_range_or_refuses_a_range_outside_the_log(self, trading):
         with StoredNode.open(trading.folder) as node:
             assert [entry.log_index for entry in node.entries()] == list(range(1, 43))
             assert [entry.log_index for entry in node.entries(5, 7)] == [5, 6, 7]
@@ -108,7 +108,7 @@ class TestEntries:
                 with pytest.raises(NotHeldError, match="holds entries 1 to 42, not"):
                     node.entries(first, last)
 
-    def test_what_was_replaced_by_another_leader_is_not_there(self, trading):
+    def test_entries_overwritten_by_a_new_leader_are_not_listed(self, trading):
         trading.log.truncate_from(40)
         trading.term = 2
         trading.log.record_vote(2, "n3")
@@ -119,7 +119,7 @@ class TestEntries:
             assert list(node.entries(40)) == [LogEntry(40, 2, NO_OP)]
             assert node.replay().finish().chain_digest.hex() == trading.digests[39]
 
-    def test_a_new_log_holds_none(self, written):
+    def test_a_new_log_has_no_entries(self, written):
         with StoredNode.open(written.folder) as node:
             assert list(node.entries()) == []
             assert node.replay().finish().index == node.last_index == 0
@@ -133,7 +133,7 @@ class TestStates:
             assert node.rebuildable_indexes() == [(0, 42)]
             states_of(trading, node, range(43))
 
-    def test_a_replay_begins_at_the_newest_snapshot_at_or_below(self, written):
+    def test_a_replay_starts_from_the_newest_snapshot_at_or_below_the_target_index(self, written):
         written.enter(ACME)
         written.enter_orders(9)
         first = written.snapshot()
@@ -149,7 +149,7 @@ class TestStates:
             assert node.replay(15, after=25).begin_index == 10
             states_of(written, node, range(31))
 
-    def test_a_compacted_log_gives_what_it_still_can(self, written):
+    def test_a_compacted_log_rebuilds_only_states_reachable_from_its_snapshots(self, written):
         written.enter(ACME)
         written.enter_orders(29)
         written.snapshot()
@@ -168,7 +168,7 @@ class TestStates:
             with pytest.raises(NotHeldError, match="the states from 55 to 65 cannot"):
                 node.replay(65, after=55)
 
-    def test_what_a_replay_executes_is_told_on_the_way(self, trading):
+    def test_a_replay_yields_its_executions_and_a_summary(self, trading):
         with StoredNode.open(trading.folder) as node:
             replay = node.replay()
             events = [
@@ -207,7 +207,7 @@ class TestStates:
             assert entry_line(entry).endswith("n1, n2")
             assert node.replay().finish().to_snapshot() == written.state.to_snapshot()
 
-    def test_what_an_entry_did_by_itself_is_nobodys_submission(self, written):
+    def test_expiry_events_have_no_submission_origin(self, written):
         """Orders expire before the first command of an entry, and in one without any."""
         written.append(NO_OP)
         written.enter(ACME)
@@ -239,7 +239,7 @@ class TestStates:
         assert replay.command_count == 4
         assert replay.state.chain_digest.hex() == written.digests[5]
 
-    def test_a_snapshot_from_a_peer_supersedes_the_log_until_the_log_says_so(self, tmp_path, trading):
+    def test_a_peers_snapshot_supersedes_the_log_after_a_crash_during_installation(self, tmp_path, trading):
         """A crash came between the snapshot and the log's record of it; the node would start with the snapshot."""
         leader = WrittenNode(tmp_path / "leader")
         leader.term = 2
@@ -255,7 +255,7 @@ class TestStates:
             with pytest.raises(NotHeldError):
                 node.replay(50)
 
-    def test_a_snapshot_that_contradicts_the_log_is_not_gone_on_from(self, tmp_path, trading):
+    def test_replay_does_not_continue_from_a_snapshot_that_contradicts_the_log(self, tmp_path, trading):
         leader = WrittenNode(tmp_path / "leader")
         leader.term = 2
         leader.enter(ACME)
@@ -271,7 +271,7 @@ class TestStates:
 
 
 class TestDamage:
-    def test_a_torn_tail_is_none(self, trading):
+    def test_a_torn_tail_is_not_reported_as_damage(self, trading):
         path = trading.path("log")
         with path.open("ab") as log:
             log.write(b"half a rec")
@@ -280,7 +280,7 @@ class TestDamage:
             assert node.segments[-1].size_bytes - node.segments[-1].whole_bytes == len(b"half a rec")
             states_of(trading, node, [42])
 
-    def test_a_log_cut_anywhere_in_its_last_segment_holds_what_stands_in_front(self, trading):
+    def test_a_log_truncated_in_its_last_segment_keeps_the_earlier_entries(self, trading):
         path = trading.path("log")
         whole = path.read_bytes()
         lasts = []
@@ -296,7 +296,7 @@ class TestDamage:
 
     @pytest.mark.sweep
     @pytest.mark.parametrize("position", [0, 1, -1])
-    def test_a_flipped_byte_is_named_and_what_stands_in_front_is_read(self, trading, position):
+    def test_a_flipped_byte_is_reported_and_earlier_entries_stay_readable(self, trading, position):
         path = trading.path("log", position)
         sound = path.read_bytes()
         for offset in range(0, len(sound) - HEADER_BYTES, 61):
@@ -317,7 +317,7 @@ class TestDamage:
                     node.replay(42)
             path.write_bytes(sound)
 
-    def test_where_not_even_the_first_header_is_sound_there_is_nothing(self, trading):
+    def test_a_log_with_a_damaged_first_header_yields_no_state(self, trading):
         flip(trading.path("log", 0), 60)
         with StoredNode.open(trading.folder) as node:
             assert (node.identity, node.rebuildable_indexes(), list(node.entries())) == (None, [], [])
@@ -325,7 +325,7 @@ class TestDamage:
                 node.replay()
             assert node_to_json(node)["damage"] == {"file": str(trading.path("log", 0)), "offset": 0}
 
-    def test_a_missing_segment_is_told(self, trading):
+    def test_a_missing_segment_is_reported(self, trading):
         trading.path("log", 0).unlink()
         with StoredNode.open(trading.folder) as node:
             (problem,) = node.problems
@@ -333,7 +333,7 @@ class TestDamage:
             assert node.first_index > 1
             assert node.rebuildable_indexes() == []
 
-    def test_a_damaged_snapshot_is_passed_over_and_told(self, trading):
+    def test_a_damaged_snapshot_is_skipped_and_reported(self, trading):
         trading.snapshot()
         trading.enter_orders(5)
         trading.snapshot()
@@ -346,7 +346,7 @@ class TestDamage:
             (problem,) = node.problems
             assert f"{trading.path('snapshot')} is damaged: the digest of its body" in problem
 
-    def test_a_damaged_snapshot_that_nothing_replaces_is_an_error(self, trading):
+    def test_a_damaged_snapshot_without_a_fallback_is_an_error(self, trading):
         trading.snapshot()
         trading.log.compact(42)
         trading.enter_orders(1)
@@ -357,7 +357,7 @@ class TestDamage:
         ):
             node.replay()
 
-    def test_a_snapshot_is_verified_to_its_end_when_that_is_asked(self, trading):
+    def test_snapshots_are_fully_verified_on_request(self, trading):
         trading.snapshot()
         trading.enter_orders(1)
         trading.snapshot()
@@ -372,7 +372,7 @@ class TestDamage:
         assert json["problems"] == node.problems
         assert len(node.problems) == 2
 
-    def test_a_log_that_begins_behind_every_snapshot_is_told(self, trading):
+    def test_a_compacted_log_without_a_snapshot_is_reported(self, trading):
         trading.snapshot()
         trading.log.compact(42)
         trading.path("snapshot").unlink()
@@ -380,7 +380,7 @@ class TestDamage:
             (problem,) = node.problems
             assert "starts after entry 42, but there is no snapshot" in problem
 
-    def test_damage_is_believed_when_it_is_seen_twice(self, trading, monkeypatch):
+    def test_damage_is_reported_only_if_a_second_read_confirms_it(self, trading, monkeypatch):
         """As while a node starts and cuts a torn tail: what was read before the cut does not fit what comes behind."""
         path = trading.path("log", 1)
         flip(path, 100)

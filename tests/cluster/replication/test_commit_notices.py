@@ -46,7 +46,7 @@ def order(cluster, node) -> int:
     return index
 
 
-def test_after_a_pause_a_notice_leaves_at_once(cluster, notices):
+def test_a_commit_notice_after_an_idle_period_is_sent_immediately(cluster, notices):
     leader = cluster.wait_for_leader()
     for _ in range(ORDERS):
         index = order(cluster, leader)
@@ -54,7 +54,7 @@ def test_after_a_pause_a_notice_leaves_at_once(cluster, notices):
         cluster.run_for(1.5 * WAIT_S)
 
 
-def test_the_next_append_replaces_the_notice_and_the_last_one_comes_a_moment_later(cluster, notices):
+def test_under_load_appends_replace_commit_notices_and_the_final_notice_follows_shortly(cluster, notices):
     leader = cluster.wait_for_leader()
     first, *_, last = [order(cluster, leader) for _ in range(ORDERS)]
     assert [index for _, index in notices] == [first, first]
@@ -63,7 +63,7 @@ def test_the_next_append_replaces_the_notice_and_the_last_one_comes_a_moment_lat
     assert leader.member.due_at > leader.clock() + WAIT_S, "nothing more is due"
 
 
-def test_a_follower_whose_client_waits_is_told_at_once(cluster, notices):
+def test_a_follower_with_a_waiting_client_is_notified_of_a_commit_immediately(cluster, notices):
     waiting, other = cluster.others(cluster.wait_for_leader())
     began_at = cluster.scheduler.now
     indexes = [order(cluster, waiting) for _ in range(ORDERS)]
@@ -72,7 +72,7 @@ def test_a_follower_whose_client_waits_is_told_at_once(cluster, notices):
     assert [index for peer, index in notices if peer == other.node_id] == indexes[:1]
 
 
-def test_a_notice_waits_only_if_the_entry_came_within_the_wait_and_never_longer():
+def test_a_commit_notice_is_delayed_only_under_load_and_for_a_bounded_time():
     notices, peers = CommitNotices(wait_s=2), ("n2", "n3")
     assert (notices.take_due(peers, 0), notices.due_at) == ((), inf)
     notices.committed(1, now=10)
@@ -88,7 +88,7 @@ def test_a_notice_waits_only_if_the_entry_came_within_the_wait_and_never_longer(
     assert notices.take_due(peers, 15) == peers
 
 
-def test_a_new_peer_is_told_early_only_if_its_client_waits():
+def test_a_new_peer_is_notified_early_only_if_its_client_is_waiting():
     notices = CommitNotices(wait_s=2)
     notices.committed(0, now=10)
     notices.take_due((), 10)

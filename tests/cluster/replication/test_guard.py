@@ -35,21 +35,21 @@ def compared(text: str, **state: int) -> Comparison:
     return comparison
 
 
-def test_new_entries_are_handed_on_after_the_last():
+def test_new_entries_are_appended_after_the_last_entry():
     review = compared("1a 1b").review_append((2, 1), 1, entries("1c 2d"))
     assert review == Verified(4, 1, (2, 1), [(b"\0c", 3, 1), (b"\0d", 4, 2)])
 
 
-def test_entries_that_are_held_are_not_touched():
+def test_entries_already_in_the_log_are_not_rewritten():
     assert compared("1a 1b 1c 1d 1e").review_append((1, 1), 5, entries("1b 1c")) == Verified(3, 3, (5, 1), [])
 
 
-def test_only_what_follows_the_entries_that_are_held_is_new():
+def test_an_overlapping_append_adds_only_the_new_entries():
     review = compared("1a 1b 1c").review_append((1, 1), 0, entries("1b 1c 1d"))
     assert review == Verified(4, 0, (3, 1), [(b"\0d", 4, 1)])
 
 
-def test_another_term_replaces_everything_from_there_on():
+def test_a_term_conflict_replaces_all_entries_from_that_index_on():
     comparison = Comparison(log_of(entries("1a 1b 2c 2d"), committed=2), "n2", 3)
     assert comparison.review_append((1, 1), 2, entries("1b 3-")) == Verified(3, 2, (2, 1), [(NO_OP_COMMAND, 3, 3)])
 
@@ -69,7 +69,7 @@ def test_a_log_without_committed_commands_is_compared_from_its_commit_index_on()
     assert comparison.review_append((4, 2), 4, ()) == Mismatch(4)
 
 
-def test_what_a_snapshot_covers_counts_as_verified_once_the_leader_has_shown_its_end():
+def test_compacted_entries_count_as_verified_once_the_leader_matches_the_snapshots_end():
     comparison = compared("1a 1b 2c 3d", committed=3, base=3)
     assert comparison.review_append((1, 1), 4, entries("1b")) == Verified(2, 2, (4, 3), [])
     assert comparison.review_append((2, 1), 5, entries("2c 3d 4e")) == Verified(5, 5, (4, 3), [(b"\0e", 5, 4)])
@@ -91,7 +91,7 @@ def test_the_log_of_another_cluster_is_a_conflict(previous, sent, at):
     assert comparison.review_append(previous, 9, entries(sent)) == Conflict(at)
 
 
-def test_a_snapshot_that_contradicts_what_is_committed_is_a_conflict():
+def test_a_snapshot_that_contradicts_committed_entries_is_a_conflict():
     comparison = Comparison(log_of(entries("1a 1b 1c"), committed=2), "n2", 3)
     assert comparison.review_snapshot(2, 2) == Conflict(2)
     assert [comparison.review_snapshot(*snapshot) for snapshot in ((1, 1), (2, 1), (3, 1))] == [True, False, False]
@@ -101,7 +101,7 @@ TERMS = st.lists(st.integers(1, 3), max_size=6)
 
 
 @given(TERMS, TERMS, TERMS, st.data())
-def test_a_follower_takes_a_leaders_log_if_and_only_if_that_continues_what_is_committed(shared, own, other, data):
+def test_a_follower_accepts_a_leaders_log_only_if_it_extends_the_committed_entries(shared, own, other, data):
     """Two logs part after `shared`. Their terms may coincide afterwards, as those of two clusters do."""
 
     def continued(log, terms, name):

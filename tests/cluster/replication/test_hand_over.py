@@ -122,7 +122,7 @@ class TestSuccessor:
             ("nobody has said that it may vote", {"n2": Progress(4), "n3": Progress(4)}, (), None),
         ],
     )
-    def test_who_is_chosen(self, why, followers, quiet, successor):
+    def test_the_successor_is_the_responsive_voter_with_the_longest_log(self, why, followers, quiet, successor):
         assert choose_successor(followers, quiet) == successor
 
     @pytest.mark.parametrize(
@@ -138,7 +138,7 @@ class TestSuccessor:
             ("the successor stands, and is gone from here", False, {"connected": (), "leader": None, "term": 5}),
         ],
     )
-    def test_when_an_attempt_is_over(self, what, is_over, change):
+    def test_the_end_of_a_transfer_depends_on_term_leader_connection_and_deadline(self, what, is_over, change):
         view = {"own_id": "n1", "term": 4, "leader": "n1", "connected": ("n2", "n3"), "now": 10.5} | change
         assert LeadershipTransfer("n2", 4, deadline=11.0).is_over(**view) == is_over
 
@@ -161,7 +161,7 @@ class TestLeadershipTransfer:
 
     @pytest.mark.parametrize("member_count", [2, 3, pytest.param(5, marks=pytest.mark.campaign)])
     @pytest.mark.parametrize("seed", seeds(4, quick=1))
-    def test_under_load_nothing_is_lost_and_the_gap_is_short(self, seed, member_count):
+    def test_a_transfer_under_load_loses_no_order_and_pauses_only_briefly(self, seed, member_count):
         with make_cluster(seed, member_count=member_count) as cluster:
             cluster.settle()
             load = Load(cluster)
@@ -174,7 +174,7 @@ class TestLeadershipTransfer:
             assert cluster.leaders == [new]
             assert load.end() > 100
 
-    def test_twice_in_a_row(self):
+    def test_two_consecutive_leadership_transfers_succeed(self):
         with make_cluster() as cluster:
             first = cluster.settle()
             load = Load(cluster)
@@ -187,7 +187,7 @@ class TestLeadershipTransfer:
     @pytest.mark.parametrize("member_count", [3, 5])
     @pytest.mark.parametrize("seed", range(2))
     @pytest.mark.campaign
-    def test_a_rolling_restart_of_all_nodes_leaves_no_gap(self, seed, member_count):
+    def test_a_rolling_restart_with_leadership_transfers_causes_no_outage(self, seed, member_count):
         with make_cluster(seed, member_count=member_count) as cluster:
             cluster.settle()
             load = Load(cluster)
@@ -204,7 +204,7 @@ class TestLeadershipTransfer:
                 assert cluster.wait_for_leader().raft.term == term
             assert load.end() > 250
 
-    def test_it_is_asked_only_when_it_holds_the_whole_log(self):
+    def test_timeout_now_is_sent_only_when_the_successor_has_the_whole_log(self):
         with make_cluster() as cluster:
             old = cluster.settle()
             for follower in cluster.others(old):
@@ -226,7 +226,7 @@ class TestLeadershipTransfer:
             successor.sync_s = (0.001, 0.006)
             wait_for_successor(cluster, old)
 
-    def test_nothing_is_proposed_meanwhile_and_all_of_it_afterwards(self):
+    def test_commands_wait_during_a_transfer_and_execute_afterwards(self):
         with make_cluster() as cluster:
             old = cluster.settle()
             followers = cluster.others(old)
@@ -247,7 +247,7 @@ class TestLeadershipTransfer:
             new = wait_for_successor(cluster, old)
             cluster.wait(lambda: new.state.exchange.watermarks.get(old.intake.origin) == 1)
 
-    def test_once_under_way_it_goes_on_to_the_same_successor(self):
+    def test_a_repeated_transfer_request_keeps_the_same_successor(self):
         with make_cluster() as cluster:
             old = cluster.settle()
             recorder = Recorder(cluster, losing(TimeoutNow))
@@ -273,20 +273,20 @@ class TestLeadershipTransfer:
 
 
 class TestWhoCannot:
-    def test_who_does_not_lead_has_nothing_to_give(self):
+    def test_a_follower_cannot_transfer_leadership(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             for follower in cluster.others(leader):
                 assert not follower.raft.transfer_leadership()
                 assert not follower.raft.is_transferring
 
-    def test_a_single_node_has_nobody(self):
+    def test_a_single_node_cannot_transfer_leadership(self):
         with make_cluster(member_count=1) as cluster:
             node = cluster.wait_for_leader()
             assert not node.raft.transfer_leadership()
             assert node.raft.ready_to_propose
 
-    def test_without_connections_there_is_nobody(self):
+    def test_a_leader_without_connected_followers_cannot_transfer_leadership(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             for follower in cluster.others(leader):
@@ -296,14 +296,14 @@ class TestWhoCannot:
             assert not leader.raft.transfer_leadership()
             assert leader.raft.ready_to_propose
 
-    def test_a_leader_to_which_nobody_has_spoken_yet_knows_nobody(self):
+    def test_a_new_leader_cannot_transfer_leadership_before_a_follower_answers(self):
         with make_cluster() as cluster:
             cluster.wait(lambda: bool(cluster.leaders))
             (leader,) = cluster.leaders
             assert not leader.raft.transfer_leadership()
             cluster.settle()
 
-    def test_a_learner_is_nobody(self):
+    def test_a_recovering_node_is_not_chosen_as_successor(self):
         with make_cluster(raft=RaftSettings(fallback_timeout_s=30.0)) as cluster:
             leader = cluster.settle()
             wiped, other = cluster.others(leader)
@@ -319,7 +319,7 @@ class TestWhoCannot:
             assert not wiped.is_voter
             assert not leader.raft.transfer_leadership()
 
-    def test_one_that_hangs_is_passed_over(self):
+    def test_a_hung_follower_is_not_chosen_as_successor(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             hangs, other = cluster.others(leader)
@@ -333,7 +333,7 @@ class TestWhoCannot:
 
 class TestInVain:
     @pytest.mark.parametrize("period_s", [0.1, pytest.param(Load.PERIOD_S, marks=pytest.mark.campaign)])
-    def test_what_nobody_answers_is_given_up_and_may_be_tried_again(self, period_s):
+    def test_an_unanswered_transfer_times_out_and_can_be_retried(self, period_s):
         with make_cluster() as cluster:
             leader = cluster.settle()
             load = Load(cluster, period_s)
@@ -354,7 +354,7 @@ class TestInVain:
     @pytest.mark.parametrize("member_count", [3, pytest.param(5, marks=pytest.mark.campaign)])
     @pytest.mark.parametrize("loses_power", [False, True])
     @pytest.mark.parametrize("seed", seeds(3, quick=1))
-    def test_a_successor_that_dies_when_it_is_asked_costs_no_order(self, seed, loses_power, member_count):
+    def test_no_order_is_lost_if_the_successor_dies_on_timeout_now(self, seed, loses_power, member_count):
         with make_cluster(seed, member_count=member_count) as cluster:
             leader = cluster.settle()
             load = Load(cluster)
@@ -403,7 +403,7 @@ class TestInVain:
             load.end()
 
     @pytest.mark.parametrize("seed", seeds(3, quick=1))
-    def test_a_successor_that_is_cut_off_is_given_up_and_disturbs_nobody_for_long(self, seed):
+    def test_a_transfer_to_a_partitioned_successor_is_abandoned_and_the_cluster_recovers(self, seed):
         with make_cluster(seed) as cluster:
             leader = cluster.settle()
             load = Load(cluster)
@@ -445,7 +445,7 @@ class TestInVain:
 
 
 class TestTimeoutNow:
-    def test_one_of_an_older_term_is_answered_with_the_newer(self):
+    def test_timeout_now_from_an_older_term_is_answered_with_the_current_term(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             follower = cluster.others(leader)[0]
@@ -457,7 +457,7 @@ class TestTimeoutNow:
             assert cluster.leaders == [leader]
 
     @pytest.mark.parametrize("later_by", [0, 3])
-    def test_one_that_is_not_of_the_leader_who_is_followed_does_nothing(self, later_by):
+    def test_timeout_now_is_ignored_unless_from_the_current_leader_and_term(self, later_by):
         with make_cluster() as cluster:
             leader = cluster.settle()
             follower, other = cluster.others(leader)
@@ -469,7 +469,7 @@ class TestTimeoutNow:
             assert recorder.of(VoteRequest) == []
             assert cluster.leaders == [leader]
 
-    def test_a_learner_does_not_stand(self):
+    def test_a_recovering_node_ignores_timeout_now(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             follower = cluster.others(leader)[0]
@@ -485,7 +485,7 @@ class TestTimeoutNow:
             assert follower.raft._core.role == FOLLOWER
             assert recorder.of(VoteRequest) == []
 
-    def test_who_could_not_record_its_vote_does_not_stand(self):
+    def test_a_follower_with_a_stalled_disk_ignores_timeout_now(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             follower = cluster.others(leader)[0]
@@ -496,7 +496,7 @@ class TestTimeoutNow:
             assert follower.raft._core.role == FOLLOWER
             assert cluster.leaders == [leader]
 
-    def test_its_requests_and_the_votes_wait_for_the_disks(self):
+    def test_vote_requests_and_votes_of_a_transfer_wait_for_fsync(self):
         with make_cluster() as cluster:
             old = cluster.settle()
             recorder = Recorder(cluster)
@@ -516,7 +516,7 @@ class TestTimeoutNow:
                 node.resume_disk()
             cluster.wait(lambda: successor.raft.ready_to_propose)
 
-    def test_only_a_vote_is_given_at_a_leaders_wish_and_no_pre_vote(self):
+    def test_a_pre_vote_request_flagged_as_a_transfer_is_ignored(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             follower, other = cluster.others(leader)
@@ -527,7 +527,7 @@ class TestTimeoutNow:
             assert recorder.of(VoteReply) == []
             assert cluster.leaders == [leader]
 
-    def test_a_later_election_of_the_successors_own_is_an_ordinary_one(self):
+    def test_elections_after_a_transfer_are_not_flagged_as_transfers(self):
         with make_cluster() as cluster:
             old = cluster.settle()
             new, _gap_s = transfer_leadership(cluster, old)

@@ -38,7 +38,7 @@ def contents(journal: Journal) -> list[tuple[bytes, int, int]]:
     return [tuple(entry) for entry in journal[:]]
 
 
-def test_a_new_log_holds_its_base_alone():
+def test_a_new_log_contains_only_its_base_entry():
     journal = Storage().journal
     assert contents(journal) == [(b"", 0, 0)]
     assert (journal.base_index, journal.last_index, journal.last_term, journal.durable_index) == (0, 0, 0, 0)
@@ -52,7 +52,7 @@ def test_entries_are_durable_when_they_are_synced():
     assert storage.journal.durable_index == 2
 
 
-def test_what_was_synced_is_there_after_a_restart():
+def test_synced_entries_and_votes_survive_a_restart():
     storage = Storage()
     storage.journal.record_vote(3, "n2")
     storage.fill(b"a", b"b", term=3)
@@ -63,7 +63,7 @@ def test_what_was_synced_is_there_after_a_restart():
     assert (storage.journal.term, storage.journal.voted_for) == (3, "n2")
 
 
-def test_truncation_takes_back_what_was_durable():
+def test_truncation_lowers_the_durable_index():
     storage = Storage()
     storage.fill(b"a", b"b", b"c")
     storage.sync()
@@ -77,7 +77,7 @@ def test_truncation_takes_back_what_was_durable():
     assert contents(storage.journal) == [(b"", 0, 0), (b"a", 1, 1), (b"other", 2, 2)]
 
 
-def test_what_is_compacted_is_gone_but_its_term():
+def test_compaction_drops_entries_but_keeps_the_term_of_the_base():
     storage = Storage()
     storage.fill(b"a", b"bb", b"ccc")
     storage.journal.compact(2)
@@ -87,7 +87,7 @@ def test_what_is_compacted_is_gone_but_its_term():
     assert journal.size_bytes == 3
 
 
-def test_a_reset_begins_behind_the_snapshot():
+def test_a_reset_log_continues_after_the_snapshot_index():
     storage = Storage()
     storage.fill(b"a", b"b")
     storage.sync()
@@ -103,7 +103,7 @@ def test_a_reset_begins_behind_the_snapshot():
 class TestVoters:
     """The newest list counts, committed or not."""
 
-    def test_it_comes_and_goes_with_its_entry(self):
+    def test_truncating_a_voter_list_entry_restores_the_previous_list(self):
         storage = Storage()
         storage.fill(b"a", encode_voters(("n1", "n2")), b"b", encode_voters(("n1",)))
         assert storage.journal.newest_list == (4, ("n1",))
@@ -112,7 +112,7 @@ class TestVoters:
         storage.journal.delete_from_offset(1)
         assert storage.journal.newest_list == (0, None)
 
-    def test_it_is_found_again_in_the_log_or_in_the_snapshot(self):
+    def test_the_voter_list_is_recovered_from_the_log_or_the_snapshot(self):
         storage = Storage()
         storage.fill(b"a", encode_voters(("n1", "n2")), b"b", encode_voters(("n1",)))
         storage.sync()
@@ -127,7 +127,7 @@ class TestVoters:
         recovered = WriteAheadLog.open(storage.disk, IDENTITY)
         assert Journal(*recovered, ("n1", "n2")).newest_list == (3, ("n1", "n2"))
 
-    def test_an_installed_snapshot_brings_its_own(self):
+    def test_an_installed_snapshot_replaces_the_voter_list(self):
         storage = Storage()
         storage.fill(encode_voters(("n1",)))
         storage.journal.reset(10, 4, ("n2",))
@@ -149,7 +149,9 @@ def test_a_batch_is_as_long_as_its_limit_allows_and_never_empty(commands, limit_
 
 
 @given(st.lists(COMMANDS, max_size=20), st.integers(0, 60), st.integers(0, 25), st.data())
-def test_compaction_may_keep_what_fits_both_limits(commands, limit_bytes, limit_entries, data):
+def test_compaction_retains_as_many_entries_as_the_byte_and_count_limits_allow(
+    commands, limit_bytes, limit_entries, data
+):
     storage = Storage()
     storage.fill(*commands)
     upto = data.draw(st.integers(0, len(commands)))

@@ -37,7 +37,7 @@ def wait_until_stepped_down(cluster: SimulatedCluster, leader: SimulatedNode) ->
 class TestComingBack:
     @pytest.mark.parametrize("member_count", [3, pytest.param(5, marks=pytest.mark.campaign)])
     @pytest.mark.parametrize("seed", seeds(4, quick=1))
-    def test_however_often_a_member_that_was_cut_off_wished_to_stand(self, seed, member_count):
+    def test_a_member_returning_from_a_long_partition_does_not_unseat_the_leader(self, seed, member_count):
         with make_cluster(seed, member_count=member_count) as cluster:
             leader = cluster.settle()
             term = leader.raft.term
@@ -57,7 +57,7 @@ class TestComingBack:
             cluster.settle()
             assert leader.raft.term == term
 
-    def test_one_that_lost_its_connection_to_the_leader_alone_unseats_nobody(self):
+    def test_a_follower_cut_off_from_only_the_leader_does_not_unseat_it(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             term = leader.raft.term
@@ -72,7 +72,7 @@ class TestComingBack:
             assert leader.raft.term == term
 
     @pytest.mark.parametrize("seed", seeds(8, quick=2))
-    def test_one_that_stood_just_before_it_was_cut_off_costs_one_election(self, seed):
+    def test_a_candidate_partitioned_after_raising_its_term_forces_an_election_on_return(self, seed):
         """Pre-votes were granted, and then the others never heard of its term: it can only be joined."""
         with make_cluster(seed) as cluster:
             leader = cluster.settle()
@@ -103,7 +103,7 @@ class TestSteppingDown:
             assert FALLBACK_S - RaftSettings().heartbeat_s - SLACK_S < led_s < FALLBACK_S + SLACK_S
 
     @pytest.mark.parametrize("direction", ["it is not heard", "it hears nobody"])
-    def test_one_direction_is_enough(self, direction):
+    def test_a_leader_steps_down_after_a_one_way_partition(self, direction):
         with make_cluster() as cluster:
             leader = cluster.settle()
             for follower in cluster.others(leader):
@@ -114,7 +114,7 @@ class TestSteppingDown:
     @pytest.mark.parametrize(
         ("member_count", "answering", "leads"), [(4, 1, False), (4, 2, True), (5, 1, False), (5, 2, True)]
     )
-    def test_it_leads_on_with_a_majority_and_not_with_a_half(self, member_count, answering, leads):
+    def test_a_leader_stays_with_a_majority_and_steps_down_with_only_half(self, member_count, answering, leads):
         with make_cluster(member_count=member_count) as cluster:
             leader = cluster.settle()
             for follower in cluster.others(leader)[answering:]:
@@ -124,7 +124,7 @@ class TestSteppingDown:
             assert leader.leads == leads
 
     @pytest.mark.parametrize("seed", seeds(4, quick=1))
-    def test_the_answers_of_members_that_may_not_vote_keep_nobody_in_office(self, seed):
+    def test_replies_from_nonvoters_do_not_keep_a_leader_in_office(self, seed):
         with make_cluster(seed) as cluster:
             leader = cluster.settle()
             wiped, other = cluster.others(leader)
@@ -143,7 +143,7 @@ class TestSteppingDown:
             cluster.settle()
             assert wiped.is_voter
 
-    def test_nor_do_a_learners_answers_to_a_snapshot(self, monkeypatch):
+    def test_snapshot_replies_from_a_recovering_node_do_not_keep_a_leader_in_office(self, monkeypatch):
         monkeypatch.setattr("raftbook.cluster.replication.snapshot_transfer.CHUNK_BYTES", 16)
         with make_cluster() as cluster:
             leader = cluster.settle()

@@ -119,7 +119,7 @@ class TestNextStep:
             ),
         ],
     )
-    def test_by_the_rules(self, why, voters, wanted, followers, step):
+    def test_the_next_membership_step_matches_the_table_of_rules(self, why, voters, wanted, followers, step):
         known = {f"n{number}": follower for number, follower in followers.items()}
         assert next_step("n1", ids(voters), ids(wanted), known) == step._replace(
             voters=step.voters and ids(step.voters)
@@ -153,23 +153,23 @@ def ids(numbers: str) -> tuple[str, ...]:
 
 
 class TestEntries:
-    def test_a_list_is_read_as_it_was_written(self):
+    def test_a_voter_list_round_trips_through_its_encoding(self):
         assert decode_voters(encode_voters(("a", "b"))) == ("a", "b")
 
     @pytest.mark.parametrize("command", [b"", b"\x00entry", b"\x01", b"\x02", b"\x03"])
-    def test_other_commands_hold_none(self, command):
+    def test_other_commands_do_not_decode_as_a_voter_list(self, command):
         assert decode_voters(command) is None
 
     @pytest.mark.parametrize("content", [(), ("b", "a"), ("a", "a"), ("",), ("a b",), (1,), "a", None])
-    def test_no_other_list_is_read(self, content):
+    def test_an_invalid_voter_list_is_a_protocol_error(self, content):
         with pytest.raises(ProtocolError):
             decode_voters(VOTERS_COMMAND + encode_item(content))
 
-    def test_nor_one_that_is_cut_short(self):
+    def test_a_truncated_voter_list_is_a_protocol_error(self):
         with pytest.raises(ProtocolError):
             decode_voters(encode_voters(("a", "b"))[:-1])
 
-    def test_a_peer_that_sends_one_changes_nothing(self):
+    def test_an_append_with_an_invalid_voter_list_leaves_the_log_unchanged(self):
         with SimulatedCluster(seed=1) as cluster:
             leader = cluster.settle()
             follower = cluster.others(leader)[0]
@@ -218,7 +218,7 @@ def voters_of(cluster: SimulatedCluster) -> set[tuple[str, ...]]:
 
 
 class TestObservers:
-    def test_they_follow_and_have_no_part_in_anything(self):
+    def test_an_observer_applies_entries_but_never_campaigns(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             observer = cluster.add_node()
@@ -233,7 +233,7 @@ class TestObservers:
             assert not observer.leads
             assert observer.raft.term == leader.raft.term
 
-    def test_any_number_of_them_makes_no_majority(self):
+    def test_observers_never_count_towards_a_majority(self):
         with make_cluster(member_count=1) as cluster:
             voter = cluster.settle()
             observers = [cluster.add_node() for _ in range(3)]
@@ -252,7 +252,7 @@ class TestObservers:
             assert {observer.status.role for observer in observers} == {"observer"}
 
     @pytest.mark.parametrize("count", [250, pytest.param(1000, marks=pytest.mark.campaign)])
-    def test_their_messages_do_not_grow_with_the_load(self, count):
+    def test_an_observer_gets_far_fewer_appends_than_a_voter_under_load(self, count):
         with make_cluster() as cluster:
             leader = cluster.settle()
             observer = cluster.add_node()
@@ -268,7 +268,7 @@ class TestObservers:
             assert appends[1] >= count
 
     @pytest.mark.parametrize("seed", seeds(10, quick=3))
-    def test_a_founder_that_lost_its_disk_founds_nothing_with_a_node_that_joins(self, seed):
+    def test_a_wiped_founder_does_not_bootstrap_a_cluster_with_joining_nodes(self, seed):
         with make_cluster(seed) as cluster:
             leader = cluster.settle()
             founder = cluster.others(leader)[0]
@@ -289,7 +289,7 @@ class TestVoters:
         ("period_s", "entries"), [(0.03, 30), pytest.param(0.003, 300, marks=pytest.mark.campaign)]
     )
     @pytest.mark.parametrize("seed", seeds(6, quick=1))
-    def test_from_one_to_five_and_back_under_load(self, seed, period_s, entries):
+    def test_a_cluster_grows_from_one_voter_to_five_and_shrinks_back_under_load(self, seed, period_s, entries):
         with make_cluster(seed, member_count=1) as cluster:
             cluster.settle()
             executed_at: list[float] = []
@@ -316,7 +316,7 @@ class TestVoters:
             assert max(later - earlier for earlier, later in pairwise(executed_at)) < 0.5
 
     @pytest.mark.parametrize("numbers", ["12", "1234"])
-    def test_a_list_that_is_cut_off_is_taken_back(self, numbers):
+    def test_an_uncommitted_voter_change_is_reverted_when_its_entry_is_truncated(self, numbers):
         with make_cluster() as cluster:
             cluster.add_node()
             old = change(cluster, "123")
@@ -333,7 +333,7 @@ class TestVoters:
             cluster.settle()
             assert voters_of(cluster) == {ids("123")}
 
-    def test_who_is_removed_does_not_know_before_it_is_final(self):
+    def test_a_voter_whose_removal_is_uncommitted_still_helps_elect_a_leader(self):
         """The leader that removes it dies, and the third voter knows nothing of it: the two must elect a leader."""
         with make_cluster() as cluster:
             old = cluster.settle()
@@ -345,7 +345,7 @@ class TestVoters:
             new = cluster.wait_for_leader(removed.node_id, third.node_id, timeout_s=2.0)
             cluster.wait_applied(new.propose(b"entry"), removed.node_id, third.node_id)
 
-    def test_two_that_lag_elect_the_newest_of_whom_they_have_never_heard(self):
+    def test_two_lagging_voters_elect_a_new_voter_that_they_do_not_know_yet(self):
         with make_cluster(member_count=4) as cluster:
             old = cluster.settle()
             newest = cluster.add_node()
@@ -361,7 +361,7 @@ class TestVoters:
             assert cluster.wait_for_leader() is newest
 
     @pytest.mark.parametrize("seed", [0, pytest.param(1, marks=pytest.mark.campaign), *seeds(20, quick=2)[2:]])
-    def test_whenever_nodes_fail_and_write_snapshots_the_list_is_kept(self, seed):
+    def test_the_voter_list_survives_crashes_and_snapshots_at_any_time(self, seed):
         crash_ms = 21 * seed
         with make_cluster(crash_ms, retain_entries=0, snapshot_entries=3) as cluster:
             cluster.settle()
@@ -427,14 +427,14 @@ class TestTwoLeadersInTurn:
         cluster.settle()
 
     @pytest.mark.parametrize("seed", range(3))
-    def test_the_second_has_to_commit_an_entry_of_its_own_first(self, seed):
+    def test_a_new_leader_commits_an_entry_of_its_term_before_changing_voters(self, seed):
         with make_cluster(seed, member_count=4) as cluster:
             self.play(cluster)
             assert voters_of(cluster) == {ids("12345")}
 
     @pytest.mark.parametrize("seed", range(3))
     @pytest.mark.interpreted
-    def test_otherwise_committed_entries_are_lost(self, seed, monkeypatch):
+    def test_changing_voters_before_a_commit_in_the_new_term_would_lose_committed_entries(self, seed, monkeypatch):
         def has_committed_the_list(node: LeaderSide) -> bool:
             return node._leads and node._core.durable_commit_index >= node._journal.newest_list.index
 

@@ -173,18 +173,18 @@ def leader():
 
 
 class TestCandidate:
-    def test_it_asks_for_pre_votes_after_each_timeout_and_for_votes_after_a_majority(self, follower):
+    def test_a_candidate_requests_pre_votes_on_each_timeout_and_votes_after_a_majority(self, follower):
         assert follower.wait(TIMEOUT_S - 0.125) == []
         for seconds in (0.125, TIMEOUT_S):
             assert follower.wait(seconds) == to_both(VoteRequest(3, 3, 2, pre_vote=True, handed_over=False))
         assert follower.hear("n3", VoteReply(3, granted=True, pre_vote=True), syncs=False) == []
         assert follower.wait() == to_both(VoteRequest(3, 3, 2, pre_vote=False, handed_over=False))
 
-    def test_the_first_request_is_no_transfer(self):
+    def test_the_first_vote_request_is_not_flagged_as_a_transfer(self):
         assert Member().campaign() == to_both(VoteRequest(1, 0, 0, pre_vote=False, handed_over=False))
 
     @pytest.mark.parametrize("message", [heartbeat(), TermNotice(3)])
-    def test_a_pre_vote_is_too_late_after_a_leader_or_a_later_term(self, follower, message):
+    def test_a_granted_pre_vote_is_ignored_after_hearing_a_leader_or_a_later_term(self, follower, message):
         follower.wait(TIMEOUT_S)
         follower.hear("n2", message)
         assert follower.hear("n3", VoteReply(3, granted=True, pre_vote=True)) == []
@@ -196,7 +196,7 @@ class TestCandidate:
         member.hear(peer, VoteReply(term, granted=True, pre_vote=False))
         assert not member.raft.leads
 
-    def test_a_refusal_teaches_it_a_later_term_and_restarts_its_timer(self, follower):
+    def test_a_refused_pre_vote_with_a_later_term_updates_the_term_and_resets_the_timer(self, follower):
         follower.wait(0.25)
         for term, due_in_s in ((2, 0.5), (5, TIMEOUT_S)):
             follower.hear("n3", VoteReply(term, granted=False, pre_vote=True))
@@ -210,7 +210,7 @@ class TestCandidate:
         assert follower.raft.due_at == follower.now + 0.0625
         assert follower.hear("n3", VoteRequest(3, 3, 2, pre_vote=True, handed_over=False))[0][1].granted
 
-    def test_the_time_in_which_it_stood_still_does_not_count(self, follower):
+    def test_a_process_pause_does_not_count_towards_the_election_timeout(self, follower):
         request = VoteRequest(3, 3, 2, pre_vote=True, handed_over=False)
         follower.now += 10
         follower.raft.stood_still(10)
@@ -218,18 +218,18 @@ class TestCandidate:
         follower.wait(0.625)
         assert follower.hear("n3", request) != []
 
-    def test_patience_outlasts_a_heartbeat(self, follower):
+    def test_a_heartbeat_does_not_shorten_an_extended_election_timeout(self, follower):
         follower.raft._as_voter.extend_election_timeout(3)
         assert follower.raft.due_at == follower.now + 3 + TIMEOUT_S
         follower.hear("n2", heartbeat())
         assert follower.raft.due_at == follower.now + 3 + TIMEOUT_S
 
-    def test_it_campaigns_at_once_only_if_its_leader_asks(self, follower):
+    def test_a_follower_campaigns_at_once_only_on_timeout_now_from_its_leader(self, follower):
         assert follower.hear("n2", TimeoutNow(1)) == [("n2", TermNotice(2))]
         assert follower.hear("n3", TimeoutNow(2)) == follower.hear("n2", TimeoutNow(3)) == []
         assert follower.hear("n2", TimeoutNow(2)) == to_both(VoteRequest(3, 3, 2, pre_vote=False, handed_over=True))
 
-    def test_it_does_not_campaign_while_its_disk_stalls(self, follower):
+    def test_a_follower_does_not_campaign_while_its_disk_stalls(self, follower):
         follower.hear("n2", AppendEntries(2, 3, 2, 2, ((2, ENTRY),)), syncs=False)
         assert follower.wait(3, syncs=False) == []
         follower.hear("n2", heartbeat(), syncs=False)
@@ -250,17 +250,17 @@ class TestVoter:
             ((3, 3, 2, False), (3, True, False)),
         ],
     )
-    def test_it_answers_only_when_its_leader_has_been_silent(self, follower, asked, reply):
+    def test_a_follower_answers_vote_requests_only_after_its_leader_goes_silent(self, follower, asked, reply):
         request = VoteRequest(*asked, handed_over=False)
         follower.wait(0.5)
         assert follower.hear("n3", request) == []
         follower.wait(0.125)
         assert follower.hear("n3", request) == [("n3", VoteReply(*reply))]
 
-    def test_a_pre_vote_is_never_a_transfer(self, follower):
+    def test_a_follower_ignores_the_transfer_flag_on_a_pre_vote(self, follower):
         assert follower.hear("n3", VoteRequest(3, 3, 2, pre_vote=True, handed_over=True)) == []
 
-    def test_a_leader_answers_only_when_its_majority_has_been_silent(self, leader):
+    def test_a_leader_answers_vote_requests_only_after_its_majority_goes_silent(self, leader):
         request = VoteRequest(2, 1, 1, pre_vote=True, handed_over=False)
         leader.hear("n2", acknowledgement(1, 1))
         leader.wait(0.25)
@@ -270,7 +270,7 @@ class TestVoter:
         leader.wait(0.125)
         assert leader.hear("n3", request) == [("n3", VoteReply(2, granted=True, pre_vote=True))]
 
-    def test_a_member_that_recovers_gives_its_vote_of_that_term_to_the_leader(self):
+    def test_a_recovered_node_records_its_vote_in_the_current_term_for_the_leader(self):
         member = Member(is_trusted=False).follow()
         assert member.hear("n3", VoteRequest(3, 3, 2, pre_vote=False, handed_over=True)) == []
         member.hear("n2", AppendEntries(2, 3, 2, 3, ((2, ENTRY),)))
@@ -278,7 +278,7 @@ class TestVoter:
         member.hear("n2", CommitNotice(2, 4))
         assert (member.raft.is_trusted, member.raft.has_founded, member.log.voted_for) == (True, False, "n2")
 
-    def test_founding_and_an_old_copy_are_both_recorded_on_disk(self):
+    def test_voting_rights_gained_by_bootstrap_or_lost_by_a_stale_folder_are_persisted(self):
         member = Member(is_trusted=False, may_found=True)
         assert (member.raft.has_founded, member.raft.is_old_copy) == (False, False)
         member.wait()
@@ -291,24 +291,24 @@ class TestVoter:
 
 
 class TestFollower:
-    def test_it_acknowledges_what_fits_and_says_where_to_resume(self, follower):
+    def test_a_follower_acknowledges_a_matching_append_or_says_where_to_resume(self, follower):
         assert follower.hear("n2", AppendEntries(2, 3, 2, 3, ((2, ENTRY),))) == [("n2", acknowledgement(2, 4))]
         assert follower.log.commit_index == 3
         assert follower.hear("n2", AppendEntries(2, 7, 2, 3, ())) == [("n2", AppendReply(2, 7, 5, False, True))]
 
-    def test_a_new_connection_is_compared_anew_from_where_the_digests_agreed(self, follower):
+    def test_after_a_reconnect_logs_are_compared_from_the_last_agreed_digest(self, follower):
         follower.connect("n2")
         assert follower.hear("n2", heartbeat()) == [("n2", AppendReply(2, 3, 2, False, True))]
         follower.agreed["n2"] = 2
         assert follower.hear("n2", heartbeat()) == [("n2", AppendReply(2, 3, 3, False, True))]
 
-    def test_it_acknowledges_an_empty_log_once_the_term_is_on_its_disk(self):
+    def test_a_follower_acknowledges_an_empty_log_once_the_term_is_durable(self):
         assert Member().hear("n2", AppendEntries(2, 0, 0, 0, ())) == [("n2", acknowledgement(2, 0))]
 
-    def test_an_empty_log_agrees_with_nobody(self):
+    def test_an_empty_follower_rejects_an_append_with_a_previous_entry(self):
         assert Member().hear("n2", AppendEntries(2, 1, 2, 0, ())) == [("n2", AppendReply(2, 1, 1, False, True))]
 
-    def test_a_notice_of_its_term_commits_and_counts_as_a_heartbeat(self, follower):
+    def test_a_commit_notice_of_the_current_term_commits_and_counts_as_a_heartbeat(self, follower):
         follower.wait(TIMEOUT_S)
         follower.hear("n3", CommitNotice(3, 3))
         assert (follower.raft.leader, follower.raft.commit_index) == (None, 2)
@@ -320,7 +320,7 @@ class TestFollower:
             follower.raft.received("n2", AppendEntries(2, 3, 2, 2, ((2, ENTRY), (2, encode_cluster_id("a")[:1]))))
         assert follower.log.last_index == 3
 
-    def test_a_leader_without_a_vote_is_followed_once_it_has_shown_what_is_committed(self, follower):
+    def test_a_leader_outside_the_voter_list_is_followed_once_it_matches_the_committed_log(self, follower):
         assert follower.hear("n4", heartbeat(3)) == [("n4", AppendReply(3, 3, 2, False, False))]
         assert follower.hear("n4", AppendEntries(3, 1, 2, 2, ())) == [("n4", acknowledgement(3, 1, is_voter=False))]
         assert follower.raft.leader == "n2"
@@ -331,7 +331,9 @@ class TestFollower:
         ("peer", "is_trusted", "error"),
         [("n3", True, LogConflictError), ("n4", False, LogConflictError), ("n4", True, ProtocolError)],
     )
-    def test_another_log_stops_it_unless_the_leader_has_no_vote(self, message, peer, is_trusted, error):
+    def test_a_conflicting_log_halts_a_follower_unless_the_leader_is_not_a_voter(
+        self, message, peer, is_trusted, error
+    ):
         with pytest.raises(error, match=f"^{peer} leads with a log that differs from that of n1 at entry 2"):
             Member(is_trusted=is_trusted).follow().hear(peer, message)
 
@@ -341,11 +343,11 @@ class TestFollower:
 
 
 class TestSnapshotsOfAFollower:
-    def test_one_that_the_log_covers_is_only_committed(self, follower):
+    def test_a_snapshot_covered_by_the_log_only_advances_the_commit_index(self, follower):
         assert follower.hear("n2", snapshot(3)) == [("n2", acknowledgement(2, 3))]
         assert follower.raft.commit_index == 3
 
-    def test_a_later_one_replaces_the_log_the_state_and_the_voters(self, follower):
+    def test_a_snapshot_beyond_the_log_replaces_log_state_and_voters(self, follower):
         assert follower.hear("n2", snapshot(data=BODY[:2])) == [("n2", SnapshotReply(2, 9, 2))]
         for _ in range(2):
             assert follower.hear("n2", snapshot()) == [("n2", SnapshotReply(2, 9, len(BODY)))]
@@ -355,20 +357,20 @@ class TestSnapshotsOfAFollower:
         assert follower.raft.voters == follower.state.voters == (*VOTERS, "n4")
         assert follower.hear("n2", AppendEntries(2, 9, 2, 9, ())) == [("n2", acknowledgement(2, 9))]
 
-    def test_entries_after_it_are_kept(self, follower):
+    def test_entries_after_an_installed_snapshot_are_kept(self, follower):
         follower.hear("n2", AppendEntries(2, 3, 2, 2, ((2, ENTRY),)))
         follower.hear("n3", snapshot(3, 3))
         assert follower.install() == [("n3", acknowledgement(3, 3))]
         assert (follower.log.base_index, follower.log.last_index) == (3, 4)
 
-    def test_one_that_was_overtaken_is_not_restored(self, follower):
+    def test_a_snapshot_overtaken_by_the_log_is_not_restored(self, follower):
         follower.hear("n2", snapshot(4))
         follower.hear("n2", AppendEntries(2, 3, 2, 4, ((2, ENTRY),)))
         follower.install()
         assert follower.restored_at is None
 
     @pytest.mark.parametrize("change", [lambda one: one.connect("n2"), lambda one: one.raft._as_voter.adopt_term(3)])
-    def test_one_that_waits_is_dropped_with_its_connection_or_its_term(self, follower, change):
+    def test_a_pending_snapshot_is_dropped_on_a_disconnect_or_a_new_term(self, follower, change):
         follower.raft.received("n2", CommitNotice(2, 3))
         follower.raft.received("n2", snapshot())
         change(follower)
@@ -377,7 +379,7 @@ class TestSnapshotsOfAFollower:
         assert of_kind(SnapshotReply, follower.hear("n2", snapshot(10, 3))) == [("n2", SnapshotReply(3, 10, len(BODY)))]
 
     @pytest.mark.parametrize("lacks_space", [False, True])
-    def test_one_that_fails_is_asked_for_again(self, follower, lacks_space):
+    def test_a_snapshot_that_fails_to_install_is_requested_again(self, follower, lacks_space):
         follower.hear("n2", snapshot())
         follower.raft.installation_failed(follower.raft.installation, lacks_space=lacks_space)
         assert (follower.wait(), follower.raft.installation) == ([("n2", SnapshotReply(2, 9, 0))], None)
@@ -385,7 +387,7 @@ class TestSnapshotsOfAFollower:
         assert follower.raft.lacks_space_bytes == lacks_space * len(BODY)
 
     @pytest.mark.parametrize(("peer", "message"), [("n3", heartbeat(3)), ("n2", snapshot())])
-    def test_missing_space_is_forgotten_with_a_new_leader_or_a_chunk_that_fits(self, follower, peer, message):
+    def test_a_lack_of_space_for_a_snapshot_is_cleared_by_a_new_leader_or_a_stored_chunk(self, follower, peer, message):
         assert follower.raft.lacks_space_bytes == 0
         follower.disk.capacity_bytes = 0
         follower.raft.received("n2", snapshot())
@@ -394,17 +396,17 @@ class TestSnapshotsOfAFollower:
         follower.hear(peer, message)
         assert follower.raft.lacks_space_bytes == 0
 
-    def test_one_that_is_longer_than_announced_is_refused(self, follower):
+    def test_a_snapshot_longer_than_announced_is_refused(self, follower):
         with pytest.raises(ProtocolError, match="n2 sent a snapshot that differs"):
             follower.hear("n2", snapshot(data=BODY * 2))
 
-    def test_the_only_voter_takes_none_beyond_its_log(self):
+    def test_a_sole_voter_refuses_a_snapshot_beyond_its_log(self):
         with pytest.raises(ProtocolError, match=r"^n2 leads .* at entry 9, .* gives it no vote; stop n2$"):
             Member(("n1",)).hear("n2", snapshot())
 
 
 class TestLeader:
-    def test_an_entry_is_committed_by_a_voter_and_then_announced(self, leader):
+    def test_a_leader_commits_on_a_voters_acknowledgement_and_then_sends_commit_notices(self, leader):
         assert leader.raft.propose(b"entry") == 2
         assert leader.wait() == to_both(AppendEntries(1, 1, 1, 1, ((1, ENTRY),)))
         assert leader.hear("n2", acknowledgement(1, 2, is_voter=False)) == []
@@ -431,7 +433,7 @@ class TestLeader:
         leader.hear("n2", acknowledgement(1, 2))
         assert (leader.raft.may_propose_voters, leader.raft.electorate.committed_voters) == (True, ("n1", "n2"))
 
-    def test_it_knows_how_its_followers_are(self, leader):
+    def test_a_leader_tracks_the_liveness_lag_and_pause_of_each_follower(self, leader):
         leader.raft.propose(b"entry")
         leader.wait(0.25)
         leader.hear("n2", acknowledgement(1, 2))
@@ -452,14 +454,14 @@ class TestLeader:
             (SnapshotReply(0, 1, 0), False),
         ],
     )
-    def test_only_answers_of_voters_in_its_term_keep_it_in_office(self, leader, answer, stays):
+    def test_only_replies_from_voters_in_its_term_keep_a_leader_in_office(self, leader, answer, stays):
         leader.wait(1.5)
         leader.hear("n2", answer)
         leader.wait(1)
         assert leader.raft.leads == stays
         assert stays or leader.raft.resignation == "it had no answer from a majority for 2 s"
 
-    def test_it_bears_silence_while_it_is_patient(self, leader):
+    def test_a_leader_tolerates_silence_while_its_election_timeout_is_extended(self, leader):
         leader.raft._as_voter.extend_election_timeout(4)
         leader.wait(3)
         assert leader.raft.leads
@@ -467,20 +469,20 @@ class TestLeader:
         leader.wait(1)
         assert not leader.raft.leads, "the silence counts from the last tick at which it was patient"
 
-    def test_it_resigns_for_a_later_term(self, leader):
+    def test_a_leader_steps_down_on_seeing_a_later_term(self, leader):
         leader.hear("n2", acknowledgement(2, 1))
         assert (leader.raft.leads, leader.raft.resignation) == (
             False,
             "another node stood for election in a later term",
         )
 
-    def test_it_resigns_if_its_disk_stalls_even_in_a_pair(self):
+    def test_a_leader_with_a_stalled_disk_steps_down_even_in_a_two_node_cluster(self):
         leader = Member(("n1", "n2"), ("n2",)).lead()
         leader.raft.propose(b"entry")
         leader.wait(3, syncs=False)
         assert leader.raft.resignation == "its disk has not written anything for 2 s"
 
-    def test_a_successor_is_asked_once_when_it_has_the_whole_log(self, leader):
+    def test_a_successor_gets_timeout_now_once_and_only_after_catching_up(self, leader):
         leader.raft.propose(b"entry")
         assert not leader.raft.transfer_leadership(["n4"])
         assert leader.raft.transfer_leadership(["n3"])
@@ -494,7 +496,9 @@ class TestLeader:
         assert leader.raft.resignation == "another node stood for election in a later term"
 
     @pytest.mark.parametrize(("silent_s", "successor"), [(0.5, "n2"), (0.625, "n3")])
-    def test_a_silent_follower_is_the_last_choice_until_the_chosen_one_is_lost(self, leader, silent_s, successor):
+    def test_a_transfer_prefers_a_responsive_follower_and_ends_if_the_successor_disconnects(
+        self, leader, silent_s, successor
+    ):
         leader.wait(silent_s)
         leader.hear("n3", acknowledgement(1, 1))
         leader.raft.transfer_leadership()
@@ -516,13 +520,13 @@ class TestLeader:
             leader.wait()
             assert leader.hear("n2", acknowledgement(1, index)) == notices
 
-    def test_after_it_has_stepped_down_it_keeps_no_entries_for_followers(self, leader):
+    def test_a_former_leader_retains_no_entries_for_followers(self, leader):
         leader.raft.propose(b"entry")
         leader.hear("n2", acknowledgement(1, 2))
         leader.wait(3)
         assert leader.raft.compact(2, 100, 0) == 2
 
-    def test_a_heartbeat_to_a_follower_behind_the_log_names_the_empty_log(self, leader):
+    def test_a_heartbeat_to_a_follower_behind_the_compacted_log_has_previous_index_zero(self, leader):
         leader.raft.set_paused("n3", is_paused=True)
         leader.raft.propose(b"entry")
         leader.hear("n2", acknowledgement(1, 2))
@@ -532,7 +536,7 @@ class TestLeader:
     @pytest.mark.parametrize(
         "event", [lambda one: one.connect("n3"), lambda one: one.hear("n3", acknowledgement(1, 1))]
     )
-    def test_a_snapshot_is_abandoned_with_its_connection_or_when_the_log_is_enough(self, leader, event):
+    def test_a_snapshot_transfer_ends_on_a_disconnect_or_when_the_log_suffices(self, leader, event):
         leader.compact(1)
         leader.raft.propose(b"entry")
         leader.hear("n2", acknowledgement(1, 2))
@@ -544,7 +548,7 @@ class TestLeader:
         event(leader)
         assert leader.raft._as_leader.needed_index() == 1
 
-    def test_a_follower_transfers_nothing(self, follower):
+    def test_a_follower_refuses_to_transfer_leadership(self, follower):
         assert not follower.raft.transfer_leadership()
 
     def test_a_follower_behind_the_log_gets_a_snapshot_anew_after_a_pause_or_a_reconnect(self, leader):
@@ -595,7 +599,7 @@ class TestMajority:
         leader.wait(0.0625)
         assert not leader.raft.leads
 
-    def test_the_only_voter_needs_no_timer_and_commits_only_what_is_on_its_disk(self):
+    def test_a_sole_voter_needs_no_timer_and_commits_only_durable_entries(self):
         leader = Member(("n1",), ())
         leader.wait(TIMEOUT_S)
         leader.raft.propose(b"entry")
@@ -627,10 +631,10 @@ class TestMajority:
             leader.raft.received("n2", acknowledgement(1, index))
             assert leader.raft.awaits_tick == (index == 2)
 
-    def test_a_peer_that_has_never_answered_has_always_been_silent(self, leader):
+    def test_a_peer_that_never_answered_counts_as_silent_forever(self, leader):
         assert leader.raft._core.answered_at("n4") == -inf
 
-    def test_a_long_entry_extends_the_election_timeout(self, follower):
+    def test_applying_a_slow_entry_extends_the_election_timeout(self, follower):
         def apply_for_a_second(*_):
             follower.now += 1
             follower.raft.show_leadership()
@@ -654,7 +658,7 @@ class TestRoles:
         follower.hear("n3", snapshot(9, 3))
         assert (follower.raft._core.role, follower.raft.leader) == (FOLLOWER, "n3")
 
-    def test_a_leader_that_was_no_founder_is_known_by_its_name(self):
+    def test_a_follower_recognizes_a_leader_that_is_not_a_founding_member(self):
         member = Member(is_trusted=False)
         member.hear("n4", AppendEntries(2, 0, 0, 0, ()))
         assert member.raft.leader == "n4"
@@ -677,7 +681,7 @@ class TestRoles:
         member.wait(TIMEOUT_S)
         assert not member.raft.has_founded
 
-    def test_a_leader_resigns_if_it_once_had_more_entries(self, leader):
+    def test_a_leader_steps_down_on_learning_that_its_log_has_lost_entries(self, leader):
         leader.raft.reminded(1)
         assert leader.raft.leads
         leader.raft.reminded(2)

@@ -14,7 +14,7 @@ from raftbook.errors import ConfigError
 from raftbook.trials.simulation.world.cluster import SimulatedCluster
 
 
-def test_every_private_name_that_is_used_is_there():
+def test_every_private_pysyncobj_name_in_use_exists():
     folder = Path(syncobj.__file__).parent
     tree = ast.parse((folder / "raft_core.py").read_text() + (folder / "syncobj.py").read_text())
     used = {node.attr for node in ast.walk(tree) if isinstance(node, ast.Attribute)}
@@ -26,13 +26,13 @@ def test_every_private_name_that_is_used_is_there():
         assert [name for name in private if name not in {*vars(core), *vars(SyncObj)}] == []
 
 
-def test_another_version_is_refused(monkeypatch):
+def test_an_unsupported_pysyncobj_version_is_refused(monkeypatch):
     monkeypatch.setattr(syncobj, "version", lambda _name: "0.3.18")
     with pytest.raises(ConfigError, match=r"pip install pysyncobj==0\.3\.17"):
         syncobj.check_version()
 
 
-def test_the_core_reads_the_very_clock_that_the_node_reads():
+def test_pysyncobj_uses_the_same_monotonic_clock_as_the_node():
     """Its own one is not corrected by NTP: after a day the two differ by more than an election takes."""
     clock = syncobj.use_clock(time.monotonic)
     syncobj.use_clock(clock)

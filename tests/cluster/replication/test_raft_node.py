@@ -79,7 +79,7 @@ class TestElections:
 
     @pytest.mark.parametrize("crash_ms", range(0, 700, 23))
     @pytest.mark.campaign
-    def test_a_founder_that_crashes_in_the_first_moments_blocks_nobody(self, crash_ms):
+    def test_a_founder_that_crashes_during_bootstrap_does_not_block_the_cluster(self, crash_ms):
         with make_cluster(seed=crash_ms) as cluster:
             cluster.run_for(crash_ms / 1000)
             cluster.nodes["n1"].lose_power()
@@ -100,7 +100,7 @@ class TestElections:
             assert leader.leads
             assert leader.raft.term == term
 
-    def test_who_hears_a_leader_ignores_candidates(self):
+    def test_a_node_with_a_live_leader_ignores_vote_requests(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             term = leader.raft.term
@@ -126,7 +126,7 @@ class TestElections:
             assert new.raft.term > old.raft.term
 
     @pytest.mark.parametrize(("runs", "in_time"), [(5, 4), pytest.param(20, 18, marks=pytest.mark.campaign)])
-    def test_a_leader_that_dies_is_replaced_within_half_a_second_unless_two_stand_at_once(self, runs, in_time):
+    def test_a_dead_leader_is_replaced_within_half_a_second_unless_the_vote_splits(self, runs, in_time):
         times = []
         for seed in range(runs):
             with make_cluster(seed) as cluster:
@@ -138,7 +138,7 @@ class TestElections:
                 times.append(cluster.scheduler.now - died_at)
         assert sum(time < 0.5 for time in times) >= in_time
 
-    def test_a_follower_that_hears_no_leader_names_none(self):
+    def test_an_isolated_follower_reports_no_leader(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             follower = cluster.others(leader)[0]
@@ -162,7 +162,7 @@ class TestElections:
             vote = VoteReply(request.term, granted=True, pre_vote=False)
             assert (vote in recorder.of(VoteReply, sender=voter.node_id)) == is_granted
 
-    def test_a_vote_counts_once(self):
+    def test_a_duplicate_vote_counts_only_once(self):
         def no_votes(_sender: str, _receiver: str, message: Message) -> bool:
             return not (isinstance(message, VoteReply) and not message.pre_vote)
 
@@ -178,7 +178,7 @@ class TestElections:
             candidate.raft.received(second, vote)
             assert candidate.leads
 
-    def test_a_late_pre_vote_makes_no_leader_stand_again(self):
+    def test_a_late_pre_vote_does_not_make_a_leader_campaign_again(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             leader.raft._as_voter._pre_ballot.open(leader.raft.term + 1, leader.node_id, leader.raft.voters)
@@ -211,7 +211,7 @@ class TestElections:
 
 
 class TestReplication:
-    def test_a_follower_that_was_away_gets_what_it_missed(self):
+    def test_a_restarted_follower_gets_the_entries_it_missed(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             follower = cluster.others(leader)[0]
@@ -239,7 +239,7 @@ class TestReplication:
             assert len(refusals) == 1
             assert entries_of(old) == entries_of(new) == [b"kept %d" % number for number in range(20)]
 
-    def test_what_a_minority_took_is_never_applied(self):
+    def test_an_entry_that_reached_only_a_minority_is_not_applied(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             index = leader.raft.applied_index
@@ -313,14 +313,14 @@ class TestReplication:
             cluster.wait_applied(leader.propose(b"entry"))
             assert done[done.index("apply") - 1] == "flush"
 
-    def test_a_commit_of_which_the_notice_is_lost_is_heard_of_with_the_next_heartbeat(self):
+    def test_the_next_heartbeat_makes_up_for_a_lost_commit_notice(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             Recorder(cluster, lambda _sender, _receiver, message: not isinstance(message, CommitNotice))
             index = leader.propose(b"entry")
             cluster.wait_applied(index)
 
-    def test_a_notice_of_an_older_term_is_answered_with_the_newer_one(self):
+    def test_a_commit_notice_of_an_older_term_is_answered_with_the_current_term(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             follower, other = cluster.others(leader)
@@ -328,7 +328,7 @@ class TestReplication:
             follower.raft.received(other.node_id, CommitNotice(follower.raft.term - 1, 1))
             assert recorder.messages == [(follower.node_id, other.node_id, TermNotice(follower.raft.term))]
 
-    def test_a_notice_commits_nothing_that_is_not_known_to_be_that_leaders(self):
+    def test_a_commit_notice_commits_only_entries_verified_against_that_leader(self):
         with make_cluster() as cluster:
             old = cluster.settle()
             new = cluster.others(old)[0]
@@ -345,7 +345,7 @@ class TestReplication:
             assert (old.raft.term, old.status.durable_index) == (later, committed + 5)
             assert old.status.commit_index == old.raft.applied_index == committed
 
-    def test_a_leader_whose_disk_stalls_for_good_makes_room_for_another(self):
+    def test_a_leader_whose_disk_stalls_permanently_is_replaced(self):
         with make_cluster() as cluster:
             old = cluster.settle()
             old.stall_disk()
@@ -359,7 +359,7 @@ class TestReplication:
             old.resume_disk()
             cluster.wait_applied(index)
 
-    def test_a_single_node_commits_when_its_disk_has_it(self):
+    def test_a_single_node_commits_an_entry_only_once_it_is_durable(self):
         with make_cluster(member_count=1) as cluster:
             (node,) = cluster.nodes.values()
             cluster.wait_for_leader()
@@ -422,7 +422,7 @@ class TestReplication:
             assert (progress.match_index, progress.next_index) == before
             assert [append for append in recorder.of(AppendEntries) if append.entries] == []
 
-    def test_what_breaking_connections_lose_is_sent_again(self):
+    def test_entries_lost_on_a_broken_connection_are_resent(self):
         with make_cluster(seed=5) as cluster:
             leader = cluster.settle()
             follower = cluster.others(leader)[0]
@@ -486,7 +486,7 @@ class TestOutbox:
         wal.write_batch(batch)
         wal.mark_durable(batch)
 
-    def test_a_promise_waits_for_the_disk_and_leaves_in_order(self, wal):
+    def test_vote_replies_wait_for_fsync_and_are_sent_in_order(self, wal):
         wire = self.Wire()
         outbox = Outbox(wal, wire)
         vote, later_vote = VoteReply(1, True, False), VoteReply(2, True, False)
@@ -505,12 +505,12 @@ class TestOutbox:
         outbox.release()
         assert wire.sent == [("n2", vote), ("n3", later_vote)]
 
-    def test_with_nothing_to_wait_for_it_leaves_at_once(self, wal):
+    def test_a_reply_is_sent_immediately_if_no_write_is_pending(self, wal):
         wire = self.Wire()
         Outbox(wal, wire).send("n2", VoteReply(1, True, False))
         assert len(wire.sent) == 1
 
-    def test_of_several_acknowledgements_the_furthest_leaves(self, wal):
+    def test_only_the_highest_of_several_queued_acknowledgements_is_sent(self, wal):
         wire = self.Wire()
         outbox = Outbox(wal, wire)
         wal.append(1, 1, b"entry")
@@ -535,7 +535,7 @@ class TestOutbox:
         outbox.send("n3", AppendReply(2, 1, 2, True, True))
         assert len(outbox._held) == 4
 
-    def test_what_waits_for_a_lost_connection_is_dropped(self, wal):
+    def test_queued_replies_for_a_disconnected_peer_are_dropped(self, wal):
         wire = self.Wire()
         outbox = Outbox(wal, wire)
         wal.append(1, 1, b"entry")
@@ -547,7 +547,7 @@ class TestOutbox:
         assert [peer for peer, _message in wire.sent] == ["n3"]
 
 
-def test_what_a_follower_acknowledged_before_it_connected_again_does_not_count():
+def test_acknowledgements_from_before_a_followers_reconnect_do_not_count():
     """It may have come back with another disk."""
     with make_cluster(member_count=5) as cluster:
         leader = cluster.settle()

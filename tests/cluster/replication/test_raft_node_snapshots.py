@@ -41,7 +41,7 @@ def compact(cluster: SimulatedCluster, node: SimulatedNode) -> None:
 
 
 class TestSnapshots:
-    def test_one_for_which_there_was_no_space_is_sent_again(self):
+    def test_a_snapshot_refused_for_lack_of_space_is_resent(self):
         """Found by the simulator: the space came back before the member had said that it had none."""
         with make_cluster(storage_margin_bytes=0) as cluster:
             leader = cluster.settle()
@@ -85,7 +85,7 @@ class TestSnapshots:
             cluster.settle()
             assert follower.is_voter
 
-    def test_entries_behind_the_snapshot_that_a_member_holds_are_kept(self):
+    def test_a_follower_keeps_its_entries_after_the_snapshot_index(self):
         with make_cluster(retain_entries=0) as cluster:
             leader = cluster.settle()
             follower = cluster.others(leader)[0]
@@ -108,7 +108,7 @@ class TestSnapshots:
             assert follower.status.last_index == last
             assert follower.restored_at == []
 
-    def test_power_lost_between_the_snapshot_and_the_logs_record_of_it(self):
+    def test_an_installed_snapshot_survives_power_loss_before_the_log_records_it(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             follower = cluster.others(leader)[0]
@@ -144,7 +144,7 @@ class TestSnapshots:
             heartbeats = [message for message in recorder.of(AppendEntries) if message.previous_index == 0]
             assert len(heartbeats) < 100
 
-    def test_a_slow_link_gets_single_bytes_but_no_chunk_twice(self, monkeypatch):
+    def test_a_slow_snapshot_transfer_sends_probes_but_no_chunk_twice(self, monkeypatch):
         monkeypatch.setattr(snapshot_transfer, "CHUNK_BYTES", 16)
         monkeypatch.setattr(snapshot_transfer, "WINDOW_BYTES", 48)
         with make_cluster() as cluster:
@@ -161,7 +161,7 @@ class TestSnapshots:
             assert 2 < len(set(offsets)) == len(offsets) < len(recorder.of(SnapshotChunk))
 
     @pytest.mark.parametrize("noticed_by", ["an answer", "a probe"])
-    def test_a_transfer_goes_on_with_a_newer_snapshot_when_its_own_is_gone(self, monkeypatch, noticed_by):
+    def test_a_transfer_switches_to_a_newer_snapshot_when_the_old_snapshot_is_deleted(self, monkeypatch, noticed_by):
         monkeypatch.setattr(snapshot_transfer, "PROBE_AFTER_S", 1_000.0)
         monkeypatch.setattr(snapshot_transfer, "CHUNK_BYTES", 16)
         monkeypatch.setattr(snapshot_transfer, "WINDOW_BYTES", 16)
@@ -195,7 +195,7 @@ class TestSnapshots:
             cluster.wait(lambda: follower.restored_at == [index])
             cluster.settle()
 
-    def test_an_own_snapshot_that_comes_late_leaves_the_leaders_in_place(self):
+    def test_a_late_local_snapshot_does_not_replace_a_newer_snapshot_from_the_leader(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             follower = cluster.others(leader)[0]
@@ -234,7 +234,7 @@ class TestInstallation:
         assert follower.restored_at == []
         return leader, follower, installation
 
-    def test_the_member_stays_connected_and_follows_and_the_cluster_goes_on(self):
+    def test_a_follower_stays_connected_and_commits_continue_during_snapshot_installation(self):
         with make_cluster(longest_installation_s=self.LONG) as cluster:
             leader, follower, installation = self.begin(cluster)
             index = leader.propose(b"meanwhile")
@@ -247,7 +247,7 @@ class TestInstallation:
             cluster.settle()
             assert follower.is_voter
 
-    def test_what_comes_again_of_it_is_not_written_again(self):
+    def test_chunks_resent_during_an_installation_are_not_written_again(self):
         # So long that the connection is there again before it is over.
         longest_s = 20 * self.LONG
         with make_cluster(longest_installation_s=longest_s) as cluster:
@@ -260,7 +260,7 @@ class TestInstallation:
             assert all(reply.received_bytes == installation.info.size_bytes for reply in recorder.of(SnapshotReply))
             cluster.settle()
 
-    def test_what_comes_after_it_is_kept_until_it_is_over(self):
+    def test_the_leader_retains_later_entries_until_a_snapshot_is_installed(self):
         """Else it would need the next one by then, and so on for as long as there is a load."""
         with make_cluster(longest_installation_s=self.LONG, retain_entries=0) as cluster:
             leader, follower, installation = self.begin(cluster)
@@ -275,7 +275,7 @@ class TestInstallation:
             leader.take_snapshot()
             cluster.wait(lambda: leader.status.base_index == leader.status.last_index)
 
-    def test_its_leader_may_die(self):
+    def test_a_snapshot_installation_survives_the_death_of_the_leader(self):
         with make_cluster(longest_installation_s=self.LONG) as cluster:
             leader, follower, _installation = self.begin(cluster)
             leader.kill()
@@ -284,7 +284,7 @@ class TestInstallation:
             cluster.settle()
             assert follower.restored_at
 
-    def test_it_is_given_up_where_the_log_has_come_as_far(self):
+    def test_an_installation_is_abandoned_if_the_log_has_reached_the_snapshot(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             follower = cluster.others(leader)[0]
@@ -302,7 +302,7 @@ class TestInstallation:
             assert follower.status.last_index == last
             cluster.settle()
 
-    def test_it_is_confirmed_also_if_the_leader_has_not_spoken_lately(self):
+    def test_an_installation_finishes_even_without_a_known_leader(self):
         with make_cluster(longest_installation_s=self.LONG) as cluster:
             _leader, follower, _installation = self.begin(cluster)
             cluster.network.message_filter = lambda _sender, receiver, _message: receiver != follower.node_id
@@ -311,7 +311,7 @@ class TestInstallation:
             cluster.network.message_filter = None
             cluster.wait_applied(cluster.wait_for_leader().propose(b"later"))
 
-    def test_one_with_another_digest_is_sent_again(self):
+    def test_a_snapshot_with_a_wrong_digest_is_resent(self):
         with make_cluster(longest_installation_s=self.LONG) as cluster:
             _leader, follower, installation = self.begin(cluster)
             (name,) = (name for name in follower.disk.names() if name.startswith("incoming"))
@@ -323,7 +323,7 @@ class TestInstallation:
             assert cluster.protocol_errors == 0
             cluster.settle()
 
-    def test_one_whose_state_is_wrong_though_its_digest_is_right_halts_the_member(self):
+    def test_a_snapshot_with_a_valid_digest_but_invalid_state_halts_the_node(self):
         with make_cluster(longest_installation_s=self.LONG) as cluster:
             _leader, follower, installation = self.begin(cluster)
 
@@ -336,7 +336,7 @@ class TestInstallation:
             follower.start()
             cluster.settle()
 
-    def test_another_snapshot_waits_until_it_is_over(self):
+    def test_a_second_snapshot_is_ignored_during_an_installation(self):
         with make_cluster(longest_installation_s=self.LONG) as cluster:
             leader, follower, installation = self.begin(cluster)
             other = SnapshotChunk(leader.raft.term, installation.info.index + 7, 1, 100, bytes(32), 0, bytes(10))
@@ -347,7 +347,7 @@ class TestInstallation:
             assert [reply for reply in recorder.of(SnapshotReply) if reply.index == other.index] == []
             cluster.settle()
 
-    def test_that_of_a_new_leader_comes_soon_after_it_is_over(self):
+    def test_a_new_leaders_snapshot_starts_soon_after_the_running_installation_ends(self):
         """Found by the simulator: the majority needed this member, and its leader waited 5 s for an answer."""
         with make_cluster(longest_installation_s=10 * self.LONG) as cluster:
             old = cluster.settle()
@@ -368,7 +368,7 @@ class TestInstallation:
             cluster.wait(lambda: follower.raft.installation is not None, timeout_s=0.7)
             assert follower.raft.installation.info.index == index
 
-    def test_power_lost_while_it_is_prepared(self):
+    def test_a_follower_catches_up_after_power_loss_during_an_installation(self):
         with make_cluster(longest_installation_s=self.LONG) as cluster:
             _leader, follower, _installation = self.begin(cluster)
             follower.lose_power()
@@ -398,7 +398,7 @@ class TestLearners:
             cluster.network.heal_all()
             cluster.settle()
 
-    def test_a_stale_leader_commits_nothing_with_the_help_of_a_member_that_forgot_its_successor(self):
+    def test_a_stale_leader_cannot_commit_with_a_wiped_follower(self):
         raft = RaftSettings(fallback_timeout_s=30.0)
         with make_cluster(raft=raft) as cluster:
             stale = cluster.settle()
@@ -442,7 +442,7 @@ class TestLearners:
             cluster.settle()
             assert wiped.is_voter
 
-    def test_two_of_five_may_lose_their_disks_at_once(self):
+    def test_a_cluster_of_five_recovers_from_losing_two_disks_at_once(self):
         with make_cluster(member_count=5) as cluster:
             leader = cluster.settle()
             index = fill(cluster, leader)
@@ -453,7 +453,7 @@ class TestLearners:
             cluster.settle()
             assert all(node.raft.applied_index > index for node in cluster.nodes.values())
 
-    def test_a_learner_that_became_a_voter_is_one_after_a_restart(self):
+    def test_a_recovered_voter_keeps_its_vote_after_a_restart(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             follower = cluster.others(leader)[0]
@@ -470,26 +470,26 @@ class TestLearners:
 class TestStanding:
     """A learner that hears leader "a" of term 3; its entries up to 10 may be from before the learner's loss."""
 
-    def test_an_entry_proposed_later_and_committed_makes_a_voter(self):
+    def test_a_recovering_node_regains_its_vote_once_a_newly_proposed_entry_commits(self):
         standing = Standing(("a", "b", "c"), is_voter=False, is_empty=True, founding_wait_s=0)
         standing.leader_heard("a", 3, 10)
         standing.leader_heard("a", 3, 12)
         assert standing.caught_up_with(10, 3, 3) is None
         assert standing.caught_up_with(11, 3, 3) == "a"
 
-    def test_an_entry_of_an_earlier_term_proves_nothing(self):
+    def test_a_committed_entry_of_an_earlier_term_does_not_restore_the_vote(self):
         standing = Standing(("a", "b", "c"), is_voter=False, is_empty=True, founding_wait_s=0)
         standing.leader_heard("a", 3, 10)
         assert standing.caught_up_with(11, 2, 3) is None
 
-    def test_what_a_stale_leader_had_does_not_bound_what_its_successor_committed(self):
+    def test_a_recovering_node_must_catch_up_with_the_newest_leader_to_vote(self):
         standing = Standing(("a", "b", "c"), is_voter=False, is_empty=True, founding_wait_s=0)
         standing.leader_heard("a", 3, 10)
         standing.leader_heard("b", 5, 100)
         assert standing.caught_up_with(60, 5, 5) is None
         assert standing.caught_up_with(101, 5, 5) == "b"
 
-    def test_a_lost_connection_begins_anew(self):
+    def test_losing_the_leader_resets_the_catch_up_target_of_a_recovering_node(self):
         standing = Standing(("a", "b", "c"), is_voter=False, is_empty=True, founding_wait_s=0)
         standing.leader_heard("a", 3, 10)
         standing.leader_lost()
@@ -498,13 +498,13 @@ class TestStanding:
         assert standing.caught_up_with(20, 3, 3) is None
         assert standing.caught_up_with(21, 3, 3) == "a"
 
-    def test_a_term_without_its_leader_proves_nothing(self):
+    def test_a_recovering_node_must_hear_the_leader_of_the_current_term_to_vote(self):
         standing = Standing(("a", "b", "c"), is_voter=False, is_empty=True, founding_wait_s=0)
         standing.leader_heard("a", 3, 10)
         assert standing.caught_up_with(11, 3, 4) is None
 
     @pytest.mark.parametrize(("member_count", "fresh_peers"), [(1, 0), (2, 1), (3, 1), (4, 2), (5, 2)])
-    def test_a_majority_that_has_decided_nothing_founds_a_cluster(self, member_count, fresh_peers):
+    def test_a_majority_of_empty_nodes_bootstraps_a_cluster(self, member_count, fresh_peers):
         standing = Standing(
             tuple(f"p{number}" for number in range(member_count)), is_voter=False, is_empty=True, founding_wait_s=0
         )
@@ -513,17 +513,17 @@ class TestStanding:
             standing.greeted(f"p{peer}", peer_is_fresh=True)
         assert standing.founds_cluster(0.0)
 
-    def test_a_founder_listens_first_and_a_process_that_stands_still_does_not_listen(self):
+    def test_a_founder_waits_before_bootstrap_and_a_process_pause_does_not_count(self):
         standing = Standing(("a",), is_voter=False, is_empty=True, founding_wait_s=1.0)
         assert [standing.founds_cluster(now) for now in (0.0, 0.25, 60.0, 60.25, 60.5)] == [False] * 4 + [True]
 
-    def test_who_holds_entries_founds_nothing(self):
+    def test_a_node_with_log_entries_never_bootstraps_a_cluster(self):
         standing = Standing(("a", "b", "c"), is_voter=False, is_empty=False, founding_wait_s=0)
         for peer in ("a", "b"):
             standing.greeted(peer, peer_is_fresh=True)
         assert not standing.founds_cluster(0.0)
 
-    def test_a_peer_or_a_leader_that_has_decided_something_forbids_founding(self):
+    def test_contact_with_a_leader_or_a_nonempty_peer_prevents_bootstrap(self):
         for forbid in (lambda s: s.greeted("b", peer_is_fresh=False), lambda s: s.leader_heard("b", 1, 1)):
             standing = Standing(("a", "b", "c"), is_voter=False, is_empty=True, founding_wait_s=0)
             standing.greeted("a", peer_is_fresh=True)

@@ -67,7 +67,7 @@ def test_a_paused_follower_gets_heartbeats_and_no_entries(leader):
     assert [leader.replicate() for _ in range(3)] == [[(10, 0)]] * 3
 
 
-def test_a_resumed_follower_gets_what_it_missed(leader):
+def test_a_resumed_follower_gets_the_entries_it_missed(leader):
     leader.replicator.paused.add("n2")
     for _ in range(3):
         leader.add()
@@ -76,7 +76,7 @@ def test_a_resumed_follower_gets_what_it_missed(leader):
     assert leader.replicate() == [(10, 2), (12, 1)]
 
 
-def test_acknowledgements_of_what_was_on_its_way_send_nothing_more_to_a_paused_follower():
+def test_acknowledgements_from_a_paused_follower_trigger_no_further_appends():
     leader = Leader(entry_count=60)
     leader.replicate()
     leader.acknowledge(2)
@@ -89,7 +89,7 @@ def test_acknowledgements_of_what_was_on_its_way_send_nothing_more_to_a_paused_f
     assert leader.replicate() == [(28, 2)], "until it is full again"
 
 
-def test_a_new_leader_finds_out_with_heartbeats_where_a_paused_follower_stands(leader):
+def test_a_new_leader_probes_a_paused_follower_with_heartbeats_only(leader):
     leader.replicator.paused.add("n2")
     leader.replicator.lead(2, ("n2", "n3"), 11)
     leader.add()
@@ -102,7 +102,7 @@ def test_a_new_leader_finds_out_with_heartbeats_where_a_paused_follower_stands(l
     assert leader.replicate()[0] == (4, 2)
 
 
-def test_a_follower_that_is_resumed_while_it_is_probed_gets_on(leader):
+def test_a_follower_resumed_during_a_probe_gets_entries_again(leader):
     leader.replicator.paused.add("n2")
     leader.replicator.lead(2, ("n2", "n3"), 11)
     leader.add()
@@ -112,7 +112,7 @@ def test_a_follower_that_is_resumed_while_it_is_probed_gets_on(leader):
     assert leader.replicate() == [(10, 1)]
 
 
-def test_followers_at_the_same_place_are_sent_the_very_same_append():
+def test_followers_at_the_same_index_share_one_append_message():
     sent = []
     leader = Leader(0)
     replicator = Replicator(leader.journal, lambda peer, append: sent.append((peer, append)) is None, SETTINGS)
@@ -149,7 +149,7 @@ class TestObservers:
         assert leader.refuse(30, 1)
         return leader
 
-    def test_they_get_committed_entries_one_append_at_a_time(self, leader):
+    def test_observers_get_committed_entries_one_append_at_a_time(self, leader):
         assert leader.replicate(commit_index=3, after_s=0) == [(0, 2)]
         assert leader.acknowledge(2)
         assert leader.replicate(commit_index=3, after_s=0) == [(2, 1)]
@@ -157,7 +157,7 @@ class TestObservers:
         leader.acknowledge(3)
         assert leader.replicate(commit_index=9, after_s=0) == [(3, 2)]
 
-    def test_what_the_others_are_sent_meanwhile_costs_them_no_messages(self, leader):
+    def test_uncommitted_entries_cause_no_messages_to_observers(self, leader):
         leader.replicate(commit_index=2, after_s=0)
         leader.acknowledge(2)
         for _ in range(10):
@@ -165,13 +165,13 @@ class TestObservers:
             assert leader.replicate(commit_index=2, after_s=0.001) == []
         assert leader.replicate(commit_index=2) == [(2, 0)], "a heartbeat"
 
-    def test_who_gets_a_vote_gets_the_rest_at_once(self, leader):
+    def test_a_promoted_observer_gets_uncommitted_entries_immediately(self, leader):
         leader.replicate(commit_index=2, after_s=0)
         leader.acknowledge(2)
         leader.replicator.voters = ("n1", "n2", "n3")
         assert sum(count for _, count in leader.replicate(commit_index=2, after_s=0)) > 20
 
-    def test_who_loses_its_vote_gets_no_more_until_it_is_committed(self):
+    def test_a_demoted_voter_gets_only_committed_entries(self):
         leader = Leader()
         leader.replicate()
         leader.acknowledge(2)
@@ -183,11 +183,11 @@ class TestObservers:
         assert leader.replicate(commit_index=11) == [(10, 1)]
 
 
-def test_a_heartbeat_leaves_a_little_before_it_is_due(leader):
+def test_a_heartbeat_is_sent_slightly_before_its_interval_ends(leader):
     assert [leader.replicate(after_s=share * HEARTBEAT_S) for share in (0.85, 0.1, 0.1)] == [[], [(10, 0)], []]
 
 
-def test_the_window_is_full_at_its_size_and_then_heartbeats_name_what_is_acknowledged(leader):
+def test_a_full_window_sends_only_heartbeats_at_the_acknowledged_index(leader):
     for _ in range(25):
         leader.add()
         assert len(leader.replicate(after_s=0)) == 1
@@ -254,7 +254,7 @@ def test_a_paused_follower_does_not_even_get_the_first_entry():
     assert leader.replicate() == [(0, 0)]
 
 
-def test_an_acknowledgement_releases_nothing_if_the_window_had_room():
+def test_an_acknowledgement_triggers_no_send_if_the_window_was_not_full():
     leader = Leader(2)
     leader.acknowledge(0)
     leader.replicate()

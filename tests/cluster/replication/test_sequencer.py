@@ -26,14 +26,14 @@ def leader(limits: SequencerLimits | None = None, **watermarks: int) -> Sequence
     return sequencer
 
 
-def test_what_waits_is_packed_into_one_entry():
+def test_pending_submissions_are_packed_into_one_entry():
     intake = Intake("me")
     offer(intake, "a", b"1", b"2")
     offer(intake, "b", b"3")
     assert leader().pack(intake, 0) == [RawRun("a", 1, (b"1", b"2")), RawRun("b", 1, (b"3",))]
 
 
-def test_each_dot_is_proposed_once_in_a_term():
+def test_each_submission_is_proposed_once_per_term():
     intake = Intake("me")
     sequencer = leader()
     offer(intake, "a", b"1")
@@ -43,7 +43,7 @@ def test_each_dot_is_proposed_once_in_a_term():
     assert sequencer.pack(intake, 1) == [RawRun("a", 2, (b"2",))]
 
 
-def test_a_new_term_begins_behind_what_is_executed():
+def test_a_new_term_resumes_after_the_last_executed_submission():
     intake = Intake("me")
     offer(intake, "a", b"1", b"2", b"3")
     sequencer = leader()
@@ -54,7 +54,7 @@ def test_a_new_term_begins_behind_what_is_executed():
     assert sequencer.pack(intake, 0) == [RawRun("a", 2, (b"2", b"3"))]
 
 
-def test_what_stands_behind_a_gap_waits():
+def test_submissions_after_a_sequence_gap_wait_until_it_is_filled():
     intake = Intake("me")
     offer(intake, "a", b"2", first=2)
     sequencer = leader()
@@ -63,7 +63,7 @@ def test_what_stands_behind_a_gap_waits():
     assert sequencer.pack(intake, 0) == [RawRun("a", 1, (b"1", b"2"))]
 
 
-def test_nothing_is_packed_while_enough_is_under_way():
+def test_nothing_is_packed_at_the_limit_of_entries_in_flight():
     intake = Intake("me")
     offer(intake, "a", b"1")
     sequencer = leader(SequencerLimits(max_in_flight=2))
@@ -71,7 +71,7 @@ def test_nothing_is_packed_while_enough_is_under_way():
     assert sequencer.pack(intake, 1) != []
 
 
-def test_a_large_command_goes_alone():
+def test_an_oversized_command_gets_its_own_entry():
     intake = Intake("me")
     offer(intake, "a", b"small")
     offer(intake, "b", b"x" * 1000, b"small")
@@ -81,7 +81,7 @@ def test_a_large_command_goes_alone():
     assert sequencer.pack(intake, 0) == [RawRun("b", 2, (b"small",))]
 
 
-def test_a_busy_origin_keeps_nobody_out():
+def test_a_busy_origin_does_not_starve_other_origins():
     intake = Intake("me")
     offer(intake, "busy", *[b"x"] * 1000)
     for origin in ("a", "c", "z"):
@@ -105,25 +105,25 @@ def packed(sequencer, intake):
     return [[run.origin for run in entry for _ in run.raw_commands] for entry in entries]
 
 
-def test_a_new_leader_takes_what_waits_in_the_order_in_which_it_came():
+def test_a_new_leader_packs_its_backlog_in_arrival_order():
     intake = piled_up("z", "me", "a", "z", "z", "me")
     assert packed(leader(SequencerLimits(max_entry_commands=4)), intake) == [["z", "me", "a", "z"], ["z", "me"]]
     assert packed(leader(z=2), intake) == [["me", "a", "z", "me"]]
 
 
-def test_so_does_a_leader_whose_majority_returns():
+def test_a_leader_that_regains_its_majority_packs_the_backlog_in_arrival_order():
     sequencer = leader()
     assert sequencer.pack(Intake("me"), 0) == []
     sequencer.has_paused = True
     assert packed(sequencer, piled_up("z", "me", "a", "z")) == [["z", "me", "a", "z"]]
 
 
-def test_a_flood_that_came_first_does_not_hold_up_the_others():
+def test_an_earlier_flood_from_one_origin_does_not_block_other_origins():
     entries = packed(leader(SequencerLimits(max_in_flight=2, max_entry_commands=2)), piled_up(*"zzzz", "a"))
     assert entries[:2] == [["z", "z"], ["a", "z"]]
 
 
-def test_after_a_cut_the_origins_take_turns():
+def test_origins_are_served_round_robin_after_a_partly_executed_entry():
     intake, sequencer = piled_up(*"zzzz", "a"), leader(SequencerLimits(max_entry_commands=2))
     sequencer.pack(intake, 0)
     sequencer.was_cut(1)
@@ -153,7 +153,7 @@ def test_everything_is_packed_in_order_and_once_within_the_limits(offered, max_c
     assert packed == offered
 
 
-def test_the_entry_after_a_cut_is_shorter_until_one_is_executed_whole():
+def test_entries_shrink_after_a_partial_execution_until_an_entry_executes_fully():
     intake, sequencer = Intake("me"), leader(SequencerLimits(max_entry_commands=2000))
     offer(intake, "a", *[b"1"] * 3000)
     sequencer.was_cut(200)
@@ -162,7 +162,7 @@ def test_the_entry_after_a_cut_is_shorter_until_one_is_executed_whole():
         assert sequencer.pack(intake, 0) == [RawRun("a", executed + 1, (b"1",) * size)]
 
 
-def test_a_later_order_passes_a_batch_of_the_largest_commands_on_its_way_to_the_log():
+def test_a_later_order_overtakes_a_bulk_batch_on_its_way_to_the_log():
     follower, intake, sequencer = Intake("n2"), Intake("n1"), leader()
     gossip = Gossip(follower)
     gossip.connected("n1")
@@ -186,7 +186,7 @@ def running(**limits):
 
 
 @pytest.mark.parametrize("limit", ["max_entry_commands", "max_entry_bytes"])
-def test_without_a_backlog_the_origins_take_turns_and_fill_each_entry(limit):
+def test_without_a_backlog_entries_are_filled_round_robin_by_origin(limit):
     sequencer, intake = running(**{limit: 3})
     for origin, count in (("c", 3), ("b", 1), ("A", 1), ("d", 2)):
         offer(intake, origin, *[b"x"] * count)
@@ -196,7 +196,7 @@ def test_without_a_backlog_the_origins_take_turns_and_fill_each_entry(limit):
     assert packed(sequencer, intake) == [["A", "b"]]
 
 
-def test_without_a_backlog_a_large_command_waits_until_it_is_first():
+def test_without_a_backlog_a_large_command_waits_to_start_the_next_entry():
     sequencer, intake = running(max_entry_bytes=3)
     for origin, raw in (("a", b"x"), ("b", b"large"), ("c", b"xx")):
         offer(intake, origin, raw)
@@ -207,19 +207,19 @@ def test_a_backlog_fills_each_entry_to_its_last_byte():
     assert packed(leader(SequencerLimits(max_entry_bytes=3)), piled_up(*"zazaz")) == [[*"zaz"], [*"az"]]
 
 
-def test_a_backlog_keeps_its_order_if_it_just_fits_in_flight():
+def test_a_backlog_that_exactly_fits_the_in_flight_limit_keeps_arrival_order():
     limits = SequencerLimits(max_in_flight=2, max_entry_commands=2)
     assert packed(leader(limits), piled_up(*"zzza")) == [["z", "z"], ["z", "a"]]
 
 
-def test_a_pause_in_which_nothing_came_leaves_no_backlog():
+def test_a_pause_without_submissions_keeps_round_robin_packing():
     sequencer, intake = running()
     sequencer.has_paused = True
     assert sequencer.pack(intake, 0) == []
     assert packed(sequencer, piled_up(*"za")) == [["a", "z"]]
 
 
-def test_after_a_cut_two_entries_go_alone_and_then_many_again():
+def test_pipelining_stops_for_two_entries_after_a_partly_executed_entry():
     sequencer, intake = running(max_entry_commands=1)
     offer(intake, "a", b"1", b"2", b"3")
     packed(sequencer, intake)
@@ -234,7 +234,7 @@ def test_after_a_cut_two_entries_go_alone_and_then_many_again():
     assert sequencer.pack(intake, 1) == [RawRun("a", 3, (b"3",))]
 
 
-def test_a_new_term_forgets_a_cut_and_a_pause_does_not():
+def test_throttling_after_a_partial_execution_ends_with_a_new_term_but_not_a_pause():
     sequencer, intake = leader(), piled_up(*"zaz")
     sequencer.was_cut(0)
     sequencer.restart_if_due({}, 0)
@@ -243,12 +243,12 @@ def test_a_new_term_forgets_a_cut_and_a_pause_does_not():
     assert [run.origin for run in sequencer.pack(intake, 1)] == [*"zaz"]
 
 
-def test_in_a_flood_the_first_turn_goes_to_the_oldest_command_that_still_waits():
+def test_in_a_flood_round_robin_starts_with_the_oldest_pending_command():
     sequencer = leader(SequencerLimits(max_in_flight=1, max_entry_commands=2), z=1)
     assert packed(sequencer, piled_up(*"zaaz")) == [["a", "a"], ["z"]]
 
 
-def test_the_only_command_is_packed_again_after_a_cut_and_in_a_new_term():
+def test_an_unexecuted_command_is_repacked_after_a_partial_execution_and_in_a_new_term():
     sequencer, intake = leader(), piled_up("a")
     assert packed(sequencer, intake) == [["a"]]
     sequencer.was_cut(0)
@@ -268,7 +268,7 @@ def test_an_idle_leader_does_not_search_the_intake():
     assert sequencer.pack(SimpleNamespace(taken=intake.taken), 0) == []
 
 
-def test_an_origin_takes_turns_with_its_own_batches():
+def test_an_origins_single_commands_alternate_with_its_batches():
     sequencer, intake = running(max_entry_commands=1)
     for origin in ("a", "a-batch"):
         offer(intake, origin, b"1", b"2")

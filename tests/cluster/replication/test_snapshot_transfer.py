@@ -42,7 +42,9 @@ def chunk(
     size=st.integers(1, 60),
     pieces=st.lists(st.tuples(st.integers(0, 60), st.integers(0, 20)), max_size=40),
 )
-def test_pieces_in_any_order_with_repeats_and_gaps_make_the_whole(size: int, pieces: list[tuple[int, int]]) -> None:
+def test_reordered_repeated_and_lost_chunks_still_assemble_the_snapshot(
+    size: int, pieces: list[tuple[int, int]]
+) -> None:
     body = Random(size).randbytes(size)
     follower = Follower()
     needed, info = 0, None
@@ -66,7 +68,7 @@ def test_a_received_snapshot_survives_a_loss_of_power() -> None:
     assert store.load(info) == BODY
 
 
-def test_a_whole_with_another_digest_is_dropped() -> None:
+def test_an_assembled_snapshot_with_a_wrong_digest_is_dropped() -> None:
     follower = Follower()
     with pytest.raises(SnapshotError, match="does not match the digest that was announced"):
         follower.place(follower.collector.add(chunk(BODY, 0, body=BODY[::-1]))[1])
@@ -74,7 +76,7 @@ def test_a_whole_with_another_digest_is_dropped() -> None:
     assert follower.place(follower.collector.add(chunk(BODY, 0))[1]) == follower.store.latest()
 
 
-def test_an_unfinished_transfer_is_no_snapshot() -> None:
+def test_an_aborted_transfer_leaves_no_snapshot_or_file() -> None:
     follower = Follower()
     assert follower.collector.add(chunk(BODY[:4], 0)) == (4, None)
     follower.collector.abort()
@@ -83,7 +85,7 @@ def test_an_unfinished_transfer_is_no_snapshot() -> None:
     assert follower.disk.names() == []
 
 
-def test_a_new_transfer_begins_from_nothing() -> None:
+def test_a_new_transfer_starts_at_offset_zero() -> None:
     follower = Follower()
     follower.collector.add(chunk(b"something else", 0, body=bytes(100)))
     assert follower.collector.add(chunk(BODY[4:], 4, index=9)) == (0, None)
@@ -99,7 +101,7 @@ def test_a_new_transfer_begins_from_nothing() -> None:
         ({"term": 10**16}, "term 1"),
     ],
 )
-def test_an_impossible_offer_is_refused_and_the_next_transfer_begins_anew(offer: dict[str, int], said: str) -> None:
+def test_an_invalid_snapshot_offer_is_refused_and_resets_the_transfer(offer: dict[str, int], said: str) -> None:
     follower = Follower()
     assert follower.collector.add(chunk(BODY[:4], 0)) == (4, None)
     with pytest.raises(SnapshotError, match=said):

@@ -55,7 +55,7 @@ def taken() -> Iterator[list[socket.socket]]:
         connection.close()
 
 
-async def test_connections_are_taken_with_their_address(listener: PoorListener, taken: list[socket.socket]):
+async def test_connections_are_accepted_with_their_source_address(listener: PoorListener, taken: list[socket.socket]):
     needs_linux("the address 127.0.0.2")
     sources: list[str] = []
     acceptor = Acceptor(listener, lambda connection, source: (taken.append(connection), sources.append(source)))
@@ -71,7 +71,9 @@ async def test_connections_are_taken_with_their_address(listener: PoorListener, 
     acceptor.close()
 
 
-async def test_those_that_wait_when_it_closes_are_taken_yet(listener: PoorListener, taken: list[socket.socket]):
+async def test_closing_the_acceptor_first_accepts_the_queued_connections(
+    listener: PoorListener, taken: list[socket.socket]
+):
     acceptor = Acceptor(listener, lambda connection, _: taken.append(connection))
     acceptor.start(backlog=100)
     address = HOST, acceptor.port
@@ -84,7 +86,7 @@ async def test_those_that_wait_when_it_closes_are_taken_yet(listener: PoorListen
 
 
 @pytest.mark.parametrize("error", [errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM, errno.EPROTO])
-async def test_a_system_without_resources_is_asked_again_later(
+async def test_accept_is_retried_after_a_pause_when_resources_run_out(
     listener: PoorListener, taken: list[socket.socket], error: int, monkeypatch: pytest.MonkeyPatch
 ):
     monkeypatch.setattr(listening, "_PAUSE_S", 0.05)
@@ -111,7 +113,7 @@ async def test_a_connection_that_is_gone_already_does_not_hold_up_the_next(
     acceptor.close()
 
 
-async def test_it_may_be_closed_while_it_pauses(listener: PoorListener, taken: list[socket.socket]):
+async def test_the_acceptor_can_be_closed_during_its_retry_pause(listener: PoorListener, taken: list[socket.socket]):
     acceptor = Acceptor(listener, lambda connection, _: taken.append(connection))
     acceptor.start(backlog=100)
     port = acceptor.port
@@ -144,7 +146,7 @@ def contexts(folder: Path, name: str) -> TlsContexts:
         (bytes(100), "WRONG_VERSION_NUMBER|RECORD|LENGTH"),
     ],
 )
-async def test_what_was_wrong_with_a_handshake_is_told(tmp_path: Path, sent: bytes, fault: str):
+async def test_a_failed_tls_handshake_reports_its_cause(tmp_path: Path, sent: bytes, fault: str):
     make_certificates(tmp_path, ["n1"])
     ours, theirs = socket.socketpair()
     with ours, theirs:
@@ -172,7 +174,7 @@ def is_closed(connection: socket.socket) -> bool:
         return True
 
 
-async def test_silent_strangers_keep_no_peer_out(tmp_path: Path):
+async def test_idle_unauthenticated_connections_do_not_lock_out_a_peer(tmp_path: Path):
     """The oldest have to go, and a real peer is through TLS and the handshake before anybody is as old."""
     needs_linux("the address 127.0.0.2")
     make_certificates(tmp_path, ["n1", "n2"])
@@ -216,7 +218,7 @@ async def test_silent_strangers_keep_no_peer_out(tmp_path: Path):
     assert not n2._knocking
 
 
-async def test_a_few_handshakes_begin_in_each_turn_and_the_newest_go_first():
+async def test_handshakes_start_a_few_per_loop_iteration_and_newest_first():
     handshakes, begun = listening.Handshakes(), []
 
     async def begin(number: int) -> None:

@@ -39,7 +39,7 @@ def test_any_chunking_gives_the_same_payloads(payloads: list[bytes], data: st.Da
     assert received + drain(frames) == payloads
 
 
-def test_a_stream_byte_by_byte() -> None:
+def test_frames_are_decoded_when_fed_byte_by_byte() -> None:
     frames = decoder()
     received = []
     for byte in encode_frame(EPOCH, b"one") + encode_frame(EPOCH, b"") + encode_frame(EPOCH, b"three"):
@@ -73,7 +73,7 @@ def test_garbage_gives_nothing_but_protocol_errors(garbage: bytes) -> None:
         assert drain(frames) == []
 
 
-def test_a_frame_too_large_is_refused_when_its_header_is_there() -> None:
+def test_an_oversized_frame_is_refused_as_soon_as_its_header_arrives() -> None:
     frames = decoder(limit=1000)
     frames.receive(encode_frame(EPOCH, bytes(1000)))
     assert frames.next_payload() == bytes(1000)
@@ -89,7 +89,7 @@ def test_a_frame_of_another_connection_is_refused() -> None:
         frames.next_payload()
 
 
-def test_what_is_expected_may_change_between_two_frames_of_one_chunk() -> None:
+def test_epoch_and_size_limit_can_change_between_two_frames_of_a_chunk() -> None:
     frames = decoder(epoch=0, limit=5)
     frames.receive(encode_frame(0, b"hello") + encode_frame(EPOCH, bytes(900)))
     assert frames.next_payload() == b"hello"

@@ -124,19 +124,19 @@ def test_a_message_survives_its_encoding(message: Message) -> None:
 
 
 @given(HANDSHAKES)
-def test_a_handshake_survives_its_encoding_and_is_no_message(message: Handshake) -> None:
+def test_a_handshake_round_trips_but_does_not_decode_as_a_regular_message(message: Handshake) -> None:
     assert decode_handshake(encode(message)) == message
     with pytest.raises(ProtocolError):
         decode(encode(message))
 
 
 @pytest.mark.parametrize("origin", ["", "n1 1", "n1\n", "ä", "n" * 65])
-def test_an_origin_that_no_entry_may_hold_is_refused(origin: str) -> None:
+def test_a_message_with_an_invalid_origin_is_refused(origin: str) -> None:
     with pytest.raises(ProtocolError):
         decode(encode(IntakeDelta((RawRunMessage(origin, 1, (b"x",)),))))
 
 
-def test_tags_are_part_of_the_protocol() -> None:
+def test_message_tags_never_change() -> None:
     tags = [kind.__struct_config__.tag for kind in (Hello, Refusal, *get_args(Message), Settings)]
     assert tags == [*range(1, 20), 21, 22, 23, 24, 25, 26, 27, 28, 29, 20]
 
@@ -228,7 +228,7 @@ def test_a_wrong_shape_type_or_range_is_refused(wrong: object) -> None:
 
 
 @pytest.mark.parametrize("right", [VOTE, REPORT, [12, TERM], [3, 1, 2, 3, 4, [[5, b"a"]]], [9, [["n1.1", 1, [b"a"]]]]])
-def test_the_like_of_them_without_the_fault_is_a_message(right: list[object]) -> None:
+def test_valid_counterparts_of_the_malformed_messages_round_trip(right: list[object]) -> None:
     assert encode(decode(cbor2.dumps(right))) == cbor2.dumps(right)
 
 
@@ -256,19 +256,19 @@ def test_the_like_of_them_without_the_fault_is_a_message(right: list[object]) ->
         ("a break", b"\xff"),
     ],
 )
-def test_cbor_beyond_the_canonical_is_refused(what: str, payload: bytes) -> None:
+def test_noncanonical_cbor_is_refused(what: str, payload: bytes) -> None:
     with pytest.raises(ProtocolError):
         decode(payload)
 
 
 @pytest.mark.parametrize("tag", [*range(64), 100, 256, 258, 260, 261, 1004, 43000, 55799, 2**32])
-def test_a_tag_is_refused(tag: int) -> None:
+def test_a_cbor_tag_is_refused(tag: int) -> None:
     head = b"\xdb" + tag.to_bytes(8, "big") if tag >= 2**32 else b"\xda" + tag.to_bytes(4, "big")
     with pytest.raises(ProtocolError, match="tag"):
         decode(head + b"\x61x")
 
 
-def test_the_error_says_what_is_wrong() -> None:
+def test_a_decode_error_names_the_expected_type_and_the_position() -> None:
     with pytest.raises(ProtocolError, match=r"Expected `int`, got `str` - at `\$\[1\]`"):
         decode(cbor2.dumps([5, "1", 7, 8, True, False]))
 

@@ -63,7 +63,7 @@ async def test_a_node_with_weaker_security_is_kept_out_and_both_say_why(meet, gu
     assert n1.transport.foreign == n2.transport.foreign == {}, "neither may stop as if it had met another cluster"
 
 
-async def test_nodes_with_other_differences_connect_and_both_know_them(meet):
+async def test_nodes_with_tolerated_setting_differences_connect_and_both_report_them(meet):
     n1, n2 = await meet(
         secured(require_keys=True, allow_weaker_nodes=True), settings(ranking=RankingConfig(enabled=True))
     )
@@ -77,7 +77,7 @@ async def test_nodes_with_other_differences_connect_and_both_know_them(meet):
 
 
 @pytest.mark.parametrize("guard", GUARDS)
-def test_the_rounds_of_the_manual_turn_a_guard_on_and_off_without_keeping_a_node_out(guard):
+def test_the_documented_rolling_change_of_a_security_setting_locks_out_no_node(guard):
     off, changing, on = secured(), secured(**{guard: True}, allow_weaker_nodes=True), secured(**{guard: True})
     nodes = dict.fromkeys(("n1", "n2", "n3"), off)
     for wanted in (changing, on, changing, off):
@@ -87,7 +87,7 @@ def test_the_rounds_of_the_manual_turn_a_guard_on_and_off_without_keeping_a_node
             assert bool(differences(nodes)) == (restarted != "n3")
 
 
-async def test_an_older_release_is_let_in_until_the_feature_level_needs_one_that_tells_its_settings(start_node):  # noqa: F811
+async def test_an_older_release_is_admitted_until_the_feature_level_requires_sharing_settings(start_node):  # noqa: F811
     n2 = await start_node("n2", {"n1": NOWHERE}, settings=secured(require_keys=True))
     n2.transport._feature_level = lambda: SETTINGS_LEVEL - 1
     older = await Stranger.connect(n2)
@@ -105,14 +105,14 @@ async def test_an_older_release_is_let_in_until_the_feature_level_needs_one_that
     await older.expect_end()
 
 
-async def test_an_inquiry_is_answered_and_is_not_taken_for_a_weaker_node(start_node):  # noqa: F811
+async def test_an_identity_probe_is_answered_and_not_refused_for_weaker_security(start_node):  # noqa: F811
     n2 = await start_node("n2", {"n1": NOWHERE}, settings=secured(require_keys=True))
     n2.transport._feature_level = lambda: SETTINGS_LEVEL
     greeting = await asyncio.to_thread(inquire, Identity(CLUSTER, "n1"), "n2", (HOST, n2.transport.listen_port), None)
     assert (greeting.hello.node_id, n2.transport.kept_out) == ("n2", {})
 
 
-def test_the_settings_of_a_door_are_compared_among_the_nodes_that_have_it():
+def test_gateway_settings_are_compared_only_among_nodes_that_enable_the_gateway():
     nodes = {
         "n1": settings(fix=FixConfig(enabled=True), binance=BinanceConfig(enabled=True, strict=True)),
         "n2": settings(fix=FixConfig(enabled=True, comp_id="OTHER", max_resent_age_s=30)),

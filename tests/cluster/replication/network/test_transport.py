@@ -232,7 +232,7 @@ async def test_a_taken_port_names_the_address_and_the_fix(start_node) -> None:
             await start_node("n1", {}, port=port)
 
 
-async def test_an_address_of_another_machine_names_the_fix() -> None:
+async def test_binding_a_nonlocal_address_fails_with_the_remedy() -> None:
     transport = Node("n1", {}).transport
     transport._listen_address = ("192.0.2.1", 7101)
     with pytest.raises(ConfigError, match=r"192\.0\.2\.1:7101.*Set peer_address of node n1"):
@@ -253,7 +253,7 @@ async def test_an_address_of_another_machine_names_the_fix() -> None:
         ({"protocol_version": OLDEST_PROTOCOL_VERSION - 1}, "run the same release"),
     ],
 )
-async def test_a_hello_that_does_not_fit_is_refused_with_the_reason(start_node, changes, reason) -> None:
+async def test_an_incompatible_hello_is_refused_with_the_reason(start_node, changes, reason) -> None:
     n2 = await start_node("n2", {"n1": NOWHERE, "n3": NOWHERE}, start=7)
     with capture_logs() as logs:
         stranger = await Stranger.connect(n2)
@@ -282,7 +282,7 @@ async def test_nodes_of_two_clusters_do_not_connect_and_both_say_why(start_node)
     assert leftover.told == []
 
 
-async def test_of_two_processes_of_one_node_only_the_later_one_is_let_in(start_node) -> None:
+async def test_if_a_node_runs_twice_only_the_newer_process_is_admitted(start_node) -> None:
     n2 = await start_node("n2", {"n1": NOWHERE})
     peers = {"n2": (HOST, n2.transport.listen_port)}
     await start_node("n1", peers, start=7)
@@ -301,21 +301,21 @@ async def test_a_node_with_a_cluster_id_keeps_out_a_release_without_ids(start_no
     await stranger.expect_end()
 
 
-async def test_an_empty_node_lets_in_a_node_with_a_log_that_its_configuration_does_not_name(start_node) -> None:
+async def test_an_empty_node_admits_an_unconfigured_peer_that_has_a_log(start_node) -> None:
     n1 = await start_node("n1", {})
     n4 = await start_node("n4", {}, start=7, limits=TransportLimits(wait_to_be_dialled_s=0.02))
     n4.transport.set_peers({"n1": ((HOST, n1.transport.listen_port),)})
     await until(lambda: n1.transport.connected == ("n4",))
 
 
-async def test_the_addresses_of_a_peer_are_tried_in_turn(start_node) -> None:
+async def test_the_next_address_of_a_peer_is_tried_if_the_first_fails(start_node) -> None:
     n2 = await start_node("n2", {"n1": NOWHERE})
     n1 = await start_node("n1", {})
     n1.transport.set_peers({"n2": (NOWHERE, (HOST, n2.transport.listen_port))})
     await until(lambda: n1.transport.connected == ("n2",))
 
 
-async def test_an_inquiry_learns_the_cluster_of_a_node_and_disturbs_no_connection(start_node) -> None:
+async def test_an_identity_probe_returns_the_cluster_id_without_disturbing_connections(start_node) -> None:
     notice = ClusterNotice(Binding("a" * 32, 3), 10)
     n2 = await start_node("n2", {"n1": NOWHERE}, start=7, notice=notice)
     address = (HOST, n2.transport.listen_port)
@@ -357,7 +357,7 @@ async def test_a_node_of_an_earlier_release_is_kept_out_when_the_feature_level_i
 
 
 @pytest.mark.interpreted
-async def test_a_refusal_for_another_reason_is_not_tried_again_in_older_versions(start_node, monkeypatch) -> None:
+async def test_a_refusal_unrelated_to_the_version_causes_no_protocol_downgrade(start_node, monkeypatch) -> None:
     n2 = await start_node("n2", {"n1": NOWHERE})
     versions = []
 
@@ -434,7 +434,9 @@ def logs_of(logs: list[dict], event: str) -> list[dict]:
         ("a stale connection's frame", encode_frame(99, encode(TermNotice(1)))),
     ],
 )
-async def test_what_is_no_hello_is_cut_off_at_once(start_node, what: str, data: bytes) -> None:
+async def test_a_connection_that_does_not_start_with_a_hello_is_closed_at_once(
+    start_node, what: str, data: bytes
+) -> None:
     n2 = await start_node("n2", {"n1": NOWHERE}, limits=TransportLimits(handshake_timeout_s=60))
     stranger = await Stranger.connect(n2)
     stranger.writer.write(data)
@@ -443,7 +445,7 @@ async def test_what_is_no_hello_is_cut_off_at_once(start_node, what: str, data: 
 
 
 @pytest.mark.parametrize("sent", [b"", encode_frame(0, b"never complete")[:7]])
-async def test_a_stranger_that_stays_silent_is_cut_off(start_node, sent: bytes) -> None:
+async def test_a_silent_connection_is_closed_at_the_handshake_timeout(start_node, sent: bytes) -> None:
     n2 = await start_node("n2", {"n1": NOWHERE}, limits=TransportLimits(handshake_timeout_s=0.2))
     with capture_logs() as logs:
         stranger = await Stranger.connect(n2)
@@ -461,7 +463,7 @@ async def test_a_hello_alone_does_not_connect(start_node) -> None:
     assert n2.told == []
 
 
-async def test_idle_strangers_do_not_keep_a_peer_out(start_node) -> None:
+async def test_idle_unidentified_connections_do_not_lock_out_a_peer(start_node) -> None:
     limits = TransportLimits(handshake_timeout_s=60)
     n2 = await start_node("n2", {"n1": NOWHERE}, limits=limits)
     with capture_logs() as logs:
@@ -487,7 +489,7 @@ async def test_ten_thousand_messages_arrive_in_order(start_node) -> None:
     assert n1.messages == n2.messages == [TermNotice(number) for number in range(10_000)]
 
 
-async def test_a_message_for_several_peers_is_encoded_once_and_another_is_another(start_node, monkeypatch) -> None:
+async def test_consecutive_sends_of_the_same_message_object_encode_it_once(start_node, monkeypatch) -> None:
     encoded: list[Message] = []
 
     def encode_and_note(message: Message) -> bytes:
@@ -504,7 +506,7 @@ async def test_a_message_for_several_peers_is_encoded_once_and_another_is_anothe
     await until(lambda: n2.messages == [message, message, equal, message], "all four")
 
 
-async def test_what_is_flushed_leaves_before_the_turn_of_the_loop_is_over(start_node) -> None:
+async def test_flush_sends_messages_without_waiting_for_the_event_loop(start_node) -> None:
     n1, n2 = await start_pair(start_node)
     receiving = n2.transport._established["n1"]._transport.get_extra_info("socket")
     assert n1.transport.send("n2", TermNotice(1))
@@ -526,7 +528,7 @@ async def test_a_message_as_large_as_allowed_arrives(start_node) -> None:
         n1.transport.send("n2", AppendEntries(5, 0, 0, 0, ((5, bytes(8 * 2**20 - overhead + 1)),)))
 
 
-async def test_sending_to_a_peer_that_is_not_connected_says_so(start_node) -> None:
+async def test_sending_to_a_disconnected_peer_returns_false(start_node) -> None:
     n1 = await start_node("n1", {"n2": NOWHERE})
     assert n1.transport.send("n2", TermNotice(1)) is False
     assert n1.transport.send_many(("n2",), TermNotice(1)) == ()
@@ -589,7 +591,7 @@ async def test_a_peer_that_breaks_the_protocol_is_cut_off_and_may_come_again(sta
     again.writer.close()
 
 
-async def test_a_protocol_error_of_the_node_ends_that_connection_and_it_is_made_anew(start_node) -> None:
+async def test_a_protocol_error_in_the_message_handler_causes_a_reconnect(start_node) -> None:
     n1, n2 = await start_pair(start_node)
 
     def refuse(_peer: str, _message: Message) -> None:
@@ -603,7 +605,7 @@ async def test_a_protocol_error_of_the_node_ends_that_connection_and_it_is_made_
 
 
 @pytest.mark.parametrize("error", [AssertionError("a bug"), OSError("disk full")])
-async def test_any_other_error_of_the_node_reaches_the_loops_exception_handler(start_node, error: Exception) -> None:
+async def test_an_unexpected_handler_error_reaches_the_loops_exception_handler(start_node, error: Exception) -> None:
     n1, n2 = await start_pair(start_node)
     seen: list[object] = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: seen.append(context["exception"]))
@@ -657,7 +659,7 @@ async def test_a_peer_that_dies_is_redialled_until_it_is_back(start_node) -> Non
     assert n1.told == [("connected", "n2"), ("disconnected", "n2")] * 3
 
 
-async def test_what_was_sent_before_a_stop_arrives(start_node) -> None:
+async def test_messages_sent_before_a_stop_are_delivered(start_node) -> None:
     n1, n2 = await start_pair(start_node)
     for number in range(1000):
         n1.transport.send("n2", TermNotice(number))
@@ -667,7 +669,7 @@ async def test_what_was_sent_before_a_stop_arrives(start_node) -> None:
     assert n1.told == [("connected", "n2"), ("disconnected", "n2")]
 
 
-async def test_a_connection_that_comes_about_while_its_dialler_gives_up_does_not_hold_up_the_stop() -> None:
+async def test_a_connection_that_opens_as_its_dial_is_canceled_does_not_block_shutdown() -> None:
     """uvloop closes such a connection and tells nobody."""
     async with await asyncio.get_running_loop().create_server(asyncio.Protocol, HOST, 0) as server:
         node = Node("n1", {"n2": server.sockets[0].getsockname()[:2]})
@@ -687,7 +689,7 @@ async def test_a_connection_that_comes_about_while_its_dialler_gives_up_does_not
             await node.transport.stop()
 
 
-async def test_a_quiet_connection_stays(start_node) -> None:
+async def test_an_idle_connection_stays_open(start_node) -> None:
     n1, n2 = await start_pair(start_node, idle_timeout_s=0.1)
     loop = asyncio.get_running_loop()
     end_s = loop.time() + 1.0  # Ten times what would close it.
@@ -696,7 +698,7 @@ async def test_a_quiet_connection_stays(start_node) -> None:
     assert n2.told == [("connected", "n1")]
 
 
-async def test_a_connection_stays_when_both_ends_stand_still(start_node) -> None:
+async def test_a_connection_survives_a_pause_of_both_ends(start_node) -> None:
     n1, n2 = await start_pair(start_node, idle_timeout_s=0.1)
     time.sleep(0.25)  # noqa: ASYNC251 - as in a long entry
     n1.transport.send("n2", TermNotice(1))
@@ -746,7 +748,7 @@ async def test_a_link_that_refuses_is_redialled(start_node) -> None:
 # Nodes that come and go.
 
 
-async def test_a_node_that_is_added_is_connected_and_one_that_is_removed_is_left_alone(start_node) -> None:
+async def test_an_added_peer_is_dialled_and_a_removed_peer_is_not_redialled(start_node) -> None:
     n2 = await start_node("n2", {"n1": NOWHERE})
     n3 = await start_node("n3", {"n1": NOWHERE})
     n1 = await start_node("n1", {"n2": (HOST, n2.transport.listen_port)})
@@ -760,7 +762,7 @@ async def test_a_node_that_is_added_is_connected_and_one_that_is_removed_is_left
     assert set(n1.transport._diallers) == {"n3"}
 
 
-async def test_a_node_that_only_the_newer_log_names_is_let_in(start_node) -> None:
+async def test_a_peer_added_in_entries_that_this_node_lacks_is_admitted(start_node) -> None:
     n2 = await start_node("n2", {"n1": NOWHERE})
     n2.transport.set_peers({"n1": (NOWHERE,)})
     n4 = await start_node("n4", {})
@@ -770,7 +772,7 @@ async def test_a_node_that_only_the_newer_log_names_is_let_in(start_node) -> Non
     await until(lambda: n4.messages == [TermNotice(1)])
 
 
-async def test_a_node_whose_new_address_the_other_does_not_know_dials_itself(start_node) -> None:
+async def test_a_node_dials_out_if_its_peer_does_not_know_its_new_address(start_node) -> None:
     limits = TransportLimits(wait_to_be_dialled_s=0.02)
     n1 = await start_node("n1", {"n2": NOWHERE}, limits=limits)
     n2 = await start_node("n2", {}, limits=limits)
@@ -807,7 +809,7 @@ async def test_nodes_that_dial_each_other_at_once_end_with_one_connection(start_
 
 
 @pytest.mark.parametrize("is_smaller_first", [True, False])
-async def test_of_two_connections_that_cross_both_ends_keep_the_one_that_the_smaller_id_dialled(
+async def test_after_simultaneous_dials_both_ends_keep_the_connection_from_the_smaller_id(
     start_node, is_smaller_first
 ) -> None:
     """If each end kept the one that it saw last, they could close both."""
@@ -827,7 +829,7 @@ async def test_of_two_connections_that_cross_both_ends_keep_the_one_that_the_sma
         of_n1.writer.close()
 
 
-async def test_nodes_that_nobody_knows_are_let_in_up_to_a_limit(start_node) -> None:
+async def test_unknown_nodes_are_admitted_up_to_a_limit(start_node) -> None:
     n2 = await start_node("n2", {}, limits=TransportLimits(max_unknown_nodes=1))
     n2.transport.set_peers({"n1": (NOWHERE,)})
     known, unknown, one_too_many = [await Stranger.connect(n2) for _ in range(3)]
@@ -846,7 +848,7 @@ async def test_nodes_that_nobody_knows_are_let_in_up_to_a_limit(start_node) -> N
 # The loop of production.
 
 
-def test_the_same_holds_on_uvloop() -> None:
+def test_the_transport_scenarios_also_pass_on_uvloop() -> None:
     uvloop = pytest.importorskip("uvloop", reason="uvloop is not made for this platform")
 
     async def scenario() -> None:
@@ -861,9 +863,9 @@ def test_the_same_holds_on_uvloop() -> None:
             await test_ten_thousand_messages_arrive_in_order(start)
             await test_a_message_as_large_as_allowed_arrives(start)
             await test_a_newer_connection_of_a_peer_replaces_the_older(start)
-            await test_any_other_error_of_the_node_reaches_the_loops_exception_handler(start, OSError("disk full"))
-            await test_what_was_sent_before_a_stop_arrives(start)
-            await test_a_connection_that_comes_about_while_its_dialler_gives_up_does_not_hold_up_the_stop()
+            await test_an_unexpected_handler_error_reaches_the_loops_exception_handler(start, OSError("disk full"))
+            await test_messages_sent_before_a_stop_are_delivered(start)
+            await test_a_connection_that_opens_as_its_dial_is_canceled_does_not_block_shutdown()
             await test_a_cut_link_is_noticed_and_heals(start, "both")
 
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:

@@ -32,7 +32,7 @@ FAULTS = (
         "acknowledgements of a pipeline set the leader back; what it sends again truncates what is committed",
         ("stock_replication.pipelined_acknowledgements", "stock_replication.slow_round_trip"),
         (
-            f"{_HERE}/test_replication.py::TestPipelinedAcknowledgements::test_raftbook_keeps_it",
+            f"{_HERE}/test_replication.py::TestPipelinedAcknowledgements::test_raftbook_keeps_acknowledged_entries_with_pipelined_appends",
             "cluster/replication/test_guard.py::test_a_heartbeat_verifies_its_previous_entry_and_no_more",
             f"{_RAFT_NODE}::TestReplication::test_late_and_repeated_acknowledgements_change_nothing",
         ),
@@ -42,7 +42,7 @@ FAULTS = (
         "a message of the snapshot path commits a tail that nobody compared",
         ("stock_replication.snapshot_path",),
         (
-            f"{_HERE}/test_replication.py::TestSnapshotPath::test_raftbook_replaces_them",
+            f"{_HERE}/test_replication.py::TestSnapshotPath::test_raftbook_replaces_an_old_leaders_uncommitted_entries_with_a_snapshot",
             f"{_HERE}/test_replication.py::TestSnapshotPath::test_a_heartbeat_without_a_previous_entry_commits_nothing",
         ),
     ),
@@ -51,7 +51,7 @@ FAULTS = (
         "acknowledgements carry no term",
         ("stock_replication.stale_acknowledgements",),
         (
-            f"{_HERE}/test_replication.py::TestStaleAcknowledgements::test_raftbook_does_not",
+            f"{_HERE}/test_replication.py::TestStaleAcknowledgements::test_raftbook_ignores_acknowledgements_of_an_earlier_term",
             "cluster/replication/network/test_frames.py::test_a_frame_of_another_connection_is_refused",
         ),
     ),
@@ -60,10 +60,10 @@ FAULTS = (
         "nothing is ever synced",
         ("stock_storage.no_sync",),
         (
-            f"{_HERE}/test_storage.py::TestNoSync::test_raftbook_has_it_when_all_lose_their_power_at_once",
+            f"{_HERE}/test_storage.py::TestNoSync::test_raftbook_keeps_a_committed_entry_when_all_nodes_lose_power",
             f"{_RAFT_NODE}::TestReplication::test_nothing_is_committed_while_the_disks_of_a_majority_stall",
             f"{_RAFT_NODE}::TestReplication::test_nothing_is_committed_while_the_leaders_own_disk_stalls",
-            "cluster/replication/storage/test_disk.py::test_only_fsync_syncs",
+            "cluster/replication/storage/test_disk.py::test_the_disk_syncs_only_with_durability_fsync",
         ),
     ),
     Fault(
@@ -72,14 +72,16 @@ FAULTS = (
         ("stock_storage.torn_meta_file",),
         (
             f"{_HERE}/test_storage.py::TestTornVote::test_raftbook_remembers_a_vote_that_it_gave",
-            f"{_LOG}::test_the_last_segment_cut_anywhere_gives_a_state_that_once_was",
+            f"{_LOG}::test_truncating_the_last_segment_anywhere_recovers_an_earlier_state",
         ),
     ),
     Fault(
         6,
         "the commit index exceeds the log after a loss of power, and a leader commits alone",
         ("stock_replication.commit_index_past_log",),
-        (f"{_HERE}/test_replication.py::TestCommitIndexPastTheLog::test_raftbook_commits_nothing_alone",),
+        (
+            f"{_HERE}/test_replication.py::TestCommitIndexPastTheLog::test_raftbook_commits_nothing_on_an_isolated_restarted_leader",
+        ),
     ),
     Fault(
         7,
@@ -95,15 +97,15 @@ FAULTS = (
         7,
         "offsets have 32 bits: behind 4 GiB orders are executed and not kept",
         ("stock_storage.beyond_4_gib",),
-        (f"{_LOG}::test_many_segments_are_one_log",),
+        (f"{_LOG}::test_a_log_is_recovered_across_many_segments",),
     ),
     Fault(
         8,
         "compaction rewrites the journal in place; a kill meanwhile loses what was acknowledged",
         ("stock_storage.killed_while_compacting",),
         (
-            f"{_HERE}/test_storage.py::TestCompaction::test_raftbook_loses_nothing_wherever_it_is_killed",
-            "cluster/replication/storage/test_write_ahead_log_crashes.py::test_power_fails_after_every_single_operation",
+            f"{_HERE}/test_storage.py::TestCompaction::test_raftbook_loses_nothing_if_killed_at_any_point_of_compaction",
+            "cluster/replication/storage/test_write_ahead_log_crashes.py::test_durable_records_survive_power_loss_after_every_disk_operation",
             "system/test_catch_up.py::test_all_nodes_are_killed_while_they_compact_and_restarted_from_their_snapshots",
         ),
     ),
@@ -112,8 +114,8 @@ FAULTS = (
         "a full disk is a SIGBUS, or memory ahead of the file",
         ("stock_storage.full_disks_of_followers", "stock_storage.full_disk_of_memory_map"),
         (
-            f"{_HERE}/test_storage.py::TestFullDisk::test_raftbook_promises_nothing_that_the_disk_did_not_take",
-            "cluster/replication/storage/test_disk.py::test_a_full_disk_says_so",
+            f"{_HERE}/test_storage.py::TestFullDisk::test_raftbook_never_reports_a_failed_write_as_durable",
+            "cluster/replication/storage/test_disk.py::test_a_write_to_a_full_disk_advises_freeing_space",
             "cluster/node/test_storage.py::TestLogWriter::test_a_disk_that_fails_halts_the_node",
         ),
     ),
@@ -122,8 +124,8 @@ FAULTS = (
         "a snapshot that does not load is answered with success",
         ("stock_replication.bad_snapshot",),
         (
-            f"{_HERE}/test_replication.py::TestBadSnapshot::test_raftbook_gives_it_up_and_changes_nothing",
-            "cluster/replication/test_snapshot_transfer.py::test_a_whole_with_another_digest_is_dropped",
+            f"{_HERE}/test_replication.py::TestBadSnapshot::test_raftbook_discards_a_damaged_snapshot_and_keeps_its_state",
+            "cluster/replication/test_snapshot_transfer.py::test_an_assembled_snapshot_with_a_wrong_digest_is_dropped",
         ),
     ),
     Fault(
@@ -131,7 +133,7 @@ FAULTS = (
         "after an exception a command is executed twice, or for ever",
         ("stock_commands.raising_callback", "stock_commands.raising_command"),
         (
-            f"{_HERE}/test_commands.py::TestExceptions::test_raftbook_hands_it_to_whoever_drives_the_node",
+            f"{_HERE}/test_commands.py::TestExceptions::test_raftbook_propagates_an_exception_from_applying_an_entry",
             "serving/process/test_runner.py::test_an_exception_in_a_callback_halts_the_node",
         ),
     ),
@@ -139,14 +141,14 @@ FAULTS = (
         12,
         "the answer to a request of an earlier process is taken for that to a new one",
         ("stock_commands.late_reply",),
-        (f"{_HERE}/test_commands.py::TestAnswers::test_raftbook_answers_only_what_was_executed",),
+        (f"{_HERE}/test_commands.py::TestAnswers::test_raftbook_answers_a_request_only_after_executing_it",),
     ),
     Fault(
         12,
         "a command is said to have failed, and is executed",
         ("stock_commands.failure_of_what_is_executed",),
         (
-            f"{_HERE}/test_commands.py::TestAnswers::test_raftbook_says_what_became_of_it_whoever_leads",
+            f"{_HERE}/test_commands.py::TestAnswers::test_raftbook_reports_a_commands_outcome_across_a_leader_change",
             f"{_FAILOVER}::test_orders_whose_node_dies_before_it_answers_are_executed_once",
         ),
     ),
@@ -154,14 +156,14 @@ FAULTS = (
         12,
         "what a snapshot covers is never answered",
         ("stock_commands.callback_lost_over_snapshot",),
-        ("cluster/node/test_publisher.py::test_a_snapshot_wakes_those_whose_executions_it_covers",),
+        ("cluster/node/test_publisher.py::test_a_snapshot_wakes_the_waiters_for_the_submissions_it_covers",),
     ),
     Fault(
         12,
         "a command that could not be sent is forgotten",
         ("stock_commands.failed_send",),
         (
-            f"{_HERE}/test_commands.py::TestAnswers::test_raftbook_sends_it_when_the_connection_is_back",
+            f"{_HERE}/test_commands.py::TestAnswers::test_raftbook_sends_a_pending_command_after_reconnecting",
             f"{_PARTITIONS}::test_orders_wait_at_a_follower_that_is_cut_off_and_are_judged_when_it_is_back",
         ),
     ),
@@ -170,10 +172,10 @@ FAULTS = (
         "bytes of strangers and of every file are unpickled, and so may run anything",
         ("stock_sockets.unpickled",),
         (
-            f"{_HERE}/test_sockets.py::TestPickle::test_to_raftbook_a_pickle_in_the_log_is_bytes_like_any_other",
-            f"{_HERE}/test_sockets.py::TestPickle::test_an_entry_of_every_kind_that_the_core_knows_is_passed_over_or_handed_on",
+            f"{_HERE}/test_sockets.py::TestPickle::test_raftbook_treats_a_pickle_in_the_log_as_opaque_bytes",
+            f"{_HERE}/test_sockets.py::TestPickle::test_every_pysyncobj_entry_type_is_skipped_or_applied_as_opaque_bytes",
             f"{_HERE}/test_sockets.py::TestPickle::test_nothing_of_raftbook_unpickles_or_evaluates",
-            f"{_TRANSPORT}::test_what_is_no_hello_is_cut_off_at_once",
+            f"{_TRANSPORT}::test_a_connection_that_does_not_start_with_a_hello_is_closed_at_once",
             "cluster/replication/network/test_messages.py::test_any_bytes_give_a_message_or_a_protocol_error",
         ),
     ),
@@ -183,7 +185,7 @@ FAULTS = (
         ("stock_sockets.self_declared_peer", "stock_sockets.served_strangers"),
         (
             "cluster/replication/network/test_transport_tls.py::test_a_node_without_its_certificate_is_refused",
-            f"{_TRANSPORT}::test_a_hello_that_does_not_fit_is_refused_with_the_reason",
+            f"{_TRANSPORT}::test_an_incompatible_hello_is_refused_with_the_reason",
             f"{_TRANSPORT}::test_a_hello_alone_does_not_connect",
         ),
     ),
@@ -192,8 +194,8 @@ FAULTS = (
         "idle connections never expire",
         ("stock_sockets.idle_connections",),
         (
-            f"{_TRANSPORT}::test_a_stranger_that_stays_silent_is_cut_off",
-            f"{_TRANSPORT}::test_idle_strangers_do_not_keep_a_peer_out",
+            f"{_TRANSPORT}::test_a_silent_connection_is_closed_at_the_handshake_timeout",
+            f"{_TRANSPORT}::test_idle_unidentified_connections_do_not_lock_out_a_peer",
         ),
     ),
     Fault(
@@ -201,7 +203,7 @@ FAULTS = (
         "without a file descriptor left the node stops to listen, for good",
         ("stock_sockets.no_descriptor_left",),
         (
-            f"{_HERE}/test_sockets.py::TestConnections::test_raftbook_listens_on",
+            f"{_HERE}/test_sockets.py::TestConnections::test_raftbook_keeps_listening_after_running_out_of_descriptors",
             "serving/process/test_runner.py::test_a_listener_that_is_out_of_descriptors_does_not",
         ),
     ),
@@ -209,16 +211,14 @@ FAULTS = (
         16,
         "any number of members is added at once, before any of them is committed",
         ("stock_elections.four_adds_at_once",),
-        (
-            f"{_HERE}/test_elections.py::TestMembers::test_raftbooks_are_those_of_its_configuration_whatever_the_log_says",
-        ),
+        (f"{_HERE}/test_elections.py::TestMembers::test_raftbook_ignores_pysyncobj_membership_entries_in_the_log",),
     ),
     Fault(
         17,
         "votes are counted as they come, whoever they are of",
         ("stock_elections.vote_counted_twice",),
         (
-            f"{_RAFT_NODE}::TestElections::test_a_vote_counts_once",
+            f"{_RAFT_NODE}::TestElections::test_a_duplicate_vote_counts_only_once",
             "cluster/replication/test_raft_node_snapshots.py::test_a_ballot_counts_each_voter_once_and_only_for_its_term",
         ),
     ),
@@ -227,8 +227,8 @@ FAULTS = (
         "who comes back with a higher term unseats a leader whose majority was never in doubt",
         ("stock_elections.rejoining_minority",),
         (
-            f"{_HERE}/test_elections.py::TestRejoining::test_raftbooks_leads_on",
-            "cluster/replication/test_leadership.py::TestComingBack::test_one_that_lost_its_connection_to_the_leader_alone_unseats_nobody",
+            f"{_HERE}/test_elections.py::TestRejoining::test_raftbook_keeps_its_leader_when_a_minority_rejoins",
+            "cluster/replication/test_leadership.py::TestComingBack::test_a_follower_cut_off_from_only_the_leader_does_not_unseat_it",
         ),
     ),
     Fault(
@@ -236,7 +236,7 @@ FAULTS = (
         "a leader that is cut off goes on as one for half a minute, and what is read there is out of date",
         ("stock_elections.two_leaders",),
         (
-            f"{_HERE}/test_elections.py::TestTwoLeaders::test_raftbooks_leads_no_longer_than_its_fallback_timeout",
+            f"{_HERE}/test_elections.py::TestTwoLeaders::test_a_partitioned_raftbook_leader_steps_down_within_the_fallback_timeout",
             f"{_PARTITIONS}::test_reads_in_a_minority_are_local_or_refused_and_right_in_the_majority",
         ),
     ),
@@ -244,14 +244,14 @@ FAULTS = (
         19,
         "the last piece of a large entry is marked too early, and the follower fails on a healthy order",
         ("stock_replication.premature_finish",),
-        (f"{_HERE}/test_replication.py::TestLargeEntries::test_with_raftbook_it_arrives_whole",),
+        (f"{_HERE}/test_replication.py::TestLargeEntries::test_raftbook_replicates_large_entries_intact",),
     ),
     Fault(
         19,
         "for a follower that is far behind every send copies the whole log",
         ("stock_replication.whole_log_in_every_send",),
         (
-            f"{_HERE}/test_replication.py::TestFarBehind::test_raftbook_sends_bounded_pieces_within_a_window",
+            f"{_HERE}/test_replication.py::TestFarBehind::test_raftbook_sends_a_backlog_in_bounded_appends",
             "cluster/replication/test_journal.py::test_a_batch_is_as_long_as_its_limit_allows_and_never_empty",
         ),
     ),
@@ -259,7 +259,7 @@ FAULTS = (
         20,
         "all that is committed is executed in one tick, and heartbeats wait",
         ("stock_commands.long_replay",),
-        (f"{_HERE}/test_commands.py::TestLongReplay::test_raftbook_leaves_room_for_heartbeats",),
+        (f"{_HERE}/test_commands.py::TestLongReplay::test_raftbook_replays_in_slices_to_leave_time_for_heartbeats",),
     ),
     Fault(
         21,
@@ -271,6 +271,8 @@ FAULTS = (
         22,
         "while a dump is being written the leader sends empty messages until its clock stops it",
         ("stock_replication.empty_snapshot_messages",),
-        (f"{_HERE}/test_replication.py::TestSnapshotUnderWay::test_raftbook_sends_the_one_before",),
+        (
+            f"{_HERE}/test_replication.py::TestSnapshotUnderWay::test_raftbook_sends_the_previous_snapshot_while_writing_the_next",
+        ),
     ),
 )

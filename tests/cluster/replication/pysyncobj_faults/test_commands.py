@@ -33,17 +33,17 @@ def submit(node: SimulatedNode, symbol: str) -> list[Execution]:
 class TestExceptions:
     """Row 11: an exception while an entry is applied is logged, and the entry is applied once more."""
 
-    def test_stock_pysyncobj_executes_a_command_twice_whose_client_raises(self):
+    def test_stock_pysyncobj_executes_a_command_twice_if_its_callback_raises(self):
         outcome = run("stock_commands.raising_callback")
         assert outcome["errors"] == ["RuntimeError"]
         assert outcome["executed"] == ["pay 100", "pay 100"]
 
-    def test_stock_pysyncobj_executes_a_command_that_raises_for_ever(self):
+    def test_stock_pysyncobj_retries_a_raising_command_forever(self):
         outcome = run("stock_commands.raising_command")
         assert outcome["executed"].keys() == {"fail"}
         assert outcome["executed"]["fail"] > 50
 
-    def test_raftbook_hands_it_to_whoever_drives_the_node(self, monkeypatch):
+    def test_raftbook_propagates_an_exception_from_applying_an_entry(self, monkeypatch):
         with make_cluster(member_count=1) as cluster:
             (node,) = cluster.nodes.values()
             cluster.wait_for_leader()
@@ -56,13 +56,13 @@ class TestExceptions:
 class TestAnswers:
     """Row 12: who asks, and what he is told."""
 
-    def test_stock_pysyncobj_answers_a_request_of_a_process_with_the_success_of_its_predecessors(self):
+    def test_stock_pysyncobj_gives_a_restarted_process_the_reply_to_an_old_request(self):
         outcome = run("stock_commands.late_reply")
         assert outcome["lost_on_the_way"] == 1
         assert outcome["answers"] == ["SUCCESS"]
         assert outcome["executed"] == ["order of the old process"]
 
-    def test_raftbook_answers_only_what_was_executed(self):
+    def test_raftbook_answers_a_request_only_after_executing_it(self):
         def passes(sender: str, _receiver: str, message: Message) -> bool:
             return not (is_losing and sender == submitter.node_id and isinstance(message, IntakeDelta))
 
@@ -96,7 +96,7 @@ class TestAnswers:
         assert outcome["executed"] == [["pay 100", "pay 100"]] * 2
 
     @pytest.mark.parametrize("seed", range(5))
-    def test_raftbook_says_what_became_of_it_whoever_leads(self, seed):
+    def test_raftbook_reports_a_commands_outcome_across_a_leader_change(self, seed):
         with make_cluster(seed) as cluster:
             leader = cluster.settle()
             submitter = cluster.others(leader)[0]
@@ -110,7 +110,7 @@ class TestAnswers:
             cluster.settle()
             assert len(answers) == 1
 
-    def test_stock_pysyncobj_never_answers_what_comes_back_in_a_snapshot(self):
+    def test_stock_pysyncobj_never_answers_a_command_applied_through_a_snapshot(self):
         outcome = run("stock_commands.callback_lost_over_snapshot")
         assert outcome["executed"] == [True, True, True]
         assert outcome["answers"] == []
@@ -121,7 +121,7 @@ class TestAnswers:
         assert outcome["answers"] == []
         assert outcome["executed"] == []
 
-    def test_raftbook_sends_it_when_the_connection_is_back(self):
+    def test_raftbook_sends_a_pending_command_after_reconnecting(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             submitter = cluster.others(leader)[0]
@@ -136,12 +136,12 @@ class TestAnswers:
 class TestLongReplay:
     """Row 20: all that is committed is applied in one tick."""
 
-    def test_stock_pysyncobj_does_nothing_else_for_many_election_timeouts(self):
+    def test_stock_pysyncobj_blocks_for_many_election_timeouts_during_a_long_replay(self):
         outcome = run("stock_commands.long_replay")
         assert outcome["longest_tick_s"] > 5 * outcome["election_timeout_s"]
 
     @pytest.mark.interpreted
-    def test_raftbook_leaves_room_for_heartbeats(self):
+    def test_raftbook_replays_in_slices_to_leave_time_for_heartbeats(self):
         with make_cluster(member_count=1, raft=RaftSettings(apply_slice_s=0.02)) as cluster:
             (node,) = cluster.nodes.values()
             cluster.wait_for_leader()

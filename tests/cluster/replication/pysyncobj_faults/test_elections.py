@@ -16,14 +16,14 @@ pytestmark = pytest.mark.campaign
 class TestMembers:
     """Row 16: the check for one change of members at a time reads a field that nobody sets."""
 
-    def test_stock_pysyncobj_takes_four_at_once_and_has_no_majority_any_more(self):
+    def test_stock_pysyncobj_adds_four_members_at_once_and_loses_its_majority(self):
         outcome = run("stock_elections.four_adds_at_once")
         assert outcome["denied"] == []
         assert outcome["before_any_commit"]
         assert outcome["members"] == 7
         assert outcome["acknowledged"] == []
 
-    def test_raftbooks_are_those_of_its_configuration_whatever_the_log_says(self):
+    def test_raftbook_ignores_pysyncobj_membership_entries_in_the_log(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             peers = {node.node_id: node.raft._core._core.otherNodes for node in cluster.nodes.values()}
@@ -46,7 +46,7 @@ class TestMembers:
 class TestVotes:
     """Row 17: votes are counted as they come, and not by who they are of."""
 
-    def test_stock_pysyncobj_leads_by_one_vote_that_comes_twice(self):
+    def test_stock_pysyncobj_counts_a_duplicate_vote_twice(self):
         outcome = run("stock_elections.vote_counted_twice")
         assert outcome == {"vote": "response_vote", "voters": ["B"], "leads_after_each": [False, True, True]}
 
@@ -54,7 +54,7 @@ class TestVotes:
 class TestRejoining:
     """Row 17: who was cut off comes back with a higher term."""
 
-    def test_stock_pysyncobj_unseats_a_leader_whose_majority_was_never_in_doubt(self):
+    def test_stock_pysyncobj_lets_a_rejoining_minority_unseat_a_healthy_leader(self):
         outcome = run("stock_elections.rejoining_minority")
         assert outcome["led_all_along"]
         assert outcome["acknowledged"] == 10
@@ -62,7 +62,7 @@ class TestRejoining:
         assert outcome["unseated"]
 
     @pytest.mark.parametrize("seed", range(2))
-    def test_raftbooks_leads_on(self, seed):
+    def test_raftbook_keeps_its_leader_when_a_minority_rejoins(self, seed):
         with make_cluster(seed, member_count=5) as cluster:
             leader = cluster.settle()
             term = leader.raft.term
@@ -82,14 +82,14 @@ class TestRejoining:
 class TestTwoLeaders:
     """Row 18: a leader does not know for how long it is one."""
 
-    def test_stock_pysyncobjs_reads_what_is_out_of_date_for_half_a_minute(self):
+    def test_stock_pysyncobj_serves_stale_reads_from_a_partitioned_leader(self):
         outcome = run("stock_elections.two_leaders")
         assert outcome["is_another"]
         assert outcome["acknowledged"] == ["order"]
         assert outcome["read_at_old_leader"] == []
         assert outcome["seconds"] > 20
 
-    def test_raftbooks_leads_no_longer_than_its_fallback_timeout(self):
+    def test_a_partitioned_raftbook_leader_steps_down_within_the_fallback_timeout(self):
         with make_cluster() as cluster:
             old = cluster.settle()
             cluster.network.cut_off(old.node_id)

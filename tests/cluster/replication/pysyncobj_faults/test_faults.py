@@ -50,7 +50,7 @@ def has_test(test_id: str) -> bool:
     return bool(body) and names[-1].startswith("test_")
 
 
-def test_every_row_of_the_page_is_shown():
+def test_every_documented_fault_is_in_the_fault_table():
     _header, *rows = re.findall(r"^\| ([^|]+) \|", PAGE.read_text(encoding="utf-8"), re.MULTILINE)
     assert rows == [str(row) for row in sorted({fault.row for fault in FAULTS})]
     assert [fault.row for fault in FAULTS] == sorted(fault.row for fault in FAULTS)

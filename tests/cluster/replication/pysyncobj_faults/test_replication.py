@@ -18,13 +18,13 @@ class TestPipelinedAcknowledgements:
     @pytest.mark.parametrize(
         "scenario", ["stock_replication.pipelined_acknowledgements", "stock_replication.slow_round_trip"]
     )
-    def test_stock_pysyncobj_loses_what_it_acknowledged(self, scenario):
+    def test_stock_pysyncobj_loses_acknowledged_entries_with_pipelined_appends(self, scenario):
         outcome = run(scenario)
         assert set(outcome["acknowledged"]) - set(outcome["kept"])
 
     @pytest.mark.parametrize("round_trip_s", [0.001, 0.03, 0.2, 0.5])
     @pytest.mark.parametrize("seed", range(4))
-    def test_raftbook_keeps_it(self, seed, round_trip_s):
+    def test_raftbook_keeps_acknowledged_entries_with_pipelined_appends(self, seed, round_trip_s):
         raft = RaftSettings(append_limit_bytes=64 * 1024)
         with make_cluster(seed, raft=raft, delay_s=(round_trip_s / 4, round_trip_s)) as cluster:
             leader = cluster.settle()
@@ -44,12 +44,12 @@ class TestPipelinedAcknowledgements:
 class TestSnapshotPath:
     """Row 2: a message of the snapshot path raises the commit index over a tail that nobody compared."""
 
-    def test_stock_pysyncobj_acknowledges_orders_that_nobody_else_has(self):
+    def test_stock_pysyncobj_acknowledges_unreplicated_orders_on_the_snapshot_path(self):
         outcome = run("stock_replication.snapshot_path")
         assert outcome["acknowledged"]
         assert not set(outcome["acknowledged"]) & set(outcome["kept"])
 
-    def test_raftbook_replaces_them(self):
+    def test_raftbook_replaces_an_old_leaders_uncommitted_entries_with_a_snapshot(self):
         with make_cluster() as cluster:
             old = cluster.settle()
             cluster.network.cut_off(old.node_id)
@@ -81,12 +81,12 @@ class TestSnapshotPath:
 class TestStaleAcknowledgements:
     """Row 3: acknowledgements carry no term."""
 
-    def test_stock_pysyncobj_counts_those_of_an_earlier_term(self):
+    def test_stock_pysyncobj_counts_acknowledgements_of_an_earlier_term(self):
         outcome = run("stock_replication.stale_acknowledgements")
         assert outcome["acknowledged"]
         assert not outcome["kept"]
 
-    def test_raftbook_does_not(self):
+    def test_raftbook_ignores_acknowledgements_of_an_earlier_term(self):
         with make_cluster(member_count=5) as cluster:
             leader = cluster.settle()
             followers = cluster.others(leader)
@@ -110,7 +110,7 @@ class TestCommitIndexPastTheLog:
         assert not outcome["kept"]
 
     @pytest.mark.parametrize("seed", range(10))
-    def test_raftbook_commits_nothing_alone(self, seed):
+    def test_raftbook_commits_nothing_on_an_isolated_restarted_leader(self, seed):
         with make_cluster(seed) as cluster:
             leader = cluster.settle()
             for number in range(20):
@@ -129,14 +129,14 @@ class TestCommitIndexPastTheLog:
 class TestBadSnapshot:
     """Row 10: a snapshot that does not load is swallowed, and answered with success."""
 
-    def test_stock_pysyncobj_acknowledges_an_order_for_a_follower_that_could_not_load_it(self):
+    def test_stock_pysyncobj_counts_a_follower_that_failed_to_load_a_snapshot(self):
         outcome = run("stock_replication.bad_snapshot")
         assert outcome["damaged_snapshots"]
         assert outcome["claimed_beyond_the_leaders_log"]
         assert outcome["acknowledged"]
         assert not outcome["kept"]
 
-    def test_raftbook_gives_it_up_and_changes_nothing(self):
+    def test_raftbook_discards_a_damaged_snapshot_and_keeps_its_state(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             follower = cluster.others(leader)[0]
@@ -157,13 +157,13 @@ class TestBadSnapshot:
 class TestLargeEntries:
     """Row 19: which piece of a large entry is the last is asked of the wrong length."""
 
-    def test_stock_pysyncobj_fails_on_a_healthy_order(self):
+    def test_stock_pysyncobj_raises_errors_on_a_valid_large_entry(self):
         outcome = run("stock_replication.premature_finish")
         assert outcome["marks"][0] == "start"
         assert outcome["marks"].count("finish") > 1
         assert len(outcome["errors"]) == outcome["marks"].count("finish") - 1
 
-    def test_with_raftbook_it_arrives_whole(self):
+    def test_raftbook_replicates_large_entries_intact(self):
         with make_cluster(raft=RaftSettings(append_limit_bytes=64 * 1024)) as cluster:
             leader = cluster.settle()
             sizes = (65_535, 65_536, 65_537, 256_000, 500_000)
@@ -176,13 +176,13 @@ class TestLargeEntries:
 class TestFarBehind:
     """Row 19: for a follower that is far behind, every send copies the whole log from there on."""
 
-    def test_stock_pysyncobj_copies_all_of_it_again_and_again(self):
+    def test_stock_pysyncobj_copies_the_whole_backlog_for_every_send(self):
         outcome = run("stock_replication.whole_log_in_every_send")
         assert outcome["caught_up"]
         assert outcome["copied"][0] >= outcome["behind"]
         assert sum(outcome["copied"]) > 10 * outcome["behind"]
 
-    def test_raftbook_sends_bounded_pieces_within_a_window(self):
+    def test_raftbook_sends_a_backlog_in_bounded_appends(self):
         raft = RaftSettings(append_limit_bytes=1000, window_bytes=5000)
         with make_cluster(raft=raft) as cluster:
             leader = cluster.settle()
@@ -201,7 +201,7 @@ class TestFarBehind:
 class TestOrderOfSends:
     """Row 21: peers stand in a set, so the order of messages depends on the hash seed."""
 
-    def test_stock_pysyncobj_writes_in_another_order_under_another_hash_seed(self):
+    def test_stock_pysyncobj_sends_in_an_order_that_depends_on_the_hash_seed(self):
         orders = [tuple(run("stock_replication.order_of_sends", hash_seed=seed)["sent"]) for seed in range(4)]
         assert {frozenset(order) for order in orders} == {frozenset("BCDE")}
         assert len(set(orders)) > 1
@@ -210,12 +210,12 @@ class TestOrderOfSends:
 class TestSnapshotUnderWay:
     """Row 22: while a snapshot is being written, a leader has none to send to a follower that needs one."""
 
-    def test_stock_pysyncobj_sends_empty_messages_until_the_clock_stops_it(self):
+    def test_stock_pysyncobj_floods_empty_messages_while_writing_a_snapshot(self):
         outcome = run("stock_replication.empty_snapshot_messages")
         assert outcome["messages_of_one_tick"] == outcome["of_these_empty_snapshots"] > 1000
         assert outcome["tick_s"] > 0.1
 
-    def test_raftbook_sends_the_one_before(self):
+    def test_raftbook_sends_the_previous_snapshot_while_writing_the_next(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             follower = cluster.others(leader)[0]

@@ -27,18 +27,18 @@ class _Bomb:
 class TestPickle:
     """Row 13: bytes of strangers, of the log and of every other file are unpickled, and so may do anything."""
 
-    def test_stock_pysyncobj_runs_what_it_is_sent_and_what_it_reads(self):
+    def test_stock_pysyncobj_executes_pickles_from_the_network_and_from_disk(self):
         outcome = run("stock_sockets.unpickled")
         assert outcome["executed_from"] == ["connection", "dump", "log", "term and vote"]
 
-    def test_to_raftbook_a_pickle_in_the_log_is_bytes_like_any_other(self):
+    def test_raftbook_treats_a_pickle_in_the_log_as_opaque_bytes(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             bomb = pickle.dumps(_Bomb())
             cluster.wait_applied(leader.propose(bomb))
             assert all(entries_of(node) == [bomb] for node in cluster.nodes.values())
 
-    def test_an_entry_of_every_kind_that_the_core_knows_is_passed_over_or_handed_on(self):
+    def test_every_pysyncobj_entry_type_is_skipped_or_applied_as_opaque_bytes(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             follower = cluster.others(leader)[0]
@@ -74,11 +74,11 @@ class TestPickle:
 class TestStrangers:
     """Row 14: a node is who it says it is, and so is an administrator."""
 
-    def test_stock_pysyncobj_executes_the_order_of_a_stranger_who_says_that_he_leads(self):
+    def test_stock_pysyncobj_executes_an_order_from_an_unauthenticated_fake_leader(self):
         outcome = run("stock_sockets.self_declared_peer")
         assert outcome == {"believed": True, "leader": "localhost:9", "executed": ["forged order"]}
 
-    def test_stock_pysyncobj_shows_a_stranger_the_log_and_adds_a_member_at_his_wish(self):
+    def test_stock_pysyncobj_lets_a_stranger_read_the_log_and_add_a_member(self):
         outcome = run("stock_sockets.served_strangers")
         assert outcome["readers_saw"] >= 1
         assert outcome["members"] == ["localhost:9"]
@@ -88,11 +88,11 @@ class TestStrangers:
 class TestConnections:
     """Row 15: connections that nobody uses."""
 
-    def test_those_of_stock_pysyncobj_never_expire(self):
+    def test_stock_pysyncobj_never_closes_idle_connections(self):
         outcome = run("stock_sockets.idle_connections")
         assert outcome["kept"] == outcome["connections"]
 
-    def test_stock_pysyncobj_listens_no_more_once_it_had_no_descriptor_left(self):
+    def test_stock_pysyncobj_stops_listening_after_running_out_of_descriptors(self):
         outcome = run("stock_sockets.no_descriptor_left")
         assert outcome["accepted"] > 5
         assert outcome["left"] == 0
@@ -100,7 +100,7 @@ class TestConnections:
         assert outcome["ready"]
 
     @pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
-    def test_raftbook_listens_on(self, loop):
+    def test_raftbook_keeps_listening_after_running_out_of_descriptors(self, loop):
         command = [sys.executable, "-m", "tests.cluster.replication.pysyncobj_faults.flooded_transport", loop]
         result = subprocess.run(command, cwd=PROJECT_ROOT, capture_output=True, text=True, check=False, timeout=60)
         assert result.returncode == 0, result.stderr

@@ -18,7 +18,7 @@ pytestmark = pytest.mark.campaign
 class TestNoSync:
     """Row 4: nothing is ever synced."""
 
-    def test_stock_pysyncobj_acknowledges_what_is_on_nobodys_disk(self):
+    def test_stock_pysyncobj_acknowledges_entries_without_fsync(self):
         outcome = run("stock_storage.no_sync")
         # What is counted would be seen.
         assert outcome["control"] == {"fsync": 1, "fdatasync": 1, "flush": 1, "open": 1}
@@ -26,7 +26,7 @@ class TestNoSync:
         assert outcome["syncs"] == {}
 
     @pytest.mark.parametrize("seed", range(10))
-    def test_raftbook_has_it_when_all_lose_their_power_at_once(self, seed):
+    def test_raftbook_keeps_a_committed_entry_when_all_nodes_lose_power(self, seed):
         with make_cluster(seed) as cluster:
             leader = cluster.settle()
             index = leader.propose(b"order")
@@ -74,7 +74,7 @@ class TestTornVote:
 class TestFlippedBit:
     """Row 7: there is no checksum that anybody looks at."""
 
-    def test_stock_pysyncobj_executes_another_order_than_it_acknowledged(self):
+    def test_stock_pysyncobj_executes_a_corrupted_order_after_a_bit_flip(self):
         outcome = run("stock_storage.flipped_bit")
         assert outcome["acknowledged"] == ["sell 100 at 5000"]
         assert outcome["kept"] == ["sell 900 at 5000"]
@@ -87,7 +87,7 @@ class TestFlippedBit:
 class TestLargeLog:
     """Row 7: offsets have 32 bits."""
 
-    def test_stock_pysyncobj_executes_what_no_restart_finds(self):
+    def test_stock_pysyncobj_loses_executed_entries_beyond_4_gib_on_restart(self):
         outcome = run("stock_storage.beyond_4_gib")
         assert outcome["errors"] == ["error"]  # struct.error
         assert outcome["executed"] == ["small log", "large log 0", "large log 1", "large log 2"]
@@ -97,14 +97,14 @@ class TestLargeLog:
 class TestCompaction:
     """Row 8: compaction writes the journal anew in its place."""
 
-    def test_stock_pysyncobj_loses_what_it_acknowledged_when_it_is_killed_meanwhile(self):
+    def test_stock_pysyncobj_loses_acknowledged_entries_if_killed_during_compaction(self):
         outcome = run("stock_storage.killed_while_compacting")
         assert outcome["killed"]
         assert outcome["acknowledged"] == 2000
         assert outcome["kept"] < 1000
 
     @pytest.mark.parametrize("loses_power", [False, True])
-    def test_raftbook_loses_nothing_wherever_it_is_killed(self, loses_power):
+    def test_raftbook_loses_nothing_if_killed_at_any_point_of_compaction(self, loses_power):
         ended_by_itself = False
         crash_in = 0
         while not ended_by_itself:
@@ -131,20 +131,20 @@ class TestCompaction:
 class TestFullDisk:
     """Row 9: a journal that is a memory map of a sparse file, and memory that is ahead of it."""
 
-    def test_followers_of_stock_pysyncobj_acknowledge_what_their_disks_did_not_take(self):
+    def test_stock_pysyncobj_followers_acknowledge_entries_that_failed_to_write(self):
         outcome = run("stock_storage.full_disks_of_followers")
         assert "[Errno 27] File too large" in outcome["refused"]
         assert len(outcome["acknowledged"]) == 10
         assert len(outcome["kept"]) < 10
 
-    def test_stock_pysyncobj_dies_of_a_store_to_its_journal(self):
+    def test_stock_pysyncobj_dies_of_sigbus_on_a_full_disk(self):
         outcome = run("stock_storage.full_disk_of_memory_map")
         if "refusal" in outcome:
             pytest.skip(f"this machine gives no mount namespace, and so no small disk: {outcome['refusal']}")
         assert outcome["killed_by"] == "SIGBUS"
         assert outcome["acknowledged"] > 50
 
-    def test_raftbook_promises_nothing_that_the_disk_did_not_take(self, tmp_path):
+    def test_raftbook_never_reports_a_failed_write_as_durable(self, tmp_path):
         disk, identity = FileDisk(tmp_path), Identity("c", "n1")
         log, _recovered = WriteAheadLog.open(disk, identity)
         for index in range(1, 11):

@@ -25,7 +25,7 @@ def disk(tmp_path):
     disk.close()
 
 
-def test_what_is_appended_is_read(disk):
+def test_appended_bytes_are_read_back(disk):
     disk.create("a")
     disk.append("a", b"hello ")
     disk.append("a", b"world")
@@ -37,7 +37,7 @@ def test_what_is_appended_is_read(disk):
     assert disk.read("a", 6, 100) == b"world"
 
 
-def test_cut_then_append_goes_on_at_the_cut(disk):
+def test_an_append_after_truncation_continues_at_the_new_end(disk):
     disk.create("a")
     disk.append("a", b"0123456789")
     disk.truncate("a", 4)
@@ -57,7 +57,7 @@ def test_a_renamed_file_replaces_the_other_and_is_appended_to_under_its_new_name
     assert disk.read("b") == b""
 
 
-def test_files_are_their_owners_alone(disk, tmp_path):
+def test_files_and_folder_have_owner_only_permissions(disk, tmp_path):
     disk.create("a")
     disk.lock()
     folder = tmp_path / "data" / "n1"
@@ -66,7 +66,7 @@ def test_files_are_their_owners_alone(disk, tmp_path):
 
 
 @pytest.mark.parametrize("durability", ["fsync", "os"])
-def test_only_fsync_syncs(durability, tmp_path, monkeypatch):
+def test_the_disk_syncs_only_with_durability_fsync(durability, tmp_path, monkeypatch):
     needs_linux("fdatasync")
     calls = []
     monkeypatch.setattr(os, "fdatasync", lambda descriptor: calls.append("file"))
@@ -79,7 +79,7 @@ def test_only_fsync_syncs(durability, tmp_path, monkeypatch):
     disk.close()
 
 
-def test_a_folder_has_one_user(disk, tmp_path):
+def test_a_locked_folder_cannot_be_locked_again(disk, tmp_path):
     disk.lock()
     second = FileDisk(tmp_path / "data" / "n1")
     with pytest.raises(DataFolderError, match=rf"data/n1 is in use by another process \({os.getpid()}\).*--data-dir"):
@@ -90,7 +90,7 @@ def test_a_folder_has_one_user(disk, tmp_path):
     assert second.names() == []
 
 
-def test_a_child_that_outlives_its_parents_lock_does_not_hold_it(disk, tmp_path):
+def test_a_forked_child_does_not_keep_its_parents_folder_lock(disk, tmp_path):
     disk.lock()
     readable, writable = os.pipe()
     child_is_up, up = os.pipe()
@@ -113,14 +113,14 @@ def test_a_child_that_outlives_its_parents_lock_does_not_hold_it(disk, tmp_path)
     assert os.waitpid(child, 0)[1] == 0
 
 
-def test_a_full_disk_says_so(disk, tmp_path):
+def test_a_write_to_a_full_disk_advises_freeing_space(disk, tmp_path):
     needs_linux("/dev/full")
     (tmp_path / "data" / "n1" / "log").symlink_to("/dev/full")
     with pytest.raises(StorageError, match=r"cannot write .*/n1/log: No space left on device; free some space"):
         disk.append("log", b"x")
 
 
-def test_every_refusal_names_the_file(disk, tmp_path):
+def test_every_disk_error_names_the_file(disk, tmp_path):
     for refused in (
         lambda: disk.read("a"),
         lambda: disk.size("a"),
@@ -141,12 +141,12 @@ def test_every_refusal_names_the_file(disk, tmp_path):
 
 
 @pytest.mark.parametrize("name", ["../a", "/etc/passwd", "a/b"])
-def test_names_stay_in_the_folder(disk, name):
+def test_a_file_name_cannot_escape_the_folder(disk, name):
     with pytest.raises(AssertionError, match="plain file name"):
         disk.read(name)
 
 
-def test_free_space_is_told(disk):
+def test_the_disk_reports_its_free_space(disk):
     assert disk.free_bytes() > 0
 
 
@@ -193,7 +193,7 @@ def test_an_append_that_finds_no_room_leaves_the_file_as_it_was(small_disk):
 
 
 @pytest.mark.system
-def test_zeros_that_find_no_room_are_given_back_and_those_that_are_there_take_a_write_on_a_full_disk(small_disk):
+def test_failed_preallocation_is_undone_and_preallocated_space_is_writable_on_a_full_disk(small_disk):
     small_disk.reserve(MIB)
     small_disk.create("log")
     small_disk.append("log", b"before")
@@ -209,7 +209,7 @@ def test_zeros_that_find_no_room_are_given_back_and_those_that_are_there_take_a_
 
 
 @pytest.mark.system
-def test_on_a_full_disk_the_reserve_gives_up_what_an_append_needs(small_disk):
+def test_an_append_on_a_full_disk_takes_space_from_the_reserve(small_disk):
     small_disk.reserve(3 * MIB)
     assert small_disk.reserve_bytes() == 3 * MIB
     assert small_disk.free_bytes() <= SMALL_DISK_BYTES - 3 * MIB, "it takes up what it holds"
@@ -230,7 +230,7 @@ def test_on_a_full_disk_the_reserve_gives_up_what_an_append_needs(small_disk):
 
 
 @pytest.mark.system
-def test_the_reserve_is_taken_back_when_there_is_room_and_found_again_by_the_next_process(small_disk):
+def test_the_reserve_is_refilled_when_space_returns_and_survives_a_restart(small_disk):
     small_disk.reserve(2 * MIB)
     small_disk.create("log")
     ballast = fill(small_disk)
@@ -246,7 +246,7 @@ def test_the_reserve_is_taken_back_when_there_is_room_and_found_again_by_the_nex
     assert small_disk.free_bytes() >= SMALL_DISK_BYTES - 64 * 1024
 
 
-def test_a_copied_reserve_that_is_nothing_but_a_hole_counts_for_nothing(tmp_path):
+def test_a_sparse_reserve_file_counts_as_empty(tmp_path):
     with (tmp_path / "reserve").open("wb") as file:
         file.truncate(MIB)
     disk = FileDisk(tmp_path)
@@ -257,7 +257,7 @@ def test_a_copied_reserve_that_is_nothing_but_a_hole_counts_for_nothing(tmp_path
 
 @pytest.mark.parametrize("lacking", [errno.EOPNOTSUPP, errno.EINVAL])
 @pytest.mark.system
-def test_where_room_cannot_be_allocated_it_is_written(small_disk, monkeypatch, lacking):
+def test_the_reserve_is_written_out_if_fallocate_is_unsupported(small_disk, monkeypatch, lacking):
     def refuse(_descriptor, _offset, _size_bytes):
         raise OSError(lacking, os.strerror(lacking))
 
@@ -271,14 +271,14 @@ def test_where_room_cannot_be_allocated_it_is_written(small_disk, monkeypatch, l
         assert small_disk.free_bytes() >= SMALL_DISK_BYTES - 2 * MIB - 64 * 1024
 
 
-def test_neither_lock_nor_reserve_are_files_of_the_node(disk):
+def test_the_file_list_omits_the_lock_and_the_reserve(disk):
     disk.lock()
     disk.reserve(4096)
     assert disk.names() == []
 
 
 @pytest.mark.system
-def test_a_log_goes_on_from_the_reserve_and_opens_again_on_the_full_disk(small_disk):
+def test_a_log_on_a_full_disk_writes_from_the_reserve_and_can_be_reopened(small_disk):
     """What is on its way when the disk fills up is written; so are votes. Everything can be read afterwards."""
     identity = Identity("local-3", "n1")
     small_disk.lock()

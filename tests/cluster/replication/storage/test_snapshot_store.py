@@ -29,13 +29,13 @@ def write(store: SnapshotStore, index: int, body: bytes = BODY, term: int = 2) -
     return info
 
 
-def test_no_snapshot():
+def test_an_empty_store_has_no_latest_snapshot():
     assert SnapshotStore(SimulatedDisk(), N1).latest() is None
 
 
 @pytest.mark.parametrize("disk", [SimulatedDisk, FileDisk])
 @pytest.mark.parametrize("size", [0, 1, 3_000_000])
-def test_what_is_written_is_found_again(disk, size, tmp_path):
+def test_a_written_snapshot_is_read_back_after_reopening(disk, size, tmp_path):
     disk = disk(tmp_path) if disk is FileDisk else disk()
     body = Random(size).randbytes(size)
     info = write(SnapshotStore(disk, N1), 5, body)
@@ -47,7 +47,7 @@ def test_what_is_written_is_found_again(disk, size, tmp_path):
     assert store.read_chunk(info, size, 1000) == b""
 
 
-def test_the_newest_two_are_kept():
+def test_the_newest_two_snapshots_are_kept():
     disk = SimulatedDisk()
     store = SnapshotStore(disk, N1)
     first = write(store, 5)
@@ -59,7 +59,7 @@ def test_the_newest_two_are_kept():
         store.read_chunk(first, 0, 10)
 
 
-def test_a_loss_of_power_while_old_ones_are_removed_leaves_a_snapshot():
+def test_power_loss_while_pruning_old_snapshots_leaves_a_snapshot():
     """The newer ones have no durable name before the folder is synced."""
     for seed in range(60):
         disk = SimulatedDisk()
@@ -85,7 +85,7 @@ def test_half_written_files_are_removed():
     assert disk.names() == ["log.tmp"]
 
 
-def test_a_child_writes_and_the_parent_adopts(tmp_path):
+def test_the_parent_adopts_a_snapshot_written_by_a_forked_child(tmp_path):
     disk = FileDisk(tmp_path)
     store = SnapshotStore(disk, N1)
     write(store, 1)
@@ -102,7 +102,7 @@ def test_a_child_writes_and_the_parent_adopts(tmp_path):
 
 
 @pytest.mark.parametrize("seed", range(10))
-def test_power_fails_after_every_operation_of_a_write(seed):
+def test_power_loss_at_any_step_of_a_write_leaves_the_old_or_the_new_snapshot(seed):
     for operations in range(10):
         disk = SimulatedDisk()
         old = write(SnapshotStore(disk, N1), 5)
@@ -156,7 +156,7 @@ def test_a_header_with_a_right_checksum_and_wrong_fields_is_damage(header):
         SnapshotStore(disk, N1).latest()
 
 
-def test_a_damaged_newest_is_not_passed_over_but_the_older_is_named():
+def test_a_damaged_newest_snapshot_raises_an_error_that_names_the_older_snapshot():
     disk = SimulatedDisk()
     store = SnapshotStore(disk, N1)
     write(store, 5)
@@ -169,7 +169,7 @@ def test_a_damaged_newest_is_not_passed_over_but_the_older_is_named():
 
 
 @pytest.mark.parametrize(("held", "said"), [([], "there is no snapshot"), ([5], "the newest snapshot ends at entry 5")])
-def test_a_log_that_begins_behind_the_newest_snapshot_is_refused(held, said):
+def test_a_log_that_starts_after_the_newest_snapshot_is_refused(held, said):
     store = SnapshotStore(SimulatedDisk(), N1)
     for index in held:
         write(store, index)
@@ -193,7 +193,7 @@ def test_another_clusters_snapshot_is_refused():
         SnapshotStore(disk, Identity("prod", "n1")).latest()
 
 
-def test_a_snapshot_under_anothers_name_is_refused():
+def test_a_snapshot_with_the_wrong_file_name_is_refused():
     disk = SimulatedDisk()
     write(SnapshotStore(disk, N1), 5)
     disk.rename(FIVE, NINE)
@@ -201,7 +201,7 @@ def test_a_snapshot_under_anothers_name_is_refused():
         SnapshotStore(disk, N1).latest()
 
 
-def test_one_that_was_superseded_before_it_was_adopted_changes_nothing():
+def test_adopting_a_superseded_snapshot_changes_nothing():
     """Found by the simulator: two newer ones came from the leader while it waited to be adopted."""
     disk = SimulatedDisk()
     store = SnapshotStore(disk, N1)
@@ -215,7 +215,7 @@ def test_one_that_was_superseded_before_it_was_adopted_changes_nothing():
 
 
 @pytest.mark.parametrize("disk", [SimulatedDisk, FileDisk])
-def test_a_removal_that_is_asked_for_again_before_it_was_made_is_made_once(disk, tmp_path):
+def test_removing_a_snapshot_twice_is_harmless(disk, tmp_path):
     """The log writer's thread hangs in the disk while a node adopts its own snapshot and one from the leader."""
     store = SnapshotStore(disk(tmp_path) if disk is FileDisk else disk(), N1)
     removals = []
@@ -230,7 +230,7 @@ def test_a_removal_that_is_asked_for_again_before_it_was_made_is_made_once(disk,
 
 
 @pytest.mark.parametrize("disk", [SimulatedDisk, FileDisk])
-def test_one_that_nobody_accepted_is_void_after_a_restart(disk, tmp_path):
+def test_a_snapshot_that_was_never_accepted_is_deleted_on_restart(disk, tmp_path):
     disk = disk(tmp_path) if disk is FileDisk else disk()
     store = SnapshotStore(disk, N1)
     write(store, 5)
@@ -240,7 +240,7 @@ def test_one_that_nobody_accepted_is_void_after_a_restart(disk, tmp_path):
     assert disk.names() == [FIVE]
 
 
-def test_one_that_was_overtaken_before_it_was_accepted_goes():
+def test_a_snapshot_superseded_before_its_acceptance_is_deleted():
     disk = SimulatedDisk()
     store = SnapshotStore(disk, N1)
     store.write(5, 1, BODY)

@@ -37,7 +37,7 @@ def test_a_node_is_full_below_its_margin_and_has_space_again_an_eighth_above_it(
         assert space.has_space is has_space
 
 
-def test_a_node_whose_reserve_was_broken_into_is_full_however_much_is_free():
+def test_a_node_with_an_incomplete_reserve_counts_as_full_despite_free_space():
     space = FreeSpace("n1", MARGIN)
     assert space.has_whole_reserve
     assert space.measured(StorageFigures(1000 * MIB, MARGIN - 1))
@@ -64,29 +64,29 @@ class TestDiskWatch:
         assert watch.measure(0) == StorageFigures(84 * MIB, 16 * MIB)
         return disk, watch
 
-    def test_small_writes_are_measured_behind_once_they_are_a_good_part_of_the_margin(self):
+    def test_free_space_is_measured_once_small_writes_add_up_to_a_threshold(self):
         _disk, watch = self.make()
         step_bytes = MARGIN // 64
         measured = [log_bytes for log_bytes in range(0, 3 * step_bytes + 1, 1024) if written(watch, log_bytes)]
         assert measured == [step_bytes, 2 * step_bytes, 3 * step_bytes]
 
-    def test_a_large_write_is(self):
+    def test_free_space_is_measured_after_a_large_write(self):
         _disk, watch = self.make()
         assert written(watch, MIB) == StorageFigures(84 * MIB, 16 * MIB)
 
-    def test_a_log_that_was_compacted_is(self):
+    def test_free_space_is_measured_after_compaction(self):
         _disk, watch = self.make()
         written(watch, MIB)
         assert written(watch, 1024)
 
-    def test_a_write_that_needed_the_reserve_is_however_small(self):
+    def test_free_space_is_measured_after_any_write_that_used_the_reserve(self):
         disk, watch = self.make()
         disk.reserve(15 * MIB)
         disk.capacity_bytes = 15 * MIB
         assert written(watch, 1024) == StorageFigures(0, 15 * MIB)
         assert written(watch, 1024) is None
 
-    def test_the_next_write_is_where_somebody_asked_for_it(self):
+    def test_free_space_is_measured_after_the_next_write_on_request(self):
         _disk, watch = self.make()
         watch.is_due = True
         assert written(watch, 1024)
@@ -111,19 +111,19 @@ def test_the_reserve_is_taken_at_once_where_there_is_space():
         (32 * MIB, 16 * MIB),
     ],
 )
-def test_of_little_space_the_reserve_takes_half_in_steps(free_bytes, taken_bytes):
+def test_on_a_low_disk_the_reserve_takes_at_most_half_of_the_free_space(free_bytes, taken_bytes):
     disk = SimulatedDisk()
     disk.capacity_bytes = free_bytes
     assert keep_reserve(disk, MARGIN) == StorageFigures(free_bytes - taken_bytes, taken_bytes)
 
 
-def test_what_is_left_of_a_small_lack_is_taken_whatever_the_step():
+def test_a_reserve_shortfall_smaller_than_a_step_is_refilled():
     disk = SimulatedDisk()
     disk.reserve(MARGIN - 100)
     assert keep_reserve(disk, MARGIN).reserve_bytes == MARGIN
 
 
-def test_a_node_does_not_change_its_mind_by_taking_its_reserve_back():
+def test_refilling_the_reserve_does_not_make_the_full_status_flap():
     """Space comes byte by byte: full, full, full, then space, and nothing after that."""
     disk = SimulatedDisk()
     space = FreeSpace("n1", MARGIN)

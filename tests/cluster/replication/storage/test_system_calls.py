@@ -35,7 +35,7 @@ def changed(folder) -> FileDisk:
     return disk
 
 
-def test_linux_syncs_the_bytes_alone(tmp_path, synced):
+def test_linux_syncs_files_with_fdatasync(tmp_path, synced):
     changed(tmp_path).close()
     assert synced == ["fdatasync", "fsync"]
 
@@ -61,19 +61,19 @@ def on_macos(monkeypatch, result: int) -> list[int]:
     return commands
 
 
-def test_macos_empties_the_cache_of_the_disk(tmp_path, synced, monkeypatch):
+def test_macos_syncs_with_fullfsync(tmp_path, synced, monkeypatch):
     commands = on_macos(monkeypatch, 0)
     changed(tmp_path).close()
     assert (commands, synced) == ([F_FULLFSYNC] * 2, [])
 
 
-def test_a_file_system_that_cannot_do_that_gets_an_fsync(tmp_path, synced, monkeypatch):
+def test_macos_falls_back_to_fsync_if_fullfsync_is_unsupported(tmp_path, synced, monkeypatch):
     on_macos(monkeypatch, errno.ENOTSUP)
     changed(tmp_path).close()
     assert synced == ["fsync", "fsync"]
 
 
-def test_a_disk_that_fails_is_not_asked_again_in_another_way(tmp_path, synced, monkeypatch):
+def test_an_io_error_in_fullfsync_is_not_retried_with_fsync(tmp_path, synced, monkeypatch):
     on_macos(monkeypatch, errno.EIO)
     with pytest.raises(StorageError, match="that disk is failing"):
         changed(tmp_path)

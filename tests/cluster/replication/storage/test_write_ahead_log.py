@@ -44,11 +44,11 @@ def log_names(disk) -> list[str]:
 # What goes in comes out.
 
 
-def test_new_log_is_empty_in_term_zero_and_no_voter():
+def test_a_new_log_is_empty_in_term_zero_and_has_no_voting_rights():
     assert reopen(SimulatedDisk()) == RecoveredLog(0, None, False, 0, 0, [])
 
 
-def test_the_commit_index_goes_with_the_next_batch_and_causes_none_by_itself():
+def test_the_commit_index_is_saved_with_the_next_batch_and_triggers_no_write():
     disk = SimulatedDisk()
     log, _ = WriteAheadLog.open(disk, N1)
     append(log, 1, 2)
@@ -65,7 +65,7 @@ def test_the_commit_index_goes_with_the_next_batch_and_causes_none_by_itself():
     assert reopen(disk).commit_index == 3
 
 
-def test_commit_index_and_binding_outlive_their_segment_and_any_number_of_starts():
+def test_commit_index_and_cluster_id_survive_compaction_and_restarts():
     disk = SimulatedDisk()
     log, _ = WriteAheadLog.open(disk, N1, segment_size_bytes=200)
     append(log, 1)
@@ -112,7 +112,7 @@ def test_a_recovered_log_goes_on_where_it_ended():
         flush(log)
 
 
-def test_entries_imply_their_term():
+def test_recovery_raises_the_current_term_to_that_of_the_last_entry():
     disk = SimulatedDisk()
     log, _ = WriteAheadLog.open(disk, N1)
     log.record_vote(2, "n3")
@@ -122,7 +122,7 @@ def test_entries_imply_their_term():
     assert (recovered.term, recovered.voted_for) == (5, None)
 
 
-def test_many_segments_are_one_log():
+def test_a_log_is_recovered_across_many_segments():
     disk = SimulatedDisk()
     log, _ = WriteAheadLog.open(disk, N1, segment_size_bytes=300)
     log.record_vote(3, "n2")
@@ -135,7 +135,7 @@ def test_many_segments_are_one_log():
     assert (recovered.term, recovered.voted_for) == (3, "n2")
 
 
-def test_one_sync_per_batch():
+def test_a_batch_needs_only_one_fsync():
     disk = SimulatedDisk()
     log, _ = WriteAheadLog.open(disk, N1)
     append(log, *range(1, 1001))
@@ -161,7 +161,7 @@ def test_one_sync_per_batch():
         lambda log: log.append(4, 2**63, b""),
     ],
 )
-def test_what_breaks_the_log_is_an_assertion_and_changes_nothing(mistake):
+def test_an_invalid_log_operation_fails_an_assertion_and_changes_nothing(mistake):
     disk = SimulatedDisk()
     log, _ = WriteAheadLog.open(disk, N1)
     log.record_vote(2, "n1")
@@ -174,7 +174,7 @@ def test_what_breaks_the_log_is_an_assertion_and_changes_nothing(mistake):
     assert reopen(disk) == RecoveredLog(2, "n1", False, 0, 0, entries(1, 2, 3, term=2))
 
 
-def test_one_batch_at_a_time():
+def test_only_one_batch_can_be_in_flight():
     log, _ = WriteAheadLog.open(SimulatedDisk(), N1)
     assert log.take_batch() is None
     append(log, 1)
@@ -229,7 +229,7 @@ def test_truncation_lowers_durable_index_at_once():
     assert log.durable_index == 6
 
 
-def test_a_batch_under_way_does_not_vouch_for_what_replaced_its_entries():
+def test_a_batch_in_flight_does_not_make_replacements_of_its_entries_durable():
     log, _ = WriteAheadLog.open(SimulatedDisk(), N1)
     append(log, *range(1, 11))
     batch = log.take_batch()
@@ -242,7 +242,7 @@ def test_a_batch_under_way_does_not_vouch_for_what_replaced_its_entries():
     assert log.durable_index == 20
 
 
-def test_a_batch_under_way_does_not_outlive_a_reset():
+def test_a_batch_in_flight_during_a_reset_does_not_advance_the_durable_index():
     log, _ = WriteAheadLog.open(SimulatedDisk(), N1)
     append(log, *range(1, 11))
     batch = log.take_batch()
@@ -333,7 +333,7 @@ def damaged_bytes(disk: SimulatedDisk, up_to: int) -> list[int]:
     return found
 
 
-def test_without_its_mark_a_batch_is_vouched_for_by_the_next_one():
+def test_damage_in_a_batch_without_a_sync_mark_is_detected_once_the_next_batch_follows():
     disk = SimulatedDisk()
     log, _ = WriteAheadLog.open(disk, N1)
     ends = []
@@ -348,7 +348,7 @@ def test_without_its_mark_a_batch_is_vouched_for_by_the_next_one():
     assert damaged_bytes(disk, ends[1]) == list(range(ends[1]))
 
 
-def test_a_batch_that_begins_or_removes_a_segment_is_not_simple():
+def test_a_batch_that_creates_or_removes_a_segment_is_not_eligible_for_an_inline_write():
     log, _ = WriteAheadLog.open(SimulatedDisk(), N1, segment_size_bytes=1000)
     log.reset(5, 1)
     assert not log.next_batch_is_simple
@@ -359,7 +359,7 @@ def test_a_batch_that_begins_or_removes_a_segment_is_not_simple():
     assert (log.next_batch_is_simple, log.waiting_bytes) == (False, 0)
 
 
-def test_a_damaged_log_says_where_and_what_to_do():
+def test_the_error_for_a_damaged_log_names_the_offset_and_the_remedy():
     disk, _ = small_log()
     name = log_names(disk)[0]
     data = bytearray(disk.contents()[name])
@@ -381,7 +381,7 @@ def test_a_refused_log_is_left_as_it_is():
     assert disk.contents() == before
 
 
-def test_the_last_segment_cut_anywhere_gives_a_state_that_once_was():
+def test_truncating_the_last_segment_anywhere_recovers_an_earlier_state():
     disk = SimulatedDisk()
     log, recovered = WriteAheadLog.open(disk, N1)
     states = [recovered]
@@ -445,7 +445,7 @@ def test_segments_that_changed_places_are_damage():
         WriteAheadLog.open(disk, N1)
 
 
-def test_a_hole_in_what_was_never_synced_is_a_torn_tail():
+def test_corruption_in_unsynced_bytes_is_treated_as_a_torn_tail():
     disk = SimulatedDisk()
     log, _ = WriteAheadLog.open(disk, N1)
     append(log, 1, 2)
@@ -468,7 +468,7 @@ def test_a_hole_in_what_was_never_synced_is_a_torn_tail():
     assert reopen(disk).entries == entries(1, 2) + entries(3, term=2)
 
 
-def test_a_record_quoted_in_a_command_is_not_taken_for_one():
+def test_record_bytes_inside_a_command_are_not_mistaken_for_a_record():
     disk = SimulatedDisk()
     log, _ = WriteAheadLog.open(disk, N1)
     (name,) = log_names(disk)
@@ -483,7 +483,7 @@ def test_a_record_quoted_in_a_command_is_not_taken_for_one():
     assert reopen(disk).entries == []
 
 
-def test_another_nodes_log_is_refused_and_says_whose_it_is():
+def test_another_nodes_log_is_refused_with_the_name_of_its_owner():
     disk, _ = small_log()
     for stranger in (Identity("local-3", "n2"), Identity("prod", "n1")):
         with pytest.raises(DataFolderError, match=r"belongs to node n1 of cluster local-3, not to node .*--data-dir"):
@@ -498,7 +498,7 @@ def test_a_half_made_segment_is_removed():
     assert "log.tmp" not in disk.names()
 
 
-def test_a_segment_whose_name_was_not_durable_when_its_maker_was_killed_outlives_a_loss_of_power():
+def test_a_segment_created_just_before_a_kill_survives_a_later_power_loss():
     for operations in range(6):
         disk = SimulatedDisk()
         disk.fail_after = operations
@@ -539,7 +539,7 @@ def test_compaction_removes_segments_and_keeps_vote_term_and_later_entries():
     assert reopen(disk) == RecoveredLog(7, "n2", True, 50, 6, entries(51, term=7))
 
 
-def test_compaction_goes_no_further_than_what_is_durable():
+def test_compaction_stops_at_the_durable_index():
     disk = SimulatedDisk()
     log, _ = WriteAheadLog.open(disk, N1)
     append(log, 1, 2, 3)
@@ -550,7 +550,7 @@ def test_compaction_goes_no_further_than_what_is_durable():
     assert reopen(disk) == RecoveredLog(1, None, False, 3, 1, entries(4, 5))
 
 
-def test_compaction_after_a_truncation_into_removed_segments():
+def test_the_log_recovers_after_compacting_past_an_earlier_truncation():
     disk = SimulatedDisk()
     log, _ = WriteAheadLog.open(disk, N1, segment_size_bytes=300)
     for index in range(1, 21):
@@ -643,7 +643,7 @@ def test_terms_are_found_by_index():
     assert [state.term_at(index) for index in range(7)] == [0, *terms]
 
 
-def test_a_disk_without_any_room_can_be_read_and_is_written_to_again_when_there_is_some():
+def test_a_log_on_a_full_disk_opens_and_becomes_writable_when_space_returns():
     """The mark behind what was recovered is left out, and nothing else."""
     disk = SimulatedDisk()
     log, _ = WriteAheadLog.open(disk, N1)
@@ -667,7 +667,7 @@ def test_a_disk_without_any_room_can_be_read_and_is_written_to_again_when_there_
     assert reopen(disk).entries == [(1, 1, b"first"), (2, 1, b"second")]
 
 
-def test_what_must_be_written_on_a_full_disk_takes_its_room_from_the_reserve():
+def test_log_writes_on_a_full_disk_use_the_reserve():
     disk = SimulatedDisk()
     log, _ = WriteAheadLog.open(disk, N1, segment_size_bytes=300)
     disk.capacity_bytes = sum(len(data) for data in disk.contents().values()) + 4096
@@ -695,7 +695,7 @@ def log_over_zeros(disk, count: int = 3, **options) -> WriteAheadLog:
 
 
 @pytest.mark.parametrize("disk", [SimulatedDisk, FileDisk])
-def test_records_replace_zeros_and_the_file_keeps_its_length_until_they_are_used_up(disk, tmp_path):
+def test_records_fill_preallocated_space_before_the_file_grows(disk, tmp_path):
     disk = disk(tmp_path) if disk is FileDisk else disk()
     log = log_over_zeros(disk, 1)
     (name,) = log_names(disk)
@@ -711,7 +711,7 @@ def test_records_replace_zeros_and_the_file_keeps_its_length_until_they_are_used
     assert reopen(disk).entries == [*entries(1, 2), (3, 1, b"x" * 5000)]
 
 
-def test_zeros_change_no_record_and_a_log_that_is_finished_or_opened_has_none():
+def test_preallocation_changes_no_record_and_is_trimmed_on_close_and_open():
     """So earlier releases read it. Where a process was killed, they take the zeros for a torn tail."""
     disk = SimulatedDisk()
     log = log_over_zeros(disk)
@@ -723,7 +723,7 @@ def test_zeros_change_no_record_and_a_log_that_is_finished_or_opened_has_none():
     assert killed.read(name) == records
 
 
-def test_only_the_last_segment_has_zeros():
+def test_only_the_last_segment_has_preallocated_space():
     disk = SimulatedDisk()
     log = log_over_zeros(disk, 30, segment_size_bytes=700)
     *closed, _ = inspect(disk).segments
@@ -734,7 +734,7 @@ def test_only_the_last_segment_has_zeros():
     assert "later segments follow" in inspect(disk).damage.message
 
 
-def test_damage_before_zeros_is_found_also_if_it_consists_of_zeros():
+def test_damage_before_preallocated_space_is_detected_even_if_it_is_all_zeros():
     disk = SimulatedDisk()
     vouched_bytes = log_over_zeros(disk).size_bytes - HEADER_BYTES
     assert damaged_bytes(disk, vouched_bytes + 2 * HEADER_BYTES) == list(range(vouched_bytes))
@@ -745,7 +745,7 @@ def test_damage_before_zeros_is_found_also_if_it_consists_of_zeros():
         assert inspect(disk).damage is not None
 
 
-def test_zeros_never_use_the_reserve_and_the_log_goes_on_without_them():
+def test_preallocation_never_uses_the_reserve_and_its_failure_blocks_no_write():
     disk = SimulatedDisk()
     log, _ = WriteAheadLog.open(disk, N1)
     disk.reserve(8000)

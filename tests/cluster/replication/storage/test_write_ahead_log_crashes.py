@@ -213,12 +213,12 @@ class LogMachine(RuleBasedStateMachine):
 
 @pytest.mark.hypothesis  # `make soak` selects by this marker, which Hypothesis sets only for `given`.
 @pytest.mark.parametrize("examples", [12, pytest.param(60, marks=pytest.mark.campaign)])
-def test_log_against_the_list_of_its_states(examples):
+def test_the_log_matches_a_model_under_random_operations_and_crashes(examples):
     run_state_machine_as_test(LogMachine, settings=settings(max_examples=tries(examples), stateful_step_count=40))
 
 
 @pytest.mark.campaign
-def test_power_fails_after_every_single_operation():  # noqa: PLR0915 - one story, told in one place.
+def test_durable_records_survive_power_loss_after_every_disk_operation():  # noqa: PLR0915 - one story, told in one place.
     """A fixed story with batches, zeros, rolls, compaction, reset and rewrite; every place, many seeds each."""
 
     def story(disk: SimulatedDisk, durable: list[RecoveredLog], handed: list[RecoveredLog]) -> None:
@@ -285,7 +285,7 @@ def test_power_fails_after_every_single_operation():  # noqa: PLR0915 - one stor
     assert disk.operation_counts["overwrite"] > 3
 
 
-def test_what_a_failed_sync_left_readable_is_on_disk_before_the_next_process_relies_on_it():
+def test_data_left_readable_by_a_failed_fsync_is_made_durable_on_recovery():
     """Found by the simulator: a mark whose sync failed was read back, and the log went on behind a hole."""
     for failing in range(12):
         for seed in range(20):
