@@ -75,7 +75,7 @@ def shown(view, due_index: int) -> str:
 
 
 @pytest.mark.parametrize("name", SCRIPTS)
-def test_script_gives_its_views_and_changes_no_earlier_one(name):
+def test_each_script_gives_the_expected_views_without_mutating_earlier_views(name):
     state, views, expected = AccountState("amy", 0), [], []
     with decimal.localcontext(prec=2):
         for line in SCRIPTS[name].strip().splitlines():
@@ -98,7 +98,7 @@ def test_reads_confirm_the_state_only_if_they_show_no_other_order_and_no_newer_f
     assert not state.has_reached(21)
 
 
-def test_a_snapshot_names_the_orders_that_have_ended_in_the_gap():
+def test_a_snapshot_identifies_orders_that_closed_during_a_feed_gap():
     state = AccountState("amy", 0)
     state.reset(10, [{"order_id": 1}, {"order_id": 2}], [])
     state.reset(20, [{"order_id": 2}, {"order_id": 3}], [])

@@ -19,11 +19,11 @@ from raftbook.errors import ConfigError, UnreachableError
         (["http://a:1/v1", "http://b:2/v1/orders", "http://c:3/v10"], ["http://a:1", "http://b:2", "http://c:3/v10"]),
     ],
 )
-def test_one_url_or_several(given, urls):
+def test_the_client_accepts_one_url_or_several(given, urls):
     assert checked_urls_of(given) == dict.fromkeys(urls)
 
 
-def test_the_login_of_a_url_is_for_the_requests_alone():
+def test_url_credentials_are_moved_into_the_authorization_header():
     assert checked_urls_of(["https://me:hunter%202@a:1/"]) == {"https://a:1": "Basic bWU6aHVudGVyIDI="}
 
 

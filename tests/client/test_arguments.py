@@ -34,7 +34,7 @@ WAYS = pytest.mark.parametrize("submit", [over_http, over_websocket, in_a_pipeli
 @pytest.mark.sweep
 @WAYS
 @pytest.mark.parametrize("encoding", ["json", "cbor"])
-async def test_an_order_in_the_words_of_another_exchange_is_taken(nodes, submit, encoding):
+async def test_an_order_with_another_exchanges_field_names_is_accepted(nodes, submit, encoding):
     async with RaftbookClient(nodes.first, encoding=encoding) as client:
         report = await submit(client, FOREIGN)
         assert report["status"] == "accepted", report
@@ -50,21 +50,21 @@ async def test_an_order_in_the_words_of_another_exchange_is_taken(nodes, submit,
 
 
 @pytest.mark.parametrize("command", [FOREIGN, {"op": "PLACE", **FOREIGN}, {"op": "Delete", "orderId": 1}])
-def test_a_command_in_other_words_may_be_sent_again_when_its_answer_is_lost(command):
+def test_a_command_with_aliased_field_names_is_still_safe_to_resend(command):
     assert may_be_repeated(as_document(command))
 
 
 @pytest.mark.sweep
 @WAYS
 @pytest.mark.parametrize("command", ["buy", None, 7, ["buy"], ("new", "ACME")])
-async def test_what_is_no_command_is_refused_with_an_example(client, submit, command):
+async def test_a_value_that_is_not_a_command_is_refused_with_an_example(client, submit, command):
     with pytest.raises(TypeError, match=r'^command: expected a mapping such as \{"op": "new", .*; got ') as refused:
         await submit(client, command)
     assert str(refused.value).endswith(repr(command))
 
 
 @pytest.mark.parametrize("commands", ["buy", 7, None, new("a1"), CancelAll("alice")])
-async def test_many_commands_are_a_list(client, commands):
+async def test_batch_methods_refuse_an_argument_that_is_not_a_list_of_commands(client, commands):
     for attempt in (client.submit_many(commands), client.submit_once(commands), anext(client.pipeline(commands))):
         with pytest.raises(TypeError, match=r'^commands: expected a list such as \[\{"op": "new", .*\]; got '):
             await attempt
@@ -82,12 +82,12 @@ async def test_a_misspelled_option_of_a_read_is_refused(client):
             await read("ACME", at_leat=7)
 
 
-async def test_a_symbol_in_a_path_is_not_empty(client):
+async def test_an_empty_symbol_is_refused(client):
     with pytest.raises(ValueError, match=r"^symbol: expected text such as \"ACME\"; got ''$"):
         await client.book("")
 
 
-async def test_a_symbol_and_an_account_are_text(client):
+async def test_a_symbol_or_account_that_is_not_text_raises_type_error(client):
     with pytest.raises(TypeError, match=r'^instrument: expected a mapping such as \{"symbol": .*; got \'ACME\'$'):
         await client.add_instrument("ACME")
     for attempt in (

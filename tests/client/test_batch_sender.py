@@ -66,49 +66,51 @@ class TestRequests:
             (PIPELINE, False, ["pending"], (2, 12, inf), True),
         ],
     )
-    def test_the_wait_the_timeout_and_the_patience(self, mode, has_stamps, answers, times_s, may_be_dropped):
+    def test_request_timeouts_depend_on_the_mode_and_earlier_answers(
+        self, mode, has_stamps, answers, times_s, may_be_dropped
+    ):
         request = next_request(after(mode, *answers, has_stamps=has_stamps))
         assert (request.wait_s, request.timeout_s, request.patience_s) == times_s
         assert request.may_be_dropped == may_be_dropped
 
     @pytest.mark.parametrize("mode", [CALL, PIPELINE])
-    def test_an_instance_gets_the_whole_wait_except_to_ask_for_reports(self, mode):
+    def test_a_report_poll_at_an_instance_waits_less_than_a_submit(self, mode):
         world = after(mode, [report("pending")], documents=[REPLACE], has_stamps=False, urls="a")
         world.nodes.learn([])
         assert (world.sender.attempt_s, next_request(world).wait_s) == (6, 2)
 
     @pytest.mark.parametrize("mode", Mode)
-    def test_only_a_pipeline_sends_ahead_and_renews_time_limits(self, mode):
+    def test_only_a_pipeline_overlaps_requests_and_renews_deadlines(self, mode):
         sender = after(mode, documents=[NEW, NEW], batch=1).sender
         assert (sender.next_post().leaves_by is not None) == (mode is PIPELINE)
         assert (sender.next_post() is not None) == (mode is PIPELINE)
 
     @pytest.mark.parametrize(("number", "until", "size"), [(2, 0, 2), (3, 0, 1), (2, 1, 1)])
-    def test_a_request_has_consecutive_numbers_and_one_until(self, number, until, size):
+    def test_commands_in_a_request_have_consecutive_stamps_with_the_same_expiry(self, number, until, size):
         documents = Forwarded(NEW, Stamp(9, 1, 0, 0)), Forwarded(NEW, Stamp(9, number, 1, until))
         assert len(next_request(after(CALL, documents=documents)).commands) == size
 
     @pytest.mark.parametrize(("mode", "needed_s"), [(CALL, 3600), (PIPELINE, 16), (ONCE, 16)])
-    def test_only_the_first_stamp_of_a_call_covers_later_time_limits(self, mode, needed_s):
+    def test_only_in_a_batch_call_does_the_first_stamp_cover_later_commands_deadlines(self, mode, needed_s):
         world = after(mode, 10, documents=[NEW, {**NEW, "not_after": 3600 * SECOND}])
         assert next_request(world).commands[0].stamp.until == needed_s * SECOND + 2 * MARGIN_NS
 
     def test_a_command_that_was_not_sent_before_a_failure_still_gets_its_stamp(self):
         assert after(CALL, LOST, "accepted", documents=[NEW, NEW], batch=1).step("accepted") == ("b", [(2, 0)])
 
-    def test_it_asks_for_the_reports_of_one_batch_at_a_time(self):
+    def test_the_sender_polls_the_reports_of_one_batch_at_a_time(self):
         world = after(PIPELINE, [report("pending", 1)], [report("pending", 2)], documents=[NEW, NEW], batch=1)
         request = world.sender.next_follow()
         assert (request.follows, request.commands) == (("n1.1", 1), world.commands[:1])
 
-    def test_it_does_not_ask_about_a_command_that_it_sends_again(self):
+    def test_the_sender_does_not_poll_for_a_command_that_it_resends(self):
         sender = after(CALL, "pending").sender
         assert sender.next_follow() is None
         assert sender.next_post() is not None
         assert sender.next_follow() is None
 
     @pytest.mark.parametrize(("answers", "move"), [([], "post b"), (["pending"], "ask a")])
-    def test_it_moves_with_its_client_only_while_no_sent_command_is_open(self, answers, move):
+    def test_the_sender_follows_a_node_switch_only_while_no_command_is_in_flight(self, answers, move):
         world = after(PIPELINE, *answers)
         world.nodes.move_on("a")
         assert next_move(world) == move
@@ -121,7 +123,9 @@ class TestRequests:
         ("has_stamps", "answer", "wait_s"),
         [(False, report("accepted"), 0), (False, AT_THE_DOOR, 2), (True, AT_THE_DOOR, 0)],
     )
-    def test_after_a_failure_a_pipeline_sends_ahead_once_a_command_is_executed(self, has_stamps, answer, wait_s):
+    def test_after_a_failure_a_pipeline_overlaps_requests_again_once_a_command_executes(
+        self, has_stamps, answer, wait_s
+    ):
         world = after(PIPELINE, DOWN, [answer], documents=[NEW, NEW], has_stamps=has_stamps, batch=1)
         assert next_request(world).wait_s == wait_s
 
@@ -177,14 +181,14 @@ class TestFailures:
             (PIPELINE, True, [BUSY, 100, "pending"], "ask a"),
         ],
     )
-    def test_what_the_answers_lead_to(self, mode, has_stamps, answers, move):
+    def test_each_sequence_of_answers_leads_to_the_expected_next_action(self, mode, has_stamps, answers, move):
         assert next_move(after(mode, *answers, has_stamps=has_stamps)) == str(move)
 
     @pytest.mark.parametrize(("mode", "move"), [(CALL, "it is down"), (PIPELINE, "post c")])
-    def test_a_report_restarts_only_the_timeout_of_a_pipeline(self, mode, move):
+    def test_a_report_resets_the_timeout_of_a_pipeline_but_not_of_other_calls(self, mode, move):
         assert next_move(after(mode, DOWN, 5, "accepted", 5, DOWN, documents=[NEW, NEW], batch=1)) == move
 
-    def test_a_caller_that_accepts_a_pending_report_gets_it(self):
+    def test_submit_once_returns_a_pending_report(self):
         (command,) = after(ONCE, "pending").commands
         assert (command.report, command.error, command.document) == (report("pending"), None, NEW)
 
@@ -195,15 +199,15 @@ class TestFailures:
     @pytest.mark.parametrize(
         ("answer", "move"), [(DRAINING, "ask b"), (DOWN, "post b"), ("too_early", "post a"), (BUSY, "ask a")]
     )
-    def test_after_a_refusal_it_waits_for_the_pending_commands(self, answer, move):
+    def test_after_a_refusal_the_sender_still_waits_for_pending_commands(self, answer, move):
         assert next_move(after(PIPELINE, "pending", answer, documents=[NEW, NEW], batch=1)) == move
 
     @pytest.mark.parametrize(("answers", "pause_s"), [([DOWN] * 3, ROUND_PAUSE_S), ([BUSY], 1)])
-    def test_nothing_is_sent_during_a_pause(self, answers, pause_s):
+    def test_nothing_is_sent_during_a_retry_backoff(self, answers, pause_s):
         sender = after(PIPELINE, *answers, documents=[NEW, NEW], batch=1).sender
         assert (sender.pause_s, sender.next_post()) == (pause_s, None)
 
-    def test_an_answer_from_before_a_rewind_is_ignored(self):
+    def test_a_late_answer_to_a_superseded_request_is_ignored(self):
         world = after(PIPELINE, LOST)
         world.sender.heard(old := next_request(world), LOST)
         next_request(world)
@@ -231,16 +235,16 @@ class TestTimeLimits:
             (CALL, [BUSY], 5),
         ],
     )
-    def test_a_pipeline_renews_them_after_a_wait_if_no_node_has_the_command(self, mode, answers, limit_s):
+    def test_a_pipeline_renews_a_deadline_after_a_wait_if_no_node_has_the_command(self, mode, answers, limit_s):
         assert next_request(after(mode, *answers)).commands[0].document["not_after"] == limit_s * SECOND
 
     @pytest.mark.parametrize("before", [[], [HELD_UP, BUSY]])
-    def test_only_renewals_in_a_row_count(self, before):
+    def test_only_consecutive_deadline_renewals_count_towards_the_limit(self, before):
         assert next_request(after(PIPELINE, *before, *[HELD_UP] * (MAX_RENEWALS - 1))).leaves_by is not None
 
 
 class TestWaitForEarlierCommands:
-    def test_it_lasts_one_attempt_unless_the_call_has_no_other(self):
+    def test_the_wait_for_earlier_commands_lasts_one_attempt_except_in_submit_once(self):
         assert [after(mode).sender.hold_s for mode in (CALL, PIPELINE, ONCE)] == [2, 2, 10]
 
     @pytest.mark.parametrize(
@@ -256,22 +260,24 @@ class TestWaitForEarlierCommands:
             (CALL, 2, FORBIDDEN, True, FORBIDDEN),
         ],
     )
-    def test_what_its_end_leads_to(self, mode, waited_s, outcome, has_majority, move):
+    def test_the_outcome_of_waiting_for_earlier_commands_decides_the_next_action(
+        self, mode, waited_s, outcome, has_majority, move
+    ):
         world = after(mode, waited_s)
         world.sender.was_held(outcome, has_majority=has_majority)
         assert next_move(world) == str(move)
 
-    def test_a_node_without_a_majority_is_left_with_a_reason(self):
+    def test_the_sender_records_why_it_leaves_a_node_without_a_majority(self):
         sender = after(CALL).sender
         sender.was_held(False, has_majority=False)
         assert str(sender.leaving) == str(would_overtake())
 
-    def test_its_error_counts_as_a_failure_of_the_node(self):
+    def test_an_error_while_waiting_for_earlier_commands_counts_as_a_node_failure(self):
         sender = after(CALL, urls="a").sender
         sender.was_held(DOWN, has_majority=True)
         assert sender.leaving is sender.failure is DOWN
 
-    def test_it_starts_the_timeout_of_a_pipeline_and_uses_up_no_time_limit(self):
+    def test_waiting_for_earlier_commands_starts_the_pipeline_timeout_and_extends_deadlines(self):
         world = after(PIPELINE)
         world.sender.was_held(True, has_majority=True)
         assert next_request(world).patience_s == 16

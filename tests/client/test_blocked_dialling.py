@@ -21,7 +21,7 @@ class BlockedLoop(asyncio.SelectorEventLoop):
         await super().sock_connect(sock, address)
 
 
-def test_the_time_in_which_the_program_computes_does_not_count():
+def test_a_blocked_event_loop_does_not_count_towards_the_connect_timeout():
     with socket.create_server(("127.0.0.1", 0)) as listener, asyncio.Runner(loop_factory=BlockedLoop) as runner:
         address = listener.getsockname()
         with runner.run(dialler_of("", 1.0).connect(*address, TIMEOUT_S)) as connection:

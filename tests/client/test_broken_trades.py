@@ -29,7 +29,7 @@ async def traded(client):
 
 
 @pytest.mark.parametrize(("channel", "interval_ms"), [("book", None), ("l3", None), ("book", 50)])
-async def test_a_local_book_follows_the_last_price(traded, channel, interval_ms):
+async def test_a_local_book_updates_its_last_price_after_a_bust(traded, channel, interval_ms):
     book = LocalBook("POWER")
     async with traded.feed(channel, "POWER", interval_ms=interval_ms) as feed:
         book.apply(await anext(feed))
@@ -39,7 +39,7 @@ async def test_a_local_book_follows_the_last_price(traded, channel, interval_ms)
             assert (book.last_price, [one["trade_id"] for one in message["broken_trades"]]) == (price, [trade_id])
 
 
-async def test_the_feed_of_trades_tells_it_between_the_trades_also_when_resumed(traded):
+async def test_the_trade_feed_delivers_a_bust_in_sequence_also_when_resumed(traded):
     async with traded.feed("trades", "POWER") as feed:
         start = await anext(feed)
         await traded.submit_many([*trade("POWER", "7", "1"), correction(2), *trade("POWER", "8", "1")])
@@ -52,7 +52,7 @@ async def test_the_feed_of_trades_tells_it_between_the_trades_also_when_resumed(
             assert [await anext(feed) for _ in messages[place:]] == messages[place:]
 
 
-async def test_the_positions_of_others_follow_the_last_price(traded):
+async def test_a_bust_revalues_the_positions_of_other_accounts(traded):
     await traded.deposit("carol", "USD", "9000", reference="c")
     await traded.submit_many(trade("POWER", "900", "1", buyer="carol"))
     async with traded.own_positions("alice") as feed:
@@ -61,7 +61,7 @@ async def test_the_positions_of_others_follow_the_last_price(traded):
         assert before["positions"] != (await anext(feed))["positions"] == await traded.positions(account="alice")
 
 
-async def test_a_trade_of_another_instrument_is_refused_also_after_its_correction(traded):
+async def test_a_bust_with_the_wrong_symbol_is_refused_even_for_a_busted_trade(traded):
     async with traded.session() as session:
         for _ in range(2):
             assert (await traded.correct_trade(1, explanation="A typo", symbol="RAIN"))["reason"] == "unknown_trade"
@@ -71,7 +71,7 @@ async def test_a_trade_of_another_instrument_is_refused_also_after_its_correctio
     assert (await traded.dry_run(correction(1, symbol="POWER")))["outcome"] == "duplicate"
 
 
-async def test_only_the_dividends_since_the_trade_are_named(traded):
+async def test_a_bust_warning_names_only_dividends_paid_since_the_trade(traded):
     assert "warning" not in await traded.dry_run(correction(2))
     await traded.submit(dividend("q2"))
     async with traded.session() as session:
@@ -81,7 +81,7 @@ async def test_only_the_dividends_since_the_trade_are_named(traded):
             assert (await sender.submit(correction(trade_id)))["warning"] == warning
 
 
-def test_a_dry_run_without_a_fork_changes_nothing():
+def test_a_dry_run_of_a_bust_on_an_in_memory_exchange_changes_nothing():
     with raftbook.in_memory() as exchange:
         exchange.submit_many([*CONTRACTS, *trade("POWER", "5", "1")])
         tried = exchange.dry_run_many([correction(1), correction(1), dividend("q") | {"amount": Decimal("0.5")}])

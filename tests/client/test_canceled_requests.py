@@ -33,7 +33,7 @@ class Silent(asyncio.Protocol):
 
 
 @pytest.mark.real_loop
-async def test_its_socket_is_closed_and_leaves_the_pool(tmp_path):
+async def test_a_canceled_request_closes_its_socket(tmp_path):
     files = files_of(make_certificates(tmp_path, ["n1"]), "n1")
     tls, silent, dialler = NodeTls.load(files, "n1", hosts=[], now=datetime.now(UTC)), Silent(), WatchedDialler()
     transport = DialledTransport(dialler, client_context(files[0], None, None))

@@ -119,7 +119,7 @@ async def test_a_canceled_read_does_not_lose_the_refusal_of_a_feed(client):
             await anext(feed)
 
 
-def test_an_exchange_in_memory_ends_the_subscriptions_of_a_canceled_close():
+def test_a_canceled_close_still_ends_subscriptions_of_an_in_memory_exchange():
     async def cancel_each_close(client):
         for turns in range(4):
             connection = await client._streams().open()

@@ -26,7 +26,7 @@ def wrong_clock(request, monkeypatch):
     return real
 
 
-async def test_orders_and_cancels_are_in_time(client, nodes, monkeypatch):
+async def test_orders_and_cancels_do_not_expire_when_the_client_clock_is_wrong(client, nodes, monkeypatch):
     monkeypatch.setattr(time, "time_ns", lambda: 0)
     assert (await client.submit(new("a1")))["status"] == "accepted"
     assert (await client.cancel("alice", client_order_id="a1"))["status"] == "accepted"
@@ -35,7 +35,7 @@ async def test_orders_and_cancels_are_in_time(client, nodes, monkeypatch):
     assert abs(client.log_time_now - nodes.service.log_time_now) < 20 * S
 
 
-async def test_a_session_that_fell_behind_log_time_is_in_time_again_after_one_refusal(client, nodes):
+async def test_a_session_corrects_its_clock_after_one_expired_command(client, nodes):
     async with client.session() as session:
         nodes.service.pass_time(3600 * S)
         late = await session.submit(new("a1"))
@@ -43,7 +43,7 @@ async def test_a_session_that_fell_behind_log_time_is_in_time_again_after_one_re
         assert (await session.submit(new("a2")))["status"] == "accepted"
 
 
-async def test_what_is_signed_holds(wrong_clock):
+async def test_signatures_stay_valid_when_the_client_clock_is_wrong(wrong_clock):
     async with locked_node() as (url, service), RaftbookClient(url, api_key=format_key(ALICE)) as client:
         service.pass_time(wrong_clock() - service.log_time_now)
         service.execute(Tick())
@@ -52,7 +52,7 @@ async def test_what_is_signed_holds(wrong_clock):
             assert (await session.submit(new("a2")))["status"] == "accepted"
 
 
-async def test_who_is_not_let_in_hears_it_whatever_its_clock_says(wrong_clock):
+async def test_an_unknown_key_is_reported_as_such_despite_a_wrong_clock(wrong_clock):
     async with locked_node() as (url, _), RaftbookClient(url, api_key=format_key(STRANGER)) as client:
         for _ in range(3):
             with pytest.raises(ProblemError, match="there is no key"):
@@ -62,7 +62,7 @@ async def test_who_is_not_let_in_hears_it_whatever_its_clock_says(wrong_clock):
                 pass
 
 
-def test_without_an_answer_that_says_the_time_it_is_this_machine_s():
+def test_the_local_clock_is_used_until_an_answer_carries_a_valid_time():
     clock = ClusterClock()
     for headers in ({}, *({LOG_TIME_HEADER: text} for text in ("soon", "9" * 20, "-5", "٤٢"))):
         clock.heard(headers)
@@ -78,7 +78,7 @@ def test_an_answer_that_took_long_does_not_set_the_clock_back():
     assert 71 * S <= clock.now_ns() < 76 * S
 
 
-def test_a_signature_that_grew_old_is_made_again_with_the_same_clock():
+def test_a_signature_that_expired_in_transit_is_renewed_with_the_same_clock():
     authenticator = Authenticator(format_key(STRANGER))
     headers = {NODE_HEADER: "n1.1", LOG_TIME_HEADER: str(time.time_ns() - 6 * S)}
     for attempt in range(2):
@@ -86,7 +86,7 @@ def test_a_signature_that_grew_old_is_made_again_with_the_same_clock():
         assert authenticator.signing("a") == Signing("n1.1", by_cluster_clock=False)
 
 
-def test_time_goes_on_from_what_was_heard_last_and_never_behind_the_log():
+def test_the_clock_advances_from_the_last_answer_and_never_lags_log_time():
     clock = ClusterClock()
     clock.heard({LOG_TIME_HEADER: str(100 * S)})
     assert 100 * S <= clock.now_ns() < 105 * S
@@ -105,7 +105,7 @@ def still_clocks(monkeypatch):
 
 @pytest.mark.usefixtures("still_clocks")
 @pytest.mark.parametrize(("told_s", "took_s", "now_s"), [(98, 1, 98), (98, 1.5, 99.5), (98, 5, 100), (200, 5, 200)])
-def test_after_a_slow_first_answer_the_own_clock_counts_as_far_as_it_can_be_right(told_s, took_s, now_s):
+def test_after_a_slow_first_answer_the_local_clock_is_used_within_plausible_bounds(told_s, took_s, now_s):
     authenticator = Authenticator(None)
     assert not authenticator.refused("a", {LOG_TIME_HEADER: str(told_s * S)}, None, took_s)
     assert authenticator.clock.now_ns() == now_s * S
@@ -132,7 +132,7 @@ def test_a_report_sets_the_clock_back_only_if_it_seems_older_than_its_command(se
         (50, 4, ["own", "cluster", "cluster"]),
     ],
 )
-def test_the_clocks_with_which_a_refused_request_is_signed_again(told_s, took_s, retries):
+def test_a_refused_request_is_signed_again_with_the_expected_clock(told_s, took_s, retries):
     authenticator = Authenticator(format_key(STRANGER))
     headers = {NODE_HEADER: "n1.1", LOG_TIME_HEADER: str(told_s * S)}
     assert authenticator.refused("a", headers, Signing("n2.1", by_cluster_clock=False)), "another node has answered"
@@ -156,7 +156,7 @@ def test_an_answer_without_a_measured_delay_counts_as_immediate():
 
 
 @pytest.mark.usefixtures("still_clocks")
-def test_a_first_refusal_of_an_old_signature_blames_no_clock():
+def test_a_first_expired_signature_does_not_switch_to_the_cluster_clock():
     authenticator = Authenticator(format_key(STRANGER))
     headers = {NODE_HEADER: "n1.1", LOG_TIME_HEADER: str(50 * S)}
     assert authenticator.refused("a", headers, Signing("n1.1", by_cluster_clock=False), took_s=4)

@@ -24,7 +24,7 @@ def recover(view):
 
 @pytest.mark.wide
 @pytest.mark.parametrize("other_id", [NEW_ID, None])
-async def test_it_goes_on_with_the_nodes_of_its_own_cluster(client, nodes, other_id):
+async def test_the_client_skips_a_node_with_another_cluster_id(client, nodes, other_id):
     await client.book("ACME")
     nodes.views[0].cluster_id = other_id
     taken = nodes.service.taken
@@ -37,7 +37,7 @@ async def test_it_goes_on_with_the_nodes_of_its_own_cluster(client, nodes, other
 
 
 @pytest.mark.parametrize(("earlier_ids", "words"), [((OLD_ID,), "and was recovered"), ((), "check the address")])
-async def test_without_such_a_node_it_says_which_ids_differ(client, nodes, earlier_ids, words):
+async def test_the_error_names_both_cluster_ids_if_no_node_matches(client, nodes, earlier_ids, words):
     await client.book("ACME")
     for view in nodes.views:
         view.cluster_id, view.earlier_cluster_ids = NEW_ID, earlier_ids
@@ -70,7 +70,7 @@ async def test_a_local_book_does_not_continue_in_another_cluster(client, nodes):
             await book.wait_until(lambda _: False)
 
 
-async def test_a_feed_that_began_without_an_id_takes_a_snapshot_where_there_is_one(client, nodes):
+async def test_a_feed_without_a_cluster_id_takes_a_new_snapshot_at_a_node_with_an_id(client, nodes):
     nodes.views[0].cluster_id = None
     async with client.feed("book", "ACME") as feed:
         await anext(feed)

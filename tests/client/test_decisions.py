@@ -23,7 +23,7 @@ REPLACE = {"op": "replace", "client_order_id": "a1", "not_after": 77}
 
 
 class TestNodes:
-    def test_the_client_stays_where_it_is_until_that_node_fails(self):
+    def test_the_client_keeps_its_node_until_that_node_fails(self):
         nodes = Nodes(["a", "b"])
         nodes.learn(["b", "c"])
         assert (nodes.current, nodes.round()) == ("a", ["a", "b", "c"])
@@ -33,10 +33,10 @@ class TestNodes:
 
         assert (nodes.current, nodes.round()) == ("b", ["b", "c", "a"])
 
-    def test_a_scheme_in_capitals_meets_the_same_guards(self):
+    def test_url_schemes_are_normalized_to_lower_case(self):
         assert list(checked_urls_of(["HTTP://a,HTTPS://b"])) == ["http://a", "https://b"]
 
-    def test_from_the_last_it_goes_to_the_first(self):
+    def test_failover_wraps_from_the_last_node_to_the_first(self):
         nodes = Nodes(["a", "b"])
         nodes.move_on("a")
         nodes.move_on("b")
@@ -46,15 +46,15 @@ class TestNodes:
         ("status", "elsewhere", "taken"),
         [(408, True, False), (503, True, False), (507, True, False), (500, False, True)],
     )
-    def test_what_an_answer_says_of_the_node(self, status, elsewhere, taken):
+    def test_the_http_status_decides_failover_and_whether_the_command_may_have_run(self, status, elsewhere, taken):
         problem = ProblemError(status, "some_code", "detail")
         assert (another_may_serve(problem), may_have_been_taken(problem)) == (elsewhere, taken)
 
-    def test_commands_whose_reports_are_no_longer_held_were_taken(self):
+    def test_a_not_held_error_means_that_the_command_may_have_run(self):
         assert may_have_been_taken(ProblemError(404, "not_held", "detail"))
         assert not may_have_been_taken(ProblemError(404, "unknown_symbol", "detail"))
 
-    def test_what_a_node_said_is_told_rather_than_that_others_were_silent(self):
+    def test_a_nodes_refusal_is_reported_in_preference_to_unreachable_nodes(self):
         draining = ProblemError(503, "draining", "it leaves")
         silent = [
             UnreachableError("a is silent", {"a": "refused"}),
@@ -77,34 +77,34 @@ class TestNodes:
             ),
         ],
     )
-    def test_a_configuration_is_named_only_where_the_user_may_have_none(self, urls, start):
+    def test_the_unreachable_error_suggests_the_start_command_that_fits_the_urls(self, urls, start):
         assert f" with {start}, or " in str(unreachable(dict.fromkeys(urls, "refused")))
 
 
 class TestCopies:
-    def test_all_copies_of_a_command_carry_one_time_and_its_own_where_it_has_one(self):
+    def test_a_command_keeps_its_own_deadline_or_gets_the_default(self):
         assert with_not_after(NEW, 10) == {**NEW, "not_after": 10 + int(LIFETIME_S * 1e9)}
         assert with_not_after(REPLACE, 10) is REPLACE
         assert with_not_after({**NEW, "not_after": msgspec.Raw(b"null")}, 10) == with_not_after(NEW, 10)
 
     @pytest.mark.parametrize("valid_for_s", [2, 2.0, msgspec.Raw(b"2")])
-    def test_a_duration_becomes_the_one_time_of_all_copies(self, valid_for_s):
+    def test_valid_for_s_is_converted_to_an_absolute_deadline(self, valid_for_s):
         assert with_not_after({**NEW, "valid_for_s": valid_for_s}, 10) == {**NEW, "not_after": 2_000_000_010}
 
     @pytest.mark.parametrize("valid_for_s", [0, -1, True, "2", 1e9, msgspec.Raw(b'"2"')])
-    def test_a_duration_that_no_node_takes_is_left_for_the_node_to_refuse(self, valid_for_s):
+    def test_an_invalid_valid_for_s_is_passed_on_for_the_node_to_reject(self, valid_for_s):
         command = {**NEW, "valid_for_s": valid_for_s}
         assert with_not_after(command, 10) is command
 
     @pytest.mark.parametrize("op", ["replace", "cancel_all", "set_status", "uncross", "create_key", None])
-    def test_what_could_undo_what_came_after_it_is_not_repeated(self, op):
+    def test_commands_that_could_undo_later_commands_are_not_resent(self, op):
         assert not may_be_repeated({"op": op, "client_order_id": "a1"})
 
     @pytest.mark.parametrize("op", ["new", "cancel", "add_instrument", "tick"])
-    def test_what_is_the_same_twice_as_once_is(self, op):
+    def test_idempotent_commands_may_be_resent(self, op):
         assert may_be_repeated({"op": op, "client_order_id": "a1"})
 
-    def test_an_order_without_a_name_would_be_two_orders(self):
+    def test_an_order_without_a_client_order_id_is_not_resent(self):
         assert not may_be_repeated({"op": "new"})
 
 
@@ -114,7 +114,7 @@ def message(kind, sequence, **fields):
 
 class TestContinuity:
     @pytest.mark.parametrize("channel", ["book", "l3"])
-    def test_every_number_of_a_book_comes_once(self, channel):
+    def test_book_sequence_numbers_reveal_duplicates_and_gaps(self, channel):
         seen = Continuity(channel)
         assert seen.judge(message("update", 3)) is Verdict.KNOWN, "before the snapshot nothing counts"
         assert seen.judge(message("snapshot", 7)) is Verdict.NEXT
@@ -126,26 +126,26 @@ class TestContinuity:
         assert seen.judge(message("update", 15, first_sequence=14)) is Verdict.GAP
         assert seen.judge(message("update", 15, first_sequence=11)) is Verdict.GAP
 
-    def test_each_trade_names_the_one_before_it(self):
+    def test_the_previous_trade_id_reveals_a_gap_in_the_trade_feed(self):
         seen = Continuity("trades")
         seen.judge(message("snapshot", 7, trades=[{"trade_id": 4}]))
         assert seen.judge(message("update", 20, trade_id=9, previous_trade_id=4)) is Verdict.NEXT
         assert seen.judge(message("update", 21, trade_id=12, previous_trade_id=11)) is Verdict.GAP
         assert seen.judge(message("update", 21, trade_id=12, previous_trade_id=9)) is Verdict.NEXT
 
-    def test_the_first_trade_of_a_symbol_has_none_before_it(self):
+    def test_only_the_first_trade_of_a_symbol_may_lack_a_previous_trade_id(self):
         seen = Continuity("trades")
         seen.judge(message("snapshot", 0, trades=[]))
         assert seen.judge(message("update", 2, trade_id=5)) is Verdict.NEXT
         assert seen.judge(message("update", 4, trade_id=6)) is Verdict.GAP
 
-    def test_entries_that_do_not_concern_an_account_are_left_out(self):
+    def test_an_account_feed_may_skip_sequence_numbers(self):
         seen = Continuity("orders")
         seen.judge(message("snapshot", 7, orders=[]))
         assert seen.judge(message("update", 20)) is Verdict.NEXT
         assert seen.judge(message("update", 20)) is Verdict.KNOWN
 
-    def test_a_feed_that_goes_on_needs_no_snapshot_until_it_starts_again(self):
+    def test_a_resumed_feed_needs_no_snapshot_until_it_is_reset(self):
         seen = Continuity("book", from_sequence=5)
         assert seen.judge(message("update", 6)) is Verdict.NEXT
         seen.start_again()
@@ -153,6 +153,6 @@ class TestContinuity:
         assert seen.judge(message("update", 7)) is Verdict.KNOWN
         assert seen.judge(message("snapshot", 3)) is Verdict.NEXT
 
-    def test_a_message_without_its_number_is_no_node_s(self):
+    def test_a_message_without_a_valid_sequence_number_is_an_error(self):
         with pytest.raises(ProblemError, match="no sequence"):
             Continuity("book").judge({"type": "snapshot", "sequence": "7"})

@@ -48,7 +48,7 @@ async def client(leader):
         yield client
 
 
-async def test_a_batch_leaves_its_node_at_once_and_as_a_whole(leader, client):
+async def test_a_follower_forwards_a_whole_batch_to_the_leader_immediately(leader, client):
     await client.submit_once(BATCH)
     await asyncio.sleep(0.75 * ROUND_TRIP_S)
     leader.disconnect("n2")
@@ -68,7 +68,7 @@ async def test_commands_keep_their_order_before_and_after_a_batch(leader, follow
 
 @pytest.mark.sweep
 @pytest.mark.parametrize("way", ["submit", "submit_once", "session", "pipeline"])
-async def test_it_does_not_overtake_a_pending_order_at_another_node(leader, follower, client, way):
+async def test_a_cancel_does_not_overtake_an_order_pending_at_another_node(leader, follower, client, way):
     leader.disconnect("n2")
     await client.submit_once([new("a1")])
     follower.draining = True
@@ -89,7 +89,7 @@ async def test_it_does_not_overtake_a_pending_order_at_another_node(leader, foll
     assert leader.state.exchange.order_by_client_id("alice", "a1").status.label == "canceled"
 
 
-async def test_a_lost_order_holds_the_client_for_ten_seconds_and_then_it_warns(leader, follower, client, caplog):
+async def test_a_lost_order_blocks_later_commands_for_ten_seconds_and_logs_a_warning(leader, follower, client, caplog):
     leader.disconnect("n2")
     await client.submit_once([new("lost", valid_for_s=3600)])
     follower.draining = True
@@ -108,7 +108,7 @@ async def test_a_lost_order_holds_the_client_for_ten_seconds_and_then_it_warns(l
 
 
 @pytest.mark.wide
-async def test_time_without_a_majority_does_not_count_towards_that_wait(leader, follower, client):
+async def test_the_wait_for_a_lost_order_does_not_expire_without_a_majority(leader, follower, client):
     for node in leader.cluster_nodes.values():
         node.lose_majority()
     await client.submit_once([new("a1", valid_for_s=3600)])
@@ -125,7 +125,7 @@ async def test_the_wait_for_a_lost_order_does_not_use_up_the_default_time_limit(
     assert (await client.submit(new("held")))["status"] == "accepted"
 
 
-async def test_without_keep_order_a_lost_order_holds_nothing(leader, follower):
+async def test_without_keep_order_a_lost_order_blocks_no_later_command(leader, follower):
     async with RaftbookClient(leader.config.url("n2"), keep_order=False) as client:
         leader.disconnect("n2")
         await client.submit_once([new("lost", valid_for_s=60)])
@@ -135,7 +135,7 @@ async def test_without_keep_order_a_lost_order_holds_nothing(leader, follower):
 
 @pytest.mark.wide
 @pytest.mark.parametrize("node_id", ["n1", "n2"])
-async def test_a_node_that_stops_waits_for_all_that_it_holds_while_that_is_executed(leader, follower, node_id):
+async def test_shutdown_waits_while_the_intake_drains(leader, follower, node_id):
     count = 2 * leader.config.limits.max_in_flight_entries * MAX_ENTRY_COMMANDS + 1
     reports = await follower.submissions.submit([Tick()] * count, wait_s=0, batch_of="me")
     await asyncio.sleep(ROUND_TRIP_S)
@@ -144,7 +144,7 @@ async def test_a_node_that_stops_waits_for_all_that_it_holds_while_that_is_execu
     assert node.state.exchange.watermarks[reports[0].origin] == count
 
 
-async def test_a_node_that_must_leave_commands_behind_says_so(leader, follower, client):
+async def test_a_node_that_stops_with_pending_commands_logs_their_count(leader, follower, client):
     leader.disconnect("n2")
     await client.submit_once(numbered(2))
     with capture_logs() as lines:

@@ -81,7 +81,7 @@ class Venue(ScriptedNodes):
         return self.sockets[-1]
 
 
-async def test_a_command_has_its_time_limits_and_its_report_moves_the_client_s_clock_and_index():
+async def test_a_command_gets_deadlines_and_its_report_advances_the_client_clock_and_index():
     async with (venue := Venue()).session() as session:
         answers = [session.send(new("a")), session.send(new("b"), wait_s=0.5), session.send(REPLACE, wait_s=9)]
         for number in (1, 2, 3):
@@ -97,7 +97,7 @@ async def test_a_command_has_its_time_limits_and_its_report_moves_the_client_s_c
         session.send(new("c"))
 
 
-async def test_a_command_that_is_canceled_before_it_leaves_is_not_sent_and_holds_up_no_other():
+async def test_a_command_canceled_before_sending_is_dropped_and_blocks_no_other():
     async with (venue := Venue()).session() as session:
         await moment()
         session.send(new("a")).cancel()
@@ -116,7 +116,7 @@ async def test_a_canceled_command_stays_in_doubt_and_is_not_sent_again():
     assert (venue.sockets[1].sent, venue.doubts, venue.reports) == ([], [0], [])
 
 
-async def test_calls_that_wait_for_room_keep_their_order_and_their_limits():
+async def test_calls_queued_behind_max_outstanding_keep_their_order_and_timeouts():
     async with (venue := Venue(urls=[N1])).session(max_outstanding=1) as session:
         orders = [*numbered(2), new("bad", price=object()), *numbered(3, 2)]
         calls = [asyncio.create_task(session.submit(order, wait_s=1)) for order in orders]
@@ -145,7 +145,9 @@ async def test_calls_that_wait_for_room_keep_their_order_and_their_limits():
         (False, REPLACE, {N1, N2}, None, 5),
     ],
 )
-async def test_when_it_leaves_a_silent_node(has_stamps, command, ready, account, left_at):
+async def test_a_session_fails_over_from_a_silent_node_at_the_expected_time(
+    has_stamps, command, ready, account, left_at
+):
     async with (venue := Venue(has_stamps=has_stamps)).session(cancel_on_disconnect=account) as session:
         venue.ready = ready
         await asyncio.sleep(1.01)
@@ -161,7 +163,7 @@ async def test_when_it_leaves_a_silent_node(has_stamps, command, ready, account,
 
 @pytest.mark.parametrize("has_stamps", [False, True])
 @pytest.mark.parametrize("outcomes", [[accepted()] * 2, [problem(400)] * 2, [accepted(), problem(400)]])
-async def test_it_stays_with_a_slow_node_that_keeps_answering(has_stamps, outcomes):
+async def test_a_session_stays_with_a_slow_node_that_keeps_answering(has_stamps, outcomes):
     async with (venue := Venue(has_stamps=has_stamps)).session() as session:
         answers = asyncio.gather(*(session.send(order, wait_s=60) for order in numbered(8)), return_exceptions=True)
         for number in range(1, 9, 2):
@@ -193,7 +195,7 @@ async def test_a_stalled_node_gets_no_further_command():
         ({"request_id": 2, **problem(500), "type": "error"}, f"{N1} answered some_code: the node says no"),
     ],
 )
-async def test_when_its_node_fails_an_order_goes_on_and_a_replace_names_the_reason(message, reason):
+async def test_on_node_failure_an_order_is_resent_and_a_replace_fails_with_the_reason(message, reason):
     async with (venue := Venue()).session() as session:
         replacing, ordering = session.send(REPLACE), session.send(new("a"))
         await venue.sockets[0].say(message)
@@ -205,7 +207,7 @@ async def test_when_its_node_fails_an_order_goes_on_and_a_replace_names_the_reas
     assert not venue.http.streams
 
 
-async def test_it_pauses_only_while_all_nodes_keep_refusing():
+async def test_a_session_backs_off_only_after_all_nodes_have_refused():
     async with (venue := Venue()).session() as session:
         for number in (1, 2):
             session.send(new("a"))
@@ -219,7 +221,7 @@ async def test_it_pauses_only_while_all_nodes_keep_refusing():
 
 
 @pytest.mark.parametrize("end", ["refused", "closed", "closed while it searches", "fault", "loop"])
-async def test_when_it_ends_for_good_sent_commands_are_in_doubt_and_new_ones_are_refused(end):
+async def test_an_ended_session_leaves_sent_commands_in_doubt_and_refuses_new_commands(end):
     refusal, text = {
         "refused": (ProblemError(401, "key_revoked", "revoked"), "revoked"),
         "closed": (StreamEndedError("closed"), "closed"),
@@ -240,7 +242,7 @@ async def test_when_it_ends_for_good_sent_commands_are_in_doubt_and_new_ones_are
     await session.__aexit__(OutcomeUnknownError)
 
 
-async def test_a_node_of_another_cluster_ends_the_command():
+async def test_a_command_fails_with_421_at_a_node_of_another_cluster():
     async with (venue := Venue()).session() as session:
         answer = session.send(new("a"))
         await venue.sockets[0].answer(1, problem(421))
@@ -255,7 +257,7 @@ async def test_a_node_of_another_cluster_ends_the_command():
         (True, True, OutcomeUnknownError, "no answer in time"),
     ],
 )
-async def test_an_instance_passes_a_rate_limit_on_unless_that_hides_a_doubt(is_forwarded, was_taken, kind, text):
+async def test_an_instance_passes_on_a_rate_limit_unless_the_command_is_in_doubt(is_forwarded, was_taken, kind, text):
     async with (venue := Venue()).session() as session:
         answer = session.send(Forwarded(new("a"), None) if is_forwarded else new("a"), wait_s=1)
         if was_taken:
@@ -266,7 +268,7 @@ async def test_an_instance_passes_a_rate_limit_on_unless_that_hides_a_doubt(is_f
 
 
 @pytest.mark.parametrize(("first", "wait_s"), [([accepted()], 6), (HANGS, 0.5)])
-async def test_the_caller_gets_the_report_of_the_first_copy_if_that_comes_in_time(first, wait_s):
+async def test_a_resent_command_returns_its_original_report_if_fetched_in_time(first, wait_s):
     async with (venue := Venue(first)).session() as session:
         answer = session.send(new("a"), wait_s=wait_s)
         await venue.sockets[0].answer(1, pending())
@@ -274,7 +276,7 @@ async def test_the_caller_gets_the_report_of_the_first_copy_if_that_comes_in_tim
     assert (answer.result(), now()) == ((duplicate(), 0.5) if first is HANGS else (accepted(), 0))
 
 
-async def test_an_error_in_the_block_hides_no_report_and_no_doubt():
+async def test_an_exception_in_the_with_block_keeps_reports_and_unknown_outcomes():
     session = await (venue := Venue(HANGS)).session().__aenter__()
     reported = session.send(new("a"))
     await venue.sockets[0].answer(1, pending())
@@ -288,7 +290,7 @@ async def test_an_error_in_the_block_hides_no_report_and_no_doubt():
 
 
 @pytest.mark.parametrize("is_answered", [True, False])
-async def test_after_a_blocked_loop_it_reads_the_answers_before_it_gives_up(is_answered):
+async def test_after_a_blocked_loop_a_session_reads_answers_before_timing_out(is_answered):
     async with (venue := Venue(urls=[N1])).session() as session:
         answer = session.send(new("a"), wait_s=1)
         await moment()
@@ -305,7 +307,7 @@ class TestAtAnInstance:
         return venue
 
     @pytest.mark.parametrize("outcome", [pending(), problem(503), problem(504, "outcome_unknown")])
-    async def test_it_keeps_its_connection_and_sends_the_same_stamp_after_a_pause(self, venue, outcome):
+    async def test_a_session_at_an_instance_retries_with_the_same_stamp_and_connection(self, venue, outcome):
         async with venue.session() as session:
             answer = session.send(new("a"))
             await (socket := venue.sockets[0]).answer(1, outcome)
@@ -318,7 +320,7 @@ class TestAtAnInstance:
         assert (socket.names, session.reconnections, answer.result()) == (["a", "a", "b"], 0, accepted())
         assert socket.sent[0]["stamp"] == socket.sent[1]["stamp"]
 
-    async def test_a_command_that_is_never_taken_names_the_refusal(self, venue):
+    async def test_a_command_refused_until_its_timeout_fails_with_that_refusal(self, venue):
         async with venue.session() as session:
             answer = session.send(new("a"), wait_s=0.1)
             await venue.sockets[0].answer(1, problem(503))
@@ -326,7 +328,7 @@ class TestAtAnInstance:
                 await answer
 
     @pytest.mark.parametrize("message", [StreamEndedError("gone"), {"type": "server_shutdown"}])
-    async def test_it_reconnects_after_a_shutdown_or_a_broken_connection(self, venue, message):
+    async def test_a_session_reconnects_to_an_instance_after_a_shutdown_or_a_broken_connection(self, venue, message):
         async with venue.session() as session:
             answer = session.send(new("a"))
             await venue.sockets[0].answer(1, problem(503))
@@ -340,7 +342,7 @@ class TestCancelOnDisconnect:
     def _scripted_guard(self, monkeypatch):
         monkeypatch.setattr(Socket, "accepts_guard", False)
 
-    async def test_each_connection_gets_orders_only_after_its_guard_is_accepted(self):
+    async def test_each_connection_sends_orders_only_after_cancel_on_disconnect_is_confirmed(self):
         async with (venue := Venue()).session(cancel_on_disconnect="alice") as session:
             session.send(new("a"))
             for end in (StreamEndedError("gone"), {"request_id": 1, "report": accepted()}):
@@ -361,7 +363,9 @@ class TestCancelOnDisconnect:
             (StreamEndedError("gone"), False, [1, 1]),
         ],
     )
-    async def test_it_asks_again_after_a_passing_failure(self, message, is_instance, guards):
+    async def test_cancel_on_disconnect_is_requested_again_after_a_transient_failure(
+        self, message, is_instance, guards
+    ):
         (venue := Venue()).nodes.is_instance = is_instance
         async with venue.session(cancel_on_disconnect="alice") as session:
             answer = session.send(new("a"))
@@ -372,14 +376,14 @@ class TestCancelOnDisconnect:
             await venue.sockets[-1].answer(1, accepted())
         assert answer.result() == accepted()
 
-    async def test_a_final_refusal_ends_it_before_any_order(self):
+    async def test_a_forbidden_cancel_on_disconnect_ends_the_session_before_any_order(self):
         async with (venue := Venue()).session(cancel_on_disconnect="alice") as session:
             answer = session.send(new("a"))
             await venue.sockets[0].say({"type": "error", "code": "forbidden"})
         assert (answer.exception().code, session.has_ended, venue.sockets[0].sent) == ("forbidden", True, [GUARD])
 
     @pytest.mark.parametrize(("ready", "left_at"), [({N2}, [1]), ({N1, N2}, [3.5]), (None, [])])
-    async def test_it_leaves_a_node_that_does_not_answer_the_guard_but_no_instance(self, ready, left_at):
+    async def test_unanswered_cancel_on_disconnect_causes_failover_except_at_an_instance(self, ready, left_at):
         venue = Venue(urls=[N1, N2] if ready else [N1])
         venue.ready, venue.nodes.is_instance = ready, not ready
         async with venue.session(cancel_on_disconnect="alice") as session:
@@ -390,7 +394,7 @@ class TestCancelOnDisconnect:
     @pytest.mark.parametrize(
         ("account", "closes", "count"), [("alice", False, 1), ("alice", True, 0), (None, False, 0)]
     )
-    async def test_it_warns_when_it_reconnects(self, account, closes, count, caplog):
+    async def test_a_session_with_cancel_on_disconnect_warns_when_it_reconnects(self, account, closes, count, caplog):
         async with (venue := Venue()).session(cancel_on_disconnect=account):
             await venue.sockets[0].say(GUARDED)
             if closes:
@@ -401,7 +405,7 @@ class TestCancelOnDisconnect:
 
 class TestAfterPendingCommands:
     @pytest.mark.parametrize("account", [None, "alice"])
-    async def test_it_sends_nothing_until_they_are_executed(self, account):
+    async def test_a_session_sends_nothing_until_commands_pending_at_another_node_execute(self, account):
         (venue := Venue(*[[pending()]] * 4, [accepted()])).leave_pending(url=N2)
         async with venue.session(cancel_on_disconnect=account) as session:
             text = "in time: earlier commands of this client are still pending at another node$"
@@ -415,14 +419,14 @@ class TestAfterPendingCommands:
     @pytest.mark.parametrize(
         ("answer", "account", "left_at"), [(problem(503), None, 1), (HANGS, None, 2), (HANGS, "a", 5)]
     )
-    async def test_it_leaves_a_node_that_cannot_tell(self, answer, account, left_at):
+    async def test_a_session_leaves_a_node_that_cannot_report_on_pending_commands(self, answer, account, left_at):
         (venue := Venue(answer)).leave_pending(url=N2)
         venue.ready = {N2}
         async with venue.session(cancel_on_disconnect=account):
             await asyncio.sleep(6)
         assert [(one.url, one.opened_at) for one in venue.sockets] == [(N1, 0), (N2, left_at)]
 
-    async def test_a_refusal_ends_it(self):
+    async def test_a_forbidden_lookup_of_pending_commands_fails_the_session(self):
         (venue := Venue(problem(403))).leave_pending(url=N2)
         async with venue.session() as session:
             with pytest.raises(ProblemError, match="says no"):
@@ -430,7 +434,7 @@ class TestAfterPendingCommands:
 
 
 class TestLines:
-    async def test_each_form_carries_the_wait_and_the_stamp(self):
+    async def test_binary_and_json_requests_both_carry_the_wait_and_the_stamp(self):
         line, raw = Line(socket := Socket(), print), order_bytes(new("a"))
         await line.send([(1, "a", 1.2341, raw, STAMP), (2, "b", 1.2341, {}, STAMP)])
         assert socket.sent == [
@@ -448,7 +452,7 @@ class TestLines:
         line.end("over")
         assert (type(answers["a"]), line.left.result(), line.waiting) == (LostAnswerError, "over", {})
 
-    async def test_a_failed_write_leaves_the_line_and_all_its_commands_in_doubt(self):
+    async def test_a_failed_write_ends_the_connection_and_leaves_its_commands_in_doubt(self):
         async def fail(_):
             raise StreamEndedError("gone")
 
@@ -480,7 +484,7 @@ class TestLines:
         assert await submit(accepted()) == accepted()
         assert (await submit(accepted(), stamp=None), await submit(accepted(), wait_s=0)) == (None, None)
 
-    async def test_only_a_plain_refusal_is_repeated_over_http(self, submit):
+    async def test_only_a_plain_400_on_the_websocket_falls_back_to_http(self, submit):
         assert await submit(problem(400)) is None
         for answer in (problem(503), problem(429), problem(400, "stamp_refused"), problem(500)):
             with pytest.raises(LostAnswerError if answer["status"] == 500 else ProblemError):

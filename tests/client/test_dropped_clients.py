@@ -48,7 +48,7 @@ PARTS = {
 
 
 @pytest.mark.parametrize(("make", "use"), PARTS.values(), ids=PARTS)
-def test_a_dropped_client_ends_with_its_last_part(served, make, use):
+def test_a_dropped_client_closes_when_its_last_dependent_object_is_freed(served, make, use):
     dropped = Dropped(client := raftbook.connect(served.first))
     part = make(client)
     with dropped.paused():
@@ -66,7 +66,7 @@ def test_dropping_a_client_does_not_wait_for_its_thread(served):
     dropped.check_end()
 
 
-def test_a_client_in_a_cycle_with_its_iterator_ends(served):
+def test_a_client_in_a_reference_cycle_with_its_iterator_closes_on_collection(served):
     dropped = Dropped(client := raftbook.connect(served.first))
     client.views = client.watch(account="alice")
     next(client.views)
@@ -76,7 +76,7 @@ def test_a_client_in_a_cycle_with_its_iterator_ends(served):
     dropped.check_end()
 
 
-def test_a_command_under_way_gets_its_report(served):
+def test_a_command_in_flight_gets_its_report_after_the_client_is_dropped(served):
     dropped = Dropped(client := raftbook.connect(served.first))
     session = client.session().__enter__()
     with dropped.paused():

@@ -36,17 +36,17 @@ def check_columns_without_rows(table):
 
 
 @pytest.mark.parametrize("read", READS)
-def test_an_empty_table_has_the_columns_of_a_full_one(traded, read):
+def test_an_empty_table_keeps_its_columns(traded, read):
     check_columns_without_rows(getattr(traded, read)(*["BTCUSDT"] if read in ("trades", "candles") else []))
 
 
 @pytest.mark.parametrize("what", ["fills", "orders", "trades", "transfers", "ledger", "settlements"])
-def test_an_empty_page_of_the_history_has_the_columns_of_a_full_one(traded, what):
+def test_an_empty_history_page_keeps_its_columns(traded, what):
     (page,) = traded.history(what, account=None if what == "trades" else "bob")
     check_columns_without_rows(page)
 
 
 @pytest.mark.parametrize("level", [2, 3])
-def test_an_empty_book_has_the_columns_of_a_full_one(traded, level):
+def test_an_empty_book_keeps_its_columns(traded, level):
     full, empty = (traded.book(symbol, level=level).to_pandas() for symbol in ("BTCUSDT", "ETHUSDT"))
     assert (len(full), len(empty), list(empty)) == (1, 0, list(full))

@@ -92,7 +92,7 @@ def report(number):
 
 
 @pytest.mark.parametrize("breaks", [False, True])
-async def test_new_commands_leave_when_half_of_many_reports_are_read_and_none_of_the_rest_is_lost(breaks):
+async def test_a_session_sends_new_commands_midway_through_a_burst_of_reports_and_loses_none(breaks):
     connection, unread = Connection(), []
 
     async def send_all(_):
@@ -112,7 +112,7 @@ async def test_new_commands_leave_when_half_of_many_reports_are_read_and_none_of
         later.cancel()
 
 
-async def test_an_answer_in_the_turn_in_which_its_owner_gives_up_ends_nothing():
+async def test_a_report_that_races_with_its_cancellation_does_not_end_the_session():
     connection = Connection()
     async with Session(ScriptedStreams(connection)) as session:
         canceled = session.send({"op": "new", "client_order_id": "a"})
@@ -125,7 +125,7 @@ async def test_an_answer_in_the_turn_in_which_its_owner_gives_up_ends_nothing():
         assert (await answer)["status"] == "accepted"
 
 
-async def test_what_no_frame_can_say_is_refused_at_once_and_alone():
+async def test_an_unserializable_command_fails_immediately_and_affects_no_other():
     connection = Connection(report(1))
     async with Session(ScriptedStreams(connection)) as session:
         with pytest.raises(InvalidCommandError, match="cannot be written as json"):
@@ -138,7 +138,7 @@ async def test_what_no_frame_can_say_is_refused_at_once_and_alone():
     ("op", "nodes", "account", "leaves"),
     [("new", 2, None, True), ("replace", 2, None, False), ("new", 1, None, False), ("new", 2, "alice", False)],
 )
-async def test_a_session_leaves_a_hanging_node_in_time_if_that_does_no_harm(op, nodes, account, leaves, monkeypatch):
+async def test_a_session_fails_over_from_a_hung_node_if_resending_is_safe(op, nodes, account, leaves, monkeypatch):
     monkeypatch.setattr(health, "is_ready", lambda *_: asyncio.sleep(0, True))
     streams = ScriptedStreams(first := Connection(), second := Connection())
     streams.nodes = Nodes(["http://n1", "http://n2"][:nodes])
@@ -152,7 +152,7 @@ async def test_a_session_leaves_a_hanging_node_in_time_if_that_does_no_harm(op, 
         assert (await answer)["status"] == "accepted"
 
 
-async def test_a_wait_that_is_no_number_ends():
+async def test_a_wait_of_nan_does_not_hang():
     async with asyncio.timeout(1), Session(ScriptedStreams(Connection())) as session:
         with pytest.raises((OutcomeUnknownError, UnreachableError)):
             await session.send({"op": "new"}, wait_s=float("nan"))
@@ -170,7 +170,7 @@ async def test_each_command_ends_at_its_own_deadline():
     assert ended == [(wait_s, wait_s, OutcomeUnknownError) for wait_s in sorted(waits_s)]
 
 
-async def test_a_misspelt_operation_fails_alone():
+async def test_a_misspelt_operation_fails_without_affecting_other_commands():
     connection = Connection()
     async with Session(ScriptedStreams(connection)) as session:
         order, misspelt = session.send({"op": "new", "client_order_id": "a"}), session.send({"op": "nwe"})
@@ -183,7 +183,7 @@ async def test_a_misspelt_operation_fails_alone():
         assert (await order)["status"] == "accepted"
 
 
-async def test_a_fault_of_the_client_s_own_settles_all_commands_and_is_raised():
+async def test_an_internal_client_error_fails_all_commands_and_is_raised():
     connection = Connection()
     session = await Session(ScriptedStreams(connection)).__aenter__()
     answer = session.send({"op": "new", "client_order_id": "a"})
@@ -198,7 +198,7 @@ async def test_a_fault_of_the_client_s_own_settles_all_commands_and_is_raised():
 
 
 @pytest.mark.parametrize("refusal", [(429, "rate_limited"), (502, "unexpected_answer"), (401, "signature_invalid")])
-async def test_a_session_connects_again_after_a_refusal_that_may_pass(refusal):
+async def test_a_session_reconnects_after_a_transient_refusal(refusal):
     first, second = Connection(StreamEndedError("gone")), Connection(report(1))
     limited = ProblemError(*refusal, "later", retry_after_s=0.01)
     async with Session(ScriptedStreams(first, limited, second)) as session:
@@ -229,13 +229,13 @@ def book_feed(*openings, patience_s=1.0):
     return Feed(streams, {"channel": "book", "symbol": "A"}, reconnect_timeout_s=patience_s)
 
 
-async def test_a_quiet_market_s_feed_survives_a_second_loss_long_after_the_first():
+async def test_an_idle_feed_survives_a_second_disconnect_long_after_the_first():
     steady_s = feed_module.STEADY_S
     feed = book_feed(Connection(SNAPSHOT, 0.0), Connection(steady_s + 5), Connection(UPDATE), patience_s=steady_s + 2)
     assert [(await anext(feed))["sequence"] for _ in range(2)] == [5, 6]
 
 
-async def test_a_feed_waits_where_it_is_told_that_it_asks_too_often():
+async def test_a_rate_limited_feed_waits_and_retries():
     assert problem_of_message({"type": "error", "code": "rate_limited"}).status == 429
     feed = book_feed(
         Connection(SNAPSHOT, 0.0),
@@ -247,7 +247,7 @@ async def test_a_feed_waits_where_it_is_told_that_it_asks_too_often():
 
 
 @pytest.mark.parametrize(("status", "code"), [(502, "unexpected_answer"), (401, "timestamp_outside_window")])
-async def test_a_feed_that_has_worked_outlasts_a_passing_fault(status, code):
+async def test_only_an_established_feed_retries_after_a_transient_error(status, code):
     feed = book_feed(Connection(SNAPSHOT, 0.0), ProblemError(status, code, "not now"), Connection(UPDATE))
     assert [(await anext(feed))["sequence"] for _ in range(2)] == [5, 6]
     with pytest.raises(ProblemError, match="not now"):
@@ -259,7 +259,7 @@ async def test_a_feed_outlasts_an_instance_that_reaches_no_node():
     assert [(await anext(feed))["sequence"] for _ in range(2)] == [5, 6]
 
 
-async def test_a_feed_of_a_connection_that_has_too_many_ends():
+async def test_a_feed_fails_if_its_connection_has_too_many_subscriptions():
     with pytest.raises(ProblemError, match="unsubscribe some"):
         await anext(
             book_feed(Connection({"type": "error", "code": "too_many_subscriptions", "detail": "unsubscribe some"}))

@@ -28,7 +28,7 @@ async def test_the_other_nodes_are_learned_from_the_first(client, nodes):
     assert client.urls == nodes.urls
 
 
-async def test_after_a_failure_it_learns_which_nodes_the_cluster_has_then(nodes):
+async def test_the_client_refreshes_its_node_list_after_a_failure(nodes):
     async with RaftbookClient(nodes.second) as client:
         await client.book("ACME")
         assert client.urls == nodes.urls[::-1]
@@ -40,7 +40,7 @@ async def test_after_a_failure_it_learns_which_nodes_the_cluster_has_then(nodes)
 
 
 @pytest.mark.parametrize("form", ["several", "list", "commas"])
-async def test_nodes_may_be_named_in_any_form(nodes, form):
+async def test_node_urls_may_be_separate_arguments_a_list_or_comma_separated(nodes, form):
     urls = {"several": nodes.urls, "list": [list(nodes.urls)], "commas": [", ".join(nodes.urls)]}[form]
     nodes.kill_first()
     async with RaftbookClient(*urls) as client:
@@ -60,7 +60,7 @@ async def test_reads_and_orders_go_on_at_the_next_node_and_stay_there(client, no
     assert client.url == nodes.second, "a node that serves is not left"
 
 
-async def test_where_nobody_answers_the_error_names_every_node():
+async def test_the_error_names_every_node_if_none_answers():
     listeners = [free_listener(), free_listener()]
     urls = [url_of(listener) for listener in listeners]
     for listener in listeners:
@@ -90,7 +90,7 @@ async def lagging_and_ready():
 
 
 @pytest.mark.parametrize("state", ["draining", "is_behind"])
-async def test_a_node_that_takes_nothing_is_passed_over(lagging_and_ready, state):
+async def test_the_client_skips_a_node_that_refuses_commands(lagging_and_ready, state):
     client, first, second = lagging_and_ready
     setattr(first, state, True)
 
@@ -111,7 +111,7 @@ async def test_a_read_that_one_node_cannot_serve_is_served_by_another(lagging_an
     assert second.state.index > 1
 
 
-async def test_a_history_goes_on_only_at_a_node_that_has_come_as_far(lagging_and_ready, monkeypatch):
+async def test_history_paging_continues_only_at_a_node_that_has_caught_up(lagging_and_ready, monkeypatch):
     monkeypatch.setattr("raftbook.client.paging.ROWS_PER_PAGE", 1)
     client, first, second = lagging_and_ready
     await client.submit_many([new("s", side="sell", account="bob", quantity="9"), new("a1", quantity="1")])
@@ -132,7 +132,7 @@ async def test_a_history_goes_on_only_at_a_node_that_has_come_as_far(lagging_and
 
 
 @pytest.mark.wide
-async def test_where_all_refuse_the_reason_is_told(lagging_and_ready):
+async def test_the_refusal_is_raised_if_all_nodes_refuse(lagging_and_ready):
     client, first, second = lagging_and_ready
     first.draining = second.draining = True
     with pytest.raises(ProblemError) as caught:
@@ -154,7 +154,7 @@ async def test_an_order_whose_node_does_not_execute_it_is_executed_once_by_anoth
 
 
 @pytest.mark.usefixtures("without_stamps")
-async def test_an_order_whose_node_dies_over_it_is_sent_again_and_executed_once(client, nodes):
+async def test_an_order_in_flight_when_its_node_dies_is_resent_and_executed_once(client, nodes):
     await client.book("ACME")  # So the client knows both.
     nodes.service.stall()
     answering = asyncio.create_task(client.submit_many(numbered(3)))
@@ -171,7 +171,7 @@ async def test_an_order_whose_node_dies_over_it_is_sent_again_and_executed_once(
 
 @pytest.mark.parametrize("way", ["request", "session"])
 @pytest.mark.usefixtures("without_stamps")
-async def test_after_its_own_copy_of_a_pending_command_the_client_returns_the_first_report(client, nodes, way):
+async def test_after_resending_a_pending_command_the_client_returns_the_original_report(client, nodes, way):
     await client.submit_many([new("old"), new("gone"), new("ask", side="sell", price="101")])
     cancel = {"op": "cancel", "account": "alice", "client_order_id": "gone"}
     commands = [new("a1", account="bob", price="101"), new("old"), new("a2", quantity="0.5"), cancel]
@@ -194,7 +194,7 @@ async def test_after_its_own_copy_of_a_pending_command_the_client_returns_the_fi
     ]
 
 
-async def test_both_copies_carry_the_same_time(client, nodes):
+async def test_a_resent_command_keeps_its_deadline(client, nodes):
     await client.book("ACME")
     entered = []
     take = nodes.service.submissions.take
@@ -234,7 +234,7 @@ async def test_a_replace_whose_answer_is_lost_is_not_sent_again(client, nodes):
 
 
 @pytest.mark.usefixtures("without_stamps")
-async def test_a_cancel_that_was_done_already_is_answered_with_the_order_as_it_stands(client, nodes):
+async def test_a_resent_cancel_is_rejected_with_the_current_order_state(client, nodes):
     await client.submit(new("a1"))
     nodes.service.stall()
     canceling = asyncio.create_task(client.cancel("alice", client_order_id="a1"))
@@ -249,7 +249,7 @@ async def test_a_cancel_that_was_done_already_is_answered_with_the_order_as_it_s
     assert report["events"][0]["order"]["status"] == "canceled"
 
 
-async def test_where_nobody_executes_anything_the_outcome_is_unknown_in_time(client, nodes):
+async def test_a_stalled_cluster_gives_outcome_unknown_at_the_timeout(client, nodes):
     nodes.service.stall()
 
     with pytest.raises(OutcomeUnknownError, match="1 of 1") as caught:
@@ -260,7 +260,7 @@ async def test_where_nobody_executes_anything_the_outcome_is_unknown_in_time(cli
 
 
 @pytest.mark.usefixtures("without_stamps")
-async def test_the_only_node_is_asked_for_what_is_pending_rather_than_sent_a_copy(nodes, client, monkeypatch):
+async def test_with_a_single_node_a_pending_command_is_polled_instead_of_resent(nodes, client, monkeypatch):
     asked = asyncio.Event()
     submission = nodes.service.submissions.submission
 
@@ -284,7 +284,7 @@ async def test_the_only_node_is_asked_for_what_is_pending_rather_than_sent_a_cop
 
 
 @pytest.mark.usefixtures("without_stamps")
-async def test_an_order_that_was_refused_at_the_first_copy_stays_refused(client, nodes):
+async def test_a_rejected_order_stays_rejected_when_resent(client, nodes):
     await client.book("ACME")
     nodes.service.stall()
     answering = asyncio.create_task(client.submit(new("a1", quantity="0.5")))
@@ -320,7 +320,7 @@ async def test_a_consumer_that_blocks_the_loop_lets_no_command_expire(client, no
 
 
 @pytest.mark.usefixtures("without_stamps")
-async def test_a_pipeline_says_when_a_duplicate_may_be_its_own_copy(client, nodes, monkeypatch):
+async def test_a_pipeline_warns_when_its_own_resend_may_have_caused_a_duplicate(client, nodes, monkeypatch):
     post = Submitting._post
 
     async def loses_answers_of_the_first_node(self, request):

@@ -29,7 +29,7 @@ def sequences(messages):
 
 @pytest.mark.parametrize("encoding", ["json", "cbor"])
 @pytest.mark.parametrize("channel", ["book", "l3"])
-async def test_a_book_is_told_from_a_snapshot_on(nodes, channel, encoding):
+async def test_a_book_feed_starts_with_a_snapshot_followed_by_updates(nodes, channel, encoding):
     async with RaftbookClient(nodes.first, encoding=encoding) as client, client.feed(channel, "ACME") as feed:
         (snapshot,) = await taken(feed, 1)
         await client.submit_many(numbered(3))
@@ -40,7 +40,7 @@ async def test_a_book_is_told_from_a_snapshot_on(nodes, channel, encoding):
 
 
 @pytest.mark.parametrize("channel", ["book", "l3", "trades", "orders"])
-async def test_a_feed_goes_on_at_another_node_where_it_stood(client, nodes, channel):
+async def test_a_feed_resumes_at_another_node_from_its_last_sequence(client, nodes, channel):
     feed = client.own_orders("alice") if channel == "orders" else client.feed(channel, "ACME")
     async with feed:
         (snapshot,) = await taken(feed, 1)
@@ -72,7 +72,7 @@ async def test_a_feed_that_is_closed_ends(client, nodes):
     assert [message async for message in feed] == []
 
 
-async def test_a_client_closes_the_feeds_that_nobody_closed(nodes):
+async def test_closing_a_client_closes_its_open_feeds(nodes):
     client = RaftbookClient(nodes.second)
     await taken(client.feed("book", "ACME"), 1)
     (connection,) = client._http.streams
@@ -81,7 +81,7 @@ async def test_a_client_closes_the_feeds_that_nobody_closed(nodes):
     assert connection._websocket.close_code == 1000
 
 
-async def test_a_feed_that_is_read_ends_with_its_client(nodes):
+async def test_closing_a_client_ends_a_waiting_feed_read(nodes):
     client = RaftbookClient(nodes.second)
     feed = client.feed("book", "ACME")
     await taken(feed, 1)
@@ -95,7 +95,7 @@ async def test_a_feed_that_is_read_ends_with_its_client(nodes):
 
 
 @pytest.mark.wide
-async def test_a_quiet_market_outlives_one_node_after_the_other(client, nodes):
+async def test_an_idle_feed_survives_repeated_disconnects(client, nodes):
     """What it took to find a node is counted anew each time, also where nothing happened in between."""
     feed = client.feed("book", "ACME")
     await taken(feed, 1)
@@ -112,14 +112,14 @@ async def test_a_quiet_market_outlives_one_node_after_the_other(client, nodes):
     await feed.aclose()
 
 
-async def test_a_feed_begins_behind_what_was_seen_elsewhere(client, nodes):
+async def test_a_feed_starts_after_the_given_from_sequence(client, nodes):
     await client.submit_many(numbered(4))
     async with client.feed("book", "ACME", from_sequence=3) as feed:
         assert sequences(await taken(feed, 2)) == [4, 5]
         assert feed.position == 5
 
 
-async def test_a_closed_book_says_so_and_cancels_nobody(client):
+async def test_a_closed_book_is_stale_and_waiting_on_it_raises_an_error(client):
     async with client.local_book("ACME") as book:
         assert book.stale_since is None
     assert book.stale_since is not None
@@ -128,7 +128,7 @@ async def test_a_closed_book_says_so_and_cancels_nobody(client):
         await book.changed()
 
 
-async def test_updates_are_merged_at_the_wish_of_the_subscriber(client, nodes):
+async def test_a_book_with_an_update_interval_reaches_the_latest_state(client, nodes):
     async with client.local_book("ACME", interval_ms=50) as book:
         for command in numbered(5):
             await client.submit(command)
@@ -137,19 +137,19 @@ async def test_updates_are_merged_at_the_wish_of_the_subscriber(client, nodes):
         assert book.bids == [("100.25", "25")]
 
 
-async def test_a_symbol_that_is_not_there_is_told(client):
+async def test_a_feed_for_an_unknown_symbol_fails_and_suggests_similar_symbols(client):
     with pytest.raises(ProblemError) as caught:
         await taken(client.feed("book", "ACNE"), 1)
     assert (caught.value.code, caught.value.members["near"]) == ("unknown_symbol", ["ACME"])
 
 
-async def test_where_no_node_is_at_the_beginning_the_feed_says_so_at_once(client, nodes):
+async def test_a_new_feed_fails_immediately_if_no_node_is_reachable(client, nodes):
     nodes.kill_first()
     with pytest.raises(UnreachableError):
         await taken(client.at(nodes.first).feed("book", "ACME"), 1)
 
 
-async def test_a_feed_whose_nodes_stay_away_gives_up_in_time(client, nodes):
+async def test_a_feed_fails_after_its_reconnect_timeout(client, nodes):
     async with client.at(nodes.first).feed("book", "ACME", reconnect_timeout_s=0.2) as feed:
         await taken(feed, 1)
         nodes.kill_first()
@@ -209,35 +209,35 @@ async def test_after_a_gap_a_feed_begins_again_with_a_snapshot():
     assert [subscription.get("from_sequence") for subscription in subscriptions] == [None, None]
 
 
-async def test_what_is_told_twice_is_passed_on_once():
+async def test_a_duplicate_update_is_delivered_once():
     messages = [snapshot(5), said("update", 6), said("update", 6), said("update", 7)]
     async with scripted(messages) as (url, _), RaftbookClient(url) as client:
         assert sequences(await taken(client.at(url).feed("book", "ACME"), 3)) == [5, 6, 7]
 
 
 @pytest.mark.parametrize("close_code", [4008, 1001, 1011])
-async def test_a_connection_that_is_closed_is_made_again_behind_the_last_message(close_code):
+async def test_a_feed_reconnects_and_resumes_after_its_last_message(close_code):
     first = [snapshot(5), said("update", 6), close_code]
     async with scripted(first, [said("update", 7)]) as (url, subscriptions), RaftbookClient(url) as client:
         assert sequences(await taken(client.at(url).feed("book", "ACME"), 3)) == [5, 6, 7]
     assert subscriptions[1]["from_sequence"] == 6
 
 
-async def test_a_node_that_shuts_down_is_left_at_its_word():
+async def test_a_feed_reconnects_on_a_shutdown_notice():
     first = [snapshot(5), {"type": "server_shutdown"}, said("update", 6)]
     async with scripted(first, [said("update", 6)]) as (url, subscriptions), RaftbookClient(url) as client:
         assert sequences(await taken(client.at(url).feed("book", "ACME"), 2)) == [5, 6]
     assert len(subscriptions) == 2
 
 
-async def test_a_node_that_is_behind_is_asked_again_or_another_one():
+async def test_a_feed_resubscribes_if_the_node_is_behind_its_position():
     behind = [{"type": "error", "code": "sequence_ahead", "detail": "this node has applied 4"}]
     async with scripted(behind, [said("update", 6)]) as (url, subscriptions), RaftbookClient(url) as client:
         assert sequences(await taken(client.at(url).feed("book", "ACME", from_sequence=5), 1)) == [6]
     assert [subscription["from_sequence"] for subscription in subscriptions] == [5, 5]
 
 
-async def test_a_local_book_whose_messages_cannot_be_begins_again():
+async def test_a_local_book_resubscribes_after_an_inconsistent_update():
     impossible = {"order_id": 4, "side": "buy", "price": "1.00", "quantity": "1", "to_back": False}
     first = [snapshot(5) | {"channel": "l3"}, said("update", 6, orders=[impossible]) | {"channel": "l3"}]
     order = {"order_id": 4, "price": "1.00", "quantity": "3"}
@@ -252,7 +252,7 @@ async def test_a_local_book_whose_messages_cannot_be_begins_again():
         assert book.orders("buy") == [order]
 
 
-async def test_what_is_no_node_is_recognised():
+async def test_a_feed_detects_a_server_that_is_not_a_raftbook_node():
     async with scripted([["hello"]]) as (url, _), RaftbookClient(url) as client:
         with pytest.raises(ProblemError, match="is not a raftbook node"):
             await taken(client.at(url).feed("book", "ACME"), 1)
@@ -262,7 +262,7 @@ async def test_what_is_no_node_is_recognised():
 
 
 @pytest.mark.parametrize("level", [2, 3])
-async def test_a_local_book_equals_the_node_s_across_its_death(client, nodes, level):
+async def test_a_local_book_matches_the_venue_after_its_node_dies(client, nodes, level):
     async with client.local_book("ACME", level=level) as book, asyncio.timeout(PATIENCE_S):
         await client.submit_many([new("a1"), new("a2", price="100.00"), {"op": "new", **sell("b1", quantity="7")}])
         nodes.kill_first()
@@ -279,7 +279,7 @@ async def test_a_local_book_equals_the_node_s_across_its_death(client, nodes, le
             assert book.orders("buy") == (await client.book("ACME", level=3))["bids"]
 
 
-async def test_changes_are_told_and_those_that_come_meanwhile_are_passed_over(client, nodes):
+async def test_the_changes_iterator_coalesces_updates_between_reads(client, nodes):
     seen = []
     async with client.local_book("ACME") as book, asyncio.timeout(PATIENCE_S):
         async for changed in book.changes():
@@ -293,7 +293,7 @@ async def test_changes_are_told_and_those_that_come_meanwhile_are_passed_over(cl
     assert seen == [1, 5]
 
 
-async def test_a_book_whose_feed_ends_for_good_says_so(client, nodes):
+async def test_a_book_raises_an_error_when_its_feed_fails_permanently(client, nodes):
     async with LiveBook("ACME", client.at(nodes.first).feed("book", "ACME", reconnect_timeout_s=0.1)) as book:
         nodes.kill_first()
         with pytest.raises(UnreachableError):

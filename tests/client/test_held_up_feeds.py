@@ -36,7 +36,7 @@ async def fill_beta(client, count):
 
 @pytest.mark.wide
 @pytest.mark.parametrize("ahead", ["one snapshot", "many updates"])
-async def test_a_book_behind_its_neighbour_is_stale_until_it_has_caught_up(client, far, ahead):
+async def test_a_book_delayed_by_another_feed_on_its_connection_is_stale_until_caught_up(client, far, ahead):
     await client.add_instrument({**ACME, "symbol": "BETA"})
     async with far.local_book("ACME") as book, far.feed("l3", "BETA") as neighbour:
         if ahead == "one snapshot":
@@ -67,7 +67,9 @@ async def test_books_that_load_slowly_still_share_a_connection(client, far):
 
 @pytest.mark.wide
 @pytest.mark.parametrize(("is_old", "node_needs_s"), [(False, 2.5), (False, 8), (True, 0.5)])
-async def test_a_book_stays_stale_until_it_has_what_it_missed(client, link, far, monkeypatch, is_old, node_needs_s):
+async def test_a_reconnected_book_stays_stale_until_it_has_the_missed_updates(
+    client, link, far, monkeypatch, is_old, node_needs_s
+):
     catch_up = Delivery._catch_up
 
     async def after_other_reads(delivery, subscription):
@@ -87,9 +89,7 @@ async def test_a_book_stays_stale_until_it_has_what_it_missed(client, link, far,
         assert (book.sequence, book.resumptions) == (601, 1)
 
 
-async def test_one_pause_in_a_delivery_delays_no_later_update_but_repeated_ones_leave_the_node_time(
-    client, monkeypatch
-):
+async def test_a_node_throttles_updates_only_after_repeated_slow_deliveries(client, monkeypatch):
     deliver_to, clock = Delivery._deliver_to, asyncio.get_running_loop().time
 
     def slowly(*arguments):

@@ -20,7 +20,7 @@ async def traded(client, monkeypatch):
     return client
 
 
-async def test_fills_are_the_newest_and_history_has_all(traded):
+async def test_fills_returns_the_newest_rows_and_history_pages_through_all(traded):
     fills = await traded.fills(account="alice", limit=2)
     assert [fill["trade_id"] for fill in fills] == [5, 4]
     assert fills.complete_from == 0
@@ -37,7 +37,7 @@ async def test_fills_are_the_newest_and_history_has_all(traded):
     ]
 
 
-async def test_candles(traded):
+async def test_candles_aggregate_trades_and_respect_the_time_range(traded):
     (candle,) = await traded.candles("ACME", "1h")
     assert (candle["trade_count"], candle["volume"]) == (5, "5")
     assert await traded.candles("ACME", "1h", to_time=candle["start"]) == []
@@ -61,7 +61,7 @@ async def test_answers_are_plain_values_and_show_as_tables(traded):
 
 
 @pytest.mark.wide
-async def test_data_frames_have_numbers_and_times(traded):
+async def test_data_frames_have_numeric_and_timestamp_columns(traded):
     await traded.submit({"op": "new", **order("77", price="99.00", quantity="3")})
     fills = (await traded.fills(account="bob")).to_pandas()
     assert fills["quantity"].sum() == 5.0

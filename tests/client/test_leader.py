@@ -111,7 +111,7 @@ async def test_every_way_of_sending_goes_to_the_leader(venue):
     assert {*map(taker_of, (once, in_session, *piped))} == {"n1"}
 
 
-async def test_a_new_client_reads_where_the_last_one_wrote(venue):
+async def test_a_new_client_reads_from_the_leader(venue):
     """As two commands in a shell do."""
     await venue.client().orders(account="alice")
     assert venue.asked("/v1/orders") == ["n1"]
@@ -119,7 +119,7 @@ async def test_a_new_client_reads_where_the_last_one_wrote(venue):
 
 @pytest.mark.sweep
 @pytest.mark.parametrize(("names", "settings"), [("n2", {}), ("n2 n3", {}), ("n2 n1", {"prefer_leader": False})])
-async def test_it_stays_if_the_leader_was_not_given_or_is_not_wanted(venue, names, settings):
+async def test_the_client_keeps_its_node_if_the_leader_is_unlisted_or_not_preferred(venue, names, settings):
     client = venue.client(names, **settings)
     await client.submit(new("a1"))
     await after_a_look(client)
@@ -137,7 +137,7 @@ async def test_a_slow_leader_does_not_hold_up_the_first_order(venue):
     assert took_s < alone_s + MOST_WAIT_S + ROUND_TRIP_S / 10
 
 
-async def test_it_follows_a_new_leader_and_its_feed_goes_on(venue):
+async def test_the_client_follows_a_new_leader_without_interrupting_its_feed(venue):
     client = venue.client()
     await client.submit(new("a1"))
     async with client.local_book("ACME") as book:
@@ -149,7 +149,7 @@ async def test_it_follows_a_new_leader_and_its_feed_goes_on(venue):
         assert book.url == venue.urls["n1"]
 
 
-async def test_at_the_leader_it_asks_no_other_node_again(venue):
+async def test_a_client_at_the_leader_probes_no_other_node(venue):
     client = venue.client()
     await client.submit(new("a1"))
     venue.requests.clear()
@@ -159,7 +159,7 @@ async def test_at_the_leader_it_asks_no_other_node_again(venue):
     assert venue.asked("/readyz") == ["n1"]
 
 
-async def test_after_a_move_a_read_with_a_consistency_names_no_log_index(venue):
+async def test_after_a_node_switch_a_read_with_explicit_consistency_omits_at_least(venue):
     """Nodes refuse `at_least` together with `consistency`."""
     client = venue.client()
     await client.submit(new("a1"))
@@ -174,7 +174,7 @@ async def test_after_a_move_a_read_with_a_consistency_names_no_log_index(venue):
 
 
 @pytest.mark.wide
-async def test_after_a_move_it_reads_its_own_writes_at_a_node_that_lags(venue):
+async def test_the_client_reads_its_own_writes_after_switching_to_a_lagging_node(venue):
     client = venue.client()
     await client.submit(new("a1"))
     leader = venue.depose("n1")
@@ -193,7 +193,7 @@ async def test_after_a_move_it_reads_its_own_writes_at_a_node_that_lags(venue):
     "under_way",
     ["session", "session left early", "timed out in a session", "canceled in a session", "pending", "unanswered"],
 )
-async def test_it_stays_while_a_command_may_be_under_way(venue, under_way):
+async def test_the_client_does_not_switch_to_the_leader_while_a_command_may_be_in_flight(venue, under_way):
     client = venue.client()
     await client.book("ACME")
     leader = venue.depose("n1")
@@ -231,7 +231,7 @@ async def test_it_stays_while_a_command_may_be_under_way(venue, under_way):
 @pytest.mark.sweep
 @pytest.mark.parametrize("count", [0, 1])
 @pytest.mark.parametrize("way", ["session", "pipeline"])
-async def test_only_a_report_settles_a_doubt(venue, way, count):
+async def test_after_an_unknown_outcome_the_client_switches_to_the_leader_only_after_a_report(venue, way, count):
     client = venue.client()
     await client.book("ACME")
     leader = venue.depose("n1")
@@ -273,7 +273,7 @@ async def test_the_leader_of_another_cluster_is_not_used_although_it_answers_fir
         assert [path for name, path, _ in venue.requests if name == "other"] == ["/readyz"]
 
 
-async def test_it_does_not_leave_an_instance(venue):
+async def test_the_client_does_not_leave_an_instance_for_the_leader(venue):
     document = {"leader": "n1", "nodes": [{"id": "n1", "api_address": "n1:1"}], "is_instance": True}
     venue.instead["n2", "/v1/cluster"] = JSONResponse(document)
     client = venue.client()
@@ -283,7 +283,7 @@ async def test_it_does_not_leave_an_instance(venue):
     assert taker_of(await client.submit(new("a1"))) == "n2"
 
 
-async def test_the_report_of_an_earlier_command_does_not_let_it_leave_a_later_one_behind(venue):
+async def test_an_earlier_report_allows_no_node_switch_while_a_later_command_is_in_doubt(venue):
     client = venue.client()
     await client.book("ACME")
     venue.depose("n1")

@@ -26,7 +26,7 @@ async def test_a_list_that_is_sent_to_both_nodes_is_entered_once(client, nodes):
     assert await client.orders(status="inactive") == report["orders"][1:]
 
 
-def test_its_document_is_complete_and_does_not_follow_the_orders_of_the_caller():
+def test_a_list_request_gets_all_ids_and_is_a_copy_of_the_callers_orders():
     command = {"op": "new_list", **bracket(None)}
     command["orders"][0]["expire_time"] = datetime.fromtimestamp(2_000_000_000, UTC)
     document = as_document(command)
@@ -42,7 +42,7 @@ def test_its_document_is_complete_and_does_not_follow_the_orders_of_the_caller()
 
 
 @pytest.mark.wide
-async def test_after_a_lost_answer_every_way_to_submit_says_what_is_safe(client, monkeypatch):
+async def test_after_a_lost_answer_every_submit_method_advises_how_to_retry_safely(client, monkeypatch):
     async def lose(*_, **__):
         raise LostAnswerError("it broke")
 

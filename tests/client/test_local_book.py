@@ -52,7 +52,7 @@ def markets(seed, count):
 
 @pytest.mark.parametrize("channel", UPDATE_TO_JSON)
 @pytest.mark.parametrize("seed", [1, 2])
-def test_it_equals_the_market_after_every_entry(channel, seed):
+def test_a_local_book_matches_the_exchange_after_every_entry(channel, seed):
     book = None
     statuses = set()
     for number, (feed, update) in enumerate(markets(seed, 400)):
@@ -87,7 +87,7 @@ def update(sequence, **fields):
     return {"channel": "book", "type": "update", "symbol": "ACME", "sequence": sequence, **fields}
 
 
-def test_a_number_at_which_nothing_changed_counts():
+def test_an_update_without_changes_still_advances_the_sequence():
     book = LocalBook("ACME")
     book.apply(snapshot(bids=[["100.25", "3"]], log_index=2))
     book.apply(update(6))
@@ -96,20 +96,20 @@ def test_a_number_at_which_nothing_changed_counts():
 
 
 @pytest.mark.parametrize("sequence", [5, 7])
-def test_what_does_not_follow_is_refused(sequence):
+def test_an_out_of_sequence_update_raises_a_gap_error(sequence):
     book = LocalBook("ACME")
     book.apply(snapshot())
     with pytest.raises(SequenceGapError):
         book.apply(update(sequence))
 
 
-def test_a_snapshot_replaces_everything():
+def test_a_snapshot_replaces_the_whole_book_state():
     book = LocalBook("ACME")
     book.apply(snapshot(bids=[["1.00", "3"]], status="halted", last_price="1.00"))
     book.apply(snapshot(sequence=3, asks=[["2.00", "1"]]))
     assert (book.sequence, book.bids, book.status, book.last_price) == (3, [], "trading", None)
 
 
-def test_a_level_2_book_says_that_it_knows_no_orders():
+def test_asking_a_level_2_book_for_orders_raises_an_error():
     with pytest.raises(ValueError, match="level=3"):
         LocalBook("ACME").orders("buy")

@@ -18,7 +18,7 @@ async def fund(client):
         assert (await client.submit(command))["status"] == "accepted"
 
 
-async def test_every_method_about_money(client):
+async def test_asset_transfer_and_account_methods_update_balances_and_status(client):
     await fund(client)
     assert (await client.add_asset("EUR", 4))["status"] == "accepted"
     assert [asset["asset"] for asset in await client.assets()] == ["COIN", "USD", "EUR"]
@@ -50,7 +50,7 @@ async def test_a_deposit_whose_answer_was_lost_counts_once(client, nodes):
     assert balances_of(await client.balances(account="alice")) == {ALICE: ("1010.00", "0.00")}
 
 
-async def test_balances_are_followed_across_a_nodes_failure(client, nodes):
+async def test_a_balance_feed_continues_after_its_node_fails(client, nodes):
     await fund(client)
     async with client.own_balances("alice") as balances:
         assert balances_of((await anext(balances))["balances"]) == {ALICE: ("1000.00", "0.00")}
@@ -60,7 +60,7 @@ async def test_balances_are_followed_across_a_nodes_failure(client, nodes):
         assert balances_of((await anext(balances))["balances"]) == {ALICE: ("1000.00", "100.10")}
 
 
-async def test_a_session_may_leave_no_orders_behind(client, nodes):
+async def test_cancel_on_disconnect_cancels_only_its_accounts_orders(client, nodes):
     async with client.session(cancel_on_disconnect="alice") as entry:
         await entry.submit(new("a1"))
         await entry.submit(new("b1", account="bob"))

@@ -40,7 +40,7 @@ class Network:
 
 
 @pytest.mark.parametrize(("delay_s", "addresses"), [(15, [GOOD]), (0, [DEAD] * 20 + [GOOD])], ids=["slow", "dead"])
-async def test_the_client_gets_through_with_http_and_websocket(delay_s, addresses):
+async def test_http_and_websocket_connect_despite_slow_dns_or_dead_addresses(delay_s, addresses):
     network = Network()
     network.delay_s, network.addresses = delay_s, addresses
     async with serving() as (_, (_, port)), RaftbookClient(f"http://localhost:{port}") as client:
@@ -60,7 +60,7 @@ async def test_the_client_gets_through_with_http_and_websocket(delay_s, addresse
         (0, [GOOD], "no answer to the TLS handshake in time"),
     ],
 )
-async def test_the_error_names_the_step(delay_s, addresses, reason):
+async def test_a_connection_error_names_the_step_that_failed(delay_s, addresses, reason):
     network = Network()
     network.delay_s, network.addresses = delay_s, addresses
     with network.loop.new_listener() as silent:
@@ -70,7 +70,7 @@ async def test_the_error_names_the_step(delay_s, addresses, reason):
     assert list(failure.value.reasons.values()) == [reason]
 
 
-async def test_callers_share_a_slow_lookup_and_later_ones_get_its_result():
+async def test_a_slow_dns_lookup_is_shared_and_its_result_cached():
     network, dialler = Network(), Dialler()
     network.addresses = [DEAD]
     with network.loop.new_listener() as listener:
@@ -85,7 +85,7 @@ async def test_callers_share_a_slow_lookup_and_later_ones_get_its_result():
 
 
 @pytest.mark.parametrize("delay_s", [0, 1000], ids=["fails", "is silent"])
-async def test_nodes_connect_after_a_slow_lookup_and_again_when_the_name_server(delay_s):
+async def test_nodes_connect_after_slow_dns_and_reconnect_when_dns_is_down(delay_s):
     network = Network()
     network.delay_s = 5
     listeners = {node_id: network.loop.new_listener() for node_id in ("n1", "n2")}

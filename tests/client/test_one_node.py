@@ -32,7 +32,7 @@ async def client(service):
 # ---------------------------------------------------------------- commands and reads
 
 
-async def test_a_day_of_one_order(client, service):
+async def test_an_order_can_be_placed_read_and_canceled(client, service):
     report = await client.submit(new("a1"))
     assert report["status"] == "accepted"
     assert client.log_index == report["log_index"] == service.state.index
@@ -53,7 +53,7 @@ async def test_a_day_of_one_order(client, service):
         await client.order(order_id=order_id, client_order_id="a2")
 
 
-async def test_a_stop_is_replaced_in_all_that_it_has(client):
+async def test_replace_changes_stop_price_peak_quantity_and_expiry_of_a_stop_order(client):
     await client.submit(
         new("a1", order_type="stop_limit", stop_price="105", price="106", quantity="9", expire_time=2**62)
     )
@@ -83,7 +83,7 @@ async def test_an_auction_is_begun_and_uncrossed(client, status):
     assert (await client.uncross("ACME"))["reason"] == "not_in_auction"
 
 
-async def test_a_refused_command_is_a_report_and_no_exception(client):
+async def test_a_rejected_command_returns_a_report_instead_of_raising(client):
     report = await client.submit(new("a1", symbol="NOPE"))
 
     assert (report["status"], report["reason"]) == ("rejected", "unknown_symbol")
@@ -97,7 +97,7 @@ async def test_many_commands_are_answered_in_order_whatever_their_form(client):
     assert reports[3]["events"][-1]["canceled_count"] == 3
 
 
-async def test_an_order_without_a_client_order_id_gets_one(client):
+async def test_a_missing_client_order_id_is_generated(client):
     command = new("a1")
     del command["client_order_id"]
 
@@ -114,7 +114,7 @@ async def test_orders_are_fetched_page_by_page(client, monkeypatch):
     assert await client.orders(account="alice", status="filled") == []
 
 
-async def test_instruments_cluster_and_node(client, service):
+async def test_the_client_reads_instruments_cluster_status_and_node_digests(client, service):
     await client.set_status("ACME", "halted")
 
     (instrument,) = await client.instruments()
@@ -126,7 +126,7 @@ async def test_instruments_cluster_and_node(client, service):
     assert (await client.cancel_all("alice", symbol="ACME", side="buy"))["status"] == "accepted"
 
 
-async def test_a_problem_is_raised_with_its_parts(client):
+async def test_a_problem_error_carries_status_code_title_and_members(client):
     with pytest.raises(ProblemError, match="there is no instrument ACNE") as caught:
         await client.book("ACNE")
 
@@ -142,7 +142,7 @@ async def test_a_busy_node_is_asked_again(client, service):
     assert service.busy_answers == 0
 
 
-async def test_a_node_that_stays_busy_is_a_problem(service):
+async def test_a_node_that_stays_busy_raises_a_busy_error(service):
     service.busy_answers = 10**9
     transport = httpx.ASGITransport(NodeApp(service))
 
@@ -153,7 +153,7 @@ async def test_a_node_that_stays_busy_is_a_problem(service):
     assert caught.value.code == "busy"
 
 
-async def test_what_is_sent_once_and_not_executed_is_pending(client, service):
+async def test_submit_once_returns_pending_and_the_report_can_be_collected_later(client, service):
     service.stall()
 
     (report,) = await client.submit_once([new("a1")], wait_s=0.01)
@@ -167,7 +167,7 @@ async def test_what_is_sent_once_and_not_executed_is_pending(client, service):
 @pytest.mark.parametrize(
     "url", [8101, None, [8101], "node:8101", "ftp://node", "http://", "http://node:port", "http://node/?x=1"]
 )
-async def test_what_is_no_url_is_refused(url):
+async def test_an_invalid_url_is_refused(url):
     with pytest.raises(ConfigError, match=r"is not (a|the) URL"):
         RaftbookClient(url)
 
@@ -198,7 +198,7 @@ async def test_a_pipeline_yields_every_report_in_the_order_of_the_input(client):
     assert order_ids == list(range(1, 1003))
 
 
-async def test_no_input_is_no_report(client):
+async def test_an_empty_pipeline_yields_no_reports(client):
     assert await collected(client, []) == []
 
 
@@ -210,7 +210,7 @@ async def test_a_pipeline_waits_while_the_node_is_busy(client, service):
     assert [report["order"]["order_id"] for _, report in answers] == list(range(1, 31))
 
 
-async def test_never_more_than_the_window_is_under_way(client, service):
+async def test_a_pipeline_keeps_at_most_its_window_in_flight(client, service):
     service.stall()
     consuming = asyncio.create_task(collected(client, numbered(100), window=40, batch=10))
     await service.has_taken(41)  # The instrument, and forty.
@@ -223,7 +223,7 @@ async def test_never_more_than_the_window_is_under_way(client, service):
     assert len(await consuming) == 100
 
 
-async def test_input_that_trickles_is_answered_as_it_comes(client):
+async def test_a_pipeline_answers_slow_input_without_waiting_for_a_full_batch(client):
     answered = asyncio.Event()
 
     async def typed():
@@ -240,7 +240,7 @@ async def test_input_that_trickles_is_answered_as_it_comes(client):
     assert positions == [0, 1]
 
 
-async def test_a_fault_of_the_input_comes_through_after_all_answers(client):
+async def test_a_pipeline_raises_an_input_error_after_all_earlier_reports(client):
     def broken():
         yield from numbered(7)
         raise ValueError("line 8 is no JSON")
@@ -264,7 +264,7 @@ async def test_a_pipeline_left_early_leaves_nothing_running(client):
     assert len(asyncio.all_tasks()) == before
 
 
-async def test_a_cluster_that_executes_nothing_ends_in_outcome_unknown(client, service):
+async def test_a_pipeline_to_a_stalled_cluster_raises_outcome_unknown(client, service):
     service.stall()
 
     with pytest.raises(OutcomeUnknownError, match="is there a leader") as caught:
@@ -274,7 +274,7 @@ async def test_a_cluster_that_executes_nothing_ends_in_outcome_unknown(client, s
     assert caught.value.client_order_ids == tuple(f"a{number}" for number in range(10))
 
 
-async def test_a_node_that_drains_refuses_the_rest_and_answers_what_it_took(client, service):
+async def test_a_draining_node_answers_accepted_commands_and_refuses_the_rest(client, service):
     answered = []
     stream = client.pipeline(numbered(100), window=10, batch=5, stall_timeout_s=3)
     answered.append((await anext(stream))[0])
@@ -288,7 +288,7 @@ async def test_a_node_that_drains_refuses_the_rest_and_answers_what_it_took(clie
 
 
 @pytest.mark.parametrize(("window", "batch"), [(10, 11), (10, 0)])
-async def test_a_batch_must_fit_the_window(client, window, batch):
+async def test_a_pipeline_refuses_a_batch_size_that_does_not_fit_its_window(client, window, batch):
     with pytest.raises(ValueError, match="batch"):
         await collected(client, numbered(1), window=window, batch=batch)
 
@@ -297,7 +297,7 @@ async def test_a_batch_must_fit_the_window(client, window, batch):
 
 
 @pytest.mark.wide
-async def test_all_of_it_over_a_real_server(service):
+async def test_a_pipeline_works_against_a_real_http_server(service):
     async with serve(NodeApp(service)) as url, RaftbookClient(url) as client:
         await client.add_instrument(ACME)
         answers = await collected(client, numbered(2000), window=500, batch=100)
@@ -305,7 +305,7 @@ async def test_all_of_it_over_a_real_server(service):
         assert (await client.book("ACME"))["bids"] == [["100.25", "10000"]]
 
 
-async def test_where_no_node_listens_the_error_says_how_to_start_one():
+async def test_an_unreachable_error_says_how_to_start_a_node():
     listener = free_listener()
     url = url_of(listener)
     listener.close()
@@ -319,7 +319,7 @@ async def test_where_no_node_listens_the_error_says_how_to_start_one():
 
 
 @pytest.mark.parametrize("body", [b"<html>hello</html>", b"7", b"[1]", b'{"hello":"world"}'])
-async def test_what_is_no_raftbook_node_is_recognised(body):
+async def test_the_client_detects_a_server_that_is_not_a_raftbook_node(body):
     async def other(scope, receive, send):
         await send({"type": "http.response.start", "status": 200, "headers": []})
         await send({"type": "http.response.body", "body": body})

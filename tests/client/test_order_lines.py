@@ -48,7 +48,7 @@ async def trader(client, ways):
 
 
 @pytest.mark.wide
-async def test_a_burst_waits_for_a_line_that_opens_slowly(client, ways, monkeypatch):
+async def test_a_burst_of_orders_waits_for_a_websocket_that_opens_slowly(client, ways, monkeypatch):
     async def slowly(*arguments, **options):
         await asyncio.sleep(1)
         return await open_connection(*arguments, **options)
@@ -70,7 +70,7 @@ async def test_orders_cancels_and_replaces_go_in_binary(trader, ways, nodes):
     assert reports == await trader.collect(reports[0]["origin"], reports[0]["origin_sequence"], 3)
 
 
-async def test_the_cancel_or_replace_of_a_report_needs_no_http(trader, monkeypatch):
+async def test_cancel_and_replace_by_report_use_the_websocket(trader, monkeypatch):
     report = await trader.submit(new("a1"))
     monkeypatch.delattr(type(trader._http), "request")
     assert (await trader.replace(report, quantity="9"))["order"]["quantity"] == "9"
@@ -86,7 +86,7 @@ async def test_a_cancel_with_a_wrong_symbol_is_rejected_as_in_a_batch(trader, sy
 
 
 @pytest.mark.usefixtures("without_stamps")
-async def test_what_only_a_node_can_read_goes_over_http(trader, ways):
+async def test_commands_without_a_binary_encoding_go_over_http(trader, ways):
     assert (await trader.submit(new("a1", price="abc")))["field"] == "price"
     assert (await trader.submit(new("a1", price="1,500")))["order"]["price"] == "1500.00"
     assert (await trader.cancel("alice", order_id=2, symbol="OTHER"))["field"] == "symbol"
@@ -95,12 +95,12 @@ async def test_what_only_a_node_can_read_goes_over_http(trader, ways):
     assert ways == ["json"] * 3
 
 
-async def test_the_refusal_of_a_mistyped_account_has_its_warning(trader, ways):
+async def test_a_rejection_for_a_mistyped_account_suggests_the_right_name(trader, ways):
     report = await trader.cancel("alcie", order_id=1)
     assert (ways, report["warning"]) == (["binary"], "the exchange has not seen the account alcie; did you mean alice?")
 
 
-async def test_many_orders_at_once_share_the_line(trader, ways):
+async def test_concurrent_orders_share_the_websocket(trader, ways):
     reports = await asyncio.gather(*map(trader.submit, numbered(50)))
     assert [report["order"]["client_order_id"] for report in reports] == [f"a{number}" for number in range(50)]
     assert ways == ["binary"] * 50
@@ -111,7 +111,7 @@ async def test_a_busy_node_is_asked_again(trader, nodes):
     assert (await trader.submit(new("a1")))["status"] == "accepted"
 
 
-async def test_an_idle_line_is_closed_and_a_new_one_opens_with_the_second_order(trader, ways):
+async def test_an_idle_websocket_closes_and_reopens_with_the_second_order(trader, ways):
     await asyncio.sleep(3.5 * IDLE_S)
     assert not trader._http.streams
     for order in numbered(2):
@@ -120,7 +120,7 @@ async def test_an_idle_line_is_closed_and_a_new_one_opens_with_the_second_order(
 
 
 @pytest.mark.parametrize("node", ["an older release", "a newer release", "a proxy without WebSockets"])
-async def test_orders_go_over_http_to(node, client, ways, monkeypatch):
+async def test_orders_use_http_if_the_node_has_no_compatible_binary_protocol(node, client, ways, monkeypatch):
     if node == "an older release":
         monkeypatch.setattr(session, "SUBPROTOCOL", "none at all")
     elif node == "a newer release":
@@ -141,7 +141,7 @@ async def test_a_session_sends_orders_in_binary_and_the_rest_in_json_in_their_or
 
 
 @pytest.mark.usefixtures("without_stamps")
-async def test_an_order_whose_node_dies_over_it_is_executed_once_and_a_replace_is_not_repeated(trader, ways, nodes):
+async def test_when_a_node_dies_an_order_in_flight_executes_once_and_a_replace_is_not_resent(trader, ways, nodes):
     taken = nodes.service.taken
     nodes.service.stall()
     ordering = asyncio.create_task(trader.submit(new("a1")))
@@ -156,13 +156,13 @@ async def test_an_order_whose_node_dies_over_it_is_executed_once_and_a_replace_i
     assert ways == ["binary", "binary", "json"]
 
 
-async def test_a_node_that_falls_silent_is_left(trader, nodes):
+async def test_the_client_fails_over_from_a_silent_node(trader, nodes):
     trader._lines.get()._lines[nodes.first].opened.result().connection._websocket.transport.pause_reading()
     assert "duplicate" not in await trader.submit(new("a1"))
     assert trader.url == nodes.second
 
 
-async def test_a_silent_line_is_left_also_by_a_caller_that_never_waits_long(trader, nodes):
+async def test_a_silent_websocket_is_abandoned_even_if_every_call_times_out_early(trader, nodes):
     trader._lines.get()._lines[nodes.first].opened.result().connection._websocket.transport.pause_reading()
     answered = 0
     for order in numbered(8):
@@ -171,7 +171,7 @@ async def test_a_silent_line_is_left_also_by_a_caller_that_never_waits_long(trad
     assert answered >= 4
 
 
-async def test_a_replace_is_not_in_doubt_if_the_node_died_before_it(trader, nodes):
+async def test_a_replace_sent_after_its_node_died_fails_over_and_succeeds(trader, nodes):
     await asyncio.sleep(1)
     nodes.kill_first()
     assert (await trader.replace("alice", client_order_id="first", quantity="9"))["status"] == "accepted"
@@ -184,7 +184,7 @@ async def test_without_a_leader_the_outcome_is_unknown_and_the_report_is_pending
     assert caught.value.reports[0]["status"] == "pending"
 
 
-async def test_the_errors_about_a_key_are_those_of_http():
+async def test_key_errors_over_the_websocket_match_those_over_http():
     listener = free_listener()
     venue = await venue_of(config_with_keys())
     async with serve(venue.app, listener) as url, RaftbookClient(url, api_key=format_key(ALICE)) as client:
@@ -213,7 +213,7 @@ async def test_binary_reports_put_a_fast_clock_back(trader, ways, nodes):
     assert trader.log_time_now < nodes.service.log_time_now + 1800 * 10**9
 
 
-async def test_a_list_and_its_replace_have_their_warnings_on_the_stream_and_when_they_are_collected(trader, ways):
+async def test_list_and_replace_warnings_appear_in_streamed_and_collected_reports(trader, ways):
     assert "warning" not in await trader.submit({"op": "new_list", **bracket("b")})
     report = await trader.replace("alice", client_order_id="b-3", stop_price="101")
     assert (ways[-1], "the stop price 101.00 of b-3 is not below" in report["warning"]) == ("binary", True)

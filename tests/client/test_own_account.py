@@ -45,13 +45,13 @@ def owner(report):
         ({"Account": ""}, "malformed"),
     ],
 )
-def test_the_account_fills_in_only_where_none_is_named(alice, named, expected):
+def test_the_clients_account_is_used_only_if_the_command_names_no_account(alice, named, expected):
     assert owner(alice.submit(ORDER | named)) == owner(deepcopy(alice).submit(ORDER | named)) == expected
 
 
 @pytest.mark.wide
 @pytest.mark.parametrize("column", ["account", "Account"])
-def test_an_empty_cell_is_not_filled_in(alice, column):
+def test_an_empty_account_cell_in_a_data_frame_does_not_get_the_clients_account(alice, column):
     import pandas as pd  # noqa: PLC0415 (slow to import)
 
     frame = pd.DataFrame([ORDER | {column: "bob"}, ORDER])
@@ -59,7 +59,7 @@ def test_an_empty_cell_is_not_filled_in(alice, column):
     assert [*map(owner, alice.submit_many(frame.drop(columns=column)))] == ["alice", "alice"]
 
 
-def test_own_data_are_those_of_the_account_and_public_data_stay_whole(alice):
+def test_private_reads_default_to_the_clients_account_and_public_reads_are_unfiltered(alice):
     for account in ("bob", None):
         alice.sell("ACME", 2, price=5, account=account, client_order_id="a")
         alice.buy("ACME", 2 if account else 1, price=5, account="carol")
@@ -76,7 +76,7 @@ def test_own_data_are_those_of_the_account_and_public_data_stay_whole(alice):
     assert len(alice.fills(account="carol")) == 2
 
 
-def test_an_operators_command_and_cancel_on_disconnect_get_no_account(alice):
+def test_admin_commands_and_cancel_on_disconnect_do_not_default_to_the_clients_account(alice):
     alice.set_account_limits(None, max_open_orders=1)
     assert [alice.buy("ACME", 1, price=1, account="bob")["status"] for _ in "12"] == ["accepted", "rejected"]
     with alice.session() as session:
@@ -86,7 +86,7 @@ def test_an_operators_command_and_cancel_on_disconnect_get_no_account(alice):
     assert (len(alice.orders()), len(alice.orders(account="bob"))) == (0, 1)
 
 
-def test_cancel_and_replace_take_an_order_or_its_report_with_its_own_account(alice):
+def test_cancel_and_replace_use_the_account_of_the_given_order_or_report(alice):
     report = alice.sell("ACME", 5, price=9, account="bob")
     assert alice.replace(report, price=8)["order"]["price"] == "8.00"
     assert alice.cancel(*alice.orders(account="bob"))["order"]["status"] == "canceled"
@@ -102,7 +102,7 @@ def test_cancel_and_replace_take_an_order_or_its_report_with_its_own_account(ali
         ({"order": None}, "expected an order"),
     ],
 )
-def test_a_report_without_one_accepted_order_sends_nothing(alice, change, words):
+def test_cancel_and_replace_refuse_a_report_without_exactly_one_accepted_order(alice, change, words):
     report = alice.submit(ORDER)
     for call in (alice.cancel, alice.replace):
         with pytest.raises(ValueError, match=words):
@@ -127,7 +127,7 @@ def test_a_report_without_one_accepted_order_sends_nothing(alice, change, words)
         (lambda _: RaftbookClient(api_key=Path("alice.key")), InvalidKeyError, "read_text"),
     ],
 )
-def test_a_wrong_call_names_the_right_one(call, error, words):
+def test_the_error_for_a_misused_method_shows_the_correct_call(call, error, words):
     with raftbook.in_memory("single") as exchange, pytest.raises(error, match=words):
         call(exchange)
 
@@ -194,7 +194,7 @@ def delay_reads(client, failures=0):
 
 
 @pytest.mark.parametrize("send", [in_calls, in_a_session, in_a_pipeline, in_one_request])
-async def test_a_key_for_one_account_is_asked_once_when_needed_and_no_command_overtakes(send):
+async def test_a_keys_account_is_looked_up_lazily_once_and_commands_keep_their_order(send):
     named = ORDER | {"account": "alice"}
     async with locked_node() as (url, _), RaftbookClient(url, api_key=json.dumps({"key": KEY}) + "\n") as client:
         paths = delay_reads(client)
@@ -216,14 +216,14 @@ async def test_a_session_keeps_its_connection_while_it_cannot_learn_the_account(
 
 
 @pytest.mark.parametrize(("accounts", "expected"), [(["*"], "default"), (["ann", "bob"], "forbidden")])
-async def test_a_key_for_several_accounts_chooses_none(accounts, expected):
+async def test_a_key_for_several_accounts_sets_no_default_account(accounts, expected):
     key = key_of(Role.TRADE, "several1")
     async with locked_node() as (url, node), RaftbookClient(url, api_key=format_key(key)) as client:
         node.execute(creation_of(key, *accounts))
         assert owner(await client.submit(ORDER)) == expected
 
 
-async def test_a_key_chooses_no_account_where_keys_are_not_required(nodes):
+async def test_a_key_sets_no_default_account_if_the_venue_does_not_require_keys(nodes):
     nodes.service.execute(creation_of(ALICE, "alice"))
     async with RaftbookClient(nodes.first, api_key=KEY) as client:
         assert owner(await client.submit(ORDER)) == "default"
@@ -231,7 +231,7 @@ async def test_a_key_chooses_no_account_where_keys_are_not_required(nodes):
 
 @pytest.mark.wide
 @pytest.mark.parametrize("name", ["account", "Account", "acct", "Account ID"])
-def test_an_index_names_the_account_under_every_alias_unless_a_column_does(alice, name):
+def test_a_data_frame_index_supplies_the_account_unless_a_column_does(alice, name):
     import pandas as pd  # noqa: PLC0415 (slow to import)
 
     frame = pd.DataFrame([ORDER, ORDER], index=pd.Index(["bob", None], name=name))

@@ -34,7 +34,7 @@ def read(request, exchange):
 
 
 @pytest.mark.parametrize("size", [4, 7])
-def test_all_pages_equal_one_large_page(read, size, monkeypatch):
+def test_paged_results_equal_a_single_large_page(read, size, monkeypatch):
     whole = read(limit=999)
     for name in ("ROWS", "TRADES", "CANDLES"):
         monkeypatch.setattr(paging, f"{name}_PER_PAGE", size)
@@ -42,7 +42,7 @@ def test_all_pages_equal_one_large_page(read, size, monkeypatch):
     assert read(limit="all") == whole
 
 
-def test_a_table_knows_if_it_was_cut(read):
+def test_a_table_reports_whether_its_limit_truncated_it(read):
     count = len(read(limit="all"))
     assert [read(limit=limit).is_cut for limit in (count - 1, count, "all")] == [True, False, False]
     for wrong in (0, -1, "ALL", 10**6):
@@ -50,7 +50,7 @@ def test_a_table_knows_if_it_was_cut(read):
             read(limit=wrong)
 
 
-def test_only_a_default_limit_warns(read, monkeypatch):
+def test_a_truncated_table_warns_only_if_the_limit_was_the_default(read, monkeypatch):
     read().to_pandas()
     for name in ("ROWS", "CANDLES"):
         monkeypatch.setattr(paging, f"DEFAULT_{name}", 5)
@@ -60,18 +60,18 @@ def test_only_a_default_limit_warns(read, monkeypatch):
     assert told[0].filename == __file__
 
 
-def test_a_limit_keeps_the_right_end(exchange):
+def test_a_limit_keeps_the_newest_rows_unless_a_start_is_given(exchange):
     assert [trade["trade_id"] for trade in exchange.trades("BTCUSDT", limit=2)] == [23, 24]
     assert [trade["trade_id"] for trade in exchange.trades("BTCUSDT", limit=2, from_trade_id=3)] == [3, 4]
     assert exchange.candles("BTCUSDT", limit=2) == exchange.candles("BTCUSDT")[-2:]
 
 
-def test_ended_orders_have_more_than_one_page(exchange, monkeypatch):
+def test_closed_orders_are_fetched_across_pages(exchange, monkeypatch):
     monkeypatch.setattr(client_module, "ORDERS_PER_PAGE", 5)
     assert len(exchange.orders(status="closed")) == 32
 
 
-async def test_all_of_a_history_with_a_gap_warns(client):
+async def test_reading_all_rows_warns_if_the_history_has_a_gap(client):
     async def ask(read, **parameters):
         answer = await client._read("/v1/trades/ACME", read, **parameters)
         answer.headers["Raftbook-Complete-From"] = "7"
@@ -82,7 +82,7 @@ async def test_all_of_a_history_with_a_gap_warns(client):
 
 
 @pytest.mark.parametrize("limit", [None, "all"])
-async def test_candles_say_from_when_on_they_are_whole(client, limit):
+async def test_candles_report_the_time_from_which_they_are_complete(client, limit):
     async def ask(read, **parameters):
         answer = await client._read("/v1/candles/ACME", read, **parameters)
         answer.document["known_from"] = 7
@@ -92,7 +92,7 @@ async def test_candles_say_from_when_on_they_are_whole(client, limit):
     assert (await paging.candles(ask, {}, limit, partial(client._read, "/v1/trades/ACME"))).known_from == 7
 
 
-async def test_a_book_at_its_default_depth_warns(client, monkeypatch):
+async def test_a_book_truncated_at_the_default_depth_warns(client, monkeypatch):
     assert client_module.DEFAULT_DEPTHS == {2: MAX_BOOK_DEPTH, 3: MAX_BOOK_ORDERS}
     monkeypatch.setitem(client_module.DEFAULT_DEPTHS, 2, 1)
     await client.submit(new("a0"))
@@ -102,7 +102,7 @@ async def test_a_book_at_its_default_depth_warns(client, monkeypatch):
 
 
 @pytest.mark.parametrize("status", ["trading", "auction"])
-async def test_a_whole_book_has_the_form_of_any_other(client, status, monkeypatch):
+async def test_a_full_depth_book_has_the_same_format_as_a_limited_book(client, status, monkeypatch):
     await client.set_status("ACME", status)
     await client.submit_many([new("a0"), new("a1"), new("a2"), new("b0", side="sell", account="bob")])
     whole = [await client.book("ACME", level=level) for level in (2, 3)]
@@ -126,7 +126,7 @@ async def test_a_whole_book_comes_from_another_node_if_the_first_dies_midway(cli
     assert (await client.book("ACME", level=3, depth="all"), client.url) == (whole, nodes.second)
 
 
-def test_the_command_line_says_that_there_are_more(served, monkeypatch):
+def test_the_command_line_says_when_more_rows_exist(served, monkeypatch):
     monkeypatch.setattr(paging, "DEFAULT_ROWS", 2)
     with raftbook.connect(served.first) as client:
         client.submit_many([new(f"{side}{n}", side=side, account=side) for n in range(3) for side in ("buy", "sell")])

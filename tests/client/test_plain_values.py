@@ -49,7 +49,7 @@ def test_the_prices_of_an_order_decide_its_type(fields, order_type):
 @pytest.mark.parametrize(
     ("name", "hint"), [("prize", "did you mean price"), ("px", "did you mean price"), ("side", "")]
 )
-def test_a_misspelled_price_makes_no_market_order(name, hint):
+def test_a_misspelled_price_argument_raises_instead_of_sending_a_market_order(name, hint):
     with pytest.raises(TypeError, match=f"^{name}: unknown argument; {hint}"):
         new_order("buy", "ACME", {name: 5})
 
@@ -68,7 +68,7 @@ def test_a_misspelled_price_makes_no_market_order(name, hint):
         (datetime(1970, 1, 2, tzinfo=UTC), 86_400 * 10**9),
     ],
 )
-def test_a_value_is_sent_as_a_plain_one(given, sent):
+def test_field_values_are_converted_to_plain_python_types(given, sent):
     listed = as_document({"op": "new_list", "orders": [{"price": given}]})["orders"][0]
     for found in (as_document({"op": "new", "price": given}), listed):
         assert (found["price"], type(found["price"])) == (sent, type(sent))
@@ -82,23 +82,23 @@ def test_a_value_is_sent_as_a_plain_one(given, sent):
         (np.datetime64("2100-01-01T00:00"), ".* has no time zone"),
     ],
 )
-def test_a_value_is_never_guessed(given, problem):
+def test_an_ambiguous_value_is_refused(given, problem):
     with pytest.raises(InvalidCommandError, match=f"^not_after: {problem}"):
         as_document({"op": "cancel", "not_after": given})
 
 
 @pytest.mark.wide
-def test_no_value_of_pandas_is_guessed(pd, later):
-    test_a_value_is_never_guessed(pd.NA, "<NA> is not a number")
-    test_a_value_is_never_guessed(pd.NaT, "'NaT' is not a time")
-    test_a_value_is_never_guessed(later.tz_localize(None), ".* has no time zone")
+def test_missing_pandas_values_and_naive_timestamps_are_refused(pd, later):
+    test_an_ambiguous_value_is_refused(pd.NA, "<NA> is not a number")
+    test_an_ambiguous_value_is_refused(pd.NaT, "'NaT' is not a time")
+    test_an_ambiguous_value_is_refused(later.tz_localize(None), ".* has no time zone")
 
 
-def test_a_period_takes_the_times_of_pandas(later):
+def test_a_time_range_accepts_pandas_timestamps(later):
     assert times(a=later, b=np.int64(LATER)) == {"a": str(LATER), "b": str(LATER)}
 
 
-def test_an_empty_cell_is_not_given_and_each_column_keeps_its_digits(pd, later):
+def test_empty_data_frame_cells_are_omitted_and_columns_keep_their_precision(pd, later):
     columns = {
         "order_id": [7, np.nan],
         "price": np.array([100.1, np.nan], dtype="float32"),
@@ -116,14 +116,14 @@ def test_an_empty_cell_is_not_given_and_each_column_keeps_its_digits(pd, later):
         checked_commands(pd.DataFrame([[1, 2]], columns=["price", "price"]))
 
 
-def test_the_client_imports_neither_library():
+def test_the_value_converter_imports_neither_numpy_nor_pandas():
     nodes = ast.walk(ast.parse(Path(plain_values.__file__).read_text()))
     imports = [ast.unparse(node) for node in nodes if isinstance(node, ast.Import | ast.ImportFrom)]
     assert [line for line in imports if "numpy" in line or "pandas" in line] == []
 
 
 @pytest.mark.parametrize("encoding", ["json", "cbor"])
-async def test_a_node_gets_them_by_every_way(nodes, encoding, pd, later):
+async def test_numpy_and_pandas_values_work_in_every_way_of_sending(nodes, encoding, pd, later):
     frame = pd.DataFrame({"side": "buy", "price": [90.1, 90.2], "quantity": [5, 9], "display_quantity": [None, 3]})
     orders = frame.assign(symbol="ACME", account="erin")
     async with RaftbookClient(nodes.first, encoding=encoding) as client:

@@ -72,19 +72,19 @@ async def test_requests_and_websockets_go_through_the_proxy_with_tls_and_a_key(t
         assert "USER:PASSWORD@" in redacted(str(caught.value))
 
 
-async def test_the_variable_names_the_proxy_and_errors_hide_its_password(monkeypatch):
+async def test_the_proxy_comes_from_the_environment_and_errors_hide_its_password(monkeypatch):
     monkeypatch.setenv("RAFTBOOK_PROXY", "http://ann:secret@127.0.0.1:1")
     assert await failure_at("https://venue.invalid") == f"proxy {NOBODY}: refused"
 
 
 @pytest.mark.parametrize("proxy", [None, "", "http://proxy.invalid"])
-async def test_an_own_instance_is_reached_directly(monkeypatch, proxy):
+async def test_a_local_instance_is_reached_without_the_proxy(monkeypatch, proxy):
     monkeypatch.setenv("RAFTBOOK_PROXY", NOBODY)
     async with locked_node() as (url, _), RaftbookClient(url, api_key=KEY, proxy=proxy) as client:
         assert (await client.submit(new("a1")))["status"] == "accepted"
 
 
-async def test_the_proxy_of_other_programs_is_not_used_but_a_failure_names_the_option(monkeypatch):
+async def test_standard_proxy_variables_are_ignored_but_an_error_suggests_the_proxy_option(monkeypatch):
     for name, value in {"http_proxy": NOBODY, "https_proxy": NOBODY, "no_proxy": ""}.items():
         monkeypatch.setenv(name, value)
     async with locked_node() as (url, _), RaftbookClient(url, api_key=KEY) as client:

@@ -51,7 +51,7 @@ async def proxy():
 
 
 @pytest.mark.parametrize("was_valid", [False, True])
-async def test_concurrent_connections_spend_one_login_and_the_log_has_no_password(proxy, caplog, was_valid):
+async def test_concurrent_connections_try_a_refused_login_once_and_log_no_password(proxy, caplog, was_valid):
     if was_valid:
         proxy.status = 200
         assert set(await proxy.dial_many()) == {"connected"}
@@ -67,7 +67,7 @@ async def test_concurrent_connections_spend_one_login_and_the_log_has_no_passwor
     assert not any(word in text for word in ("secret", "YW5uOnNlY3JldA") for text in (logged, *errors))
 
 
-async def test_the_pause_grows_to_minutes_and_an_accepted_login_resets_it(proxy):
+async def test_login_backoff_grows_to_minutes_and_resets_on_success(proxy):
     while len(proxy.logins) < 6:
         await proxy.dial()
         await asyncio.sleep(1)
@@ -82,7 +82,7 @@ async def test_the_pause_grows_to_minutes_and_an_accepted_login_resets_it(proxy)
     assert "next attempt in 5 s" in await proxy.dial()
 
 
-async def test_a_refusal_counts_although_its_caller_has_given_up(proxy):
+async def test_a_refused_login_starts_the_backoff_even_if_its_caller_was_canceled(proxy):
     proxy.delay_s = 2
     for _ in range(8):
         with suppress(TimeoutError):

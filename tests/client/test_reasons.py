@@ -45,11 +45,11 @@ async def speak_plainly(writer):
 
 
 @pytest.mark.real_loop
-async def test_nobody_listens():
+async def test_a_closed_port_is_reported_as_refused():
     assert await reason_at("http://127.0.0.1:1") == "refused"
 
 
-async def test_nobody_answers():
+async def test_a_silent_server_is_reported_as_a_timeout():
     with free_listener() as silent:
         assert await reason_at(f"http://127.0.0.1:{silent.getsockname()[1]}") == "no answer in time"
 
@@ -62,7 +62,7 @@ async def test_nobody_answers():
     ],
     ids=["leaves", "speaks no TLS"],
 )
-async def test_somebody_listens(answer, scheme, words):
+async def test_each_bad_server_response_is_reported_with_its_own_reason(answer, scheme, words):
     assert await reason_at_server(answer, scheme) == words
 
 
@@ -82,6 +82,6 @@ async def test_a_reset_before_the_first_use_counts_as_a_closed_connection():
     assert reason.startswith("it closed the connection without an answer")
 
 
-def test_what_is_unknown_is_told_as_it_is():
+def test_an_unknown_error_is_reported_by_its_message_or_type():
     assert reason_of(ValueError("odd")) == "odd"
     assert reason_of(ValueError()) == "ValueError"

@@ -68,13 +68,13 @@ CLOCK = r"this machine's clock, which says 20\d\d-\d\d-\d\d \d\d:\d\d UTC"
         ("theirs/n1", "127.0.0.1", r"is not signed by the CA in \S+/ours/ca\.pem .*; give the ca\.pem of this node's"),
     ],
 )
-async def test_the_node_s_certificate_is_refused_for_its_own_fault(folder, certificate, host, words):
+async def test_an_invalid_node_certificate_is_refused_with_the_specific_cause(folder, certificate, host, words):
     tls = context_of(folder, certificate)
     for reason in await reasons_at(tls, host=host, ca_file=folder / "ours/ca.pem"):
         assert re.search(words, reason)
 
 
-async def test_without_a_ca_the_client_says_how_to_name_one(folder):
+async def test_an_untrusted_certificate_error_names_the_ca_file_option(folder):
     for reason in await reasons_at(context_of(folder, "ours/n1")):
         assert reason.startswith("its certificate is not trusted")
         assert reason.endswith("; give the cluster's CA certificate (ca_file, --ca-file)")
@@ -97,7 +97,7 @@ async def test_without_a_ca_the_client_says_how_to_name_one(folder):
         ),
     ],
 )
-async def test_a_client_whose_certificate_is_missing_or_refused_is_told_what_it_needs(folder, certificate, words):
+async def test_a_missing_or_refused_client_certificate_is_reported_with_the_remedy(folder, certificate, words):
     options = {"ca_file": folder / "ours/ca.pem"}
     if certificate is not None:
         options |= {"certificate_file": folder / f"{certificate}.pem", "key_file": folder / f"{certificate}.key"}
@@ -111,7 +111,7 @@ async def test_a_client_whose_certificate_is_missing_or_refused_is_told_what_it_
         assert re.match(f"it requires a client certificate; {words}", reason_of(error, client_context(**options)))
 
 
-async def test_the_scheme_is_named_only_where_it_is_wrong(folder):
+async def test_a_tls_mismatch_suggests_the_correct_url_scheme(folder):
     for reason in await reasons_at(context_of(folder, "ours/n1"), scheme="http"):
         assert "it closed the connection without an answer; if it uses TLS, write https://" in reason
     for reason in await reasons_at(None, ca_file=folder / "ours/ca.pem"):

@@ -23,7 +23,7 @@ PAGES = [
 
 @pytest.mark.parametrize("page", PAGES)
 class TestAfterAnErrorPage:
-    async def test_a_command_without_a_stamp_is_in_doubt_and_is_not_repeated(self, page):
+    async def test_an_unstamped_command_is_in_doubt_and_not_resent_after_a_proxy_error_page(self, page):
         venue = ScriptedNodes(page)
         with pytest.raises(OutcomeUnknownError):
             await venue.submit(CANCEL_ALL)
@@ -31,22 +31,22 @@ class TestAfterAnErrorPage:
             await send_once(venue.http, venue.nodes, "POST", "/v1/x", {}, timeout_s=4)
         assert len(venue.asked) == 2
 
-    async def test_a_stamped_command_is_sent_again(self, page):
+    async def test_a_stamped_command_is_resent_after_a_proxy_error_page(self, page):
         venue = ScriptedNodes(page, [accepted()], has_stamps=True)
         assert await venue.submit(CANCEL_ALL) == [accepted()]
 
-    async def test_a_later_refusal_does_not_end_the_doubt(self, page):
+    async def test_a_refusal_after_a_proxy_error_page_leaves_the_outcome_unknown(self, page):
         with pytest.raises(OutcomeUnknownError):
             await ScriptedNodes(page, problem(503, "no_node"), has_stamps=True).submit(CANCEL_ALL)
 
-    async def test_a_command_that_was_not_even_signed_is_not_in_doubt(self, page):
+    async def test_a_proxy_error_page_before_signing_leaves_no_command_in_doubt(self, page):
         venue = ScriptedNodes(page)
         venue.http.authenticator = Authenticator(format_key(ALICE))
         with pytest.raises(ProblemError):
             await venue.submit(CANCEL_ALL)
         assert venue.lines == [f"GET {N1}/healthz", f"GET {N2}/healthz"]
 
-    async def test_a_read_goes_to_the_next_address(self, page):
+    async def test_a_read_fails_over_after_a_proxy_error_page(self, page):
         venue = ScriptedNodes(page, [])
         assert (await read_anywhere(venue.http, venue.nodes, "/v1/x", {}, timeout_s=4, wait_s=0)).url == N2
 

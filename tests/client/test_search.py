@@ -82,7 +82,7 @@ async def outside(venue):
 
 
 @pytest.mark.parametrize(("outage_s", "next_node", "within_s"), [(0, 1, 0.1), (0, 0, 0.4), (4, 1, 4.4)])
-async def test_a_session_is_back_as_soon_as_its_proxy_is(outside, outage_s, next_node, within_s):
+async def test_a_session_reconnects_as_soon_as_its_proxy_recovers(outside, outage_s, next_node, within_s):
     proxy, own = outside
     async with RaftbookClient(proxy.url) as client, client.session() as session:
         proxy.link.cut(refuse=True)
@@ -118,7 +118,7 @@ async def test_a_client_gets_around_a_dead_proxy_and_only_probes_reach_the_silen
     assert working.paths == ["/readyz", "/v1/commands"]
 
 
-async def test_learnt_nodes_have_a_random_order_and_given_ones_keep_theirs(venue):
+async def test_discovered_nodes_are_shuffled_and_configured_urls_keep_their_order(venue):
     proxy, own = venue
     orders = Counter()
     while len(orders) < 2 and orders.total() < 50:
@@ -128,7 +128,7 @@ async def test_learnt_nodes_have_a_random_order_and_given_ones_keep_theirs(venue
     assert [order[:2] for order in orders] == [(proxy.url, own[2].url)] * 2
 
 
-async def test_a_reconnect_asks_nothing_first_and_finds_new_members_later(venue):
+async def test_a_reconnect_skips_discovery_and_learns_new_members_later(venue):
     _, (first, second, third) = venue
     async with RaftbookClient(first.url, second.url) as client, client.session() as session:
         first.node.execute(AddNode("n4", "new:7101", "new:8101"))
@@ -170,7 +170,7 @@ async def test_a_first_read_is_repeated_when_the_proxy_has_left_a_hanging_node(o
 
 
 @pytest.mark.parametrize(("drawn", "place"), [(0.1, 2), (0.9, 1)])
-async def test_some_clients_of_a_failed_node_pass_over_a_busy_one(venue, monkeypatch, drawn, place):
+async def test_on_failover_a_random_share_of_clients_skips_a_slow_node(venue, monkeypatch, drawn, place):
     _, own = venue
     monkeypatch.setattr("random.SystemRandom.random", lambda _: drawn)
     own[0].delays_s["/v1/stream"] = own[1].delays_s["/v1/stream"] = 2
@@ -188,7 +188,7 @@ async def test_a_stream_waits_at_the_last_node_if_all_have_slow_handshakes(venue
         await asyncio.wait_for(connect(client), 11)
 
 
-async def test_a_ready_node_that_refuses_commands_does_not_beat_distant_ones(venue):
+async def test_a_nearby_node_that_refuses_commands_is_not_preferred_to_distant_nodes(venue):
     _, (near, *distant) = venue
     for address in distant:
         address.delays_s["/readyz"] = 0.6
@@ -219,7 +219,7 @@ async def test_a_hanging_node_is_left_after_three_seconds_whatever_the_timeout(v
             await call(client)
 
 
-async def test_silence_at_all_addresses_ends_in_an_error_that_names_them(outside):
+async def test_if_all_addresses_are_silent_the_error_lists_them(outside):
     proxy, _ = outside
     async with RaftbookClient(proxy.url) as client:
         await client.cluster()
@@ -230,7 +230,7 @@ async def test_silence_at_all_addresses_ends_in_an_error_that_names_them(outside
 
 
 @pytest.mark.parametrize("page", [200, 302, 403, 404, 502])
-async def test_a_foreign_page_is_an_outage_for_open_streams_and_an_error_for_new_ones(venue, page):
+async def test_a_proxy_error_page_is_retried_by_open_streams_and_fails_new_streams(venue, page):
     proxy, own = venue
     for address in own:
         address.link.cut(refuse=True)

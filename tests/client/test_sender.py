@@ -69,7 +69,7 @@ def world():
     return World()
 
 
-def test_copies_differ_only_in_the_number_that_they_wait_for(world):
+def test_a_resent_command_changes_only_the_predecessor_in_its_stamp(world):
     commands = world.call(NEW, REPLACE, REPLACE)
     assert world.step(LOST) == ("a", [(1, 0), (2, 1), (3, 2)])
     limits = [(one.document["not_after"], one.stamp.until) for one in commands]
@@ -79,7 +79,7 @@ def test_copies_differ_only_in_the_number_that_they_wait_for(world):
     assert limits == [(one.document["not_after"], one.stamp.until) for one in commands]
 
 
-def test_the_next_call_fences_what_was_given_up_and_until_never_falls(world):
+def test_the_next_call_fences_abandoned_commands_and_stamp_expiry_never_decreases(world):
     (first,) = world.call({**REPLACE, "valid_for_s": 3600})
     assert [world.step("pending")[0] for _ in range(3)] == ["a", "b", "c"]
     assert "is there a leader" in str(failure_of([first], first.error))
@@ -104,7 +104,7 @@ def test_without_stamps_a_batch_ends_before_a_command_that_cannot_be_repeated(wo
 
 
 @pytest.mark.parametrize("document", [REPLACE, {"op": "add_question"}, {"op": "new"}])
-def test_without_stamps_such_a_command_is_followed_and_the_next_node_is_not_blamed(world, document):
+def test_an_unstamped_nonidempotent_command_is_polled_at_the_next_node_and_not_resent(world, document):
     world.has_stamps = False
     world.call(document)
     assert [world.step("pending") for _ in range(3)] == [("a", [None]), ("b", "follow"), ("b", "follow")]
@@ -119,7 +119,7 @@ def test_while_one_node_answers_the_error_does_not_blame_another_that_is_down(wo
     assert "is there a leader" in str(world.sender.failure)
 
 
-def test_a_refused_stamp_is_dropped_for_a_while(world):
+def test_stamping_pauses_for_a_while_after_a_node_refuses_a_stamp(world):
     world.call(REPLACE)
     assert [world.step(NO_STAMP), world.step("accepted")] == [("a", [(1, 0)]), ("a", [None])]
     world.now += UNSTAMPED_S
@@ -145,7 +145,7 @@ def test_a_command_in_doubt_keeps_its_stamp_when_that_of_another_is_refused(worl
 
 
 @pytest.mark.parametrize("answers", [["not_held"] * 3, ["too_late"], [LOST, ProblemError(401, "key_revoked", "")]])
-def test_the_outcome_is_unknown_after(world, answers):
+def test_answers_that_leave_doubt_end_in_outcome_unknown(world, answers):
     commands = world.call(REPLACE)
     assert [world.step(answer)[0] for answer in answers] == ["a", "b", "c"][: len(answers)]
     assert isinstance(failure_of(commands, world.sender.failure), OutcomeUnknownError)
@@ -164,7 +164,7 @@ def test_a_busy_node_does_not_use_up_the_time_limits_of_a_pipeline(world):
     assert command.document["not_after"] == 13 * 10**9
 
 
-def test_a_session_keeps_its_order_at_a_busy_node(world):
+def test_a_session_keeps_its_command_order_when_the_node_is_busy(world):
     sender = world.session(NEW, REPLACE)
     first, second = sender.take()
     sender.answered(first, BUSY)
@@ -188,7 +188,7 @@ def test_a_busy_node_narrows_the_window_of_a_session_until_the_session_is_idle(w
     assert len(sender.take()) == 100
 
 
-def test_an_instance_repeats_the_commands_that_were_too_early_for_one_that_it_repeats(world):
+def test_an_instance_that_resends_a_command_also_resends_successors_refused_as_too_early(world):
     sender = world.session(Forwarded(NEW, Stamp(9, 1, 0, 0)), Forwarded(NEW, Stamp(9, 2, 1, 0)))
     first, second = sender.take()
     sender.answered(first, BUSY)
@@ -223,7 +223,7 @@ def test_without_stamps_a_cancel_waits_for_the_report_of_its_order(world, cancel
         (NEW, {"orders": [{"client_order_id": "a2"}]}),
     ],
 )
-def test_the_report_of_another_order_is_not_handed_out_and_the_sender_takes_a_new_name(world, document, named):
+def test_a_report_for_another_order_is_discarded_and_the_sender_takes_a_new_id(world, document, named):
     commands = world.call(document)
     world.step([report("accepted") | named])
     assert failure_of(commands, world.sender.failure).reports == (None,)
@@ -232,7 +232,7 @@ def test_the_report_of_another_order_is_not_handed_out_and_the_sender_takes_a_ne
     assert later.stamp[:2] == (2, 1)
 
 
-def test_a_batch_that_has_not_left_gets_new_time_limits_but_a_copy_does_not(world):
+def test_an_unsent_batch_gets_new_deadlines_but_a_resent_batch_does_not(world):
     (command,) = world.call(NEW, mode=Mode.PIPELINE)
     request = world.sender.next_post()
     assert request.leaves_by == HELD_UP_S
@@ -244,14 +244,14 @@ def test_a_batch_that_has_not_left_gets_new_time_limits_but_a_copy_does_not(worl
     assert command.document["not_after"] == 25 * 10**9
 
 
-def test_a_batch_that_is_always_held_up_is_sent_in_the_end(world):
+def test_a_repeatedly_delayed_batch_is_sent_after_the_last_deadline_renewal(world):
     world.call(NEW, mode=Mode.PIPELINE)
     for _ in range(MAX_RENEWALS):
         world.step(HeldUpError(""))
     assert world.sender.next_post().leaves_by is None
 
 
-def test_the_first_command_of_a_new_name_waits_for_the_last_of_the_old_one(world):
+def test_after_a_sender_id_rollover_the_next_command_waits_for_its_predecessor(world):
     world.numbering.number = MAX_NUMBER - 1
     sender = world.session(NEW, NEW)
     (last,) = sender.take()
@@ -260,13 +260,13 @@ def test_the_first_command_of_a_new_name_waits_for_the_last_of_the_old_one(world
 
 
 @pytest.mark.parametrize(("answers", "is_passed_on"), [(["too_early"], True), ([LOST, "too_early"], False)])
-def test_an_instance_keeps_the_stamp_and_hides_no_doubt(world, answers, is_passed_on):
+def test_an_instance_forwards_the_clients_stamp_and_reports_unknown_outcomes(world, answers, is_passed_on):
     (command,) = world.call(Forwarded(REPLACE, Stamp(9, 5, 3, 0)))
     assert {world.step(answer)[1][0] for answer in answers} == {(5, 3)}
     assert (command.report is not None, command.is_in_doubt) == (is_passed_on, not is_passed_on)
 
 
-def test_a_program_that_holds_up_its_pipeline_does_not_end_it(world):
+def test_a_slow_consumer_does_not_make_its_pipeline_time_out(world):
     world.call(NEW, mode=Mode.PIPELINE)
     for answer in ("pending", "pending", "accepted"):
         world.now += 100
@@ -279,7 +279,7 @@ def test_in_an_outage_a_large_call_repeats_only_its_first_commands(world):
     assert [len(world.step(answer)[1]) for answer in (LOST, "accepted " * 250, "accepted " * 750)] == [1000, 250, 750]
 
 
-def test_without_stamps_a_refusal_at_the_door_settles_no_doubt(world):
+def test_without_stamps_a_rejection_outside_the_log_leaves_an_earlier_attempt_in_doubt(world):
     world.has_stamps = False
     commands = world.call(NEW)
     world.step(ProblemError(503, "outcome_unknown", "a part was taken"))
@@ -297,18 +297,18 @@ def test_without_stamps_a_refusal_at_the_door_settles_no_doubt(world):
         (6, 2**62, MAX_VALID_FOR_S),
     ],
 )
-def test_a_stamp_outlasts_the_wait_and_the_time_limit_within_what_a_node_accepts(world, wait_s, not_after, needed_s):
+def test_stamp_expiry_covers_the_wait_and_the_deadline_up_to_the_nodes_maximum(world, wait_s, not_after, needed_s):
     sender, world.now = world.session(), 10
     sender.add(Outgoing({**NEW, "not_after": not_after}), wait_s)
     assert sender.take()[0].stamp.until == (10 + needed_s) * 10**9 + 2 * MARGIN_NS
 
 
-def test_until_rises_only_when_the_margin_is_used_up(world):
+def test_stamp_expiry_advances_only_when_its_margin_is_used_up(world):
     untils = [world.numbering.next_stamp(needed, 0).until for needed in (0, MARGIN_NS, MARGIN_NS + 1)]
     assert untils == [2 * MARGIN_NS, 2 * MARGIN_NS, 3 * MARGIN_NS + 1]
 
 
-def test_a_session_tells_what_is_open_and_when_it_sends_again(world):
+def test_a_sender_exposes_its_open_commands_and_its_retry_delay(world):
     sender = world.session(NEW, NEW, NEW)
     first, second, third = sender.open_commands
     sender.give_up(second, DOWN)
@@ -324,7 +324,7 @@ def test_a_session_tells_what_is_open_and_when_it_sends_again(world):
     assert (sender.pause_s, sender.take(1), first.times_sent) == (0, [first], 2)
 
 
-def test_a_session_leaves_a_node_once_and_sends_nothing_until_it_arrives(world):
+def test_a_session_fails_over_once_and_sends_nothing_until_reconnected(world):
     sender = world.session(NEW, NEW)
     first, second = sender.take()
     sender.answered(first, DOWN)
@@ -334,7 +334,7 @@ def test_a_session_leaves_a_node_once_and_sends_nothing_until_it_arrives(world):
     assert (sender.url, sender.take()) == ("b", [first, second])
 
 
-def test_a_command_ends_once(world):
+def test_a_command_completes_once_despite_later_answers(world):
     done = []
     sender = Sender(world.context, world.numbering, done.append)
     sender.add(command := Outgoing(NEW), 6)
@@ -385,7 +385,9 @@ FORWARDED = Forwarded(NEW, Stamp(9, 1, 0, 0))
         (FORWARDED, True, [LOST, report("too_early")], "a answered too_early to a copy", True),
     ],
 )
-def test_what_each_answer_leads_to(world, document, has_stamps, answers, outcome, is_in_doubt):
+def test_each_answer_completes_retries_or_fails_over_a_command_as_expected(
+    world, document, has_stamps, answers, outcome, is_in_doubt
+):
     world.has_stamps, sender = has_stamps, world.session(document)
     for answer in answers:
         sender.arrive("a")
@@ -401,7 +403,7 @@ def test_what_each_answer_leads_to(world, document, has_stamps, answers, outcome
 
 
 @pytest.mark.parametrize(("has_stamps", "copies"), [(True, ()), (False, (("n1.1", 1), ("n1.1", 2)))])
-def test_each_pending_copy_without_a_stamp_is_remembered_once(world, has_stamps, copies):
+def test_each_pending_attempt_of_an_unstamped_command_is_recorded_once(world, has_stamps, copies):
     world.has_stamps, sender = has_stamps, world.session(NEW)
     for sequence in (1, 2, 2):
         (command,) = sender.take()
@@ -420,12 +422,12 @@ def test_each_pending_copy_without_a_stamp_is_remembered_once(world, has_stamps,
         (REPLACE, {"op": "cancel_all"}, False),
     ],
 )
-def test_without_stamps_only_what_may_concern_an_open_order_waits(world, first, second, waits):
+def test_without_stamps_a_command_waits_only_if_it_may_affect_an_order_in_flight(world, first, second, waits):
     world.has_stamps = False
     assert len(world.session(first, second).take()) == (1 if waits else 2)
 
 
-def test_without_stamps_a_cancel_waits_for_each_copy_of_its_order_and_no_longer(world):
+def test_without_stamps_a_mass_cancel_waits_only_for_the_new_orders_in_flight(world):
     world.has_stamps = False
     sender = world.session(REPLACE, NEW, NEW, {"op": "cancel_all"})
     for command in sender.take()[1:]:
@@ -452,12 +454,12 @@ def test_commands_in_flight_take_up_the_window(world):
     assert [len(sender.take()), len(sender.take())] == [10, 0]
 
 
-def test_stamps_depend_on_the_node_that_gets_the_command(world):
+def test_commands_are_stamped_if_the_target_node_supports_stamps(world):
     world.context = world.context._replace(takes_stamps=lambda url: url == "a")
     assert stamps(world.session(NEW).take()) == [(1, 0)]
 
 
-def test_a_name_that_was_shared_is_replaced_only_once(world):
+def test_a_colliding_sender_id_is_replaced_only_once(world):
     sender = world.session(NEW, NEW)
     for command in sender.take():
         sender.answered(command, OF_ANOTHER)

@@ -20,7 +20,7 @@ async def in_time():
 
 
 @pytest.mark.parametrize("encoding", ["json", "cbor"])
-async def test_commands_are_executed_in_the_order_in_which_they_were_handed_in(nodes, encoding):
+async def test_commands_execute_in_submission_order(nodes, encoding):
     async with RaftbookClient(nodes.first, encoding=encoding) as client, client.session() as entry:
         answers = [entry.send(command) for command in [*numbered(100), {"op": "cancel_all", "account": "alice"}]]
         reports = await asyncio.gather(*answers)
@@ -29,7 +29,7 @@ async def test_commands_are_executed_in_the_order_in_which_they_were_handed_in(n
     assert reports[100]["events"][-1]["canceled_count"] == 100
 
 
-async def test_refusals_are_answers_and_what_is_no_command_is_an_error(client, nodes):
+async def test_a_rejection_returns_a_report_and_a_malformed_command_raises(client, nodes):
     async with client.session() as entry:
         assert (await entry.submit(new("a1", symbol="NOPE")))["reason"] == "unknown_symbol"
         with pytest.raises(ProblemError) as caught:
@@ -39,7 +39,7 @@ async def test_refusals_are_answers_and_what_is_no_command_is_an_error(client, n
 
 
 @pytest.mark.usefixtures("without_stamps")
-async def test_a_command_that_is_none_disturbs_no_other(client, nodes):
+async def test_an_invalid_or_canceled_command_does_not_affect_other_commands(client, nodes):
     """Nor does one that no frame can hold, or one whose owner has given up when its answer comes."""
     async with client.session() as entry:
         nodes.service.stall()
@@ -57,7 +57,7 @@ async def test_a_command_that_is_none_disturbs_no_other(client, nodes):
 
 
 @pytest.mark.usefixtures("without_stamps")
-async def test_what_a_dead_node_left_unanswered_is_executed_once_in_its_order_at_another(client, nodes):
+async def test_unanswered_commands_execute_once_and_in_order_after_failover(client, nodes):
     async with client.session() as entry:
         await entry.submit(new("first"))
         nodes.service.stall()
@@ -76,7 +76,7 @@ async def test_what_a_dead_node_left_unanswered_is_executed_once_in_its_order_at
 
 
 @pytest.mark.usefixtures("without_stamps")
-async def test_what_must_not_run_twice_is_in_doubt_and_the_rest_is_not(client, nodes):
+async def test_after_failover_only_nonidempotent_commands_are_in_doubt(client, nodes):
     async with client.session() as entry:
         await entry.submit(new("a0"))
         nodes.service.stall()
@@ -92,7 +92,7 @@ async def test_what_must_not_run_twice_is_in_doubt_and_the_rest_is_not(client, n
     assert nodes.service.taken == 5
 
 
-async def test_a_node_that_executes_nothing_is_left_for_another(client, nodes):
+async def test_a_session_fails_over_from_a_stalled_node(client, nodes):
     await client.book("ACME")
     async with client.session() as entry:
         nodes.service.stall()
@@ -111,7 +111,7 @@ async def test_a_busy_node_is_asked_again(client, nodes):
     assert nodes.service.busy_answers == 0
 
 
-async def test_a_node_that_drains_answers_what_it_took_and_the_rest_goes_on(client, nodes):
+async def test_a_command_refused_by_a_draining_node_executes_after_a_reconnect(client, nodes):
     async with client.session() as entry:
         await entry.submit(new("a1"))
         nodes.service.draining = True
@@ -131,7 +131,7 @@ async def test_without_an_answer_in_time_the_outcome_is_unknown(client, nodes):
         assert entry.outstanding == 0
 
 
-async def test_what_could_not_be_sent_was_not_executed(client, nodes):
+async def test_an_unsent_command_raises_unreachable_and_is_not_executed(client, nodes):
     async with client.at(nodes.first).session() as entry:
         nodes.kill_first()
         while entry.url is not None:  # noqa: ASYNC110 (bounded by in_time)
@@ -141,7 +141,7 @@ async def test_what_could_not_be_sent_was_not_executed(client, nodes):
     assert nodes.service.taken == 1
 
 
-async def test_no_more_are_under_way_than_was_asked_for(client, nodes):
+async def test_commands_in_flight_never_exceed_max_outstanding(client, nodes):
     async with client.session(max_outstanding=3) as entry:
         nodes.service.stall()
         answers = [entry.send(command) for command in numbered(3)]
@@ -155,7 +155,7 @@ async def test_no_more_are_under_way_than_was_asked_for(client, nodes):
         assert all(answer.done() for answer in answers)
 
 
-async def test_more_than_the_node_takes_at_once_are_all_executed():
+async def test_commands_beyond_the_nodes_connection_limit_are_all_executed():
     async with two_nodes(max_outstanding_per_connection=5) as nodes, RaftbookClient(nodes.second) as client:
         await client.add_instrument(ACME)
         async with client.session() as entry:
@@ -163,13 +163,13 @@ async def test_more_than_the_node_takes_at_once_are_all_executed():
     assert {report["status"] for report in reports} == {"accepted"}
 
 
-async def test_leaving_waits_for_all_answers(client, nodes):
+async def test_closing_a_session_waits_for_all_reports(client, nodes):
     async with client.session() as entry:
         answers = [entry.send(command) for command in numbered(10)]
     assert [answer.result()["status"] for answer in answers] == ["accepted"] * 10
 
 
-async def test_leaving_answers_or_refuses_what_another_task_sends_meanwhile(client):
+async def test_commands_sent_while_a_session_closes_are_answered_or_refused(client):
     answers = []
 
     async def keep_sending():
@@ -188,7 +188,7 @@ async def test_leaving_answers_or_refuses_what_another_task_sends_meanwhile(clie
 
 
 @pytest.mark.parametrize("kind", [RuntimeError, asyncio.CancelledError, KeyboardInterrupt])
-async def test_leaving_with_an_error_waits_for_nothing(client, nodes, kind):
+async def test_exiting_a_session_with_an_exception_does_not_wait_for_reports(client, nodes, kind):
     nodes.service.stall()
     entry = await client.session().__aenter__()
     sent = entry.send(new("b1"))
@@ -200,14 +200,14 @@ async def test_leaving_with_an_error_waits_for_nothing(client, nodes, kind):
         assert sent.cancelled()
 
 
-async def test_leaving_with_an_error_cancels_what_was_not_sent(client, nodes):
+async def test_exiting_a_session_with_an_exception_cancels_unsent_commands(client, nodes):
     entry = await client.session().__aenter__()
     answer = entry.send(new("b1"))
     await entry.__aexit__(RuntimeError, RuntimeError("mine"), None)
     assert (answer.cancelled(), await client.orders()) == (True, [])
 
 
-async def test_where_no_node_answers_a_session_does_not_open(client, nodes):
+async def test_opening_a_session_fails_if_no_node_answers(client, nodes):
     nodes.kill_first()
     with pytest.raises(UnreachableError):
         async with client.at(nodes.first).session():
@@ -215,7 +215,7 @@ async def test_where_no_node_answers_a_session_does_not_open(client, nodes):
 
 
 @pytest.mark.parametrize("account", [None, "alice"])
-async def test_a_call_that_was_given_up_costs_no_connection(client, nodes, account):
+async def test_a_canceled_call_does_not_cause_a_reconnect(client, nodes, account):
     async with client.session(cancel_on_disconnect=account) as entry:
         nodes.service.stall()
         with pytest.raises(TimeoutError):

@@ -11,7 +11,7 @@ from tests.support.silent_links import silenced
 from tests.support.suspend import suspend_for_an_hour
 
 
-async def test_a_book_with_a_silent_connection_is_stale_until_it_has_caught_up(client, nodes, monkeypatch):
+async def test_after_system_sleep_a_book_on_a_silent_connection_is_stale_until_caught_up(client, nodes, monkeypatch):
     async with client.local_book("ACME") as book, asyncio.timeout(5):
         with silenced(client, nodes.first):
             await client.submit(new("a1"))
@@ -23,7 +23,7 @@ async def test_a_book_with_a_silent_connection_is_stale_until_it_has_caught_up(c
 
 
 @pytest.mark.parametrize("lost_before_s", [0, 0.1], ids=["on waking", "before the sleep"])
-async def test_a_book_that_loses_its_connection_is_stale_at_once(client, nodes, monkeypatch, lost_before_s):
+async def test_after_system_sleep_a_disconnected_book_is_stale_immediately(client, nodes, monkeypatch, lost_before_s):
     async with client.at(nodes.first).local_book("ACME") as book:
         nodes.kill_first()
         await asyncio.sleep(lost_before_s)

@@ -17,7 +17,7 @@ from tests.support.sample_orders import sell
 
 
 @pytest.mark.wide
-def test_a_day_of_one_order(served):
+def test_the_blocking_client_trades_and_reads_market_and_cluster_state(served):
     with raftbook.connect(served.first) as client:
         assert client.urls == served.urls
         report = client.submit(new("a1"))
@@ -39,7 +39,7 @@ def test_a_day_of_one_order(served):
         assert client.verify().compared_index is not None
 
 
-def test_a_feed_and_a_book_are_followed(served):
+def test_a_blocking_feed_and_local_book_receive_updates(served):
     with (
         raftbook.connect(served.first) as client,
         client.local_book("ACME", level=3) as book,
@@ -61,7 +61,7 @@ def test_a_feed_and_a_book_are_followed(served):
         assert list(feed) == []
 
 
-def test_a_lone_command_is_with_the_session_when_send_returns_and_a_burst_does_not_wait(served, monkeypatch):
+def test_send_waits_for_the_loop_thread_for_a_single_command_but_not_in_a_burst(served, monkeypatch):
     with raftbook.connect(served.first) as client, client.session() as session:
         waits, call = [], session._runner.call
         monkeypatch.setattr(session._runner, "call", lambda function: waits.append(1) or call(function))
@@ -74,7 +74,7 @@ def test_a_lone_command_is_with_the_session_when_send_returns_and_a_burst_does_n
         monkeypatch.undo()
 
 
-def test_it_has_all_that_the_asynchronous_client_has():
+def test_the_blocking_client_has_every_public_method_of_the_async_client():
     renamed = {"aclose": "close"}
     not_for_users = {"apply", "notify_staleness", "resubscribe", "start_again"}
     for asynchronous, blocking in (
@@ -87,7 +87,7 @@ def test_it_has_all_that_the_asynchronous_client_has():
         assert names - not_for_users - set(dir(blocking)) == set()
 
 
-def test_its_methods_say_what_they_take_and_return():
+def test_blocking_methods_expose_their_signatures_and_docstrings():
     assert str(inspect.signature(SyncClient.submit)).endswith("-> 'Report'")
     assert str(inspect.signature(SyncClient.history)).endswith("-> 'Iterator[Table[Any]]'")
     assert str(inspect.signature(SyncClient.feed)).endswith("-> 'SyncFeed'")
@@ -96,7 +96,7 @@ def test_its_methods_say_what_they_take_and_return():
 
 
 @pytest.mark.system
-def test_commands_in_a_pipeline_a_session_and_by_hand(served):
+def test_the_blocking_client_supports_pipelines_sessions_and_manual_submits(served):
     with raftbook.connect(served.first) as client:
 
         def orders():
@@ -140,7 +140,7 @@ def test_a_feed_ends_when_another_thread_closes_the_client(served):
         assert rest.result(PATIENCE_S) == []
 
 
-async def test_it_runs_where_a_loop_runs_already(served):
+async def test_the_blocking_client_works_inside_a_running_event_loop(served):
     with raftbook.connect(served.second) as client:
         assert client.url == served.second
         assert client.submit(new("n1", account="nina"))["status"] == "accepted"
@@ -155,7 +155,7 @@ def test_where_no_node_answers_connecting_fails_and_leaves_no_thread():
         SyncClient("nonsense")
 
 
-def test_a_closed_client_says_so(served):
+def test_a_call_on_a_closed_client_raises_an_error(served):
     client = raftbook.connect(served.first)
     client.close()
     client.close()
@@ -163,6 +163,6 @@ def test_a_closed_client_says_so(served):
         client.cluster()
 
 
-def test_what_the_package_does_not_have_it_does_not_give():
+def test_an_unknown_package_attribute_raises_attribute_error():
     with pytest.raises(AttributeError, match="no attribute 'nonsense'"):
         raftbook.nonsense  # noqa: B018 (the access is the test)

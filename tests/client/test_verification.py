@@ -53,7 +53,7 @@ async def _apply(service, instrument, *commands):
 
 
 @pytest.mark.wide
-async def test_nodes_that_agree_are_found_to_agree(three_nodes):
+async def test_verify_succeeds_when_all_nodes_have_the_same_log(three_nodes):
     url, services = three_nodes
     await _apply(services[1], None, new("later"))  # One is ahead; they are compared where all have been.
 
@@ -84,7 +84,7 @@ async def test_a_large_state_is_compared_although_its_digest_takes_longer_than_t
 
 
 @pytest.mark.wide
-async def test_the_node_that_differs_is_named(three_nodes):
+async def test_verify_names_the_node_whose_state_differs(three_nodes):
     url, services = three_nodes
     await _apply(services[0], None, new("same"), new("same too"))
     await _apply(services[1], None, new("other"), new("same too"))
@@ -97,7 +97,7 @@ async def test_the_node_that_differs_is_named(three_nodes):
     assert result.odd == ("n2",)
 
 
-async def test_a_node_that_does_not_answer_is_missing_and_not_odd():
+async def test_an_unreachable_node_is_reported_as_missing_and_not_as_diverged():
     listeners = [free_listener() for _ in range(2)]
     addresses = [url_of(listener).removeprefix("http://") for listener in listeners]
     listeners[1].close()
@@ -112,7 +112,7 @@ async def test_a_node_that_does_not_answer_is_missing_and_not_odd():
     assert "no node answers" in result.nodes[1].problem
 
 
-async def test_a_node_of_another_cluster_is_to_be_found_elsewhere():
+async def test_a_node_of_another_cluster_is_reported_and_not_compared():
     """Somebody may start another exchange at the address of a node that has failed."""
     listeners = [free_listener() for _ in range(2)]
     config = make_config(*(url_of(listener).removeprefix("http://") for listener in listeners))
@@ -129,7 +129,7 @@ async def test_a_node_of_another_cluster_is_to_be_found_elsewhere():
     assert sentence.startswith("not compared: n2; a node of another cluster answers at this address")
 
 
-def test_two_that_agree_are_not_enough_if_the_third_is_of_another_cluster():
+def test_verify_fails_if_one_of_three_nodes_belongs_to_another_cluster():
     foreign = NodeDigests("n3", "http://n3", problem="it is another one", problem_code="wrong_cluster")
     assert not judge(9, [digests("n1", "x"), digests("n2", "x"), foreign]).agree
 
@@ -150,7 +150,7 @@ async def verified(url):
 
 @pytest.mark.wide
 @pytest.mark.parametrize("checksum_items", [1, 1_000])
-async def test_the_history_that_differs_is_named(three_nodes, monkeypatch, checksum_items):
+async def test_verify_names_the_node_whose_history_differs(three_nodes, monkeypatch, checksum_items):
     monkeypatch.setattr("raftbook.records.history.search.copies.CHECKSUM_ITEMS", checksum_items)
     url, services = three_nodes
     rewrite(services[0])  # It is packed differently.
@@ -162,7 +162,7 @@ async def test_the_history_that_differs_is_named(three_nodes, monkeypatch, check
 
 
 @pytest.mark.wide
-async def test_a_gap_fails_only_where_another_node_has_none(three_nodes):
+async def test_a_history_gap_fails_verify_only_if_another_node_has_that_range(three_nodes):
     url, services = three_nodes
     rewrite(services[1], after=FOUNDED_AT + 3)
     result = await verified(url)
@@ -174,7 +174,7 @@ async def test_a_gap_fails_only_where_another_node_has_none(three_nodes):
 
 
 @pytest.mark.wide
-async def test_a_history_that_is_catching_up_fails(three_nodes):
+async def test_verify_fails_while_a_history_is_catching_up(three_nodes):
     async def catching_up(*_, **__):
         raise NotReadyError("it is still catching up")
 
@@ -185,7 +185,7 @@ async def test_a_history_that_is_catching_up_fails(three_nodes):
 
 
 @pytest.mark.wide
-async def test_a_limit_that_removes_the_beginning_meanwhile_is_no_difference(three_nodes, monkeypatch):
+async def test_history_pruned_during_verify_is_not_a_difference(three_nodes, monkeypatch):
     url, services = three_nodes
     history, ask = services[1].history, services[1].history.ask
 
@@ -199,7 +199,7 @@ async def test_a_limit_that_removes_the_beginning_meanwhile_is_no_difference(thr
     assert [one.kept_from for one in (await verified(url)).histories] == [0, FOUNDED_AT + 4, 0]
 
 
-def test_each_part_is_compared_among_the_nodes_that_have_it():
+def test_each_history_range_is_compared_among_the_nodes_that_hold_it():
     histories = [
         NodeHistory("n1", "ready"),
         NodeHistory("n2", "ready", gaps=((10, 19),)),
@@ -231,7 +231,7 @@ WHOLE, SILENT = NodeHistory("n1", "ready"), NodeHistory("n1", "catching_up", pro
         (NodeHistory("n1", "none"), [SILENT], ""),
     ],
 )
-def test_a_node_is_not_removed_if_only_it_has_a_part_of_the_history(leaving, others, lost):
+def test_removing_a_node_is_refused_if_it_holds_the_only_copy_of_some_history(leaving, others, lost):
     sentence = refusal(leaving, others)
     assert lost in sentence
     assert bool(sentence) == bool(lost)
@@ -253,7 +253,7 @@ def digests(node_id, chain, state=None, state_index=9):
         ([digests("n1", "x"), digests("n2", None), digests("n3", "x")], ()),
     ],
 )
-def test_the_odd_ones_are_those_outside_the_majority(nodes, odd):
+def test_nodes_that_differ_from_the_majority_are_reported_as_diverged(nodes, odd):
     assert judge(9, nodes).odd == odd
 
 
@@ -267,5 +267,5 @@ def test_the_odd_ones_are_those_outside_the_majority(nodes, odd):
     ],
     ids=["none", "the only one there is", "one of three", "two of three"],
 )
-def test_agreement_takes_two_where_there_are_two(nodes, agree):
+def test_agreement_needs_two_matching_nodes_unless_the_cluster_has_only_one(nodes, agree):
     assert judge(9, nodes).agree is agree

@@ -58,7 +58,7 @@ async def test_a_read_key_for_one_account_and_one_url_are_enough_to_get_all_sign
     assert signers_of(note) == ("n1", "n2", "n3")
 
 
-async def test_a_node_signs_alone_and_answers_with_plain_text(cluster):
+async def test_a_node_returns_the_voter_list_as_plain_text_with_only_its_own_signature(cluster):
     answer = await cluster.client(url=cluster.urls["n2"]).get(PATH)
     assert answer.headers["content-type"] == "text/plain; charset=utf-8"
     assert Voters.parse(answer.document).signers(Note.parse(answer.document)) == ("n2",)
@@ -75,7 +75,7 @@ async def test_a_node_signs_alone_and_answers_with_plain_text(cluster):
     ],
     ids=["hangs", "refuses", "nonsense", "another text"],
 )
-async def test_one_faulty_node_of_three_changes_nothing(cluster, fault):
+async def test_signatures_reach_a_majority_despite_one_faulty_node_of_three(cluster, fault):
     trusted = await cluster.client().voters()
     cluster.instead["n1"][PATH] = fault
     began_at = asyncio.get_running_loop().time()
@@ -91,13 +91,13 @@ async def test_a_wrong_signature_in_the_name_of_another_voter_spoils_only_its_ow
     assert signers_of(await cluster.client().signed(PATH, {}, trusted)) == ("n2", "n3")
 
 
-async def test_a_node_that_offers_a_list_of_its_own_is_outvoted(cluster):
+async def test_a_node_that_forges_a_voter_list_is_outvoted(cluster):
     own = voters("n1", 9, cluster.leader.cluster_id)
     cluster.instead["n1"][PATH] = PlainTextResponse(signed(own.format(), "n1").format())
     assert signers_of(await cluster.client().voters()) == ("n2", "n3")
 
 
-async def test_a_made_up_list_decides_nothing_while_one_node_still_shows_the_trusted_one(cluster):
+async def test_a_forged_voter_list_is_not_adopted_while_a_node_still_serves_the_trusted_list(cluster):
     trusted = await cluster.client().voters()
     liar = Signer("n1", b"x" * 32)
     cluster.instead["n1"][PATH] = PlainTextResponse(
@@ -119,14 +119,14 @@ async def test_one_node_under_two_urls_is_no_majority(cluster):
         await cluster.client().signed(PATH, {}, trusted)
 
 
-async def test_one_answer_with_a_majority_is_enough_as_an_instance_gives_it(cluster):
+async def test_a_single_answer_with_a_majority_of_signatures_is_enough(cluster):
     trusted = await cluster.client().voters()
     await cluster.close("n2", "n3")
     cluster.instead["n1"][PATH] = PlainTextResponse(trusted)
     assert await cluster.client().voters(trusted) == trusted
 
 
-async def test_only_the_refusal_of_a_majority_is_definite(cluster):
+async def test_a_signature_request_is_definitely_refused_only_if_a_majority_refuses(cluster):
     trusted = await cluster.client().voters()
     await cluster.stop("n3")
     cluster.leader.disconnect("n2")
@@ -139,7 +139,7 @@ async def test_only_the_refusal_of_a_majority_is_definite(cluster):
     assert refusal.value.code == "not_held"
 
 
-async def test_without_handovers_a_newer_list_is_followed_while_most_trusted_keys_remain(cluster):
+async def test_without_handovers_a_newer_voter_list_is_trusted_if_most_known_keys_signed_it(cluster):
     client = cluster.client()
     trusted = await client.voters()
     give_new_keys(cluster, "n3")
@@ -154,7 +154,7 @@ async def test_without_handovers_a_newer_list_is_followed_while_most_trusted_key
 
 
 @pytest.mark.wide
-async def test_a_trusted_voter_that_is_only_down_leaves_the_newer_list_undecided(cluster):
+async def test_a_newer_list_gives_no_quorum_while_a_needed_trusted_voter_is_down(cluster):
     trusted = await cluster.client().voters()
     give_new_keys(cluster, "n3")
     forget_handovers(cluster)
@@ -175,7 +175,7 @@ async def test_a_voter_that_has_never_run_is_listed_without_a_key(cluster):
     assert (listed.keyless, listed.majority) == (("n4",), 3)
 
 
-async def test_a_client_cannot_enter_a_signing_key_and_a_move_keeps_it(cluster):
+async def test_a_client_cannot_set_a_nodes_signing_key_and_an_address_change_keeps_the_key(cluster):
     client, address = cluster.client(ADMIN), cluster.urls["n2"].removeprefix("http://")
     before = await client.voters()
     move = {"op": "add_node", "node_id": "n2", "peer_address": "127.0.0.1:7777", "api_address": address}
@@ -186,7 +186,7 @@ async def test_a_client_cannot_enter_a_signing_key_and_a_move_keeps_it(cluster):
     assert await client.voters() == before
 
 
-async def test_below_the_feature_level_nothing_is_signed_and_after_the_upgrade_the_list_waits_for_the_keys():
+async def test_signing_starts_only_after_the_upgrade_and_once_the_keys_are_registered():
     async with signing_cluster(is_upgraded=False) as cluster:
         with pytest.raises(ProblemError, match=r"feature level 1, but signatures need 5.*cluster upgrade") as refusal:
             await cluster.client().voters()
@@ -196,7 +196,7 @@ async def test_below_the_feature_level_nothing_is_signed_and_after_the_upgrade_t
         assert signers_of(await cluster.client().voters()) == ("n1", "n2", "n3")
 
 
-async def test_one_node_cannot_replay_what_a_majority_has_signed_earlier(cluster):
+async def test_a_single_node_cannot_replay_an_earlier_majority_signed_answer(cluster):
     client = cluster.client()
     trusted = await client.voters()
     cluster.instead["n1"][PATH] = PlainTextResponse(trusted)

@@ -53,7 +53,7 @@ def remove_history(nodes) -> None:
     assert nodes.service.history.store.remove_before(2**62)
 
 
-async def test_a_change_of_the_book_ends_the_wait_and_a_rejection_does_not(me):
+async def test_a_book_change_wakes_a_watch_and_a_rejection_does_not(me):
     async with me.local_book("ACME") as book, aclosing(me.watch(book, wait_s=5)) as views:
         await current(views)
         began = now()
@@ -65,7 +65,7 @@ async def test_a_change_of_the_book_ends_the_wait_and_a_rejection_does_not(me):
         assert now() - began >= 5
 
 
-async def test_a_current_view_includes_a_sessions_report_that_came_before_the_feed_was_back(me, nodes):
+async def test_a_fresh_view_includes_an_order_reported_while_the_feed_was_down(me, nodes):
     async with aclosing(me.watch(wait_s=0.001)) as views:
         await current(views)
         nodes.kill_first()
@@ -90,7 +90,7 @@ async def test_views_stay_stale_until_a_command_without_a_report_is_settled(me, 
         assert len((await current(views)).orders) == 1
 
 
-async def test_a_new_loop_fences_a_lost_command_with_its_guard(me, nodes):
+async def test_a_new_watch_fences_a_lost_command_with_its_cancel_after(me, nodes):
     await me.cluster()
     nodes.link.hang()
     with pytest.raises(OutcomeUnknownError):
@@ -104,7 +104,7 @@ async def test_a_new_loop_fences_a_lost_command_with_its_guard(me, nodes):
     assert await me.orders() == []
 
 
-def test_a_doubt_ends_only_with_a_later_stamp_of_its_sender_or_with_its_time_limit():
+def test_an_unknown_outcome_is_settled_only_by_a_later_stamp_or_its_deadline():
     outcomes = Outcomes()
     outcomes.doubt(Stamp(1, 5, 0, 0), 100)
     outcomes.fence(Stamp(1, 4, 0, 0), 10)
@@ -119,7 +119,7 @@ def test_a_doubt_ends_only_with_a_later_stamp_of_its_sender_or_with_its_time_lim
 
 
 @pytest.mark.parametrize("has_doubt", [False, True])
-def test_the_guard_keeps_orders_while_the_loop_runs_and_cancels_them_when_it_hangs(exchange, has_doubt):
+def test_cancel_after_keeps_orders_while_the_watch_runs_and_cancels_them_if_it_hangs(exchange, has_doubt):
     exchange.submit(BID)
     if has_doubt:
         exchange._original._http.outcomes.doubt(None, 2**62)
@@ -129,13 +129,13 @@ def test_the_guard_keeps_orders_while_the_loop_runs_and_cancels_them_when_it_han
     assert exchange.orders() == []
 
 
-async def test_a_view_is_stale_until_the_guard_is_accepted(me, nodes):
+async def test_a_view_is_stale_until_cancel_after_is_accepted(me, nodes):
     nodes.service.stall()
     async with aclosing(me.watch(cancel_after_s=20)) as views:
         assert (await anext(views)).is_stale
 
 
-async def test_a_loop_from_zero_fails_at_once_if_old_fills_were_removed(me, nodes):
+async def test_a_watch_from_sequence_zero_fails_at_once_if_old_fills_were_pruned(me, nodes):
     await trade(me)
     await me.fills()
     remove_history(nodes)
@@ -145,7 +145,7 @@ async def test_a_loop_from_zero_fails_at_once_if_old_fills_were_removed(me, node
     assert now() - began < 1
 
 
-async def test_a_loop_waits_a_minute_for_a_gap_in_the_history(me, nodes):
+async def test_a_watch_waits_a_minute_for_a_history_gap_to_be_filled_and_then_fails(me, nodes):
     with nodes.service.by_snapshot():
         await me.submit_once([BID, BID | {"side": "sell", "account": "ben"}])
         await asyncio.sleep(0.1)
@@ -155,7 +155,7 @@ async def test_a_loop_waits_a_minute_for_a_gap_in_the_history(me, nodes):
     assert now() - began >= HISTORY_WAIT_S
 
 
-async def test_a_loop_survives_a_snapshot_after_its_first_fills_were_removed(me, nodes):
+async def test_a_watch_survives_a_node_snapshot_after_its_first_fills_were_pruned(me, nodes):
     async with aclosing(me.watch(from_sequence=0)) as views:
         await trade(me)
         await current(views)
@@ -167,7 +167,7 @@ async def test_a_loop_survives_a_snapshot_after_its_first_fills_were_removed(me,
 
 
 @pytest.mark.usefixtures("without_loop_errors")
-async def test_a_loop_whose_book_is_closed_logs_nothing_and_raises_when_it_is_read(me):
+async def test_a_watch_on_a_closed_book_logs_nothing_and_raises_when_read(me):
     async with me.local_book("ACME") as book:
         left, read = me.watch(book), me.watch(book)
         await current(left)
@@ -203,7 +203,7 @@ for make in (lambda: raftbook.connect(sys.argv[1], account="amy"), lambda: raftb
 
 
 @pytest.mark.wide
-def test_a_program_that_closes_no_loop_ends_silently(served):
+def test_a_program_that_leaves_watches_open_exits_without_warnings(served):
     ended = subprocess.run(
         [sys.executable, "-c", LEFT_LOOPS, served.first], capture_output=True, timeout=60, check=True
     )
@@ -226,7 +226,7 @@ def test_a_wrong_argument_gets_advice(exchange, books, options, advice):
         next(exchange.watch(*books, **options))
 
 
-def test_a_program_may_change_the_orders_of_a_view(exchange):
+def test_mutating_the_orders_of_a_view_does_not_affect_later_views(exchange):
     exchange.submit(BID)
     views = exchange.watch()
     next(views).orders[0].clear()

@@ -25,7 +25,7 @@ def connected():
 
 
 @pytest.mark.parametrize("seed", range(12))
-async def test_each_message_is_there_with_its_last_byte(seed):
+async def test_each_message_is_available_as_soon_as_its_last_byte_arrives(seed):
     (client, server), draw, sent, ends = connected(), random.Random(seed), [], []
     data, pings, cuts = b"", 0, set()
     for _ in range(12):
@@ -96,7 +96,7 @@ async def test_the_library_reads_the_frames_that_the_client_writes(kind):
 
 
 @pytest.mark.parametrize("obstacle", ["a long message", "a full socket", "a close frame", "a closing socket"])
-async def test_the_client_writes_nothing_itself_after(obstacle):
+async def test_the_fast_write_path_declines_long_messages_and_full_or_closing_sockets(obstacle):
     client, _ = writable()
     client.transport.is_closing.return_value = obstacle == "a closing socket"
     if obstacle == "a full socket":
@@ -107,7 +107,7 @@ async def test_the_client_writes_nothing_itself_after(obstacle):
     client.transport.write.assert_not_called()
 
 
-async def test_the_socket_is_not_read_while_nobody_takes_the_messages():
+async def test_socket_reads_pause_while_too_many_messages_are_unread():
     client, server = connected()
     client.data_received(b"".join(server.data_to_send()) + b"\x81\1a" * (MAX_UNREAD + 1))
     client.transport.pause_reading.assert_not_called()

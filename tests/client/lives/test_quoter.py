@@ -31,7 +31,7 @@ def test_a_maker_does_not_quote_twice_when_its_reports_are_lost():
 @pytest.mark.long
 @in_both_places
 @pytest.mark.parametrize("kind", ["kill", "freeze", "cut from peers", "cut from clients"])
-def test_a_maker_keeps_its_quotes_when_its_node_fails_for_longer_than_its_guard(seed, kind):
+def test_a_maker_keeps_its_quotes_when_its_node_is_down_beyond_the_cancel_after_timeout(seed, kind):
     assert LifeWithQuoter(seed, longer_than_the_guard(kind)).violations == []
 
 
@@ -44,13 +44,13 @@ def test_a_maker_keeps_its_quotes_through_ten_seconds_without_a_majority(seed):
 
 @pytest.mark.long
 @pytest.mark.parametrize("seed", range(9, 13))
-def test_a_random_life_with_a_maker_keeps_all_promises(seed):
+def test_a_random_fault_simulation_with_a_maker_violates_no_guarantee(seed):
     assert LifeWithQuoter(seed).violations == []
 
 
 @pytest.mark.long
 @pytest.mark.parametrize(("field", "violation"), [("orders", "quoted twice"), ("fills", "wrong fills")])
-def test_a_life_catches_views_that_lack_an_order_or_a_fill(monkeypatch, field, violation):
+def test_the_simulation_detects_account_views_that_lack_an_order_or_a_fill(monkeypatch, field, violation):
     watch = RaftbookClient.watch
 
     async def forgetful(*arguments, **options):
@@ -63,7 +63,7 @@ def test_a_life_catches_views_that_lack_an_order_or_a_fill(monkeypatch, field, v
 
 
 @pytest.mark.long
-def test_a_life_catches_a_guard_that_is_renewed_too_late(monkeypatch):
+def test_the_simulation_detects_a_cancel_after_timer_that_is_renewed_too_late(monkeypatch):
     cancel_after = RaftbookClient.cancel_after
     monkeypatch.setattr(RaftbookClient, "cancel_after", lambda client, account, _: cancel_after(client, account, 2))
     life = LifeWithQuoter(AT_THE_NODES, [Fault("kill", "quoter", "submit_many")])
