@@ -82,7 +82,7 @@ def _check_answer(one: Traced, dots: list[tuple[str, int]]) -> None:
 
 
 def _has_restarted(earlier: Traced, later: _Run) -> bool:
-    """Whether a node has restarted between two requests. Without stamps, a sender learns that too late (retries.md)."""
+    """Whether a node has restarted between two requests. Without stamps, a sender learns that too late."""
     origin, pending_at = later.dot[0], [origin for origin, _ in earlier.copies]
     return origin not in pending_at and any(one.partition(".")[0] == origin.partition(".")[0] for one in pending_at)
 
