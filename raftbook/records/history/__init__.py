@@ -18,7 +18,7 @@ block yet. A *gap* is a range of log entries that the history lacks. *Retention*
     sections.py      the index: a tree of these postings
     folding.py       turns the sums of the index into sums by asset
     remains.py       the daily candles and totals that outlive retention
-    conversion.py    the files of earlier releases
+    conversion.py    rewrites the large blocks of earlier releases (the *old layout*) as small, indexed blocks
     blocks.py        packs, finds and checks the blocks of items
     proofs.py        shows which log a file belongs to
     store.py         the database

@@ -77,12 +77,12 @@ def check_columns(row: Row) -> Row:
 
 
 def placeholder(row: Row) -> bytes:
-    """Returns the dummy item of a lost block, since 0.6.0 fails on empty blocks. It is a Head that no query matches."""
+    """Returns the dummy item that replaces a damaged block's content. Release 0.6.0 fails on empty blocks."""
     return encode_plain((LOST, "", 0, *row[1:3]))
 
 
 def unpacked(row: Row) -> bytes:
-    """Validates a `blocks` row, and returns its concatenated items. A lost block has none."""
+    """Validates a `blocks` row, and returns its concatenated items: none if they were lost to earlier damage."""
     try:
         raw = inflate(check_columns(row)[-1])
     except msgspec.DecodeError as error:
@@ -108,7 +108,7 @@ def read_block(connection: Connection, number: int, parts: list[bytes] | None = 
 
 
 def read_fresh(connection: Connection, parts: list[bytes] | None = None) -> list[bytes]:
-    """Returns the items that are not in a block yet. `parts` filters them as in `items_with`."""
+    """Returns the items not in a block yet. With `parts`, only those that may contain one of these byte strings."""
     return [item for raw, count in FRESH.all(connection) for item in items_with(raw, count, parts)]
 
 
@@ -149,7 +149,7 @@ def _end_note(end: int, extent: Extent) -> bytes:
 
 
 def note_end(connection: Database, extent: Extent) -> None:
-    """Stores the blocks' last log index. It is valid only for this extent, since earlier releases do not update it."""
+    """Stores the blocks' last log index for `joins_head`. It is tied to `extent`, as old releases never update it."""
     if connection.is_sealed:
         connection.execute(
             "REPLACE INTO checksums VALUES (?, 0, 0, 0, ?)", (_END_KIND, _end_note(_end_index(connection), extent))

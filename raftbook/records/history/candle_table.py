@@ -22,7 +22,7 @@ class CandleTable:
     def __init__(self, connection: Database) -> None:
         self._connection = connection
         self._trimmed_symbols: set[str] | None = None
-        """The symbols whose candles may include removed trades. None means all symbols."""
+        """The symbols whose candles may still count trades that retention has deleted. None means all symbols."""
         self._last_candles: dict[tuple[str, int], Candle] = {}
         """Cache of the newest candles written, by symbol and length. Any other change of candles clears it."""
 
@@ -53,7 +53,7 @@ class CandleTable:
         CANDLES.put(self._connection, rows)
 
     def add_details(self, symbol: str, minutes: list[Candle]) -> None:
-        """Backfills the DETAILS columns of stored candles, which already count the trades of these minutes."""
+        """Fills in the candle columns that earlier releases lacked (DETAILS). The trades are already counted."""
         for minute in minutes:
             kept = self._candle(symbol, MINUTE_NS, minute.start)
             if kept is not None and kept.detailed_count < kept.trade_count:

@@ -29,16 +29,16 @@ from raftbook.vocabulary.codes import ORDER_CANCELED, TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import decode_trade, of_kind
 
 LAST_LARGE_BLOCK: Final = 1 << 31
-"""The highest number of a large (old-layout) block. Small blocks have higher numbers."""
+"""The highest number of a block in the old file layout (4,096 items each). Current blocks have higher numbers."""
 FIRST_NEW_BLOCK: Final = 1 << 32
-"""New blocks are numbered upwards from here, and converted blocks downwards."""
+"""New blocks are numbered upwards from here. Blocks rewritten from the old file layout are numbered downwards."""
 ITEMS_PER_LARGE_BLOCK: Final = 4_096
 ADDED_PAGES: Final = 18
 """The empty tables that this release adds to the file take at most this many pages."""
 _LEVEL: Final = 6
-"""The compression level of large blocks. Earlier releases use 1, so a copy of their blocks is a little smaller."""
+"""The zlib level for blocks in the old file layout. Earlier releases use 1, so a copy of their blocks is smaller."""
 _GROWTH: Final = 1.5
-"""The conversion adds up to this many bytes for each byte of a large block."""
+"""Rewriting a block of the old file layout as small, indexed blocks adds up to this many bytes for each of its own."""
 _SAMPLE_BLOCKS: Final = 64
 
 _REFUSAL: Final = (
@@ -67,7 +67,7 @@ def take_over(connection: Connection) -> str:
 
 
 def large_blocks_with(connection: Connection, names: Sequence[str] | None, within: HistoryBlocks) -> Iterator[int]:
-    """Yields the numbers of the large blocks that mention one of these accounts or symbols. None matches all."""
+    """Yields the numbers of the old-layout blocks that mention one of these accounts or symbols. None matches all."""
     order, limits = "DESC" if within.newest_first else "ASC", (within.first, min(within.last, LAST_LARGE_BLOCK))
     if names is None:
         sql = f"SELECT number FROM blocks WHERE number BETWEEN ? AND ? ORDER BY number {order}"  # noqa: S608
@@ -84,14 +84,14 @@ def has_large_blocks(connection: Connection) -> bool:
 
 
 def last_large_index(connection: Connection) -> int:
-    """The log index at which the large blocks end. 0 if there are none."""
+    """Returns the last log index stored in blocks of the old file layout, or 0 if there are none."""
     sql = "SELECT last_index FROM blocks WHERE number <= ? ORDER BY number DESC LIMIT 1"
     (index,) = connection.execute(sql, (LAST_LARGE_BLOCK,)).fetchone() or (0,)
     return int(index)
 
 
 def growth_bytes(connection: Connection) -> int:
-    """Estimates the bytes that the remaining conversion will add, from a sample of the oldest blocks."""
+    """Estimates how much the file grows when its old-layout blocks are rewritten as small ones. Samples the oldest."""
     sql = "SELECT number, length(items) FROM blocks WHERE number <= ? ORDER BY number LIMIT ?"
     sample = connection.execute(sql, (LAST_LARGE_BLOCK, _SAMPLE_BLOCKS)).fetchall()
     if not sample:
@@ -101,7 +101,7 @@ def growth_bytes(connection: Connection) -> int:
 
 
 def add_large_block(connection: Connection, items: list[bytes], first_order_id: int | None) -> None:
-    """Write the next large block. The file must have no small ones yet."""
+    """Appends a block in the file layout of earlier releases. The file must have no current-layout blocks yet."""
     connection.execute(
         "CREATE TABLE IF NOT EXISTS places (name TEXT, block INTEGER, PRIMARY KEY (name, block)) WITHOUT ROWID"
     )
@@ -126,7 +126,7 @@ def _names_in(items: list[bytes]) -> set[str]:
 
 
 def forget_large_block(connection: Connection, number: int, items: list[bytes]) -> None:
-    """Deletes a large block and its rows in `places`. `items` is the block's content."""
+    """Deletes an old-layout block, which holds `items`, and its rows in the account and symbol index `places`."""
     places = [(name, number) for name in _names_in(items)]
     connection.executemany("DELETE FROM places WHERE name = ? AND block = ?", places)
     connection.execute("DELETE FROM blocks WHERE number = ?", (number,))

@@ -7,7 +7,7 @@ Searches give the same answers before and after. A folded section has three more
 |---|---|
 | the sums of CAME_IN | the net amounts transferred |
 | the sums of `_FOLDED` | the number of its blocks; so a new parent is folded if all its children are |
-| `_TERMS`, only at level 0 | the terms of its symbols |
+| `_TERMS`, only at level 0 | the assets, decimals and fee account of each of its symbols |
 
 Releases 0.3.0 to 0.5.0 read, join and cut folded sections correctly, so a node can go back to them.
 """
@@ -33,7 +33,7 @@ from raftbook.vocabulary.event_bytes import of_kind
 ALL_TRANSFERS: Final = Wanted((ANYBODY,), None, (TRANSFERS,))
 _FOLDED: Final = "+"
 _TERMS: Final = f"{YOUNG}terms"
-"""The prefix YOUNG keeps this row from being copied into parent sections."""
+"""The name of the index row with each symbol's assets and fee account. The prefix keeps it out of parent sections."""
 _UNFOLDED: Final = f"""{sections.SECTIONS} WHERE NOT EXISTS (
     SELECT 1 FROM postings WHERE section = id AND name = '{SUMS}{_FOLDED}'
     AND CAST(row AS TEXT) = '{{"blocks":[' || (last - first + 1) || ']}}'
@@ -47,7 +47,7 @@ def is_folded(connection: Connection, section: Section) -> bool:
 
 
 def terms_in(connection: Connection, section: Section, terms: TermsCache) -> TermGroups:
-    """Returns and caches the terms of all symbols that traded with money in a leaf section."""
+    """Returns and caches the assets, decimals and fee account of each symbol that moved money in this index leaf."""
     if not is_folded(connection, section):
         return grouped(terms.of(sections.sums_in(connection, section, (COLLECTED,)).symbols(COLLECTED)))
     groups: TermGroups = decode_terms(sections.row_in(connection, section, _TERMS))
@@ -70,7 +70,10 @@ def add_transfers(sums: Sums, items: list[bytes]) -> None:
 
 
 def fold_next(connection: Connection, terms: TermsCache, read_block: Callable[[int], list[bytes]]) -> bool:
-    """Folds one section, children before parents. Returns False if none is left, or a symbol's terms are unknown."""
+    """Rewrites one index section's sums by symbol as sums by asset, children before parents.
+
+    Returns False if no section is left, or if the node does not know a symbol's assets.
+    """
     found = connection.execute(f"{_UNFOLDED} ORDER BY level, last DESC LIMIT 1").fetchone()
     if found is None:
         return False
@@ -90,7 +93,9 @@ def fold_next(connection: Connection, terms: TermsCache, read_block: Callable[[i
         fees = [sections.row_in(connection, section, COLLECTED)]
         for (account, asset, _), wanted in fees_wanted(groups).items():
             if wanted.places(fees):
-                sums.add_amount(account, asset, 0)  # List the asset even if its fees net to zero, for the ledger.
+                # Give the fee account a sum for this asset even if its fees net to zero: a ledger query skips sections
+                # that have no sum for its asset.
+                sums.add_amount(account, asset, 0)
         for number in sections.blocks_in_section(connection, section, ALL_TRANSFERS, section.blocks):
             add_transfers(sums, read_block(number))
         row = section.id, _TERMS, msgspec.msgpack.encode(groups)

@@ -46,7 +46,7 @@ from raftbook.vocabulary.types import EventKind, Reason, SelfTradePrevention
 ACCEPTED: Final = 126
 PREVENTED: Final = 125
 LOST: Final = 124
-"""The kind of the placeholder in a lost block (blocks.py)."""
+"""The kind of the dummy item that replaces the content of a damaged block (blocks.py)."""
 CHANGES_LEVEL: Final = 4
 """The feature level from which order changes and prevented matches are stored."""
 

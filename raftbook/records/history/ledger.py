@@ -154,7 +154,7 @@ class Ledger:
         return chain.from_iterable(reversed(parts) if within.newest_first else parts)
 
     def _may_have_lines(self, section: Section) -> bool:
-        """Whether the section may have ledger lines. Its folded sums list every asset in which the account has one."""
+        """Whether this index section may cover ledger lines of the account, judging by its sums of balance changes."""
         connection, account = self._reader.connection, self._account
         if not is_folded(connection, section):
             return self._holdings.is_fee_account or bool(row_in(connection, section, SUMS + account))
@@ -222,7 +222,7 @@ class Ledger:
         return found
 
     def _sum_back(self, lines: Sequence[Line]) -> Generator[None, None, list[int]]:
-        """Like `_sum_forward`, but works back from the current balances. `lines` are newest first."""
+        """Returns the balance after each line (newest first), by undoing later changes to the current balances."""
         since = (yield from self._net_change(HistoryBlocks(lines[0].block + 1, _FRESH))) if lines else None
         if since is None:
             return []
@@ -287,7 +287,7 @@ class Ledger:
         return balances
 
     def _net_change(self, within: HistoryBlocks) -> Generator[None, None, Counter[str] | None]:
-        """Returns the account's net change in these blocks, in `fine_units` by asset. None if too many are large."""
+        """Returns the account's net change in `fine_units` by asset. None if it needs too many old-layout blocks."""
         if within.first > within.last:
             return Counter()
         if any(islice(self._large_blocks(within), MOST_LARGE_BLOCKS, None)):

@@ -88,7 +88,7 @@ PAYOUTS: Final = 15
 
 ANYBODY: Final = "*"
 YOUNG: Final = "!"
-"""The name prefix of the rows for orders accepted in the same section. It sorts before all other names."""
+"""The name prefix of the index rows for orders accepted within the row's own section. It sorts before other names."""
 _ORDER_BITS: Final = 8
 _ORDER_MASK: Final = (1 << _ORDER_BITS) - 1
 
@@ -217,14 +217,14 @@ class Postings:
         self.sums = Sums()
         self._fields = Fields()
         self._fees: set[int] = set()
-        """The fee postings of the current block, for the row COLLECTED."""
+        """The index entries for the fees in the current block. They go into the row of collected fees, COLLECTED."""
         self._rows: dict[str, _Row] = {}
         self._young_from: int = MAX_INTEGER
         """The id of the first order accepted in these blocks."""
         self._order_rows: dict[int, BytesWriter] = {}
         """The order rows of `_rows`, keyed by a number, which is faster to compute than a name."""
         self._symbol_bits: dict[str, int] = {}
-        """The key of each symbol and asset, shifted to its bits in a posting."""
+        """Caches the hash of each symbol and asset, already shifted to its position in a 32-bit index entry."""
 
     def names(self) -> list[str]:
         return sorted(self._rows)
@@ -266,7 +266,7 @@ class Postings:
                         symbol, bits = fields.symbol, self._bits_of(fields.symbol) | place
                     account, item_class = fields.account, class_of_ends(fields.status, fields.side)
                     order_ids.append(fields.order_id)
-                elif order_id_in(item) == fields.order_id:  # `fields` still has the trade that filled it.
+                elif order_id_in(item) == fields.order_id:  # `fields` still has the trade that filled this order.
                     account, item_class = fields.account, class_of_ends(FILLED, fields.side)
                 else:
                     account, item_class = fields.maker_account, class_of_ends(FILLED, BUY + SELL - fields.side)

@@ -21,7 +21,7 @@ PROOFS_TABLE: Final = (
     "WITHOUT ROWID;"
 )
 _ENTRIES_PER_PART: Final = 4_096
-"""The file keeps one proof, the newest, for each origin in each range of this many log entries."""
+"""The file keeps only the newest Proof for each origin (one run of a node) in each range of this many log entries."""
 
 
 class Proof(NamedTuple):

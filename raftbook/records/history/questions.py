@@ -116,7 +116,10 @@ class FindAggregates(Struct, frozen=True, array_like=True, tag="aggregates"):
 
 
 class FindDays(Struct, frozen=True, array_like=True, tag="days"):
-    """A query for each symbol's candles: its last trading day, the 24 hours to `time`, and the last earlier minute."""
+    """A query for three candles of each symbol.
+
+    They cover its last day with trades, the 24 hours up to `time`, and its last minute with trades before those hours.
+    """
 
     symbols: tuple[str, ...]
     time: int
@@ -136,7 +139,10 @@ class FindEnds(Struct, frozen=True, array_like=True, tag="ends"):
 
 
 class FindChanges(Struct, frozen=True, array_like=True, tag="changes"):
-    """A query for the changes (items.py) of each order, oldest first. Each result's `note` is its order id."""
+    """A query for orders' replaces, triggers, activations and prevented self-trades.
+
+    Each order's results come oldest first. A result's `note` is its order id.
+    """
 
     order_ids: tuple[int, ...]
 
@@ -222,7 +228,7 @@ class Page(Struct, frozen=True, array_like=True):
 
 
 class Lines(Struct, frozen=True, array_like=True):
-    """A Page of a ledger."""
+    """A page of an account's balance changes. `complete_from` and `cursor` are as in Page."""
 
     complete_from: int
     lines: list[Line]
@@ -316,7 +322,7 @@ class Items(Struct, frozen=True, array_like=True):
     item_count: int
     items: bytes
     remains: bytes = b""
-    """The compressed Remains up to `through`, if the query set `wants_remains`."""
+    """With the query's `wants_remains`: the compressed totals and daily candles of the entries up to `through`."""
 
 
 class Checksum(Struct, frozen=True, array_like=True):

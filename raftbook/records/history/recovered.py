@@ -111,7 +111,8 @@ class Recovered:
     def _extent_of_runs(self, connection: Connection, extent: Extent) -> Extent:
         """Records the order of the blocks. Returns `extent` with a gap wherever a block may be missing."""
         sql = "SELECT min(first_order_id) FROM sound WHERE number >= ?"
-        # Order 1 marks the true start. Without it, retention has removed blocks, or converted blocks come earlier.
+        # Only a history that has order id 1 in these blocks starts at FIRST_NEW_BLOCK. Otherwise retention has deleted
+        # its first blocks, or blocks rewritten from the old file layout come before that number.
         has_beginning = connection.execute(sql, (FIRST_NEW_BLOCK,)).fetchone() == (1,)
         expected, last, latest = FIRST_NEW_BLOCK if has_beginning else 0, 0, 0
         sql = "SELECT * FROM sound WHERE last_index > ? AND last_index <= ? ORDER BY number, last_time DESC"

@@ -40,7 +40,7 @@ CREATE TABLE IF NOT EXISTS removed_days (
 """
 SUMS: Final = "sums"
 DAYS: Final = "days"
-"""Values of `removed.is_whole` besides 1 and 0: only this part survived damage. Earlier releases read them as 0."""
+"""Values of `removed.is_whole`: only the totals, or only the daily candles, survived damage. Old releases read 0."""
 _SET_DAY: Final = f"INSERT OR REPLACE INTO removed_days VALUES (?, ?, {CANDLE_MARKS})"  # noqa: S608
 _SET_SUM: Final = "INSERT OR REPLACE INTO removed_sums VALUES (?, ?, ?)"
 
@@ -96,7 +96,10 @@ def _suspended_rows(connection: Connection) -> list[Row]:
 
 
 def resumed(connection: Connection, items: Sequence[bytes], extent: Extent) -> Extent:
-    """Restores suspended remains if the new `items` confirm them, or drops them on a mismatch. Returns the extent."""
+    """Checks the totals and daily candles of removed entries, after the file was truncated to before their end.
+
+    They count again once `items` repeat the sample items saved with them. A mismatch voids them. Returns the extent.
+    """
     for index, last_item, witness, _, cut_at in _suspended_rows(connection):
         same_up_to = cut_at
         for at, item in ((log_index_of(witness) if witness else 0, witness), (index, last_item)):
@@ -121,7 +124,7 @@ def write_remains(copy: Connection, remains: Remains) -> None:
 
 
 def begin_candles(copy: Connection, removed_up_to: int) -> None:
-    """Seeds an empty history's candles with the last removed day, since more trades of that day may follow."""
+    """Seeds an empty history with the candles of the last day that retention removed: more trades may follow."""
     copy.execute("DELETE FROM candles")
     copy.execute(
         f"INSERT INTO candles SELECT symbol, ?, {CANDLE_COLUMNS} FROM removed_days "  # noqa: S608

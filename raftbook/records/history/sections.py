@@ -229,7 +229,7 @@ def begin_parent(connection: Connection) -> bool:
     """Creates a parent section if enough sections lack one, and returns whether it did. None may be unfinished."""
     for level, found in groupby(children_of(connection, _ROOT), attrgetter("level")):
         if len(run := [*found]) >= CHILDREN:
-            # Take the whole run if the remainder would be too short to get a parent of its own.
+            # Give this parent all these sections if the rest would be too few to get a parent of their own.
             children = run if len(run) < 2 * CHILDREN else run[:CHILDREN]
             places = [(place, child.id) for place, child in enumerate(children)]
             connection.executemany("UPDATE sections SET place = ? WHERE id = ?", places)
@@ -240,7 +240,7 @@ def begin_parent(connection: Connection) -> bool:
 
 
 def _fill(connection: Connection, parent: Section) -> None:
-    """Writes the next rows of a parent section. Skips YOUNG rows, which searches read directly from the leaves."""
+    """Writes the next rows of a parent section. Rows of newly accepted orders (YOUNG) stay only in the leaves."""
     children = children_of(connection, _ROOT, HistoryBlocks(parent.first, parent.last))
     done, _ = next(POSTINGS.rows(connection, "WHERE section = ? ORDER BY name DESC", parent.id), (YOUNG + "~", b""))
 

@@ -157,7 +157,8 @@ def items_of(
         kind = kind_at(events, begin)
         if kind == ORDER_ACCEPTED:
             fields.read_head(events, begin, end)
-            if fields.log_index != accepted_at and fields.number != NONE:  # A duplicate has no sequence.
+            # Skip the repeated acceptance of a resent order: that event has no sequence number (`number` is NONE).
+            if fields.log_index != accepted_at and fields.number != NONE:
                 accepted_at = fields.log_index
                 fields.read_order(events[begin:end])
                 items.append(encode_plain((ACCEPTED, None, fields.order_id, accepted_at, fields.timestamp)))

@@ -138,7 +138,7 @@ def _amounts(values: list[int], terms: MoneyTerms) -> list[tuple[str, int]]:
 
 
 def fees_in(row: bytes) -> dict[str, int]:
-    """Decodes a folded COLLECTED row into the fees by asset, in `fine_units`."""
+    """Decodes the row of collected fees, once `Sums.fold` has grouped it by asset. Amounts have 18 decimals."""
     return {key[1:]: values[0] for key, values in _decode(row).items()}
 
 

@@ -43,7 +43,7 @@ class MoneyTerms(NamedTuple):
 
 
 TermGroups = list[tuple[MoneyTerms, list[str]]]
-"""Symbols, grouped by their MoneyTerms."""
+"""Symbols, grouped by the assets, decimals and fee account that their instruments share."""
 decode_terms: Final = msgspec.msgpack.Decoder(TermGroups).decode
 
 
@@ -68,7 +68,7 @@ def grouped(by_symbol: Mapping[str, MoneyTerms | None]) -> TermGroups:
 def look_up_terms(
     symbols: Iterable[str], instruments: Mapping[str, Instrument], assets: Mapping[str, AssetRecord]
 ) -> TermGroups:
-    """Answers the history's request for terms, on the node. Omits symbols that are unknown or have no assets."""
+    """Groups the symbols by their assets, decimals and fee account. Omits unknown symbols and those without assets."""
     return grouped({one.symbol: money_terms(one, assets) for one in map(instruments.get, symbols) if one is not None})
 
 
@@ -78,7 +78,7 @@ class TermsCache:
         self._known: dict[str, MoneyTerms] = {}
 
     def of(self, symbols: Collection[str]) -> dict[str, MoneyTerms]:
-        """Returns the terms by symbol, and asks the node on a cache miss. Omits symbols that the node does not know."""
+        """Returns each symbol's assets, decimals and fee account, from the cache or the node. Omits unknown ones."""
         found = {symbol: self._known[symbol] for symbol in symbols if symbol in self._known}
         lacking = [symbol for symbol in symbols if symbol not in found]
         for first in range(0, len(lacking), SYMBOLS_AT_ONCE):
@@ -86,7 +86,7 @@ class TermsCache:
         return found
 
     def learn(self, groups: TermGroups) -> dict[str, MoneyTerms]:
-        """Caches these terms, and returns them by symbol."""
+        """Caches each symbol's assets, decimals and fee account, and returns them by symbol."""
         if len(self._known) > _MAX_CACHED:
             self._known.clear()
         found = {symbol: terms for terms, symbols in groups for symbol in symbols}

@@ -29,7 +29,7 @@ PAGE_ITEMS: Final = 4096
 CHECKSUM_ITEMS: Final = 4_000_000
 """After this many items, a checksum stops at the next entry boundary, so that the query ends within seconds."""
 _MAX_COUNTED_BLOCKS: Final = 16_384
-"""The most blocks that a node reads to compute Remains for a peer. With more, the peer would time out."""
+"""The most blocks that a node reads to compute totals and daily candles for a peer, which would time out with more."""
 
 
 def _pieces_after(connection: Connection, after: int) -> Iterator[list[bytes]]:
@@ -68,7 +68,7 @@ def _page(
 
 
 def _packed_remains(reader: Reader, index: int) -> Steps[bytes]:
-    """Returns compressed Remains as if all entries up to `index` were removed. Empty if incomplete or too costly."""
+    """Returns the compressed totals and daily candles up to log index `index`. Empty if incomplete or too costly."""
     connection, extent = reader.connection, reader.extent
     removal = remains.Removal(extent, index)
     if index > extent.index or not removal.is_whole or not remains.are_whole(connection, extent):

@@ -28,7 +28,8 @@ def find_room(reader: Reader, question: FindRoom) -> Steps[Room]:
     if first is None:
         return Room(size, room, has_removed, 0, 0, 0)
     oldest = next(rows_from(connection, 0))
-    since = next((place_of(item).timestamp for item in items_in(oldest)), oldest[2])  # A lost block has no items.
+    # A block that was lost to damage has no items, so fall back on its `last_time` column.
+    since = next((place_of(item).timestamp for item in items_in(oldest)), oldest[2])
     kept_ns = max(SECOND_NS, question.time - since)
     if kept_ns <= _MEASURED_NS or reader.has_large_blocks:  # Mixed block sizes would distort the estimate.
         return Room(size, room, has_removed, kept_ns, size, kept_ns)

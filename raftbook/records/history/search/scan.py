@@ -107,7 +107,7 @@ def needles_of(question: Find) -> list[bytes] | None:
 
 
 def pieces_of_order(reader: Reader, order_id: int, fresh: list[bytes], *, newest_first: bool) -> Iterator[list[bytes]]:
-    """Returns the items that may concern an order, by block. Skips large blocks. `fresh` are the items in no block."""
+    """Returns the items that may concern an order, by block, except old-layout blocks. `fresh` are in no block yet."""
     connection = reader.connection
     accepted_in = block_of_order(connection, order_id)
     numbers = blocks_of_order(

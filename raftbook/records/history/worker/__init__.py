@@ -16,8 +16,8 @@ Only the operator's limits delete past trades. These are all places that delete,
 | place | why nothing else is lost |
 |---|---|
 | `Limits.enforce`, and a copy that exceeds `max_bytes` | they apply the operator's settings, and the log says so |
-| `_reconcile` cuts an unconfirmed end, or moves the file | that part is set aside, until the log has confirmed it |
-| `_lose_block`, `_rebuilding` | the damaged bytes are set aside, until the main file has all that they held |
+| `_reconcile` removes what is not shown to match the Raft log | that part is set aside, until it is shown to match |
+| `_lose_block`, `_rebuilding` | the damaged bytes are set aside, until the history has all that they held |
 | `_replace_file` | the copy has all items of the file, and is on the disk |
 | `Store.inherit` | the file has no items |
 | the spool, the node's unsent messages | the log keeps these entries until the history has them on the disk |

@@ -38,7 +38,7 @@ def _recovered(path: Path, *_version: int) -> Recovered | str:
 
 
 def with_adopted(path: Path, missing: Missing, items: Items, watermarks: Mapping[str, int], terms: TermsCache) -> Items:
-    """Returns the adopted file's page for `missing` if it has more than the peers' page `items`, or else `items`.
+    """Returns the fuller page of `missing` entries: the peers' `items`, or one from the operator's backup at `path`.
 
     Raises StorageError if the file cannot be read, or if its proofs show that the missing part is of another log.
     """
@@ -73,7 +73,8 @@ def _page(path: Path, missing: Missing, watermarks: Mapping[str, int], terms: Te
             read_seal(connection)
             extent = reduce(Extent.with_gap, hidden_gaps_at_end(connection), joined_extent(connection))
             recovered, proofs = None, read_proofs(connection)
-        # A file without proofs cannot be verified, so trust the operator.
+        # Check that the backup is of this log: the log must have executed the commands noted in it (its proofs). If it
+        # notes none, trust the operator.
         if (newest := next(proofs, None)) is not None and not newest.holds(watermarks):
             extent = extent.ending_at(min(extent.index, proven_index(proofs, watermarks)))
             if extent.index <= max(missing.after, extent.removed_up_to):

@@ -79,7 +79,7 @@ def end_reliance(path: Path) -> None:
 
 
 def keep_write_ahead(path: Path) -> None:
-    """Saves a copy of the write-ahead file if it has lost entries that the node relied on. Call it before any write.
+    """Saves a copy of SQLite's write-ahead file if it lost entries reported as durable. Call it before any write.
 
     SQLite drops all that follows a bad frame, and then overwrites it.
     """

@@ -29,7 +29,10 @@ from raftbook.vocabulary.types import SECOND_NS
 
 
 def witnesses_in(items: Iterable[bytes], *, may_have_steps: bool) -> Iterator[Witness]:
-    """Yields the items that identify their log. Skips those a schedule may have caused: whole seconds and auctions."""
+    """Yields the items whose nanosecond timestamps show which Raft log they came from.
+
+    With `may_have_steps`, skips whole seconds and auction trades: a trading schedule can cause the same in two logs.
+    """
     for item in items:
         time = place_of(item).timestamp
         if not may_have_steps or (time % SECOND_NS and not (kind_of(item) == TRADE and decode_trade(item).auction)):
@@ -38,18 +41,21 @@ def witnesses_in(items: Iterable[bytes], *, may_have_steps: bool) -> Iterator[Wi
 
 @dataclass
 class Doubt:
-    """Collects evidence of how far an unconfirmed history file matches the node's log."""
+    """Collects evidence of the log index up to which a history file found on disk matches this node's Raft log."""
 
     found: Found
     evidence: Evidence | None = None
     lacks_room: bool = False
-    """Whether work failed on a nearly full disk. Queries then wait for the log: truncating needs space for a copy."""
+    """Whether work failed on a nearly full disk.
+
+    If so, a waiting query does not force truncating a file that is ahead of the Raft log: saving its tail needs space.
+    """
     _confirmed: int = 0
     """The file is known to match the log up to this index."""
     _has_log: bool = False
     _has_seen_item: bool = False
     _is_refuted: bool = False
-    """Whether the file lacks an item of the log, so that further entries cannot confirm it."""
+    """Whether the history file lacks an item of the node's Raft log, so no later entry can show that they match."""
     _has_asked_peers: bool = False
 
     def told(self, store: Store, told: Told) -> None:

@@ -24,7 +24,7 @@ class Mending:
     """Copies `source` into the empty store `copy`, and fills `gap`: a part of one of its gaps, or an empty span."""
 
     def __init__(self, source: Store, copy: Store, gap: Span, remains: Remains | None = None) -> None:
-        """If `remains` are given, the copy starts after the removed entries that they summarize."""
+        """With `remains` (totals and daily candles of deleted entries), the copy starts after those entries."""
         self._source = source
         self.copy = copy
         self.gap = gap
@@ -84,7 +84,9 @@ class Mending:
         gaps = without(without(source.extent.gaps, self.gap), self.inherited)
         extent = Extent(source.index, source.extent.removed_up_to, gaps).removed(copy.extent.removed_up_to)
         self.hidden_gaps = self._joints.hidden_gaps(extent)
-        copied_gaps = (*gaps, *without(self._first_gaps, self.gap))  # Includes gaps removed meanwhile.
+        # Also count the unfilled gaps that retention trimmed off the source during the copy: their items are missing
+        # from the copy's totals.
+        copied_gaps = (*gaps, *without(self._first_gaps, self.gap))
         copy.succeed(source, reduce(Extent.with_gap, self.hidden_gaps, extent), copied_gaps)
         copy.note_scan()
         return True
