@@ -148,7 +148,7 @@ def limit_order(client_order_id, side, price, quantity):
 @pytest.mark.parametrize("exchange_of_size", [one_of_everything, many_instruments])
 @pytest.mark.interpreted
 @pytest.mark.campaign
-def test_twice_the_state_costs_twice_as_much_to_save_and_to_restore(exchange_of_size):
+def test_the_cost_of_snapshot_and_restore_grows_linearly_with_the_state(exchange_of_size):
     costs = []
     for size in (SIZE // 2, SIZE):
         exchange = exchange_of_size(size)

@@ -332,7 +332,7 @@ def crowded_life(seed: int) -> Counter[str]:
 
 @pytest.mark.sweep
 @pytest.mark.parametrize("seed", range(1, 6))
-def test_engine_and_oracle_forget_the_same_references_and_invitations(seed):
+def test_engine_and_oracle_forget_the_same_transfer_references_and_node_invitations(seed):
     assert crowded_life(seed)["node_rejected: node_exists"]
 
 
@@ -426,7 +426,7 @@ def reached_by_endless_dividends():
     return both.reached
 
 
-def test_engine_and_oracle_reject_adjustments_beyond_the_limit():
+def test_engine_and_oracle_reject_a_dividend_beyond_the_maximum_number_of_adjustments():
     assert reached_by_endless_dividends()["adjustment_rejected: too_many_adjustments"] == 1
 
 

@@ -41,7 +41,7 @@ LIST_JSON = {
 }
 
 
-def test_the_stored_bytes_of_a_list_never_change():
+def test_the_log_encoding_of_an_order_list_stays_the_same_across_releases():
     entry = "8a" + "6141" + "6161" + "636c2d31" + "010101" + "820100" + "820200" + "f4f6"
     stop = "93" + "6141" + "6161" + "636c2d32" + "020301" + "f6" + "820000" + "f4" + "f6" * 9 + "820500"
     raw = bytes.fromhex("880117" + "6141" + "6161" + "616c" + "02" + "82" + entry + stop + "f6")

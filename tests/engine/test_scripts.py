@@ -140,7 +140,7 @@ def test_the_scripts_cover_every_order_status_except_rejected(all_events):
     assert reached == set(OrderStatus) - {OrderStatus.REJECTED}
 
 
-def test_the_scripts_reach_every_trading_status_and_refuse_orders_in_each(all_events):
+def test_the_scripts_cover_every_trading_status_and_order_rejections_when_halted_closed_or_in_auction(all_events):
     reached = {event.status for event in all_events if event.kind is EventKind.STATUS_CHANGED}
     assert [status for status in TradingStatus if status not in reached] == []
     refused = {event.reason for event in all_events if event.kind is EventKind.ORDER_REJECTED}
@@ -155,13 +155,13 @@ def test_the_scripts_reach_every_trading_status_and_refuse_orders_in_each(all_ev
         ("self_trade_prevention", SelfTradePrevention),
     ],
 )
-def test_the_scripts_accept_and_cancel_orders_of_every_kind(all_events, field, values):
+def test_the_scripts_cover_acceptance_and_cancellation_of_every_kind_of_order(all_events, field, values):
     for kind in (EventKind.ORDER_ACCEPTED, EventKind.ORDER_CANCELED):
         reached = {getattr(event.order, field) for event in all_events if event.kind is kind}
         assert [value for value in values if value not in reached] == []
 
 
-def test_the_scripts_refuse_orders_of_every_type_and_time_in_force(all_events):
+def test_the_scripts_cover_a_rejection_of_every_order_type_and_time_in_force(all_events):
     refused = [event.command for event in all_events if event.kind is EventKind.ORDER_REJECTED]
     order_types = {order.order_type for order in refused}
     assert [order_type for order_type in OrderType if order_type not in order_types] == []

@@ -50,7 +50,7 @@ def exchange_after(*commands, **limits) -> Exchange:
 # Bytes.
 
 
-def test_the_bytes_of_the_commands_never_change():
+def test_the_log_encoding_of_session_commands_stays_the_same_across_releases():
     assert [type(command) for command in ONE_OF_EACH] == [*SESSION_COMMANDS.values()]
     assert [cbor2.loads(encode_logged(command)) for command in ONE_OF_EACH] == [
         [1, 101, "alice", "desk2", 1, 0, "n1.1", 7, False, True, None, None],
@@ -192,7 +192,7 @@ def test_old_sent_reports_are_evicted_first_unless_their_client_was_disconnected
     assert crowd.counts() == [4, 1, 1, *[4] * 21, 11], "the last one was not sent yet when it came"
 
 
-def test_from_level_5_on_a_sequence_mark_numbers_a_limited_count_of_reports():
+def test_from_level_5_on_a_mark_command_assigns_sequence_numbers_to_a_limited_number_of_reports():
     notes = ["1.1 in=2 refusal x"] * 5
     exchange = exchange_after("logon alice seen=0", "1.1 in=2 mark reports out=1", *notes, closed_orders_kept=2)
     apply(exchange, "level 5")
@@ -206,7 +206,7 @@ def test_from_level_5_on_a_sequence_mark_numbers_a_limited_count_of_reports():
 
 
 @pytest.mark.wide
-def test_a_flood_of_logons_evicts_only_its_own_sessions():
+def test_a_flood_of_logons_does_not_evict_a_session_that_existed_before_it():
     exchange = exchange_after("logon alice seen=0", "1.1 logoff", feature_level=5)
     for number in range(2, MOST_SESSIONS + 50):
         assert apply(exchange, f"logon a{number} seen=0", f"{number}.1 logoff")[0].accepted
@@ -214,7 +214,7 @@ def test_a_flood_of_logons_evicts_only_its_own_sessions():
     exchange.check()
 
 
-def test_a_logon_evicts_only_a_session_with_nothing_to_lose():
+def test_a_logon_evicts_only_a_logged_off_session_without_open_orders_or_undelivered_reports():
     crowd = Crowd(0)
     crowd.apply(INSTRUMENT, *(f"logon alice@{number} seen=0" for number in range(1, 21)), "logon bob seen=0")
     crowd.apply("1.1 in=2 refusal waits", "2.1 in=2: alice buy 1 A @ 1 id=a")

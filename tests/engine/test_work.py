@@ -88,13 +88,13 @@ def most_work(seed, size, limits=LIMITS):
 
 @pytest.mark.wide
 @pytest.mark.parametrize("seed", seeds(12, quick=3))
-def test_at_level_5_the_longest_entry_costs_little_more_in_a_book_that_is_ten_times_as_large(seed):
+def test_at_level_5_the_maximum_work_per_log_entry_grows_little_in_a_book_ten_times_as_large(seed):
     """The indication of an auction grows most, with the square of a logarithm."""
     assert most_work(seed, LARGE) <= 2.5 * most_work(seed, SMALL)
 
 
 @pytest.mark.campaign
-def test_without_work_limits_the_longest_entry_grows_with_the_book():
+def test_without_work_limits_the_maximum_work_per_log_entry_grows_with_the_book():
     assert most_work(0, LARGE, NO_WORK_LIMITS) > 5 * most_work(0, SMALL, NO_WORK_LIMITS)
 
 

@@ -40,7 +40,7 @@ def yields_of(work) -> int:
     return yields
 
 
-def test_let_others_run_is_never_compiled():
+def test_the_function_that_yields_to_other_threads_is_never_compiled():
     assert type(let_others_run) is FunctionType
 
 
@@ -49,7 +49,7 @@ def live_orders(exchange: Exchange) -> int:
 
 
 @pytest.mark.wide
-def test_state_check_yields_for_every_account_order_and_waiting_order():
+def test_the_state_check_yields_to_other_threads_for_every_account_order_and_price_level():
     exchange = exchange_with_orders()
     sides = [side for book in exchange.books.values() for side in (book.bids, book.asks)]
     levels = sum(len(list(side.best_levels())) + 1 for side in sides)  # And those without a price.
@@ -65,14 +65,14 @@ def yields_for_orders(exchange: Exchange) -> int:
 
 
 @pytest.mark.wide
-def test_restore_yields_for_every_order():
+def test_restore_yields_to_other_threads_for_every_order():
     exchange = exchange_with_orders()
     snapshot = exchange.to_snapshot()
     of_check, of_restore = yields_of(exchange.check), yields_of(lambda: Exchange.from_snapshot(snapshot))
     assert of_restore == of_check + yields_for_orders(exchange) + len(exchange.registry.accounts)
 
 
-def test_restore_yields_for_every_balance_and_every_transfer():
+def test_restore_yields_to_other_threads_for_every_balance_and_transfer():
     exchange = backed_exchange()
     snapshot = exchange.to_snapshot()
     _, balances, _, _, transfers = snapshot[-1]
@@ -85,6 +85,6 @@ def test_restore_yields_for_every_balance_and_every_transfer():
 
 
 @pytest.mark.wide
-def test_snapshot_decoding_yields_for_every_piece():
+def test_decoding_a_large_snapshot_repeatedly_yields_to_other_threads():
     raw = cbor2.dumps([0] * 1_000_000)
     assert yields_of(lambda: load_in_pieces(raw, max_depth=2)) > 10
