@@ -339,7 +339,7 @@ def test_batches_have_their_own_capacity_equal_to_that_of_local_submissions(limi
     assert intake.submit(one, intake.batch_origin) == 3
 
 
-def test_newest_omits_an_origin_whose_next_submission_is_missing():
+def test_the_newest_sequence_per_origin_omits_an_origin_whose_next_submission_is_missing():
     intake = replica([delta_of("a", 1, 1), delta_of("b", 2, 3), ("c", 4), delta_of("c", 5, 5)])
     intake.submit([("x", b"1")] * 2)
     intake.submit([("x", b"123")], intake.batch_origin)
@@ -409,7 +409,7 @@ def test_a_busy_error_names_the_limit_and_advises_a_retry(limit, text):
         intake.submit([("x", b"2")])
 
 
-def test_only_the_latest_arrivals_are_remembered():
+def test_the_record_of_submission_arrival_order_has_a_bounded_length():
     assert Intake("me").arrivals.maxlen == MAX_ARRIVALS
 
 

@@ -15,7 +15,7 @@ from raftbook.errors import ConfigError, DataFolderError
 NOW = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
 
 
-def test_the_folder_is_moved_aside_whole(tmp_path):
+def test_rebuild_moves_the_old_data_folder_aside_with_its_files_intact(tmp_path):
     folder = tmp_path / "n2"
     folder.mkdir()
     (folder / "log-0000000000000001").write_bytes(b"damaged")

@@ -52,7 +52,7 @@ def backup(tmp_path):
     return Backup.open(tmp_path / "backup")
 
 
-def test_every_node_gets_the_same_log_and_the_same_new_id(backup, tmp_path):
+def test_restore_gives_every_node_the_same_log_and_the_same_new_cluster_id(backup, tmp_path):
     before, logs = fingerprint(backup.folder), []
     assert backup.manifest.checked.cluster_id == OLD_ID
     for node_id in ("n1", "n2"):

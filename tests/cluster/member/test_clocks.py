@@ -109,7 +109,7 @@ def members(draw):
 
 
 @given(members(), st.randoms(use_true_random=False))
-def test_a_wrong_minority_never_advances_time_nor_delays_it_if_all_clocks_are_known(drawn, draw):
+def test_a_minority_of_wrong_clocks_cannot_advance_agreed_time_nor_delay_it_if_all_clocks_are_known(drawn, draw):
     member_count, right, wrong = drawn
     own, *others = draw.sample(right + wrong, len(right) + len(wrong))
     clocks = clocks_of(**{f"n{number}": ahead for number, ahead in enumerate(others, 2)})

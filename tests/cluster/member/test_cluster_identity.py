@@ -87,7 +87,7 @@ def test_both_nodes_agree_on_whether_they_belong_to_the_same_cluster(binding, co
         assert reason is None if words is None else words in reason
 
 
-def test_the_id_is_in_the_log_in_snapshots_and_in_each_folder():
+def test_the_cluster_id_is_stored_in_the_log_in_snapshots_and_in_each_data_folder():
     with make_cluster() as cluster:
         trade(cluster, 1)
         (cluster_id,) = ids_of(cluster.running)
@@ -149,7 +149,7 @@ def test_a_wiped_founder_does_not_elect_a_survivor_that_may_lack_acknowledged_en
         assert not cluster.leaders
 
 
-def test_orders_pass_only_between_nodes_that_both_know_the_id():
+def test_a_node_accepts_gossiped_commands_only_from_a_peer_that_knows_the_cluster_id():
     with make_cluster() as cluster:
         trade(cluster, 1)
         node, peer, _ = cluster.running
@@ -298,7 +298,7 @@ def test_a_new_leader_sends_no_snapshot_to_a_follower_whose_digest_it_has_confir
         assert SnapshotChunk not in sent
 
 
-def test_without_ids_a_node_follows_no_leader_that_its_log_has_removed(monkeypatch):
+def test_without_cluster_ids_a_recovered_node_does_not_follow_a_leader_that_it_removed(monkeypatch):
     """As after `node recover` of a release without ids."""
     monkeypatch.setattr(StorageFolder, "bind", lambda *_: None)
     with make_cluster(has_id=False) as cluster:

@@ -101,7 +101,7 @@ def test_results_of_another_log_or_version_are_refused():
         decode_recent(bytes([VERSION + 1]) + raw[1:], machine)
 
 
-def test_the_version_is_raised_when_the_bytes_in_a_result_change():
+def test_a_change_to_the_encoding_of_recent_results_requires_a_new_format_version():
     _, _, result = traded()
     inner = result.marks + result.orders + result.filled + result.touched[0].changes
     assert (VERSION, hashlib.sha256(inner).hexdigest()[:16]) == (2, "065b35f6fbcc52b1")

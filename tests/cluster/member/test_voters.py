@@ -231,7 +231,7 @@ def test_a_healthy_node_keeps_its_vote_while_the_majority_without_it_has_a_full_
 
 
 @pytest.mark.wide
-def test_a_node_that_was_removed_and_added_again_while_it_was_away_goes_on():
+def test_a_node_removed_and_added_again_during_a_partition_keeps_running():
     """It reads of its removal before it reads that it was added again, and before it gets a report of the leader."""
     nodes = [add(f"n{number}", is_voter=True) for number in (1, 2, 3)]
     settings = ClusterSettings(

@@ -48,7 +48,7 @@ def test_a_short_loss_of_the_majority_only_delays_an_order():
         cluster.wait(lambda: resting(leader) == ["delayed"], timeout_s=4)
 
 
-def test_after_a_failover_the_new_leaders_own_clients_do_not_go_first():
+def test_after_a_failover_waiting_orders_execute_in_arrival_order_whichever_node_took_them():
     with make_cluster(election_timeout_min_s=3, election_timeout_max_s=4, fallback_timeout_s=5) as cluster:
         old = cluster.settle()
         nodes = cluster.others(old)

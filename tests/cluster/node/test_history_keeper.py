@@ -95,7 +95,7 @@ async def market(folder: Path, **limits: int):
         yield service
 
 
-async def test_a_restart_from_a_snapshot_changes_no_answer(tmp_path):
+async def test_history_queries_return_the_same_fills_after_a_restart_from_a_snapshot(tmp_path):
     limits = {"snapshot_entries": 10, "log_retain_entries": 0}
     async with market(tmp_path, **limits) as service:
         await trade(service, 1, 40)
@@ -127,7 +127,7 @@ async def test_instrument_terms_are_fetched_once_and_startup_scans_no_ended_book
         assert catalog.ended_visits == visits + 1
 
 
-async def test_a_killed_process_is_started_again_and_misses_nothing(tmp_path, monkeypatch):
+async def test_a_killed_history_process_is_restarted_and_loses_no_fill(tmp_path, monkeypatch):
     monkeypatch.setattr("raftbook.cluster.node.history_keeper._RESTART_S", 0.0)
     async with market(tmp_path) as service:
         for life in range(3):
@@ -529,7 +529,7 @@ async def test_replay_of_a_compacted_log_is_retried_and_fills_the_history_after_
         assert service.jobs.failing() == []
 
 
-async def test_a_process_that_crashes_names_the_cause(tmp_path, monkeypatch):
+async def test_a_crash_of_the_history_process_is_reported_with_its_cause(tmp_path, monkeypatch):
     monkeypatch.setattr("raftbook.cluster.node.history_keeper._RESTART_S", 0.0)
     (tmp_path / "lock").mkdir()
     jobs = Jobs()

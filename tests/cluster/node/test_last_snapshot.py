@@ -93,7 +93,7 @@ async def test_the_log_can_still_be_replayed_after_several_shutdown_snapshots(tm
         assert (len(stored.snapshots), stored.rebuildable_indexes()) == (3, [(stored.base_index, stored.last_index)])
 
 
-async def test_a_small_log_is_not_worth_a_snapshot(tmp_path):
+async def test_no_shutdown_snapshot_is_written_for_a_small_log(tmp_path):
     service, _peers, _failures = make_service(tmp_path, 1)
     service.start()
     await service.submissions.submit(TRADE, wait_s=60)
@@ -147,7 +147,7 @@ async def test_the_shutdown_snapshot_waits_for_the_history_and_is_abandoned_on_t
     assert not failures
 
 
-async def test_a_child_that_fails_leaves_nothing_and_does_not_halt_the_node(tmp_path):
+async def test_a_failed_snapshot_process_leaves_no_file_and_does_not_halt_the_node(tmp_path):
     service, failures = await after_a_trade(tmp_path)
     index, term = service._member.snapshot_point()
     service._folder.snapshots.write_recent(index, term, b"in the way")

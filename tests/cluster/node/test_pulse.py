@@ -46,7 +46,7 @@ def looked_at():
     gc.enable()
 
 
-def test_the_pulse_stops_after_work_once_the_young_gc_generations_are_collected(looked_at):
+def test_the_pulse_timer_stops_when_idle_after_collecting_the_young_gc_generations(looked_at):
     timers, beats = Timers(), []
     pulse = Pulse(lambda: beats.append(None), RegularLooks().look, timers.later)
     assert timers.waiting == []
@@ -63,7 +63,7 @@ def test_the_pulse_stops_after_work_once_the_young_gc_generations_are_collected(
         assert timers.waiting == []
 
 
-def test_the_pulse_keeps_beating_while_there_is_work(looked_at):
+def test_the_pulse_timer_keeps_firing_while_there_is_work(looked_at):
     timers, beats = Timers(), []
     pulse = Pulse(lambda: beats.append(None), RegularLooks().look, timers.later)
     for _ in range(10):

@@ -409,7 +409,7 @@ async def test_a_node_that_restarts_without_its_peers_logs_the_voters(tmp_path, 
 
 
 @pytest.mark.interpreted
-async def test_a_joining_node_that_was_not_added_logs_the_add_node_command(tmp_path, monkeypatch):
+async def test_a_joining_node_that_was_not_added_logs_a_hint_to_run_add_node(tmp_path, monkeypatch):
     monkeypatch.setattr(service_module, "STARTUP_TICKS", 1)
     with capture_logs() as logs:
         service, peers, failures = make_service(tmp_path, 2, joins=True)

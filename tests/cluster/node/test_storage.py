@@ -340,7 +340,7 @@ class TestSnapshotWriter:
         writer.stop()
         assert not writer.is_busy
 
-    def test_a_child_replaces_a_snapshot_that_came_from_a_peer(self, tmp_path: Path):
+    def test_the_snapshot_process_can_overwrite_a_snapshot_received_from_a_peer(self, tmp_path: Path):
         """The store still has its file open; the child, which has closed all it inherited, must not rely on that."""
         sent = SnapshotStore(FileDisk(tmp_path / "peer"), IDENTITY).write(7, 2, b"state")
         store = SnapshotStore(FileDisk(tmp_path / "own"), IDENTITY)

@@ -220,7 +220,7 @@ def test_a_node_that_stays_behind_its_cluster_is_refused(node, target, monkeypat
     assert not target.exists()
 
 
-def test_a_node_that_is_a_moment_behind_is_waited_for(node, target):
+def test_a_backup_waits_for_a_slightly_lagging_node_to_catch_up(node, target):
     def go_on(_):
         commit(node, node.enter_orders(3))
         return 24

@@ -54,7 +54,7 @@ def test_a_term_conflict_replaces_all_entries_from_that_index_on():
     assert comparison.review_append((1, 1), 2, entries("1b 3-")) == Verified(3, 2, (2, 1), [(NO_OP_COMMAND, 3, 3)])
 
 
-def test_a_heartbeat_verifies_its_previous_entry_and_no_more():
+def test_a_heartbeat_verifies_the_followers_log_only_up_to_its_previous_index():
     assert compared("1a 1b 1c").review_append((1, 1), 3, ()) == Verified(1, 1, (3, 1), [])
 
 

@@ -624,7 +624,7 @@ class TestMajority:
         leader.wait()
         assert leader.raft.commit_index == 2
 
-    def test_only_an_acknowledgement_of_new_entries_needs_a_tick(self, leader):
+    def test_a_leader_requests_a_raft_tick_only_if_an_acknowledgement_covers_new_entries(self, leader):
         leader.raft.propose(b"entry")
         leader.wait()
         for index in (1, 2):

@@ -452,7 +452,7 @@ class TestReplication:
             appends = recorder.of(AppendEntries, receiver=follower.node_id)
             assert sum(len(append.entries) for append in appends) == held_count + len(entries)
 
-    def test_a_full_window_opens_again_when_heartbeats_fall_behind_the_entries(self):
+    def test_replication_resumes_after_stalled_follower_disks_have_filled_the_send_window(self):
         """Found by chaos seed 19: of the acknowledgements released by one sync, the last was not the furthest."""
         raft = RaftSettings(append_limit_bytes=100, window_bytes=300)
         with make_cluster(raft=raft) as cluster:

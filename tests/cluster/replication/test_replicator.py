@@ -207,7 +207,7 @@ def test_an_append_that_cannot_be_sent_is_tried_again_and_no_heartbeat_follows_i
     assert leader.replicate() == [(10, 1)]
 
 
-def test_only_the_refusal_of_the_latest_probe_starts_another(leader):
+def test_the_leader_sends_a_new_probe_only_when_the_follower_rejects_the_latest_probe(leader):
     for _ in range(6):
         leader.add()
     leader.replicate()

@@ -275,7 +275,7 @@ def test_an_origins_single_commands_alternate_with_its_batches():
     assert packed(sequencer, intake) == [["a"], ["a-batch"]] * 2
 
 
-def test_a_full_entry_takes_no_empty_command():
+def test_a_log_entry_at_its_byte_limit_does_not_even_take_a_zero_byte_command():
     sequencer, intake = running(max_entry_bytes=1)
     offer(intake, "a", b"1")
     offer(intake, "b", b"")

@@ -455,7 +455,7 @@ async def test_a_silent_connection_is_closed_at_the_handshake_timeout(start_node
     assert "the handshake did not finish within 0.2 s" in logs[0]["reason"]
 
 
-async def test_a_hello_alone_does_not_connect(start_node) -> None:
+async def test_a_peer_that_stops_its_handshake_after_the_hello_never_counts_as_connected(start_node) -> None:
     n2 = await start_node("n2", {"n1": NOWHERE}, limits=TransportLimits(handshake_timeout_s=0.2))
     stranger = await Stranger.connect(n2)
     stranger.say_hello()
@@ -734,7 +734,7 @@ async def test_a_cut_link_is_noticed_and_heals(start_node, direction) -> None:
         assert kinds[1::2] == ["disconnected"] * len(kinds[1::2]), "callbacks out of order"
 
 
-async def test_a_link_that_refuses_is_redialled(start_node) -> None:
+async def test_a_peer_that_refuses_connections_is_redialled_until_it_accepts(start_node) -> None:
     n2 = await start_node("n2", {"n1": NOWHERE})
     with TcpProxy(0, n2.transport.listen_port, delay_s=0.01) as proxy:
         n1 = await start_node("n1", {"n2": (HOST, proxy.listen_port)})

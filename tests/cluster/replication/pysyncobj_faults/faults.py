@@ -33,7 +33,7 @@ FAULTS = (
         ("stock_replication.pipelined_acknowledgements", "stock_replication.slow_round_trip"),
         (
             f"{_HERE}/test_replication.py::TestPipelinedAcknowledgements::test_raftbook_keeps_acknowledged_entries_with_pipelined_appends",
-            "cluster/replication/test_guard.py::test_a_heartbeat_verifies_its_previous_entry_and_no_more",
+            "cluster/replication/test_guard.py::test_a_heartbeat_verifies_the_followers_log_only_up_to_its_previous_index",
             f"{_RAFT_NODE}::TestReplication::test_late_and_repeated_acknowledgements_change_nothing",
         ),
     ),
@@ -88,7 +88,7 @@ FAULTS = (
         "a flipped bit of the journal or of a dump is taken for the truth",
         ("stock_storage.flipped_bit", "stock_storage.altered_dump"),
         (
-            f"{_LOG}::test_every_single_flipped_bit_is_found_or_touches_only_the_last_mark",
+            f"{_LOG}::test_any_flipped_bit_is_detected_as_damage_except_in_the_final_sync_mark",
             "cluster/replication/storage/test_snapshot_store.py::test_every_single_flipped_bit_and_every_cut_is_refused",
             "system/test_bad_start.py::test_a_log_with_a_flipped_byte_before_its_end",
         ),
@@ -186,7 +186,7 @@ FAULTS = (
         (
             "cluster/replication/network/test_transport_tls.py::test_a_node_without_its_certificate_is_refused",
             f"{_TRANSPORT}::test_an_incompatible_hello_is_refused_with_the_reason",
-            f"{_TRANSPORT}::test_a_hello_alone_does_not_connect",
+            f"{_TRANSPORT}::test_a_peer_that_stops_its_handshake_after_the_hello_never_counts_as_connected",
         ),
     ),
     Fault(

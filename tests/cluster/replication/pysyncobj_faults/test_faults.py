@@ -56,7 +56,7 @@ def test_every_documented_fault_is_in_the_fault_table():
     assert [fault.row for fault in FAULTS] == sorted(fault.row for fault in FAULTS)
 
 
-def test_every_scenario_stands_once_in_the_table_and_is_run():
+def test_every_fault_scenario_is_listed_once_in_the_fault_table_and_run_by_a_test():
     in_table = [scenario for fault in FAULTS for scenario in fault.scenarios]
     assert all(fault.scenarios for fault in FAULTS)
     assert sorted(in_table) == sorted(scenarios_of_the_stock_library())

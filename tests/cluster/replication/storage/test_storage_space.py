@@ -20,7 +20,7 @@ MIB = 1 << 20
 MARGIN = 16 * MIB
 
 
-def test_a_node_is_full_below_its_margin_and_has_space_again_an_eighth_above_it():
+def test_a_disk_counts_as_full_below_the_free_space_margin_until_the_margin_is_exceeded_by_an_eighth():
     space = FreeSpace("n1", MARGIN)
     assert space.has_space
     for free_bytes, changes, has_space in [
@@ -93,7 +93,7 @@ class TestDiskWatch:
         assert written(watch, 1024) is None
 
 
-def test_the_reserve_is_taken_at_once_where_there_is_space():
+def test_the_whole_disk_reserve_is_allocated_at_once_if_there_is_enough_space():
     disk = SimulatedDisk()
     disk.capacity_bytes = 100 * MIB
     assert keep_reserve(disk, MARGIN) == StorageFigures(84 * MIB, 16 * MIB)

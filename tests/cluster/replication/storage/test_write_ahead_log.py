@@ -204,7 +204,7 @@ def test_after_a_failed_write_nothing_more_is_written():
 # What is durable.
 
 
-def test_positions_count_records_and_durable_position_waits_for_the_disk():
+def test_the_log_position_advances_on_append_and_the_durable_position_only_when_a_batch_is_durable():
     log, _ = WriteAheadLog.open(SimulatedDisk(), N1)
     log.record_vote(1, "n1")
     append(log, 1, 2)
@@ -229,7 +229,7 @@ def test_truncation_lowers_durable_index_at_once():
     assert log.durable_index == 6
 
 
-def test_a_batch_in_flight_does_not_make_replacements_of_its_entries_durable():
+def test_entries_overwritten_during_a_batch_write_are_not_marked_durable_by_that_batch():
     log, _ = WriteAheadLog.open(SimulatedDisk(), N1)
     append(log, *range(1, 11))
     batch = log.take_batch()
@@ -275,7 +275,7 @@ def small_log(segment_size_bytes: int = 500) -> tuple[SimulatedDisk, RecoveredLo
 
 
 @pytest.mark.campaign
-def test_every_single_flipped_bit_is_found_or_touches_only_the_last_mark():
+def test_any_flipped_bit_is_detected_as_damage_except_in_the_final_sync_mark():
     disk, whole = small_log()
     names = log_names(disk)
     assert len(names) >= 3
@@ -577,7 +577,7 @@ def test_compaction_removes_segments_whose_later_entries_were_truncated():
     assert reopen(disk) == RecoveredLog(2, None, False, 12, 2, [])
 
 
-def test_reset_starts_anew_and_removes_the_old_log():
+def test_a_reset_deletes_old_segments_and_continues_the_log_after_the_given_index():
     disk = SimulatedDisk()
     log, _ = WriteAheadLog.open(disk, N1, segment_size_bytes=300)
     log.record_vote(9, "n1")
