@@ -75,7 +75,7 @@ def shown(view, due_index: int) -> str:
 
 
 @pytest.mark.parametrize("name", SCRIPTS)
-def test_each_script_gives_the_expected_views_without_mutating_earlier_views(name):
+def test_scripted_feed_messages_give_the_expected_account_views_and_leave_earlier_views_unchanged(name):
     state, views, expected = AccountState("amy", 0), [], []
     with decimal.localcontext(prec=2):
         for line in SCRIPTS[name].strip().splitlines():
@@ -87,7 +87,7 @@ def test_each_script_gives_the_expected_views_without_mutating_earlier_views(nam
     assert [shown(*one) for one in views] == expected
 
 
-def test_reads_confirm_the_state_only_if_they_show_no_other_order_and_no_newer_fill():
+def test_reads_confirm_the_account_state_only_if_the_orders_match_and_no_fill_is_newer():
     state, orders = AccountState("amy", 0), [{"order_id": 1}]
     state.reset(10, orders, [])
     state.confirm(20, [], [])

@@ -44,7 +44,7 @@ def test_a_url_that_is_refused_shows_no_secret(url):
     assert caught.value.__suppress_context__ or caught.value.__context__ is None, "a traceback shows no other error"
 
 
-async def test_a_node_that_is_unreachable_is_named_without_the_login():
+async def test_an_unreachable_error_names_the_node_url_without_its_credentials():
     async with RaftbookClient("http://me:hunter2@127.0.0.1:1") as client:
         with pytest.raises(UnreachableError) as caught:
             await client.node()

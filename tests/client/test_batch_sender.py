@@ -91,7 +91,7 @@ class TestRequests:
         assert len(next_request(after(CALL, documents=documents)).commands) == size
 
     @pytest.mark.parametrize(("mode", "needed_s"), [(CALL, 3600), (PIPELINE, 16), (ONCE, 16)])
-    def test_only_in_a_batch_call_does_the_first_stamp_cover_later_commands_deadlines(self, mode, needed_s):
+    def test_the_first_stamps_expiry_covers_later_commands_deadlines_only_in_a_batch_call(self, mode, needed_s):
         world = after(mode, 10, documents=[NEW, {**NEW, "not_after": 3600 * SECOND}])
         assert next_request(world).commands[0].stamp.until == needed_s * SECOND + 2 * MARGIN_NS
 

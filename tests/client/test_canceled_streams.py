@@ -95,7 +95,7 @@ async def test_a_canceled_close_drops_the_connection_to_a_silent_node(client, no
         assert connection._websocket.transport.is_closing()
 
 
-async def test_a_close_ends_although_the_node_reads_nothing(client, nodes):
+async def test_closing_a_websocket_does_not_hang_if_the_node_stops_reading(client, nodes):
     connection = await client._streams().open()
     nodes.link.hang()
     with pytest.raises(TimeoutError):

@@ -69,7 +69,7 @@ def test_the_local_clock_is_used_until_an_answer_carries_a_valid_time():
         assert abs(clock.now_ns() - time.time_ns()) < S
 
 
-def test_an_answer_that_took_long_does_not_set_the_clock_back():
+def test_a_slow_response_does_not_set_the_clients_clock_back():
     clock = ClusterClock()
     clock.heard({LOG_TIME_HEADER: str(100 * S)})
     clock.heard({LOG_TIME_HEADER: str(70 * S)}, took_s=40)
@@ -115,7 +115,7 @@ def test_after_a_slow_first_answer_the_local_clock_is_used_within_plausible_boun
 @pytest.mark.parametrize(
     ("sent_s", "executed_s", "now_s"), [(50, 40, 40), (40, 40, 50), (30, 40, 50), (50, 60, 60), (70, 60, 60)]
 )
-def test_a_report_sets_the_clock_back_only_if_it_seems_older_than_its_command(sent_s, executed_s, now_s):
+def test_a_report_sets_the_clients_clock_back_only_if_its_timestamp_precedes_the_send_time(sent_s, executed_s, now_s):
     clock = ClusterClock()
     clock.heard({LOG_TIME_HEADER: str(50 * S)})
     clock.executed(sent_s * S, executed_s * S)
@@ -132,7 +132,7 @@ def test_a_report_sets_the_clock_back_only_if_it_seems_older_than_its_command(se
         (50, 4, ["own", "cluster", "cluster"]),
     ],
 )
-def test_a_refused_request_is_signed_again_with_the_expected_clock(told_s, took_s, retries):
+def test_a_refused_signature_is_retried_with_the_local_or_the_cluster_clock_as_expected(told_s, took_s, retries):
     authenticator = Authenticator(format_key(STRANGER))
     headers = {NODE_HEADER: "n1.1", LOG_TIME_HEADER: str(told_s * S)}
     assert authenticator.refused("a", headers, Signing("n2.1", by_cluster_clock=False)), "another node has answered"
@@ -143,7 +143,7 @@ def test_a_refused_request_is_signed_again_with_the_expected_clock(told_s, took_
 
 
 @pytest.mark.usefixtures("still_clocks")
-def test_an_answer_without_a_measured_delay_counts_as_immediate():
+def test_a_response_without_a_measured_delay_sets_the_clients_clock_to_its_exact_log_time():
     authenticator = Authenticator(format_key(STRANGER))
     ways = (
         authenticator.clock.heard,

@@ -81,7 +81,7 @@ class Venue(ScriptedNodes):
         return self.sockets[-1]
 
 
-async def test_a_command_gets_deadlines_and_its_report_advances_the_client_clock_and_index():
+async def test_a_session_adds_deadlines_to_commands_and_takes_log_time_and_log_index_from_reports():
     async with (venue := Venue()).session() as session:
         answers = [session.send(new("a")), session.send(new("b"), wait_s=0.5), session.send(REPLACE, wait_s=9)]
         for number in (1, 2, 3):
@@ -174,7 +174,7 @@ async def test_a_session_stays_with_a_slow_node_that_keeps_answering(has_stamps,
     assert (session.reconnections, venue.doubts) == (0, [])
 
 
-async def test_a_stalled_node_gets_no_further_command():
+async def test_a_session_sends_no_further_command_to_a_stalled_node():
     async with (venue := Venue()).session() as session:
         first = session.send(REPLACE, wait_s=2)
         await asyncio.sleep(1.5)

@@ -152,7 +152,7 @@ async def test_a_session_fails_over_from_a_hung_node_if_resending_is_safe(op, no
         assert (await answer)["status"] == "accepted"
 
 
-async def test_a_wait_of_nan_does_not_hang():
+async def test_a_command_with_a_nan_timeout_fails_instead_of_hanging():
     async with asyncio.timeout(1), Session(ScriptedStreams(Connection())) as session:
         with pytest.raises((OutcomeUnknownError, UnreachableError)):
             await session.send({"op": "new"}, wait_s=float("nan"))
@@ -254,7 +254,7 @@ async def test_only_an_established_feed_retries_after_a_transient_error(status, 
         await anext(book_feed(ProblemError(status, code, "not now")))
 
 
-async def test_a_feed_outlasts_an_instance_that_reaches_no_node():
+async def test_a_feed_reconnects_if_its_instance_reports_that_no_node_is_reachable():
     feed = book_feed(Connection(SNAPSHOT, {"type": "error", "code": "unreachable"}), Connection(UPDATE))
     assert [(await anext(feed))["sequence"] for _ in range(2)] == [5, 6]
 

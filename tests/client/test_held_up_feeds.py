@@ -122,7 +122,7 @@ async def test_a_book_that_waits_for_a_snapshot_after_a_gap_becomes_stale():
         assert book.stale_since is not None
 
 
-async def test_a_program_that_blocks_its_loop_with_pings_under_way_has_no_outage(far):
+async def test_blocking_the_event_loop_with_pings_in_flight_neither_reconnects_a_book_nor_makes_it_stale(far):
     async with far.local_book("ACME") as book:
         changed = asyncio.create_task(book.changed())
         for _ in range(10):
@@ -142,7 +142,7 @@ async def test_a_program_that_blocks_its_loop_during_the_handshake_gets_its_conn
     assert (await opening).is_open
 
 
-async def test_a_delay_of_two_seconds_is_not_stale(client, nodes):
+async def test_two_seconds_of_node_silence_do_not_make_a_book_stale(client, nodes):
     async with client.local_book("ACME") as book:
         changed = asyncio.create_task(book.changed())
         for _ in range(5):

@@ -159,7 +159,7 @@ async def test_a_client_at_the_leader_probes_no_other_node(venue):
     assert venue.asked("/readyz") == ["n1"]
 
 
-async def test_after_a_node_switch_a_read_with_explicit_consistency_omits_at_least(venue):
+async def test_after_a_node_switch_a_read_with_explicit_consistency_sends_no_minimum_log_index(venue):
     """Nodes refuse `at_least` together with `consistency`."""
     client = venue.client()
     await client.submit(new("a1"))
@@ -249,7 +249,7 @@ async def test_after_an_unknown_outcome_the_client_switches_to_the_leader_only_a
 
 
 @pytest.mark.wide
-async def test_a_leader_that_refuses_orders_is_left_alone_for_a_while(venue):
+async def test_the_client_temporarily_avoids_a_leader_that_refuses_orders(venue):
     refusal = JSONResponse({"status": 507, "code": "storage_full"}, 507)
     venue.instead["n1", "/v1/commands"] = venue.cluster.instead["n1"]["/v1/commands"] = refusal
     client = venue.client("n2 n1")

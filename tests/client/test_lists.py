@@ -17,7 +17,7 @@ from tests.support.sample_orders import bracket
 
 
 @pytest.mark.usefixtures("without_stamps")
-async def test_a_list_that_is_sent_to_both_nodes_is_entered_once(client, nodes):
+async def test_an_order_list_resent_to_a_second_node_is_executed_once(client, nodes):
     asyncio.get_running_loop().call_later(5, nodes.service.resume)
     nodes.service.stall()
     report = await client.submit_list("otoco", bracket()["orders"], symbol="ACME", account="alice")
@@ -26,7 +26,7 @@ async def test_a_list_that_is_sent_to_both_nodes_is_entered_once(client, nodes):
     assert await client.orders(status="inactive") == report["orders"][1:]
 
 
-def test_a_list_request_gets_all_ids_and_is_a_copy_of_the_callers_orders():
+def test_an_order_list_request_gets_generated_client_ids_and_copies_the_callers_orders():
     command = {"op": "new_list", **bracket(None)}
     command["orders"][0]["expire_time"] = datetime.fromtimestamp(2_000_000_000, UTC)
     document = as_document(command)

@@ -135,7 +135,7 @@ async def test_a_problem_error_carries_status_code_title_and_members(client):
     assert problem.members["near"] == ["ACME"]
 
 
-async def test_a_busy_node_is_asked_again(client, service):
+async def test_the_client_resends_an_order_that_a_busy_node_refused(client, service):
     service.busy_answers = 3
 
     assert (await client.submit(new("a1")))["status"] == "accepted"

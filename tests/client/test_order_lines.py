@@ -106,7 +106,7 @@ async def test_concurrent_orders_share_the_websocket(trader, ways):
     assert ways == ["binary"] * 50
 
 
-async def test_a_busy_node_is_asked_again(trader, nodes):
+async def test_an_order_refused_as_busy_over_the_websocket_is_resent(trader, nodes):
     nodes.service.busy_answers = 3
     assert (await trader.submit(new("a1")))["status"] == "accepted"
 
@@ -199,21 +199,21 @@ async def test_key_errors_over_the_websocket_match_those_over_http():
         assert caught.value.code == "key_revoked"
 
 
-async def test_binary_reports_move_a_slow_clock_forward(trader, ways, nodes):
+async def test_binary_reports_correct_a_client_clock_that_is_behind_the_cluster(trader, ways, nodes):
     nodes.service.pass_time(3600 * 10**9)
     reports = [await trader.submit(order) for order in numbered(2)]
     assert [report.get("reason") for report in reports] == ["submission_expired", None]
     assert ways == ["binary"] * 2
 
 
-async def test_binary_reports_put_a_fast_clock_back(trader, ways, nodes):
+async def test_binary_reports_correct_a_client_clock_that_is_ahead_of_the_cluster(trader, ways, nodes):
     trader._http.clock.has_passed(nodes.service.log_time_now + 3600 * 10**9)
     await trader.submit(new("a1"))
     assert ways == ["binary"]
     assert trader.log_time_now < nodes.service.log_time_now + 1800 * 10**9
 
 
-async def test_list_and_replace_warnings_appear_in_streamed_and_collected_reports(trader, ways):
+async def test_a_stop_price_warning_for_an_order_list_appears_in_streamed_and_collected_reports(trader, ways):
     assert "warning" not in await trader.submit({"op": "new_list", **bracket("b")})
     report = await trader.replace("alice", client_order_id="b-3", stop_price="101")
     assert (ways[-1], "the stop price 101.00 of b-3 is not below" in report["warning"]) == ("binary", True)

@@ -145,7 +145,7 @@ def test_a_command_in_doubt_keeps_its_stamp_when_that_of_another_is_refused(worl
 
 
 @pytest.mark.parametrize("answers", [["not_held"] * 3, ["too_late"], [LOST, ProblemError(401, "key_revoked", "")]])
-def test_answers_that_leave_doubt_end_in_outcome_unknown(world, answers):
+def test_a_replace_with_only_inconclusive_answers_raises_outcome_unknown(world, answers):
     commands = world.call(REPLACE)
     assert [world.step(answer)[0] for answer in answers] == ["a", "b", "c"][: len(answers)]
     assert isinstance(failure_of(commands, world.sender.failure), OutcomeUnknownError)
@@ -466,7 +466,7 @@ def test_a_colliding_sender_id_is_replaced_only_once(world):
     assert world.numbering.name == 2
 
 
-def test_the_window_stays_narrow_while_commands_are_in_flight(world):
+def test_a_send_window_narrowed_by_a_busy_node_stays_narrow_while_commands_are_in_flight(world):
     sender = world.session(*[NEW] * 40)
     for answer in (BUSY, report("accepted")):
         for command in sender.take():

@@ -104,7 +104,7 @@ async def test_a_session_fails_over_from_a_stalled_node(client, nodes):
     assert (await client.book("ACME"))["bids"] == [["100.25", "5"]]
 
 
-async def test_a_busy_node_is_asked_again(client, nodes):
+async def test_a_session_resends_an_order_that_a_busy_node_refused(client, nodes):
     async with client.session() as entry:
         nodes.service.busy_answers = 3
         assert (await entry.submit(new("a1")))["status"] == "accepted"
@@ -227,7 +227,7 @@ async def test_a_canceled_call_does_not_cause_a_reconnect(client, nodes, account
 
 
 @pytest.mark.parametrize("way", ["session", "submit"])
-async def test_an_open_connection_begins_to_stamp_after_an_upgrade(client, nodes, way):
+async def test_an_open_connection_starts_stamping_commands_after_a_cluster_upgrade(client, nodes, way):
     nodes.views[0].takes_stamps = False
     async with client.session() as entry:
         for order in numbered(4):

@@ -154,7 +154,7 @@ async def test_without_handovers_a_newer_voter_list_is_trusted_if_most_known_key
 
 
 @pytest.mark.wide
-async def test_a_newer_list_gives_no_quorum_while_a_needed_trusted_voter_is_down(cluster):
+async def test_a_newer_voter_list_is_not_accepted_while_too_few_trusted_voters_can_sign_it(cluster):
     trusted = await cluster.client().voters()
     give_new_keys(cluster, "n3")
     forget_handovers(cluster)
@@ -163,7 +163,7 @@ async def test_a_newer_list_gives_no_quorum_while_a_needed_trusted_voter_is_down
         await cluster.client().voters(trusted)
 
 
-async def test_the_list_of_another_cluster_is_refused(cluster):
+async def test_a_voter_list_of_another_cluster_is_refused(cluster):
     other = replace(Voters.parse(await cluster.client().voters()), cluster_id="a" * 32)
     with pytest.raises(WrongClusterError):
         await cluster.client().voters(other)

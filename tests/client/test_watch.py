@@ -221,7 +221,7 @@ def test_a_program_that_leaves_watches_open_exits_without_warnings(served):
         ([], {"from_sequence": 10**9}, "has no index 1000000000"),
     ],
 )
-def test_a_wrong_argument_gets_advice(exchange, books, options, advice):
+def test_an_invalid_watch_argument_raises_an_error_with_advice(exchange, books, options, advice):
     with pytest.raises((TypeError, ValueError), match=advice):
         next(exchange.watch(*books, **options))
 

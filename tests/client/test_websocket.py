@@ -85,7 +85,7 @@ def writable():
 
 
 @pytest.mark.parametrize("kind", ["TEXT", "BINARY"])
-async def test_the_library_reads_the_frames_that_the_client_writes(kind):
+async def test_the_websockets_library_parses_the_frames_that_the_client_writes(kind):
     (client, server), messages = writable(), [b"a" * size for size in (0, 1, 125, 126, 65_535)]
     assert [client.write(messages, is_text=kind == "TEXT") for _ in range(2)] == [True, True]
     first, second = (call.args[0] for call in client.transport.write.call_args_list)
