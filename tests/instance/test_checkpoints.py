@@ -82,7 +82,9 @@ FORGERIES = {
 
 @pytest.mark.wide
 @pytest.mark.parametrize("forgery", FORGERIES)
-async def test_a_node_that_withholds_checkpoints_is_left_and_no_check_is_missed(venue, monkeypatch, forgery):
+async def test_an_instance_leaves_a_node_that_withholds_checkpoints_and_keeps_confirming_its_books(
+    venue, monkeypatch, forgery
+):
     instance = await venue.instance()
     liar, confirmations = instance.source, set()
     forge_checkpoints(monkeypatch, venue.nodes[liar], FORGERIES[forgery])

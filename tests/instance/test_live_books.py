@@ -53,7 +53,7 @@ async def test_the_book_goes_stale_as_soon_as_the_nodes_report_staleness(venue, 
 
 
 @pytest.mark.wide
-async def test_the_book_returns_after_a_long_outage(venue, book):
+async def test_a_live_book_catches_up_after_a_long_outage_of_all_nodes(venue, book):
     for listener in venue.listeners.values():
         listener.cut(refuse=True)
     venue.enter("bob buy 1 ACME @ 99 id=meanwhile")

@@ -64,7 +64,7 @@ async def test_an_old_reference_cycle_is_collected_within_an_hour():
 
 
 @pytest.mark.usefixtures("tuned_collector")
-async def test_all_objects_are_scanned_each_time_memory_has_grown_by_half(monkeypatch):
+async def test_a_full_garbage_collection_runs_each_time_memory_has_grown_by_half(monkeypatch):
     size, scans, before = 100, [], full_scans()
     monkeypatch.setattr("raftbook.basics.garbage_collector._memory_size", lambda: size)
     scanning = asyncio.create_task(scan_rarely(lambda: 1))

@@ -78,14 +78,14 @@ async def test_an_instance_contacts_the_voters_directly_once_they_are_reachable(
     assert (await assert_sound(instance, venue))["node_url"] != public
 
 
-async def test_the_voters_sign_for_a_node_that_lacks_the_history(venue):
+async def test_other_voters_sign_a_receipt_requested_through_a_node_that_lacks_the_history(venue):
     with venue.leader.by_snapshot():
         venue.enter(*TRADE)
     client = await venue.client(hide_others(venue)[0])
     assert check_receipt(await client.fill_receipt(1), await client.voters()).signers == ("n2", "n3")
 
 
-async def test_the_voter_checks_the_key_and_the_request_itself(venue, client):
+async def test_a_voter_checks_the_permissions_and_arguments_of_a_forwarded_signature_request(venue, client):
     venue.enter("carol sell 1 ACME @ 100 id=s", "bob buy 1 ACME @ 100 id=b")
     answer = await client.get(*FILL)
     assert [line.name for line in Note.parse(answer.document).signatures] == ["n2"]

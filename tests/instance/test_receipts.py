@@ -75,7 +75,7 @@ async def test_a_lagging_voter_does_not_sign_a_busted_fill_as_valid(venue, clien
 
 
 @pytest.mark.wide
-async def test_an_instance_raises_no_alarm_at_adjustments(venue, client):
+async def test_an_instance_raises_no_alarm_at_a_settlement_correction_a_dividend_or_a_bust(venue, client):
     instance = await venue.instance()
     contract = "instrument RAIN price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1 quote=USD floor=0 cap=9"
     venue.enter(contract, *TRADE, "bob sell 1 RAIN @ 4 id=b2", "alice buy 1 RAIN @ 4 id=a2", "status RAIN halted")

@@ -169,7 +169,7 @@ async def test_an_instance_counts_each_confirmed_trade_and_own_fill_once(venue):
 
 
 @pytest.mark.wide
-async def test_a_participant_is_never_told_to_start_a_node(venue):
+async def test_outage_errors_of_an_instance_do_not_advise_the_participant_to_start_a_node(venue):
     instance = await venue.instance()
     for listener in venue.listeners.values():
         listener.cut(refuse=True)
@@ -257,7 +257,9 @@ async def test_an_instance_returns_the_limit_usage_of_its_owners_account(venue):
 
 
 @pytest.mark.wide
-async def test_single_orders_reach_an_instance_over_a_websocket_from_the_second_on(venue, monkeypatch):
+async def test_a_client_sends_its_first_order_to_an_instance_over_http_and_later_orders_over_a_websocket(
+    venue, monkeypatch
+):
     client, methods = (await venue.instance()).client, []
     request = client._http.request
 

@@ -107,7 +107,9 @@ async def test_a_busy_auditor_skips_to_the_newest_checkpoint(venue):
 
 
 @pytest.mark.parametrize(("refused", "counted"), [("/v1/stream", "/v1/stream"), ("/v1/checkpoint", "nonce=")])
-async def test_a_lasting_failure_is_retried_once_a_second_while_the_owner_keeps_reading(venue, refused, counted):
+async def test_an_instance_retries_a_failing_node_request_at_most_once_a_second_despite_frequent_book_reads(
+    venue, refused, counted
+):
     instance, apps = await venue.instance(), dict(venue.apps)
     refuse(venue, refused)
     instance.auditor.tape_reader.leave("a test")
