@@ -80,7 +80,7 @@ def test_an_adopted_file_is_read_only_if_no_node_has_the_next_range(path):
         page_of(path, 5, of_nodes=Items(7, 6, 0, b""))
 
 
-def test_an_adopted_file_supplies_pruned_totals_items_or_the_end_of_a_gap(path):
+def test_an_adopted_history_file_supplies_its_items_its_totals_of_pruned_history_and_where_its_gaps_end(path):
     filled(path, 30, gaps=[(16, 20)], removals=1).close()
     assert (adopted(path), bool(page_of(path, 0).remains), page_of(path, 8, 3).item_count) == ("9-16 21-30", True, 5)
     assert [page_of(path, 19), page_of(path, 30)] == [Items(21, 40, 0, NOTHING.items), NOTHING]

@@ -66,7 +66,7 @@ def expire(store: Store, time: int) -> None:
 
 @pytest.mark.wide
 @pytest.mark.parametrize("lives", [8, pytest.param(30, marks=pytest.mark.campaign)])
-def test_totals_match_the_ledgers_after_any_pruning(tmp_path, lives):
+def test_fee_and_deposit_totals_match_the_ledgers_after_any_pruning(tmp_path, lives):
     played, numbers = adjusted_market(), Random(lives)
     lines = [line for lines in true_ledgers(played, tmp_path / "whole").values() for line in lines]
     for life in range(lives):
@@ -130,7 +130,7 @@ def test_totals_survive_truncation_into_pruned_history_only_if_the_same_log_is_r
 
 
 @pytest.mark.parametrize("loss", ["gap", "damage", "earlier release"])
-def test_totals_are_unknown_if_pruned_history_was_incomplete(tmp_path, loss):
+def test_fee_and_deposit_totals_are_unknown_if_pruned_history_was_incomplete(tmp_path, loss):
     played = weeks()
     with closing(Store(tmp_path / "a", is_durable=False, terms=played.terms)) as store:
         store.skip(5 if loss == "gap" else 0)
@@ -181,7 +181,7 @@ def products(path, count: int, asked: list[str]) -> Store:
 
 
 @pytest.mark.wide
-def test_the_work_stays_flat_with_nine_times_as_many_instruments(tmp_path):
+def test_the_cost_of_ledger_queries_and_pruning_stays_flat_with_nine_times_as_many_instruments(tmp_path):
     def work(count: int) -> tuple[int, int, int]:
         asked, sizes, instructions = [], [], []
         with closing(products(tmp_path / str(count), count, asked)) as store:

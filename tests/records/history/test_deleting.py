@@ -67,7 +67,7 @@ def test_pruning_also_removes_the_intraday_candles_of_a_new_symbol(store):
 
 
 @pytest.mark.parametrize(("gap", "is_reached"), [((7, 9), True), ((8, 9), False)])
-def test_pruning_into_a_gap_is_predicted_and_invalidates_the_totals(tmp_path, gap, is_reached):
+def test_pruning_into_a_gap_is_predicted_and_invalidates_fee_and_deposit_totals(tmp_path, gap, is_reached):
     with closing(filled(tmp_path / "a", 22, gaps=[gap])) as store:
         assert store.may_remove_next(Span(*gap)) == is_reached
         store.remove_oldest()
@@ -76,7 +76,7 @@ def test_pruning_into_a_gap_is_predicted_and_invalidates_the_totals(tmp_path, ga
 
 
 @pytest.mark.parametrize("index", [8, 10, 12, 17, 22])
-def test_a_peer_computes_totals_up_to_any_entry_that_it_holds(tmp_path, store, index):
+def test_a_peer_computes_fee_and_deposit_totals_up_to_any_log_index_that_it_holds(tmp_path, store, index):
     store.remove_oldest()
     assert not answered(store, FindItems(23, 23, 0, True)).remains
     packed = answered(store, FindItems(index, index, 0, True)).remains
@@ -198,7 +198,7 @@ def test_on_a_low_disk_the_history_reports_its_total_and_unprunable_size(limits,
     assert chosen.footprint(store, tmp_path / "gone", 5) is None
 
 
-def test_uncompressed_items_do_not_make_a_copy_count_as_full(limits, store):
+def test_uncompressed_items_do_not_push_a_repair_copy_over_its_size_limit(limits, store):
     assert not limits(most_bytes=limit_for(store.size_bytes() - 1)).is_copy_full(store)
 
 

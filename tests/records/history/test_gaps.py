@@ -237,7 +237,7 @@ class TestMending:
         assert (copy.marks(), copy.is_scanned) == ({10: b"ten", 30: digest_of(30)}, True)
         assert [*copy.read_proofs()] == [*stores[0].read_proofs()]
 
-    def test_a_copy_is_obsolete_once_pruning_overtakes_it(self, stores):
+    def test_a_repair_copy_is_obsolete_once_its_source_is_pruned_beyond_the_copied_range(self, stores):
         mending = Mending(*stores, Span(0, 0))
         mending.step()
         assert [stores[0].remove_oldest() and mending.is_overtaken for _ in range(2)] == [False, True]

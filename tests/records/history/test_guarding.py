@@ -422,7 +422,7 @@ def test_gaps_are_requested_round_robin_and_filled_as_far_as_a_peer_can(node):
 
 
 @pytest.mark.parametrize("own", [{}, {"removals": 1}], ids=["a gap", "a removed gap"])
-def test_lost_totals_are_restored_from_a_peer(node, own):
+def test_lost_fee_totals_are_restored_from_a_peer(node, own):
     node.has(30, gaps=[(0, 12)], **own)
     node.path.with_name("damaged-1-0-1.sqlite").touch()
     node.start(told(30, 30), seconds=3)
@@ -592,7 +592,7 @@ def test_bad_blocks_are_kept_until_a_peer_has_restored_them(node):
     node.say(ASK)
 
 
-def test_a_bad_block_of_removed_entries_is_not_kept(node):
+def test_a_corrupt_block_of_already_pruned_entries_is_not_saved_aside(node):
     with closing(filled(node.path, 0)) as store:
         store.add(2, [trade(1 + (number > 12), number) for number in range(1, 19)])
         store.remove_oldest()
@@ -665,7 +665,7 @@ def test_a_repair_retries_a_failing_disk_a_limited_number_of_times(node, monkeyp
         node.start(ASK, seconds=9)
 
 
-def test_damaged_data_stays_until_the_history_has_caught_up_with_its_node(node):
+def test_a_saved_corrupt_block_is_deleted_only_after_the_history_catches_up_with_its_node(node):
     node.has(1)
     node.path.with_name("damaged-1-0-1.block").touch()
     node.source = None

@@ -305,7 +305,7 @@ async def test_history_failures_and_recoveries_are_reported_with_their_cause(sto
         await keeper.restart()
 
 
-async def test_the_cluster_s_time_is_sent_once_it_is_known(story, monkeypatch):
+async def test_the_keeper_sends_the_cluster_time_to_the_history_process_once_it_is_known(story, monkeypatch):
     monkeypatch.setattr(history_keeper, "_TELL_TIME_S", 3)
     async with Keeper(story, keep_days=1) as keeper:
         keeper.time = 7

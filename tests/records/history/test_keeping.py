@@ -149,7 +149,7 @@ def test_pruning_logs_its_range_and_reason(tmp_path, played, why, settings):
 
 
 @pytest.mark.system
-def test_a_lower_limit_frees_a_full_disk(tmp_path):
+def test_lowering_the_history_size_limit_frees_space_on_a_full_disk(tmp_path):
     played = Played(seed=5, entries=2_999)
     with small_file_system(tmp_path, 16 << 20):
         with closing(Store(tmp_path / HISTORY_NAME, is_durable=False)) as store:

@@ -346,7 +346,7 @@ def test_a_file_ahead_of_the_log_serves_only_entries_in_the_log(tmp_path, played
         assert_same(node, log)
 
 
-def test_a_file_is_left_alone_while_the_node_has_not_applied_its_log(tmp_path, played, peer):
+def test_a_history_file_is_neither_served_nor_truncated_before_the_node_has_replayed_its_log(tmp_path, played, peer):
     """It has no mark, so the witnesses of the state alone would confirm too little."""
     written(tmp_path / HISTORY_NAME, played, played.index).close()
     first = played.trades[0]
@@ -422,7 +422,9 @@ def test_the_files_stay_within_their_limit_while_searches_overlap(tmp_path, busy
 @pytest.mark.parametrize("is_of_earlier_release", [False, True])
 @pytest.mark.system
 @pytest.mark.xdist_group("busy history")
-def test_a_lower_limit_frees_disk(tmp_path, busy, is_of_earlier_release):
+def test_lowering_the_history_size_limit_shrinks_the_file_and_keeps_the_newest_trades(
+    tmp_path, busy, is_of_earlier_release
+):
     if is_of_earlier_release:
         write_earlier_file(tmp_path / HISTORY_NAME, busy.items(), busy.index, items_per_block=100)
     else:

@@ -39,7 +39,7 @@ def test_a_proof_of_log_identity_is_valid_once_its_command_was_executed():
     assert [Proof("a", 1, 9).holds(marks) for marks in ({"b": 1}, {"a": 1}, {"a": 2})] == [False, True, True]
 
 
-def test_the_newest_valid_proof_of_each_stored_range_is_kept(store):
+def test_the_newest_valid_proof_of_log_identity_is_kept_for_each_stored_range(store):
     assert [*store.read_proofs()] == [(ORIGIN, 25, 25), (ORIGIN, 10, 10)]
     store._connection.execute("UPDATE proofs SET sequence = 1 WHERE log_index = 25")
     assert [*store.read_proofs()] == [(ORIGIN, 10, 10)]
@@ -71,7 +71,7 @@ def test_items_that_a_schedule_may_have_caused_are_not_used_to_verify_a_file(may
         ({"witnesses": [witness(20, price=11), witness(18), witness(12)]}, 18),
     ],
 )
-def test_a_file_is_confirmed_up_to_the_newest_matching_evidence(store, fields, index):
+def test_a_history_file_is_trusted_up_to_the_newest_index_at_which_it_matches_the_log(store, fields, index):
     doubt = Doubt(FOUND)
     assert doubt.verdict(store, is_awaited=True) is None
     for one in (evidence(**fields), evidence()):
@@ -101,7 +101,7 @@ def test_a_file_ahead_of_the_log_waits_for_replay_unless_the_log_contradicts_it(
     assert [doubt.verdict(store, is_awaited=one) for one in (False, True)] == [verdict, if_awaited]
 
 
-def test_the_first_log_entry_can_confirm_a_file():
+def test_a_match_with_the_first_log_entry_confirms_a_history_file_up_to_that_entry():
     with closing(filled(":memory:", 5)) as store:
         (doubt := Doubt(FOUND)).weigh(store, evidence(is_final=False))
         doubt.told(store, told(0, 1))
@@ -118,6 +118,6 @@ def test_peers_are_asked_once_to_verify_a_last_item_that_the_log_has_compacted(s
     assert doubt.verdict(store, is_awaited=False) == index
 
 
-def test_no_peer_is_asked_about_a_confirmed_item(store):
+def test_no_peer_is_asked_to_verify_a_history_item_that_the_local_log_confirms(store):
     (doubt := Doubt(FOUND)).weigh(store, evidence(40, witnesses=[Witness(time_of(26) - 1, STEP)]))
     assert doubt.verdict(store, is_awaited=False) == 26
