@@ -47,7 +47,7 @@ def is_folded(connection: Connection, section: Section) -> bool:
 
 
 def terms_in(connection: Connection, section: Section, terms: TermsCache) -> TermGroups:
-    """Returns and caches the assets, decimals and fee account of each symbol that moved money in this index leaf."""
+    """Returns and caches the assets, decimals and fee account of each symbol that moved money in `section`."""
     if not is_folded(connection, section):
         return grouped(terms.of(sections.sums_in(connection, section, (COLLECTED,)).symbols(COLLECTED)))
     groups: TermGroups = decode_terms(sections.row_in(connection, section, _TERMS))

@@ -135,7 +135,7 @@ def items_of(
 ) -> list[bytes]:
     """Returns the items to store for some log entries, given their concatenated events and filled orders. O(size).
 
-    `has_changes` says that the entries have CHANGES_LEVEL.
+    `has_changes` says that the entries ran at feature level CHANGES_LEVEL or higher.
     """
     fields = Fields()
     matches: dict[int, bytes] = {}

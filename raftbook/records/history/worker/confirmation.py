@@ -31,7 +31,7 @@ from raftbook.vocabulary.types import SECOND_NS
 def witnesses_in(items: Iterable[bytes], *, may_have_steps: bool) -> Iterator[Witness]:
     """Yields the items whose nanosecond timestamps show which Raft log they came from.
 
-    With `may_have_steps`, skips whole seconds and auction trades: a trading schedule can cause the same in two logs.
+    `may_have_steps` skips whole seconds and auction trades, since a trading schedule gives two logs equal such times.
     """
     for item in items:
         time = place_of(item).timestamp
