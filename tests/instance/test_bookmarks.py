@@ -58,7 +58,7 @@ def grown(path, lines=0, first_block=0):
         return folder.record
 
 
-def test_startup_reads_few_lines_regardless_of_the_audit_records_length(tmp_path, lines_read):
+def test_startup_reads_only_a_few_lines_of_a_long_audit_file(tmp_path, lines_read):
     for lines in (30, 1, 1, 1, 1):
         record = grown(tmp_path, lines)
         lines_read.clear()
