@@ -293,7 +293,7 @@ async def test_if_a_node_runs_twice_only_the_newer_process_is_admitted(start_nod
     assert (n2.count("connected"), n2.hellos["n1"].start) == (2, 8)
 
 
-async def test_a_node_with_a_cluster_id_keeps_out_a_release_without_ids(start_node) -> None:
+async def test_a_node_with_a_cluster_id_refuses_peers_too_old_for_ids(start_node) -> None:
     n2 = await start_node("n2", {"n1": NOWHERE}, start=7, notice=ClusterNotice(Binding("a" * 32, 3), 10))
     stranger = await Stranger.connect(n2)
     stranger.say_hello(protocol_version=CLUSTER_ID_VERSION - 1)
