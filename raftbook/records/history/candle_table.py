@@ -17,7 +17,7 @@ CANDLES_BETWEEN: Final = "WHERE symbol = ? AND length = ? AND start >= ? AND sta
 
 
 class CandleTable:
-    """Writes the table `candles` within the store's transactions. After a rollback, call both `forget` methods."""
+    """Writes the table `candles`. After a rollback, clear its caches with `forget_last` and `forget_trimmed`."""
 
     def __init__(self, connection: Database) -> None:
         self._connection = connection
@@ -37,7 +37,6 @@ class CandleTable:
             self._trimmed_symbols.update(symbols)
 
     def symbols(self) -> Iterator[str]:
-        """The symbols that have candles."""
         symbol, sql = "", "SELECT min(symbol) FROM candles WHERE symbol > ?"
         while (symbol := self._connection.execute(sql, (symbol,)).fetchone()[0]) is not None:
             yield symbol
@@ -53,7 +52,7 @@ class CandleTable:
         CANDLES.put(self._connection, rows)
 
     def add_details(self, symbol: str, minutes: list[Candle]) -> None:
-        """Fills in the candle columns that earlier releases lacked (DETAILS). The trades are already counted."""
+        """Backfills the columns that earlier releases lacked (DETAILS) in existing candles, from `minutes`."""
         for minute in minutes:
             kept = self._candle(symbol, MINUTE_NS, minute.start)
             if kept is not None and kept.detailed_count < kept.trade_count:
@@ -61,14 +60,14 @@ class CandleTable:
         for part, length in pairwise(KEPT):
             for start in {minute.start - minute.start % length for minute in minutes}:
                 kept, whole = self._candle(symbol, length, start), self._roll_up(symbol, part, start, length)
-                # Compare the counts: retention may have removed some of the shorter candles.
+                # A rolled-up candle with fewer trades is incomplete: retention has deleted some of its parts.
                 if kept is not None and whole is not None and whole.trade_count == kept.trade_count:
                     self._set_candle(symbol, length, whole)
 
     def count_again(self, since: int, symbols: set[str], blocks: Iterable[list[Trade]]) -> None:
-        """Rebuilds the symbols' candles that contain `since`: the minute from trades, the hour from minutes, etc.
+        """Rebuilds the symbols' candles at the time `since`, and deletes later candles. Used after a truncation.
 
-        `blocks` has the trades of each block that ends in that minute or later.
+        `blocks` holds the trades of each block that ends in the minute of `since` or later.
         """
         connection, minute = self._connection, since - since % MINUTE_NS
         later = [(symbol, length, since - since % length) for symbol in symbols for length in KEPT]

@@ -5,12 +5,12 @@ each block. The file is converted in place, from its newest block to its oldest:
 blocks by small ones and their section. So a kill or a full disk loses nothing, and the conversion needs no copy.
 Until a large block is converted, searches find it through `places`, and the candles lack the details of its trades.
 
-Small blocks take about twice the room. So a file is converted only if it has plenty (limits.py), and a copy of it
-(mending.py) gets large blocks again.
+Small blocks take about twice the room. So conversion waits until the size limit and the disk allow it (limits.py).
+For the same reason, a copy of an unconverted file (mending.py) keeps the large blocks.
 
 **An earlier release refuses a converted file, and leaves it as it is.** It would delete a file with another
-`user_version`, so that stays 1. Instead, its table `state` is replaced by a view that fails, with an error that says
-what to do.
+`user_version`, so the version stays 1. Instead, the table `state`, which that release reads, is replaced by a view
+that fails with instructions for the operator.
 """
 
 from __future__ import annotations
@@ -36,9 +36,9 @@ ITEMS_PER_LARGE_BLOCK: Final = 4_096
 ADDED_PAGES: Final = 18
 """The empty tables that this release adds to the file take at most this many pages."""
 _LEVEL: Final = 6
-"""The zlib level for blocks in the old file layout. Earlier releases use 1, so a copy of their blocks is smaller."""
+"""The zlib level for copying an earlier release's blocks. That release used level 1, so the copy is smaller."""
 _GROWTH: Final = 1.5
-"""Rewriting a block of the old file layout as small, indexed blocks adds up to this many bytes for each of its own."""
+"""Converting an earlier release's block to the current format grows the file by up to this multiple of its size."""
 _SAMPLE_BLOCKS: Final = 64
 
 _REFUSAL: Final = (
@@ -84,7 +84,6 @@ def has_large_blocks(connection: Connection) -> bool:
 
 
 def last_large_index(connection: Connection) -> int:
-    """Returns the last log index stored in blocks of the old file layout, or 0 if there are none."""
     sql = "SELECT last_index FROM blocks WHERE number <= ? ORDER BY number DESC LIMIT 1"
     (index,) = connection.execute(sql, (LAST_LARGE_BLOCK,)).fetchone() or (0,)
     return int(index)

@@ -16,7 +16,6 @@ class Span(NamedTuple):
 
 
 def without(spans: Iterable[Span], taken: Span) -> tuple[Span, ...]:
-    """The parts of `spans` that lie outside `taken`."""
     parts = (
         part
         for span in spans
@@ -43,11 +42,11 @@ class Extent(Struct, frozen=True, array_like=True):
         return last + 1 if last else 0
 
     def lacks(self, index: int) -> bool:
-        """Whether this entry was removed, or lies in a gap."""
         return index <= self.removed_up_to or any(gap.after < index <= gap.up_to for gap in self.gaps)
 
     def next_part(self, after: int) -> Span:
-        """Returns the first gap-free range that ends after `after`, or else the last range, which may be empty."""
+        """Returns the first gap-free range that ends after log index `after`."""
+        # If there is none, fall back on the newest stored range, which may be empty.
         begin = self.removed_up_to
         for gap in self.gaps:
             if gap.after > max(begin, after):
@@ -72,7 +71,6 @@ class Extent(Struct, frozen=True, array_like=True):
         return Extent(self.index, self.removed_up_to, tuple(gaps))
 
     def removed(self, index: int) -> Extent:
-        """Returns the extent without the entries up to `index`."""
         return Extent(self.index, max(self.removed_up_to, index), without(self.gaps, Span(0, index)))
 
     def ending_at(self, index: int) -> Extent:

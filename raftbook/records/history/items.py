@@ -7,18 +7,18 @@ the number of their kind.
 |---|---|
 | `trade` | |
 | `order_accepted` | an order list began; only its first order's event is kept |
-| `order_canceled` | an order ended, and was not filled; an order for an amount may have traded its whole quantity |
+| `order_canceled` | an order ended without the status filled; one sized by amount may still have traded in full |
 | OrderFilled | an order ended with the trade before this item |
 | `transferred` | a deposit, withdrawal or transfer |
 | `position_settled` | an account was paid for its position in a contract |
 | `money_moved` | a correction or a dividend gave an account money, or took it |
 | `fill_corrected` | one side of a trade was busted |
-| `[ACCEPTED, nil, order id, log index, time]` | from this id on, orders were accepted by this entry |
+| `[ACCEPTED, nil, order id, log index, time]` | the first order that this log entry accepted |
 | `order_replaced`, `order_triggered`, `order_activated` | an order changed |
-| PreventedMatch | a self-trade was prevented; it precedes the end of either order |
+| PreventedMatch | a self-trade was prevented; stored before the cancellation of either order |
 
-The last two rows are the *changes*. They are kept from CHANGES_LEVEL on, so that all nodes have the same items.
-A node fetches only entries that its state already includes, so it gets no item of an unknown feature level.
+The last two rows are the *changes*. They are stored from feature level CHANGES_LEVEL on, so that all nodes agree.
+A node asks peers only for entries that its own state includes, so it never receives an item too new for its release.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ CHANGES_LEVEL: Final = 4
 
 
 class Head(Struct, array_like=True, gc=False):
-    """The leading fields of every item about an order or a trade. The meaning of `number` depends on the kind."""
+    """The first fields of an order or trade record. `number` is a sequence number, trade id or order id, by kind."""
 
     kind: int
     symbol: str | None
@@ -62,7 +62,7 @@ class Head(Struct, array_like=True, gc=False):
 
 
 class EndedOrder(Head, array_like=True, gc=False):
-    """An order's final event, with its OrderState still encoded in `order`. No `reason` means that it was filled."""
+    """An order's final event. `order` is its undecoded OrderState. `reason` is None if the order was filled."""
 
     order: msgspec.Raw
     reason: str | None = None
@@ -104,8 +104,8 @@ class End(Head, array_like=True, gc=False):
 class PreventedMatch(Struct, frozen=True, array_like=True, gc=False):
     """The quantities that self-trade prevention canceled from two orders. The leading fields match Head.
 
-    Each match ends at least one order. `ended_order_id` is the first of them, so it identifies the match. `price` is
-    the maker's. It is None if the maker is unchanged, since no event shows the maker then.
+    At least one of the orders is canceled entirely. `ended_order_id` is the first such order, and identifies the match.
+    `price` is the maker's price, or None if the maker was left unchanged and so has no event to read it from.
     """
 
     kind: int
@@ -122,7 +122,6 @@ class PreventedMatch(Struct, frozen=True, array_like=True, gc=False):
     maker_quantity: int
 
     def quantity_of(self, order_id: int) -> int:
-        """Returns the quantity canceled from this order, which is the taker or the maker."""
         return self.taker_quantity if order_id == self.taker_order_id else self.maker_quantity
 
 
@@ -134,7 +133,7 @@ class _PaymentHead(Struct, array_like=True, gc=False):
 
 _WITH_PAYMENT_HEAD: Final = (TRANSFERRED, POSITION_SETTLED, MONEY_MOVED, FILL_CORRECTED)
 MARK_BEGINS: Final = encode_plain((ACCEPTED, None, 0, 0, 0))[:3]
-"""The first bytes of each item of the kind ACCEPTED."""
+"""The byte prefix of the records of order acceptance times. Searches use it to find them without decoding."""
 
 split_raw: Final = msgspec.msgpack.Decoder(list[msgspec.Raw]).decode
 head_of: Final = msgspec.msgpack.Decoder(Head).decode
@@ -197,7 +196,8 @@ def _is_in_list_with(order: OrderState, other: OrderState) -> bool:
 
 
 def _match(taker: OrderEvent, maker_id: int, events: list[OrderEvent]) -> PreventedMatch:
-    """Builds a match from its cancels and restatements. A surviving order loses the other order's open quantity."""
+    """Builds the record of one prevented self-trade from the cancel and restate events that it caused."""
+    # An order that was only reduced has lost as much as the canceled order had open.
     first, taker_id = events[0], taker.order.order_id
     ended = [event.order for event in events if event.kind is EventKind.ORDER_CANCELED]
     lost = {event.order.order_id: ended[0].quantity - ended[0].filled_quantity for event in events}

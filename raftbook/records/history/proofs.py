@@ -1,11 +1,11 @@
-"""Proofs of origin. They show which log a file belongs to, even after that log is compacted.
+"""A *proof* shows which Raft log a history file belongs to, even after that log is compacted.
 
-A proof says that the entry at a log index executed a certain command, identified by origin and sequence number. An
-origin is one run of one node, and the state keeps the last sequence of each forever (`watermarks`). Another cluster has
-other origins. A restore restarts all nodes, so the restored log never gets the commands that the restore discarded. So
-a log that has executed this command is the file's log up to that index.
+A proof names the command executed at a log index, by origin and sequence number. An origin is one run of one node. The
+replicated state keeps each origin's last sequence number forever (`watermarks`). If a log has executed the command, it
+matches the file up to that index. No other log can have executed it: another cluster has other origins, and restoring a
+backup restarts all nodes, which gives them new origins too.
 
-A cluster id would prove less: two restores of one backup have the same id, and so has a copied folder.
+A cluster id would prove less: two restores of one backup share their id, and so do copies of a data folder.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ PROOFS_TABLE: Final = (
     "WITHOUT ROWID;"
 )
 _ENTRIES_PER_PART: Final = 4_096
-"""The file keeps only the newest Proof for each origin (one run of a node) in each range of this many log entries."""
+"""For each range of this many log entries, the table keeps one row per run of a node: that run's last command."""
 
 
 class Proof(NamedTuple):
@@ -39,14 +39,14 @@ def write_proofs(connection: Connection, proofs: Iterable[Proof]) -> None:
 
 
 def read_proofs(connection: Connection) -> Iterator[Proof]:
-    """Yields the proofs that match their checksums, newest first. A file of a release before 0.8.0 has none."""
+    """Yields the intact records that tie the file to its Raft log, newest first. Releases before 0.8.0 wrote none."""
     if connection.execute("SELECT 1 FROM sqlite_master WHERE name = 'proofs'").fetchone():
         sql = "SELECT origin, sequence, log_index, crc FROM proofs ORDER BY part DESC, log_index DESC"
         yield from (Proof(*row[:3]) for row in connection.execute(sql) if checksum(*row[:3]) == row[3])
 
 
 def proven_index(proofs: Iterable[Proof], watermarks: Mapping[str, int]) -> int:
-    """Returns the log index of the newest proof whose command this log has executed, or 0."""
+    """Returns the log index of the newest command in `proofs` that this node has executed too, or 0."""
     return next((proof.log_index for proof in proofs if proof.holds(watermarks)), 0)
 
 

@@ -49,7 +49,7 @@ class Find(Struct, frozen=True, array_like=True, tag="find"):
 
 
 class FindLedger(Struct, frozen=True, array_like=True, tag="ledger"):
-    """A query for an account's ledger up to `holdings.index`. Only the time range and paging of `page` are used."""
+    """A query for an account's balance changes up to `holdings.index`. `page` gives only time range and paging."""
 
     account: str
     asset: str | None
@@ -66,11 +66,11 @@ class FindBalances(Struct, frozen=True, array_like=True, tag="balances"):
 
 
 class FindFees(Struct, frozen=True, array_like=True, tag="fees"):
-    """A query for the total fees collected. The result is a Totals with the row COLLECTED, by asset."""
+    """A query for the total fees ever collected, by asset. The result is a Totals."""
 
 
 class FindCameIn(Struct, frozen=True, array_like=True, tag="came_in"):
-    """A query for the net transfers up to log index `up_to`. The result is a Totals with the row CAME_IN."""
+    """A query for each account's net deposits, withdrawals and transfers up to log index `up_to`. Returns Totals."""
 
     up_to: int
 
@@ -85,7 +85,7 @@ class FindRoom(Struct, frozen=True, array_like=True, tag="room"):
 class FindCandles(Struct, frozen=True, array_like=True, tag="candles"):
     """A query for the last `limit` candles that start before `to_time`, or the first `limit` from `from_time` on.
 
-    `interval` is one of ALL_INTERVALS, in the time zone `zone_ns` ahead of UTC. `from_time` must start an interval.
+    `interval` is one of ALL_INTERVALS. `zone_ns` is the time zone's UTC offset. `from_time` must be a candle's start.
     """
 
     symbol: str
@@ -105,7 +105,7 @@ class FindWindows(Struct, frozen=True, array_like=True, tag="windows"):
 
 
 class FindAggregates(Struct, frozen=True, array_like=True, tag="aggregates"):
-    """A query for the first `limit` aggregate trades that start from `from_trade_id` on; with `is_latest`, the last."""
+    """A query for the oldest `limit` aggregate trades from `from_trade_id` on, or the newest if `is_latest`."""
 
     symbol: str
     limit: int
@@ -156,8 +156,8 @@ class FindLastTrades(Struct, frozen=True, array_like=True, tag="last_trades"):
 class FindItems(Struct, frozen=True, array_like=True, tag="items"):
     """A peer's query for a page of the items after log index `after` and up to `up_to`, skipping the first `offset`.
 
-    With `wants_remains`, removed items are replaced by their totals and daily candles (remains.py). An empty range then
-    asks only for those, up to its log index.
+    With `wants_remains`, the peer accepts totals and daily candles in place of items that retention has deleted
+    (remains.py). If `after` also equals `up_to`, it wants only the totals and daily candles up to that index.
     """
 
     after: int
@@ -167,9 +167,10 @@ class FindItems(Struct, frozen=True, array_like=True, tag="items"):
 
 
 class FindStretch(Struct, frozen=True, array_like=True, tag="stretch"):
-    """A query for the next batch of activity of `accounts`, up to log index `up_to`.
+    """A query for the next batch of trades, orders and balance changes of `accounts`, up to log index `up_to`.
 
-    The cursor counts the items of all accounts. `last` is the previous result's `Stretch.last`.
+    `cursor` is a log index and the number of that entry's items to skip, counted before filtering by account. `last`
+    comes from the previous result, and is used to detect that the log has diverged since.
     """
 
     cursor: Cursor
@@ -236,12 +237,13 @@ class Lines(Struct, frozen=True, array_like=True):
 
 
 class Stretch(Struct, frozen=True, array_like=True):
-    """A batch of activity: results by `Find.what`, and ledger lines without balances. `cursor` starts the next.
+    """The result of FindStretch: records by type ("trades", "fills", ...), and ledger lines without balances.
 
     If more items follow, `timestamp` is the time of this batch's last item. If the history lacks the start of the
-    batch, the batch is empty, and `resumes_at` is the next log index that the history has. `last` is the latest entry
-    with items before the cursor. Its time is 0 at the start and after a gap. It is None if the query's `last` does not
-    match this history. `corrected_trades` are the ids of the trades busted in this batch.
+    batch, the batch is empty, and `resumes_at` is the next log index that the history has. Pass `cursor` and `last` to
+    the next query. `last` is the log index and time of the last entry read that had items; the time is 0 at the start
+    and after a gap. `last` is None if the log has diverged since the previous query.
+    `corrected_trades` are the ids of the trades busted in this batch.
     """
 
     cursor: Cursor
@@ -311,7 +313,7 @@ class Acceptances(Struct, frozen=True, array_like=True):
 
 
 class Items(Struct, frozen=True, array_like=True):
-    """A compressed page for a peer: all items up to log index `through`, and perhaps the start of the next entry.
+    """A compressed page for a peer: all items up to log index `through`, and perhaps some of the next entry's.
 
     The sender's history is complete from `complete_from` to `through`. If it lacks the first requested log index, the
     page is empty, and `complete_from` says where its data resumes.

@@ -1,8 +1,8 @@
-"""Reads the file that SQLite's `.recover` makes of a damaged history. It never writes to that file.
+"""Reads the output of SQLite's `.recover` for a damaged history, without writing to it.
 
-Any row may be missing there, and deleted rows may be back. Rows whose table SQLite could not name are in
-`lost_and_found`. So a row counts only if it matches a checksum, and entries count as complete only within a run of
-blocks with consecutive numbers. Nothing shows that the last block is the last, so the entries from its end on are lost.
+The output may lack any row, and may contain deleted rows. Rows of an unknown table are in `lost_and_found`. So a row is
+used only if it matches a checksum, and log entries count as complete only within consecutively numbered blocks. The
+last entry of the last block, and all later entries, count as lost, since further blocks may be missing.
 """
 
 from __future__ import annotations
@@ -32,10 +32,10 @@ _CHECKSUM_WIDTH: Final = 5
 
 
 def is_recovered(connection: Connection, *, is_damaged: bool = False) -> bool:
-    """Whether `.recover` made this file.
+    """Whether SQLite's `.recover` made this file, judging by `lost_and_found` and the order of `sqlite_master`.
 
-    The schema's last entry is an index after `.recover`, a table in a node's file, and the view `state` after VACUUM.
-    `.recover` keeps the order of VACUUM, so such a file counts too if it `is_damaged`.
+    The last schema entry is a table in a node's own file, an index after `.recover`, and the view `state` after VACUUM.
+    A vacuumed file keeps its order when it is recovered, so it is assumed to be recovered if it `is_damaged`.
     """
     names = [name for (name,) in connection.execute("SELECT name FROM sqlite_master ORDER BY rowid")]
     is_rewritten = "candles" not in dropwhile("blocks_by_index".__ne__, names)
@@ -49,7 +49,7 @@ def _original_row(found: Row) -> Row:
 
 
 def _rows(connection: Connection, *tables: str) -> Iterator[tuple[int, Row]]:
-    """Yields (key, row) for these tables and `lost_and_found`. The key is column 0, or a lost row's negated rowid."""
+    """Yields (key, row) from `tables` and `lost_and_found`. The key is column 0, or -rowid in `lost_and_found`."""
     present = {name for (name,) in connection.execute("SELECT name FROM sqlite_master")}
     for table in present.intersection(tables):
         yield from ((row[0], row) for row in connection.execute(f"SELECT * FROM {table}"))  # noqa: S608
@@ -73,7 +73,7 @@ class Recovered:
     def __init__(self, connection: Connection) -> None:
         """Raises DamagedFileError if the file does not say where the history had gaps."""
         self.proofs: list[Proof] = []
-        """The intact proofs, newest first."""
+        """The intact records that tie the file to its Raft log, newest first."""
         self._last_indexes, self._keys = array("q"), array("q")
         checksums: set[Row] = set()
         connection.execute("CREATE TEMP TABLE sound (key, number, last_index, last_time, first_order_id)")
@@ -91,7 +91,7 @@ class Recovered:
 
     @staticmethod
     def _written_extent(connection: Connection, checksums: set[Row]) -> Extent:
-        """Returns the extent stored in the file, truncated to where its blocks end."""
+        """Returns the log range that the file claims to cover, cut off where its compressed blocks end."""
         head: Row = ()
         written, ends = None, []
         for _, row in _rows(connection, "head", "extent", "fresh"):
@@ -109,10 +109,10 @@ class Recovered:
         return Extent(index, written.removed_up_to, written.gaps).ending_at(min([index, *ends]))
 
     def _extent_of_runs(self, connection: Connection, extent: Extent) -> Extent:
-        """Records the order of the blocks. Returns `extent` with a gap wherever a block may be missing."""
+        """Lists the intact blocks in `_keys`, in log order. Returns `extent` plus a gap for each missing run."""
         sql = "SELECT min(first_order_id) FROM sound WHERE number >= ?"
-        # Only a history that has order id 1 in these blocks starts at FIRST_NEW_BLOCK. Otherwise retention has deleted
-        # its first blocks, or blocks rewritten from the old file layout come before that number.
+        # Block FIRST_NEW_BLOCK is the start of the history only if order 1 is in it or in a later block. Otherwise
+        # retention has deleted the start, or the start is in an earlier release's blocks, which have lower numbers.
         has_beginning = connection.execute(sql, (FIRST_NEW_BLOCK,)).fetchone() == (1,)
         expected, last, latest = FIRST_NEW_BLOCK if has_beginning else 0, 0, 0
         sql = "SELECT * FROM sound WHERE last_index > ? AND last_index <= ? ORDER BY number, last_time DESC"
@@ -128,7 +128,6 @@ class Recovered:
         return extent.ending_at(max(0, last - 1))
 
     def pieces_after(self, connection: Connection, after: int) -> Iterator[list[bytes]]:
-        """Yields the items after this log index, block by block."""
         for at in range(bisect_right(self._last_indexes, after), len(self._keys)):
             items = _items(connection, self._keys[at])
             yield items[bisect_right(items, after, key=log_index_of) :]

@@ -111,7 +111,6 @@ class Fields(MainFields):
 
 
 def order_id_in(item: bytes) -> i64:
-    """The id of the order in an OrderEvent or an OrderFilled."""
     if walks:
         cursor = Cursor()
         cursor.open(item, 0)
@@ -189,7 +188,7 @@ def items_of(
 
 
 def items_with(raw: bytes, count: int, parts: list[bytes] | None) -> list[bytes]:
-    """Splits `raw` into `count` items, and returns those that may contain one of `parts` (None: all), undecoded."""
+    """Splits `raw` into `count` encoded items. With `parts`, keeps only those in which such a byte string begins."""
     if parts is None:
         return split_events(raw, count)
     try:

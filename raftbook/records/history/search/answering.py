@@ -35,7 +35,6 @@ from raftbook.records.history.store import Reader
 
 
 def answer(reader: Reader, question: Query) -> Steps[object]:
-    """Returns a generator that runs the query on the snapshot of `reader`."""
     match question:
         case Find():
             steps: Steps[object] = find_page(reader, question)

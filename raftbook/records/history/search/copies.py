@@ -29,25 +29,23 @@ PAGE_ITEMS: Final = 4096
 CHECKSUM_ITEMS: Final = 4_000_000
 """After this many items, a checksum stops at the next entry boundary, so that the query ends within seconds."""
 _MAX_COUNTED_BLOCKS: Final = 16_384
-"""The most blocks that a node reads to compute totals and daily candles for a peer, which would time out with more."""
+"""The limit of blocks to read when computing totals and daily candles for a peer. More would time the request out."""
 
 
 def _pieces_after(connection: Connection, after: int) -> Iterator[list[bytes]]:
-    """Yields all items after this log index, in non-empty batches."""
     for items in chain(map(items_in, rows_after(connection, after)), [read_fresh(connection)]):
         if rest := items[bisect_right(items, after, key=log_index_of) :]:
             yield rest
 
 
 def first_place_after(reader: Reader, after: int) -> Place | None:
-    """Returns the log index and time of the first item after this log index."""
     return next((place_of(items[0]) for items in _pieces_after(reader.connection, after)), None)
 
 
 def page_of_items(
     reader: Reader, after: int, up_to: int, offset: int, most: int | None = None
 ) -> Steps[tuple[int, list[bytes]]]:
-    """Returns the last complete log index of a page, and its items. Unlike FindItems, it reads across gaps."""
+    """Returns (log index up to which the page is complete, items). Does not stop at missing log entries."""
     return _page(_pieces_after(reader.connection, after), after, up_to, offset, most or PAGE_ITEMS)
 
 
@@ -99,7 +97,7 @@ def find_items(reader: Reader, question: FindItems) -> Steps[Items]:
 
 
 def items_among(pieces: Iterator[list[bytes]], extent: Extent, question: FindItems) -> Steps[Items]:
-    """Builds a page for a peer from `pieces`: the batches of items after `question.after` that `extent` covers."""
+    """Builds a peer's page from `pieces`, the item batches after `question.after`. Stops at a gap in `extent`."""
     part = extent.next_part(question.after)
     complete_from = part.after + 1 if part.after else 0
     if part.after > question.after:

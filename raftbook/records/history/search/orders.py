@@ -34,14 +34,14 @@ _order_id_of: Final[Callable[[Head], int]] = attrgetter("number")
 
 
 class _AcceptanceTimes:
-    """Looks up acceptance times in *marks* (ACCEPTED items). Caches them by block, since lookups tend to cluster."""
+    """Looks up when orders were accepted. Caches each block's acceptance records, since lookups tend to cluster."""
 
     def __init__(self, reader: Reader) -> None:
         self._connection, self._gaps = reader.connection, reader.extent.gaps
         self._fresh = _marks(read_fresh(reader.connection, [MARK_BEGINS]))
         self._first_ids: list[int] = []
         self._blocks: list[tuple[int, list[Head]]] = []
-        """Parallel to the sorted `_first_ids`: the next block's first order id, and this block's ACCEPTED items."""
+        """For each cached block, in the order of `_first_ids`: (end of its order id range, acceptance records)."""
 
     def of(self, order_id: int) -> int:
         """Returns the order's acceptance time in ns, or 0 if it is unknown."""
@@ -76,7 +76,7 @@ class _AcceptanceTimes:
         return _marks(read_block(self._connection, number, [MARK_BEGINS]))
 
     def _marks_after(self, order_id: int) -> list[Head]:
-        """Returns the ACCEPTED items of the next block that has any, or else the later ones not in a block yet."""
+        """Returns the next acceptance records after this order's block, from a later block or the table `fresh`."""
         found = next_first_order(self._connection, order_id, block_of_order(self._connection, order_id))
         return self._marks_for(found) if found else [mark for mark in self._fresh if _order_id_of(mark) > order_id]
 

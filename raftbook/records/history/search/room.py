@@ -18,7 +18,7 @@ _MEASURED_NS: Final = 7 * DAY_NS
 
 
 def find_room(reader: Reader, question: FindRoom) -> Steps[Room]:
-    """Measures the size, and estimates growth as the size times the share of recent blocks. O(log blocks)."""
+    """Measures the history's size. Estimates its growth from the fraction of blocks that are recent. O(log blocks)."""
     yield
     connection, size = reader.connection, size_of(reader.connection)
     room = database_share(question.max_bytes, has_large_blocks=reader.has_large_blocks)
@@ -42,7 +42,8 @@ def filling_of(room: Room, keep_days: int) -> str | None:
     percent = min(100, 100 * room.size_bytes // room.max_bytes)
     free_bytes = max(0, room.max_bytes - room.size_bytes)
     left_ns = free_bytes * room.measured_ns // room.grown_bytes if room.grown_bytes else None
-    # Expiry frees space too, so do not warn if `keep_days` of data fit, both now and at the recent growth rate.
+    # Do not warn if the age limit will delete data before the size limit is reached: that is, if `keep_days` of data
+    # fit, both now and at the recent growth rate.
     keep_ns = keep_days * DAY_NS
     fits = left_ns is None or (
         room.kept_ns + left_ns >= keep_ns and room.grown_bytes * keep_ns <= room.max_bytes * room.measured_ns

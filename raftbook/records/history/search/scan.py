@@ -67,7 +67,6 @@ def _wanted(question: Find) -> Wanted:
 
 
 def _block_numbers(reader: Reader, question: Find, within: HistoryBlocks) -> Iterator[int]:
-    """Returns the numbers of the blocks that may contain matches."""
     connection = reader.connection
     if question.order_id is None:
         small = blocks_with(connection, reader.newest, _wanted(question), within)
@@ -101,13 +100,15 @@ def _names(question: Find) -> Sequence[str] | None:
 
 
 def needles_of(question: Find) -> list[bytes] | None:
-    """Returns byte patterns for prefiltering. Every match contains one, as does the OrderFilled of a matching fill."""
+    """Returns byte strings to search for before decoding: an item that contains none of them cannot match."""
+    # The OrderFilled after a matching fill passes this filter too, since it has the same order id, account and symbol.
     values = _names(question) if question.order_id is None else (question.order_id,)
     return None if values is None else [*map(encode_plain, values)]
 
 
 def pieces_of_order(reader: Reader, order_id: int, fresh: list[bytes], *, newest_first: bool) -> Iterator[list[bytes]]:
-    """Returns the items that may concern an order, by block, except old-layout blocks. `fresh` are in no block yet."""
+    """Returns the items that may concern an order, block by block. `fresh` holds the items not in a block yet."""
+    # Unconverted blocks of earlier releases are not indexed by order, and are skipped.
     connection = reader.connection
     accepted_in = block_of_order(connection, order_id)
     numbers = blocks_of_order(
@@ -118,7 +119,6 @@ def pieces_of_order(reader: Reader, order_id: int, fresh: list[bytes], *, newest
 
 
 def result_of(steps: Steps[_T]) -> _T:
-    """Runs a search to completion, and returns its result."""
     while True:
         try:
             next(steps)

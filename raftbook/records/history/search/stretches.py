@@ -55,7 +55,8 @@ def find_stretch(reader: Reader, question: FindStretch) -> Steps[Stretch]:
 
 
 def _has_same_past(reader: Reader, question: FindStretch, known_after: int) -> bool:
-    """Whether the caller's position matches this log. A cluster restarted from old files keeps its id, but diverges."""
+    """Whether the last entry that the caller has read is also the last one before its cursor in this history."""
+    # Comparing cluster ids is not enough: a cluster restarted from old files keeps its id, but its log diverges.
     last = question.last
     if last.timestamp and last.log_index > known_after and first_place_after(reader, last.log_index - 1) != last:
         return False

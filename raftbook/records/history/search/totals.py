@@ -42,7 +42,8 @@ def find_came_in(reader: Reader, question: FindCameIn) -> Steps[Totals]:
 def _total(
     reader: Reader, name: str, wanted: Wanted, add: Callable[[Sums, list[bytes]], None], up_to: int
 ) -> Steps[Sums | None]:
-    """Totals the row `name` up to log index `up_to`. Uses the sections' sums, and `add` for other `wanted` blocks."""
+    """Totals the fees or the transfers (`name`) up to log index `up_to`. None if the history is incomplete."""
+    # Use the index's subtotals where possible. Read the remaining blocks that match `wanted`, and sum them with `add`.
     connection, extent, after = reader.connection, reader.extent, reader.extent.removed_up_to
     if extent.gaps or not after <= up_to <= extent.index or not are_whole(connection, extent, SUMS):
         return None

@@ -4,20 +4,20 @@ confirmation.py  how much of a file belongs to this node's log
 joint_scan.py    looks for trades that are missing outside the recorded gaps
 mending.py       fills a gap, in a copy of the file
 aside.py         keeps damaged data until it is restored
-adopted.py       fills a gap from a file of the operator
+adopted.py       fills a gap from a backup that the operator supplies
 searches.py      answers queries, a step at a time
 limits.py        keeps the files within their limits
 spool.py         an on-disk queue of messages
 messages.py      the messages between the node and this process
 process.py       the process
 
-Only the operator's limits delete past trades. These are all places that delete, cut or replace a part of the history:
+Only the operator's limits delete past trades. The table lists all code that deletes or replaces history data:
 
 | place | why nothing else is lost |
 |---|---|
-| `Limits.enforce`, and a copy that exceeds `max_bytes` | they apply the operator's settings, and the log says so |
+| `Limits.enforce`, and a copy that exceeds `max_bytes` | they apply the operator's limits, and report each removal |
 | `_reconcile` removes what is not shown to match the Raft log | that part is set aside, until it is shown to match |
-| `_lose_block`, `_rebuilding` | the damaged bytes are set aside, until the history has all that they held |
+| `_lose_block`, `_rebuilding` | the damaged bytes are set aside, until their entries are restored |
 | `_replace_file` | the copy has all items of the file, and is on the disk |
 | `Store.inherit` | the file has no items |
 | the spool, the node's unsent messages | the log keeps these entries until the history has them on the disk |

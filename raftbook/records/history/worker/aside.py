@@ -1,7 +1,7 @@
-"""Keeps damaged files and blocks beside the history, until all that they held is restored.
+"""Keeps damaged files and blocks in the history's folder until their data is restored.
 
-Their names are `damaged-ID-AFTER-UPTO`, with the log indexes of what was lost. A file is `damaged-ID-unknown` if the
-node cannot tell when it is restored. Only the operator deletes such a file.
+They are named `damaged-ID-AFTER-UPTO`, where AFTER and UPTO bound the lost log indexes. If the node has no way to check
+that the data is restored, the name is `damaged-ID-unknown`, and only the operator deletes the file.
 """
 
 from __future__ import annotations
@@ -25,11 +25,10 @@ _NAME: Final = re.compile(r"(damaged-\d+)-(\d+)-(\d+)\.(?:sqlite|block|wal)")
 _REPAIRED: Final = "repaired-"
 """The prefix of a repaired copy that is ready. The rest of its name is the name that the damaged file will get."""
 _RELIED_NAME: Final = "relied-on"
-"""The marker file that stores the log index up to which the write-ahead file may hold the only copy of entries."""
+"""The name of a file with a log index. Entries up to that index may exist only in SQLite's write-ahead file."""
 
 
 def delete(path: Path, endings: tuple[str, ...] = ("", "-wal", "-shm")) -> None:
-    """Deletes a database and the files that SQLite keeps beside it."""
     for ending in endings:
         path.with_name(path.name + ending).unlink(missing_ok=True)
 
@@ -79,9 +78,9 @@ def end_reliance(path: Path) -> None:
 
 
 def keep_write_ahead(path: Path) -> None:
-    """Saves a copy of SQLite's write-ahead file if it lost entries reported as durable. Call it before any write.
+    """Saves a copy of the write-ahead file if SQLite no longer finds entries that were reported as durable.
 
-    SQLite drops all that follows a bad frame, and then overwrites it.
+    Call this before any write: SQLite ignores the frames after a damaged frame, and then overwrites them.
     """
     note, file = path.with_name(_RELIED_NAME), path.with_name(f"{path.name}-wal")
     if not (note.exists() and file.exists() and path.exists()):
@@ -98,7 +97,7 @@ def keep_write_ahead(path: Path) -> None:
 
 
 def leave_to_operator(folder: Path, span: Span) -> None:
-    """Exempts damaged files that lost entries in `span` from automatic deletion: those items may never be restored."""
+    """Stops the automatic deletion of damaged files whose losses overlap `span`, which may never be restored."""
     for path in sorted(folder.glob("damaged-*.sqlite")):
         if (named := _NAME.fullmatch(path.name)) and max(span.after, int(named[2])) < min(span.up_to, int(named[3])):
             move(path, f"{named[1]}-{UNKNOWN}")
@@ -106,7 +105,7 @@ def leave_to_operator(folder: Path, span: Span) -> None:
 
 
 def _is_restored(lost: Span, store: Store) -> bool:
-    """Whether the store has the `lost` range again. Entries removed by retention count if the totals include them."""
+    """Whether the store has the `lost` entries again, or at least their totals if retention has deleted them."""
     extent = store.extent
     has_totals = lost.after >= min(lost.up_to, extent.removed_up_to) or store.has_whole_remains
     return has_totals and lost.up_to <= extent.index and without(extent.gaps, lost) == extent.gaps

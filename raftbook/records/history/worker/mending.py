@@ -21,7 +21,7 @@ from raftbook.records.history.worker.messages import Missing
 
 
 class Mending:
-    """Copies `source` into the empty store `copy`, and fills `gap`: a part of one of its gaps, or an empty span."""
+    """Copies `source` into the empty store `copy`, taking the log range `gap` from peers. `gap` may be empty."""
 
     def __init__(self, source: Store, copy: Store, gap: Span, remains: Remains | None = None) -> None:
         """With `remains` (totals and daily candles of deleted entries), the copy starts after those entries."""
@@ -34,7 +34,7 @@ class Mending:
         self._first_gaps = without(source.extent.gaps, self.inherited)
         self._joints = Joints()
         self.hidden_gaps: list[Span] = []
-        """The ranges in which the finished copy skips trade ids. A peer or an adopted file may have lacked trades."""
+        """The log ranges in which the finished copy skips trade ids, as when a peer or a backup lacked trades."""
 
     @property
     def is_overtaken(self) -> bool:
@@ -61,7 +61,7 @@ class Mending:
         self.copy.skip(self.copy.index)
 
     def _has_own_entries(self, through: int, items: list[bytes]) -> bool:
-        """Whether a peer's page has all entries that the source still holds in that range. If not, it is incomplete."""
+        """Checks a peer's page for omissions: it must include every entry that the local file has in that range."""
         offered = [*map(log_index_of, (*self.copy.begun, *items))]
         with closing(self._source.connect()) as reader:
             _, own = result_of(page_of_items(reader, self.copy.index, through, 0, len(offered) + 1))
@@ -84,8 +84,8 @@ class Mending:
         gaps = without(without(source.extent.gaps, self.gap), self.inherited)
         extent = Extent(source.index, source.extent.removed_up_to, gaps).removed(copy.extent.removed_up_to)
         self.hidden_gaps = self._joints.hidden_gaps(extent)
-        # Also count the unfilled gaps that retention trimmed off the source during the copy: their items are missing
-        # from the copy's totals.
+        # Include the gaps that the source had when copying began. Retention may have dropped them from the source
+        # since, but they still make the copy's totals incomplete.
         copied_gaps = (*gaps, *without(self._first_gaps, self.gap))
         copy.succeed(source, reduce(Extent.with_gap, self.hidden_gaps, extent), copied_gaps)
         copy.note_scan()
