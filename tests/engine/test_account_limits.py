@@ -48,7 +48,7 @@ def test_a_negative_limit_is_malformed():
 
 @pytest.mark.sweep
 @pytest.mark.parametrize("seed", seeds(60, quick=10))
-def test_the_allowance_charged_for_a_failed_fok_does_not_reveal_hidden_quantity(seed):
+def test_the_rate_limit_cost_of_an_unfilled_fok_order_does_not_reveal_hidden_quantity(seed):
     """Two books look the same. An own order, a price band or too large a notional stops the order in one of them."""
     numbers = Random(seed)
     pick, large = numbers.choice, numbers.choice((1, 10**16))
@@ -87,7 +87,7 @@ def test_a_dry_run_of_an_order_uses_no_allowance_and_scans_a_bounded_depth():
 
 
 @pytest.mark.wide
-def test_usage_records_are_dropped_once_an_account_has_its_full_allowance_again():
+def test_an_accounts_rate_limit_record_is_dropped_once_its_allowance_has_refilled():
     exchange = exchange_after(*MONEY, "account_limits allowance=1", "maker sell 1 ACME @ 10 id=m")
     for second in range(5):
         run(exchange, *(f"poor-{second}-{n} buy 1 ACME market id=a" for n in range(1000)), time=second * 10**9)
@@ -95,7 +95,7 @@ def test_usage_records_are_dropped_once_an_account_has_its_full_allowance_again(
 
 
 @pytest.mark.parametrize(("level", "executed"), [(WORK_LEVEL, 0), (ACCOUNT_LIMITS_LEVEL, 1)])
-def test_from_level_6_on_an_entry_always_executes_its_first_command(level, executed):
+def test_from_feature_level_6_a_log_entry_executes_its_first_command_even_at_the_event_limit(level, executed):
     exchange = exchange_after(ACME, *(f"a buy 1 ACME @ 1 gtd expire=5 id=a{n}" for n in range(3)), level=level)
     exchange.most_entry_events = 2
     result = exchange.execute_entry(2, DivisibleEntry(5, (Run("later", 1, (Tick(), Tick())),)))
@@ -113,7 +113,7 @@ def test_from_level_6_on_an_entry_always_executes_its_first_command(level, execu
         ("sell 1 ACME stop=1", "bob sell 1 ACME @ 1 id=b"),
     ],
 )
-def test_a_long_command_lets_the_leader_send_heartbeats(order, command):
+def test_a_command_that_touches_thousands_of_orders_calls_the_heartbeat_hook_repeatedly(order, command):
     exchange = exchange_after(ACME, "carl buy 1 ACME @ 1 id=c", *(f"alice {order} id=a{n}" for n in range(3000)))
     calls = []
     exchange.writer.on_long_work = lambda: calls.append(1)

@@ -406,7 +406,7 @@ def test_engine_matches_oracle_when_dictionaries_are_split_into_many_parts(monke
     assert live_with_sessions(1, tight=True).reached["entry was cut"]
 
 
-def test_an_asset_is_in_use_until_its_money_has_left_and_its_transfers_are_forgotten():
+def test_an_assets_decimals_cannot_change_while_it_has_balances_or_remembered_transfers():
     both, one = SideBySide(closed_orders_kept=1), Number(1, 0)
     both.apply(0, (RaiseLevel(4), AddAsset("USD", 0), AddAsset("LEFT", 0), AddAsset("STAYS", 0)))
     both.apply(0, (Deposit("a", "LEFT", one, "in"), Withdraw("a", "LEFT", one, "out"), Deposit("a", "STAYS", one, "s")))
@@ -556,7 +556,7 @@ runs = st.builds(
 @pytest.mark.wide
 @pytest.mark.filterwarnings("ignore:the run of .* is not executed")
 @given(st.lists(st.tuples(st.integers(0, 50), st.lists(runs, max_size=3)), max_size=8))
-def test_each_submission_is_executed_once_and_in_its_origins_order(entries):
+def test_commands_from_each_node_execute_exactly_once_and_in_sequence_order(entries):
     both = SideBySide(CLOSED_ORDERS_KEPT)
     both.apply(0, INSTRUMENTS)
     next_sequences = {"n1.1": 1 + len(INSTRUMENTS), "n2.1": 1}

@@ -88,7 +88,7 @@ def ended_products(count):
     return "\n".join(f"instrument P{n} {UNITS} floor=0 cap=10\nstatus P{n} ended" for n in range(count))
 
 
-def test_a_book_is_archived_30_days_after_its_end():
+def test_a_book_is_archived_30_days_after_its_instrument_ends():
     exchange = restored(venue(now=MONTH))
     assert ([*exchange.live_books], archived(exchange), exchange.next_archiving) == (["LIVE"], [], MONTH + 1)
     assert execute(exchange, MONTH + 1).event_count == 0
@@ -107,7 +107,7 @@ def test_a_contract_is_live_until_its_last_holder_is_paid():
     assert not exchange.live_books
 
 
-def test_an_eliminated_outcome_is_archived_only_after_its_questions_correction_period():
+def test_an_eliminated_prediction_outcome_is_archived_only_30_days_after_the_winner_is_declared():
     ruled_out = "question RACE answers ANN BEN CAT quote=USD\nstatus RACE-CAT ended\nsettle RACE-CAT 0"
     exchange = venue(lines=f"asset USD decimals=2\n{ruled_out}", now=3 * MONTH)
     execute(exchange, 3 * MONTH + 5, "question RACE won_by ANN")
@@ -129,7 +129,7 @@ def test_after_an_upgrade_old_books_are_archived_in_the_same_steps_with_or_witho
 
 
 @pytest.mark.parametrize("entries", [[LATE_COMMANDS], LATE_COMMANDS.splitlines()], ids=["together", "apart"])
-def test_commands_have_the_same_events_tape_and_updates_as_without_an_archive(entries):
+def test_commands_on_archived_books_give_the_same_events_and_market_data_as_on_unarchived_books(entries):
     kept, packed = Exchange(feature_level=7), venue()
     kept_feed = Feed(kept, 0, events_kept=1_000)
     kept_feed.apply(execute(kept, 0, PAST))
@@ -153,13 +153,13 @@ def test_commands_have_the_same_events_tape_and_updates_as_without_an_archive(en
     assert archived(packed) == ENDED
 
 
-def test_one_entry_can_touch_any_number_of_archived_books_twice():
+def test_a_log_entry_that_touches_90_archived_books_twice_gives_the_same_events_as_without_archiving():
     kept, packed = (venue(level, lines=PAST + ended_products(90)) for level in (6, 7))
     lines = "".join(f"status P{n} trading\n" for n in range(90)) * 2
     assert execute(packed, 0, lines).events == execute(kept, 0, lines).events
 
 
-def test_a_rejected_direct_call_advances_the_sequence_of_an_archived_book():
+def test_an_order_rejected_through_the_library_api_advances_an_archived_books_sequence_number():
     exchange = venue()
     before = exchange.books["RAIN"].sequence
     assert exchange.limit("RAIN", "alice", "late", Side.BUY, 4, 1).reason is Reason.INSTRUMENT_ENDED
@@ -176,7 +176,7 @@ def test_archiving_a_book_does_not_change_query_results(symbol):
     assert kept_trades(SimpleNamespace(exchange=venue()), symbol) == ([], symbol not in ("RAIN", "SPOT"))
 
 
-def test_an_archived_market_still_prices_its_asset_and_its_trades_can_be_busted():
+def test_an_archived_book_still_gives_a_valuation_price_that_follows_trade_busts():
     kept, packed = SimpleNamespace(exchange=venue(6)), SimpleNamespace(exchange=restored(venue()))
     trade = recent_trades(kept, "SPOT")[-1]
     correction = with_trade(CorrectTrade(trade.trade_id, "mistyped"), trade, kept.exchange.instruments["SPOT"])

@@ -102,7 +102,7 @@ def test_the_earlier_of_two_orders_at_the_auction_price_is_filled_first():
     assert [(order.client_order_id, order.leaves_quantity) for order in exchange.orders()] == [("buy1", 200)]
 
 
-def test_a_direct_call_can_use_price_0_for_the_floor_of_a_contract():
+def test_the_library_api_can_reprice_an_order_to_0_which_means_the_contracts_floor_price():
     exchange = auction([(1, 1)], [(2, 0)], is_contract=True)
     assert exchange.replace("ann", "buy0", price=0).reason is None
     assert exchange.indication("A") == (0, 1, 1, Side.SELL)

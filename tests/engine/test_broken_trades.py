@@ -90,7 +90,7 @@ def test_the_last_price_stays_right_when_more_trades_are_busted_than_the_book_re
 
 
 @pytest.mark.parametrize(("level", "last_prices"), [(7, [7, 5]), (6, [7, None])])
-def test_a_bust_without_neighbouring_trades_takes_the_last_price_only_from_remembered_trades(level, last_prices):
+def test_a_bust_that_names_no_earlier_trade_restores_the_last_price_from_the_books_recent_trades(level, last_prices):
     exchange, trades = traded([5, 6, 7], level)
     exchange.submit(parse_command("level 7"))
     commands = [with_trade(CorrectTrade(one.trade_id, "x"), one, exchange.instruments["ACME"]) for one in trades[1:]]
@@ -100,12 +100,12 @@ def test_a_bust_without_neighbouring_trades_takes_the_last_price_only_from_remem
 @pytest.mark.parametrize(
     "odd", [{"previous_trade_id": 2}, {"latest_trade_id": 3}, {"latest_price": None}, {"previous_price": Number(0, 0)}]
 )
-def test_a_bust_that_names_impossible_neighbouring_trades_is_rejected(odd):
+def test_a_bust_with_an_invalid_previous_or_latest_trade_is_rejected(odd):
     exchange, trades = traded([5, 6])
     assert exchange.submit(correction(exchange, trades, 1)._replace(**odd)).events[0].reason is Reason.UNKNOWN_TRADE
 
 
-def test_a_bust_does_not_reprice_a_trailing_stop_from_the_middle_of_a_sweep():
+def test_after_a_bust_a_trailing_stop_follows_the_final_price_of_an_earlier_sweep_and_not_its_peak():
     exchange, trades = traded([100])
     exchange.submit(parse_command("cat sell 1 ACME trailing_percent=10 id=t"))
     sweep = map(parse_command, ("bob buy 1 ACME @ 120 id=x", "bob buy 1 ACME @ 100 id=y", "ann sell 2 ACME @ 100 id=z"))

@@ -77,7 +77,7 @@ def test_after_an_upgrade_excess_rejections_are_kept_until_they_expire():
 
 
 @pytest.mark.wide
-def test_an_account_that_has_nothing_left_takes_no_memory():
+def test_accounts_without_orders_or_balances_do_not_accumulate_in_memory():
     exchange = Exchange(closed_orders_kept=1, feature_level=2)
     exchange.apply(1, Entry(0, (Run("n1.1", 1, (ACME,)),)))
     for number in range(2, 3 * IDLE_ACCOUNTS):
@@ -103,7 +103,7 @@ def bytes_of_a_closed_order():
 
 
 @pytest.mark.campaign
-def test_a_closed_order_and_its_account_take_less_memory_than_an_open_one():
+def test_a_closed_order_and_its_account_take_less_than_600_bytes():
     """In a process of its own, since tracemalloc also counts what other threads and finalizers allocate."""
     with ProcessPoolExecutor(1, get_context("spawn")) as pool:
         assert 100 < pool.submit(bytes_of_a_closed_order).result() < 600

@@ -96,7 +96,7 @@ class TestLog:
         assert [execution.sequence for execution in executions] == [1, 2]
 
     @pytest.mark.filterwarnings("error")
-    def test_an_entry_changes_nothing_if_its_sequence_gap_warning_is_raised_as_an_error(self):
+    def test_a_log_entry_with_a_sequence_gap_changes_no_state_when_warnings_are_errors(self):
         exchange = Exchange()
         with pytest.raises(RuntimeWarning, match="begins with command 3, but the next one of this origin is 2"):
             exchange.apply(1, Entry(5, (Run("n1.1", 1, (Tick(),)), Run("n1.1", 3, (Tick(),)))))

@@ -52,7 +52,7 @@ def sent_to_another_process(value):
     ("name", "copy_of"),
     [("books", copy.copy), *(("instruments", way) for way in (copy.copy, copy.deepcopy, sent_to_another_process))],
 )
-def test_a_copy_of_the_instruments_or_books_is_a_dict_of_its_own(name, copy_of):
+def test_copying_the_instruments_or_books_gives_an_independent_plain_dict(name, copy_of):
     exchange = exchange_with()
     copied = copy_of(getattr(exchange, name))
     exchange.add_instrument("LATER")
@@ -158,7 +158,7 @@ def test_an_invalid_value_is_rejected_with_its_field_name_and_later_commands_sti
     assert next_one.accepted
 
 
-def test_a_field_of_a_higher_feature_level_is_refused_as_such_whatever_its_value():
+def test_a_field_from_a_higher_feature_level_is_rejected_before_its_value_is_validated():
     [execution] = exchange_with().apply(2, Entry(0, (Run("mine", 1, (BETA._replace(max_notional=Number(0, 37)),)),)))
     assert execution.events[0].detail == "wrong number of fields for this command type"
 

@@ -91,7 +91,7 @@ def test_the_largest_order_list_fits_the_command_size_limit():
 
 
 @pytest.mark.parametrize("level", [1, 2, 3])
-def test_below_level_4_rejection_texts_match_earlier_releases(level):
+def test_below_feature_level_4_order_lists_and_newer_fields_get_the_rejection_texts_of_older_releases(level):
     order = parse_command("a sell A proceeds=5 id=c")
     instrument = parse_command(
         "instrument A price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1 fee_asset=quote"
@@ -104,7 +104,7 @@ def test_below_level_4_rejection_texts_match_earlier_releases(level):
     assert Exchange(feature_level=level).submit(LIST).detail == "unknown command type"
 
 
-def test_a_json_list_gets_client_order_ids_and_needs_no_exit_quantity():
+def test_an_order_list_in_json_may_omit_client_order_ids_and_the_quantity_of_its_exit_orders():
     assert command_from_json(json.dumps(LIST_JSON)) == LIST
     fields = {name: value for name, value in LIST_JSON.items() if name not in ("op", "client_list_id")}
     assert command_from_fields("new_list", fields, generate_client_order_id=lambda: "l") == LIST

@@ -251,7 +251,7 @@ def test_a_repeated_order_is_marked_duplicate_and_trades_once(exchange):
     assert exchange.limit(**ORDER | {"price": 99}).reason is Reason.DUPLICATE_CLIENT_ORDER_ID
 
 
-def test_an_outcome_is_unaffected_by_later_commands_and_can_be_copied(exchange):
+def test_the_result_of_placing_an_order_can_be_copied_and_is_unchanged_by_a_later_cancel(exchange):
     outcome = exchange.limit(**ORDER | {"quantity": 7})
     assert exchange.cancel("ann", order_id=outcome.order_id).reason is Reason.REQUESTED
     for one in (pickle.loads(pickle.dumps(outcome)), copy.deepcopy(outcome), outcome):

@@ -224,7 +224,7 @@ def test_a_rejection_carries_its_command_and_changes_no_order(command, reason):
     assert exchange.orders(open_only=False) == orders
 
 
-def test_a_skipped_batch_does_not_block_later_batches_of_the_entry():
+def test_a_duplicate_or_out_of_sequence_batch_does_not_block_later_batches_in_its_log_entry():
     exchange = exchange_now()
     again, gap, new = Run("n1.1", 1, (Tick(),)), Run("n1.1", 999, (Tick(),)), Run("n2.1", 1, (Tick(),))
     with pytest.warns(RuntimeWarning, match="begins with command 999"):

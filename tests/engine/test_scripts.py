@@ -116,7 +116,7 @@ def all_events():
 
 
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
-def test_an_order_command_with_a_single_event_reports_only_its_own_order(path: Path):
+def test_the_only_event_of_an_order_command_never_describes_another_order(path: Path):
     """So the desk need not hide anything in its report."""
     for execution in executions_of(path):
         if execution.event_count == 1 and execution.order is not None:
@@ -185,7 +185,7 @@ def test_the_scripts_cover_events_that_time_and_auctions_cause_without_a_command
     }
 
 
-def test_the_scripts_cover_a_duplicate_of_every_remembered_rejection(all_events):
+def test_the_scripts_resend_a_rejected_order_for_every_rejection_reason_except_expiry(all_events):
     refusals = [event for event in all_events if isinstance(event, Rejection)]
     reached = {event.reason for event in refusals if event.kind is EventKind.ORDER_REJECTED}
     repeated = {event.reason for event in refusals if event.kind is EventKind.ORDER_REJECTED and event.duplicate}

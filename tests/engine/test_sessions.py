@@ -91,7 +91,7 @@ def test_the_largest_session_commands_fit_the_command_size_limit():
         assert decode_logged(encode_logged(command)) == command
 
 
-def test_direct_calls_refuse_session_commands_but_still_report_to_sessions():
+def test_the_library_api_refuses_session_commands_but_its_cancel_is_reported_to_the_orders_session():
     exchange = exchange_after(*TRADED)
     with pytest.raises(TypeError, match="must be a command"):
         exchange.submit(ONE_OF_EACH[0])
@@ -103,7 +103,7 @@ def test_direct_calls_refuse_session_commands_but_still_report_to_sessions():
 # Limits.
 
 
-def test_each_new_session_shrinks_the_other_outboxes_until_the_session_limit():
+def test_report_buffers_shrink_as_sessions_log_on_and_a_logon_beyond_the_session_limit_is_rejected():
     notes = [SessionRefusal(1, 1, 2, f"note {number}") for number in range(120)]
     exchange = exchange_after("logon alice seen=0", *notes, closed_orders_kept=10)
     outbox = exchange.sessions.get(1).outbox
@@ -126,7 +126,7 @@ def test_drop_copies_may_use_only_half_of_the_session_slots(accounts, most):
     assert (last.accepted, beyond.events[0].reason, trader.accepted) == (True, Reason.TOO_MANY_SESSIONS, True)
 
 
-def test_stored_order_names_and_sequence_marks_are_bounded_like_the_reports():
+def test_a_sessions_order_aliases_and_sequence_number_records_stay_bounded_after_many_replaces():
     exchange = exchange_after(
         INSTRUMENT, "logon alice seen=0", "1.1 in=2: alice buy 5 A @ 9 id=a", closed_orders_kept=1
     )
@@ -167,7 +167,7 @@ class Crowd:
         return [session.outbox.count for session in self.both.exchange.sessions.by_id.values()]
 
 
-def test_a_full_pool_of_unsent_or_waiting_reports_evicts_from_the_largest_session():
+def test_when_undelivered_reports_exceed_the_shared_limit_the_session_with_the_most_loses_reports():
     crowd = Crowd(4)
     crowd.apply(INSTRUMENT, "3.1 in=2: a3 buy 1000 A @ 1 id=a", "4.1 in=2: a4 sell 1000 A @ 2 id=a")
     crowd.apply("3.1 logoff", "4.1 logoff", *(f"x sell 1 A @ 1 id=s{number}" for number in range(79)))
@@ -192,7 +192,7 @@ def test_old_sent_reports_are_evicted_first_unless_their_client_was_disconnected
     assert crowd.counts() == [4, 1, 1, *[4] * 21, 11], "the last one was not sent yet when it came"
 
 
-def test_from_level_5_on_a_mark_command_assigns_sequence_numbers_to_a_limited_number_of_reports():
+def test_from_feature_level_5_one_command_assigns_sequence_numbers_to_a_limited_number_of_reports():
     notes = ["1.1 in=2 refusal x"] * 5
     exchange = exchange_after("logon alice seen=0", "1.1 in=2 mark reports out=1", *notes, closed_orders_kept=2)
     apply(exchange, "level 5")
@@ -234,7 +234,7 @@ def test_a_logon_evicts_only_a_logged_off_session_without_open_orders_or_undeliv
     assert (gone_for("logon alice@b seen=0"), gone_for("logon alice@c seen=0")) == ({4}, set())
 
 
-def test_session_expiry_per_entry_is_bounded_by_the_reports_dropped():
+def test_expiring_sessions_with_many_reports_is_spread_over_several_log_entries():
     crowd = Crowd(3)
     for session_id in (1, 2, 3):
         crowd.report(session_id, 6)

@@ -204,7 +204,7 @@ class TestSnapshot:
         with pytest.raises(ValueError, match=f"snapshot: .*{complaint}"):
             Exchange.from_snapshot(snapshot)
 
-    def test_a_consuming_restore_gives_the_same_state_and_frees_the_snapshots_orders(self):
+    def test_restore_can_free_a_snapshots_orders_as_it_reads_them_and_gives_the_same_state(self):
         snapshot = rich_exchange().to_snapshot()
         used = copy.deepcopy(snapshot)
         assert Exchange.from_snapshot(used, use_up=True).to_snapshot() == snapshot

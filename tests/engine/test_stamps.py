@@ -83,7 +83,7 @@ def test_random_stamp_bytes_break_neither_the_engine_nor_its_snapshot(exchange):
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_the_engine_agrees_with_the_oracle_also_across_snapshots(seed):
+def test_engine_matches_oracle_on_client_sequenced_commands_across_snapshot_restores(seed):
     flow, stamps = ListFlow(Random(seed)), StampFlow(Random(seed))
     both = SideBySide(flow.closed_orders_kept, through_bytes=seed % 2 == 0)
     now = flow.first_moment
@@ -99,7 +99,7 @@ def test_the_engine_agrees_with_the_oracle_also_across_snapshots(seed):
     assert skipped > 10
 
 
-def test_a_command_skipped_as_too_early_or_too_late_refers_to_no_other_command(exchange):
+def test_a_command_skipped_as_too_early_or_too_late_is_not_recorded_as_a_duplicate(exchange):
     result = exchange.execute(1, raw_entry(1, 1, (copy(2, 1), copy(1, until=0))))
     assert result.runs[0].skips == {0: ("too_early", b""), 1: ("too_late", b"")}
 

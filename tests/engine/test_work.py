@@ -128,7 +128,7 @@ def work_of_attack(name, requests, limits):
 
 @pytest.mark.campaign
 @pytest.mark.parametrize("name", ATTACKS)
-def test_account_limits_bound_the_extra_work_of_ten_times_as_many_requests(name):
+def test_with_account_limits_ten_times_as_many_abusive_requests_cause_at_most_50_percent_more_work(name):
     """Without the limits, they do."""
     limits = "max_open_orders=10 allowance=" + ("40" if "pile" in name else "4")
     assert work_of_attack(name, 100, limits) <= 1.5 * work_of_attack(name, 10, limits)
