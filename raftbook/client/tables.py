@@ -74,7 +74,7 @@ class Table(list[_T], Generic[_T]):
         return _html(names, ([row.get(name) for name in names] for row in rows)) + more
 
 
-def table_of(row_type: str, table: Table[_T]) -> Table[_T]:
+def table_of(row_type: str | None, table: Table[_T]) -> Table[_T]:
     """Gives `table` the name of its rows' type in documents.py. That module is loaded only for an empty data frame."""
     table._row_type = row_type  # noqa: SLF001 (of this module)
     return table
@@ -156,11 +156,11 @@ def _shown(value: object) -> str:
     return "" if value is None else escape(str(value))
 
 
-def documents_of(answer: Answer) -> Table[Any]:
+def documents_of(answer: Answer, row_type: str | None = None) -> Table[Any]:
     """Returns the body of an answer as a Table. Raises ProblemError if it is not a list of objects."""
     if not isinstance(answer.document, list) or not all(isinstance(one, dict) for one in answer.document):
         raise unexpected_answer(answer.url, 200)
-    documents = Table(answer.document)
+    documents = table_of(row_type, Table(answer.document))
     if COMPLETE_HEADER in answer.headers:
         documents.complete_from = int(answer.headers[COMPLETE_HEADER])
     return documents
