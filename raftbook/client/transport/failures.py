@@ -8,7 +8,6 @@ What the libraries raise at each step, and what the client makes of it:
     TLS handshake        SSLError; ValueError (bad name); anyio's errors; timeout  UnreachableError
     write, read, close   SSLError; RuntimeError (uvloop); anyio's errors; timeout  LostAnswerError
     head, chunks         h11's RemoteProtocolError                                 LostAnswerError
-    redirect's Location  InvalidURL; ValueError (idna)                             LostAnswerError
     decompression        DecodingError                                             LostAnswerError
     WebSocket handshake  WebSocketException; EOFError; ValueError (bad port)       UnreachableError
     frames, closing      ConnectionClosed, whatever its cause                      StreamEndedError
