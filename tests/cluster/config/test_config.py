@@ -48,11 +48,13 @@ def test_the_defaults_pass_their_own_checks():
 
 
 @pytest.mark.parametrize("name", ["single", "spot", "prediction", "power"])
-def test_shipped_configurations_do_not_sacrifice_history_to_keep_trading(name: str):
+def test_shipped_configurations_leave_the_prefer_trading_setting_off(name: str):
     assert not load_config(name, {}).history.prefer_trading
 
 
-def test_a_path_wins_over_a_shipped_name(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+def test_a_local_config_file_takes_precedence_over_a_shipped_configuration_of_the_same_name(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
     monkeypatch.chdir(tmp_path)
     assert load_config("local-3", {}).cluster.name == "local-3"
     (tmp_path / "local-3").mkdir()  # A folder of that name is no configuration.

@@ -27,7 +27,7 @@ MAKER = '[[account_limits]]\naccount = "maker"\nallowance = 0'
         ((VENUE, MAKER), [SetAccountLimits("maker", None, 0), SetAccountLimits(None, 50, 10_000)]),
     ],
 )
-def test_venue_wide_limits_have_defaults_and_follow_the_per_account_limits(
+def test_venue_wide_account_limits_have_defaults_and_are_applied_after_per_account_limits(
     tables: tuple[str, ...], limits: list[SetAccountLimits]
 ) -> None:
     config = parse(*tables)

@@ -40,7 +40,7 @@ def test_instrument_tables_are_parsed_into_add_instrument_commands():
         (("A", 2, 0, "9" * 5000, "1"), "tick_size: a value of 5002 characters"),
     ],
 )
-def test_an_instrument_that_the_engine_would_refuse_is_refused_here(specification, message: str):
+def test_an_instrument_that_the_engine_would_reject_is_a_config_error(specification, message: str):
     assert message in error_of(with_instruments(specification))
 
 
@@ -89,7 +89,7 @@ def test_each_instrument_limit_can_be_set_without_the_others(line: str):
     assert parse(dumps(config)) == config
 
 
-def test_a_number_needs_no_quotes():
+def test_an_instrument_limit_parses_the_same_as_a_toml_number_or_a_string():
     assert parse(with_limits("price_band = 2.5\nmin_quantity = 2")) == parse(
         with_limits('price_band = "2.5"\nmin_quantity = "2"')
     )
@@ -131,7 +131,7 @@ def test_every_self_trade_prevention_mode_can_be_configured(mode: SelfTradePreve
         ('self_trade = "none"', "'self_trade': unknown field; did you mean self_trades"),
     ],
 )
-def test_a_limit_that_the_engine_would_refuse_is_refused_here(limits: str, message: str):
+def test_an_instrument_limit_that_the_engine_would_reject_is_a_config_error(limits: str, message: str):
     error = error_of(with_limits(limits))
     assert error.startswith("tiny.toml: [[instruments]] no. 1: ")
     assert any(words in error for words in message.split("|"))

@@ -22,7 +22,7 @@ require_keys = true
 """
 
 
-def test_listening_on_a_network_needs_tls_and_keys_and_has_limits():
+def test_a_non_loopback_listen_host_requires_tls_and_api_keys_and_enables_rate_limits():
     text = f'{MINIMAL}listen_host = "0.0.0.0"\n'
     assert "listen_host: '0.0.0.0' is not a loopback address" in error_of(text)
     assert parse(text + SECURITY).key_requests_per_s > 0

@@ -43,7 +43,7 @@ def test_tls_and_keys_are_off_without_a_security_table():
     assert config.url("n2") == "http://127.0.0.1:8102"
 
 
-def test_every_node_has_its_own_files_in_the_folder_of_the_configuration():
+def test_each_nodes_tls_file_paths_contain_its_id_and_are_relative_to_the_config_folder():
     config = parse(document(TLS))
     assert config.security.tls_files("n2") == TlsFiles(
         Path("/etc/raftbook/certs/ca.pem"), Path("/etc/raftbook/certs/n2.pem"), Path("/etc/raftbook/certs/n2.key")
@@ -182,7 +182,7 @@ def test_a_list_in_an_environment_variable_is_comma_separated():
         ("*", "is not an IP address or network"),
     ],
 )
-def test_a_trusted_proxy_is_an_address_or_a_network_but_not_everybody(proxy: str, says: str):
+def test_a_trusted_proxy_setting_that_is_malformed_or_covers_all_addresses_is_refused(proxy: str, says: str):
     message = error_of(document(f'[security]\ntrusted_proxies = ["{proxy}"]\n'))
     assert message.startswith("tiny.toml: [security] trusted_proxies: ")
     assert says in message

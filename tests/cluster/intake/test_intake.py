@@ -259,7 +259,7 @@ class TestReading:
 class TestFullOfWhatCannotBeExecuted:
     """Found by the simulator: the leader's intake was full of later submissions, and never took the one before them."""
 
-    def test_a_full_intake_evicts_later_submissions_for_an_earlier_submission_of_their_origin(self):
+    def test_a_full_intake_evicts_a_peers_highest_sequence_numbers_to_admit_its_lower_sequence_numbers(self):
         intake = Intake("me", IntakeLimits(peer_max_items=4))
         intake.merge(delta_of("a", 3, 6))
         assert intake.merge(delta_of("a", 1, 2)) == 2
@@ -268,7 +268,7 @@ class TestFullOfWhatCannotBeExecuted:
         assert intake.run("a", 1, 10, 1000) == tuple(raw_of("a", sequence) for sequence in (1, 2, 3, 4))
         assert intake.delta({"a": 4}, 10, 1000) == [], "what was left out is not there to be passed on"
 
-    def test_submissions_after_a_gap_are_evicted_for_another_origin(self):
+    def test_a_full_intake_evicts_submissions_blocked_by_a_sequence_gap_to_admit_another_peers_submissions(self):
         intake = Intake("me", IntakeLimits(peer_max_items=4))
         intake.merge(delta_of("a", 3, 6))
         assert intake.merge(delta_of("b", 1, 2)) == 2
@@ -310,7 +310,7 @@ class TestFullOfWhatCannotBeExecuted:
             intake.delta({}, 100, 10_000)
 
     @given(st.lists(deltas | watermarks | st.integers(1, 3), max_size=40))
-    def test_the_taken_counter_rises_whenever_a_new_submission_arrives(self, history):
+    def test_the_intakes_arrival_counter_rises_with_every_new_submission(self, history):
         intake = Intake("me", IntakeLimits(peer_max_items=5))
         taken, dots = intake.taken, set()
         for step in history:
@@ -327,7 +327,7 @@ class TestFullOfWhatCannotBeExecuted:
 
 
 @pytest.mark.parametrize("limit", ["max_items", "max_bytes", "account_max_items"])
-def test_batches_have_their_own_capacity_equal_to_that_of_local_submissions(limit):
+def test_bulk_batches_and_ordinary_submissions_have_separate_queue_limits_of_equal_size(limit):
     intake, one = Intake("me", IntakeLimits(peer_max_items=1, **{limit: 2})), [("alice", b"x")]
     intake.submit(one * 2, intake.batch_origin)
     with pytest.raises(BusyError):
@@ -339,7 +339,7 @@ def test_batches_have_their_own_capacity_equal_to_that_of_local_submissions(limi
     assert intake.submit(one, intake.batch_origin) == 3
 
 
-def test_the_newest_sequence_per_origin_omits_an_origin_whose_next_submission_is_missing():
+def test_the_intake_reports_each_origins_highest_sequence_number_unless_its_next_command_is_missing():
     intake = replica([delta_of("a", 1, 1), delta_of("b", 2, 3), ("c", 4), delta_of("c", 5, 5)])
     intake.submit([("x", b"1")] * 2)
     intake.submit([("x", b"123")], intake.batch_origin)
@@ -358,7 +358,7 @@ def test_the_size_limits_of_a_delta_apply_across_all_origins(max_items, max_byte
 
 
 @pytest.mark.parametrize(("max_bytes", "counts"), [(5, [1, 1]), (7, [2, 1]), (12, [2, 2]), (13, [2, 2, 1])])
-def test_a_delta_exceeds_its_bytes_by_one_command_at_most(max_bytes, counts):
+def test_a_gossip_delta_exceeds_its_byte_limit_by_at_most_one_command(max_bytes, counts):
     intake = replica([delta_of(origin, 1, 2) for origin in ORIGINS])
     assert [len(run.raw_commands) for run in intake.delta({}, 99, max_bytes)] == counts
 
@@ -426,7 +426,7 @@ def test_an_executed_submission_frees_its_bytes_and_its_account_quota():
         intake.advance("me", watermark)
 
 
-def test_a_watermark_drops_only_covered_submissions_and_never_decreases():
+def test_the_executed_watermark_drops_submissions_up_to_its_sequence_number_and_never_decreases():
     intake = Intake("me")
     intake.submit([("x", b"1")] * 3)
     for watermark in (2, 1):

@@ -68,7 +68,7 @@ def test_key_recovery_needs_a_stopped_node_that_has_a_log_and_requires_keys(tmp_
 
 
 @pytest.mark.parametrize("added", [NEW, NEW._replace(key_id=LOST.key_id)], ids=["new id", "new secret"])
-async def test_a_key_added_to_the_config_after_founding_is_logged_but_not_created(added):
+async def test_an_api_key_added_to_the_config_after_bootstrap_causes_a_log_message_and_is_not_created(added):
     node = MemoryNode(config_of(1))
     node.config = replace(node.config, keys=(LOST, added))
     with capture_logs() as logs:

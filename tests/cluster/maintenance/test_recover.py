@@ -66,7 +66,7 @@ def test_a_node_that_has_not_caught_up_is_refused(node, tmp_path):
     assert lists_of_voters(node) == []
 
 
-async def test_recovery_does_not_claim_that_a_peer_refusing_its_probe_has_a_log(node, tmp_path):
+async def test_recovery_is_refused_with_a_foreign_cluster_hint_if_a_peer_rejects_the_identity_probe(node, tmp_path):
     node.close()
     async with single_node(tmp_path / "other") as of_another_name:
         address = of_another_name.config.nodes[0].peer_address

@@ -90,7 +90,7 @@ def test_different_backups_restore_to_different_cluster_ids(backup, tmp_path):
 
 
 @pytest.mark.parametrize("node_id", ["n2", "n4"])
-def test_a_node_restored_for_practice_knows_no_node_of_the_live_cluster(backup, tmp_path, node_id):
+def test_a_backup_restored_for_a_drill_forms_a_single_node_cluster_isolated_from_production(backup, tmp_path, node_id):
     own = replace(THREE.nodes[0], id=node_id, peer_address="127.0.0.1:3")
     config = replace(THREE, cluster=replace(THREE.cluster, data_dir=str(tmp_path)), nodes=(own,))
     restore_for_practice(backup, config, node_id)

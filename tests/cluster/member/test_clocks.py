@@ -52,7 +52,7 @@ def agreed_s(clocks, own_ahead_s, voters, later_s=0):
         (5, 7, {"n2": 3}, 3),
     ],
 )
-def test_the_agreed_time_is_the_median_voter_clock_or_earlier_if_clocks_are_unknown(
+def test_cluster_time_is_the_median_voter_clock_and_errs_early_if_some_clocks_are_unknown(
     member_count, own_ahead_s, peers_ahead_s, agreed
 ):
     assert agreed_s(clocks_of(**peers_ahead_s), own_ahead_s, voters_of(member_count)) == agreed
@@ -70,7 +70,7 @@ def test_the_agreed_time_is_the_median_voter_clock_or_earlier_if_clocks_are_unkn
         ((), {"n2": 5}, 1),
     ],
 )
-def test_an_observer_goes_by_the_clocks_of_the_voters(voters, peers_ahead_s, agreed):
+def test_an_observer_derives_cluster_time_from_the_voters_clocks(voters, peers_ahead_s, agreed):
     assert agreed_s(clocks_of(**peers_ahead_s), 1, voters) == agreed
 
 
@@ -109,7 +109,7 @@ def members(draw):
 
 
 @given(members(), st.randoms(use_true_random=False))
-def test_a_minority_of_wrong_clocks_cannot_advance_agreed_time_nor_delay_it_if_all_clocks_are_known(drawn, draw):
+def test_a_minority_of_wrong_clocks_never_advances_cluster_time_and_delays_it_only_if_clocks_are_missing(drawn, draw):
     member_count, right, wrong = drawn
     own, *others = draw.sample(right + wrong, len(right) + len(wrong))
     clocks = clocks_of(**{f"n{number}": ahead for number, ahead in enumerate(others, 2)})
@@ -137,7 +137,7 @@ def test_a_minority_of_wrong_clocks_cannot_advance_agreed_time_nor_delay_it_if_a
         ((), 0, {"n2": 5}, []),
     ],
 )
-def test_differing_peer_clocks_that_could_be_the_median_are_listed_as_alternatives(
+def test_a_node_lists_the_peer_clocks_that_differ_from_its_own_and_could_define_cluster_time(
     voters, own_ahead_s, peers_ahead_s, rivals_s
 ):
     ahead_ns = clocks_of(**peers_ahead_s).rivals_ahead_ns(NOON_NS + own_ahead_s * SECOND_NS, BOOTED_S, voters)

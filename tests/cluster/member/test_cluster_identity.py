@@ -133,7 +133,7 @@ def test_a_running_cluster_gets_its_id_when_the_feature_level_is_raised():
         assert cluster.protocol_errors == 0
 
 
-def test_a_wiped_founder_does_not_elect_a_survivor_that_may_lack_acknowledged_entries():
+def test_a_wiped_node_does_not_help_elect_a_lagging_node_that_lacks_committed_entries():
     with make_cluster() as cluster:
         trade(cluster, 1)
         lagging, first, second = cluster.running
@@ -162,7 +162,7 @@ def test_a_node_accepts_gossiped_commands_only_from_a_peer_that_knows_the_cluste
         assert len(node.member.intake) == 1
 
 
-def test_a_leader_without_a_cluster_id_cannot_halt_a_node_with_an_id():
+def test_an_append_from_a_leader_without_a_cluster_id_is_a_protocol_error_at_a_node_with_an_id():
     with make_cluster() as cluster:
         trade(cluster, 1)
         leader = cluster.wait_for_leader()
@@ -265,7 +265,7 @@ def test_a_recovered_node_keeps_leading_when_an_unknown_node_of_the_old_cluster_
 
 
 @pytest.mark.wide
-def test_an_empty_node_that_installs_a_snapshot_joins_no_other_cluster_meanwhile():
+def test_an_empty_node_adopts_no_other_clusters_id_while_it_installs_a_snapshot():
     """It would have the id of one cluster and the state of the other, and confirm entries that it does not store."""
     with make_cluster(5, has_id=False, snapshot_entries=10, retain_entries=0, longest_installation_s=20.0) as cluster:
         trade(cluster, 25)
@@ -298,7 +298,7 @@ def test_a_new_leader_sends_no_snapshot_to_a_follower_whose_digest_it_has_confir
         assert SnapshotChunk not in sent
 
 
-def test_without_cluster_ids_a_recovered_node_does_not_follow_a_leader_that_it_removed(monkeypatch):
+def test_without_cluster_ids_a_node_recovered_as_sole_voter_rejects_its_old_clusters_leader(monkeypatch):
     """As after `node recover` of a release without ids."""
     monkeypatch.setattr(StorageFolder, "bind", lambda *_: None)
     with make_cluster(has_id=False) as cluster:

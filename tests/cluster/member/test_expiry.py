@@ -207,7 +207,7 @@ def test_an_expiry_is_logged_once_even_if_the_disk_stalls(make_node):
     assert node.statuses() == {"gone": OrderStatus.EXPIRED}
 
 
-def test_a_leader_whose_clock_is_behind_log_time_logs_nothing_before_it_gets_to_the_expiry(make_node):
+def test_after_its_clock_jumps_back_a_leader_logs_no_expiry_until_the_clock_reaches_the_expiry_time(make_node):
     node = make_node()
     true_ns = node.wall_ns
     node.wall_ns += 60 * SECOND_NS

@@ -49,7 +49,7 @@ def test_a_full_node_reports_its_free_space_and_refers_clients_to_other_nodes(sp
     assert refused.value.retry_after_s > 0
 
 
-def test_a_node_with_the_only_history_refuses_orders_early_and_resumes_with_hysteresis(space):
+def test_a_node_with_the_only_history_copy_refuses_orders_at_a_higher_free_space_limit_with_hysteresis(space):
     space.keeps_only_copy = True
     for free_mib, refuses in ((384, False), (383, True), (415, True), (416, False), (384, False)):
         fill(space, free_mib * MIB)

@@ -43,7 +43,7 @@ def warmed_up(cluster):
     return leader
 
 
-def test_a_single_order_costs_one_write_and_sync_per_node_and_the_sync_mark_follows_when_idle():
+def test_a_single_order_costs_each_node_one_write_and_one_fsync_and_the_sync_marker_waits_for_idle_time():
     with make_cluster() as cluster:
         leader = warmed_up(cluster)
         costs = []
@@ -180,7 +180,9 @@ def test_a_node_with_a_full_disk_does_not_write_on_its_event_loop():
 @pytest.mark.parametrize("crash_in", range(3))
 @pytest.mark.parametrize("zeros_bytes", [0, 5000])
 @pytest.mark.campaign
-def test_all_nodes_die_at_the_same_point_of_their_writes_and_lose_nothing(zeros_bytes, crash_in, loses_power):
+def test_no_committed_entry_is_lost_when_all_nodes_crash_at_the_same_step_of_a_log_write(
+    zeros_bytes, crash_in, loses_power
+):
     with make_cluster(zeros_bytes=zeros_bytes) as cluster:
         leader = warmed_up(cluster)
         for node in cluster.running:

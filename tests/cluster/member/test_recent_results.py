@@ -83,7 +83,7 @@ def traded() -> tuple[StateMachine, Feed, EntryResult]:
     return machine, feed, result
 
 
-def test_results_needed_only_for_order_reports_are_saved_too():
+def test_saved_recent_results_include_entries_that_order_reports_need_but_the_feed_has_dropped():
     machine, feed, result = traded()
     feed.apply(machine.apply_entry(2, Entry(2, (Run("test", 5, [RaiseLevel(5)]),))))
     assert feed.entries_after(0) is None

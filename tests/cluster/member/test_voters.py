@@ -66,7 +66,7 @@ def test_a_removal_that_would_leave_no_working_majority_is_refused():
 
 
 @pytest.mark.parametrize("report", [{"storage_full": True}, {"role": RECOVERING}], ids=["full", "recovering"])
-def test_a_voter_that_cannot_vote_is_no_part_of_a_working_majority(report):
+def test_removing_a_healthy_voter_of_three_is_refused_while_another_is_out_of_disk_or_recovering(report):
     with make_cluster() as cluster:
         leader = cluster.settle()
         healthy, idle = cluster.others(leader)
@@ -179,7 +179,7 @@ def test_a_node_that_is_removed_loses_its_vote_and_stops(who):
         assert {*others[0].member.clocks_ahead_s} == {node.node_id for node in others}, "nobody needs its clock"
 
 
-def test_a_dead_machine_is_replaced():
+def test_replacing_a_dead_voter_removes_it_before_the_new_node_becomes_a_voter():
     with make_cluster() as cluster:
         leader = cluster.settle()
         dead = cluster.others(leader)[0]
@@ -217,7 +217,7 @@ def test_a_single_node_grows_to_three():
         cluster.wait_for_leader("n2", "n3")
 
 
-def test_a_healthy_node_keeps_its_vote_while_the_majority_without_it_has_a_full_disk():
+def test_a_voters_removal_waits_until_a_majority_of_the_remaining_voters_has_disk_space():
     with make_cluster() as cluster:
         leader = cluster.settle()
         full, removed = cluster.others(leader)

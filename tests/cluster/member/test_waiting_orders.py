@@ -22,7 +22,7 @@ def resting(node):
     return [one.client_order_id for one in sorted(node.state.exchange.orders(), key=lambda one: one.order_id)]
 
 
-def test_an_order_that_a_leader_takes_without_a_majority_does_not_trade_late():
+def test_an_order_sent_to_a_leader_without_a_quorum_is_not_placed_when_the_quorum_returns_20_s_later():
     with make_cluster() as cluster:
         leader = cluster.settle()
         first, second = cluster.others(leader)

@@ -57,7 +57,7 @@ def test_the_advice_suggests_a_history_limit_only_if_it_would_free_enough_space(
     assert advise(space, MARGIN, history).startswith(f"free 436,207,616 bytes on its disk{words}")
 
 
-def test_a_start_on_a_full_disk_temporarily_releases_three_quarters_of_the_reserve():
+def test_a_node_starting_on_a_full_disk_temporarily_frees_three_quarters_of_its_reserved_space():
     _, watch = started_with(0)
     watch.lend_if_full()  # A second start lends no more.
     assert watch.measure(0) == watch.measure(0) == StorageFigures(48 * MIB, 16 * MIB)

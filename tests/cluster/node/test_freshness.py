@@ -53,7 +53,7 @@ def test_a_short_election_does_not_make_a_node_stale(node):
 
 
 @pytest.mark.parametrize("latest", [None, Confirmation(10.0, 100)], ids=["no leader", "a leader that fell silent"])
-def test_a_node_that_hears_nothing_is_stale_since_the_last_confirmation(node, latest):
+def test_a_node_that_loses_contact_with_its_leader_becomes_stale_as_of_the_last_contact(node, latest):
     node.live(3, latest)
     assert node.stale_since_s is None
     node.live(0.5, latest)
@@ -97,7 +97,7 @@ def test_a_node_that_stays_far_behind_stays_stale_although_it_keeps_applying(nod
     assert set(marks[14:]) == {10}
 
 
-def test_a_lagging_node_that_also_loses_its_leader_stays_stale_when_it_catches_up(node):
+def test_a_stale_node_without_a_leader_stays_stale_after_applying_its_backlog(node):
     node.live(2, lambda now: Confirmation(now, 200))
     node.live(5, None)
     node.live(0.25, None, applied_index=200)

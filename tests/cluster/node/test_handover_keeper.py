@@ -23,7 +23,7 @@ def alerts_after_all_keys_are_lost(leader):
 
 
 @pytest.mark.parametrize("count", [1, 3])
-async def test_signing_keys_lost_by_a_restore_raise_no_alert_but_a_later_loss_does(count):
+async def test_losing_all_signing_keys_raises_an_alert_except_directly_after_a_restore(count):
     leader = MemoryNode(make_config(*(f"127.0.0.1:{8101 + number}" for number in range(count))))
     leader.enter_keys()
     leader.recover()

@@ -110,7 +110,7 @@ async def test_history_queries_return_the_same_fills_after_a_restart_from_a_snap
         assert len((await fills(service)).answers) == 82
 
 
-async def test_instrument_terms_are_fetched_once_and_startup_scans_no_ended_books(tmp_path):
+async def test_fee_queries_and_history_startup_scan_the_ended_instruments_only_once_in_total(tmp_path):
     units = "price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1 quote=USD floor=0 cap=200 taker=1"
     lines = ["asset USD decimals=2", "a deposits 500 USD ref=r", "b deposits 500 USD ref=r"]
     lines += [f"instrument P{number} {units}" for number in range(50)]
@@ -138,7 +138,7 @@ async def test_a_killed_history_process_is_restarted_and_loses_no_fill(tmp_path,
             assert service.history._process is not process
 
 
-def test_a_node_on_uvloop_goes_on_when_it_writes_to_a_process_that_has_just_ended(tmp_path):
+def test_a_node_on_uvloop_survives_writing_to_a_dead_history_process(tmp_path):
     async def live() -> None:
         async with market(tmp_path) as service:
             await fills(service)
@@ -290,7 +290,9 @@ async def test_a_single_node_does_not_compact_past_a_failing_history(tmp_path, m
             assert len((await fills(service)).answers) == 80
 
 
-async def test_compaction_relies_on_the_history_wal_only_when_the_log_has_no_room(tmp_path, monkeypatch):
+async def test_log_compaction_accepts_history_that_is_only_in_the_sqlite_wal_once_the_raft_log_is_full(
+    tmp_path, monkeypatch
+):
     async with market(tmp_path) as service:
         history = SimpleNamespace(has_synced=lambda _: False, is_overdue=True, write_ahead_index=7, fault=None)
         with monkeypatch.context() as blocked:
@@ -302,7 +304,7 @@ async def test_compaction_relies_on_the_history_wal_only_when_the_log_has_no_roo
             assert "keeps reading" in service._member.space.history_trouble
 
 
-async def test_a_failed_replay_leaves_no_gap_after_the_snapshot(tmp_path):
+async def test_a_deleted_history_file_is_rebuilt_without_a_gap_when_a_failed_log_replay_is_retried(tmp_path):
     async with market(tmp_path) as service:
         await trade(service, 1, 3)
         await fills(service)
@@ -401,7 +403,7 @@ async def test_a_history_ahead_of_a_restored_log_serves_only_entries_of_that_log
 
 
 @pytest.mark.parametrize("trades", [True, False])
-async def test_a_single_node_keeps_a_history_older_than_its_snapshot_without_double_counting(tmp_path, trades):
+async def test_a_single_node_reuses_an_outdated_history_file_and_counts_no_trade_twice(tmp_path, trades):
     await life(tmp_path / "live", 1, trades=trades)
     shutil.copytree(tmp_path / "live", tmp_path / "backup")
     await life(tmp_path / "live", 16, trades=trades)
@@ -416,7 +418,7 @@ async def test_a_single_node_keeps_a_history_older_than_its_snapshot_without_dou
             assert sum(day.trade_count for day in days.candles) == 30
 
 
-async def test_the_history_records_the_last_command_as_proof_of_its_logs_identity(tmp_path):
+async def test_the_history_file_stores_the_id_of_its_last_command_to_identify_its_raft_log(tmp_path):
     async with market(tmp_path) as service:
         await trade(service, 1, 2)
         await fills(service)

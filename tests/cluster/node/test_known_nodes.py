@@ -59,7 +59,7 @@ def test_a_node_is_dialled_at_its_addresses_in_the_log_and_in_the_configuration(
     assert known.peers == {"n2": (("127.0.0.1", 9102), ("127.0.0.1", 7102))}
 
 
-def test_a_recovered_node_dials_only_configured_nodes_newly_added_nodes_and_voters():
+def test_after_disaster_recovery_a_node_dials_only_voters_and_configured_or_newly_added_peers():
     table = {
         f"n{number}": FIRST._replace(node_id=f"n{number}", peer_address=f"127.0.0.1:910{number}", added_at=added_at)
         for number, added_at in ((1, 2), (2, 2), (4, 30), (5, 50))

@@ -80,7 +80,7 @@ async def test_a_submission_not_executed_by_the_timeout_is_reported_as_pending()
     assert fields(await node.wait("a", 1, 2, wait_s=0.0)) == [("a", 1, executed), ("a", 2, None)]
 
 
-async def test_an_evicted_report_raises_not_held_instead_of_showing_as_pending():
+async def test_waiting_for_an_evicted_report_raises_an_error_instead_of_returning_pending():
     node = Node(reports_kept=2)
     node.execute("a", 1)
     node.execute("a", 2, 3)
@@ -116,7 +116,7 @@ async def test_nonadjacent_commands_of_an_origin_in_an_entry_are_reported_togeth
     assert [report.execution for report in await waiting] == [executions[0], executions[2]]
 
 
-async def test_executions_without_a_submission_are_neither_reported_nor_kept():
+async def test_the_publisher_neither_reports_nor_keeps_results_that_no_submitted_command_caused():
     node = Node(reports_kept=2)
     waiting = node.wait("a", 1, 1)
     await asyncio.sleep(0)
@@ -155,7 +155,7 @@ def test_a_removed_listener_gets_no_more_reports():
     node.publisher.stop_listening("a", 4)
 
 
-def test_a_listener_gets_reports_without_executions_for_submissions_in_a_snapshot():
+def test_a_listener_gets_empty_reports_for_submissions_covered_by_an_installed_snapshot():
     node, told = Node(), []
     node.publisher.listen("a", 1, 3, told.extend)
     node.publisher.restored({"a": 2})

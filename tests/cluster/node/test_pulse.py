@@ -46,7 +46,7 @@ def looked_at():
     gc.enable()
 
 
-def test_the_pulse_timer_stops_when_idle_after_collecting_the_young_gc_generations(looked_at):
+def test_the_housekeeping_timer_runs_young_generation_gc_after_work_and_then_stops(looked_at):
     timers, beats = Timers(), []
     pulse = Pulse(lambda: beats.append(None), RegularLooks().look, timers.later)
     assert timers.waiting == []

@@ -287,7 +287,7 @@ class TestSnapshotWriter:
         assert not writer.is_busy
         assert store.indexes() == []
 
-    def test_a_child_that_finds_the_state_to_be_wrong_halts_the_node(
+    def test_an_invariant_violation_in_the_snapshot_process_raises_state_diverged_and_saves_no_snapshot(
         self, tmp_path: Path, capfd: pytest.CaptureFixture[str]
     ):
         def look() -> bytes:
@@ -363,7 +363,7 @@ class TestSnapshotWriter:
         assert SnapshotStore(disk, IDENTITY).latest() is None
         assert [name for name in disk.names() if name.startswith("snapshot")] == []
 
-    def test_an_abandoned_snapshot_gives_its_room_back(self, tmp_path: Path, monkeypatch):
+    def test_abandoning_a_snapshot_deletes_its_partial_file(self, tmp_path: Path, monkeypatch):
         disk = FileDisk(tmp_path)
         writer = snapshot_writer(SnapshotStore(disk, IDENTITY))
         assert not writer.abandon()

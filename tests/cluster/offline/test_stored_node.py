@@ -78,7 +78,7 @@ class TestEntries:
         assert (run.origin, run.first_sequence) == (ORIGIN, 2)
         assert run.commands == (order("a1"), CancelOrder("alice", None, "a1"))
 
-    def test_an_entry_as_json_holds_commands_as_they_were_sent(self, written):
+    def test_the_json_form_of_a_log_entry_shows_its_commands_with_their_submitted_fields(self, written):
         written.enter(ACME)
         index = written.enter(order("a1"), b"no command")
         with StoredNode.open(written.folder) as node:
@@ -197,7 +197,7 @@ class TestStates:
             "replayed_commands": 41,
         }
 
-    def test_a_list_of_voters_is_shown_and_kept_in_the_state(self, written):
+    def test_a_voter_list_entry_appears_in_log_listings_and_in_the_replayed_state(self, written):
         written.enter(ACME)
         written.append(encode_voters(("n1", "n2")))
         with StoredNode.open(written.folder) as node:

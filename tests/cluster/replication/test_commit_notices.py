@@ -88,7 +88,7 @@ def test_a_commit_notice_is_delayed_only_under_load_and_for_a_bounded_time():
     assert notices.take_due(peers, 15) == peers
 
 
-def test_a_new_peer_is_notified_early_only_if_its_client_is_waiting():
+def test_under_load_a_new_follower_gets_an_immediate_commit_notice_only_if_it_has_a_waiting_client():
     notices = CommitNotices(wait_s=2)
     notices.committed(0, now=10)
     notices.take_due((), 10)

@@ -59,12 +59,12 @@ def test_a_heartbeat_verifies_the_followers_log_only_up_to_its_previous_index():
 
 
 @pytest.mark.parametrize("previous", [(6, 2), (5, 3), (900, 3)])
-def test_a_new_leader_is_asked_for_the_last_committed_commands_in_one_round_trip(previous):
+def test_a_follower_asks_a_new_leader_to_resend_from_its_last_committed_command(previous):
     comparison = Comparison(log_of(entries("1- 1a 1b 2- 2c 2d"), committed=4), "n2", 3)
     assert comparison.review_append(previous, 4, ()) == Mismatch(3)
 
 
-def test_a_log_without_committed_commands_is_compared_from_its_commit_index_on():
+def test_a_follower_whose_committed_commands_are_compacted_asks_for_entries_after_its_commit_index():
     comparison = Comparison(log_of(entries("1a 1b 2- 2c"), committed=3, base=2), "n2", 3)
     assert comparison.review_append((4, 2), 4, ()) == Mismatch(4)
 

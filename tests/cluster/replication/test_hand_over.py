@@ -138,7 +138,7 @@ class TestSuccessor:
             ("the successor stands, and is gone from here", False, {"connected": (), "leader": None, "term": 5}),
         ],
     )
-    def test_the_end_of_a_transfer_depends_on_term_leader_connection_and_deadline(self, what, is_over, change):
+    def test_a_leadership_transfer_ends_on_a_new_leader_a_lost_successor_or_its_deadline(self, what, is_over, change):
         view = {"own_id": "n1", "term": 4, "leader": "n1", "connected": ("n2", "n3"), "now": 10.5} | change
         assert LeadershipTransfer("n2", 4, deadline=11.0).is_over(**view) == is_over
 
@@ -259,7 +259,7 @@ class TestLeadershipTransfer:
             assert len(recorder.of(TimeoutNow)) == 1
 
     @pytest.mark.parametrize(("member_count", "down"), [(3, 1), (5, 2)])
-    def test_where_only_a_bare_majority_runs_the_old_leader_votes_too(self, member_count, down):
+    def test_the_old_leader_votes_for_its_successor_when_only_a_bare_majority_is_running(self, member_count, down):
         with make_cluster(member_count=member_count) as cluster:
             old = cluster.settle()
             for node in cluster.others(old)[:down]:

@@ -126,7 +126,7 @@ class TestNextStep:
         )
 
     @given(st.data())
-    def test_each_step_keeps_a_majority_and_the_last_has_the_wanted_voters(self, data):
+    def test_each_membership_step_changes_one_voter_towards_the_target_and_keeps_a_working_majority(self, data):
         nodes = ids("12345")
         voters = tuple(sorted({"n1", *data.draw(st.sets(st.sampled_from(nodes)))}))
         wanted = {"n1", *data.draw(st.sets(st.sampled_from(nodes)))}

@@ -202,7 +202,7 @@ class TestCandidate:
             follower.hear("n3", VoteReply(term, granted=False, pre_vote=True))
             assert (follower.raft.term, follower.raft.due_at) == (term, follower.now + due_in_s)
 
-    def test_a_lost_leader_brings_the_election_forward_and_never_delays_it(self, follower):
+    def test_a_disconnect_from_the_leader_shortens_the_election_timeout_and_never_extends_it(self, follower):
         follower.raft.disconnected("n2")
         assert follower.raft.due_at == follower.now + 0.125
         follower.now += 0.0625
@@ -270,7 +270,7 @@ class TestVoter:
         leader.wait(0.125)
         assert leader.hear("n3", request) == [("n3", VoteReply(2, granted=True, pre_vote=True))]
 
-    def test_a_recovered_node_records_its_vote_in_the_current_term_for_the_leader(self):
+    def test_a_node_that_regains_voting_rights_records_a_vote_for_the_current_leader(self):
         member = Member(is_trusted=False).follow()
         assert member.hear("n3", VoteRequest(3, 3, 2, pre_vote=False, handed_over=True)) == []
         member.hear("n2", AppendEntries(2, 3, 2, 3, ((2, ENTRY),)))
@@ -278,7 +278,7 @@ class TestVoter:
         member.hear("n2", CommitNotice(2, 4))
         assert (member.raft.is_trusted, member.raft.has_founded, member.log.voted_for) == (True, False, "n2")
 
-    def test_voting_rights_gained_by_bootstrap_or_lost_by_a_stale_folder_are_persisted(self):
+    def test_voting_rights_are_persisted_when_gained_at_bootstrap_and_when_lost_for_an_outdated_log(self):
         member = Member(is_trusted=False, may_found=True)
         assert (member.raft.has_founded, member.raft.is_old_copy) == (False, False)
         member.wait()
@@ -302,7 +302,7 @@ class TestFollower:
         follower.agreed["n2"] = 2
         assert follower.hear("n2", heartbeat()) == [("n2", AppendReply(2, 3, 3, False, True))]
 
-    def test_a_follower_acknowledges_an_empty_log_once_the_term_is_durable(self):
+    def test_an_empty_follower_acknowledges_its_first_heartbeat_with_index_zero(self):
         assert Member().hear("n2", AppendEntries(2, 0, 0, 0, ())) == [("n2", acknowledgement(2, 0))]
 
     def test_an_empty_follower_rejects_an_append_with_a_previous_entry(self):
@@ -315,7 +315,7 @@ class TestFollower:
         follower.hear("n2", CommitNotice(2, 9))
         assert (follower.raft.leader, follower.log.commit_index) == ("n2", 3)
 
-    def test_a_malformed_cluster_id_keeps_the_whole_append_out(self, follower):
+    def test_an_append_with_a_malformed_cluster_id_entry_is_rejected_entirely(self, follower):
         with pytest.raises(ProtocolError):
             follower.raft.received("n2", AppendEntries(2, 3, 2, 2, ((2, ENTRY), (2, encode_cluster_id("a")[:1]))))
         assert follower.log.last_index == 3
@@ -387,7 +387,9 @@ class TestSnapshotsOfAFollower:
         assert follower.raft.lacks_space_bytes == lacks_space * len(BODY)
 
     @pytest.mark.parametrize(("peer", "message"), [("n3", heartbeat(3)), ("n2", snapshot())])
-    def test_a_lack_of_space_for_a_snapshot_is_cleared_by_a_new_leader_or_a_stored_chunk(self, follower, peer, message):
+    def test_a_follower_stops_reporting_lack_of_snapshot_space_after_a_new_leader_or_a_stored_chunk(
+        self, follower, peer, message
+    ):
         assert follower.raft.lacks_space_bytes == 0
         follower.disk.capacity_bytes = 0
         follower.raft.received("n2", snapshot())
@@ -514,7 +516,7 @@ class TestLeader:
         leader.wait(3, syncs=False)
         assert leader.raft.leads
 
-    def test_a_busy_leader_announces_a_commit_at_once_only_where_a_client_waits(self, leader):
+    def test_a_busy_leader_sends_immediate_commit_notices_only_to_followers_with_a_waiting_client(self, leader):
         for entered_at, notices in ((["n3"], [("n3", CommitNotice(1, 2))]), ([], [])):
             index = leader.raft.propose(b"entry", entered_at)
             leader.wait()
@@ -581,7 +583,7 @@ class TestLeader:
 
 class TestMajority:
     @pytest.mark.parametrize(("size", "needed"), [(2, 1), (3, 1), (4, 2), (5, 2)])
-    def test_a_leader_steps_down_when_the_last_answer_of_a_majority_is_too_old(self, size, needed):
+    def test_a_leader_steps_down_when_no_majority_has_replied_within_the_fallback_timeout(self, size, needed):
         peers = ("n2", "n3", "n4", "n5")[: size - 1]
         leader = Member(("n1", *peers), peers)
         leader.wait(TIMEOUT_S)
@@ -609,7 +611,7 @@ class TestMajority:
         leader.wait(1)
         assert (leader.raft.commit_index, leader.raft.due_at) == (2, inf)
 
-    def test_a_new_voter_counts_at_once_and_has_a_whole_timeout_to_answer(self):
+    def test_a_newly_added_voter_counts_towards_the_quorum_at_once_and_gets_a_full_timeout_to_reply(self):
         leader = Member(("n1",), ())
         leader.wait(TIMEOUT_S)
         leader.raft.propose_voters(("n1", "n2"))
@@ -618,7 +620,7 @@ class TestMajority:
         leader.wait(0.125)
         assert not leader.raft.leads
 
-    def test_the_last_voter_commits_the_removal_of_the_other_at_once(self):
+    def test_the_leader_of_two_voters_commits_its_followers_removal_without_an_acknowledgement(self):
         leader = Member(("n1", "n2"), ("n2",)).lead()
         leader.raft.propose_voters(("n1",))
         leader.wait()
@@ -676,7 +678,9 @@ class TestRoles:
         assert follower.raft.term == 2
 
     @pytest.mark.parametrize(("founders", "may_found"), [(VOTERS, False), (("n2", "n3"), True)])
-    def test_only_a_founder_with_permission_founds_a_cluster(self, founders, may_found):
+    def test_a_node_does_not_bootstrap_a_cluster_unless_it_is_an_initial_member_and_bootstrap_is_allowed(
+        self, founders, may_found
+    ):
         member = Member(founders, is_trusted=False, may_found=may_found)
         member.wait(TIMEOUT_S)
         assert not member.raft.has_founded
@@ -687,7 +691,7 @@ class TestRoles:
         leader.raft.reminded(2)
         assert (leader.raft.leads, leader.raft.resignation) == (False, "its folder is an old copy")
 
-    def test_an_acknowledgement_that_waits_for_the_disk_is_dropped_with_its_connection(self, follower):
+    def test_an_acknowledgement_waiting_for_fsync_is_dropped_when_the_leader_disconnects(self, follower):
         follower.hear("n2", AppendEntries(2, 3, 2, 2, ((2, ENTRY),)), syncs=False)
         follower.raft.disconnected("n2")
         assert follower.wait() == []
@@ -696,7 +700,9 @@ class TestRoles:
 @pytest.mark.parametrize(
     ("acknowledged", "keep_entries", "base"), [(9, 9, 7), (9, 1, 8), (7, 9, 7), (6, 1, 6), (1, 9, 5)]
 )
-def test_compaction_keeps_up_to_twice_the_bytes_for_a_follower_that_lags(leader, acknowledged, keep_entries, base):
+def test_log_compaction_retains_up_to_twice_its_byte_limit_for_a_lagging_follower(
+    leader, acknowledged, keep_entries, base
+):
     for _ in range(8):
         leader.raft.propose(b"entry")
     leader.hear("n2", acknowledgement(1, 9))

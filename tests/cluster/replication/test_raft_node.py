@@ -283,7 +283,7 @@ class TestReplication:
                 cluster.wait_applied(index)
                 assert cluster.scheduler.now - began_at < RaftSettings().heartbeat_s / 2
 
-    def test_an_entry_takes_three_messages_with_each_follower_and_is_acknowledged_once(self):
+    def test_replicating_an_entry_takes_one_append_one_ack_and_one_commit_notice_per_follower(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             recorder = Recorder(cluster)

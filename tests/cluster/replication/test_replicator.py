@@ -199,7 +199,7 @@ def test_a_full_window_sends_only_heartbeats_at_the_acknowledged_index(leader):
     assert leader.replicator.progress("n2").in_flight_bytes == 0
 
 
-def test_an_append_that_cannot_be_sent_is_tried_again_and_no_heartbeat_follows_it(leader):
+def test_an_append_that_fails_to_send_is_retried_without_an_extra_heartbeat(leader):
     leader.add()
     leader.is_connected = False
     assert leader.replicate() == [(10, 1)]
@@ -219,7 +219,7 @@ def test_the_leader_sends_a_new_probe_only_when_the_follower_rejects_the_latest_
     assert leader.replicate(after_s=0) == [(10, 2)]
 
 
-def test_a_late_acknowledgement_does_not_end_a_probe_and_an_impossible_one_is_ignored():
+def test_a_leader_keeps_probing_a_follower_after_a_stale_ack_or_an_ack_beyond_its_log():
     leader = Leader()
     leader.replicator.connected("n2")
     assert not leader.acknowledge(11)
@@ -247,7 +247,7 @@ def test_a_probe_without_an_answer_is_followed_by_heartbeats():
     assert leader.replicate() == [(0, 0)]
 
 
-def test_a_paused_follower_does_not_even_get_the_first_entry():
+def test_a_paused_follower_with_an_empty_log_gets_only_a_heartbeat():
     leader = Leader()
     leader.acknowledge(0)
     leader.replicator.paused.add("n2")

@@ -136,7 +136,9 @@ def test_origins_are_served_round_robin_after_a_partly_executed_entry():
     st.integers(1, 20),
     st.integers(1, 100),
 )
-def test_everything_is_packed_in_order_and_once_within_the_limits(offered, max_commands, max_bytes):
+def test_the_sequencer_packs_each_command_once_and_in_order_within_the_entry_size_limits(
+    offered, max_commands, max_bytes
+):
     intake = Intake("me")
     for origin, raws in offered.items():
         offer(intake, origin, *raws)
@@ -212,7 +214,7 @@ def test_a_backlog_that_exactly_fits_the_in_flight_limit_keeps_arrival_order():
     assert packed(leader(limits), piled_up(*"zzza")) == [["z", "z"], ["z", "a"]]
 
 
-def test_a_pause_without_submissions_keeps_round_robin_packing():
+def test_the_sequencer_stays_round_robin_after_a_pause_that_left_no_backlog():
     sequencer, intake = running()
     sequencer.has_paused = True
     assert sequencer.pack(intake, 0) == []
@@ -234,7 +236,7 @@ def test_pipelining_stops_for_two_entries_after_a_partly_executed_entry():
     assert sequencer.pack(intake, 1) == [RawRun("a", 3, (b"3",))]
 
 
-def test_throttling_after_a_partial_execution_ends_with_a_new_term_but_not_a_pause():
+def test_sequencer_throttling_after_a_partly_executed_entry_ends_with_a_new_term():
     sequencer, intake = leader(), piled_up(*"zaz")
     sequencer.was_cut(0)
     sequencer.restart_if_due({}, 0)
@@ -258,7 +260,7 @@ def test_an_unexecuted_command_is_repacked_after_a_partial_execution_and_in_a_ne
     assert packed(sequencer, intake) == [["a"]]
 
 
-def test_a_backlog_keeps_its_order_after_a_full_entry():
+def test_a_backlog_split_across_several_log_entries_keeps_its_arrival_order():
     assert packed(leader(SequencerLimits(max_entry_commands=2)), piled_up(*"zzaz")) == [[*"zz"], [*"az"]]
 
 
@@ -268,7 +270,7 @@ def test_an_idle_leader_does_not_search_the_intake():
     assert sequencer.pack(SimpleNamespace(taken=intake.taken), 0) == []
 
 
-def test_an_origins_single_commands_alternate_with_its_batches():
+def test_log_entries_alternate_between_a_nodes_single_commands_and_its_bulk_batches():
     sequencer, intake = running(max_entry_commands=1)
     for origin in ("a", "a-batch"):
         offer(intake, origin, b"1", b"2")

@@ -102,7 +102,7 @@ async def test_accept_is_retried_after_a_pause_when_resources_run_out(
     acceptor.close()
 
 
-async def test_a_connection_that_is_gone_already_does_not_hold_up_the_next(
+async def test_an_aborted_connection_does_not_block_accepting_the_next_connection(
     listener: PoorListener, taken: list[socket.socket]
 ):
     acceptor = Acceptor(listener, lambda connection, _: taken.append(connection))

@@ -66,7 +66,7 @@ def test_any_flipped_bit_is_found(payload: bytes, data: st.DataObject) -> None:
 
 
 @given(st.binary(max_size=2000))
-def test_garbage_gives_nothing_but_protocol_errors(garbage: bytes) -> None:
+def test_random_bytes_never_decode_as_a_frame_and_raise_only_protocol_errors(garbage: bytes) -> None:
     frames = decoder()
     frames.receive(garbage)
     with contextlib.suppress(ProtocolError):

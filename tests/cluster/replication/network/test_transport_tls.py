@@ -106,7 +106,7 @@ async def test_a_node_without_its_certificate_is_refused(
     assert any(part in first["reason"] for part in reason.split("|")), first
 
 
-async def test_a_node_that_the_log_does_not_name_needs_a_certificate_with_its_id(certificates: Path) -> None:
+async def test_an_unknown_peer_is_admitted_only_if_its_certificate_contains_its_node_id(certificates: Path) -> None:
     with capture_logs() as logs:
         async with contextlib.AsyncExitStack() as stack:
             n2, _ = await start_node(stack, "n2", "n1", 1, contexts(certificates, "n2"))
@@ -126,7 +126,7 @@ def removed_n1(names) -> str | None:
     return "n1" if "n1" in names else None
 
 
-async def test_the_certificate_of_a_removed_node_serves_no_other_id(certificates: Path) -> None:
+async def test_a_removed_nodes_certificate_is_refused_when_presented_under_another_node_id(certificates: Path) -> None:
     with capture_logs() as logs:
         async with contextlib.AsyncExitStack() as stack:
             n2, _ = await start_node(

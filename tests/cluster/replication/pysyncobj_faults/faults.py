@@ -89,7 +89,7 @@ FAULTS = (
         ("stock_storage.flipped_bit", "stock_storage.altered_dump"),
         (
             f"{_LOG}::test_any_flipped_bit_is_detected_as_damage_except_in_the_final_sync_mark",
-            "cluster/replication/storage/test_snapshot_store.py::test_every_single_flipped_bit_and_every_cut_is_refused",
+            "cluster/replication/storage/test_snapshot_store.py::test_a_snapshot_with_any_flipped_bit_or_truncation_is_reported_as_damaged",
             "system/test_bad_start.py::test_a_log_with_a_flipped_byte_before_its_end",
         ),
     ),

@@ -64,7 +64,7 @@ def test_every_fault_scenario_is_listed_once_in_the_fault_table_and_run_by_a_tes
 
 
 @pytest.mark.parametrize("fault", FAULTS, ids=lambda fault: f"{fault.row}-{fault.scenarios[0].partition('.')[2]}")
-def test_every_fault_has_tests_of_raftbook(fault):
+def test_every_pysyncobj_fault_in_the_table_names_existing_raftbook_tests(fault):
     assert fault.raftbook
     missing = [test_id for test_id in fault.raftbook if not has_test(test_id)]
     assert missing == [], "not there (any more); point to the tests that replaced them"

@@ -104,7 +104,7 @@ class TestStaleAcknowledgements:
 class TestCommitIndexPastTheLog:
     """Row 6: the log's tail is lost with the power, the commit index beyond it is not."""
 
-    def test_stock_pysyncobj_acknowledges_without_a_single_follower(self):
+    def test_stock_pysyncobj_acknowledges_and_then_loses_an_entry_that_no_follower_stored(self):
         outcome = run("stock_replication.commit_index_past_log")
         assert outcome["acknowledged"]
         assert not outcome["kept"]

@@ -45,7 +45,7 @@ def test_an_append_after_truncation_continues_at_the_new_end(disk):
     assert disk.read("a") == b"0123x"
 
 
-def test_a_renamed_file_replaces_the_other_and_is_appended_to_under_its_new_name(disk):
+def test_renaming_a_file_overwrites_the_target_and_appends_work_under_the_new_name(disk):
     for name in ("a", "b"):
         disk.create(name)
         disk.append(name, name.encode())

@@ -128,7 +128,7 @@ def test_power_loss_at_any_step_of_a_write_leaves_the_old_or_the_new_snapshot(se
 # Damage.
 
 
-def test_every_single_flipped_bit_and_every_cut_is_refused():
+def test_a_snapshot_with_any_flipped_bit_or_truncation_is_reported_as_damaged():
     disk = SimulatedDisk()
     write(SnapshotStore(disk, N1), 5)
     data = disk.contents()[FIVE]
@@ -149,7 +149,7 @@ def with_header(header: bytes) -> bytes:
 
 
 @pytest.mark.parametrize("header", [b"", *map(cbor2.dumps, (7, ["local-3", 5], ["local-3", 5, 2, "14", bytes(32)]))])
-def test_a_header_with_a_right_checksum_and_wrong_fields_is_damage(header):
+def test_a_snapshot_header_with_a_valid_checksum_but_invalid_fields_is_refused(header):
     disk = SimulatedDisk()
     disk.put(FIVE, with_header(header) + BODY)
     with pytest.raises(SnapshotError, match="its header is not valid"):

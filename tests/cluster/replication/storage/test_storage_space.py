@@ -20,7 +20,7 @@ MIB = 1 << 20
 MARGIN = 16 * MIB
 
 
-def test_a_disk_counts_as_full_below_the_free_space_margin_until_the_margin_is_exceeded_by_an_eighth():
+def test_a_disk_counts_as_full_below_the_free_space_threshold_and_recovers_an_eighth_above_it():
     space = FreeSpace("n1", MARGIN)
     assert space.has_space
     for free_bytes, changes, has_space in [
@@ -47,7 +47,7 @@ def test_a_node_with_an_incomplete_reserve_counts_as_full_despite_free_space():
     assert space.has_space
 
 
-def test_the_reserve_file_is_as_large_as_the_margin_up_to_a_bound():
+def test_the_reserve_file_size_equals_the_free_space_threshold_up_to_a_maximum():
     assert reserve_file_bytes(MIB) == MIB
     assert reserve_file_bytes(DEFAULT_MARGIN_BYTES) == MAX_RESERVE_FILE_BYTES
 
@@ -117,7 +117,7 @@ def test_on_a_low_disk_the_reserve_takes_at_most_half_of_the_free_space(free_byt
     assert keep_reserve(disk, MARGIN) == StorageFigures(free_bytes - taken_bytes, taken_bytes)
 
 
-def test_a_reserve_shortfall_smaller_than_a_step_is_refilled():
+def test_the_disk_reserve_is_refilled_even_if_only_100_bytes_are_missing():
     disk = SimulatedDisk()
     disk.reserve(MARGIN - 100)
     assert keep_reserve(disk, MARGIN).reserve_bytes == MARGIN

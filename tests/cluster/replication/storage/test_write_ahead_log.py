@@ -305,7 +305,7 @@ def test_any_flipped_bit_is_detected_as_damage_except_in_the_final_sync_mark():
         *((5, [0, None, False, b"", 0, 0]), (5, [0, 7, False, 0, 0, 0]), (5, [0, None, 1, 0, 0, 0]), (6, [[1, "1"]])),
     ],
 )
-def test_a_header_with_a_right_checksum_and_wrong_fields_is_damage(place, wrong):
+def test_a_segment_header_with_a_valid_checksum_but_invalid_fields_is_refused(place, wrong):
     fields = [1, *N1, 1, False, [1, None, False, 0, 0, 0], []]
     fields[place] = wrong
     header = cbor2.dumps(fields)
@@ -416,7 +416,7 @@ def test_truncating_the_last_segment_anywhere_recovers_an_earlier_state():
     assert refused == list(range(len(refused)))
 
 
-def test_an_earlier_segment_cut_anywhere_is_damage():
+def test_truncating_an_older_log_segment_at_any_byte_is_reported_as_damage():
     disk, _ = small_log()
     name = log_names(disk)[1]
     data = disk.contents()[name]
@@ -435,7 +435,7 @@ def test_a_missing_segment_is_damage(missing):
         WriteAheadLog.open(disk, N1)
 
 
-def test_segments_that_changed_places_are_damage():
+def test_a_log_with_two_swapped_segment_files_is_refused_as_damaged():
     disk, _ = small_log()
     first, second, *_ = log_names(disk)
     contents = disk.contents()
@@ -610,7 +610,7 @@ def test_many_truncations_do_not_make_the_files_grow_without_bound():
     assert reopen(disk).entries == entries(*range(1, 11)) + entries(11, term=400)
 
 
-def test_a_log_without_truncations_is_never_written_anew():
+def test_appends_without_truncation_never_cause_a_rewrite_of_the_log_files():
     disk = SimulatedDisk()
     log, _ = WriteAheadLog.open(disk, N1, segment_size_bytes=300)
     for index in range(1, 200):
