@@ -87,7 +87,7 @@ def test_scripted_feed_messages_give_the_expected_account_views_and_leave_earlie
     assert [shown(*one) for one in views] == expected
 
 
-def test_reads_confirm_the_account_state_only_if_the_orders_match_and_no_fill_is_newer():
+def test_cached_account_state_counts_as_current_only_if_fetched_orders_match_and_no_fetched_fill_is_newer():
     state, orders = AccountState("amy", 0), [{"order_id": 1}]
     state.reset(10, orders, [])
     state.confirm(20, [], [])

@@ -74,13 +74,13 @@ class TestRequests:
         assert request.may_be_dropped == may_be_dropped
 
     @pytest.mark.parametrize("mode", [CALL, PIPELINE])
-    def test_a_report_poll_at_an_instance_waits_less_than_a_submit(self, mode):
+    def test_polling_an_instance_for_a_report_uses_a_shorter_timeout_than_submitting(self, mode):
         world = after(mode, [report("pending")], documents=[REPLACE], has_stamps=False, urls="a")
         world.nodes.learn([])
         assert (world.sender.attempt_s, next_request(world).wait_s) == (6, 2)
 
     @pytest.mark.parametrize("mode", Mode)
-    def test_only_a_pipeline_overlaps_requests_and_renews_deadlines(self, mode):
+    def test_only_pipeline_mode_sends_concurrent_requests_and_renews_command_deadlines(self, mode):
         sender = after(mode, documents=[NEW, NEW], batch=1).sender
         assert (sender.next_post().leaves_by is not None) == (mode is PIPELINE)
         assert (sender.next_post() is not None) == (mode is PIPELINE)
@@ -91,11 +91,13 @@ class TestRequests:
         assert len(next_request(after(CALL, documents=documents)).commands) == size
 
     @pytest.mark.parametrize(("mode", "needed_s"), [(CALL, 3600), (PIPELINE, 16), (ONCE, 16)])
-    def test_the_first_stamps_expiry_covers_later_commands_deadlines_only_in_a_batch_call(self, mode, needed_s):
+    def test_only_a_batch_call_keeps_its_first_sequence_stamp_valid_until_its_latest_command_deadline(
+        self, mode, needed_s
+    ):
         world = after(mode, 10, documents=[NEW, {**NEW, "not_after": 3600 * SECOND}])
         assert next_request(world).commands[0].stamp.until == needed_s * SECOND + 2 * MARGIN_NS
 
-    def test_a_command_that_was_not_sent_before_a_failure_still_gets_its_stamp(self):
+    def test_a_command_first_sent_after_a_failover_gets_the_next_sequence_number(self):
         assert after(CALL, LOST, "accepted", documents=[NEW, NEW], batch=1).step("accepted") == ("b", [(2, 0)])
 
     def test_the_sender_polls_the_reports_of_one_batch_at_a_time(self):
@@ -110,7 +112,9 @@ class TestRequests:
         assert sender.next_follow() is None
 
     @pytest.mark.parametrize(("answers", "move"), [([], "post b"), (["pending"], "ask a")])
-    def test_the_sender_follows_a_node_switch_only_while_no_command_is_in_flight(self, answers, move):
+    def test_the_sender_moves_to_the_clients_new_node_only_if_no_command_is_pending_at_the_old_node(
+        self, answers, move
+    ):
         world = after(PIPELINE, *answers)
         world.nodes.move_on("a")
         assert next_move(world) == move
@@ -188,12 +192,12 @@ class TestFailures:
     def test_a_report_resets_the_timeout_of_a_pipeline_but_not_of_other_calls(self, mode, move):
         assert next_move(after(mode, DOWN, 5, "accepted", 5, DOWN, documents=[NEW, NEW], batch=1)) == move
 
-    def test_submit_once_returns_a_pending_report(self):
+    def test_a_single_attempt_submit_returns_a_pending_report_instead_of_retrying(self):
         (command,) = after(ONCE, "pending").commands
         assert (command.report, command.error, command.document) == (report("pending"), None, NEW)
 
     @pytest.mark.parametrize(("urls", "move"), [("a", "ask a"), ("ab", "post b")])
-    def test_without_stamps_a_pending_command_is_repeated_only_at_another_node(self, urls, move):
+    def test_a_pending_command_without_a_sequence_number_is_resent_to_another_node_or_else_polled(self, urls, move):
         assert next_move(after(CALL, "pending", has_stamps=False, urls=urls)) == move
 
     @pytest.mark.parametrize(
@@ -214,7 +218,7 @@ class TestFailures:
         world.sender.heard(old, FORBIDDEN)
         assert world.sender.failure is None
 
-    def test_a_late_error_of_the_old_node_does_not_blame_the_new_node(self):
+    def test_a_late_error_from_the_previous_node_causes_no_second_failover(self):
         world = after(PIPELINE, "pending", documents=[NEW, NEW], batch=1)
         post, follow = world.sender.next_post(), world.sender.next_follow()
         world.sender.heard(follow, DOWN)
@@ -235,7 +239,9 @@ class TestTimeLimits:
             (CALL, [BUSY], 5),
         ],
     )
-    def test_a_pipeline_renews_a_deadline_after_a_wait_if_no_node_has_the_command(self, mode, answers, limit_s):
+    def test_a_pipeline_extends_a_commands_deadline_after_a_busy_refusal_unless_it_may_have_been_received(
+        self, mode, answers, limit_s
+    ):
         assert next_request(after(mode, *answers)).commands[0].document["not_after"] == limit_s * SECOND
 
     @pytest.mark.parametrize("before", [[], [HELD_UP, BUSY]])
@@ -244,7 +250,7 @@ class TestTimeLimits:
 
 
 class TestWaitForEarlierCommands:
-    def test_the_wait_for_earlier_commands_lasts_one_attempt_except_in_submit_once(self):
+    def test_a_send_waits_2_s_for_earlier_pending_commands_or_10_s_in_single_attempt_mode(self):
         assert [after(mode).sender.hold_s for mode in (CALL, PIPELINE, ONCE)] == [2, 2, 10]
 
     @pytest.mark.parametrize(
@@ -260,7 +266,7 @@ class TestWaitForEarlierCommands:
             (CALL, 2, FORBIDDEN, True, FORBIDDEN),
         ],
     )
-    def test_the_outcome_of_waiting_for_earlier_commands_decides_the_next_action(
+    def test_the_result_of_waiting_for_earlier_commands_decides_between_sending_failover_and_giving_up(
         self, mode, waited_s, outcome, has_majority, move
     ):
         world = after(mode, waited_s)
@@ -277,7 +283,7 @@ class TestWaitForEarlierCommands:
         sender.was_held(DOWN, has_majority=True)
         assert sender.leaving is sender.failure is DOWN
 
-    def test_waiting_for_earlier_commands_starts_the_pipeline_timeout_and_extends_deadlines(self):
+    def test_the_pipeline_timeout_and_default_deadlines_start_after_the_wait_for_earlier_pending_commands(self):
         world = after(PIPELINE)
         world.sender.was_held(True, has_majority=True)
         assert next_request(world).patience_s == 16

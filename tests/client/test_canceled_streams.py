@@ -104,7 +104,7 @@ async def test_closing_a_websocket_does_not_hang_if_the_node_stops_reading(clien
     nodes.link.heal()
 
 
-async def test_a_canceled_read_does_not_lose_the_refusal_of_a_feed(client):
+async def test_a_feed_still_raises_its_subscription_error_after_a_read_was_canceled(client):
     await client.cluster()
     for turns in itertools.count():
         feed = client.feed("book", "NONE")

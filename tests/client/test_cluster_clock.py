@@ -78,7 +78,7 @@ def test_a_slow_response_does_not_set_the_clients_clock_back():
     assert 71 * S <= clock.now_ns() < 76 * S
 
 
-def test_a_signature_that_expired_in_transit_is_renewed_with_the_same_clock():
+def test_a_request_whose_signature_expired_in_transit_is_signed_again_without_switching_clocks():
     authenticator = Authenticator(format_key(STRANGER))
     headers = {NODE_HEADER: "n1.1", LOG_TIME_HEADER: str(time.time_ns() - 6 * S)}
     for attempt in range(2):
@@ -86,7 +86,7 @@ def test_a_signature_that_expired_in_transit_is_renewed_with_the_same_clock():
         assert authenticator.signing("a") == Signing("n1.1", by_cluster_clock=False)
 
 
-def test_the_clock_advances_from_the_last_answer_and_never_lags_log_time():
+def test_the_clients_estimate_of_cluster_time_never_falls_behind_a_log_timestamp_it_has_seen():
     clock = ClusterClock()
     clock.heard({LOG_TIME_HEADER: str(100 * S)})
     assert 100 * S <= clock.now_ns() < 105 * S
@@ -105,7 +105,9 @@ def still_clocks(monkeypatch):
 
 @pytest.mark.usefixtures("still_clocks")
 @pytest.mark.parametrize(("told_s", "took_s", "now_s"), [(98, 1, 98), (98, 1.5, 99.5), (98, 5, 100), (200, 5, 200)])
-def test_after_a_slow_first_answer_the_local_clock_is_used_within_plausible_bounds(told_s, took_s, now_s):
+def test_after_a_slow_first_response_cluster_time_is_the_local_clock_clamped_to_the_round_trip_window(
+    told_s, took_s, now_s
+):
     authenticator = Authenticator(None)
     assert not authenticator.refused("a", {LOG_TIME_HEADER: str(told_s * S)}, None, took_s)
     assert authenticator.clock.now_ns() == now_s * S
@@ -143,7 +145,7 @@ def test_a_refused_signature_is_retried_with_the_local_or_the_cluster_clock_as_e
 
 
 @pytest.mark.usefixtures("still_clocks")
-def test_a_response_without_a_measured_delay_sets_the_clients_clock_to_its_exact_log_time():
+def test_the_client_adopts_a_responses_timestamp_unchanged_if_no_round_trip_time_was_measured():
     authenticator = Authenticator(format_key(STRANGER))
     ways = (
         authenticator.clock.heard,

@@ -50,7 +50,7 @@ class TestNodes:
         problem = ProblemError(status, "some_code", "detail")
         assert (another_may_serve(problem), may_have_been_taken(problem)) == (elsewhere, taken)
 
-    def test_a_not_held_error_means_that_the_command_may_have_run(self):
+    def test_a_404_for_an_evicted_report_means_that_the_command_may_have_executed(self):
         assert may_have_been_taken(ProblemError(404, "not_held", "detail"))
         assert not may_have_been_taken(ProblemError(404, "unknown_symbol", "detail"))
 

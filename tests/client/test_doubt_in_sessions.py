@@ -257,7 +257,9 @@ async def test_a_command_fails_with_421_at_a_node_of_another_cluster():
         (True, True, OutcomeUnknownError, "no answer in time"),
     ],
 )
-async def test_an_instance_passes_on_a_rate_limit_unless_the_command_is_in_doubt(is_forwarded, was_taken, kind, text):
+async def test_a_rate_limited_forwarded_command_fails_with_429_unless_it_may_have_executed(
+    is_forwarded, was_taken, kind, text
+):
     async with (venue := Venue()).session() as session:
         answer = session.send(Forwarded(new("a"), None) if is_forwarded else new("a"), wait_s=1)
         if was_taken:
@@ -434,7 +436,7 @@ class TestAfterPendingCommands:
 
 
 class TestLines:
-    async def test_binary_and_json_requests_both_carry_the_wait_and_the_stamp(self):
+    async def test_binary_and_json_requests_both_carry_the_wait_timeout_and_the_sequence_stamp(self):
         line, raw = Line(socket := Socket(), print), order_bytes(new("a"))
         await line.send([(1, "a", 1.2341, raw, STAMP), (2, "b", 1.2341, {}, STAMP)])
         assert socket.sent == [
@@ -442,7 +444,7 @@ class TestLines:
             {"request_id": 2, "wait_s": 1.234, "stamp": "1.2.1.9"},
         ]
 
-    async def test_only_its_own_report_or_error_answers_a_command(self):
+    async def test_stray_websocket_messages_do_not_complete_a_waiting_command(self):
         strays = [{"request_id": 1}, {"request_id": 1, "report": {}}, {"request_id": 9, "type": "error"}, {}]
         socket, answers = Connection(*strays, {"request_id": [1]}, {**problem(401), "type": "error"}), {}
         await (line := Line(socket, answers.__setitem__)).send([(1, "a", 1, {}, None)])
@@ -480,11 +482,11 @@ class TestLines:
         yield submit
         await lines.close()
 
-    async def test_an_instance_gets_only_orders_that_are_safe_to_resend(self, submit):
+    async def test_an_order_uses_an_instances_websocket_only_with_a_sequence_number_and_a_nonzero_timeout(self, submit):
         assert await submit(accepted()) == accepted()
         assert (await submit(accepted(), stamp=None), await submit(accepted(), wait_s=0)) == (None, None)
 
-    async def test_only_a_plain_400_on_the_websocket_falls_back_to_http(self, submit):
+    async def test_an_order_falls_back_from_websocket_to_http_only_after_a_generic_400_error(self, submit):
         assert await submit(problem(400)) is None
         for answer in (problem(503), problem(429), problem(400, "stamp_refused"), problem(500)):
             with pytest.raises(LostAnswerError if answer["status"] == 500 else ProblemError):

@@ -205,7 +205,7 @@ async def test_a_session_reconnects_after_a_transient_refusal(refusal):
         assert (await session.send({"op": "new", "client_order_id": "a"}))["status"] == "accepted"
 
 
-async def test_a_command_that_a_busy_node_refused_is_sent_once_after_a_lost_connection():
+async def test_a_command_refused_as_busy_is_resent_only_once_if_the_connection_also_drops():
     busy = {"request_id": 1, "error": {"code": "busy", "detail": "later"}}
     first, second = Connection(busy, StreamEndedError("gone")), Connection()
     async with Session(ScriptedStreams(first, second)) as session:

@@ -48,7 +48,7 @@ async def test_node_urls_may_be_separate_arguments_a_list_or_comma_separated(nod
         assert client.url == nodes.second
 
 
-async def test_reads_and_orders_go_on_at_the_next_node_and_stay_there(client, nodes):
+async def test_the_client_fails_over_for_reads_and_orders_and_does_not_fail_back(client, nodes):
     await client.submit(new("a1"))
     nodes.kill_first()
 
@@ -143,7 +143,7 @@ async def test_the_refusal_is_raised_if_all_nodes_refuse(lagging_and_ready):
 # ---------------------------------------------------------------- answers that are lost
 
 
-async def test_an_order_whose_node_does_not_execute_it_is_executed_once_by_another(lagging_and_ready):
+async def test_an_order_stuck_at_a_partitioned_node_is_resent_to_another_node_and_executes_once(lagging_and_ready):
     client, first, second = lagging_and_ready
     first.disconnect("n1")
 
@@ -312,7 +312,7 @@ async def test_a_node_of_another_cluster_gets_no_orders(client, nodes):
             assert await newcomer.instruments() == []
 
 
-async def test_a_consumer_that_blocks_the_loop_lets_no_command_expire(client, nodes):
+async def test_pipelined_commands_do_not_expire_when_the_report_consumer_blocks_the_event_loop(client, nodes):
     async for _, report in client.pipeline(numbered(40), window=10, batch=5):
         assert report["status"] == "accepted"
         nodes.service.pass_time(2 * 10**9)

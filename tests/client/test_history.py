@@ -45,7 +45,7 @@ async def test_candles_aggregate_trades_and_respect_the_time_range(traded):
     assert await traded.fills(from_time=date.max) == [] != await traded.fills(to_time=date.max)
 
 
-async def test_answers_are_plain_values_and_show_as_tables(traded):
+async def test_query_results_are_json_serializable_and_render_as_html_tables(traded):
     await traded.submit({"op": "new", **order("a9", price="99.00")})
     orders = await traded.orders()
     assert type(orders) is Table

@@ -35,7 +35,7 @@ class Interrupted(LoopThread):
 
 
 @pytest.mark.parametrize("moment", range(4), ids=["before open", "after open", "before close", "after close"])
-def test_ctrl_c_at_the_edge_of_a_with_block_closes_an_opened_resource_once(moment):
+def test_ctrl_c_while_entering_or_leaving_a_with_block_closes_an_opened_resource_exactly_once(moment):
     runner, resource = Interrupted(moment), Resource()
     with pytest.raises(KeyboardInterrupt), Blocking(runner, resource):
         pass

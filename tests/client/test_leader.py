@@ -102,7 +102,7 @@ async def test_the_first_order_goes_to_the_leader_without_another_round_trip(ven
     assert took_s == pytest.approx(alone_s, abs=ROUND_TRIP_S / 10)
 
 
-async def test_every_way_of_sending_goes_to_the_leader(venue):
+async def test_orders_go_to_the_leader_whether_sent_by_submit_session_or_pipeline(venue):
     (once,) = await venue.client().submit_once([new("b1")], wait_s=1)
     async with venue.client().session() as session:
         in_session = await session.submit(new("b2"))
@@ -231,7 +231,9 @@ async def test_the_client_does_not_switch_to_the_leader_while_a_command_may_be_i
 @pytest.mark.sweep
 @pytest.mark.parametrize("count", [0, 1])
 @pytest.mark.parametrize("way", ["session", "pipeline"])
-async def test_after_an_unknown_outcome_the_client_switches_to_the_leader_only_after_a_report(venue, way, count):
+async def test_after_an_unknown_outcome_the_client_moves_to_a_new_leader_only_once_a_later_command_is_answered(
+    venue, way, count
+):
     client = venue.client()
     await client.book("ACME")
     leader = venue.depose("n1")
@@ -283,7 +285,7 @@ async def test_the_client_does_not_leave_an_instance_for_the_leader(venue):
     assert taker_of(await client.submit(new("a1"))) == "n2"
 
 
-async def test_an_earlier_report_allows_no_node_switch_while_a_later_command_is_in_doubt(venue):
+async def test_the_client_does_not_move_to_a_new_leader_while_its_latest_command_is_in_doubt(venue):
     client = venue.client()
     await client.book("ACME")
     venue.depose("n1")

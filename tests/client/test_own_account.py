@@ -205,7 +205,7 @@ async def test_a_keys_account_is_looked_up_lazily_once_and_commands_keep_their_o
         assert paths == ["/v1/key"]
 
 
-async def test_a_session_keeps_its_connection_while_it_cannot_learn_the_account():
+async def test_a_session_stays_connected_while_the_lookup_of_its_api_keys_account_fails():
     async with locked_node() as (url, _), RaftbookClient(url, api_key=KEY) as client:
         delay_reads(client, failures=3)
         async with client.session() as session:

@@ -91,7 +91,7 @@ async def test_a_refused_login_starts_the_backoff_even_if_its_caller_was_cancele
     assert len(proxy.logins) == 1
 
 
-async def test_a_node_that_is_down_does_not_keep_the_client_from_the_others(proxy):
+async def test_hung_proxy_tunnels_to_one_node_do_not_block_connecting_to_another_node(proxy):
     proxy.status = 200
     hanging = asyncio.gather(*(proxy.dial("down") for _ in range(10)))
 

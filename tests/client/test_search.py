@@ -93,7 +93,7 @@ async def test_a_session_reconnects_as_soon_as_its_proxy_recovers(outside, outag
 
 
 @pytest.mark.parametrize("call", [lambda client: client.submit(new("a1")), lambda client: client.book("ACME")])
-async def test_a_call_returns_to_its_proxy_without_waiting_for_silent_addresses(outside, call):
+async def test_a_call_retries_its_recovered_proxy_without_waiting_for_unresponsive_node_addresses(outside, call):
     proxy, _ = outside
     async with RaftbookClient(proxy.url) as client:
         await client.cluster()
@@ -104,7 +104,7 @@ async def test_a_call_returns_to_its_proxy_without_waiting_for_silent_addresses(
         assert client.url == proxy.url
 
 
-async def test_a_client_gets_around_a_dead_proxy_and_only_probes_reach_the_silent_nodes(venue):
+async def test_a_client_bypasses_a_dead_proxy_and_sends_only_health_checks_to_unresponsive_nodes(venue):
     proxy, (*silent, working) = venue
     async with RaftbookClient(proxy.url) as client:
         await client.cluster()
@@ -161,7 +161,7 @@ async def test_a_slow_address_gets_the_whole_timeout_if_no_other_works(outside, 
             await call(client)
 
 
-async def test_a_first_read_is_repeated_when_the_proxy_has_left_a_hanging_node(outside):
+async def test_a_clients_first_request_is_retried_when_the_proxy_drops_its_hung_connection(outside):
     proxy, _ = outside
     proxy.link.hang()
     asyncio.get_running_loop().call_later(5, proxy.break_connections)
@@ -181,7 +181,7 @@ async def test_on_failover_a_random_share_of_clients_skips_a_slow_node(venue, mo
         assert session.url == own[place].url
 
 
-async def test_a_stream_waits_at_the_last_node_if_all_have_slow_handshakes(venue):
+async def test_a_websocket_still_connects_if_every_node_has_a_slow_handshake(venue):
     for address in venue[1]:
         address.delays_s["/v1/stream"] = 4
     async with RaftbookClient(venue[1][0].url) as client:
@@ -210,7 +210,7 @@ async def test_a_slow_node_gets_another_try_if_the_others_are_down(venue):
 
 
 @pytest.mark.parametrize("call", [read, connect])
-async def test_a_hanging_node_is_left_after_three_seconds_whatever_the_timeout(venue, call):
+async def test_the_client_fails_over_from_a_hung_node_after_three_seconds_despite_a_longer_timeout(venue, call):
     _, (hanging, *_) = venue
     async with RaftbookClient(hanging.url, api_key=format_key(KEY), timeout_s=30) as client:
         await client.cluster()
@@ -248,7 +248,7 @@ async def test_a_proxy_error_page_is_retried_by_open_streams_and_fails_new_strea
 
 
 @pytest.mark.parametrize("readers", [1, 2])
-async def test_a_client_that_keeps_reading_leaves_a_node_that_stays_cut_off(venue, readers):
+async def test_a_polling_client_fails_over_from_a_stale_node_once_another_node_is_current(venue, readers):
     async def poll(seconds):
         for _ in range(round(seconds)):
             await asyncio.gather(asyncio.sleep(1), *(client.book("ACME") for _ in range(readers)))

@@ -61,7 +61,7 @@ def test_a_blocking_feed_and_local_book_receive_updates(served):
         assert list(feed) == []
 
 
-def test_send_waits_for_the_loop_thread_for_a_single_command_but_not_in_a_burst(served, monkeypatch):
+def test_a_blocking_send_waits_for_the_event_loop_thread_except_during_a_burst(served, monkeypatch):
     with raftbook.connect(served.first) as client, client.session() as session:
         waits, call = [], session._runner.call
         monkeypatch.setattr(session._runner, "call", lambda function: waits.append(1) or call(function))

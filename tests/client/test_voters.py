@@ -84,7 +84,7 @@ async def test_signatures_reach_a_majority_despite_one_faulty_node_of_three(clus
     assert asyncio.get_running_loop().time() - began_at < 1
 
 
-async def test_a_wrong_signature_in_the_name_of_another_voter_spoils_only_its_own_answer(cluster):
+async def test_a_signature_forged_by_one_node_does_not_invalidate_the_real_voters_signature(cluster):
     trusted = await cluster.client().voters()
     forged = cluster.nodes["n2"].signer.sign("other\n")._replace(text=Note.parse(trusted).text)
     cluster.instead["n1"][PATH] = PlainTextResponse(forged.format())
@@ -108,7 +108,7 @@ async def test_a_forged_voter_list_is_not_adopted_while_a_node_still_serves_the_
         await cluster.client().voters(trusted)
 
 
-async def test_one_node_under_two_urls_is_no_majority(cluster):
+async def test_a_node_reachable_under_two_urls_counts_once_towards_a_signature_quorum(cluster):
     trusted = await cluster.client().voters()
     await cluster.stop("n3")
     cluster.leader.disconnect("n2")
@@ -126,7 +126,7 @@ async def test_a_single_answer_with_a_majority_of_signatures_is_enough(cluster):
     assert await cluster.client().voters(trusted) == trusted
 
 
-async def test_a_signature_request_is_definitely_refused_only_if_a_majority_refuses(cluster):
+async def test_a_signature_request_raises_the_nodes_refusal_only_if_a_majority_of_voters_refuses(cluster):
     trusted = await cluster.client().voters()
     await cluster.stop("n3")
     cluster.leader.disconnect("n2")
@@ -139,7 +139,7 @@ async def test_a_signature_request_is_definitely_refused_only_if_a_majority_refu
     assert refusal.value.code == "not_held"
 
 
-async def test_without_handovers_a_newer_voter_list_is_trusted_if_most_known_keys_signed_it(cluster):
+async def test_a_newer_voter_list_without_a_signature_chain_is_trusted_if_most_known_voters_signed_it(cluster):
     client = cluster.client()
     trusted = await client.voters()
     give_new_keys(cluster, "n3")

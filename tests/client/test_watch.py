@@ -75,7 +75,9 @@ async def test_a_fresh_view_includes_an_order_reported_while_the_feed_was_down(m
 
 
 @pytest.mark.parametrize("ending", ["error", "cancel", "session"])
-async def test_views_stay_stale_until_a_command_without_a_report_is_settled(me, nodes, ending):
+async def test_account_views_stay_stale_until_the_deadline_of_a_command_with_unknown_outcome_has_passed(
+    me, nodes, ending
+):
     async with aclosing(me.watch(wait_s=0.1)) as views, me.session() as session:
         await current(views)
         nodes.service.stall()
@@ -90,7 +92,7 @@ async def test_views_stay_stale_until_a_command_without_a_report_is_settled(me, 
         assert len((await current(views)).orders) == 1
 
 
-async def test_a_new_watch_fences_a_lost_command_with_its_cancel_after(me, nodes):
+async def test_a_watch_that_arms_the_dead_mans_switch_stops_an_earlier_lost_order_from_executing(me, nodes):
     await me.cluster()
     nodes.link.hang()
     with pytest.raises(OutcomeUnknownError):
@@ -104,7 +106,7 @@ async def test_a_new_watch_fences_a_lost_command_with_its_cancel_after(me, nodes
     assert await me.orders() == []
 
 
-def test_an_unknown_outcome_is_settled_only_by_a_later_stamp_or_its_deadline():
+def test_a_command_stays_in_doubt_until_a_higher_sequence_number_executes_or_its_deadline_passes():
     outcomes = Outcomes()
     outcomes.doubt(Stamp(1, 5, 0, 0), 100)
     outcomes.fence(Stamp(1, 4, 0, 0), 10)
@@ -119,7 +121,7 @@ def test_an_unknown_outcome_is_settled_only_by_a_later_stamp_or_its_deadline():
 
 
 @pytest.mark.parametrize("has_doubt", [False, True])
-def test_cancel_after_keeps_orders_while_the_watch_runs_and_cancels_them_if_it_hangs(exchange, has_doubt):
+def test_the_dead_mans_switch_cancels_orders_only_when_the_program_stops_reading_its_watch(exchange, has_doubt):
     exchange.submit(BID)
     if has_doubt:
         exchange._original._http.outcomes.doubt(None, 2**62)
@@ -129,7 +131,7 @@ def test_cancel_after_keeps_orders_while_the_watch_runs_and_cancels_them_if_it_h
     assert exchange.orders() == []
 
 
-async def test_a_view_is_stale_until_cancel_after_is_accepted(me, nodes):
+async def test_an_account_view_is_stale_while_the_dead_mans_switch_is_unconfirmed(me, nodes):
     nodes.service.stall()
     async with aclosing(me.watch(cancel_after_s=20)) as views:
         assert (await anext(views)).is_stale
@@ -155,7 +157,7 @@ async def test_a_watch_waits_a_minute_for_a_history_gap_to_be_filled_and_then_fa
     assert now() - began >= HISTORY_WAIT_S
 
 
-async def test_a_watch_survives_a_node_snapshot_after_its_first_fills_were_pruned(me, nodes):
+async def test_an_account_watch_keeps_its_net_position_across_history_pruning_and_a_snapshot_restore(me, nodes):
     async with aclosing(me.watch(from_sequence=0)) as views:
         await trade(me)
         await current(views)

@@ -121,7 +121,7 @@ def cut(exchange):
 
 @pytest.mark.wide
 @pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 9))])
-def test_views_equal_the_reads_of_orders_and_fills(seed):
+def test_streamed_account_views_match_queried_orders_and_fills_under_random_trading_and_disconnects(seed):
     dice, earlier, trade_ids, orders, fills, busts = Dice(seed), [], [0], [], [], []
 
     def submit(size):
