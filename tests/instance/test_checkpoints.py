@@ -56,7 +56,9 @@ def forge_checkpoints(monkeypatch, node, forge):
 
 @pytest.mark.wide
 @pytest.mark.parametrize("has_one_address", [False, True])
-async def test_a_node_gets_at_most_7_requests_in_20_s_and_each_voter_signs_two_nonces(venue, has_one_address):
+async def test_an_auditing_instance_sends_each_node_at_most_7_requests_and_2_nonce_challenges_in_20_s(
+    venue, has_one_address
+):
     if has_one_address:
         hide_others(venue)
     instance = await venue.instance()
@@ -96,7 +98,9 @@ async def test_an_instance_leaves_a_node_that_withholds_checkpoints_and_keeps_co
 
 
 @pytest.mark.wide
-async def test_a_false_log_time_does_not_hide_increasingly_late_checkpoints(venue, monkeypatch):
+async def test_an_instance_polls_all_voters_when_checkpoints_arrive_ever_later_even_if_cluster_time_is_forged(
+    venue, monkeypatch
+):
     await venue.instance()
     monkeypatch.setattr(RaftbookClient, "log_time_now", 0)
     tell, sending = CheckpointWatch._tell, []
@@ -135,7 +139,9 @@ async def test_failover_backs_off_if_no_node_sends_checkpoints(venue, monkeypatc
 
 
 @pytest.mark.wide
-async def test_a_withheld_tape_is_detected_promptly_despite_a_replayed_checkpoint(venue, monkeypatch):
+async def test_an_instance_fails_over_from_a_node_that_withholds_market_data_and_replays_an_old_checkpoint(
+    venue, monkeypatch
+):
     instance = await venue.instance()
     liar = instance.source
     forge_checkpoints(monkeypatch, venue.nodes[liar], FORGERIES["the same"])

@@ -88,7 +88,7 @@ async def test_without_stamps_an_order_succeeds_on_the_first_try_after_a_node_fa
 
 
 @pytest.mark.usefixtures("without_stamps")
-async def test_a_session_keeps_its_reports_while_the_whole_venue_pauses(venue, client):
+async def test_a_session_gets_the_original_reports_of_commands_sent_while_all_nodes_hang(venue, client):
     venue.enter("bob sell 5 ACME @ 100 id=ask")
     async with client.session() as session:
         await session.submit(new("rests", price="90"))
@@ -144,7 +144,7 @@ async def test_an_invalid_command_in_a_session_is_an_error_and_holds_up_no_other
 
 
 @pytest.mark.wide
-async def test_a_later_stamp_does_not_fence_an_order_reported_as_pending(venue, follower, client):
+async def test_an_order_reported_as_pending_can_still_execute_after_a_later_order(venue, follower, client):
     venue.nodes[follower].lose_majority()
     (pending,) = await client.submit_once([new("late", valid_for_s=60)], wait_s=2)
     await client.submit(new("next", valid_for_s=60), wait_s=20)

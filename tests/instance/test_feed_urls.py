@@ -18,7 +18,7 @@ def returns_soon(monkeypatch):
 
 
 @pytest.mark.wide
-async def test_an_instance_tries_feed_addresses_before_others_and_returns_without_a_gap(venue):
+async def test_an_instance_prefers_feed_urls_and_fails_back_to_them_without_an_audit_gap(venue):
     for_orders, *for_feeds = venue.listeners
     instance = await venue.instance(feed_urls=for_feeds)
     sources = []
@@ -56,7 +56,7 @@ async def test_an_instance_does_not_return_to_a_feed_address_that_sent_false_dat
     assert (await assert_sound(instance, venue))["node_url"] != liar
 
 
-async def test_a_client_with_feed_addresses_does_not_bypass_its_instance_even_if_that_has_stopped(venue):
+async def test_a_client_with_feed_urls_never_bypasses_its_instance_even_after_the_instance_stops(venue):
     instance = await venue.instance()
     early, late = [await venue.client(instance.url, feed_urls=venue.listeners) for _ in range(2)]
     async with early.local_book("ACME") as book:

@@ -35,7 +35,7 @@ async def test_an_outage_is_logged_once_and_so_is_its_end(venue):
 
 
 @pytest.mark.wide
-async def test_a_forwarding_failure_shows_in_the_status_and_is_logged_once_while_books_are_confirmed(
+async def test_an_instance_with_working_market_data_shows_a_forwarding_failure_in_its_status_and_logs_it_once(
     venue, monkeypatch
 ):
     """The tape's connection stands, but the instance can open no further WebSocket."""
@@ -111,7 +111,7 @@ async def test_a_book_read_stops_waiting_for_a_forwarded_order_if_the_tape_is_la
 
 
 @pytest.mark.wide
-async def test_a_command_that_changes_no_book_holds_up_no_read(venue):
+async def test_a_book_read_is_not_delayed_by_an_earlier_command_that_changed_no_book(venue):
     client = (await venue.instance()).client
     for _ in range(3):
         await client.submit({"op": "cancel_all", "account": "alice"})

@@ -196,7 +196,7 @@ async def test_a_replayed_signature_of_earlier_books_is_not_accepted(venue):
     assert instance.auditor.tape_reader.books is None
 
 
-async def test_a_receipt_for_another_trade_is_not_taken(venue):
+async def test_the_client_rejects_a_fill_receipt_with_the_wrong_trade_id(venue):
     await venue.trade(2)
     client = await venue.client(next(iter(venue.nodes)))
     other = await client.fill_receipt(1)

@@ -41,7 +41,7 @@ def hold_tape(monkeypatch, instance):
     return url
 
 
-async def test_an_unverifiable_fill_does_not_delay_proving_that_another_is_missing_from_the_tape(venue):
+async def test_an_unverifiable_fill_does_not_block_detecting_another_fill_missing_from_public_market_data(venue):
     venue.enter(*QUEUE)
     instance = await venue.instance()
     refuse(venue, "trade_id=777")
@@ -53,7 +53,7 @@ async def test_an_unverifiable_fill_does_not_delay_proving_that_another_is_missi
     assert "trade_id 1\n" in evidence(instance, "receipt")
 
 
-async def test_an_unverifiable_fill_stays_suspect_when_another_node_lies_and_books_stay_confirmed(venue):
+async def test_an_instance_keeps_tracking_an_unverifiable_fill_while_it_discards_another_nodes_forged_fills(venue):
     instance = await venue.instance()
     refuse(venue, "trade_id=777")
     undecided, liar = add_suspect(instance, instance.source, 777), list(venue.nodes)[-1]
@@ -89,7 +89,7 @@ async def test_an_instance_fails_over_when_waiting_and_suspect_fills_exceed_the_
     assert (await assert_sound(instance, venue))["node_url"] != behind
 
 
-async def test_each_wait_for_the_tape_ends_at_its_own_index_or_timeout(venue):
+async def test_concurrent_waits_for_market_data_each_end_on_their_own_condition_or_timeout(venue):
     reader = (await venue.instance()).auditor.tape_reader
     writer = reader.feed.exchange.writer
     waits = [asyncio.create_task(reader.reach(lambda n=n: writer.last_trade_id >= n, 1)) for n in (9, 2, 1)]
