@@ -221,7 +221,7 @@ def test_subscribers_match_the_exchange_across_restarts_and_failovers(seed: int)
 
 
 @pytest.mark.wide
-def test_any_node_resumes_a_retained_sequence_with_identical_messages():
+def test_a_feed_resumed_from_any_retained_sequence_number_gives_identical_messages_on_every_node():
     """Byte for byte, from every sequence, also in the middle of an entry, and also where nobody listened."""
     numbers = Random("every position")
     flow = DenseFlow(numbers)

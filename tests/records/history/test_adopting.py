@@ -71,7 +71,7 @@ def put_block(path, place, items, last_index, time, first_order_id=None):
         file.execute("REPLACE INTO blocks VALUES (?, ?, ?, ?, ?, ?, ?)", block_row(head, items or [placeholder(head)]))
 
 
-def test_an_adopted_file_is_read_only_if_no_node_has_the_next_range(path):
+def test_an_imported_history_file_is_read_only_when_no_node_can_supply_the_missing_range(path):
     assert page_of(path, 5) is NOTHING
     path.touch()
     for page in (Items(6, 9, 0, b""), Items(20, 19, 0, b"", b"remains")):
@@ -80,21 +80,21 @@ def test_an_adopted_file_is_read_only_if_no_node_has_the_next_range(path):
         page_of(path, 5, of_nodes=Items(7, 6, 0, b""))
 
 
-def test_an_adopted_history_file_supplies_its_items_its_totals_of_pruned_history_and_where_its_gaps_end(path):
+def test_an_imported_history_file_supplies_its_records_its_pruned_totals_and_its_gap_boundaries(path):
     filled(path, 30, gaps=[(16, 20)], removals=1).close()
     assert (adopted(path), bool(page_of(path, 0).remains), page_of(path, 8, 3).item_count) == ("9-16 21-30", True, 5)
     assert [page_of(path, 19), page_of(path, 30)] == [Items(21, 40, 0, NOTHING.items), NOTHING]
     assert page_of(path, 16, of_nodes=Items(19, 18, 0, b"")).complete_from == 19
 
 
-def test_a_page_from_an_adopted_file_may_be_empty_or_end_inside_an_entry(path):
+def test_a_page_from_an_imported_history_file_may_be_empty_or_end_within_a_log_entry(path):
     with closing(filled(path, 0)) as store:
         store.add(5, [trade(1, number) for number in range(1, 21)])
     assert [(page.through, page.item_count) for page in (page_of(path, 0), page_of(path, 1))] == [(0, 8), (5, 0)]
 
 
 @pytest.mark.parametrize("lost_tables", [None, (), TABLES], ids=["sound", "recovered", "without its schema"])
-def test_adoption_stops_at_the_last_valid_proof(path, lost_tables):
+def test_a_history_import_stops_at_the_last_index_proven_to_belong_to_this_raft_log(path, lost_tables):
     filled(path, 30).close()
     if lost_tables is not None:
         as_recovered(path, *lost_tables)
@@ -125,7 +125,9 @@ def test_a_damaged_file_is_refused(path, damage):
         ({"removals": 1}, "", "10-27"),
     ],
 )
-def test_a_recovered_file_supplies_only_entries_within_consecutive_blocks(path, lost_tables, past, loss, found):
+def test_a_salvaged_sqlite_file_supplies_only_log_entries_that_lie_within_consecutive_intact_blocks(
+    path, lost_tables, past, loss, found
+):
     filled(path, 30, **past).close()
     change(path, loss)
     as_recovered(path, *lost_tables)
@@ -134,7 +136,9 @@ def test_a_recovered_file_supplies_only_entries_within_consecutive_blocks(path, 
 
 @pytest.mark.parametrize(("first_order_id", "found"), [(1, "1-27"), (2, "2-27")])
 @pytest.mark.parametrize("loss", ["", "DELETE FROM extent"])
-def test_the_first_order_id_proves_that_no_earlier_block_is_missing(path, first_order_id, found, loss):
+def test_a_salvaged_file_counts_as_complete_from_the_start_only_if_it_begins_with_order_id_1(
+    path, first_order_id, found, loss
+):
     filled(path, 30).close()
     put_block(path, 0, trades(0, 4), 4, time_of(4), first_order_id)
     change(path, loss)
@@ -167,14 +171,14 @@ def test_the_newer_of_two_blocks_with_the_same_number_is_used(path):
     assert adopted(path) == "2-27"
 
 
-def test_a_recovered_entry_may_fill_several_blocks(path):
+def test_a_log_entry_spanning_several_blocks_is_read_whole_from_a_salvaged_file(path):
     with closing(filled(path, 4)) as store:
         store.add(6, [trade(5 + (number > 12), number) for number in range(5, 17)])
     as_recovered(path)
     assert (page_of(path, 4).through, page_of(path, 4).item_count) == (5, 8)
 
 
-def test_a_recovered_file_needs_a_valid_head_row_and_is_reread_after_a_change(path):
+def test_a_salvaged_file_with_an_invalid_header_row_is_refused_until_the_row_is_corrected(path):
     filled(path, 30).close()
     as_recovered(path)
     change(path, "UPDATE head SET last_index = 31")

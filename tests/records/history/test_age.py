@@ -95,7 +95,7 @@ def test_daily_candles_and_totals_survive_pruning_and_shorter_candles_do_not(tmp
 
 
 @pytest.mark.wide
-def test_daily_candles_and_totals_survive_a_copy_while_both_files_are_pruned(tmp_path, monkeypatch):
+def test_daily_candles_and_totals_survive_pruning_of_the_source_or_target_during_a_history_copy(tmp_path, monkeypatch):
     monkeypatch.setattr("raftbook.records.history.search.copies.PAGE_ITEMS", 100)
     with closing(filled(tmp_path / "a", weeks())) as store:
         before = lasting(store)
@@ -113,7 +113,9 @@ def test_daily_candles_and_totals_survive_a_copy_while_both_files_are_pruned(tmp
 @pytest.mark.parametrize("is_same_log", [True, False])
 @pytest.mark.parametrize("step_ns", [3 * HOUR_NS + 1, 3 * HOUR_NS], ids=["commands", "whole seconds"])
 @pytest.mark.campaign
-def test_totals_survive_truncation_into_pruned_history_only_if_the_same_log_is_replayed(tmp_path, is_same_log, step_ns):
+def test_pruned_totals_and_candles_survive_a_history_rollback_only_if_the_same_log_is_replayed(
+    tmp_path, is_same_log, step_ns
+):
     played = weeks(step_ns)
     with closing(filled(tmp_path / "a", played)) as store:
         before = lasting(store)
@@ -219,5 +221,7 @@ def test_the_estimate_of_days_until_full_uses_last_weeks_growth(tmp_path):
     ("size", "daily", "keep_days", "warns"),
     [(79, 1, 0, False), (80, 1, 0, True), (90, 1, 90, False), (90, 1, 101, True), (90, 2, 90, True)],
 )
-def test_the_history_warns_at_80_percent_full_unless_keep_days_fits(size, daily, keep_days, warns):
+def test_the_history_warns_at_80_percent_full_unless_the_retention_period_fits_the_size_limit(
+    size, daily, keep_days, warns
+):
     assert bool(filling_of(Room(size, 100, False, size * DAY_NS, daily, DAY_NS), keep_days)) == warns

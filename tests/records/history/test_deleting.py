@@ -67,7 +67,9 @@ def test_pruning_also_removes_the_intraday_candles_of_a_new_symbol(store):
 
 
 @pytest.mark.parametrize(("gap", "is_reached"), [((7, 9), True), ((8, 9), False)])
-def test_pruning_into_a_gap_is_predicted_and_invalidates_fee_and_deposit_totals(tmp_path, gap, is_reached):
+def test_the_store_predicts_when_pruning_will_reach_a_gap_and_then_marks_its_totals_incomplete(
+    tmp_path, gap, is_reached
+):
     with closing(filled(tmp_path / "a", 22, gaps=[gap])) as store:
         assert store.may_remove_next(Span(*gap)) == is_reached
         store.remove_oldest()
@@ -100,7 +102,9 @@ def test_truncation_removes_all_data_after_the_index(store, index):
 
 @pytest.mark.parametrize("page", [1, 30])
 @pytest.mark.parametrize(("cut_at", "differs_at"), [(0, None), (10, None), (11, None), (4, 10), (4, 12), (10, 12)])
-def test_pruned_totals_survive_truncation_only_if_the_same_log_is_replayed(tmp_path, cut_at, differs_at, page):
+def test_totals_of_pruned_history_survive_a_rollback_only_if_the_same_log_is_replayed(
+    tmp_path, cut_at, differs_at, page
+):
     """The entries 11 and 12 are at whole seconds, like the steps of a schedule. So entry 10 is the witness."""
     items = [trade(index, time=time_of(index) - (index in (11, 12))) for index in range(1, 23)]
     with closing(filled(tmp_path / "a", 0)) as store:
@@ -202,7 +206,7 @@ def test_uncompressed_items_do_not_push_a_repair_copy_over_its_size_limit(limits
     assert not limits(most_bytes=limit_for(store.size_bytes() - 1)).is_copy_full(store)
 
 
-def test_keep_days_counts_back_from_the_cluster_s_time(limits, store):
+def test_the_retention_period_is_measured_back_from_cluster_time(limits, store):
     (two_days := limits(keep_days=2)).set_time(time_of(11) + 2 * DAY_NS)
     two_days.note_removal("max_bytes", 5, 5)
     assert (enforce(two_days, store), trades_of(store)) == ({"keep_days": (0, 10)}, "11-22")
@@ -213,7 +217,7 @@ def test_keep_days_counts_back_from_the_cluster_s_time(limits, store):
 @pytest.mark.parametrize("prefers_trading", [False, True])
 @pytest.mark.parametrize("is_low", [False, True])
 @pytest.mark.parametrize("surplus", [-1, 0, 1])
-def test_on_a_low_disk_free_pages_are_released_unless_prefer_trading_is_set(
+def test_low_disk_space_releases_free_sqlite_pages_and_prunes_history_only_with_the_prefer_trading_setting(
     limits, store, disk, monkeypatch, tmp_path, prefers_trading, is_low, surplus
 ):
     store._connection.executescript("CREATE TABLE gone AS SELECT zeroblob(9000); DROP TABLE gone")
@@ -245,7 +249,9 @@ class TestTheFileOfAnEarlierRelease:
     def test_an_old_format_file_is_pruned_one_large_block_at_a_time(self, store):
         assert (store.remove_oldest(), trades_of(store)) == (True, "6-22")
 
-    def test_an_old_format_file_is_compacted_once_only_its_free_pages_exceed_the_limit(self, limits, store):
+    def test_an_old_format_file_needs_compaction_if_its_data_fits_the_size_limit_but_the_file_does_not(
+        self, limits, store
+    ):
         sizes = store.size_bytes() - 1, store.size_bytes(), store.file_bytes() - 1, store.file_bytes()
         each = [limits(most_bytes=size - ADDED_PAGES * store.page_bytes) for size in sizes]
         assert [one.needs_copy(store) for one in each] == [False, True, True, False]

@@ -319,7 +319,7 @@ def test_history_that_the_log_does_not_confirm_is_set_aside(node, index, removal
             node.note(f"set aside: {trades_of(aside)}, {aside.extent}, fees {fees_of(aside)}")
 
 
-def test_an_unconfirmed_file_without_items_is_not_kept(node):
+def test_an_empty_history_file_that_the_raft_log_cannot_verify_is_discarded(node):
     node.start(told(0, 5, []))
     node.verdict = proven(0)
     node.start(told(0, 3), ASK)
@@ -339,7 +339,7 @@ def test_unconfirmed_history_is_saved_aside_before_truncation(node, disk):
 
 
 @pytest.mark.parametrize("complete_from", [20, 21])
-def test_only_a_peer_that_has_the_last_entry_whole_confirms_the_file(node, complete_from):
+def test_a_peer_can_verify_a_history_file_only_if_it_holds_all_of_the_files_last_entry(node, complete_from):
     node.has(20)
     node.verdict, node.source = proven(0, begins_at=30), None
     node.start(told(30, 30), seconds=2)
@@ -401,7 +401,7 @@ def test_waiting_entries_are_spooled_to_disk_only_if_there_is_room(node, disk, f
 
 
 @pytest.mark.parametrize("is_low", [False, True])
-def test_after_a_failed_write_on_a_low_disk_the_waiting_entries_are_fetched_again(node, disk, is_low):
+def test_entries_of_a_failed_history_write_are_refetched_from_a_peer_if_disk_space_is_low(node, disk, is_low):
     node.has(10)
     node.peer_has(16)
     with node.failing("add"):
@@ -488,7 +488,7 @@ def test_a_replacement_file_does_not_reuse_a_write_ahead_file_held_by_a_reader(n
 
 
 @pytest.mark.parametrize("reason", ["it is too long", "its end is unconfirmed"])
-def test_a_copy_of_an_earlier_release_s_file_keeps_its_large_blocks(node, reason):
+def test_copying_an_old_format_history_file_preserves_its_block_format(node, reason):
     write_earlier_file(node.path, trades(0, 30), 30, items_per_block=5)
     if reason == "it is too long":
         change(node.path, "CREATE TABLE gone AS SELECT zeroblob(900000); DROP TABLE gone")
@@ -527,7 +527,7 @@ def test_missing_trades_are_reported_at_once_at_the_file_end_and_otherwise_after
     assert node.store.is_scanned
 
 
-def test_an_adopted_file_blocks_nothing_and_its_alert_clears_when_the_gap_is_gone(node):
+def test_an_unusable_import_file_raises_an_alert_that_clears_when_the_history_gap_is_gone(node):
     (adopted := node.path.with_name(ADOPTED_NAME)).touch()
     node.start(told(10, 20), seconds=5)
     filled(adopted, 9, removals=1).close()
@@ -649,7 +649,7 @@ def test_a_long_repair_reports_progress_and_keeps_accepting_entries(node, disk, 
     node.say()
 
 
-def test_each_repair_reports_its_progress_anew(node):
+def test_a_second_history_repair_reports_progress_like_the_first(node):
     node.has(30)
     for _ in range(2):
         change(node.path, BAD_HEAD)

@@ -200,7 +200,7 @@ async def test_a_lagging_history_process_is_restarted_with_the_newer_half_of_its
             await keeper.say(seconds=2)
 
 
-async def test_the_node_confirms_a_file_by_digest_or_else_sends_evidence_from_its_log(story):
+async def test_the_node_verifies_a_history_file_by_digest_or_else_sends_log_samples_for_comparison(story):
     async with Keeper(story) as keeper:
         keeper.trade(3)
         for found in (keeper.found(5), keeper.found(5, b"another"), keeper.found(6, b""), keeper.found(8)):
@@ -211,12 +211,14 @@ async def test_the_node_confirms_a_file_by_digest_or_else_sends_evidence_from_it
 @pytest.mark.parametrize(
     "sign", [Synced(0), Synced(1), Answered(9, msgspec.Raw(encode(0)))], ids=["none", "sync", "answer"]
 )
-async def test_a_file_without_a_digest_is_trusted_after_its_process_has_synced_or_answered(story, sign):
+async def test_a_history_file_without_a_digest_is_trusted_once_the_history_process_has_synced_or_served_a_query(
+    story, sign
+):
     async with Keeper(story) as keeper:
         await keeper.say(sign, Synced(0), keeper.found(3, b""), keeper.found(3, b"another"), keeper.found(4))
 
 
-async def test_a_normal_start_verifies_the_file_without_sample_trades(story):
+async def test_a_normal_startup_verifies_the_history_file_without_comparing_sample_trades(story):
     async with Keeper(story) as keeper:
         keeper.node.restore_from_itself()
         keeper.trade()
@@ -235,7 +237,9 @@ async def test_a_node_with_its_whole_log_verifies_the_file_without_sample_trades
         await keeper.say(keeper.found(9))
 
 
-async def test_a_file_is_verified_against_the_newest_trades_and_transfers_it_can_contain(story, monkeypatch):
+async def test_a_history_file_is_verified_against_the_newest_trades_and_transfers_up_to_its_last_index(
+    story, monkeypatch
+):
     monkeypatch.setattr(history_keeper, "_WITNESSES", 3)
     async with Keeper(story) as keeper:
         keeper.trade(3)
@@ -250,7 +254,7 @@ async def test_a_file_is_verified_against_the_newest_trades_and_transfers_it_can
         assert keeper.sent[Evidence].witnesses[0].part == encode_plain("y")
 
 
-def test_founding_commands_are_not_used_as_proof_of_a_logs_identity():
+def test_bootstrap_commands_are_not_used_to_match_a_history_file_to_its_raft_log():
     founding = Exchange().execute_entry(1, Entry(1, (Run(CONFIGURATION_ORIGIN, 1, (Tick(),)),)))
     assert not [*history_keeper._proofs([founding])]
 
@@ -270,7 +274,7 @@ async def test_a_query_survives_a_process_restart_until_its_timeout(story):
             await call
 
 
-async def test_a_snapshot_has_one_open_sync_request_and_is_overdue_after_a_stalled_minute(story, monkeypatch):
+async def test_a_snapshot_requests_one_history_sync_at_a_time_and_is_overdue_if_the_sync_stalls(story, monkeypatch):
     def review(index):
         story.note(f"snapshot {index}: synced {keeper.has_synced(index)}, overdue {keeper.is_overdue}")
 
@@ -328,7 +332,7 @@ async def test_a_node_stops_in_time_even_if_its_history_process_hangs(story, pro
     story.note("stopped")
 
 
-async def test_the_log_is_compacted_only_if_a_history_has_its_entries_or_the_operator_prefers_trading(
+async def test_log_compaction_waits_until_some_nodes_history_stores_the_entries_unless_configured_otherwise(
     story, monkeypatch
 ):
     def review(case):

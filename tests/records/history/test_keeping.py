@@ -228,7 +228,7 @@ def blocked_by_reader(node):
         yield
 
 
-def test_a_blocking_reader_raises_an_alert_and_the_wal_counts_as_synced_while_space_lasts(
+def test_a_reader_blocking_sqlite_checkpoints_raises_an_alert_and_wal_data_counts_as_synced_if_space_allows(
     tmp_path, played, monkeypatch
 ):
     with Node(tmp_path, played, room_bytes=1) as node:

@@ -110,7 +110,9 @@ def live(path, played: Played, numbers: Random, losses=("remove", "expire", "gap
 @pytest.mark.parametrize(
     ("seed", "lives"), [(1, 2), *(pytest.param(seed, 25, marks=pytest.mark.long) for seed in (2, 3))]
 )
-def test_a_ledger_line_has_the_correct_balance_unless_gaps_lie_on_both_sides(tmp_path, seed, lives):
+def test_a_ledger_line_has_the_correct_balance_unless_history_is_missing_both_before_and_after_it(
+    tmp_path, seed, lives
+):
     played, numbers = adjusted_market(seed), Random(seed)
     true = true_ledgers(played, tmp_path / "whole")
     assert {line.change.asset for line in true["venue"] if line.change.cause == "fee"} == {"USD", "COIN"}
@@ -142,7 +144,7 @@ def test_a_ledger_line_has_the_correct_balance_unless_gaps_lie_on_both_sides(tmp
 @pytest.mark.parametrize(
     ("seed", "lives"), [(1, 4), *(pytest.param(seed, 25, marks=pytest.mark.long) for seed in (2, 3))]
 )
-def test_a_past_balance_is_correct_if_the_history_is_complete_on_either_side_and_else_unknown(tmp_path, seed, lives):
+def test_a_past_balance_is_known_only_if_the_history_before_or_after_that_time_is_complete(tmp_path, seed, lives):
     played, numbers = adjusted_market(seed), Random(seed)
     true, places = true_ledgers(played, tmp_path / "whole"), [*map(place_of, played.items())]
     for life in range(lives):
@@ -186,7 +188,7 @@ def test_fee_totals_match_the_ledger_or_are_unknown_if_history_is_missing(tmp_pa
     assert outcomes == {True, False}
 
 
-def test_a_history_that_does_not_add_up_gives_no_balance(tmp_path):
+def test_a_duplicated_deposit_in_the_history_makes_that_assets_ledger_balances_unknown(tmp_path):
     """Earlier releases have kept some items twice."""
     played = money_market()
     items = played.items(20)
@@ -197,7 +199,7 @@ def test_a_history_that_does_not_add_up_gives_no_balance(tmp_path):
     assert {(line.change.asset, line.balance is None) for line in lines} == {(one, one == "USD") for one in ASSETS}
 
 
-def test_ledger_lines_deep_inside_an_old_format_file_have_no_balance(tmp_path, monkeypatch):
+def test_ledger_lines_far_from_both_ends_of_an_old_format_file_lack_balances_until_conversion(tmp_path, monkeypatch):
     monkeypatch.setattr(ledger, "MOST_LARGE_BLOCKS", 2)
     played, path = money_market(), tmp_path / "history.sqlite"
     write_earlier_file(path, played.items(60), 60, items_per_block=20)

@@ -188,7 +188,9 @@ def test_an_old_format_file_is_converted_while_entries_and_queries_arrive(tmp_pa
 
 
 @pytest.mark.parametrize("lacking", ["limit", "disk"])
-def test_a_conversion_waits_for_room_and_removes_nothing(tmp_path, played, peer, lacking, monkeypatch):
+def test_a_file_format_conversion_waits_for_free_space_instead_of_pruning_history(
+    tmp_path, played, peer, lacking, monkeypatch
+):
     write_earlier_file(tmp_path / HISTORY_NAME, played.items(), played.index, items_per_block=30)
     disk = SimpleNamespace(free=1 << 20 if lacking == "disk" else 1 << 40)
     monkeypatch.setattr("shutil.disk_usage", lambda _folder: disk)
@@ -235,7 +237,7 @@ def test_the_file_of_a_later_release_is_refused_and_kept(tmp_path, played):
 # --- Gaps -------------------------------------------------------------------------------------------------------------
 
 
-def test_a_peer_that_lacks_more_than_the_requested_range_does_not_widen_the_gap(tmp_path):
+def test_a_history_gap_does_not_grow_when_the_peer_asked_to_fill_it_has_a_larger_gap(tmp_path):
     with history(tmp_path) as node:
         node.told(300, 300)
         node.say(Supply(node.hear(Missing), Items(500, 300, 0, NOTHING)))
@@ -362,7 +364,7 @@ def test_a_history_file_is_neither_served_nor_truncated_before_the_node_has_repl
         assert_same(node, peer)
 
 
-def test_another_node_confirms_a_file_that_ends_before_the_snapshot(tmp_path, played, peer):
+def test_a_history_file_older_than_the_snapshot_is_verified_and_completed_from_a_peer(tmp_path, played, peer):
     written(tmp_path / HISTORY_NAME, played, 200).close()
     with history(tmp_path) as node:
         node.told(played.index, played.index)
@@ -404,7 +406,7 @@ def busy():
 
 @pytest.mark.system
 @pytest.mark.xdist_group("busy history")
-def test_the_files_stay_within_their_limit_while_searches_overlap(tmp_path, busy, monkeypatch):
+def test_history_files_stay_near_their_size_limit_under_overlapping_queries(tmp_path, busy, monkeypatch):
     monkeypatch.setattr("raftbook.records.history.worker.searches.TIME_SLICE_S", 0.0002)
     monkeypatch.setattr("raftbook.records.history.worker.process.TIME_SLICE_S", 0.0002)
     most_bytes = 400_000

@@ -35,11 +35,11 @@ def witness(index, **fields):
     return Witness(time_of(index), trade(index, **fields))
 
 
-def test_a_proof_of_log_identity_is_valid_once_its_command_was_executed():
+def test_a_command_id_stored_in_a_history_file_matches_a_log_only_if_that_log_executed_the_command():
     assert [Proof("a", 1, 9).holds(marks) for marks in ({"b": 1}, {"a": 1}, {"a": 2})] == [False, True, True]
 
 
-def test_the_newest_valid_proof_of_log_identity_is_kept_for_each_stored_range(store):
+def test_a_history_file_keeps_the_newest_intact_command_id_per_index_range_to_identify_its_log(store):
     assert [*store.read_proofs()] == [(ORIGIN, 25, 25), (ORIGIN, 10, 10)]
     store._connection.execute("UPDATE proofs SET sequence = 1 WHERE log_index = 25")
     assert [*store.read_proofs()] == [(ORIGIN, 10, 10)]
@@ -49,13 +49,15 @@ def test_the_newest_valid_proof_of_log_identity_is_kept_for_each_stored_range(st
     assert [*store.read_proofs()] == []
 
 
-def test_a_sample_item_is_found_in_any_block_by_its_time_and_bytes(store):
+def test_the_log_index_of_a_history_record_is_found_by_its_timestamp_and_content(store):
     assert [store.index_of(*witness(index)) for index in range(8, 27)] == [0, *range(9, 26), 0]
     assert store.index_of(time_of(14), trade(15)) == store.index_of(*witness(14, price=11)) == 0
 
 
 @pytest.mark.parametrize(("may_have_steps", "count"), [(False, 3), (True, 1)])
-def test_items_that_a_schedule_may_have_caused_are_not_used_to_verify_a_file(may_have_steps, count):
+def test_events_that_a_trading_schedule_may_have_caused_are_not_used_to_match_a_history_file_to_a_log(
+    may_have_steps, count
+):
     items = [trade(1), trade(2, is_auction=True), STEP]
     assert [one.part for one in witnesses_in(items, may_have_steps=may_have_steps)] == items[:count]
 
@@ -111,7 +113,9 @@ def test_a_match_with_the_first_log_entry_confirms_a_history_file_up_to_that_ent
 @pytest.mark.parametrize(
     ("items", "may_have_steps", "index"), [([STEP], False, 26), ([STEP], True, 0), ([trade(26), STEP], False, 0)]
 )
-def test_peers_are_asked_once_to_verify_a_last_item_that_the_log_has_compacted(store, items, may_have_steps, index):
+def test_peers_are_asked_once_to_verify_the_last_history_record_if_its_log_entry_is_compacted(
+    store, items, may_have_steps, index
+):
     (doubt := Doubt(FOUND)).weigh(store, evidence(26, may_have_steps=may_have_steps))
     assert doubt.verdict(store, is_awaited=False) == Missing(25, 26, 0)
     doubt.supplied(store, items)

@@ -298,7 +298,7 @@ def test_a_monthly_candle_starts_on_the_first_day_of_the_month():
         assert month.start_of(start + month.length - 4 * DAY_NS) in (start, month.start_of(start + month.length))
 
 
-def test_the_last_24_hours_end_with_the_present_minute(tmp_path):
+def test_rolling_24_hour_statistics_cover_the_window_that_ends_with_the_current_minute(tmp_path):
     market = Played(seed=9, entries=700, step_ns=6 * MINUTE_NS)
     store = opened(tmp_path, market)
     begin = market.time - market.time % MINUTE_NS + MINUTE_NS - DAY_NS

@@ -104,7 +104,7 @@ def test_a_copy_of_a_sound_file_is_adopted_whole(tmp_path, played):
     assert len(adopted_entries(tmp_path, played)) == played.index
 
 
-def test_a_copy_from_vacuum_into_is_adopted_whole(tmp_path, played):
+def test_a_history_file_copied_with_sqlite_vacuum_is_imported_completely(tmp_path, played):
     with closing(sqlite3.connect(written(tmp_path, played))) as connection:
         connection.execute("VACUUM INTO ?", (str(tmp_path / ADOPTED_NAME),))
     assert len(adopted_entries(tmp_path, played)) == played.index

@@ -152,7 +152,9 @@ def zero_root(path, name):
         ("blocks_by_index blocks_by_time blocks_by_trade", ((0, 1), (19, 21))),
     ],
 )
-def test_salvage_assumes_gaps_at_both_ends_unless_two_block_listings_agree(tmp_path, copy, names, gaps):
+def test_salvage_assumes_gaps_at_both_ends_of_a_file_unless_two_sqlite_btrees_list_the_same_blocks(
+    tmp_path, copy, names, gaps
+):
     path = damaged(tmp_path / "a")
     for name in names.split():
         zero_root(path, name)
@@ -200,7 +202,7 @@ def test_salvage_keeps_the_large_blocks_of_an_earlier_release(tmp_path, copy):
     assert (salvaged(path, copy)[1], trades_of(copy), copy.last_large_index()) == (True, "1-22", 10)
 
 
-def test_a_file_that_only_an_earlier_release_has_opened_is_sound_without_the_newer_tables(tmp_path, copy):
+def test_salvage_does_not_treat_the_missing_newer_tables_of_an_old_format_file_as_damage(tmp_path, copy):
     write_earlier_file(path := tmp_path / "a", trades(0, 12), 12, items_per_block=5)
     salvage, is_sound = salvaged(path, copy)
     assert (is_sound, salvage.lost, copy.extent, trades_of(copy)) == (True, (0, 0), Extent(12), "1-12")
@@ -217,7 +219,9 @@ class TestWhatIsSetAside:
         return {path.name: path.read_text() for path in folder.iterdir()}
 
     @pytest.mark.parametrize(("lost", "ending"), [((3, 9), "3-9"), ((3, MAX_INTEGER), "unknown")])
-    def test_the_damaged_file_keeps_its_write_ahead_file(self, tmp_path, monkeypatch, lost, ending):
+    def test_a_damaged_history_file_is_moved_aside_together_with_its_sqlite_wal(
+        self, tmp_path, monkeypatch, lost, ending
+    ):
         monkeypatch.setattr("time.time_ns", lambda: 7)
         self.make(tmp_path, "h", "h-wal", "h-shm", "copy")
         aside.replace_file(tmp_path / "h", tmp_path / "copy", Span(*lost))
@@ -230,7 +234,9 @@ class TestWhatIsSetAside:
         aside.finish_replacing(tmp_path / "h")
         assert self.files(tmp_path) == {"h": "h"}
 
-    def test_a_damaged_file_is_kept_forever_if_other_items_may_replace_its_lost_range(self, tmp_path):
+    def test_a_damaged_file_is_exempt_from_cleanup_if_its_lost_range_may_be_refilled_with_different_data(
+        self, tmp_path
+    ):
         self.make(tmp_path, *(f"damaged-{one}.sqlite" for one in ("1-0-5", "2-0-6", "3-8-20", "4-9-20", "5-unknown")))
         aside.leave_to_operator(tmp_path, Span(5, 9))
         names = "1-0-5", "2-unknown", "3-unknown", "4-9-20", "5-unknown"
