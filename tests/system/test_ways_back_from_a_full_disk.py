@@ -7,7 +7,8 @@ import os
 import random
 import re
 import shutil
-from contextlib import ExitStack
+import sqlite3
+from contextlib import ExitStack, closing
 
 import pytest
 from msgspec.structs import replace
@@ -143,6 +144,24 @@ async def test_the_named_bytes_are_enough_and_a_small_history_is_no_way_back(ven
         venue.free(node_id, number_after("free", text))
     await venue.trades_everywhere()
     assert {await venue.first_trade(node_id) for node_id in venue.node_ids} == {1}
+
+
+@pytest.mark.parametrize("venue", [3], indirect=True)
+async def test_the_named_bytes_are_enough_if_the_history_first_writes_its_backlog(venue):
+    await venue.open(0)
+    with ExitStack() as locks:
+        for node_id in venue.node_ids:
+            database = sqlite3.connect(venue.data_folder(node_id) / "history/history.sqlite", timeout=DEADLINE_S)
+            locks.enter_context(closing(database)).execute("BEGIN IMMEDIATE")
+        assert await venue.trade("n1", 500)
+        await venue.wait_for_equal_state(deadline_s=DEADLINE_S)
+        venue.fill_disks()
+    for node_id in venue.node_ids:
+        named_bytes, log = number_after("free", await venue.advice(node_id)), venue.log_path(node_id)
+        venue.free(node_id, RESERVE_BYTES)  # This is enough for the history, but not for the node.
+        await until(lambda log=log: "is written again" in log.read_text(), "the history", deadline_s=DEADLINE_S)
+        venue.free(node_id, named_bytes - RESERVE_BYTES)
+    await venue.trades_everywhere()
 
 
 @pytest.mark.parametrize(

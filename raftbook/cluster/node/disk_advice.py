@@ -16,13 +16,14 @@ def advise(space: FreeSpace, margin_bytes: int, history: Footprint | None) -> st
     """Returns "" if the node refuses nothing for its disk."""
     if not space.missing_bytes or space.figures is None:
         return ""
-    advice = f"free {space.missing_bytes:,} bytes on its disk"
+    # An eighth of the margin is for what the node and its history write as they catch up.
+    wanted_bytes = space.missing_bytes + margin_bytes // 8
+    advice = f"free {wanted_bytes:,} bytes on its disk"
     if history is None:
         return f"{advice}; the history has not reported how much it can free"
     if history.has_reader:
         return f"{advice}; first end the program that keeps reading its history, which may free enough"
-    # An eighth of the margin is for what the node writes as it restarts and catches up.
-    max_bytes = (history.disk_bytes - space.missing_bytes - margin_bytes // 8) // _MIB * _MIB
+    max_bytes = (history.disk_bytes - wanted_bytes) // _MIB * _MIB
     kept_bytes = database_share(max_bytes, has_large_blocks=False)
     first_bytes = history.work_bytes - space.figures.free_bytes - lendable_bytes(space.figures, margin_bytes)
     if kept_bytes <= history.fixed_bytes or first_bytes >= space.missing_bytes:

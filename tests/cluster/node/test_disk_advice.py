@@ -26,7 +26,7 @@ def started_with(free_bytes):
 
 
 @pytest.mark.parametrize(("is_alone", "free_mib"), [(True, 0), (True, 300), (False, 0), (False, 200)])
-def test_freeing_exactly_the_advised_bytes_lets_the_node_accept_orders(is_alone, free_mib):
+def test_freeing_exactly_the_missing_bytes_lets_the_node_accept_orders(is_alone, free_mib):
     disk, watch = started_with(free_mib * MIB)
     space = FreeSpace("n1", MARGIN)
     space.keeps_only_copy = is_alone
@@ -54,7 +54,7 @@ def test_the_advice_suggests_a_history_limit_only_if_it_would_free_enough_space(
     space = FreeSpace("n1", MARGIN)
     space.keeps_only_copy = True
     space.measured(StorageFigures(0, 64 * MIB))
-    assert advise(space, MARGIN, history).startswith(f"free 436,207,616 bytes on its disk{words}")
+    assert advise(space, MARGIN, history).startswith(f"free 469,762,048 bytes on its disk{words}")
 
 
 def test_a_node_starting_on_a_full_disk_temporarily_frees_three_quarters_of_its_reserved_space():
