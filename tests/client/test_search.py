@@ -273,3 +273,23 @@ async def test_two_waiting_calls_find_the_one_node_that_comes_back_while_the_oth
         asyncio.get_running_loop().call_later(2, own[2].link.heal)
         report, _ = await asyncio.gather(client.submit(new("a1")), client.book("ACME"))
         assert (report["status"], client.url) == ("accepted", own[2].url)
+
+
+async def test_a_session_behind_a_proxy_moves_with_one_probe_and_one_handshake(venue, monkeypatch):
+    proxy, own = venue
+    loop = asyncio.get_running_loop()
+    connect = loop.sock_connect
+
+    async def connect_slowly_to_nodes(sock, address):
+        await asyncio.sleep(0 if address == proxy.link.getsockname() else 0.01)
+        await connect(sock, address)
+
+    monkeypatch.setattr(loop, "sock_connect", connect_slowly_to_nodes)
+    for address in own:
+        address.link.cut(refuse=True)
+    async with RaftbookClient(proxy.url, api_key=format_key(KEY)) as client, client.session() as session:
+        proxy.lead_to(own[1].node)
+        proxy.paths, proxy.delays_s = [], {"/readyz": 0.1}
+        proxy.break_connections()
+        assert (await session.submit(new("a1")))["status"] == "accepted"
+        assert proxy.paths == ["/readyz", "/v1/stream"]

@@ -28,7 +28,8 @@ def _a_dozen_is_a_crowd(monkeypatch):
 @asynccontextmanager
 async def crowd(service, count):
     async with serving(service) as (server, listener), AsyncExitStack() as opened:
-        streams = [await opened.enter_async_context(open_stream(url_of(listener))) for _ in range(count)]
+        url, headers = url_of(listener), [{"Raftbook-Affinity": str(number % 3)} for number in range(count)]
+        streams = [await opened.enter_async_context(open_stream(url, additional_headers=one)) for one in headers]
         yield server, listener.getsockname(), streams
 
 
@@ -58,6 +59,19 @@ async def test_each_client_is_told_once_at_its_own_time_and_is_still_served():
         writer.close()
         await server.shutdown()
         assert sorted(await asyncio.gather(*clients)) == [0, 1, 2, 3, 4, 4]
+
+
+async def test_the_connections_of_one_key_are_sent_away_together(monkeypatch):
+    monkeypatch.setattr(http_server, "MOVES_AT_ONCE", 0)
+    told = []
+
+    async def client(number, stream):
+        await stream.hear()
+        told.append(number % 3)
+
+    async with crowd(MemoryNode(THREE), 9) as (server, _, streams):
+        await asyncio.gather(server.send_away(SEND_AWAY_S, lambda: False), *map(client, range(9), streams))
+    assert told == [0, 0, 0, 1, 1, 1, 2, 2, 2]
 
 
 @pytest.mark.parametrize(
