@@ -6,11 +6,13 @@ import asyncio
 from contextlib import AsyncExitStack, closing
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
+from unittest.mock import patch
 
 import pytest
 from msgspec.structs import replace
 
 from raftbook.client import RaftbookClient
+from raftbook.client.transport import authentication
 from raftbook.cluster.config.cluster import SecurityConfig
 from raftbook.errors import ProblemError, RaftbookError
 from raftbook.instance.auditor import Auditor
@@ -86,6 +88,9 @@ class Venue:
             self.leader.enter_keys()
 
     async def open(self):
+        # Clients must follow the loop's time too. Otherwise a busy machine puts their clocks ahead of the log's.
+        clock = asyncio.get_running_loop().time
+        self._stack.enter_context(patch.object(authentication, "steady_ns", lambda: round(clock() * 10**9)))
         self.apps = {url: NodeApp(node) for url, node in self.nodes.items()}
         for url, listener in self.listeners.items():
             await self._stack.enter_async_context(serve(_Replaceable(self.apps, url), listener))
