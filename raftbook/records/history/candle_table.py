@@ -60,14 +60,14 @@ class CandleTable:
         for part, length in pairwise(KEPT):
             for start in {minute.start - minute.start % length for minute in minutes}:
                 kept, whole = self._candle(symbol, length, start), self._roll_up(symbol, part, start, length)
-                # A rolled-up candle with fewer trades is incomplete: retention has deleted some of its parts.
+                # If `whole` counts fewer trades than `kept`, retention has deleted some of the shorter candles.
                 if kept is not None and whole is not None and whole.trade_count == kept.trade_count:
                     self._set_candle(symbol, length, whole)
 
     def count_again(self, since: int, symbols: set[str], blocks: Iterable[list[Trade]]) -> None:
-        """Rebuilds the symbols' candles at the time `since`, and deletes later candles. Used after a truncation.
+        """Recomputes the candles that contain the time `since`, after the newest trades were deleted.
 
-        `blocks` holds the trades of each block that ends in the minute of `since` or later.
+        Deletes the later candles of `symbols`. `blocks` has the trades of all blocks from the minute of `since` on.
         """
         connection, minute = self._connection, since - since % MINUTE_NS
         later = [(symbol, length, since - since % length) for symbol in symbols for length in KEPT]

@@ -38,7 +38,7 @@ ADDED_PAGES: Final = 18
 _LEVEL: Final = 6
 """The zlib level for copying an earlier release's blocks. That release used level 1, so the copy is smaller."""
 _GROWTH: Final = 1.5
-"""Converting an earlier release's block to the current format grows the file by up to this multiple of its size."""
+"""Converting an earlier release's blocks grows the file by up to this many bytes per byte converted."""
 _SAMPLE_BLOCKS: Final = 64
 
 _REFUSAL: Final = (
@@ -90,7 +90,7 @@ def last_large_index(connection: Connection) -> int:
 
 
 def growth_bytes(connection: Connection) -> int:
-    """Estimates how much the file grows when its old-layout blocks are rewritten as small ones. Samples the oldest."""
+    """Estimates how many bytes converting an earlier release's blocks will add. Samples the oldest blocks."""
     sql = "SELECT number, length(items) FROM blocks WHERE number <= ? ORDER BY number LIMIT ?"
     sample = connection.execute(sql, (LAST_LARGE_BLOCK, _SAMPLE_BLOCKS)).fetchall()
     if not sample:

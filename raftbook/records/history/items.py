@@ -52,7 +52,7 @@ CHANGES_LEVEL: Final = 4
 
 
 class Head(Struct, array_like=True, gc=False):
-    """The first fields of an order or trade record. `number` is a sequence number, trade id or order id, by kind."""
+    """The first fields of a record. Depending on `kind`, `number` is a sequence number, trade id or order id."""
 
     kind: int
     symbol: str | None
@@ -197,7 +197,7 @@ def _is_in_list_with(order: OrderState, other: OrderState) -> bool:
 
 def _match(taker: OrderEvent, maker_id: int, events: list[OrderEvent]) -> PreventedMatch:
     """Builds the record of one prevented self-trade from the cancel and restate events that it caused."""
-    # An order that was only reduced has lost as much as the canceled order had open.
+    # A canceled order loses its open quantity. If the other order was only reduced, it loses the same quantity.
     first, taker_id = events[0], taker.order.order_id
     ended = [event.order for event in events if event.kind is EventKind.ORDER_CANCELED]
     lost = {event.order.order_id: ended[0].quantity - ended[0].filled_quantity for event in events}

@@ -36,7 +36,7 @@ class Joints:
         self._trade_id, self._log_index = trade_id, log_index
 
     def hidden_gaps(self, extent: Extent) -> list[Span]:
-        """Returns the log ranges with missing trades that no known gap or removal explains."""
+        """Returns the log ranges in which trade ids are skipped. Omits ranges that overlap a known gap or deletion."""
         known = (Span(0, extent.removed_up_to), *extent.gaps)
         return [
             jump for jump in self._jumps if not any(jump.after < one.up_to and one.after < jump.up_to for one in known)

@@ -21,7 +21,10 @@ PROOFS_TABLE: Final = (
     "WITHOUT ROWID;"
 )
 _ENTRIES_PER_PART: Final = 4_096
-"""For each range of this many log entries, the table keeps one row per run of a node: that run's last command."""
+"""The table `proofs` divides the log into parts of this many entries.
+
+For each part, it stores the last command from each node. A restarted node counts as a new node.
+"""
 
 
 class Proof(NamedTuple):

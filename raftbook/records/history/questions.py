@@ -49,7 +49,7 @@ class Find(Struct, frozen=True, array_like=True, tag="find"):
 
 
 class FindLedger(Struct, frozen=True, array_like=True, tag="ledger"):
-    """A query for an account's balance changes up to `holdings.index`. `page` gives only time range and paging."""
+    """A query for an account's balance changes up to `holdings.index`. `page` sets only the time range and paging."""
 
     account: str
     asset: str | None
@@ -97,7 +97,10 @@ class FindCandles(Struct, frozen=True, array_like=True, tag="candles"):
 
 
 class FindWindows(Struct, frozen=True, array_like=True, tag="windows"):
-    """A query for each symbol's candle over a window of whole minutes, and its last minute candle before that."""
+    """A query for two candles per symbol.
+
+    One covers the time range, which must be whole minutes. The other is the last one-minute candle before the range.
+    """
 
     symbols: tuple[str, ...]
     from_time: int

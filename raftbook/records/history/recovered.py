@@ -49,7 +49,8 @@ def _original_row(found: Row) -> Row:
 
 
 def _rows(connection: Connection, *tables: str) -> Iterator[tuple[int, Row]]:
-    """Yields (key, row) from `tables` and `lost_and_found`. The key is column 0, or -rowid in `lost_and_found`."""
+    """Yields (key, row) for each row of `tables` and of `lost_and_found`."""
+    # The key is the row's first column. For a row of `lost_and_found`, it is the negated rowid.
     present = {name for (name,) in connection.execute("SELECT name FROM sqlite_master")}
     for table in present.intersection(tables):
         yield from ((row[0], row) for row in connection.execute(f"SELECT * FROM {table}"))  # noqa: S608
@@ -91,7 +92,7 @@ class Recovered:
 
     @staticmethod
     def _written_extent(connection: Connection, checksums: set[Row]) -> Extent:
-        """Returns the log range that the file claims to cover, cut off where its compressed blocks end."""
+        """Returns the log range recorded in the file's metadata, without the newest entries not yet in a block."""
         head: Row = ()
         written, ends = None, []
         for _, row in _rows(connection, "head", "extent", "fresh"):
@@ -109,10 +110,10 @@ class Recovered:
         return Extent(index, written.removed_up_to, written.gaps).ending_at(min([index, *ends]))
 
     def _extent_of_runs(self, connection: Connection, extent: Extent) -> Extent:
-        """Lists the intact blocks in `_keys`, in log order. Returns `extent` plus a gap for each missing run."""
+        """Collects the intact blocks in `_keys`, in log order. Returns `extent` with gaps where blocks are missing."""
         sql = "SELECT min(first_order_id) FROM sound WHERE number >= ?"
-        # Block FIRST_NEW_BLOCK is the start of the history only if order 1 is in it or in a later block. Otherwise
-        # retention has deleted the start, or the start is in an earlier release's blocks, which have lower numbers.
+        # A new history starts at block FIRST_NEW_BLOCK. Look for order 1 from that block on. If it is not there, the
+        # start was deleted by retention, or lies in the lower-numbered blocks of an earlier release.
         has_beginning = connection.execute(sql, (FIRST_NEW_BLOCK,)).fetchone() == (1,)
         expected, last, latest = FIRST_NEW_BLOCK if has_beginning else 0, 0, 0
         sql = "SELECT * FROM sound WHERE last_index > ? AND last_index <= ? ORDER BY number, last_time DESC"

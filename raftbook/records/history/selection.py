@@ -188,7 +188,8 @@ def items_of(
 
 
 def items_with(raw: bytes, count: int, parts: list[bytes] | None) -> list[bytes]:
-    """Splits `raw` into `count` encoded items. With `parts`, keeps only those in which such a byte string begins."""
+    """Splits `raw` into `count` encoded items. With `parts`, keeps the items containing any of those byte strings."""
+    # False positives are possible: a match may start in one item and end in the next.
     if parts is None:
         return split_events(raw, count)
     try:

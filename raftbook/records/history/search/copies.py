@@ -45,7 +45,8 @@ def first_place_after(reader: Reader, after: int) -> Place | None:
 def page_of_items(
     reader: Reader, after: int, up_to: int, offset: int, most: int | None = None
 ) -> Steps[tuple[int, list[bytes]]]:
-    """Returns (log index up to which the page is complete, items). Does not stop at missing log entries."""
+    """Reads one page of items. Returns the last log index that the page covers in full, and the items."""
+    # The page continues across any gap in the history.
     return _page(_pieces_after(reader.connection, after), after, up_to, offset, most or PAGE_ITEMS)
 
 
@@ -97,7 +98,8 @@ def find_items(reader: Reader, question: FindItems) -> Steps[Items]:
 
 
 def items_among(pieces: Iterator[list[bytes]], extent: Extent, question: FindItems) -> Steps[Items]:
-    """Builds a peer's page from `pieces`, the item batches after `question.after`. Stops at a gap in `extent`."""
+    """Builds one page of items to send to a peer. The page ends before the next gap in `extent`."""
+    # `pieces` yields the items after log index `question.after`, in batches.
     part = extent.next_part(question.after)
     complete_from = part.after + 1 if part.after else 0
     if part.after > question.after:

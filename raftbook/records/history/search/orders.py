@@ -41,7 +41,7 @@ class _AcceptanceTimes:
         self._fresh = _marks(read_fresh(reader.connection, [MARK_BEGINS]))
         self._first_ids: list[int] = []
         self._blocks: list[tuple[int, list[Head]]] = []
-        """For each cached block, in the order of `_first_ids`: (end of its order id range, acceptance records)."""
+        """The cached blocks, parallel to `_first_ids`. Each is (end of its range of order ids, acceptance records)."""
 
     def of(self, order_id: int) -> int:
         """Returns the order's acceptance time in ns, or 0 if it is unknown."""
@@ -76,7 +76,7 @@ class _AcceptanceTimes:
         return _marks(read_block(self._connection, number, [MARK_BEGINS]))
 
     def _marks_after(self, order_id: int) -> list[Head]:
-        """Returns the next acceptance records after this order's block, from a later block or the table `fresh`."""
+        """Returns the next batch of acceptance records after the block in which this order was accepted."""
         found = next_first_order(self._connection, order_id, block_of_order(self._connection, order_id))
         return self._marks_for(found) if found else [mark for mark in self._fresh if _order_id_of(mark) > order_id]
 

@@ -30,7 +30,7 @@ def find_stretch(reader: Reader, question: FindStretch) -> Steps[Stretch]:
     through, items = yield from page_of_items(reader, first - 1, up_to, passed, question.most_items)
     cursor = through + 1, 0
     if through < up_to:
-        # The page is full. Do not separate a trade from the up to two OrderFilled items that follow it.
+        # The page is full. A trade is followed by at most two OrderFilled items, which must be on the same page.
         trades = [place for place in range(-_MAX_ENDS_PER_TRADE, 0) if kind_of(items[place]) == TRADE]
         if trades:
             through, items = place_of(items[trades[-1]]).log_index - 1, items[: trades[-1]]
@@ -55,7 +55,7 @@ def find_stretch(reader: Reader, question: FindStretch) -> Steps[Stretch]:
 
 
 def _has_same_past(reader: Reader, question: FindStretch, known_after: int) -> bool:
-    """Whether the last entry that the caller has read is also the last one before its cursor in this history."""
+    """Whether the caller's copy still matches this history: both must have the same last entry before the cursor."""
     # Comparing cluster ids is not enough: a cluster restarted from old files keeps its id, but its log diverges.
     last = question.last
     if last.timestamp and last.log_index > known_after and first_place_after(reader, last.log_index - 1) != last:

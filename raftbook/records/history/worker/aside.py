@@ -25,7 +25,7 @@ _NAME: Final = re.compile(r"(damaged-\d+)-(\d+)-(\d+)\.(?:sqlite|block|wal)")
 _REPAIRED: Final = "repaired-"
 """The prefix of a repaired copy that is ready. The rest of its name is the name that the damaged file will get."""
 _RELIED_NAME: Final = "relied-on"
-"""The name of a file with a log index. Entries up to that index may exist only in SQLite's write-ahead file."""
+"""The name of a file that stores one log index. Entries up to it may exist only in SQLite's write-ahead file."""
 
 
 def delete(path: Path, endings: tuple[str, ...] = ("", "-wal", "-shm")) -> None:
@@ -97,7 +97,8 @@ def keep_write_ahead(path: Path) -> None:
 
 
 def leave_to_operator(folder: Path, span: Span) -> None:
-    """Stops the automatic deletion of damaged files whose losses overlap `span`, which may never be restored."""
+    """Exempts damaged files from automatic deletion if they lost log entries within `span`."""
+    # Those entries may never be restored.
     for path in sorted(folder.glob("damaged-*.sqlite")):
         if (named := _NAME.fullmatch(path.name)) and max(span.after, int(named[2])) < min(span.up_to, int(named[3])):
             move(path, f"{named[1]}-{UNKNOWN}")
