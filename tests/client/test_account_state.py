@@ -75,7 +75,7 @@ def shown(view, due_index: int) -> str:
 
 
 @pytest.mark.parametrize("name", SCRIPTS)
-def test_scripted_feed_messages_give_the_expected_account_views_and_leave_earlier_views_unchanged(name):
+def test_account_views_reflect_the_feed_messages_received_so_far(name):
     state, views, expected = AccountState("amy", 0), [], []
     with decimal.localcontext(prec=2):
         for line in SCRIPTS[name].strip().splitlines():
@@ -87,7 +87,7 @@ def test_scripted_feed_messages_give_the_expected_account_views_and_leave_earlie
     assert [shown(*one) for one in views] == expected
 
 
-def test_cached_account_state_counts_as_current_only_if_fetched_orders_match_and_no_fetched_fill_is_newer():
+def test_cached_account_state_is_confirmed_only_if_it_agrees_with_the_fetched_orders_and_fills():
     state, orders = AccountState("amy", 0), [{"order_id": 1}]
     state.reset(10, orders, [])
     state.confirm(20, [], [])

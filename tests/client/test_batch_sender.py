@@ -66,7 +66,7 @@ class TestRequests:
             (PIPELINE, False, ["pending"], (2, 12, inf), True),
         ],
     )
-    def test_request_timeouts_depend_on_the_mode_and_earlier_answers(
+    def test_request_timeouts_depend_on_the_kind_of_call_and_the_time_already_spent(
         self, mode, has_stamps, answers, times_s, may_be_dropped
     ):
         request = next_request(after(mode, *answers, has_stamps=has_stamps))
@@ -91,9 +91,7 @@ class TestRequests:
         assert len(next_request(after(CALL, documents=documents)).commands) == size
 
     @pytest.mark.parametrize(("mode", "needed_s"), [(CALL, 3600), (PIPELINE, 16), (ONCE, 16)])
-    def test_only_a_batch_call_keeps_its_first_sequence_stamp_valid_until_its_latest_command_deadline(
-        self, mode, needed_s
-    ):
+    def test_the_first_stamp_of_a_batch_call_stays_valid_until_the_last_deadline_in_the_batch(self, mode, needed_s):
         world = after(mode, 10, documents=[NEW, {**NEW, "not_after": 3600 * SECOND}])
         assert next_request(world).commands[0].stamp.until == needed_s * SECOND + 2 * MARGIN_NS
 
@@ -112,14 +110,12 @@ class TestRequests:
         assert sender.next_follow() is None
 
     @pytest.mark.parametrize(("answers", "move"), [([], "post b"), (["pending"], "ask a")])
-    def test_the_sender_moves_to_the_clients_new_node_only_if_no_command_is_pending_at_the_old_node(
-        self, answers, move
-    ):
+    def test_a_pipeline_does_not_switch_nodes_while_a_command_is_pending(self, answers, move):
         world = after(PIPELINE, *answers)
         world.nodes.move_on("a")
         assert next_move(world) == move
 
-    def test_an_answer_needs_a_report_for_each_command(self):
+    def test_a_response_with_fewer_reports_than_commands_raises_an_error(self):
         with pytest.raises(ValueError, match="shorter"):
             after(CALL, "accepted", documents=[NEW, NEW])
 
@@ -127,7 +123,7 @@ class TestRequests:
         ("has_stamps", "answer", "wait_s"),
         [(False, report("accepted"), 0), (False, AT_THE_DOOR, 2), (True, AT_THE_DOOR, 0)],
     )
-    def test_after_a_failure_a_pipeline_overlaps_requests_again_once_a_command_executes(
+    def test_after_a_failover_a_pipeline_resumes_concurrent_requests_once_a_command_executes(
         self, has_stamps, answer, wait_s
     ):
         world = after(PIPELINE, DOWN, [answer], documents=[NEW, NEW], has_stamps=has_stamps, batch=1)
@@ -185,7 +181,7 @@ class TestFailures:
             (PIPELINE, True, [BUSY, 100, "pending"], "ask a"),
         ],
     )
-    def test_each_sequence_of_answers_leads_to_the_expected_next_action(self, mode, has_stamps, answers, move):
+    def test_the_responses_so_far_decide_whether_the_sender_retries_or_gives_up(self, mode, has_stamps, answers, move):
         assert next_move(after(mode, *answers, has_stamps=has_stamps)) == str(move)
 
     @pytest.mark.parametrize(("mode", "move"), [(CALL, "it is down"), (PIPELINE, "post c")])
@@ -197,7 +193,7 @@ class TestFailures:
         assert (command.report, command.error, command.document) == (report("pending"), None, NEW)
 
     @pytest.mark.parametrize(("urls", "move"), [("a", "ask a"), ("ab", "post b")])
-    def test_a_pending_command_without_a_sequence_number_is_resent_to_another_node_or_else_polled(self, urls, move):
+    def test_a_pending_unstamped_order_is_resent_only_if_there_is_another_node(self, urls, move):
         assert next_move(after(CALL, "pending", has_stamps=False, urls=urls)) == move
 
     @pytest.mark.parametrize(
@@ -239,18 +235,16 @@ class TestTimeLimits:
             (CALL, [BUSY], 5),
         ],
     )
-    def test_a_pipeline_extends_a_commands_deadline_after_a_busy_refusal_unless_it_may_have_been_received(
-        self, mode, answers, limit_s
-    ):
+    def test_a_pipeline_extends_the_deadline_of_a_command_refused_as_busy(self, mode, answers, limit_s):
         assert next_request(after(mode, *answers)).commands[0].document["not_after"] == limit_s * SECOND
 
     @pytest.mark.parametrize("before", [[], [HELD_UP, BUSY]])
-    def test_only_consecutive_deadline_renewals_count_towards_the_limit(self, before):
+    def test_a_response_from_a_node_resets_the_count_of_deadline_extensions(self, before):
         assert next_request(after(PIPELINE, *before, *[HELD_UP] * (MAX_RENEWALS - 1))).leaves_by is not None
 
 
 class TestWaitForEarlierCommands:
-    def test_a_send_waits_2_s_for_earlier_pending_commands_or_10_s_in_single_attempt_mode(self):
+    def test_the_wait_for_earlier_pending_commands_has_a_time_limit_in_every_send_mode(self):
         assert [after(mode).sender.hold_s for mode in (CALL, PIPELINE, ONCE)] == [2, 2, 10]
 
     @pytest.mark.parametrize(
@@ -266,7 +260,7 @@ class TestWaitForEarlierCommands:
             (CALL, 2, FORBIDDEN, True, FORBIDDEN),
         ],
     )
-    def test_the_result_of_waiting_for_earlier_commands_decides_between_sending_failover_and_giving_up(
+    def test_a_sender_blocked_by_pending_commands_fails_over_from_an_unhealthy_node(
         self, mode, waited_s, outcome, has_majority, move
     ):
         world = after(mode, waited_s)
@@ -283,7 +277,7 @@ class TestWaitForEarlierCommands:
         sender.was_held(DOWN, has_majority=True)
         assert sender.leaving is sender.failure is DOWN
 
-    def test_the_pipeline_timeout_and_default_deadlines_start_after_the_wait_for_earlier_pending_commands(self):
+    def test_the_default_deadline_excludes_the_time_spent_waiting_for_earlier_commands(self):
         world = after(PIPELINE)
         world.sender.was_held(True, has_majority=True)
         assert next_request(world).patience_s == 16

@@ -61,7 +61,7 @@ async def test_a_bust_revalues_the_positions_of_other_accounts(traded):
         assert before["positions"] != (await anext(feed))["positions"] == await traded.positions(account="alice")
 
 
-async def test_a_bust_with_the_wrong_symbol_is_refused_even_for_a_busted_trade(traded):
+async def test_a_trade_bust_with_the_wrong_symbol_is_refused(traded):
     async with traded.session() as session:
         for _ in range(2):
             assert (await traded.correct_trade(1, explanation="A typo", symbol="RAIN"))["reason"] == "unknown_trade"
@@ -71,7 +71,7 @@ async def test_a_bust_with_the_wrong_symbol_is_refused_even_for_a_busted_trade(t
     assert (await traded.dry_run(correction(1, symbol="POWER")))["outcome"] == "duplicate"
 
 
-async def test_a_bust_warning_names_only_dividends_paid_since_the_trade(traded):
+async def test_a_trade_bust_warns_about_dividends_paid_since_the_trade(traded):
     assert "warning" not in await traded.dry_run(correction(2))
     await traded.submit(dividend("q2"))
     async with traded.session() as session:

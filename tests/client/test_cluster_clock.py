@@ -62,14 +62,14 @@ async def test_an_unknown_key_is_reported_as_such_despite_a_wrong_clock(wrong_cl
                 pass
 
 
-def test_the_local_clock_is_used_until_an_answer_carries_a_valid_time():
+def test_the_client_uses_its_local_clock_until_it_receives_a_valid_cluster_time():
     clock = ClusterClock()
     for headers in ({}, *({LOG_TIME_HEADER: text} for text in ("soon", "9" * 20, "-5", "٤٢"))):
         clock.heard(headers)
         assert abs(clock.now_ns() - time.time_ns()) < S
 
 
-def test_a_slow_response_does_not_set_the_clients_clock_back():
+def test_a_slow_response_does_not_move_the_estimated_cluster_time_backwards():
     clock = ClusterClock()
     clock.heard({LOG_TIME_HEADER: str(100 * S)})
     clock.heard({LOG_TIME_HEADER: str(70 * S)}, took_s=40)
@@ -78,7 +78,7 @@ def test_a_slow_response_does_not_set_the_clients_clock_back():
     assert 71 * S <= clock.now_ns() < 76 * S
 
 
-def test_a_request_whose_signature_expired_in_transit_is_signed_again_without_switching_clocks():
+def test_a_request_is_signed_again_if_its_signature_expired_in_transit():
     authenticator = Authenticator(format_key(STRANGER))
     headers = {NODE_HEADER: "n1.1", LOG_TIME_HEADER: str(time.time_ns() - 6 * S)}
     for attempt in range(2):
@@ -86,7 +86,7 @@ def test_a_request_whose_signature_expired_in_transit_is_signed_again_without_sw
         assert authenticator.signing("a") == Signing("n1.1", by_cluster_clock=False)
 
 
-def test_the_clients_estimate_of_cluster_time_never_falls_behind_a_log_timestamp_it_has_seen():
+def test_the_estimated_cluster_time_never_falls_behind_a_received_log_timestamp():
     clock = ClusterClock()
     clock.heard({LOG_TIME_HEADER: str(100 * S)})
     assert 100 * S <= clock.now_ns() < 105 * S
@@ -105,9 +105,7 @@ def still_clocks(monkeypatch):
 
 @pytest.mark.usefixtures("still_clocks")
 @pytest.mark.parametrize(("told_s", "took_s", "now_s"), [(98, 1, 98), (98, 1.5, 99.5), (98, 5, 100), (200, 5, 200)])
-def test_after_a_slow_first_response_cluster_time_is_the_local_clock_clamped_to_the_round_trip_window(
-    told_s, took_s, now_s
-):
+def test_the_first_estimate_of_cluster_time_allows_for_a_slow_round_trip(told_s, took_s, now_s):
     authenticator = Authenticator(None)
     assert not authenticator.refused("a", {LOG_TIME_HEADER: str(told_s * S)}, None, took_s)
     assert authenticator.clock.now_ns() == now_s * S
@@ -117,7 +115,7 @@ def test_after_a_slow_first_response_cluster_time_is_the_local_clock_clamped_to_
 @pytest.mark.parametrize(
     ("sent_s", "executed_s", "now_s"), [(50, 40, 40), (40, 40, 50), (30, 40, 50), (50, 60, 60), (70, 60, 60)]
 )
-def test_a_report_sets_the_clients_clock_back_only_if_its_timestamp_precedes_the_send_time(sent_s, executed_s, now_s):
+def test_a_report_corrects_an_estimate_of_cluster_time_that_runs_ahead(sent_s, executed_s, now_s):
     clock = ClusterClock()
     clock.heard({LOG_TIME_HEADER: str(50 * S)})
     clock.executed(sent_s * S, executed_s * S)
@@ -134,7 +132,7 @@ def test_a_report_sets_the_clients_clock_back_only_if_its_timestamp_precedes_the
         (50, 4, ["own", "cluster", "cluster"]),
     ],
 )
-def test_a_refused_signature_is_retried_with_the_local_or_the_cluster_clock_as_expected(told_s, took_s, retries):
+def test_the_client_tries_both_local_and_cluster_time_when_its_signature_is_refused(told_s, took_s, retries):
     authenticator = Authenticator(format_key(STRANGER))
     headers = {NODE_HEADER: "n1.1", LOG_TIME_HEADER: str(told_s * S)}
     assert authenticator.refused("a", headers, Signing("n2.1", by_cluster_clock=False)), "another node has answered"
@@ -145,7 +143,7 @@ def test_a_refused_signature_is_retried_with_the_local_or_the_cluster_clock_as_e
 
 
 @pytest.mark.usefixtures("still_clocks")
-def test_the_client_adopts_a_responses_timestamp_unchanged_if_no_round_trip_time_was_measured():
+def test_without_a_round_trip_time_the_response_timestamp_is_taken_as_cluster_time():
     authenticator = Authenticator(format_key(STRANGER))
     ways = (
         authenticator.clock.heard,
@@ -158,7 +156,7 @@ def test_the_client_adopts_a_responses_timestamp_unchanged_if_no_round_trip_time
 
 
 @pytest.mark.usefixtures("still_clocks")
-def test_a_first_expired_signature_does_not_switch_to_the_cluster_clock():
+def test_the_client_still_signs_with_local_time_after_one_expired_signature():
     authenticator = Authenticator(format_key(STRANGER))
     headers = {NODE_HEADER: "n1.1", LOG_TIME_HEADER: str(50 * S)}
     assert authenticator.refused("a", headers, Signing("n1.1", by_cluster_clock=False), took_s=4)

@@ -70,9 +70,7 @@ async def test_a_local_book_does_not_continue_in_another_cluster(client, nodes):
             await book.wait_until(lambda _: False)
 
 
-async def test_a_feed_takes_a_new_snapshot_on_failover_from_a_node_without_a_cluster_id_to_a_node_with_an_id(
-    client, nodes
-):
+async def test_a_feed_takes_a_new_snapshot_after_failover_from_a_node_without_a_cluster_id(client, nodes):
     nodes.views[0].cluster_id = None
     async with client.feed("book", "ACME") as feed:
         await anext(feed)

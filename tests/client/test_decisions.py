@@ -22,7 +22,7 @@ NEW = {"op": "new", "client_order_id": "a1"}
 REPLACE = {"op": "replace", "client_order_id": "a1", "not_after": 77}
 
 
-class TestNodes:
+class TestNodeSelection:
     def test_the_client_keeps_its_node_until_that_node_fails(self):
         nodes = Nodes(["a", "b"])
         nodes.learn(["b", "c"])
@@ -54,7 +54,7 @@ class TestNodes:
         assert may_have_been_taken(ProblemError(404, "not_held", "detail"))
         assert not may_have_been_taken(ProblemError(404, "unknown_symbol", "detail"))
 
-    def test_a_nodes_refusal_is_reported_in_preference_to_unreachable_nodes(self):
+    def test_a_refusal_takes_precedence_over_connection_errors_when_all_nodes_fail(self):
         draining = ProblemError(503, "draining", "it leaves")
         silent = [
             UnreachableError("a is silent", {"a": "refused"}),
@@ -77,22 +77,22 @@ class TestNodes:
             ),
         ],
     )
-    def test_the_unreachable_error_suggests_the_start_command_that_fits_the_urls(self, urls, start):
+    def test_an_unreachable_error_suggests_the_command_that_starts_the_server(self, urls, start):
         assert f" with {start}, or " in str(unreachable(dict.fromkeys(urls, "refused")))
 
 
-class TestCopies:
+class TestDeadlinesAndResending:
     def test_a_command_keeps_its_own_deadline_or_gets_the_default(self):
         assert with_not_after(NEW, 10) == {**NEW, "not_after": 10 + int(LIFETIME_S * 1e9)}
         assert with_not_after(REPLACE, 10) is REPLACE
         assert with_not_after({**NEW, "not_after": msgspec.Raw(b"null")}, 10) == with_not_after(NEW, 10)
 
     @pytest.mark.parametrize("valid_for_s", [2, 2.0, msgspec.Raw(b"2")])
-    def test_valid_for_s_is_converted_to_an_absolute_deadline(self, valid_for_s):
+    def test_a_relative_time_limit_is_converted_to_an_absolute_deadline(self, valid_for_s):
         assert with_not_after({**NEW, "valid_for_s": valid_for_s}, 10) == {**NEW, "not_after": 2_000_000_010}
 
     @pytest.mark.parametrize("valid_for_s", [0, -1, True, "2", 1e9, msgspec.Raw(b'"2"')])
-    def test_an_invalid_valid_for_s_is_passed_on_for_the_node_to_reject(self, valid_for_s):
+    def test_an_invalid_time_limit_is_left_for_the_node_to_reject(self, valid_for_s):
         command = {**NEW, "valid_for_s": valid_for_s}
         assert with_not_after(command, 10) is command
 
@@ -112,7 +112,7 @@ def message(kind, sequence, **fields):
     return {"type": kind, "sequence": sequence, **fields}
 
 
-class TestContinuity:
+class TestFeedGapDetection:
     @pytest.mark.parametrize("channel", ["book", "l3"])
     def test_book_sequence_numbers_reveal_duplicates_and_gaps(self, channel):
         seen = Continuity(channel)

@@ -110,7 +110,7 @@ async def test_a_lost_order_blocks_later_commands_for_ten_seconds_and_logs_a_war
 
 
 @pytest.mark.wide
-async def test_the_wait_for_a_lost_order_does_not_expire_without_a_majority(leader, follower, client):
+async def test_a_lost_order_keeps_blocking_later_commands_while_the_cluster_has_no_quorum(leader, follower, client):
     for node in leader.cluster_nodes.values():
         node.lose_majority()
     await client.submit_once([new("a1", valid_for_s=3600)])
@@ -119,7 +119,7 @@ async def test_the_wait_for_a_lost_order_does_not_expire_without_a_majority(lead
         await client.submit_once([CANCEL_ALL], busy_timeout_s=40)
 
 
-async def test_the_wait_for_a_lost_order_does_not_use_up_the_default_time_limit(leader, follower, client):
+async def test_a_command_does_not_expire_while_it_waits_behind_a_lost_order(leader, follower, client):
     leader.disconnect("n2")
     await client.submit_once([new("lost", valid_for_s=60)])
     follower.draining = True
@@ -127,7 +127,7 @@ async def test_the_wait_for_a_lost_order_does_not_use_up_the_default_time_limit(
     assert (await client.submit(new("held")))["status"] == "accepted"
 
 
-async def test_without_keep_order_a_lost_order_blocks_no_later_command(leader, follower):
+async def test_a_lost_order_blocks_no_later_command_if_ordering_is_turned_off(leader, follower):
     async with RaftbookClient(leader.config.url("n2"), keep_order=False) as client:
         leader.disconnect("n2")
         await client.submit_once([new("lost", valid_for_s=60)])
@@ -137,7 +137,7 @@ async def test_without_keep_order_a_lost_order_blocks_no_later_command(leader, f
 
 @pytest.mark.wide
 @pytest.mark.parametrize("node_id", ["n1", "n2"])
-async def test_shutdown_waits_while_the_intake_drains(leader, follower, node_id):
+async def test_node_shutdown_waits_for_queued_commands_to_execute(leader, follower, node_id):
     count = 2 * leader.config.limits.max_in_flight_entries * MAX_ENTRY_COMMANDS + 1
     reports = await follower.submissions.submit([Tick()] * count, wait_s=0, batch_of="me")
     await asyncio.sleep(ROUND_TRIP_S)

@@ -81,7 +81,7 @@ class Venue(ScriptedNodes):
         return self.sockets[-1]
 
 
-async def test_a_session_adds_deadlines_to_commands_and_takes_log_time_and_log_index_from_reports():
+async def test_a_session_adds_a_deadline_to_each_command():
     async with (venue := Venue()).session() as session:
         answers = [session.send(new("a")), session.send(new("b"), wait_s=0.5), session.send(REPLACE, wait_s=9)]
         for number in (1, 2, 3):
@@ -145,7 +145,7 @@ async def test_calls_queued_behind_max_outstanding_keep_their_order_and_timeouts
         (False, REPLACE, {N1, N2}, None, 5),
     ],
 )
-async def test_a_session_fails_over_from_a_silent_node_at_the_expected_time(
+async def test_a_session_fails_over_from_a_silent_node_only_if_another_node_is_ready(
     has_stamps, command, ready, account, left_at
 ):
     async with (venue := Venue(has_stamps=has_stamps)).session(cancel_on_disconnect=account) as session:
@@ -195,7 +195,7 @@ async def test_a_session_sends_no_further_command_to_a_stalled_node():
         ({"request_id": 2, **problem(500), "type": "error"}, f"{N1} answered some_code: the node says no"),
     ],
 )
-async def test_on_node_failure_an_order_is_resent_and_a_replace_fails_with_the_reason(message, reason):
+async def test_after_a_node_failure_a_session_resends_an_order_but_not_a_replace(message, reason):
     async with (venue := Venue()).session() as session:
         replacing, ordering = session.send(REPLACE), session.send(new("a"))
         await venue.sockets[0].say(message)
@@ -270,7 +270,7 @@ async def test_a_rate_limited_forwarded_command_fails_with_429_unless_it_may_hav
 
 
 @pytest.mark.parametrize(("first", "wait_s"), [([accepted()], 6), (HANGS, 0.5)])
-async def test_a_resent_command_returns_its_original_report_if_fetched_in_time(first, wait_s):
+async def test_a_resent_command_returns_the_report_of_its_first_attempt(first, wait_s):
     async with (venue := Venue(first)).session() as session:
         answer = session.send(new("a"), wait_s=wait_s)
         await venue.sockets[0].answer(1, pending())
@@ -278,7 +278,7 @@ async def test_a_resent_command_returns_its_original_report_if_fetched_in_time(f
     assert (answer.result(), now()) == ((duplicate(), 0.5) if first is HANGS else (accepted(), 0))
 
 
-async def test_an_exception_in_the_with_block_keeps_reports_and_unknown_outcomes():
+async def test_a_received_report_is_kept_when_a_session_exits_with_an_exception():
     session = await (venue := Venue(HANGS)).session().__aenter__()
     reported = session.send(new("a"))
     await venue.sockets[0].answer(1, pending())
@@ -302,7 +302,7 @@ async def test_after_a_blocked_loop_a_session_reads_answers_before_timing_out(is
     assert (answer.exception() is None, now()) == (is_answered, 2 if is_answered else 2.3)
 
 
-class TestAtAnInstance:
+class TestSessionConnectedToAnInstance:
     @pytest.fixture
     async def venue(self):
         (venue := Venue(urls=[N1], has_stamps=True)).nodes.learn([])
@@ -385,7 +385,7 @@ class TestCancelOnDisconnect:
         assert (answer.exception().code, session.has_ended, venue.sockets[0].sent) == ("forbidden", True, [GUARD])
 
     @pytest.mark.parametrize(("ready", "left_at"), [({N2}, [1]), ({N1, N2}, [3.5]), (None, [])])
-    async def test_unanswered_cancel_on_disconnect_causes_failover_except_at_an_instance(self, ready, left_at):
+    async def test_a_session_fails_over_if_its_cancel_on_disconnect_request_gets_no_answer(self, ready, left_at):
         venue = Venue(urls=[N1, N2] if ready else [N1])
         venue.ready, venue.nodes.is_instance = ready, not ready
         async with venue.session(cancel_on_disconnect="alice") as session:
@@ -405,7 +405,7 @@ class TestCancelOnDisconnect:
         assert ["(gone). The orders of alice were or will be" in one for one in caplog.messages] == [True] * count
 
 
-class TestAfterPendingCommands:
+class TestWaitingForPendingCommands:
     @pytest.mark.parametrize("account", [None, "alice"])
     async def test_a_session_sends_nothing_until_commands_pending_at_another_node_execute(self, account):
         (venue := Venue(*[[pending()]] * 4, [accepted()])).leave_pending(url=N2)
@@ -421,7 +421,7 @@ class TestAfterPendingCommands:
     @pytest.mark.parametrize(
         ("answer", "account", "left_at"), [(problem(503), None, 1), (HANGS, None, 2), (HANGS, "a", 5)]
     )
-    async def test_a_session_leaves_a_node_that_cannot_report_on_pending_commands(self, answer, account, left_at):
+    async def test_a_session_fails_over_if_polling_for_pending_commands_fails(self, answer, account, left_at):
         (venue := Venue(answer)).leave_pending(url=N2)
         venue.ready = {N2}
         async with venue.session(cancel_on_disconnect=account):
@@ -435,8 +435,8 @@ class TestAfterPendingCommands:
                 await session.submit(new("a"))
 
 
-class TestLines:
-    async def test_binary_and_json_requests_both_carry_the_wait_timeout_and_the_sequence_stamp(self):
+class TestWebSocketOrderEntry:
+    async def test_binary_and_json_requests_both_carry_the_timeout_and_the_stamp(self):
         line, raw = Line(socket := Socket(), print), order_bytes(new("a"))
         await line.send([(1, "a", 1.2341, raw, STAMP), (2, "b", 1.2341, {}, STAMP)])
         assert socket.sent == [
@@ -482,7 +482,7 @@ class TestLines:
         yield submit
         await lines.close()
 
-    async def test_an_order_uses_an_instances_websocket_only_with_a_sequence_number_and_a_nonzero_timeout(self, submit):
+    async def test_only_stamped_orders_that_wait_for_a_report_go_to_an_instance_by_websocket(self, submit):
         assert await submit(accepted()) == accepted()
         assert (await submit(accepted(), stamp=None), await submit(accepted(), wait_s=0)) == (None, None)
 

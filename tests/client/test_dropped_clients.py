@@ -86,7 +86,7 @@ def test_a_command_in_flight_gets_its_report_after_the_client_is_dropped(served)
     dropped.check_end()
 
 
-def test_a_session_with_cancel_on_disconnect_keeps_its_client_until_it_is_closed(served):
+def test_a_session_with_cancel_on_disconnect_keeps_an_unreferenced_client_alive(served):
     dropped = Dropped(client := raftbook.connect(served.first))
     session = client.session(cancel_on_disconnect="gus").__enter__()._original
     with dropped.paused():

@@ -92,7 +92,7 @@ def report(number):
 
 
 @pytest.mark.parametrize("breaks", [False, True])
-async def test_a_session_sends_new_commands_midway_through_a_burst_of_reports_and_loses_none(breaks):
+async def test_a_session_can_send_a_command_in_the_middle_of_a_burst_of_reports(breaks):
     connection, unread = Connection(), []
 
     async def send_all(_):

@@ -122,7 +122,7 @@ async def test_a_book_that_waits_for_a_snapshot_after_a_gap_becomes_stale():
         assert book.stale_since is not None
 
 
-async def test_blocking_the_event_loop_with_pings_in_flight_neither_reconnects_a_book_nor_makes_it_stale(far):
+async def test_a_blocked_event_loop_does_not_cause_a_false_ping_timeout(far):
     async with far.local_book("ACME") as book:
         changed = asyncio.create_task(book.changed())
         for _ in range(10):

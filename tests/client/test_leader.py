@@ -119,7 +119,7 @@ async def test_a_new_client_reads_from_the_leader(venue):
 
 @pytest.mark.sweep
 @pytest.mark.parametrize(("names", "settings"), [("n2", {}), ("n2 n3", {}), ("n2 n1", {"prefer_leader": False})])
-async def test_the_client_keeps_its_node_if_the_leader_is_unlisted_or_not_preferred(venue, names, settings):
+async def test_the_client_can_be_configured_not_to_switch_to_the_leader(venue, names, settings):
     client = venue.client(names, **settings)
     await client.submit(new("a1"))
     await after_a_look(client)
@@ -159,7 +159,7 @@ async def test_a_client_at_the_leader_probes_no_other_node(venue):
     assert venue.asked("/readyz") == ["n1"]
 
 
-async def test_after_a_node_switch_a_read_with_explicit_consistency_sends_no_minimum_log_index(venue):
+async def test_a_linearizable_read_sends_no_minimum_log_index(venue):
     """Nodes refuse `at_least` together with `consistency`."""
     client = venue.client()
     await client.submit(new("a1"))
@@ -231,9 +231,7 @@ async def test_the_client_does_not_switch_to_the_leader_while_a_command_may_be_i
 @pytest.mark.sweep
 @pytest.mark.parametrize("count", [0, 1])
 @pytest.mark.parametrize("way", ["session", "pipeline"])
-async def test_after_an_unknown_outcome_the_client_moves_to_a_new_leader_only_once_a_later_command_is_answered(
-    venue, way, count
-):
+async def test_an_unknown_outcome_delays_the_switch_to_a_new_leader_until_the_next_report(venue, way, count):
     client = venue.client()
     await client.book("ACME")
     leader = venue.depose("n1")

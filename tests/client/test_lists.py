@@ -26,7 +26,7 @@ async def test_an_order_list_resent_to_a_second_node_is_executed_once(client, no
     assert await client.orders(status="inactive") == report["orders"][1:]
 
 
-def test_an_order_list_request_gets_generated_client_ids_and_copies_the_callers_orders():
+def test_an_order_list_gets_a_generated_id_that_makes_it_safe_to_resend():
     command = {"op": "new_list", **bracket(None)}
     command["orders"][0]["expire_time"] = datetime.fromtimestamp(2_000_000_000, UTC)
     document = as_document(command)

@@ -45,13 +45,13 @@ def owner(report):
         ({"Account": ""}, "malformed"),
     ],
 )
-def test_the_clients_account_is_used_only_if_the_command_names_no_account(alice, named, expected):
+def test_a_command_without_an_account_uses_the_account_of_the_client(alice, named, expected):
     assert owner(alice.submit(ORDER | named)) == owner(deepcopy(alice).submit(ORDER | named)) == expected
 
 
 @pytest.mark.wide
 @pytest.mark.parametrize("column", ["account", "Account"])
-def test_an_empty_account_cell_in_a_data_frame_does_not_get_the_clients_account(alice, column):
+def test_an_empty_account_cell_in_a_data_frame_is_not_filled_with_the_client_account(alice, column):
     import pandas as pd  # noqa: PLC0415 (slow to import)
 
     frame = pd.DataFrame([ORDER | {column: "bob"}, ORDER])
@@ -59,7 +59,7 @@ def test_an_empty_account_cell_in_a_data_frame_does_not_get_the_clients_account(
     assert [*map(owner, alice.submit_many(frame.drop(columns=column)))] == ["alice", "alice"]
 
 
-def test_private_reads_default_to_the_clients_account_and_public_reads_are_unfiltered(alice):
+def test_private_reads_default_to_the_account_of_the_client(alice):
     for account in ("bob", None):
         alice.sell("ACME", 2, price=5, account=account, client_order_id="a")
         alice.buy("ACME", 2 if account else 1, price=5, account="carol")
@@ -76,7 +76,7 @@ def test_private_reads_default_to_the_clients_account_and_public_reads_are_unfil
     assert len(alice.fills(account="carol")) == 2
 
 
-def test_admin_commands_and_cancel_on_disconnect_do_not_default_to_the_clients_account(alice):
+def test_setting_default_account_limits_ignores_the_account_of_the_client(alice):
     alice.set_account_limits(None, max_open_orders=1)
     assert [alice.buy("ACME", 1, price=1, account="bob")["status"] for _ in "12"] == ["accepted", "rejected"]
     with alice.session() as session:
@@ -194,7 +194,7 @@ def delay_reads(client, failures=0):
 
 
 @pytest.mark.parametrize("send", [in_calls, in_a_session, in_a_pipeline, in_one_request])
-async def test_a_keys_account_is_looked_up_lazily_once_and_commands_keep_their_order(send):
+async def test_the_account_of_an_api_key_is_looked_up_only_once(send):
     named = ORDER | {"account": "alice"}
     async with locked_node() as (url, _), RaftbookClient(url, api_key=json.dumps({"key": KEY}) + "\n") as client:
         paths = delay_reads(client)
@@ -205,7 +205,7 @@ async def test_a_keys_account_is_looked_up_lazily_once_and_commands_keep_their_o
         assert paths == ["/v1/key"]
 
 
-async def test_a_session_stays_connected_while_the_lookup_of_its_api_keys_account_fails():
+async def test_a_failed_account_lookup_does_not_disconnect_a_session():
     async with locked_node() as (url, _), RaftbookClient(url, api_key=KEY) as client:
         delay_reads(client, failures=3)
         async with client.session() as session:
@@ -241,7 +241,7 @@ def test_a_data_frame_index_supplies_the_account_unless_a_column_does(alice, nam
         assert [*map(owner, alice.submit_many(frame.assign(**{column: "carol"})))] == ["carol"] * 2
 
 
-async def test_a_pipeline_asks_for_the_account_again_until_its_stall_timeout():
+async def test_a_pipeline_retries_a_failed_account_lookup_until_it_times_out():
     async with locked_node() as (url, _), RaftbookClient(url, api_key=KEY) as client:
         delay_reads(client, failures=20)
         with pytest.raises(UnreachableError, match="no answer"):

@@ -60,7 +60,7 @@ def test_a_truncated_table_warns_only_if_the_limit_was_the_default(read, monkeyp
     assert told[0].filename == __file__
 
 
-def test_a_limit_keeps_the_newest_rows_unless_a_start_is_given(exchange):
+def test_a_query_with_a_limit_returns_the_newest_rows_by_default(exchange):
     assert [trade["trade_id"] for trade in exchange.trades("BTCUSDT", limit=2)] == [23, 24]
     assert [trade["trade_id"] for trade in exchange.trades("BTCUSDT", limit=2, from_trade_id=3)] == [3, 4]
     assert exchange.candles("BTCUSDT", limit=2) == exchange.candles("BTCUSDT")[-2:]

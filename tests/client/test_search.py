@@ -93,7 +93,7 @@ async def test_a_session_reconnects_as_soon_as_its_proxy_recovers(outside, outag
 
 
 @pytest.mark.parametrize("call", [lambda client: client.submit(new("a1")), lambda client: client.book("ACME")])
-async def test_a_call_retries_its_recovered_proxy_without_waiting_for_unresponsive_node_addresses(outside, call):
+async def test_a_call_succeeds_as_soon_as_its_proxy_recovers(outside, call):
     proxy, _ = outside
     async with RaftbookClient(proxy.url) as client:
         await client.cluster()
@@ -161,7 +161,7 @@ async def test_a_slow_address_gets_the_whole_timeout_if_no_other_works(outside, 
             await call(client)
 
 
-async def test_a_clients_first_request_is_retried_when_the_proxy_drops_its_hung_connection(outside):
+async def test_a_new_client_retries_when_the_proxy_drops_a_hung_connection(outside):
     proxy, _ = outside
     proxy.link.hang()
     asyncio.get_running_loop().call_later(5, proxy.break_connections)
@@ -230,7 +230,7 @@ async def test_if_all_addresses_are_silent_the_error_lists_them(outside):
 
 
 @pytest.mark.parametrize("page", [200, 302, 403, 404, 502])
-async def test_a_proxy_error_page_is_retried_by_open_streams_and_fails_new_streams(venue, page):
+async def test_an_established_websocket_reconnects_after_a_proxy_error_page(venue, page):
     proxy, own = venue
     for address in own:
         address.link.cut(refuse=True)
@@ -275,7 +275,7 @@ async def test_two_waiting_calls_find_the_one_node_that_comes_back_while_the_oth
         assert (report["status"], client.url) == ("accepted", own[2].url)
 
 
-async def test_a_session_behind_a_proxy_moves_with_one_probe_and_one_handshake(venue, monkeypatch):
+async def test_a_session_reconnects_through_a_proxy_with_one_health_check_and_one_handshake(venue, monkeypatch):
     proxy, own = venue
     loop = asyncio.get_running_loop()
     connect = loop.sock_connect

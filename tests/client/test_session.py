@@ -155,7 +155,7 @@ async def test_commands_in_flight_never_exceed_max_outstanding(client, nodes):
         assert all(answer.done() for answer in answers)
 
 
-async def test_commands_beyond_the_nodes_connection_limit_are_all_executed():
+async def test_a_burst_larger_than_the_in_flight_limit_of_a_node_is_fully_executed():
     async with two_nodes(max_outstanding_per_connection=5) as nodes, RaftbookClient(nodes.second) as client:
         await client.add_instrument(ACME)
         async with client.session() as entry:

@@ -51,7 +51,7 @@ def forget_handovers(cluster) -> None:
         node._handover_keeper._by_text.clear()
 
 
-async def test_a_read_key_for_one_account_and_one_url_are_enough_to_get_all_signatures(cluster):
+async def test_a_client_with_one_node_url_gets_a_voter_list_signed_by_all_voters(cluster):
     note = await cluster.client().voters()
     verifiers = tuple(node.signer.verifier for node in cluster.nodes.values())
     assert Voters.parse(note) == Voters(cluster.leader.cluster_id, 3, verifiers)
@@ -84,7 +84,7 @@ async def test_signatures_reach_a_majority_despite_one_faulty_node_of_three(clus
     assert asyncio.get_running_loop().time() - began_at < 1
 
 
-async def test_a_signature_forged_by_one_node_does_not_invalidate_the_real_voters_signature(cluster):
+async def test_a_forged_signature_does_not_invalidate_the_genuine_signature_of_that_voter(cluster):
     trusted = await cluster.client().voters()
     forged = cluster.nodes["n2"].signer.sign("other\n")._replace(text=Note.parse(trusted).text)
     cluster.instead["n1"][PATH] = PlainTextResponse(forged.format())
@@ -126,7 +126,7 @@ async def test_a_single_answer_with_a_majority_of_signatures_is_enough(cluster):
     assert await cluster.client().voters(trusted) == trusted
 
 
-async def test_a_signature_request_raises_the_nodes_refusal_only_if_a_majority_of_voters_refuses(cluster):
+async def test_a_signature_request_counts_as_refused_only_if_a_majority_refuses(cluster):
     trusted = await cluster.client().voters()
     await cluster.stop("n3")
     cluster.leader.disconnect("n2")
@@ -139,7 +139,7 @@ async def test_a_signature_request_raises_the_nodes_refusal_only_if_a_majority_o
     assert refusal.value.code == "not_held"
 
 
-async def test_a_newer_voter_list_without_a_signature_chain_is_trusted_if_most_known_voters_signed_it(cluster):
+async def test_a_new_voter_list_is_trusted_if_a_majority_of_the_trusted_voters_signed_it(cluster):
     client = cluster.client()
     trusted = await client.voters()
     give_new_keys(cluster, "n3")
@@ -175,7 +175,7 @@ async def test_a_voter_that_has_never_run_is_listed_without_a_key(cluster):
     assert (listed.keyless, listed.majority) == (("n4",), 3)
 
 
-async def test_a_client_cannot_set_a_nodes_signing_key_and_an_address_change_keeps_the_key(cluster):
+async def test_a_client_cannot_change_the_signing_key_of_a_node(cluster):
     client, address = cluster.client(ADMIN), cluster.urls["n2"].removeprefix("http://")
     before = await client.voters()
     move = {"op": "add_node", "node_id": "n2", "peer_address": "127.0.0.1:7777", "api_address": address}
@@ -186,7 +186,7 @@ async def test_a_client_cannot_set_a_nodes_signing_key_and_an_address_change_kee
     assert await client.voters() == before
 
 
-async def test_signing_starts_only_after_the_upgrade_and_once_the_keys_are_registered():
+async def test_voters_refuse_to_sign_until_the_cluster_is_upgraded():
     async with signing_cluster(is_upgraded=False) as cluster:
         with pytest.raises(ProblemError, match=r"feature level 1, but signatures need 5.*cluster upgrade") as refusal:
             await cluster.client().voters()

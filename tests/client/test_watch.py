@@ -65,7 +65,7 @@ async def test_a_book_change_wakes_a_watch_and_a_rejection_does_not(me):
         assert now() - began >= 5
 
 
-async def test_a_fresh_view_includes_an_order_reported_while_the_feed_was_down(me, nodes):
+async def test_an_account_view_includes_an_order_placed_during_a_feed_outage(me, nodes):
     async with aclosing(me.watch(wait_s=0.001)) as views:
         await current(views)
         nodes.kill_first()
@@ -75,9 +75,7 @@ async def test_a_fresh_view_includes_an_order_reported_while_the_feed_was_down(m
 
 
 @pytest.mark.parametrize("ending", ["error", "cancel", "session"])
-async def test_account_views_stay_stale_until_the_deadline_of_a_command_with_unknown_outcome_has_passed(
-    me, nodes, ending
-):
+async def test_an_account_view_is_stale_while_a_command_has_an_unknown_outcome(me, nodes, ending):
     async with aclosing(me.watch(wait_s=0.1)) as views, me.session() as session:
         await current(views)
         nodes.service.stall()
@@ -92,7 +90,7 @@ async def test_account_views_stay_stale_until_the_deadline_of_a_command_with_unk
         assert len((await current(views)).orders) == 1
 
 
-async def test_a_watch_that_arms_the_dead_mans_switch_stops_an_earlier_lost_order_from_executing(me, nodes):
+async def test_starting_a_watch_with_a_cancel_after_timer_stops_a_lost_order_from_executing(me, nodes):
     await me.cluster()
     nodes.link.hang()
     with pytest.raises(OutcomeUnknownError):
@@ -106,7 +104,7 @@ async def test_a_watch_that_arms_the_dead_mans_switch_stops_an_earlier_lost_orde
     assert await me.orders() == []
 
 
-def test_a_command_stays_in_doubt_until_a_higher_sequence_number_executes_or_its_deadline_passes():
+def test_a_command_stays_in_doubt_until_it_is_superseded_or_expires():
     outcomes = Outcomes()
     outcomes.doubt(Stamp(1, 5, 0, 0), 100)
     outcomes.fence(Stamp(1, 4, 0, 0), 10)
