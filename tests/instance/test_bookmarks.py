@@ -82,7 +82,7 @@ def test_missing_or_outdated_bookmarks_are_rebuilt(tmp_path):
 
 
 @pytest.mark.parametrize("syncs", range(5))
-def test_a_crash_at_a_line_with_a_bookmark_loses_at_most_that_line(tmp_path, monkeypatch, syncs):
+def test_a_crash_while_appending_to_the_audit_file_loses_at_most_the_new_line(tmp_path, monkeypatch, syncs):
     needs_linux("fdatasync")
     grown(tmp_path, 8)
     left = [None] * syncs
@@ -97,7 +97,7 @@ def test_a_crash_at_a_line_with_a_bookmark_loses_at_most_that_line(tmp_path, mon
     assert grown(tmp_path) == record
 
 
-def test_every_earlier_merkle_root_is_found_by_reading_few_lines(tmp_path, lines_read):
+def test_looking_up_a_past_merkle_root_reads_only_a_few_lines_of_the_audit_file(tmp_path, lines_read):
     grown(tmp_path, 20)
     with closing(InstanceFolder(tmp_path)) as folder:
         for size in range(41):

@@ -30,7 +30,7 @@ async def after_burst(tmp_path, stack, entries):
 
 @pytest.mark.parametrize("step_bytes", [delivery.STEP_TAPE_BYTES, 600], ids=["at once", "in steps"])
 @pytest.mark.campaign
-async def test_trades_are_audited_in_a_burst_larger_than_the_nodes_event_buffer(
+async def test_trades_are_still_audited_when_a_burst_overflows_the_event_buffer_of_a_node(
     tmp_path, stack, monkeypatch, step_bytes
 ):
     monkeypatch.setattr(delivery, "STEP_TAPE_BYTES", step_bytes)
@@ -38,7 +38,7 @@ async def test_trades_are_audited_in_a_burst_larger_than_the_nodes_event_buffer(
 
 
 @pytest.mark.wide
-async def test_a_burst_larger_than_the_nodes_tape_buffer_is_reported_as_unchecked(tmp_path, stack):
+async def test_trades_are_reported_as_unaudited_when_an_instance_falls_too_far_behind(tmp_path, stack):
     unchecked, warnings = await after_burst(tmp_path, stack, 100)
     assert len(unchecked) == 1
     assert warnings[-3:] == [

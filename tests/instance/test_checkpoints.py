@@ -56,9 +56,7 @@ def forge_checkpoints(monkeypatch, node, forge):
 
 @pytest.mark.wide
 @pytest.mark.parametrize("has_one_address", [False, True])
-async def test_an_auditing_instance_sends_each_node_at_most_7_requests_and_2_nonce_challenges_in_20_s(
-    venue, has_one_address
-):
+async def test_an_auditing_instance_sends_only_a_few_requests_to_each_node(venue, has_one_address):
     if has_one_address:
         hide_others(venue)
     instance = await venue.instance()
@@ -84,9 +82,7 @@ FORGERIES = {
 
 @pytest.mark.wide
 @pytest.mark.parametrize("forgery", FORGERIES)
-async def test_an_instance_leaves_a_node_that_withholds_checkpoints_and_keeps_confirming_its_books(
-    venue, monkeypatch, forgery
-):
+async def test_an_instance_fails_over_from_a_node_that_sends_no_valid_new_checkpoints(venue, monkeypatch, forgery):
     instance = await venue.instance()
     liar, confirmations = instance.source, set()
     forge_checkpoints(monkeypatch, venue.nodes[liar], FORGERIES[forgery])
@@ -98,9 +94,7 @@ async def test_an_instance_leaves_a_node_that_withholds_checkpoints_and_keeps_co
 
 
 @pytest.mark.wide
-async def test_an_instance_polls_all_voters_when_checkpoints_arrive_ever_later_even_if_cluster_time_is_forged(
-    venue, monkeypatch
-):
+async def test_an_instance_polls_all_voters_when_pushed_checkpoints_fall_behind(venue, monkeypatch):
     await venue.instance()
     monkeypatch.setattr(RaftbookClient, "log_time_now", 0)
     tell, sending = CheckpointWatch._tell, []
@@ -139,9 +133,7 @@ async def test_failover_backs_off_if_no_node_sends_checkpoints(venue, monkeypatc
 
 
 @pytest.mark.wide
-async def test_an_instance_fails_over_from_a_node_that_withholds_market_data_and_replays_an_old_checkpoint(
-    venue, monkeypatch
-):
+async def test_a_node_cannot_hide_withheld_market_data_by_replaying_a_checkpoint(venue, monkeypatch):
     instance = await venue.instance()
     liar = instance.source
     forge_checkpoints(monkeypatch, venue.nodes[liar], FORGERIES["the same"])

@@ -35,9 +35,7 @@ async def test_an_outage_is_logged_once_and_so_is_its_end(venue):
 
 
 @pytest.mark.wide
-async def test_an_instance_with_working_market_data_shows_a_forwarding_failure_in_its_status_and_logs_it_once(
-    venue, monkeypatch
-):
+async def test_a_failure_to_forward_orders_appears_in_the_instance_status(venue, monkeypatch):
     """The tape's connection stands, but the instance can open no further WebSocket."""
     instance = await venue.instance()
     upstream = instance.auditor.tape_reader._client._http
@@ -90,7 +88,7 @@ async def late_tape(venue):
 
 @pytest.mark.wide
 @pytest.mark.parametrize("way", ["submit", "session", "pipeline", "submit_once", "pending"])
-async def test_a_book_read_waits_for_a_forwarded_order_but_the_report_does_not_wait_for_the_tape(venue, late_tape, way):
+async def test_a_book_read_at_an_instance_includes_the_order_just_forwarded(venue, late_tape, way):
     instance, tape = late_tape
     venue.leader.cluster_nodes.delay_s = 0.01
     report = await order_in(way, instance.client)

@@ -106,7 +106,7 @@ async def test_a_forged_tape_from_one_node_causes_a_warning_and_a_book_reload(ve
 
 @pytest.mark.wide
 @pytest.mark.parametrize("trade_id", [7, "9" * 5000, "one"], ids=["unknown", "huge", "no number"])
-async def test_an_instance_leaves_a_node_that_reports_an_unconfirmed_fill(venue, trade_id):
+async def test_an_instance_fails_over_from_a_node_that_invents_a_fill(venue, trade_id):
     instance = await venue.instance()
     liar = instance.source
     reader = instance.auditor.tape_reader
@@ -118,7 +118,7 @@ async def test_an_instance_leaves_a_node_that_reports_an_unconfirmed_fill(venue,
 
 
 @pytest.mark.wide
-async def test_a_node_that_claims_a_forked_history_raises_no_venue_fault(venue):
+async def test_an_unproven_claim_of_a_forked_history_does_not_stop_an_instance(venue):
     instance, apps = await venue.instance(), dict(venue.apps)
     claim = JSONResponse({"status": 410, "code": "history_forked", "detail": "believe me"}, 410)
     for url, app in apps.items():
@@ -165,7 +165,7 @@ async def assert_stalled(instance):
 
 @pytest.mark.parametrize("trades_between", [0, 2], ids=["the last one", "an earlier one"])
 @pytest.mark.campaign
-async def test_a_replayed_checkpoint_makes_the_books_stale_without_a_venue_fault(venue, trades_between):
+async def test_a_replayed_checkpoint_makes_the_books_stale_but_does_not_stop_the_instance(venue, trades_between):
     instance = await venue.instance()
     await venue.trade(1)
     old = (instance.path / "checkpoint").read_text()
@@ -175,7 +175,7 @@ async def test_a_replayed_checkpoint_makes_the_books_stale_without_a_venue_fault
 
 
 @pytest.mark.campaign
-async def test_false_block_hashes_from_all_nodes_stall_the_instance_without_a_venue_fault(venue):
+async def test_false_block_hashes_make_the_books_stale_but_do_not_stop_the_instance(venue):
     instance = await venue.instance()
     await instance.stop()
     await venue.trade(2)
@@ -296,7 +296,7 @@ async def test_comparing_checkpoints_between_participants_reveals_a_forked_histo
 
 
 @pytest.mark.wide
-async def test_comparing_an_altered_or_out_of_range_checkpoint_raises_no_venue_fault(venue):
+async def test_an_instance_refuses_to_compare_a_checkpoint_that_it_cannot_verify(venue):
     alice = await venue.instance()
     early = (alice.path / "checkpoint").read_text()
     await venue.trade(3)
@@ -386,7 +386,7 @@ async def test_two_instances_cannot_share_a_folder(venue):
         InstanceFolder((await venue.instance()).path)
 
 
-def test_an_instance_refuses_a_nodes_data_folder(tmp_path):
+def test_an_instance_refuses_to_use_the_data_folder_of_a_node(tmp_path):
     (tmp_path / "signing.key").touch()
     with pytest.raises(StorageError, match="is the folder of a node"):
         InstanceFolder(tmp_path)

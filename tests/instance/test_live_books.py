@@ -92,7 +92,7 @@ async def test_a_reconnected_book_stays_stale_until_it_has_the_missed_updates(ve
         assert book.bids[0].quantity == "600"
 
 
-async def test_after_system_suspend_an_instances_books_are_stale_until_verified_again(instance, monkeypatch):
+async def test_books_are_stale_after_system_sleep_until_they_are_verified_again(instance, monkeypatch):
     assert instance.auditor.stale_since is None
     suspend_for_an_hour(monkeypatch)
     assert instance.auditor.stale_since is not None

@@ -76,7 +76,7 @@ async def test_a_full_garbage_collection_runs_each_time_memory_has_grown_by_half
 
 
 @pytest.mark.usefixtures("tuned_collector")
-async def test_a_response_is_freed_without_the_collector(venue):
+async def test_an_http_response_is_freed_without_the_garbage_collector(venue):
     client, responses = await venue.client(next(iter(venue.nodes))), []
 
     async def note(request):

@@ -62,7 +62,7 @@ async def test_an_order_known_to_be_pending_gets_a_pending_report(venue, monkeyp
     assert answer["report"]["status"] == "pending"
 
 
-async def test_a_proxy_503_is_an_unknown_outcome_for_a_forwarded_order_but_a_plain_failure_for_a_read(venue):
+async def test_a_503_from_a_proxy_gives_a_forwarded_order_an_unknown_outcome(venue):
     instance = await venue.instance()
     await instance.client.submit(new("first"))
     venue.apps.update(dict.fromkeys(venue.apps, PlainTextResponse("upstream reset", 503)))

@@ -53,9 +53,7 @@ async def test_fill_checks_resume_after_the_last_received_fill_on_failover(venue
 
 @pytest.mark.wide
 @pytest.mark.parametrize("limit", [("HISTORY_S", 0), ("RECENT_FILLS", 2)], ids=["timeout", "full page"])
-async def test_delayed_fills_are_audited_after_failover_even_if_the_history_query_times_out_or_is_truncated(
-    venue, monkeypatch, limit
-):
+async def test_delayed_fills_are_audited_despite_an_incomplete_history_query(venue, monkeypatch, limit):
     instance = await venue.instance()
     await trade_with_late_fills(venue, 3)
     monkeypatch.setattr(tape_reader, *limit)
@@ -63,7 +61,7 @@ async def test_delayed_fills_are_audited_after_failover_even_if_the_history_quer
 
 
 @pytest.mark.wide
-async def test_an_accounts_fills_are_checked_from_the_start_of_the_watch(venue):
+async def test_fills_are_audited_from_the_moment_an_account_is_watched(venue):
     instance = await venue.instance(key=ADMIN)
     instance.auditor.tape_reader.watch("alice")
     await trade_with_late_fills(venue, 3)
@@ -91,7 +89,7 @@ async def test_fills_in_a_gap_of_the_history_are_reported_as_unchecked(venue):
 
 
 @pytest.mark.wide
-async def test_an_idle_accounts_fill_during_failover_is_audited_even_if_the_history_query_times_out(venue, monkeypatch):
+async def test_a_fill_that_occurs_during_failover_is_audited(venue, monkeypatch):
     instance = await venue.instance()
     await trade(venue, "carol", 20)
     monkeypatch.setattr(tape_reader, "HISTORY_S", 0)

@@ -117,7 +117,7 @@ async def test_a_balance_receipt_includes_only_changes_before_its_time(venue, cl
 
 
 @pytest.mark.wide
-async def test_no_voter_signs_a_balance_across_a_gap_of_its_history(venue, client):
+async def test_a_balance_receipt_is_refused_if_it_depends_on_missing_history(venue, client):
     before_gap = venue.leader.state.exchange.time + 1
     first, second, third = venue.nodes.values()
     with first.by_snapshot(), second.by_snapshot(), third.by_snapshot():
@@ -143,7 +143,7 @@ async def test_a_balance_receipt_for_the_near_future_waits_for_that_time(venue, 
 
 
 @pytest.mark.wide
-async def test_a_contract_fill_receipt_has_the_real_price_and_the_verbatim_client_order_id(venue, client):
+async def test_a_fill_receipt_preserves_a_negative_price_and_special_characters(venue, client):
     name = '"\\+%~'
     sell, buy = trade("POWER", "-12.50", "1")
     deposits = [{**one, "reference": "more"} for one in CONTRACTS[3:]]
@@ -175,7 +175,7 @@ async def test_a_receipt_needs_a_majority(venue, client):
         await client.fill_receipt(1)
 
 
-async def test_an_altered_oversized_foreign_or_minority_signed_receipt_is_invalid(venue, client):
+async def test_the_receipt_check_rejects_each_kind_of_invalid_receipt(venue, client):
     venue.enter(*TRADE)
     receipt, voters = await client.fill_receipt(1), await client.voters()
     text, _, signatures = receipt.partition("\n\n")

@@ -41,7 +41,7 @@ def hold_tape(monkeypatch, instance):
     return url
 
 
-async def test_an_unverifiable_fill_does_not_block_detecting_another_fill_missing_from_public_market_data(venue):
+async def test_an_unpublished_trade_is_detected_while_another_fill_awaits_verification(venue):
     venue.enter(*QUEUE)
     instance = await venue.instance()
     refuse(venue, "trade_id=777")
@@ -53,7 +53,7 @@ async def test_an_unverifiable_fill_does_not_block_detecting_another_fill_missin
     assert "trade_id 1\n" in evidence(instance, "receipt")
 
 
-async def test_an_instance_keeps_tracking_an_unverifiable_fill_while_it_discards_another_nodes_forged_fills(venue):
+async def test_discarding_forged_fills_keeps_a_fill_that_still_awaits_verification(venue):
     instance = await venue.instance()
     refuse(venue, "trade_id=777")
     undecided, liar = add_suspect(instance, instance.source, 777), list(venue.nodes)[-1]
@@ -74,7 +74,7 @@ async def test_fills_waiting_on_a_lagging_node_are_verified_after_failover(venue
     assert (status["node_url"] != behind, status["found_fills"], status["unchecked"]) == (True, 10, [])
 
 
-async def test_an_instance_fails_over_when_waiting_and_suspect_fills_exceed_the_limit(venue, monkeypatch):
+async def test_an_instance_fails_over_when_too_many_fills_await_verification(venue, monkeypatch):
     monkeypatch.setattr(tape_reader, "MOST_FILLS", 3)
     instance = await venue.instance()
     refuse(venue, "trade_id=777")
@@ -89,7 +89,7 @@ async def test_an_instance_fails_over_when_waiting_and_suspect_fills_exceed_the_
     assert (await assert_sound(instance, venue))["node_url"] != behind
 
 
-async def test_concurrent_waits_for_market_data_each_end_on_their_own_condition_or_timeout(venue):
+async def test_concurrent_waits_for_market_data_finish_independently(venue):
     reader = (await venue.instance()).auditor.tape_reader
     writer = reader.feed.exchange.writer
     waits = [asyncio.create_task(reader.reach(lambda n=n: writer.last_trade_id >= n, 1)) for n in (9, 2, 1)]
