@@ -50,7 +50,7 @@ def test_a_public_event_names_no_trader(events):
 
 
 @pytest.mark.campaign
-def test_only_api_key_events_adjustments_and_session_rejections_are_hidden_from_all_feeds(events):
+def test_only_the_listed_event_types_are_hidden_from_all_feeds(events):
     hidden = {event.kind for event, _ in events if not is_public(event) and not accounts_of(event)}
     of_adjustments = {EventKind.ADJUSTMENT_MADE, EventKind.ADJUSTMENT_REJECTED}
     assert hidden == {EventKind.KEY_CREATED, EventKind.KEY_REVOKED, EventKind.SESSION_REJECTED, *of_adjustments}

@@ -133,7 +133,7 @@ def test_orders_restored_from_a_snapshot_do_not_appear_as_updates(venue):
     assert not any(held.update[7:])
 
 
-def test_each_update_has_the_previous_trade_id_also_after_a_snapshot(venue):
+def test_book_updates_carry_the_previous_trade_id_across_a_restart(venue):
     for _ in range(3):
         venue.apply(venue.order(), venue.order(Side.SELL))
     venue.come_and_go(1)

@@ -80,7 +80,7 @@ def test_an_imported_history_file_is_read_only_when_no_node_can_supply_the_missi
         page_of(path, 5, of_nodes=Items(7, 6, 0, b""))
 
 
-def test_an_imported_history_file_supplies_its_records_its_pruned_totals_and_its_gap_boundaries(path):
+def test_an_imported_history_file_supplies_exactly_the_ranges_that_it_holds(path):
     filled(path, 30, gaps=[(16, 20)], removals=1).close()
     assert (adopted(path), bool(page_of(path, 0).remains), page_of(path, 8, 3).item_count) == ("9-16 21-30", True, 5)
     assert [page_of(path, 19), page_of(path, 30)] == [Items(21, 40, 0, NOTHING.items), NOTHING]
@@ -94,7 +94,7 @@ def test_a_page_from_an_imported_history_file_may_be_empty_or_end_within_a_log_e
 
 
 @pytest.mark.parametrize("lost_tables", [None, (), TABLES], ids=["sound", "recovered", "without its schema"])
-def test_a_history_import_stops_at_the_last_index_proven_to_belong_to_this_raft_log(path, lost_tables):
+def test_a_history_import_stops_where_the_file_diverges_from_the_raft_log(path, lost_tables):
     filled(path, 30).close()
     if lost_tables is not None:
         as_recovered(path, *lost_tables)
@@ -125,9 +125,7 @@ def test_a_damaged_file_is_refused(path, damage):
         ({"removals": 1}, "", "10-27"),
     ],
 )
-def test_a_salvaged_sqlite_file_supplies_only_log_entries_that_lie_within_consecutive_intact_blocks(
-    path, lost_tables, past, loss, found
-):
+def test_importing_a_salvaged_file_skips_log_entries_that_may_be_incomplete(path, lost_tables, past, loss, found):
     filled(path, 30, **past).close()
     change(path, loss)
     as_recovered(path, *lost_tables)
@@ -136,9 +134,7 @@ def test_a_salvaged_sqlite_file_supplies_only_log_entries_that_lie_within_consec
 
 @pytest.mark.parametrize(("first_order_id", "found"), [(1, "1-27"), (2, "2-27")])
 @pytest.mark.parametrize("loss", ["", "DELETE FROM extent"])
-def test_a_salvaged_file_counts_as_complete_from_the_start_only_if_it_begins_with_order_id_1(
-    path, first_order_id, found, loss
-):
+def test_the_first_entry_of_a_salvaged_file_is_imported_only_if_it_has_order_id_1(path, first_order_id, found, loss):
     filled(path, 30).close()
     put_block(path, 0, trades(0, 4), 4, time_of(4), first_order_id)
     change(path, loss)

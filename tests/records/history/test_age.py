@@ -95,7 +95,7 @@ def test_daily_candles_and_totals_survive_pruning_and_shorter_candles_do_not(tmp
 
 
 @pytest.mark.wide
-def test_daily_candles_and_totals_survive_pruning_of_the_source_or_target_during_a_history_copy(tmp_path, monkeypatch):
+def test_daily_candles_and_totals_survive_pruning_during_a_history_copy(tmp_path, monkeypatch):
     monkeypatch.setattr("raftbook.records.history.search.copies.PAGE_ITEMS", 100)
     with closing(filled(tmp_path / "a", weeks())) as store:
         before = lasting(store)
@@ -113,9 +113,7 @@ def test_daily_candles_and_totals_survive_pruning_of_the_source_or_target_during
 @pytest.mark.parametrize("is_same_log", [True, False])
 @pytest.mark.parametrize("step_ns", [3 * HOUR_NS + 1, 3 * HOUR_NS], ids=["commands", "whole seconds"])
 @pytest.mark.campaign
-def test_pruned_totals_and_candles_survive_a_history_rollback_only_if_the_same_log_is_replayed(
-    tmp_path, is_same_log, step_ns
-):
+def test_totals_of_pruned_history_survive_a_rollback_only_if_the_same_log_is_replayed(tmp_path, is_same_log, step_ns):
     played = weeks(step_ns)
     with closing(filled(tmp_path / "a", played)) as store:
         before = lasting(store)
@@ -150,7 +148,7 @@ def test_fee_and_deposit_totals_are_unknown_if_pruned_history_was_incomplete(tmp
 
 
 @pytest.mark.wide
-def test_answers_stay_the_same_while_an_older_releases_index_sections_are_merged(tmp_path):
+def test_query_results_do_not_change_while_a_legacy_index_is_compacted(tmp_path):
     played = adjusted_market()
     with closing(Store(tmp_path / "a", is_durable=False)) as store:
         store.add(played.index, played.items())
@@ -209,7 +207,7 @@ def test_the_cost_of_ledger_queries_and_pruning_stays_flat_with_nine_times_as_ma
 
 
 @pytest.mark.wide
-def test_the_estimate_of_days_until_full_uses_last_weeks_growth(tmp_path):
+def test_the_forecast_of_days_until_the_history_is_full_uses_the_last_seven_days(tmp_path):
     with closing(products(tmp_path / "a", 24 * 28, [])) as store:
         limit = store.size_bytes() * 4 // 3 * 1_000 // 845  # The write-ahead file gets a quarter.
         said = [filling_of(answered(store, FindRoom(limit, START_NS + day * DAY_NS)), 0) for day in (28, 33, 36)]
@@ -221,7 +219,5 @@ def test_the_estimate_of_days_until_full_uses_last_weeks_growth(tmp_path):
     ("size", "daily", "keep_days", "warns"),
     [(79, 1, 0, False), (80, 1, 0, True), (90, 1, 90, False), (90, 1, 101, True), (90, 2, 90, True)],
 )
-def test_the_history_warns_at_80_percent_full_unless_the_retention_period_fits_the_size_limit(
-    size, daily, keep_days, warns
-):
+def test_a_nearly_full_history_raises_a_warning_if_it_will_outgrow_its_size_limit(size, daily, keep_days, warns):
     assert bool(filling_of(Room(size, 100, False, size * DAY_NS, daily, DAY_NS), keep_days)) == warns

@@ -53,7 +53,7 @@ def test_pruning_removes_only_items_older_than_the_cutoff(store):
     assert (trades_of(store), lasting(store)) == ("23-28", (28, [4] * 7))
 
 
-def test_an_entry_spanning_many_blocks_counts_once_in_the_pruned_totals(store):
+def test_pruning_a_multiblock_entry_does_not_change_the_fee_totals(store):
     store.add(23, [trade(23, number) for number in range(23, 50)])
     while store.remove_oldest():
         assert lasting(store) == (49, [4, 4, 4, 4, 4, 29])
@@ -67,9 +67,7 @@ def test_pruning_also_removes_the_intraday_candles_of_a_new_symbol(store):
 
 
 @pytest.mark.parametrize(("gap", "is_reached"), [((7, 9), True), ((8, 9), False)])
-def test_the_store_predicts_when_pruning_will_reach_a_gap_and_then_marks_its_totals_incomplete(
-    tmp_path, gap, is_reached
-):
+def test_pruning_into_a_gap_marks_the_totals_as_incomplete(tmp_path, gap, is_reached):
     with closing(filled(tmp_path / "a", 22, gaps=[gap])) as store:
         assert store.may_remove_next(Span(*gap)) == is_reached
         store.remove_oldest()
@@ -127,7 +125,7 @@ def test_totals_of_pruned_history_survive_a_rollback_only_if_the_same_log_is_rep
 
 
 @pytest.mark.parametrize("price", [10, 11], ids=["the same log", "another log"])
-def test_items_pruned_again_after_truncation_count_once(store, price):
+def test_trades_pruned_again_after_a_rollback_are_not_counted_twice(store, price):
     remove_up_to(store, 12)
     store.cut(0)
     store.add(8, trades(0, 8, price=price))
@@ -202,7 +200,7 @@ def test_on_a_low_disk_the_history_reports_its_total_and_unprunable_size(limits,
     assert chosen.footprint(store, tmp_path / "gone", 5) is None
 
 
-def test_uncompressed_items_do_not_push_a_repair_copy_over_its_size_limit(limits, store):
+def test_the_size_limit_of_a_history_copy_ignores_records_not_yet_compressed(limits, store):
     assert not limits(most_bytes=limit_for(store.size_bytes() - 1)).is_copy_full(store)
 
 
@@ -217,7 +215,7 @@ def test_the_retention_period_is_measured_back_from_cluster_time(limits, store):
 @pytest.mark.parametrize("prefers_trading", [False, True])
 @pytest.mark.parametrize("is_low", [False, True])
 @pytest.mark.parametrize("surplus", [-1, 0, 1])
-def test_low_disk_space_releases_free_sqlite_pages_and_prunes_history_only_with_the_prefer_trading_setting(
+def test_low_disk_space_prunes_history_only_if_configured_to_prefer_trading(
     limits, store, disk, monkeypatch, tmp_path, prefers_trading, is_low, surplus
 ):
     store._connection.executescript("CREATE TABLE gone AS SELECT zeroblob(9000); DROP TABLE gone")
@@ -249,9 +247,7 @@ class TestTheFileOfAnEarlierRelease:
     def test_an_old_format_file_is_pruned_one_large_block_at_a_time(self, store):
         assert (store.remove_oldest(), trades_of(store)) == (True, "6-22")
 
-    def test_an_old_format_file_needs_compaction_if_its_data_fits_the_size_limit_but_the_file_does_not(
-        self, limits, store
-    ):
+    def test_an_oversized_legacy_file_is_compacted_instead_of_pruned_if_its_data_fits(self, limits, store):
         sizes = store.size_bytes() - 1, store.size_bytes(), store.file_bytes() - 1, store.file_bytes()
         each = [limits(most_bytes=size - ADDED_PAGES * store.page_bytes) for size in sizes]
         assert [one.needs_copy(store) for one in each] == [False, True, True, False]

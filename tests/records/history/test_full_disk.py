@@ -49,7 +49,7 @@ def test_entries_spooled_to_a_full_disk_do_not_block_pruning(tmp_path):
 
 
 @pytest.mark.wide
-def test_a_query_waits_for_the_replay_if_there_is_no_room_to_truncate_the_file(tmp_path):
+def test_a_query_during_log_replay_is_answered_even_on_a_full_disk(tmp_path):
     played = stored(tmp_path, 2_999)
     with Node(tmp_path, played, is_final=False, watermarks={}, room_bytes=1 << 60) as node:
         node.say(told_of(played, 0, 100), Ask(1, TRADES), seconds=5)

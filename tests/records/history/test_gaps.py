@@ -96,7 +96,7 @@ def test_a_missing_or_repeated_trade_is_refused(ids):
 
 
 @pytest.mark.parametrize("way", ["add", "page", "copied page", "skip", "cut"])
-def test_only_entries_from_the_local_log_record_a_digest(way):
+def test_the_history_never_reuses_a_state_digest_for_another_log_index(way):
     with closing(filled(":memory:", 6)) as store:
         store.mark(5, b"five")
         assert store.marks() == {5: b"five", 6: digest_of(6)}
@@ -113,7 +113,7 @@ def test_only_entries_from_the_local_log_record_a_digest(way):
         assert store.begun == []
 
 
-def test_recording_a_gap_stores_the_trades_known_within_it_and_drops_a_partly_received_entry(tmp_path):
+def test_recording_a_gap_keeps_the_known_trades_inside_it(tmp_path):
     with closing(filled(tmp_path / "a", 6)) as store:
         store.add_page(6, [trade(7)])
         store.skip(9, trades(0, 20))
@@ -130,7 +130,7 @@ def test_history_that_an_older_release_marked_as_incomplete_is_read_as_a_gap(tmp
 
 
 @pytest.mark.parametrize(("index", "removals", "gap"), [(1, 0, (0, 4)), (5, 0, (3, 8)), (9, 1, (8, 12))])
-def test_a_lost_block_leaves_a_gap_over_its_log_entries_and_the_entry_before_them(tmp_path, index, removals, gap):
+def test_a_lost_block_is_recorded_as_a_history_gap(tmp_path, index, removals, gap):
     with closing(filled(tmp_path / "a", 20, removals=removals)) as store:
         row = store._connection.execute(f"SELECT * FROM blocks {block(index)}").fetchone()
         assert (store.span_of(row), store.span_of((*row[:-1], b"a failed read"))) == (gap, None)
@@ -141,7 +141,7 @@ def test_a_lost_block_leaves_a_gap_over_its_log_entries_and_the_entry_before_the
         assert days_of(store) == [4] * 5
 
 
-def test_old_format_blocks_and_the_first_block_after_them_cannot_be_repaired_in_place(tmp_path):
+def test_old_format_blocks_cannot_be_repaired_in_place(tmp_path):
     write_earlier_file(tmp_path / "a", trades(0, 8), 8, items_per_block=8)
     with closing(filled(tmp_path / "a", 16)) as store:
         rows = store._connection.execute("SELECT * FROM blocks").fetchall()
@@ -165,7 +165,7 @@ def test_missing_trades_at_the_end_of_a_file_are_detected(up_to, loss, hidden):
 
 
 @pytest.mark.parametrize("lost", [block(8), ""], ids=["the last", "all"])
-def test_missing_final_blocks_are_detected_unless_an_older_release_has_updated_the_file_header(tmp_path, lost):
+def test_missing_blocks_at_the_end_of_a_file_are_detected(tmp_path, lost):
     with closing(filled(tmp_path / "a", 10)) as store:
         assert joins_head(store._connection, store.extent)
         store._connection.execute(f"DELETE FROM blocks {lost}")
@@ -174,7 +174,7 @@ def test_missing_final_blocks_are_detected_unless_an_older_release_has_updated_t
 
 
 @pytest.mark.parametrize("removals", [0, 3])
-def test_the_scan_for_missing_trades_finds_a_gap_in_multiblock_entries_despite_concurrent_pruning(tmp_path, removals):
+def test_a_scan_finds_a_missing_trade_despite_concurrent_pruning(tmp_path, removals):
     items = [trade(1 + (number - 1) // 20, number) for number in range(1, 121) if number != 110]
     with closing(filled(tmp_path / "a", 0)) as store:
         store.add_page(6, items, may_have_gaps=True)
@@ -199,14 +199,14 @@ def test_the_scan_for_missing_trades_finds_a_gap_in_multiblock_entries_despite_c
         (FindItems(20, 30), (25, 24, "", False)),
     ],
 )
-def test_a_history_response_to_a_peer_contains_only_gap_free_ranges_and_complete_totals(tmp_path, question, page):
+def test_history_sent_to_a_peer_never_spans_a_gap(tmp_path, question, page):
     with closing(filled(tmp_path / "a", 30, gaps=[(20, 24)], removals=1)) as store:
         found = answered(store, question)
     items = ranges(decompress(found.items, found.item_count))
     assert (found.complete_from, found.through, items, bool(found.remains)) == page
 
 
-class TestMending:
+class TestGapRepair:
     @pytest.fixture
     def stores(self, tmp_path):
         with (
@@ -226,7 +226,7 @@ class TestMending:
         ],
         ids=["whole", "no node has it", "a hole", "a hole at the end"],
     )
-    def test_a_gap_shrinks_only_by_fully_received_entries(self, stores, last_page, gaps, kept):
+    def test_a_partly_received_log_entry_still_counts_as_missing(self, stores, last_page, gaps, kept):
         mending, copy = Mending(*stores, Span(12, 20)), stores[1]
         assert not any(mending.step() for _ in range(4))
         mending.supplied((14, trades(12, 15)))
@@ -237,16 +237,14 @@ class TestMending:
         assert (copy.marks(), copy.is_scanned) == ({10: b"ten", 30: digest_of(30)}, True)
         assert [*copy.read_proofs()] == [*stores[0].read_proofs()]
 
-    def test_a_repair_copy_becomes_obsolete_when_pruning_of_the_original_file_overtakes_it(self, stores):
+    def test_a_history_copy_is_obsolete_if_its_source_prunes_entries_not_yet_copied(self, stores):
         mending = Mending(*stores, Span(0, 0))
         mending.step()
         assert [stores[0].remove_oldest() and mending.is_overtaken for _ in range(2)] == [False, True]
 
     @pytest.mark.parametrize("trimmed", [0, 1], ids=["source", "copy"])
     @pytest.mark.parametrize("gap", [Span(0, 1), Span(0, 0)], ids=["filled", "copied"])
-    def test_pruning_past_an_unfilled_gap_during_a_repair_marks_the_pruned_totals_incomplete(
-        self, stores, trimmed, gap
-    ):
+    def test_pruning_an_unfilled_gap_during_a_repair_marks_the_totals_as_incomplete(self, stores, trimmed, gap):
         mending = Mending(*stores, gap)
         if mending.missing:
             mending.supplied((1, [trade(1)]))
@@ -255,7 +253,7 @@ class TestMending:
         assert any(mending.step() for _ in range(4))
         assert (stores[1].has_whole_remains, stores[1].extent.gaps) == (gap == (0, 1), ((12, 20),))
 
-    def test_pruned_totals_from_a_peer_close_the_gaps_that_they_cover(self, stores):
+    def test_totals_from_a_peer_replace_gaps_in_the_range_that_the_peer_has_pruned(self, stores):
         with closing(filled(":memory:", 30, removals=3)) as peer:
             mending = Mending(*stores, Span(24, 24), peer.read_remains())
         assert mending.step()

@@ -231,7 +231,7 @@ def expiry(index):
 # Storing.
 
 
-def test_resent_entries_are_stored_once_and_snapshots_record_their_digests(node):
+def test_resent_log_entries_are_stored_only_once(node):
     node.start(told(0, 10), told(5, 20), told(8, 9), told(9, 20), told(15, 15), sync(21), Sync(19, b""), ASK, seconds=2)
     assert node.heard.pop("Filled").ratio == round(node.store.size_bytes() / (0.75 * MOST_BYTES), 3)
     assert node.store.marks() == {15: digest_of(15), 20: digest_of(20)}
@@ -249,7 +249,7 @@ def test_a_failed_write_is_tried_again(node, error):
 
 
 @pytest.mark.parametrize("is_durable", [False, True])
-def test_sqlite_uses_the_nodes_durability_and_size_settings(node, is_durable):
+def test_sqlite_uses_the_configured_durability_and_size_settings(node, is_durable):
     node.start(is_durable=is_durable)
     assert [*map(node.store._pragma, ("synchronous", "journal_size_limit"))] == [is_durable, MOST_BYTES // 8]
 
@@ -268,7 +268,7 @@ def test_an_outside_reader_delays_the_sqlite_checkpoint_until_it_leaves(node, di
         node.say(sync(index + 10))
 
 
-def test_new_searches_wait_for_an_overdue_sqlite_checkpoint_without_a_false_alert(node):
+def test_new_queries_wait_for_an_overdue_sqlite_checkpoint(node):
     node.start(told(0, 10), SLOW, SLOW, SLOW)
     node.say(told(10, 20), sync(20), seconds=8)
     node.say(sync(20), ASK, seconds=27)
@@ -339,14 +339,14 @@ def test_unconfirmed_history_is_saved_aside_before_truncation(node, disk):
 
 
 @pytest.mark.parametrize("complete_from", [20, 21])
-def test_a_peer_can_verify_a_history_file_only_if_it_holds_all_of_the_files_last_entry(node, complete_from):
+def test_a_peer_can_verify_a_history_file_only_if_the_peer_holds_its_last_entry(node, complete_from):
     node.has(20)
     node.verdict, node.source = proven(0, begins_at=30), None
     node.start(told(30, 30), seconds=2)
     node.say(Supply(node.heard["Missing"], Items(complete_from, 20, 1, compress([trade(20)]))))
 
 
-def test_a_jump_in_trade_ids_sets_the_file_aside(node):
+def test_a_history_file_is_moved_aside_if_trade_ids_skip_ahead(node):
     node.start(told(0, 10), told(10, 11, [trade(11, 50)]), ASK)
 
 
@@ -355,7 +355,7 @@ def test_a_jump_in_trade_ids_sets_the_file_aside(node):
 
 @pytest.mark.parametrize("peer", [{}, {"removals": 2}, {"gaps": [(12, 16)]}], ids=["all", "removed", "gap"])
 @pytest.mark.parametrize("own", [0, 10])
-def test_a_skipped_range_is_fetched_before_queries_are_answered(node, own, peer):
+def test_missing_history_is_fetched_from_a_peer_before_queries_are_answered(node, own, peer):
     node.has(own)
     node.peer_has(30, **peer)
     node.turn_s = 0.3
@@ -410,7 +410,7 @@ def test_entries_of_a_failed_history_write_are_refetched_from_a_peer_if_disk_spa
     node.say(ASK)
 
 
-def test_gaps_are_requested_round_robin_and_filled_as_far_as_a_peer_can(node):
+def test_history_gaps_are_requested_from_peers_in_round_robin_order(node):
     node.has(30, gaps=[(10, 12), (14, 18), (20, 22)])
     node.start(told(30, 30), seconds=8)
     node.peer_has(30, gaps=[(0, 17)])
@@ -431,7 +431,7 @@ def test_lost_fee_totals_are_restored_from_a_peer(node, own):
     assert fees_of(node.store) == 30
 
 
-def test_a_repair_copy_waits_for_disk_space_and_yields_to_new_entries(node, disk):
+def test_a_gap_repair_waits_for_free_disk_space(node, disk):
     node.has(30, gaps=[(10, 14)])
     node.start(told(30, 30))
     node.peer_has(30)
@@ -450,14 +450,14 @@ def test_a_repair_copy_waits_for_disk_space_and_yields_to_new_entries(node, disk
     node.say(seconds=62)
 
 
-def test_a_repair_copy_restarts_if_pruning_overtakes_it(node):
+def test_a_gap_repair_restarts_if_entries_not_yet_copied_are_pruned(node):
     node.has(40, gaps=[(30, 34)])
     node.peer_has(40)
     node.start(told(40, 40), until=node.is_copying)
     node.say(expiry(4), seconds=4)
 
 
-def test_an_abandoned_repair_copy_does_not_wait_for_its_peer_request(node, disk):
+def test_an_aborted_gap_repair_stops_waiting_for_the_peer(node, disk):
     node.has(30, gaps=[(10, 14)])
     node.peer_has(30)
     node.start(told(30, 30), until=node.is_copying)
@@ -500,7 +500,7 @@ def test_copying_an_old_format_history_file_preserves_its_block_format(node, rea
         assert (copy.last_large_index(), path.stat().st_size < 400_000) == (30, True)
 
 
-def test_a_repair_copy_is_pruned_to_the_size_limit(node):
+def test_a_gap_repair_keeps_the_history_within_its_size_limit(node):
     node.has(200, gaps=[(20, 180)])
     node.peer_has(200)
     node.note = lambda _: None  # The sizes depend on the build of SQLite.
@@ -514,20 +514,20 @@ def test_a_repair_copy_is_pruned_to_the_size_limit(node):
     )
 
 
-def test_a_peer_that_silently_lacks_trades_is_asked_only_once_a_minute(node):
+def test_a_peer_that_sends_incomplete_history_is_asked_only_once_a_minute(node):
     node.has(30, gaps=[(10, 14)])
     node.peer_has(10).add_page(30, trades(14, 30), may_have_gaps=True)
     node.start(told(30, 30), seconds=62)
 
 
-def test_missing_trades_are_reported_at_once_at_the_file_end_and_otherwise_after_a_scan(node):
+def test_trades_missing_from_a_history_file_are_reported_as_gaps(node):
     with closing(filled(node.path, 0)) as store:
         store.add_page(30, [trade(index) for index in range(1, 31) if index not in (5, 11, 17, 28)], may_have_gaps=True)
     node.start(told(30, 30), ASK)
     assert node.store.is_scanned
 
 
-def test_an_unusable_import_file_raises_an_alert_that_clears_when_the_history_gap_is_gone(node):
+def test_an_unusable_history_import_file_raises_an_alert(node):
     (adopted := node.path.with_name(ADOPTED_NAME)).touch()
     node.start(told(10, 20), seconds=5)
     filled(adopted, 9, removals=1).close()
@@ -570,7 +570,7 @@ def test_pruning_waits_for_one_attempt_to_fill_a_gap(node, disk, case):
 
 
 @pytest.mark.parametrize("is_low", [False, True])
-def test_on_a_low_disk_the_file_shrinks_to_a_lowered_limit_before_storing_new_entries(node, disk, is_low):
+def test_on_a_nearly_full_disk_the_history_shrinks_to_its_limit_before_storing_entries(node, disk, is_low):
     node.has(200)
     node.verdict, node.note, disk.free = None, lambda _: None, ROOM_BYTES - is_low
     node.start(most_bytes=80_000)
@@ -609,7 +609,7 @@ def test_failed_reads_that_are_far_apart_start_no_repair(node, disk):
         node.say(sync(10), seconds=pause_s)
 
 
-def test_damaged_candles_are_repaired_in_a_copy_once_it_has_room(node, disk):
+def test_damaged_candles_are_repaired_once_there_is_enough_disk_space(node, disk):
     node.has(30, BAD_CANDLES)
     node.start(told(30, 30))
     with node.with_free(disk, ROOM_BYTES + 1_000):
@@ -665,7 +665,7 @@ def test_a_repair_retries_a_failing_disk_a_limited_number_of_times(node, monkeyp
         node.start(ASK, seconds=9)
 
 
-def test_a_saved_corrupt_block_is_deleted_only_after_the_history_catches_up_with_its_node(node):
+def test_the_backup_of_a_corrupt_block_is_kept_until_the_history_has_caught_up(node):
     node.has(1)
     node.path.with_name("damaged-1-0-1.block").touch()
     node.source = None

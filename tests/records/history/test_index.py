@@ -278,7 +278,7 @@ def convert(store: Store) -> None:
 
 
 @pytest.mark.parametrize("cut_to", [None, EARLIER - 9])
-def test_old_format_candles_have_correct_or_absent_details_until_converted(earlier_file, tmp_path, cut_to):
+def test_candles_never_show_wrong_values_during_a_format_conversion(earlier_file, tmp_path, cut_to):
     charts = [FindCandles(symbol, interval, 1_000) for symbol in SYMBOLS for interval in ("1m", "1h", "1d")]
     exact = [FindWindows(SYMBOLS, START_NS - START_NS % MINUTE_NS), FindCandles("ACME", "1s", 1_000)]
     with (

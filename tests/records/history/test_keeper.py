@@ -183,7 +183,7 @@ async def test_a_snapshot_or_a_feature_level_change_starts_a_new_batch_of_entrie
 
 
 @pytest.mark.parametrize(("messages", "trouble"), [(4.5, ""), (0.5, "locked")])
-async def test_a_lagging_history_process_is_restarted_with_the_newer_half_of_its_backlog(
+async def test_the_history_process_is_restarted_when_its_backlog_exceeds_the_limit(
     story, monkeypatch, messages, trouble
 ):
     async with Keeper(story) as keeper:
@@ -200,7 +200,7 @@ async def test_a_lagging_history_process_is_restarted_with_the_newer_half_of_its
             await keeper.say(seconds=2)
 
 
-async def test_the_node_verifies_a_history_file_by_digest_or_else_sends_log_samples_for_comparison(story):
+async def test_a_node_accepts_a_history_file_immediately_only_if_its_digest_matches(story):
     async with Keeper(story) as keeper:
         keeper.trade(3)
         for found in (keeper.found(5), keeper.found(5, b"another"), keeper.found(6, b""), keeper.found(8)):
@@ -211,9 +211,7 @@ async def test_the_node_verifies_a_history_file_by_digest_or_else_sends_log_samp
 @pytest.mark.parametrize(
     "sign", [Synced(0), Synced(1), Answered(9, msgspec.Raw(encode(0)))], ids=["none", "sync", "answer"]
 )
-async def test_a_history_file_without_a_digest_is_trusted_once_the_history_process_has_synced_or_served_a_query(
-    story, sign
-):
+async def test_a_history_file_already_in_use_is_trusted_without_a_digest(story, sign):
     async with Keeper(story) as keeper:
         await keeper.say(sign, Synced(0), keeper.found(3, b""), keeper.found(3, b"another"), keeper.found(4))
 
@@ -237,9 +235,7 @@ async def test_a_node_with_its_whole_log_verifies_the_file_without_sample_trades
         await keeper.say(keeper.found(9))
 
 
-async def test_a_history_file_is_verified_against_the_newest_trades_and_transfers_up_to_its_last_index(
-    story, monkeypatch
-):
+async def test_a_history_file_is_verified_against_recent_trades_and_transfers(story, monkeypatch):
     monkeypatch.setattr(history_keeper, "_WITNESSES", 3)
     async with Keeper(story) as keeper:
         keeper.trade(3)
@@ -274,7 +270,7 @@ async def test_a_query_survives_a_process_restart_until_its_timeout(story):
             await call
 
 
-async def test_a_snapshot_requests_one_history_sync_at_a_time_and_is_overdue_if_the_sync_stalls(story, monkeypatch):
+async def test_a_stalled_history_sync_is_reported_as_overdue(story, monkeypatch):
     def review(index):
         story.note(f"snapshot {index}: synced {keeper.has_synced(index)}, overdue {keeper.is_overdue}")
 
@@ -309,7 +305,7 @@ async def test_history_failures_and_recoveries_are_reported_with_their_cause(sto
         await keeper.restart()
 
 
-async def test_the_keeper_sends_the_cluster_time_to_the_history_process_once_it_is_known(story, monkeypatch):
+async def test_a_node_sends_the_cluster_time_to_its_history_process(story, monkeypatch):
     monkeypatch.setattr(history_keeper, "_TELL_TIME_S", 3)
     async with Keeper(story, keep_days=1) as keeper:
         keeper.time = 7
@@ -332,9 +328,7 @@ async def test_a_node_stops_in_time_even_if_its_history_process_hangs(story, pro
     story.note("stopped")
 
 
-async def test_log_compaction_waits_until_some_nodes_history_stores_the_entries_unless_configured_otherwise(
-    story, monkeypatch
-):
+async def test_log_compaction_waits_until_the_entries_are_in_the_history_of_some_node(story, monkeypatch):
     def review(case):
         story.note(
             f"{case}: compacts {node._review_history(7)}, refuses orders for {node._member.space.history_trouble!r}"

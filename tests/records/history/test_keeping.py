@@ -163,7 +163,7 @@ def test_lowering_the_history_size_limit_frees_space_on_a_full_disk(tmp_path):
 
 
 @pytest.mark.system
-def test_pruning_by_keep_days_frees_space_on_a_low_disk(tmp_path, monkeypatch):
+def test_pruning_expired_history_shrinks_the_file_when_disk_space_is_low(tmp_path, monkeypatch):
     monkeypatch.setattr("raftbook.records.history.worker.limits._SPARE_PAGES", 8)
     played = Played(seed=5, entries=999)
     with small_file_system(tmp_path, 16 << 20):
@@ -228,9 +228,7 @@ def blocked_by_reader(node):
         yield
 
 
-def test_a_reader_blocking_sqlite_checkpoints_raises_an_alert_and_wal_data_counts_as_synced_if_space_allows(
-    tmp_path, played, monkeypatch
-):
+def test_a_reader_that_blocks_sqlite_checkpoints_raises_an_alert(tmp_path, played, monkeypatch):
     with Node(tmp_path, played, room_bytes=1) as node:
         with blocked_by_reader(node):
             assert "another program keeps reading" in node.last(JobResult).cause
@@ -300,9 +298,7 @@ def test_a_history_that_ends_before_the_snapshot_is_kept_with_a_gap(tmp_path, pl
 
 
 @pytest.mark.parametrize(("watermarks", "confirmed"), [({"n1.1": 105, "n1.2": END}, 100), ({"n1.2": END}, 0)])
-def test_history_from_a_rolled_back_or_foreign_log_is_set_aside_and_cannot_be_adopted(
-    tmp_path, played, watermarks, confirmed
-):
+def test_history_from_a_different_raft_log_cannot_be_imported(tmp_path, played, watermarks, confirmed):
     write_history(tmp_path, played, 150)
     with Node(tmp_path, played, watermarks=watermarks) as node:
         node.start_at_end()

@@ -110,9 +110,7 @@ def live(path, played: Played, numbers: Random, losses=("remove", "expire", "gap
 @pytest.mark.parametrize(
     ("seed", "lives"), [(1, 2), *(pytest.param(seed, 25, marks=pytest.mark.long) for seed in (2, 3))]
 )
-def test_a_ledger_line_has_the_correct_balance_unless_history_is_missing_both_before_and_after_it(
-    tmp_path, seed, lives
-):
+def test_a_ledger_with_history_gaps_never_shows_a_wrong_balance(tmp_path, seed, lives):
     played, numbers = adjusted_market(seed), Random(seed)
     true = true_ledgers(played, tmp_path / "whole")
     assert {line.change.asset for line in true["venue"] if line.change.cause == "fee"} == {"USD", "COIN"}
@@ -188,7 +186,7 @@ def test_fee_totals_match_the_ledger_or_are_unknown_if_history_is_missing(tmp_pa
     assert outcomes == {True, False}
 
 
-def test_a_duplicated_deposit_in_the_history_makes_that_assets_ledger_balances_unknown(tmp_path):
+def test_a_duplicated_deposit_makes_the_ledger_balances_of_its_asset_unknown(tmp_path):
     """Earlier releases have kept some items twice."""
     played = money_market()
     items = played.items(20)
@@ -199,7 +197,7 @@ def test_a_duplicated_deposit_in_the_history_makes_that_assets_ledger_balances_u
     assert {(line.change.asset, line.balance is None) for line in lines} == {(one, one == "USD") for one in ASSETS}
 
 
-def test_ledger_lines_far_from_both_ends_of_an_old_format_file_lack_balances_until_conversion(tmp_path, monkeypatch):
+def test_converting_an_old_format_file_fills_in_missing_ledger_balances(tmp_path, monkeypatch):
     monkeypatch.setattr(ledger, "MOST_LARGE_BLOCKS", 2)
     played, path = money_market(), tmp_path / "history.sqlite"
     write_earlier_file(path, played.items(60), 60, items_per_block=20)
@@ -213,7 +211,7 @@ def test_ledger_lines_far_from_both_ends_of_an_old_format_file_lack_balances_unt
     assert all(new.balance and old.balance in (None, new.balance) for old, new in zip(before, after, strict=True))
 
 
-def test_a_ledger_line_uses_the_assets_decimals_at_that_time(tmp_path):
+def test_a_ledger_line_keeps_its_precision_when_the_decimals_of_its_asset_change(tmp_path):
     moves = (("DEPOSIT", (15, 1)), ("WITHDRAW", (15, 1)), ("DEPOSIT", (MAX_INTEGER, 0)))
     items = [
         encode_plain((TRANSFERRED, index, index, TransferType[op], "a", "X", amount, f"r{index}", None, False))

@@ -31,7 +31,7 @@ def acceptances(played) -> dict[int, int]:
     return played.live | {ended.order.order_id: ended.accepted_at for ended in played.ended}
 
 
-def test_queried_orders_fills_acceptance_times_and_lists_match_the_exchange(store):
+def test_history_queries_for_order_lists_match_the_exchange_state(store):
     played = money_market()
     store.add(played.index, played.items())
     ended = [one.order for one in played.ended]
@@ -69,7 +69,7 @@ def test_an_order_accepted_inside_a_gap_never_gets_a_wrong_acceptance_time(store
         assert found in ((true,) if true <= before or true > after else (true, 0) if true <= within else (0,))
 
 
-async def test_the_orders_of_a_list_are_read_also_when_the_exchange_has_forgotten_some():
+async def test_an_order_list_is_read_from_the_history_after_its_orders_are_evicted_from_memory():
     node = MemoryNode()
     pair = "alice oco ACME id=p [sell 5 @ 110, sell 5 stop=90]"
     for line in (

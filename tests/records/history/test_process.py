@@ -330,7 +330,7 @@ def test_a_range_skipped_by_an_earlier_release_becomes_a_gap(tmp_path, played, p
 
 
 @pytest.mark.parametrize("index", [1, 37, 150, 151, 299])
-def test_a_truncated_history_answers_as_it_did_at_that_index(tmp_path, played, peer, index):
+def test_a_history_truncated_to_an_index_equals_a_history_written_up_to_that_index(tmp_path, played, peer, index):
     peer.cut(index)
     with contextlib.closing(written(tmp_path / "then.sqlite", played, index)) as then:
         assert [answered(peer, one) for one in QUESTIONS] == [answered(then, one) for one in QUESTIONS]
@@ -376,7 +376,7 @@ def test_a_history_file_older_than_the_snapshot_is_verified_and_completed_from_a
         assert_same(node, peer)
 
 
-def test_the_file_of_another_log_is_set_aside(tmp_path, played, peer):
+def test_a_history_file_from_a_different_raft_log_is_moved_aside(tmp_path, played, peer):
     written(tmp_path / HISTORY_NAME, Played(seed=4, entries=200, step_ns=7_000_000_001), 200).close()
     witnesses = [Witness(trade.timestamp, encode_event(trade)) for trade in reversed(played.trades)]
     with history(tmp_path) as node:
@@ -476,7 +476,7 @@ def test_an_upgrade_prunes_no_more_than_the_earlier_release_would(tmp_path, busy
         assert_same(node, whole, is_converted=False)
 
 
-def test_a_repair_copy_that_fills_the_disk_is_dropped_before_any_item_is_pruned(tmp_path, played, monkeypatch):
+def test_a_repair_that_fills_the_disk_is_aborted_without_pruning_history(tmp_path, played, monkeypatch):
     copy, begun = tmp_path / "copy.sqlite", []
 
     def usage(_folder):

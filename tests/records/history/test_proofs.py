@@ -35,11 +35,11 @@ def witness(index, **fields):
     return Witness(time_of(index), trade(index, **fields))
 
 
-def test_a_command_id_stored_in_a_history_file_matches_a_log_only_if_that_log_executed_the_command():
+def test_a_stored_command_id_matches_only_a_log_that_executed_the_command():
     assert [Proof("a", 1, 9).holds(marks) for marks in ({"b": 1}, {"a": 1}, {"a": 2})] == [False, True, True]
 
 
-def test_a_history_file_keeps_the_newest_intact_command_id_per_index_range_to_identify_its_log(store):
+def test_corrupt_command_ids_in_a_history_file_are_ignored(store):
     assert [*store.read_proofs()] == [(ORIGIN, 25, 25), (ORIGIN, 10, 10)]
     store._connection.execute("UPDATE proofs SET sequence = 1 WHERE log_index = 25")
     assert [*store.read_proofs()] == [(ORIGIN, 10, 10)]
@@ -55,9 +55,7 @@ def test_the_log_index_of_a_history_record_is_found_by_its_timestamp_and_content
 
 
 @pytest.mark.parametrize(("may_have_steps", "count"), [(False, 3), (True, 1)])
-def test_events_that_a_trading_schedule_may_have_caused_are_not_used_to_match_a_history_file_to_a_log(
-    may_have_steps, count
-):
+def test_scheduled_events_are_not_used_to_verify_a_history_file(may_have_steps, count):
     items = [trade(1), trade(2, is_auction=True), STEP]
     assert [one.part for one in witnesses_in(items, may_have_steps=may_have_steps)] == items[:count]
 
@@ -94,7 +92,7 @@ def test_a_history_file_is_trusted_up_to_the_newest_index_at_which_it_matches_th
         (25, [told(25, 26, [STEP], has_changes=True)], None, None),
     ],
 )
-def test_a_file_ahead_of_the_log_waits_for_replay_unless_the_log_contradicts_it(
+def test_verification_of_a_history_file_ahead_of_the_log_waits_for_log_replay(
     store, begins_at, entries, verdict, if_awaited
 ):
     (doubt := Doubt(FOUND)).weigh(store, evidence(begins_at, is_final=False))
@@ -113,9 +111,7 @@ def test_a_match_with_the_first_log_entry_confirms_a_history_file_up_to_that_ent
 @pytest.mark.parametrize(
     ("items", "may_have_steps", "index"), [([STEP], False, 26), ([STEP], True, 0), ([trade(26), STEP], False, 0)]
 )
-def test_peers_are_asked_once_to_verify_the_last_history_record_if_its_log_entry_is_compacted(
-    store, items, may_have_steps, index
-):
+def test_a_history_file_is_verified_against_a_peer_if_the_local_log_is_compacted(store, items, may_have_steps, index):
     (doubt := Doubt(FOUND)).weigh(store, evidence(26, may_have_steps=may_have_steps))
     assert doubt.verdict(store, is_awaited=False) == Missing(25, 26, 0)
     doubt.supplied(store, items)

@@ -365,7 +365,7 @@ def test_a_running_search_does_not_block_a_sync(tmp_path, monkeypatch):
     store.close()
 
 
-def test_a_page_reports_its_last_index_even_if_entries_produced_no_items(tmp_path):
+def test_history_paging_advances_past_log_entries_that_have_no_records(tmp_path):
     store = Store(tmp_path / "history.sqlite", is_durable=False)
     for index in (1, 9):
         store.add(index, [encode_plain((ACCEPTED, None, index, index, 0))])

@@ -90,14 +90,14 @@ def adopted_entries(folder, played, watermarks=WATERMARKS) -> set[int]:
         "DELETE FROM extent",
     ],
 )
-def test_a_missing_or_corrupt_row_loses_only_its_own_entries(tmp_path, played, loss):
+def test_an_import_with_one_damaged_row_keeps_the_other_entries(tmp_path, played, loss):
     path = written(tmp_path, played).rename(tmp_path / ADOPTED_NAME)
     with closing(sqlite3.connect(path)) as connection:
         connection.executescript(f"{loss}; CREATE TABLE lost_and_found (root, page, width, key, c0)")
     assert 0.8 * played.index < len(adopted_entries(tmp_path, played)) < played.index
 
 
-def test_a_copy_of_a_sound_file_is_adopted_whole(tmp_path, played):
+def test_a_backup_of_an_intact_history_file_is_imported_completely(tmp_path, played):
     path = written(tmp_path, played).rename(tmp_path / ADOPTED_NAME)
     with closing(sqlite3.connect(path)) as connection:
         connection.execute("PRAGMA journal_mode=DELETE")  # As in a backup.
@@ -110,7 +110,7 @@ def test_a_history_file_copied_with_sqlite_vacuum_is_imported_completely(tmp_pat
     assert len(adopted_entries(tmp_path, played)) == played.index
 
 
-def test_a_vacuumed_file_with_a_lost_block_supplies_its_other_entries(tmp_path, played):
+def test_a_vacuumed_file_with_a_missing_block_is_partly_imported(tmp_path, played):
     with closing(sqlite3.connect(written(tmp_path, played).rename(tmp_path / ADOPTED_NAME))) as connection:
         connection.executescript(f"DELETE FROM blocks WHERE number = {FIRST_NEW_BLOCK + 9}; VACUUM")
     assert 0.8 * played.index < len(adopted_entries(tmp_path, played)) < played.index
@@ -123,7 +123,7 @@ def test_a_file_that_lacks_its_last_block_is_refused(tmp_path, played):
         adopted_entries(tmp_path, played)
 
 
-def test_a_file_is_adopted_only_up_to_the_point_where_a_restore_diverged(tmp_path, played):
+def test_a_history_import_stops_where_the_restored_log_diverges_from_the_file(tmp_path, played):
     path = written(tmp_path, played).rename(tmp_path / ADOPTED_NAME)
     with closing(sqlite3.connect(path, isolation_level=None)) as connection:
         write_proofs(connection, [Proof("n1-b", 3, 50)])

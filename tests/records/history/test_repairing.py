@@ -152,9 +152,7 @@ def zero_root(path, name):
         ("blocks_by_index blocks_by_time blocks_by_trade", ((0, 1), (19, 21))),
     ],
 )
-def test_salvage_assumes_gaps_at_both_ends_of_a_file_unless_two_sqlite_btrees_list_the_same_blocks(
-    tmp_path, copy, names, gaps
-):
+def test_salvage_marks_both_ends_of_a_file_as_gaps_if_the_block_indexes_are_lost(tmp_path, copy, names, gaps):
     path = damaged(tmp_path / "a")
     for name in names.split():
         zero_root(path, name)
@@ -180,7 +178,7 @@ def test_salvage_retries_a_failed_read_once(tmp_path, copy, monkeypatch, failure
     assert (salvaged(damaged(tmp_path / "a"), copy)[1], trades_of(copy)) == (failures == 1, kept)
 
 
-def test_salvage_keeps_multiblock_entries_whole_and_revives_no_pruned_entry(tmp_path, copy):
+def test_salvage_does_not_bring_back_pruned_entries(tmp_path, copy):
     with closing(filled(path := tmp_path / "a", 0)) as store:
         store.add(4, [trade(1 + (number - 1) // 10, number) for number in range(1, 41)])
         store.remove_oldest()
@@ -208,7 +206,7 @@ def test_salvage_does_not_treat_the_missing_newer_tables_of_an_old_format_file_a
     assert (is_sound, salvage.lost, copy.extent, trades_of(copy)) == (True, (0, 0), Extent(12), "1-12")
 
 
-class TestWhatIsSetAside:
+class TestKeepingDamagedFiles:
     @staticmethod
     def make(folder, *names):
         for name in names:
@@ -234,9 +232,7 @@ class TestWhatIsSetAside:
         aside.finish_replacing(tmp_path / "h")
         assert self.files(tmp_path) == {"h": "h"}
 
-    def test_a_damaged_file_is_exempt_from_cleanup_if_its_lost_range_may_be_refilled_with_different_data(
-        self, tmp_path
-    ):
+    def test_a_damaged_file_is_left_for_the_operator_if_its_replacement_data_may_differ(self, tmp_path):
         self.make(tmp_path, *(f"damaged-{one}.sqlite" for one in ("1-0-5", "2-0-6", "3-8-20", "4-9-20", "5-unknown")))
         aside.leave_to_operator(tmp_path, Span(5, 9))
         names = "1-0-5", "2-unknown", "3-unknown", "4-9-20", "5-unknown"

@@ -53,7 +53,7 @@ def test_a_scheduled_auction_trade_is_found_at_its_scheduled_time(tmp_path):
     assert decode_trade(found.item).timestamp == candle.start == hour < played.time
 
 
-def test_a_scheduled_event_common_to_two_logs_does_not_prove_that_a_history_file_matches_the_log():
+def test_a_matching_scheduled_event_does_not_prove_that_a_history_file_belongs_to_the_log():
     written = played_with("1")
 
     def kept_up_to(log: Played) -> object:
