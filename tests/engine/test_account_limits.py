@@ -74,7 +74,7 @@ def test_the_rate_limit_cost_of_an_unfilled_fok_order_does_not_reveal_hidden_qua
             assert tried[0].registry.limits.used_until == tried[1].registry.limits.used_until
 
 
-def test_a_dry_run_of_an_order_uses_no_allowance_and_scans_a_bounded_depth():
+def test_an_order_dry_run_can_limit_its_book_scan_and_changes_no_state():
     asks = [f"maker sell 1 ACME @ 10 id=m{n}" for n in range(60)]
     exchange = exchange_after(*MONEY, "account_limits allowance=1", *asks, "limits ACME min_quantity=20")
     before = exchange.to_snapshot()
@@ -87,7 +87,7 @@ def test_a_dry_run_of_an_order_uses_no_allowance_and_scans_a_bounded_depth():
 
 
 @pytest.mark.wide
-def test_an_accounts_rate_limit_record_is_dropped_once_its_allowance_has_refilled():
+def test_rate_limit_records_of_idle_accounts_do_not_accumulate():
     exchange = exchange_after(*MONEY, "account_limits allowance=1", "maker sell 1 ACME @ 10 id=m")
     for second in range(5):
         run(exchange, *(f"poor-{second}-{n} buy 1 ACME market id=a" for n in range(1000)), time=second * 10**9)
@@ -95,7 +95,7 @@ def test_an_accounts_rate_limit_record_is_dropped_once_its_allowance_has_refille
 
 
 @pytest.mark.parametrize(("level", "executed"), [(WORK_LEVEL, 0), (ACCOUNT_LIMITS_LEVEL, 1)])
-def test_from_feature_level_6_a_log_entry_executes_its_first_command_even_at_the_event_limit(level, executed):
+def test_the_event_limit_never_blocks_the_first_command_of_a_log_entry(level, executed):
     exchange = exchange_after(ACME, *(f"a buy 1 ACME @ 1 gtd expire=5 id=a{n}" for n in range(3)), level=level)
     exchange.most_entry_events = 2
     result = exchange.execute_entry(2, DivisibleEntry(5, (Run("later", 1, (Tick(), Tick())),)))
@@ -122,7 +122,7 @@ def test_a_command_that_touches_thousands_of_orders_calls_the_heartbeat_hook_rep
     assert len(calls) >= 3
 
 
-class TestSnapshot:
+class TestAccountLimitsInSnapshots:
     def exchange(self, level=NEWEST_LEVEL):
         return exchange_after(
             ACME,

@@ -91,7 +91,7 @@ def name_of(attack_of_size):
 @pytest.mark.parametrize("attack_of_size", GROWING, ids=name_of)
 @pytest.mark.interpreted
 @pytest.mark.campaign
-def test_the_cost_of_an_attack_grows_linearly_with_its_size(attack_of_size):
+def test_the_cost_of_adversarial_order_flow_grows_linearly_with_its_size(attack_of_size):
     small, large = cost_of(attack_of_size(SIZE)), cost_of(attack_of_size(2 * SIZE))
     assert small > SIZE / 2, "the attack does something for each"
     assert large <= LINEAR * small
@@ -100,7 +100,7 @@ def test_the_cost_of_an_attack_grows_linearly_with_its_size(attack_of_size):
 @pytest.mark.parametrize("attack_of_size", FLAT, ids=name_of)
 @pytest.mark.interpreted
 @pytest.mark.campaign
-def test_untouched_resting_orders_add_no_cost(attack_of_size):
+def test_the_cost_of_a_command_does_not_grow_with_unrelated_resting_orders(attack_of_size):
     small, large = cost_of(attack_of_size(SIZE)), cost_of(attack_of_size(2 * SIZE))
     assert large <= CONSTANT * small
 
@@ -165,7 +165,7 @@ def test_the_cost_of_snapshot_and_restore_grows_linearly_with_the_state(exchange
 EDGES = (1, 2, 3, 2**31, 2**32, 2**61, 2**62 - 1, 2**62, MAX_INTEGER - 1, MAX_INTEGER)
 
 
-class TestSixtyFourBits:
+class TestInt64Overflow:
     """Prices, quantities and times at the edge: an answer to each, and no integer beyond it."""
 
     @staticmethod

@@ -300,8 +300,8 @@ class EngineBesideOracle(RuleBasedStateMachine):
         self.both.assert_equal_state()
 
 
-TestEngineBesideOracle = EngineBesideOracle.TestCase
-TestEngineBesideOracle.settings = settings(max_examples=tries(15), stateful_step_count=60)
+TestEngineMatchesOracle = EngineBesideOracle.TestCase
+TestEngineMatchesOracle.settings = settings(max_examples=tries(15), stateful_step_count=60)
 
 
 # Lives drawn from seeds, of 400 commands each. Seeds are spread so that pytest-xdist can share them out.
@@ -332,7 +332,7 @@ def crowded_life(seed: int) -> Counter[str]:
 
 @pytest.mark.sweep
 @pytest.mark.parametrize("seed", range(1, 6))
-def test_engine_and_oracle_forget_the_same_transfer_references_and_node_invitations(seed):
+def test_engine_matches_oracle_when_old_transfer_and_node_records_are_evicted(seed):
     assert crowded_life(seed)["node_rejected: node_exists"]
 
 
@@ -344,7 +344,7 @@ def test_engine_matches_oracle_with_sessions(seed):
 
 @pytest.mark.campaign
 @pytest.mark.parametrize("seed", range(13, 13 + tries(4)))
-def test_engine_matches_oracle_with_schedules_and_contracts_and_no_trade_lowers_free_funds(seed):
+def test_engine_matches_oracle_with_trading_schedules_and_contracts(seed):
     assert live_at_a_venue(seed).reached["schedule_changed"]
 
 
@@ -374,7 +374,7 @@ def test_engine_matches_oracle_under_work_limits_for_many_seeds(life, seed):
 
 
 @pytest.mark.parametrize("seed", seeds(10, quick=2, first=1))
-def test_engine_and_oracle_count_the_same_work_for_fok_orders_near_overflow(seed):
+def test_engine_matches_oracle_on_fok_orders_near_integer_overflow(seed):
     choice, both, one = random.Random(seed).choice, SideBySide(CLOSED_ORDERS_KEPT), Number(1, 0)
     instrument = AddInstrument("ACME", 0, 0, one, one, market_protection=Number(60, 0) if seed % 2 else None)
     both.apply(0, (RaiseLevel(6), instrument, SetAccountLimits(allowance=1_000)))
@@ -401,12 +401,12 @@ def test_engine_and_oracle_count_the_same_work_for_fok_orders_near_overflow(seed
 
 @pytest.mark.wide
 @pytest.mark.interpreted
-def test_engine_matches_oracle_when_dictionaries_are_split_into_many_parts(monkeypatch):
+def test_engine_matches_oracle_when_its_dictionaries_are_sharded(monkeypatch):
     monkeypatch.setattr("raftbook.engine.state.steady_dict.PART", 4)
     assert live_with_sessions(1, tight=True).reached["entry was cut"]
 
 
-def test_an_assets_decimals_cannot_change_while_it_has_balances_or_remembered_transfers():
+def test_the_decimals_of_an_asset_cannot_change_while_the_asset_is_in_use():
     both, one = SideBySide(closed_orders_kept=1), Number(1, 0)
     both.apply(0, (RaiseLevel(4), AddAsset("USD", 0), AddAsset("LEFT", 0), AddAsset("STAYS", 0)))
     both.apply(0, (Deposit("a", "LEFT", one, "in"), Withdraw("a", "LEFT", one, "out"), Deposit("a", "STAYS", one, "s")))
@@ -426,7 +426,7 @@ def reached_by_endless_dividends():
     return both.reached
 
 
-def test_engine_and_oracle_reject_a_dividend_beyond_the_maximum_number_of_adjustments():
+def test_engine_and_oracle_both_limit_the_number_of_dividends():
     assert reached_by_endless_dividends()["adjustment_rejected: too_many_adjustments"] == 1
 
 
@@ -522,7 +522,7 @@ def test_engine_matches_oracle_when_rejected_orders_are_resent(timed_commands, d
 
 @pytest.mark.wide
 @given(timed_order_commands)
-def test_a_rejected_order_stays_rejected_when_resent_without_a_later_deadline(timed_commands):
+def test_a_rejected_order_stays_rejected_when_resent_with_the_same_deadline(timed_commands):
     """The guarantee itself, for whoever does not exceed the bounds of memory."""
     exchange = Exchange()
     exchange.apply(1, Entry(0, (Run("n1.1", 1, INSTRUMENTS),)))

@@ -97,7 +97,7 @@ def test_a_book_is_archived_30_days_after_its_instrument_ends():
 
 
 @pytest.mark.wide
-def test_a_contract_is_live_until_its_last_holder_is_paid():
+def test_a_settled_contract_stays_in_the_live_books_until_all_holders_are_paid():
     exchange = venue()
     buyers = [f"a{n} deposits 1 USD ref=d\na{n} buy 1 LIVE @ 1 id=b" for n in range(PAYOUTS_PER_ENTRY)]
     execute(exchange, 0, "\n".join([*buyers, "bob deposits 9000 USD ref=e", "bob sell 1000 LIVE @ 1 id=all"]))
@@ -107,7 +107,7 @@ def test_a_contract_is_live_until_its_last_holder_is_paid():
     assert not exchange.live_books
 
 
-def test_an_eliminated_prediction_outcome_is_archived_only_30_days_after_the_winner_is_declared():
+def test_prediction_market_books_are_archived_30_days_after_the_winner_is_declared():
     ruled_out = "question RACE answers ANN BEN CAT quote=USD\nstatus RACE-CAT ended\nsettle RACE-CAT 0"
     exchange = venue(lines=f"asset USD decimals=2\n{ruled_out}", now=3 * MONTH)
     execute(exchange, 3 * MONTH + 5, "question RACE won_by ANN")
@@ -117,7 +117,7 @@ def test_an_eliminated_prediction_outcome_is_archived_only_30_days_after_the_win
     assert len(archived(exchange)) == 3
 
 
-def test_after_an_upgrade_old_books_are_archived_in_the_same_steps_with_or_without_a_restore():
+def test_a_snapshot_restore_does_not_change_when_old_books_are_archived():
     exchange = venue(6, lines=PAST + ended_products(ARCHIVED_PER_ENTRY), now=9 * MONTH)
     assert (archived(exchange), exchange.next_archiving) == ([], None)
     other = restored(exchange)
@@ -129,7 +129,7 @@ def test_after_an_upgrade_old_books_are_archived_in_the_same_steps_with_or_witho
 
 
 @pytest.mark.parametrize("entries", [[LATE_COMMANDS], LATE_COMMANDS.splitlines()], ids=["together", "apart"])
-def test_commands_on_archived_books_give_the_same_events_and_market_data_as_on_unarchived_books(entries):
+def test_archiving_a_book_does_not_change_the_events_or_market_data_of_later_commands(entries):
     kept, packed = Exchange(feature_level=7), venue()
     kept_feed = Feed(kept, 0, events_kept=1_000)
     kept_feed.apply(execute(kept, 0, PAST))
@@ -153,13 +153,13 @@ def test_commands_on_archived_books_give_the_same_events_and_market_data_as_on_u
     assert archived(packed) == ENDED
 
 
-def test_a_log_entry_that_touches_90_archived_books_twice_gives_the_same_events_as_without_archiving():
+def test_one_log_entry_can_access_many_archived_books_repeatedly():
     kept, packed = (venue(level, lines=PAST + ended_products(90)) for level in (6, 7))
     lines = "".join(f"status P{n} trading\n" for n in range(90)) * 2
     assert execute(packed, 0, lines).events == execute(kept, 0, lines).events
 
 
-def test_an_order_rejected_through_the_library_api_advances_an_archived_books_sequence_number():
+def test_a_rejected_order_advances_the_sequence_number_of_an_archived_book():
     exchange = venue()
     before = exchange.books["RAIN"].sequence
     assert exchange.limit("RAIN", "alice", "late", Side.BUY, 4, 1).reason is Reason.INSTRUMENT_ENDED
@@ -176,7 +176,7 @@ def test_archiving_a_book_does_not_change_query_results(symbol):
     assert kept_trades(SimpleNamespace(exchange=venue()), symbol) == ([], symbol not in ("RAIN", "SPOT"))
 
 
-def test_an_archived_book_still_gives_a_valuation_price_that_follows_trade_busts():
+def test_a_trade_bust_updates_the_valuation_price_of_an_archived_book():
     kept, packed = SimpleNamespace(exchange=venue(6)), SimpleNamespace(exchange=restored(venue()))
     trade = recent_trades(kept, "SPOT")[-1]
     correction = with_trade(CorrectTrade(trade.trade_id, "mistyped"), trade, kept.exchange.instruments["SPOT"])

@@ -91,7 +91,7 @@ XETRA = {
 
 
 @pytest.mark.parametrize(("bids", "asks", "quantity", "prices"), XETRA.values(), ids=XETRA)
-def test_auction_prices_match_the_examples_of_xetras_market_model(bids, asks, quantity, prices):
+def test_auction_prices_match_the_examples_in_the_xetra_market_model(bids, asks, quantity, prices):
     for last_price, price in prices.items():
         assert auction(bids, asks, last_price).indication("A")[:2] == (price, quantity)
 
@@ -102,7 +102,7 @@ def test_the_earlier_of_two_orders_at_the_auction_price_is_filled_first():
     assert [(order.client_order_id, order.leaves_quantity) for order in exchange.orders()] == [("buy1", 200)]
 
 
-def test_the_library_api_can_reprice_an_order_to_0_which_means_the_contracts_floor_price():
+def test_an_order_can_be_repriced_to_the_floor_price_of_its_contract():
     exchange = auction([(1, 1)], [(2, 0)], is_contract=True)
     assert exchange.replace("ann", "buy0", price=0).reason is None
     assert exchange.indication("A") == (0, 1, 1, Side.SELL)

@@ -73,7 +73,7 @@ def test_engine_matches_oracle_on_last_price_and_stops_after_busts(steps, old_tr
 
 @pytest.mark.parametrize("is_archived", [True, pytest.param(False, marks=pytest.mark.campaign)])
 @pytest.mark.parametrize("arrange", [list.sort, list.reverse, lambda places: Random(1).shuffle(places)])
-def test_the_last_price_stays_right_when_more_trades_are_busted_than_the_book_remembers(arrange, is_archived):
+def test_the_last_price_stays_correct_while_every_trade_is_busted_in_turn(arrange, is_archived):
     exchange, trades = traded(range(1, 31 if is_archived else 2_101))
     if is_archived:
         exchange.submit(parse_command("status ACME ended"))
@@ -90,7 +90,7 @@ def test_the_last_price_stays_right_when_more_trades_are_busted_than_the_book_re
 
 
 @pytest.mark.parametrize(("level", "last_prices"), [(7, [7, 5]), (6, [7, None])])
-def test_a_bust_that_names_no_earlier_trade_restores_the_last_price_from_the_books_recent_trades(level, last_prices):
+def test_a_bust_falls_back_on_recent_trades_to_restore_the_last_price(level, last_prices):
     exchange, trades = traded([5, 6, 7], level)
     exchange.submit(parse_command("level 7"))
     commands = [with_trade(CorrectTrade(one.trade_id, "x"), one, exchange.instruments["ACME"]) for one in trades[1:]]
@@ -100,12 +100,12 @@ def test_a_bust_that_names_no_earlier_trade_restores_the_last_price_from_the_boo
 @pytest.mark.parametrize(
     "odd", [{"previous_trade_id": 2}, {"latest_trade_id": 3}, {"latest_price": None}, {"previous_price": Number(0, 0)}]
 )
-def test_a_bust_with_an_invalid_previous_or_latest_trade_is_rejected(odd):
+def test_a_bust_with_an_invalid_reference_to_another_trade_is_rejected(odd):
     exchange, trades = traded([5, 6])
     assert exchange.submit(correction(exchange, trades, 1)._replace(**odd)).events[0].reason is Reason.UNKNOWN_TRADE
 
 
-def test_after_a_bust_a_trailing_stop_follows_the_final_price_of_an_earlier_sweep_and_not_its_peak():
+def test_a_trailing_stop_recalculated_after_a_bust_ignores_intermediate_sweep_prices():
     exchange, trades = traded([100])
     exchange.submit(parse_command("cat sell 1 ACME trailing_percent=10 id=t"))
     sweep = map(parse_command, ("bob buy 1 ACME @ 120 id=x", "bob buy 1 ACME @ 100 id=y", "ann sell 2 ACME @ 100 id=z"))

@@ -27,7 +27,7 @@ def known(both):
     return [order.account for order in both.exchange.orders(open_only=False)]
 
 
-def test_from_level_2_on_all_accounts_share_the_limit_of_remembered_closed_orders():
+def test_closed_order_retention_has_one_limit_for_all_accounts_from_feature_level_2():
     both = SideBySide(closed_orders_kept=1)
     both.apply(0, [RaiseLevel(2), ACME, *(ioc(f"a{number}") for number in range(KEPT_IN_ALL))])
     assert both.apply(0, [ioc("a0")])[0].events[0].duplicate
@@ -38,7 +38,7 @@ def test_from_level_2_on_all_accounts_share_the_limit_of_remembered_closed_order
     assert known(both)[0] == "a4"
 
 
-def test_after_an_upgrade_excess_closed_orders_are_evicted_two_at_a_time():
+def test_closed_orders_above_the_retention_limit_are_evicted_gradually_after_an_upgrade():
     both = SideBySide(closed_orders_kept=1)
     both.apply(0, [ACME, limit("late", "a1", Side.BUY, 90, 5), *(ioc(f"a{n}") for n in range(KEPT_IN_ALL + 2))])
     both.apply(0, [ReplaceOrder("late", None, "a1", None, Number(0, 0)), RaiseLevel(2)])
@@ -63,7 +63,7 @@ def test_remembered_rejections_have_a_limit_across_all_accounts():
     both.exchange.check()
 
 
-def test_after_an_upgrade_excess_rejections_are_kept_until_they_expire():
+def test_rejected_orders_from_before_an_upgrade_are_remembered_until_their_deadline():
     both = SideBySide(closed_orders_kept=1)
     refused = [limit(f"a{n}", "a1", Side.BUY, 100, 0)._replace(not_after=900) for n in range(KEPT_IN_ALL + 3)]
     both.apply(0, [ACME, *refused, RaiseLevel(2)])

@@ -78,7 +78,7 @@ def changed(logs) -> list[str]:
 
 
 @pytest.mark.wide
-def test_the_logs_of_released_levels_keep_their_digests(all_logs):
+def test_golden_logs_of_released_feature_levels_keep_their_digests(all_logs):
     assert not changed(log for log in all_logs.values() if is_released(log.name)), (
         "the code is wrong: it changes the events or the state of logs that a release has written, so its nodes would "
         "diverge from those of that release. No option rewrites these digests. Put the change behind a new feature "
@@ -86,7 +86,7 @@ def test_the_logs_of_released_levels_keep_their_digests(all_logs):
     )
 
 
-def test_the_logs_of_the_newest_level_match_their_golden_digests(all_logs):
+def test_golden_logs_of_the_newest_feature_level_match_their_recorded_digests(all_logs):
     advice = "`pytest --rewrite tests/engine/test_determinism.py` writes them, until that level is released"
     assert f"level-{NEWEST_LEVEL}-work" in all_logs, f"feature level {NEWEST_LEVEL} has no logs yet; {advice}"
     assert not changed(log for log in all_logs.values() if not is_released(log.name)), (
@@ -94,7 +94,7 @@ def test_the_logs_of_the_newest_level_match_their_golden_digests(all_logs):
     )
 
 
-def test_regenerating_golden_logs_leaves_released_levels_untouched(tmp_path):
+def test_regenerating_golden_logs_leaves_released_feature_levels_unchanged(tmp_path):
     golden = shutil.copytree(GOLDEN, tmp_path / "golden")
     digests = golden / KEPT.name
     digests.write_text(KEPT.read_text().replace("dense-1 state ", "dense-1 state 00"))  # As if the engine had changed.
@@ -194,11 +194,11 @@ def test_the_golden_logs_cover_every_event_kind_status_and_order_type(all_logs):
     assert len(terms) == len(OrderType) + len(TimeInForce) + len(SelfTradePrevention) + 2 + 2
 
 
-def test_the_same_seed_draws_the_same_log():
+def test_the_same_seed_generates_the_same_log():
     assert venue_log() == venue_log()
 
 
-class TestBatches:
+class TestCommandBatching:
     """Which commands share an entry decides about nothing but auctions and time."""
 
     @staticmethod

@@ -66,7 +66,7 @@ def test_a_client_order_id_of_any_length_is_returned_unchanged(length):
     assert execution.order.client_order_id == "x" * length
 
 
-class TestLog:
+class TestApplyingLogEntries:
     def test_an_entry_whose_log_index_does_not_increase_is_refused(self):
         exchange = exchange_with()
         with pytest.raises(AssertionError, match="entry 1 after entry 1"):
@@ -80,7 +80,7 @@ class TestLog:
         [execution] = exchange.apply(2, Entry(40, (Run("n1.1", 1, (Tick(),)),)))
         assert exchange.time == execution.timestamp == 50
 
-    def test_executed_commands_are_skipped_and_the_rest_of_their_batch_runs(self):
+    def test_a_resent_batch_executes_only_its_new_commands(self):
         exchange = Exchange()
         exchange.apply(1, Entry(0, (Run("n1.1", 1, (Tick(), Tick())),)))
         executions = exchange.apply(2, Entry(0, (Run("n1.1", 1, (Tick(), Tick(), Tick())),)))
@@ -108,24 +108,24 @@ class TestLog:
         assert exchange.watermarks == {}
 
 
-class TestLevelOfLater:
+class TestUnknownFeatureLevel:
     """A release stops at a command that raises the level beyond what it knows."""
 
     LATER = RaiseLevel(NEWEST_LEVEL + 1, not_after=50)
 
-    def test_an_unknown_feature_level_raises_an_error_with_the_entry_and_the_remedy(self):
+    def test_the_error_for_an_unknown_feature_level_says_to_install_a_newer_release(self):
         raw = encode_entry(50, [RawRun("n1.1", 1, tuple(map(encode_command, (Tick(), self.LATER, Tick()))))])
         with pytest.raises(LevelUnknownError, match=f"entry 7 .* level to {NEWEST_LEVEL + 1}, .*; install the release"):
             Exchange().execute(7, raw)
 
-    def test_an_unknown_feature_level_is_harmless_if_its_command_is_expired_or_skipped(self):
+    def test_an_expired_upgrade_to_an_unknown_feature_level_raises_no_error(self):
         exchange = Exchange()
         [execution] = exchange.apply(1, Entry(51, (Run("n1.1", 1, (self.LATER,)),)))
         assert not execution.accepted
         assert exchange.apply(2, Entry(0, (Run("n1.1", 1, (self.LATER,)),))) == []
 
 
-class TestMemory:
+class TestOrderRetention:
     @pytest.mark.wide
     def test_ten_thousand_closed_orders_are_remembered_per_account(self):
         closing = [limit("alice", f"c{n}", Side.BUY, 1, 1, TimeInForce.IOC) for n in range(CLOSED_ORDERS_KEPT + 1)]
@@ -166,7 +166,7 @@ class TestMemory:
         assert len(exchange.refused_orders.by_expiry) == 0
 
 
-class TestReads:
+class TestOrderAndDepthQueries:
     @pytest.mark.interpreted
     def test_reading_a_page_of_orders_builds_only_the_orders_on_that_page(self, monkeypatch):
         exchange = trading_exchange()

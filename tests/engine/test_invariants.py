@@ -43,7 +43,7 @@ from tests.engine.exchanges import (
 SOURCES = [Path(invariants.__file__).with_name(name) for name in ("invariants.py", "money_invariants.py")]
 
 
-class TestCheck:
+class TestInvariantCheck:
     """Each of these states is broken in one way, and `check` says in which."""
 
     @pytest.mark.parametrize(
@@ -106,7 +106,7 @@ class TestCheck:
             ("exchange.adjustments.previous_trades[2] = 1, 5", "is linked to an earlier one"),
         ],
     )
-    def test_check_names_a_broken_invariant_of_basic_orders_and_books(self, broken, invariant):
+    def test_the_invariant_check_detects_corrupt_orders_and_books(self, broken, invariant):
         from raftbook.engine.state.price_level import PriceLevel  # noqa: PLC0415 - names for the broken statements
         from raftbook.vocabulary.types import OrderStatus  # noqa: PLC0415
 
@@ -267,7 +267,7 @@ class TestCheck:
             ("exchange.nodes['n2'] = node('n2', 'n2')._replace(added_at=3)", "was added, then removed, by the log"),
         ],
     )
-    def test_check_names_a_broken_invariant_of_rarer_features(self, broken, invariant):
+    def test_the_invariant_check_detects_corrupt_state_in_advanced_features(self, broken, invariant):
         exchange = rich_exchange()
         registry, acme = exchange.registry, exchange.books["ACME"]
 
@@ -366,7 +366,7 @@ class TestCheck:
             ),
         ],
     )
-    def test_check_names_a_broken_invariant_of_money(self, broken, invariant):
+    def test_the_invariant_check_detects_corrupt_money_state(self, broken, invariant):
         exchange = backed_exchange()
         alice = exchange.registry.accounts["alice"]
         names = {"exchange": exchange, "alice": alice, "bid": alice.open_orders[b"bid"], "AccountRecord": AccountRecord}
@@ -420,7 +420,7 @@ class TestCheck:
             ("change('alice', 'again', generation=None)", "found under its account and its client order id"),
         ],
     )
-    def test_check_names_a_broken_invariant_of_feature_level_4(self, broken, invariant):
+    def test_the_invariant_check_detects_corrupt_feature_level_4_state(self, broken, invariant):
         exchange = listed_exchange()
         registry = exchange.registry
 
@@ -469,7 +469,7 @@ class TestCheck:
             ("exchange.registry.find('alice', 'low').exposure = None", "its position knows what it can cost"),
         ],
     )
-    def test_check_names_a_broken_invariant_of_schedules_and_contracts(self, broken, invariant):
+    def test_the_invariant_check_detects_corrupt_schedules_and_contracts(self, broken, invariant):
         exchange = venue_exchange()
         power, rain = exchange.books["POWER"], exchange.books["RAIN"]
         contract = power.listing.contract
@@ -501,7 +501,7 @@ class TestCheck:
             ("exchange.books['GOLD'].listing.settlement.exposures.clear()", "orders of each account are added up"),
         ],
     )
-    def test_check_names_a_broken_invariant_of_adjustments(self, broken, invariant):
+    def test_the_invariant_check_detects_corrupt_adjustment_records(self, broken, invariant):
         units = "price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1"
         exchange = exchange_after(f"""
             level 6
@@ -532,16 +532,16 @@ class TestCheck:
 
 
 def test_every_invariant_has_a_test_that_violates_it():
-    """Each is named by what one of the broken states of TestCheck expects."""
+    """Each is named by what one of the broken states of TestInvariantCheck expects."""
     expected = [
         complaint
         for test in (
-            TestCheck.test_check_names_a_broken_invariant_of_basic_orders_and_books,
-            TestCheck.test_check_names_a_broken_invariant_of_rarer_features,
-            TestCheck.test_check_names_a_broken_invariant_of_money,
-            TestCheck.test_check_names_a_broken_invariant_of_feature_level_4,
-            TestCheck.test_check_names_a_broken_invariant_of_schedules_and_contracts,
-            TestCheck.test_check_names_a_broken_invariant_of_adjustments,
+            TestInvariantCheck.test_the_invariant_check_detects_corrupt_orders_and_books,
+            TestInvariantCheck.test_the_invariant_check_detects_corrupt_state_in_advanced_features,
+            TestInvariantCheck.test_the_invariant_check_detects_corrupt_money_state,
+            TestInvariantCheck.test_the_invariant_check_detects_corrupt_feature_level_4_state,
+            TestInvariantCheck.test_the_invariant_check_detects_corrupt_schedules_and_contracts,
+            TestInvariantCheck.test_the_invariant_check_detects_corrupt_adjustment_records,
         )
         for mark in test.pytestmark
         for _, complaint in mark.args[1]
@@ -562,7 +562,7 @@ def test_every_invariant_has_a_test_that_violates_it():
     assert unseen == []
 
 
-def test_only_the_full_check_decodes_closed_orders():
+def test_only_the_full_invariant_check_detects_a_corrupt_closed_order():
     exchange = trading_exchange()
     change_closed_order(exchange.registry, "bob", "s2", filled_quantity=1)
     exchange.check(trust_closed=True)
@@ -570,7 +570,7 @@ def test_only_the_full_check_decodes_closed_orders():
         exchange.check()
 
 
-def test_a_check_that_skips_decoding_closed_orders_still_counts_them():
+def test_the_fast_invariant_check_detects_a_closed_order_missing_from_the_eviction_queue():
     exchange = trading_exchange()
     exchange.registry.closed.queues["bob"].clear()
     with pytest.raises(AssertionError, match="every closed order waits to be forgotten"):

@@ -67,7 +67,7 @@ def test_instruments_and_books_support_the_dict_union_operator(name):
 
 
 @pytest.mark.parametrize("copy_of", [copy.deepcopy, sent_to_another_process])
-class TestCopies:
+class TestCopyingAnExchange:
     @pytest.mark.parametrize("make", [rich_exchange, backed_exchange])
     def test_a_copy_of_an_exchange_is_independent_and_gives_the_same_results(self, copy_of, make):
         exchange = make()
@@ -91,13 +91,13 @@ class TestCopies:
         assert copy_of(executions) == executions
 
 
-def test_an_execution_shows_the_names_of_its_fields():
+def test_the_repr_of_an_execution_shows_its_field_names():
     assert repr(executed(ORDER)[0]).startswith(
         "Execution(origin='mine', sequence=1, log_index=2, timestamp=10, accepted"
     )
 
 
-def test_an_entry_accepts_lists_and_numpy_numbers():
+def test_a_log_entry_may_contain_python_lists_and_numpy_numbers():
     exchange = exchange_with()
     [execution] = exchange.apply(np.int64(2), Entry(np.float64(1.5e9), [Run("mine", np.int64(1), [ORDER])]))
     assert (execution.log_index, execution.timestamp) == (2, 1_500_000_000)
@@ -172,6 +172,6 @@ junk = st.none() | st.booleans() | integers | st.floats() | st.text(max_size=3) 
 @given(
     st.sampled_from([ORDER, CANCEL, ReplaceOrder("bob", None, "b1", None, Number(2, 0)), CancelAll("bob")]), st.data()
 )
-def test_junk_in_any_field_never_aborts_an_entry(command, data):
+def test_junk_in_a_command_field_never_aborts_its_log_entry(command, data):
     changes = data.draw(st.dictionaries(st.sampled_from(command._fields), junk, min_size=1, max_size=3))
     assert len(executed(command._replace(**changes), BETA)) == 2

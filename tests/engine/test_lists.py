@@ -91,7 +91,7 @@ def test_the_largest_order_list_fits_the_command_size_limit():
 
 
 @pytest.mark.parametrize("level", [1, 2, 3])
-def test_below_feature_level_4_order_lists_and_newer_fields_get_the_rejection_texts_of_older_releases(level):
+def test_order_lists_keep_their_old_rejection_texts_below_feature_level_4(level):
     order = parse_command("a sell A proceeds=5 id=c")
     instrument = parse_command(
         "instrument A price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1 fee_asset=quote"
@@ -149,7 +149,7 @@ def test_the_library_rejects_an_order_list_that_cannot_be_logged(changes, detail
     assert (outcome.reason, outcome.detail[: len(detail)]) == (Reason.MALFORMED, detail)
 
 
-def test_only_a_stop_that_trails_has_a_trigger_price():
+def test_the_trigger_price_query_answers_only_for_trailing_stops():
     exchange = listed_exchange()
     prices = {
         order.client_order_id: exchange.trigger_price(order.order_id) for order in exchange.orders(open_only=False)
@@ -158,7 +158,7 @@ def test_only_a_stop_that_trails_has_a_trigger_price():
     assert exchange.trigger_price(999) is None
 
 
-def test_a_trigger_price_beyond_64_bits_is_given_as_the_highest_price():
+def test_a_trailing_stop_trigger_price_is_capped_at_the_64_bit_maximum():
     exchange = listed_exchange()
     for line in (
         "status SHUT trading",
@@ -171,7 +171,7 @@ def test_a_trigger_price_beyond_64_bits_is_given_as_the_highest_price():
     assert (outcome.status, exchange.trigger_price(outcome.order_id)) == (OrderStatus.UNTRIGGERED, MAX_INTEGER)
 
 
-def test_a_resent_list_is_a_duplicate_while_any_of_its_orders_is_remembered():
+def test_a_resent_order_list_is_a_duplicate_even_if_some_of_its_orders_were_evicted():
     both = SideBySide(closed_orders_kept=1)
     instrument = parse_command("instrument A price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1")
     others = [parse_command(f"b buy 1 A market id={number}") for number in range(50)]
@@ -219,6 +219,6 @@ def test_the_exchange_leaves_no_cyclic_garbage():
 
 
 @pytest.mark.campaign
-def test_an_exit_orders_quantity_is_validated_before_its_stop_price():
+def test_the_quantity_of_an_exit_order_is_validated_before_its_stop_price():
     """This life has an exit that fails both checks."""
     assert live(1170, lists=True, entries_per_check=100).reached["list_rejected: quantity_too_small"] > 0

@@ -249,7 +249,7 @@ def test_the_fok_check_accounts_for_self_trade_prevention(exchange_type, mode, e
 # Stops.
 
 
-def test_a_stop_triggered_by_another_stops_trade_executes_after_that_stop(exchange_type):
+def test_cascading_stops_execute_in_trigger_sequence(exchange_type):
     market = Market(exchange_type)
     market.trade_at(100)
     market.enter("sell 1 @ 101", "sell 1 @ 103", "sell 1 @ 104")
@@ -280,7 +280,7 @@ def test_a_stop_whose_condition_already_holds_triggers_immediately(exchange_type
 # Bands, protection and time.
 
 
-def test_a_trade_outside_the_band_starts_an_auction_instead(exchange_type):
+def test_a_match_outside_the_price_band_starts_a_volatility_auction(exchange_type):
     market = Market(exchange_type, price_band=Number(5, 0))
     market.enter("sell 1 @ 105", "sell 1 @ 106")
     market.trade_at(100)
@@ -290,7 +290,7 @@ def test_a_trade_outside_the_band_starts_an_auction_instead(exchange_type):
     ]
 
 
-def test_a_market_order_goes_no_further_than_its_protection(exchange_type):
+def test_a_market_order_stops_filling_at_its_price_protection_limit(exchange_type):
     market = Market(exchange_type, market_protection=Number(5, 0))
     market.enter("sell 1 @ 100", "sell 1 @ 105", "sell 1 @ 106")
     assert what_happened(market.enter("buy 3")) == [
@@ -298,7 +298,7 @@ def test_a_market_order_goes_no_further_than_its_protection(exchange_type):
     ]
 
 
-def test_orders_expire_by_time_then_by_id_before_the_commands_of_an_entry(exchange_type):
+def test_orders_expire_chronologically_before_the_next_command_executes(exchange_type):
     market = Market(exchange_type)
     gtd = {"time_in_force": TimeInForce.GTD}
     market.say(*(market.order("buy 1 @ 10", expire_time=expiry, **gtd) for expiry in (20, 10, 10, 21)))
@@ -323,7 +323,7 @@ def test_if_both_sides_would_overflow_in_an_auction_only_the_buy_is_canceled(exc
     assert (events[2].quantity, events[2].imbalance_quantity, events[2].imbalance_side) == (5, 5, Side.BUY)
 
 
-def test_the_rest_of_a_sell_is_canceled_if_its_notional_could_overflow_after_an_auction(exchange_type):
+def test_a_sell_remainder_that_could_overflow_is_canceled_after_the_auction(exchange_type):
     """4 * (2**61 - 1) are 4 less than 2**63; 2**61 + 1 are left to sell at 1."""
     market = Market(exchange_type)
     market.trade_at(4)

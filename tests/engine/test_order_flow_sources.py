@@ -24,8 +24,8 @@ from raftbook.trials.simulation.workload import OrderFlow
 HEADER = "row,op,id,side,price,qty,maker,kind"
 
 
-class TestGeneratedFlow:
-    def test_equal_seeds_give_equal_flows_and_others_do_not(self):
+class TestGeneratedOrderFlow:
+    def test_generated_order_flow_is_determined_by_its_seed(self):
         first, again, other = (list(islice(OrderFlow(seed), 500)) for seed in (1, 1, 2))
         assert first == again
         assert first != other
@@ -60,7 +60,7 @@ class TestGeneratedFlow:
             assert len(bids) > 10
             assert len(asks) > 10
 
-    def test_generated_cancels_target_each_earlier_order_of_their_account_at_most_once(self):
+    def test_generated_flow_cancels_only_placed_orders_and_none_twice(self):
         placed, canceled = set(), set()
         for command in islice(OrderFlow(9), 5_000):
             if isinstance(command, NewOrder):

@@ -157,7 +157,7 @@ steps = st.one_of(
 
 @pytest.mark.wide
 @given(st.lists(steps, min_size=10, max_size=30))
-def test_direct_calls_give_the_same_events_and_state_as_log_entries(steps):
+def test_library_method_calls_give_the_same_events_and_state_as_log_entries(steps):
     twins = Twins()
     for name, *arguments in steps:
         getattr(twins, name)(*arguments)
@@ -165,7 +165,7 @@ def test_direct_calls_give_the_same_events_and_state_as_log_entries(steps):
     assert twins.plain.to_snapshot() == twins.applied.to_snapshot()
 
 
-def test_trades_from_direct_calls_carry_their_fees_and_auction_flag():
+def test_trades_from_library_method_calls_carry_their_fees_and_auction_flag():
     twins = Twins()
     twins.limit("COIN", "bob", "b1", SELL, 100, 9, TimeInForce.GTC, False)
     twins.market("COIN", "ann", "a1", BUY, 2, TimeInForce.IOC)
@@ -228,7 +228,7 @@ CALLS = {"limit": ORDER, "cancel": NAMED, "replace": NAMED, "add_instrument": {"
         ("submit", {"command": "buy"}, TypeError, "command must be a command, such as a NewOrder, not 'buy'"),
     ],
 )
-def test_a_wrong_argument_is_named_and_changes_nothing(exchange, call, changes, error, text):
+def test_an_invalid_argument_raises_a_descriptive_error_and_changes_no_state(exchange, call, changes, error, text):
     before = exchange.to_snapshot()
     with pytest.raises(error) as raised:
         getattr(exchange, call)(**CALLS.get(call, {}) | changes)
@@ -251,7 +251,7 @@ def test_a_repeated_order_is_marked_duplicate_and_trades_once(exchange):
     assert exchange.limit(**ORDER | {"price": 99}).reason is Reason.DUPLICATE_CLIENT_ORDER_ID
 
 
-def test_the_result_of_placing_an_order_can_be_copied_and_is_unchanged_by_a_later_cancel(exchange):
+def test_the_returned_result_of_an_order_is_unchanged_by_a_later_cancel(exchange):
     outcome = exchange.limit(**ORDER | {"quantity": 7})
     assert exchange.cancel("ann", order_id=outcome.order_id).reason is Reason.REQUESTED
     for one in (pickle.loads(pickle.dumps(outcome)), copy.deepcopy(outcome), outcome):

@@ -65,7 +65,7 @@ def of_a_trader(command: Command) -> Command:
     return command._replace(account=f"trader-{sum(command.client_order_id.encode()) % TRADERS}")
 
 
-def test_nasdaqs_order_flow_gives_nasdaqs_trades_and_nasdaqs_book_at_every_line(order_flow_data: Path):
+def test_replaying_nasdaq_order_flow_reproduces_the_recorded_trades_and_book(order_flow_data: Path):
     """With money, which is neither made nor lost by any command."""
     exchange = Exchange()
 

@@ -74,7 +74,7 @@ def test_orders_keep_their_trigger_and_match_priority_after_many_cancels(seed):
 
 
 @pytest.mark.interpreted
-def test_random_order_flow_reaches_every_data_structure_rebuild_when_thresholds_are_lowered(monkeypatch):
+def test_the_random_tests_exercise_every_data_structure_rebuild(monkeypatch):
     unreached = {}
     for name, (text, limits) in REBUILDS.items():
         module = import_module(f"raftbook.engine.{name}")

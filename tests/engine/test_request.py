@@ -115,6 +115,6 @@ def test_the_fast_decoder_accepts_nothing_that_the_general_decoder_refuses(raw):
 
 
 @pytest.mark.parametrize("raw", VALID_FROM_LEVEL_4.values(), ids=VALID_FROM_LEVEL_4.keys())
-def test_the_fast_decoder_accepts_contract_prices_from_level_4_on(raw):
+def test_the_fast_decoder_accepts_contract_prices_from_feature_level_4(raw):
     for level in (3, 4):
         assert_read_as(raw, decode_command(raw, level), level)

@@ -32,14 +32,14 @@ def run(session, lines):
         (f"level 4; status ACME auction; {CROSSED}", "level 5", "auction"),
     ],
 )
-def test_a_halted_instrument_resumes_in_its_prior_status_or_a_later_scheduled_phase(before, during, status):
+def test_a_halted_instrument_resumes_in_the_correct_trading_phase(before, during, status):
     session = Session()
     run(session, f"at 2027-01-11T12:00; {LISTING}; {before}; status ACME halted; {during}; pass")
     for exchange in (session.exchange, Exchange.from_snapshot(session.exchange.to_snapshot())):
         assert status_after_halt(exchange.books["ACME"], exchange.time).label == status
 
 
-def test_a_volatility_auction_that_was_halted_begins_anew_and_ends_by_itself():
+def test_a_volatility_auction_restarts_its_timer_after_a_halt():
     session = Session()
     run(session, f"at 2027-01-11T12:00; level 5; {LISTING} price_band=5; schedule ACME volatility=120")
     run(session, "bob sell 1 ACME @ 100 id=b; bob sell 1 ACME @ 200 id=c; alice buy 1 ACME @ 100 id=a")

@@ -211,7 +211,7 @@ def test_every_command_is_valid_until_its_deadline_and_expires_a_nanosecond_late
 
 
 @pytest.mark.parametrize(("command", "reason"), REFUSED, ids=lambda value: getattr(value, "value", kind_of(value)))
-def test_a_rejection_carries_its_command_and_changes_no_order(command, reason):
+def test_a_rejected_command_is_echoed_in_its_event_and_changes_no_order(command, reason):
     exchange = exchange_now()
     orders = exchange.orders(open_only=False)
     [execution] = answer(exchange, command)

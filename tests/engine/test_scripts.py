@@ -57,7 +57,7 @@ class WithoutRestarts(Session):
 
 @pytest.mark.wide
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
-def test_scripts_give_the_same_output_without_restarts(path: Path):
+def test_scripts_give_the_same_output_with_and_without_engine_restarts(path: Path):
     assert run_script(path.read_text(), WithoutRestarts())[0] == played(path)[0]
 
 
@@ -72,7 +72,7 @@ def assert_keeps_released_answers(written: str, answered: str) -> None:
             )
 
 
-def test_regenerating_script_output_cannot_change_answers_of_released_levels():
+def test_the_recorded_output_of_released_feature_levels_cannot_be_rewritten():
     released, new = (f"level {n}\n----\n- level_raised {n}\n\ntick" for n in (RELEASED_LEVEL, RELEASED_LEVEL + 1))
     assert_keeps_released_answers(released, f"{released}\n----\nyes")
     assert_keeps_released_answers(f"{new}\n----\nno", f"{new}\n----\nyes")
@@ -116,7 +116,7 @@ def all_events():
 
 
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
-def test_the_only_event_of_an_order_command_never_describes_another_order(path: Path):
+def test_a_command_with_one_event_reveals_no_other_order(path: Path):
     """So the desk need not hide anything in its report."""
     for execution in executions_of(path):
         if execution.event_count == 1 and execution.order is not None:
@@ -128,7 +128,7 @@ def test_the_scripts_cover_every_reason_code(all_events):
     assert [reason for reason in Reason if reason not in reached] == []
 
 
-def test_the_scripts_cover_every_event_kind_and_every_expired_command_rejection(all_events):
+def test_the_scripts_cover_every_event_kind(all_events):
     reached = {event.kind for event in all_events}
     assert [kind for kind in EventKind if kind not in reached] == []
     late = {event.kind for event in all_events if getattr(event, "reason", None) is Reason.SUBMISSION_EXPIRED}
@@ -140,7 +140,7 @@ def test_the_scripts_cover_every_order_status_except_rejected(all_events):
     assert reached == set(OrderStatus) - {OrderStatus.REJECTED}
 
 
-def test_the_scripts_cover_every_trading_status_and_order_rejections_when_halted_closed_or_in_auction(all_events):
+def test_the_scripts_cover_every_trading_status(all_events):
     reached = {event.status for event in all_events if event.kind is EventKind.STATUS_CHANGED}
     assert [status for status in TradingStatus if status not in reached] == []
     refused = {event.reason for event in all_events if event.kind is EventKind.ORDER_REJECTED}
@@ -169,7 +169,7 @@ def test_the_scripts_cover_a_rejection_of_every_order_type_and_time_in_force(all
     assert [time_in_force for time_in_force in TimeInForce if time_in_force not in times_in_force] == []
 
 
-def test_the_scripts_cover_events_that_time_and_auctions_cause_without_a_command():
+def test_the_scripts_cover_time_driven_events():
     executions = [execution for path in SCRIPTS for execution in executions_of(path)]
     reached = {event.kind for execution in executions if execution.origin == NO_ORIGIN for event in execution.events}
     assert {kind.label for kind in reached} == {
@@ -185,7 +185,7 @@ def test_the_scripts_cover_events_that_time_and_auctions_cause_without_a_command
     }
 
 
-def test_the_scripts_resend_a_rejected_order_for_every_rejection_reason_except_expiry(all_events):
+def test_the_scripts_cover_a_resent_order_for_each_rejection_reason(all_events):
     refusals = [event for event in all_events if isinstance(event, Rejection)]
     reached = {event.reason for event in refusals if event.kind is EventKind.ORDER_REJECTED}
     repeated = {event.reason for event in refusals if event.kind is EventKind.ORDER_REJECTED and event.duplicate}

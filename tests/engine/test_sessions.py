@@ -63,7 +63,7 @@ def test_the_log_encoding_of_session_commands_stays_the_same_across_releases():
 
 
 @pytest.mark.parametrize("command", ONE_OF_EACH, ids=SESSION_COMMANDS)
-def test_session_commands_have_one_encoding_that_only_the_log_decoder_accepts(command):
+def test_session_commands_have_a_canonical_log_encoding(command):
     raw, numbers = encode_logged(command), Random(1)
     assert (decode_logged(raw), decode_command(raw)) == (command, UNKNOWN_TYPE)
     others = [raw[:-1], raw + b"\x00", *(damaged(raw, numbers) for _ in range(60))]
@@ -75,7 +75,7 @@ def test_session_commands_have_one_encoding_that_only_the_log_decoder_accepts(co
     exchange.check()
 
 
-def test_below_level_4_session_commands_decode_as_an_unknown_type():
+def test_session_commands_decode_as_an_unknown_type_below_feature_level_4():
     exchange = Exchange(feature_level=3)
     result = exchange.execute(1, encode_entry(1, [RawRun("n1.1", 1, tuple(map(encode_logged, ONE_OF_EACH)))]))
     assert {execution.events[0].command for execution in result} == {UNKNOWN_TYPE}
@@ -91,7 +91,7 @@ def test_the_largest_session_commands_fit_the_command_size_limit():
         assert decode_logged(encode_logged(command)) == command
 
 
-def test_the_library_api_refuses_session_commands_but_its_cancel_is_reported_to_the_orders_session():
+def test_a_cancel_through_the_library_api_is_reported_to_the_session_that_placed_the_order():
     exchange = exchange_after(*TRADED)
     with pytest.raises(TypeError, match="must be a command"):
         exchange.submit(ONE_OF_EACH[0])
@@ -103,7 +103,7 @@ def test_the_library_api_refuses_session_commands_but_its_cancel_is_reported_to_
 # Limits.
 
 
-def test_report_buffers_shrink_as_sessions_log_on_and_a_logon_beyond_the_session_limit_is_rejected():
+def test_the_report_buffer_of_a_session_shrinks_as_more_sessions_log_on():
     notes = [SessionRefusal(1, 1, 2, f"note {number}") for number in range(120)]
     exchange = exchange_after("logon alice seen=0", *notes, closed_orders_kept=10)
     outbox = exchange.sessions.get(1).outbox
@@ -126,7 +126,7 @@ def test_drop_copies_may_use_only_half_of_the_session_slots(accounts, most):
     assert (last.accepted, beyond.events[0].reason, trader.accepted) == (True, Reason.TOO_MANY_SESSIONS, True)
 
 
-def test_a_sessions_order_aliases_and_sequence_number_records_stay_bounded_after_many_replaces():
+def test_session_state_stays_bounded_after_many_order_replacements():
     exchange = exchange_after(
         INSTRUMENT, "logon alice seen=0", "1.1 in=2: alice buy 5 A @ 9 id=a", closed_orders_kept=1
     )
@@ -167,7 +167,7 @@ class Crowd:
         return [session.outbox.count for session in self.both.exchange.sessions.by_id.values()]
 
 
-def test_when_undelivered_reports_exceed_the_shared_limit_the_session_with_the_most_loses_reports():
+def test_a_full_report_pool_evicts_from_the_session_with_the_largest_backlog():
     crowd = Crowd(4)
     crowd.apply(INSTRUMENT, "3.1 in=2: a3 buy 1000 A @ 1 id=a", "4.1 in=2: a4 sell 1000 A @ 2 id=a")
     crowd.apply("3.1 logoff", "4.1 logoff", *(f"x sell 1 A @ 1 id=s{number}" for number in range(79)))
@@ -182,7 +182,7 @@ def test_when_undelivered_reports_exceed_the_shared_limit_the_session_with_the_m
     assert crowd.counts() == [10, 161, 10, 21]
 
 
-def test_old_sent_reports_are_evicted_first_unless_their_client_was_disconnected():
+def test_old_delivered_reports_are_evicted_first():
     crowd = Crowd(25)
     for session_id in range(1, 26):
         crowd.report(session_id, 4, sends=True)
@@ -192,7 +192,7 @@ def test_old_sent_reports_are_evicted_first_unless_their_client_was_disconnected
     assert crowd.counts() == [4, 1, 1, *[4] * 21, 11], "the last one was not sent yet when it came"
 
 
-def test_from_feature_level_5_one_command_assigns_sequence_numbers_to_a_limited_number_of_reports():
+def test_a_session_assigns_sequence_numbers_to_its_reports_in_bounded_batches():
     notes = ["1.1 in=2 refusal x"] * 5
     exchange = exchange_after("logon alice seen=0", "1.1 in=2 mark reports out=1", *notes, closed_orders_kept=2)
     apply(exchange, "level 5")
@@ -214,7 +214,7 @@ def test_a_flood_of_logons_does_not_evict_a_session_that_existed_before_it():
     exchange.check()
 
 
-def test_a_logon_evicts_only_a_logged_off_session_without_open_orders_or_undelivered_reports():
+def test_a_logon_evicts_only_an_unused_session():
     crowd = Crowd(0)
     crowd.apply(INSTRUMENT, *(f"logon alice@{number} seen=0" for number in range(1, 21)), "logon bob seen=0")
     crowd.apply("1.1 in=2 refusal waits", "2.1 in=2: alice buy 1 A @ 1 id=a")
@@ -267,7 +267,7 @@ def test_sessions_and_their_orders_can_be_looked_up_by_name():
     assert (sessions.name_of("alice", 1), sessions.name_of("bob", 2)) == ("c", None)
 
 
-def test_a_command_gives_the_same_history_items_with_or_without_a_session():
+def test_a_command_is_recorded_identically_in_the_history_with_or_without_a_session():
     commands = ("alice sell 5 A @ 100 id=a", "alice replace a quantity=6", "bob buy 2 A @ 100 id=x", "alice cancel a")
     requests = [f"1.1 in={at}: {one}" if one.startswith("alice") else one for at, one in enumerate(commands, 2)]
     direct = apply(exchange_after(INSTRUMENT), *commands)
@@ -288,7 +288,7 @@ def test_a_command_gives_the_same_history_items_with_or_without_a_session():
 SESSIONS_AT = ExchangeRow.__struct_fields__.index("sessions")
 
 
-def test_a_snapshot_omits_sessions_until_the_first_logon_and_never_reuses_their_ids():
+def test_session_ids_are_not_reused_after_a_snapshot_restore():
     exchange = exchange_after(INSTRUMENT)
     assert len(exchange.to_snapshot()) == ExchangeRow.__struct_fields__.index("money")
     apply(exchange, "logon alice seen=0", "session 1 forget")

@@ -93,7 +93,7 @@ class TestSnapshot:
             ("snapshot[5] = 2", "a bounded memory of refusals"),
         ],
     )
-    def test_restore_names_the_fault_in_an_invalid_rejected_order(self, alteration, complaint):
+    def test_restore_explains_why_a_rejected_order_record_is_invalid(self, alteration, complaint):
         snapshot = copy.deepcopy(trading_exchange().to_snapshot())
         exec(alteration, {"snapshot": snapshot, "refused": snapshot[9]})
         with pytest.raises(ValueError, match=f"snapshot: .*{complaint}"):
@@ -118,7 +118,7 @@ class TestSnapshot:
             ("closed[0] = order[0]", "occurs twice"),
         ],
     )
-    def test_restore_names_the_fault_in_an_invalid_order(self, alteration, complaint):
+    def test_restore_explains_why_an_order_is_invalid(self, alteration, complaint):
         snapshot = copy.deepcopy(trading_exchange().to_snapshot())
         exec(alteration, {"order": snapshot[7][0][6][0], "closed": snapshot[8][0][1][0]})
         with pytest.raises(ValueError, match=f"snapshot: .*{complaint}"):
@@ -141,7 +141,7 @@ class TestSnapshot:
             Exchange.from_snapshot(snapshot)
 
     @pytest.mark.parametrize("alter", [lambda closed: closed[:9], lambda closed: closed.replace(b"ACME", b"NONE")])
-    def test_restore_refuses_unreadable_closed_orders_even_when_trusting_them(self, alter):
+    def test_restore_refuses_undecodable_closed_orders_even_without_full_validation(self, alter):
         snapshot = exchange_with_closed_orders(CLOSED_BYTES_LEVEL).to_snapshot()
         snapshot[8][0][1][0] = alter(snapshot[8][0][1][0])
         with pytest.raises(ValueError, match="is cut off, or belongs to an unknown instrument"):
@@ -149,7 +149,7 @@ class TestSnapshot:
 
     @pytest.mark.parametrize("trust_closed", [False, True])
     @pytest.mark.parametrize(("level", "kinds"), [(4, [list, list]), (CLOSED_BYTES_LEVEL, [bytes, list])])
-    def test_from_level_5_on_closed_orders_are_stored_as_bytes_unless_replaced(self, level, kinds, trust_closed):
+    def test_snapshots_store_closed_orders_as_bytes_from_feature_level_5(self, level, kinds, trust_closed):
         snapshot = exchange_with_closed_orders(level).to_snapshot()
         assert [type(order) for order in snapshot[8][0][1]] == kinds
         assert Exchange.from_snapshot(snapshot, trust_closed=trust_closed).to_snapshot() == snapshot
@@ -171,7 +171,7 @@ class TestSnapshot:
             ("snapshot[9][0][0][1][1] = 'bob'", "the symbol and the account of its list"),
         ],
     )
-    def test_restore_names_the_fault_in_an_invalid_list_or_trailing_stop(self, alteration, complaint):
+    def test_restore_explains_why_an_order_list_or_trailing_stop_is_invalid(self, alteration, complaint):
         snapshot = copy.deepcopy(listed_exchange().to_snapshot())
         exec(alteration, {"snapshot": snapshot, "acme": snapshot[7][0], "shut": snapshot[7][1]})
         with pytest.raises(ValueError, match=f"snapshot: .*{complaint}"):
@@ -197,14 +197,14 @@ class TestSnapshot:
             ("snapshot[0] -= 1", "feature level"),
         ],
     )
-    def test_restore_names_the_fault_in_an_invalid_schedule_or_contract(self, alteration, complaint):
+    def test_restore_explains_why_a_schedule_or_contract_is_invalid(self, alteration, complaint):
         snapshot = copy.deepcopy(venue_exchange().to_snapshot())
         power, rain = (book[12] for book in snapshot[7])
         exec(alteration, {"snapshot": snapshot, "power": power, "rain": rain, "Instrument": Instrument})
         with pytest.raises(ValueError, match=f"snapshot: .*{complaint}"):
             Exchange.from_snapshot(snapshot)
 
-    def test_restore_can_free_a_snapshots_orders_as_it_reads_them_and_gives_the_same_state(self):
+    def test_restore_can_free_the_input_snapshot_while_reading_it(self):
         snapshot = rich_exchange().to_snapshot()
         used = copy.deepcopy(snapshot)
         assert Exchange.from_snapshot(used, use_up=True).to_snapshot() == snapshot
@@ -252,7 +252,7 @@ class TestSnapshot:
             ("nodes[0][4] = 9", "was added, then removed, by the log"),
         ],
     )
-    def test_restore_names_the_fault_in_an_invalid_api_key_or_node(self, alteration, complaint):
+    def test_restore_explains_why_an_api_key_or_node_is_invalid(self, alteration, complaint):
         snapshot = copy.deepcopy(rich_exchange().to_snapshot())
         exec(alteration, {"snapshot": snapshot, "keys": snapshot[10][1], "nodes": snapshot[11]})
         with pytest.raises(ValueError, match=f"snapshot: .*{complaint}"):

@@ -50,7 +50,7 @@ def test_a_rejected_command_consumes_its_sequence_number(exchange, content, reas
     assert outcomes(exchange, refused, refused, copy(1), copy(2, 1)) == [reason, "not_held", "not_held", "ran"]
 
 
-def test_a_sender_is_remembered_until_its_last_stamp_expires(exchange):
+def test_the_sequence_number_of_a_client_is_kept_until_all_its_commands_have_expired(exchange):
     first = copy(1, until=MINUTE + 1)
     outcomes(exchange, first, copy(2))
     assert outcomes(exchange, first, copy(2), now=2 * MINUTE) == ["not_held", "too_late"]
@@ -58,12 +58,12 @@ def test_a_sender_is_remembered_until_its_last_stamp_expires(exchange):
     assert not exchange.senders.rows
 
 
-def test_below_level_8_a_stamped_command_is_malformed():
+def test_a_command_with_a_client_sequence_number_is_malformed_below_feature_level_8():
     assert outcomes(Exchange(feature_level=7), copy(1), RaiseLevel(8), copy(1)) == ["malformed", "ran", "ran"]
 
 
 @pytest.mark.parametrize("rows", [[[7, 0, 1]], [[7, 1, 0]], [[7, 1, 1]] * 2, [[8, 1, 1], [7, 1, 1]], [[2**63, 1, 1]]])
-def test_a_snapshot_with_impossible_senders_is_refused(exchange, rows):
+def test_a_snapshot_with_invalid_client_sequence_records_is_refused(exchange, rows):
     outcomes(exchange, copy(1))
     *others, senders = exchange.to_snapshot()
     assert senders == [[7, 1, 1]]
@@ -71,7 +71,7 @@ def test_a_snapshot_with_impossible_senders_is_refused(exchange, rows):
         Exchange.from_snapshot([*others, rows])
 
 
-def test_random_stamp_bytes_break_neither_the_engine_nor_its_snapshot(exchange):
+def test_random_bytes_in_a_client_sequence_header_do_not_crash_the_engine(exchange):
     random = Random(1)
     contents = (b"", TICK, REFUSAL[:9], encode_logged(copy(1)))
     raws = [b"\xc6" + random.randbytes(random.randint(18, 21)) + random.choice(contents) for _ in range(2_000)]
@@ -83,7 +83,7 @@ def test_random_stamp_bytes_break_neither_the_engine_nor_its_snapshot(exchange):
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_engine_matches_oracle_on_client_sequenced_commands_across_snapshot_restores(seed):
+def test_engine_matches_oracle_on_commands_with_client_sequence_numbers(seed):
     flow, stamps = ListFlow(Random(seed)), StampFlow(Random(seed))
     both = SideBySide(flow.closed_orders_kept, through_bytes=seed % 2 == 0)
     now = flow.first_moment
@@ -99,12 +99,12 @@ def test_engine_matches_oracle_on_client_sequenced_commands_across_snapshot_rest
     assert skipped > 10
 
 
-def test_a_command_skipped_as_too_early_or_too_late_is_not_recorded_as_a_duplicate(exchange):
+def test_an_out_of_sequence_or_expired_command_is_not_recorded_as_a_duplicate(exchange):
     result = exchange.execute(1, raw_entry(1, 1, (copy(2, 1), copy(1, until=0))))
     assert result.runs[0].skips == {0: ("too_early", b""), 1: ("too_late", b"")}
 
 
-def test_expired_senders_are_purged_only_once_a_minute(exchange):
+def test_client_sequence_records_are_purged_at_most_once_a_minute(exchange):
     outcomes(exchange, copy(1))
     rows = exchange.senders.rows
     outcomes(exchange, copy(2), now=MINUTE)
@@ -112,5 +112,5 @@ def test_expired_senders_are_purged_only_once_a_minute(exchange):
     assert (rows[7].sender, rows[7].last) == (7, 2)
 
 
-def test_a_stamp_with_deadline_zero_is_valid_at_log_time_zero(exchange):
+def test_a_command_with_deadline_zero_executes_at_time_zero(exchange):
     assert outcomes(exchange, copy(1, until=0), now=0) == ["ran"]

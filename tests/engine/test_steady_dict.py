@@ -8,7 +8,7 @@ from raftbook.engine.state.steady_dict import PART, SteadyDict
 
 
 @pytest.mark.wide
-def test_a_steady_dict_split_into_parts_behaves_like_a_dict():
+def test_a_sharded_steady_dict_behaves_like_a_plain_dict():
     steady, plain, draw = SteadyDict(), {}, Random(1)
     for key in range(3 * PART):
         steady.add(key, -key)
@@ -32,7 +32,7 @@ def test_a_steady_dict_split_into_parts_behaves_like_a_dict():
 
 
 @pytest.mark.wide
-def test_nearly_empty_parts_do_not_accumulate():
+def test_nearly_empty_dict_shards_do_not_accumulate():
     steady = SteadyDict()
     for first in range(0, 4 * PART, PART):
         for key in range(first, first + PART):

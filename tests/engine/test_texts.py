@@ -146,7 +146,7 @@ def check(size, buys):
         ("{size}", "{size!r}", True),
     ],
 )
-def test_the_check_of_released_rejection_texts_flags_rewording_but_no_other_source_edit(old, new, is_reworded):
+def test_the_rejection_text_check_flags_rewording_but_not_refactoring(old, new, is_reworded):
     def texts(source):
         names = {}
         exec(source, names)

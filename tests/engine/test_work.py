@@ -88,7 +88,7 @@ def most_work(seed, size, limits=LIMITS):
 
 @pytest.mark.wide
 @pytest.mark.parametrize("seed", seeds(12, quick=3))
-def test_at_level_5_the_maximum_work_per_log_entry_grows_little_in_a_book_ten_times_as_large(seed):
+def test_work_per_log_entry_grows_sublinearly_with_book_size_under_work_limits(seed):
     """The indication of an auction grows most, with the square of a logarithm."""
     assert most_work(seed, LARGE) <= 2.5 * most_work(seed, SMALL)
 
@@ -128,7 +128,7 @@ def work_of_attack(name, requests, limits):
 
 @pytest.mark.campaign
 @pytest.mark.parametrize("name", ATTACKS)
-def test_with_account_limits_ten_times_as_many_abusive_requests_cause_at_most_50_percent_more_work(name):
+def test_account_limits_bound_the_work_caused_by_a_request_flood(name):
     """Without the limits, they do."""
     limits = "max_open_orders=10 allowance=" + ("40" if "pile" in name else "4")
     assert work_of_attack(name, 100, limits) <= 1.5 * work_of_attack(name, 10, limits)

@@ -40,7 +40,7 @@ def yields_of(work) -> int:
     return yields
 
 
-def test_the_function_that_yields_to_other_threads_is_never_compiled():
+def test_the_function_that_yields_the_gil_is_not_compiled_to_native_code():
     assert type(let_others_run) is FunctionType
 
 
