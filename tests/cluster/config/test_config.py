@@ -48,7 +48,7 @@ def test_the_defaults_pass_their_own_checks():
 
 
 @pytest.mark.parametrize("name", ["single", "spot", "prediction", "power"])
-def test_shipped_configurations_leave_the_prefer_trading_setting_off(name: str):
+def test_shipped_configurations_do_not_sacrifice_history_to_keep_trading(name: str):
     assert not load_config(name, {}).history.prefer_trading
 
 
@@ -73,7 +73,7 @@ def test_an_unknown_configuration_name_gets_a_list_of_the_shipped_names():
         load_config("local-4", {})
 
 
-def test_a_file_that_cannot_be_read_says_why(tmp_path: Path):
+def test_the_error_for_an_unreadable_config_file_gives_the_cause(tmp_path: Path):
     with pytest.raises(ConfigError, match=r"absent\.toml: cannot be read \(no such file"):
         load_config(tmp_path / "absent.toml", {})
     with pytest.raises(ConfigError, match=r"cannot be read \(is a directory\)"):
@@ -382,7 +382,7 @@ joins = true
 """
 
 
-def test_a_joining_node_is_not_a_founder_and_a_cluster_needs_a_founder():
+def test_at_least_one_configured_node_must_be_a_founding_member():
     config = parse(MINIMAL + JOINING)
     assert [node.id for node in config.founders] == ["n1"]
     assert parse(dumps(config)) == config
@@ -392,5 +392,5 @@ def test_a_joining_node_is_not_a_founder_and_a_cluster_needs_a_founder():
     )
 
 
-def test_a_configuration_is_written_without_defaults():
+def test_a_serialized_configuration_omits_default_values():
     assert dumps(parse(MINIMAL)) == MINIMAL.lstrip().replace("[[nodes]]", "\n[[nodes]]")

@@ -27,7 +27,7 @@ MAKER = '[[account_limits]]\naccount = "maker"\nallowance = 0'
         ((VENUE, MAKER), [SetAccountLimits("maker", None, 0), SetAccountLimits(None, 50, 10_000)]),
     ],
 )
-def test_venue_wide_account_limits_have_defaults_and_are_applied_after_per_account_limits(
+def test_account_limit_tables_are_parsed_into_commands_with_defaults(
     tables: tuple[str, ...], limits: list[SetAccountLimits]
 ) -> None:
     config = parse(*tables)
@@ -50,11 +50,11 @@ def test_an_invalid_limits_table_is_named_in_the_error(tables: tuple[str, ...], 
         parse(*tables)
 
 
-def test_account_limits_are_not_among_the_settings_that_nodes_compare() -> None:
+def test_account_limit_settings_need_not_match_between_nodes() -> None:
     assert shared_settings(parse(VENUE, MAKER)) == shared_settings(parse())
 
 
-async def test_a_new_cluster_gets_the_configured_limits_and_later_file_changes_are_detected() -> None:
+async def test_a_new_cluster_starts_with_the_configured_account_limits() -> None:
     config = replace(make_config(), account_limits=parse(VENUE, MAKER).account_limits)
     exchange = MemoryNode(config).state.exchange
     limits = [(usage.max_open_orders, usage.allowance) for usage in map(exchange.usage, ("maker", "other"))]

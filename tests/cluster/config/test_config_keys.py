@@ -53,7 +53,7 @@ def table(**changes: str) -> str:
 TRADE = {"id": '"trader01"', "role": '"trade"', "public_key": f'"{OTHER_PUBLIC_KEY}"'}
 
 
-def test_configured_keys_are_logged_after_the_instruments():
+def test_bootstrap_creates_the_configured_api_keys_after_the_instruments():
     config = parse(table(accounts=None), table(**TRADE, accounts='["bob", "alice"]'))
     assert [decode_command(raw) for raw in member_settings(config).founding_commands] == [
         *config.instruments,

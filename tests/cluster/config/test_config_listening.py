@@ -34,7 +34,7 @@ def test_listen_host_is_an_ip_address(host):
     assert "is not an IP address of a machine" in error_of(f'{MINIMAL}listen_host = "{host}"\n{SECURITY}')
 
 
-def test_addresses_that_share_a_host_need_their_own_ports():
+def test_two_listeners_on_one_host_cannot_share_a_port():
     text = MINIMAL.replace("127.0.0.1:8101", "127.0.0.2:7101")
     parse(text)
     assert "have the same port" in error_of(f'{text}listen_host = "127.0.0.1"\n')
@@ -72,7 +72,7 @@ def test_a_node_warns_if_peers_cannot_reach_its_listen_address(monkeypatch):
         ("both.test", ["::1", "127.0.0.1"], "127.0.0.1"),
     ],
 )
-def test_a_host_name_is_resolved_once_and_uses_ipv6_only_without_ipv4(monkeypatch, name, hosts, bound):
+def test_resolving_a_listen_host_name_prefers_ipv4(monkeypatch, name, hosts, bound):
     answers = [[socket.getaddrinfo(host, 0)[0] for host in hosts]]
     monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: answers.pop())
     for _ in range(2):

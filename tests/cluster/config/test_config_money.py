@@ -99,7 +99,7 @@ def test_the_shipped_markets_have_play_money(name: str):
     assert load_config("spot", {}).founding_commands == load_config("spot-3", {}).founding_commands
 
 
-def test_a_cluster_founded_at_level_1_logs_once_that_its_money_settings_were_rejected():
+def test_money_settings_rejected_at_bootstrap_cause_one_log_message():
     config = load_config("spot", {})
     run = Run(CONFIGURATION_ORIGIN, 1, config.founding_commands)
     with capture_logs() as lines:

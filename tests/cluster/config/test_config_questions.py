@@ -49,7 +49,7 @@ def test_an_invalid_question_is_refused_with_its_position_in_the_file(old, new, 
         config_of(old, new)
 
 
-def test_question_rules_end_time_and_ranking_defaults_are_parsed():
+def test_optional_prediction_market_settings_are_parsed():
     snow = (
         '{ question = "SNOW", title = "Snow?", quote_asset = "USD", rules = "a\\nb", end_time = 2050-01-01T00:00:00Z }'
     )

@@ -43,7 +43,7 @@ def test_tls_and_keys_are_off_without_a_security_table():
     assert config.url("n2") == "http://127.0.0.1:8102"
 
 
-def test_each_nodes_tls_file_paths_contain_its_id_and_are_relative_to_the_config_folder():
+def test_tls_file_paths_are_expanded_with_the_node_id():
     config = parse(document(TLS))
     assert config.security.tls_files("n2") == TlsFiles(
         Path("/etc/raftbook/certs/ca.pem"), Path("/etc/raftbook/certs/n2.pem"), Path("/etc/raftbook/certs/n2.key")
@@ -52,14 +52,14 @@ def test_each_nodes_tls_file_paths_contain_its_id_and_are_relative_to_the_config
     assert parse(dumps(config)) == config
 
 
-def test_absolute_paths_are_kept_and_environment_paths_are_relative_to_the_working_folder():
+def test_absolute_paths_and_paths_from_the_environment_are_used_unchanged():
     text = document(TLS.replace('"certs/ca.pem"', '"/run/secrets/ca.pem"'))
     files = parse(text, RAFTBOOK_SECURITY_KEY_FILE="here.key").security.tls_files("n1")
     assert files is not None
     assert (files.ca_file, files.key_file) == (Path("/run/secrets/ca.pem"), Path("here.key"))
 
 
-def test_paths_are_relative_to_the_config_file_or_for_shipped_configs_to_the_working_folder(tmp_path: Path):
+def test_paths_in_a_user_config_file_are_relative_to_that_file(tmp_path: Path):
     (tmp_path / "cluster.toml").write_text(document(TLS))
     files = load_config(tmp_path / "cluster.toml", {}).security.tls_files("n1")
     assert files is not None
@@ -195,7 +195,7 @@ def test_a_trusted_proxy_setting_that_is_malformed_or_covers_all_addresses_is_re
         *("https://exchange.example:443", "http://exchange.example:80", "*", "https://*.example", "null", "wss://a"),
     ],
 )
-def test_an_allowed_origin_is_written_as_browsers_send_it(origin: str):
+def test_an_allowed_origin_that_is_not_a_canonical_browser_origin_is_refused(origin: str):
     message = error_of(document(f'[security]\nallowed_origins = ["{origin}"]\n'))
     assert "expected a list of SCHEME://HOST or SCHEME://HOST:PORT" in message
     assert message.endswith('for example, write allowed_origins = ["https://exchange.example.com"]')

@@ -107,7 +107,7 @@ def test_a_damaged_file_either_parses_or_raises_config_error(start: int, length:
 
 
 @pytest.mark.parametrize("text", ["a = " + "[" * 100_000, "a = " + "9" * 10_000])
-def test_text_that_exhausts_the_parser_is_a_config_error(text: str):
+def test_extreme_nesting_or_a_huge_number_is_a_config_error(text: str):
     assert error_of(text).startswith("tiny.toml: ")
 
 

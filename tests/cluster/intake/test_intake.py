@@ -72,7 +72,7 @@ def check(intake: Intake) -> None:
     assert intake.oldest() == {origin: min(items) for origin, items in pending.items()}
 
 
-class TestLaws:
+class TestCrdtLaws:
     @given(histories, histories)
     def test_merging_is_commutative(self, one, other):
         forth = absorb(replica(one), replica(other))
@@ -99,7 +99,7 @@ class TestLaws:
         assert replica(shuffled).state() == replica(history).state()
 
     @given(histories, histories, st.integers(1, 4), st.integers(1, 40))
-    def test_merging_bounded_deltas_equals_merging_the_whole_state(self, ours, theirs, max_items, max_bytes):
+    def test_merging_the_state_in_small_deltas_equals_merging_it_at_once(self, ours, theirs, max_items, max_bytes):
         sender, whole, in_pieces = replica(theirs), replica(ours), replica(ours)
         _, vector = sender.state()
         for receiver in (whole, in_pieces):
@@ -127,7 +127,7 @@ class TestLaws:
         check(intake)
 
     @given(histories)
-    def test_peers_cannot_change_a_nodes_own_submissions(self, history):
+    def test_peers_cannot_change_local_submissions(self, history):
         intake = Intake("a", WIDE)
         intake.submit([("account", raw_of("a", sequence)) for sequence in (1, 2)])
         for event in history:
@@ -136,7 +136,7 @@ class TestLaws:
         assert intake.state()[0]["a"] == {1: raw_of("a", 1), 2: raw_of("a", 2)}
 
 
-class TestOwnSubmissions:
+class TestLocalSubmissions:
     @given(st.lists(st.integers(0, 5), max_size=10))
     def test_local_submissions_are_numbered_consecutively_in_arrival_order(self, counts):
         intake = Intake("a", WIDE)
@@ -192,9 +192,9 @@ class TestOwnSubmissions:
             intake.submit([("y", b"2" * 100)])
 
 
-class TestPeersSubmissions:
+class TestSubmissionsFromPeers:
     @given(st.lists(deltas, max_size=30))
-    def test_peer_submissions_respect_the_limits_and_fit_again_after_execution(self, offered):
+    def test_submissions_from_peers_never_exceed_the_intake_limits(self, offered):
         limits = IntakeLimits(peer_max_items=6, peer_max_bytes=20)
         intake = Intake("me", limits)
         for delta in offered:
@@ -221,8 +221,8 @@ class TestPeersSubmissions:
         assert len(intake) == 2
 
 
-class TestReading:
-    def test_a_submission_that_arrives_out_of_order_does_not_hide_later_submissions(self):
+class TestReadingPendingSubmissions:
+    def test_out_of_order_arrival_does_not_lower_the_highest_known_sequence_number(self):
         intake = replica([delta_of("a", 3, 4), delta_of("a", 1, 2)])
         assert intake.newest() == {"a": 4}
         assert intake.delta({"a": 2}, 10, 1000) == [delta_of("a", 3, 4)]
@@ -236,7 +236,7 @@ class TestReading:
         assert intake.run("a", 4, 100, 1000) == ()
         assert intake.run("z", 1, 100, 1000) == ()
 
-    def test_a_delta_includes_submissions_after_a_sequence_gap(self):
+    def test_a_gossip_delta_includes_submissions_that_follow_a_sequence_gap(self):
         intake = replica([delta_of("a", 5, 6)])
         assert intake.delta({}, 10, 1000) == [delta_of("a", 5, 6)]
         assert intake.delta({"a": 6}, 10, 1000) == []
@@ -256,10 +256,10 @@ class TestReading:
         assert intake.delta({"n1": 5, "a": 4}, 10, 1000) == [delta_of("a", 5, 5)]
 
 
-class TestFullOfWhatCannotBeExecuted:
+class TestEvictionWhenFull:
     """Found by the simulator: the leader's intake was full of later submissions, and never took the one before them."""
 
-    def test_a_full_intake_evicts_a_peers_highest_sequence_numbers_to_admit_its_lower_sequence_numbers(self):
+    def test_a_full_intake_evicts_later_submissions_to_fill_a_sequence_gap(self):
         intake = Intake("me", IntakeLimits(peer_max_items=4))
         intake.merge(delta_of("a", 3, 6))
         assert intake.merge(delta_of("a", 1, 2)) == 2
@@ -268,7 +268,7 @@ class TestFullOfWhatCannotBeExecuted:
         assert intake.run("a", 1, 10, 1000) == tuple(raw_of("a", sequence) for sequence in (1, 2, 3, 4))
         assert intake.delta({"a": 4}, 10, 1000) == [], "what was left out is not there to be passed on"
 
-    def test_a_full_intake_evicts_submissions_blocked_by_a_sequence_gap_to_admit_another_peers_submissions(self):
+    def test_a_full_intake_evicts_blocked_submissions_to_admit_executable_ones(self):
         intake = Intake("me", IntakeLimits(peer_max_items=4))
         intake.merge(delta_of("a", 3, 6))
         assert intake.merge(delta_of("b", 1, 2)) == 2
@@ -310,7 +310,7 @@ class TestFullOfWhatCannotBeExecuted:
             intake.delta({}, 100, 10_000)
 
     @given(st.lists(deltas | watermarks | st.integers(1, 3), max_size=40))
-    def test_the_intakes_arrival_counter_rises_with_every_new_submission(self, history):
+    def test_the_arrival_counter_rises_with_every_new_submission(self, history):
         intake = Intake("me", IntakeLimits(peer_max_items=5))
         taken, dots = intake.taken, set()
         for step in history:
@@ -327,7 +327,7 @@ class TestFullOfWhatCannotBeExecuted:
 
 
 @pytest.mark.parametrize("limit", ["max_items", "max_bytes", "account_max_items"])
-def test_bulk_batches_and_ordinary_submissions_have_separate_queue_limits_of_equal_size(limit):
+def test_a_full_bulk_queue_does_not_block_ordinary_submissions(limit):
     intake, one = Intake("me", IntakeLimits(peer_max_items=1, **{limit: 2})), [("alice", b"x")]
     intake.submit(one * 2, intake.batch_origin)
     with pytest.raises(BusyError):
@@ -339,7 +339,7 @@ def test_bulk_batches_and_ordinary_submissions_have_separate_queue_limits_of_equ
     assert intake.submit(one, intake.batch_origin) == 3
 
 
-def test_the_intake_reports_each_origins_highest_sequence_number_unless_its_next_command_is_missing():
+def test_the_intake_tracks_the_highest_sequence_number_per_origin():
     intake = replica([delta_of("a", 1, 1), delta_of("b", 2, 3), ("c", 4), delta_of("c", 5, 5)])
     intake.submit([("x", b"1")] * 2)
     intake.submit([("x", b"123")], intake.batch_origin)
@@ -426,7 +426,7 @@ def test_an_executed_submission_frees_its_bytes_and_its_account_quota():
         intake.advance("me", watermark)
 
 
-def test_the_executed_watermark_drops_submissions_up_to_its_sequence_number_and_never_decreases():
+def test_the_executed_sequence_number_never_decreases():
     intake = Intake("me")
     intake.submit([("x", b"1")] * 3)
     for watermark in (2, 1):

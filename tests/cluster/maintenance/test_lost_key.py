@@ -55,7 +55,7 @@ async def test_a_rejected_admin_key_raises_an_error_with_the_reason():
         entry.watch(node)
 
 
-def test_key_recovery_needs_a_stopped_node_that_has_a_log_and_requires_keys(tmp_path):
+def test_admin_key_recovery_checks_its_preconditions(tmp_path):
     with pytest.raises(DataFolderError, match="has no log"):
         check_stopped_node(config_of(1), "n1", tmp_path)
     assert not any(tmp_path.iterdir())
@@ -68,7 +68,7 @@ def test_key_recovery_needs_a_stopped_node_that_has_a_log_and_requires_keys(tmp_
 
 
 @pytest.mark.parametrize("added", [NEW, NEW._replace(key_id=LOST.key_id)], ids=["new id", "new secret"])
-async def test_an_api_key_added_to_the_config_after_bootstrap_causes_a_log_message_and_is_not_created(added):
+async def test_an_api_key_configured_after_bootstrap_is_reported_but_not_created(added):
     node = MemoryNode(config_of(1))
     node.config = replace(node.config, keys=(LOST, added))
     with capture_logs() as logs:

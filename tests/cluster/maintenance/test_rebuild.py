@@ -48,7 +48,7 @@ def test_rebuild_refuses_a_running_node(tmp_path):
     assert (tmp_path / "n2").is_dir()
 
 
-def test_a_node_without_files_needs_no_rebuild(tmp_path):
+def test_rebuild_refuses_a_node_that_has_no_data(tmp_path):
     with pytest.raises(DataFolderError, match="start n2, and it copies everything from its peers"):
         set_aside(load_config("local-3", {}), "n2", tmp_path, NOW)
 

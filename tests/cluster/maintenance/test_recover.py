@@ -52,12 +52,12 @@ def test_each_recovery_creates_a_cluster_id_and_remembers_the_previous_id(node, 
         assert stored.known_committed_index == 7
 
 
-def test_a_running_node_is_refused(node, tmp_path):
+def test_recovery_refuses_a_running_node(node, tmp_path):
     with pytest.raises(DataFolderError, match="in use by another process"):
         vote_alone(THREE, "n1", tmp_path, accept_loss=True)
 
 
-def test_a_node_that_has_not_caught_up_is_refused(node, tmp_path):
+def test_recovery_refuses_a_node_that_has_not_caught_up(node, tmp_path):
     node.log.record_voter(False)
     node.flush()
     node.close()
@@ -66,7 +66,7 @@ def test_a_node_that_has_not_caught_up_is_refused(node, tmp_path):
     assert lists_of_voters(node) == []
 
 
-async def test_recovery_is_refused_with_a_foreign_cluster_hint_if_a_peer_rejects_the_identity_probe(node, tmp_path):
+async def test_recovery_is_refused_if_a_peer_may_belong_to_another_cluster(node, tmp_path):
     node.close()
     async with single_node(tmp_path / "other") as of_another_name:
         address = of_another_name.config.nodes[0].peer_address
@@ -78,7 +78,7 @@ async def test_recovery_is_refused_with_a_foreign_cluster_hint_if_a_peer_rejects
     assert lists_of_voters(node) == []
 
 
-def test_a_damaged_log_is_refused(node, tmp_path):
+def test_recovery_refuses_a_damaged_log(node, tmp_path):
     node.close()
     segment = node.path("log")
     raw = bytearray(segment.read_bytes())
@@ -89,7 +89,7 @@ def test_a_damaged_log_is_refused(node, tmp_path):
     assert segment.read_bytes() == raw
 
 
-def test_a_missing_folder_is_not_created(tmp_path):
+def test_recovery_refuses_a_missing_data_folder(tmp_path):
     with pytest.raises(DataFolderError, match="there is no folder"):
         vote_alone(THREE, "n1", tmp_path, accept_loss=True)
     assert not (tmp_path / "n1").exists()

@@ -71,7 +71,7 @@ def test_restore_gives_every_node_the_same_log_and_the_same_new_cluster_id(backu
 
 
 @pytest.mark.usefixtures("backup")
-def test_the_history_of_an_earlier_release_is_restored_whole(tmp_path):
+def test_a_backup_with_an_old_history_format_is_restored_completely(tmp_path):
     old, items = tmp_path / "old" / "n1", Played(seed=3, entries=21).items()
     (old / HISTORY_PATH).unlink()
     write_earlier_file(old / HISTORY_PATH, items, 22, items_per_block=5)
@@ -128,7 +128,7 @@ def test_a_configuration_of_another_cluster_is_refused(backup, tmp_path, config,
     assert not (tmp_path / "new").exists()
 
 
-def test_a_changed_backup_is_refused(backup):
+def test_restore_refuses_a_backup_with_a_missing_file(backup):
     (backup.folder / HISTORY_PATH).unlink()
     with pytest.raises(DamagedLogError, match="is missing"):
         Backup.open(backup.folder)

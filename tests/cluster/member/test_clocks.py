@@ -52,9 +52,7 @@ def agreed_s(clocks, own_ahead_s, voters, later_s=0):
         (5, 7, {"n2": 3}, 3),
     ],
 )
-def test_cluster_time_is_the_median_voter_clock_and_errs_early_if_some_clocks_are_unknown(
-    member_count, own_ahead_s, peers_ahead_s, agreed
-):
+def test_cluster_time_is_the_median_of_the_voter_clocks(member_count, own_ahead_s, peers_ahead_s, agreed):
     assert agreed_s(clocks_of(**peers_ahead_s), own_ahead_s, voters_of(member_count)) == agreed
 
 
@@ -70,11 +68,11 @@ def test_cluster_time_is_the_median_voter_clock_and_errs_early_if_some_clocks_ar
         ((), {"n2": 5}, 1),
     ],
 )
-def test_an_observer_derives_cluster_time_from_the_voters_clocks(voters, peers_ahead_s, agreed):
+def test_an_observer_derives_cluster_time_from_the_voter_clocks(voters, peers_ahead_s, agreed):
     assert agreed_s(clocks_of(**peers_ahead_s), 1, voters) == agreed
 
 
-def test_the_agreed_clock_changes_with_the_set_of_voters():
+def test_cluster_time_is_computed_from_the_current_voters_only():
     clocks = clocks_of(n2=HOUR_S, n3=HOUR_S)
     assert agreed_s(clocks, 0, ("n1", "n2", "n3")) == HOUR_S
     assert agreed_s(clocks, 0, ("n1", "n2")) == 0
@@ -92,7 +90,7 @@ def test_a_corrected_peer_clock_replaces_its_earlier_reading():
     assert agreed_s(clocks, 0, voters_of(3)) == 0
 
 
-def test_each_known_clock_has_its_offset_from_the_agreed_clock():
+def test_the_clock_offset_of_each_node_is_measured_against_the_cluster_median():
     ahead_s = clocks_of(n2=2, n4=-30).ahead_s(NOON_NS + HOUR_S * SECOND_NS, BOOTED_S, voters_of(5))
     assert ahead_s == {"n1": HOUR_S + 30, "n2": 32, "n4": 0}
 
@@ -109,7 +107,7 @@ def members(draw):
 
 
 @given(members(), st.randoms(use_true_random=False))
-def test_a_minority_of_wrong_clocks_never_advances_cluster_time_and_delays_it_only_if_clocks_are_missing(drawn, draw):
+def test_a_minority_of_wrong_clocks_cannot_push_cluster_time_into_the_future(drawn, draw):
     member_count, right, wrong = drawn
     own, *others = draw.sample(right + wrong, len(right) + len(wrong))
     clocks = clocks_of(**{f"n{number}": ahead for number, ahead in enumerate(others, 2)})
@@ -137,8 +135,6 @@ def test_a_minority_of_wrong_clocks_never_advances_cluster_time_and_delays_it_on
         ((), 0, {"n2": 5}, []),
     ],
 )
-def test_a_node_lists_the_peer_clocks_that_differ_from_its_own_and_could_define_cluster_time(
-    voters, own_ahead_s, peers_ahead_s, rivals_s
-):
+def test_a_node_detects_peer_clocks_that_disagree_with_its_own(voters, own_ahead_s, peers_ahead_s, rivals_s):
     ahead_ns = clocks_of(**peers_ahead_s).rivals_ahead_ns(NOON_NS + own_ahead_s * SECOND_NS, BOOTED_S, voters)
     assert [own_ahead_s + ahead / SECOND_NS for ahead in ahead_ns] == rivals_s

@@ -162,7 +162,7 @@ def test_a_node_accepts_gossiped_commands_only_from_a_peer_that_knows_the_cluste
         assert len(node.member.intake) == 1
 
 
-def test_an_append_from_a_leader_without_a_cluster_id_is_a_protocol_error_at_a_node_with_an_id():
+def test_a_node_with_a_cluster_id_rejects_a_leader_without_one():
     with make_cluster() as cluster:
         trade(cluster, 1)
         leader = cluster.wait_for_leader()
@@ -173,7 +173,7 @@ def test_an_append_from_a_leader_without_a_cluster_id_is_a_protocol_error_at_a_n
             node.member.received(peer.node_id, first_append)
 
 
-def test_founders_under_rebuild_do_not_bootstrap_a_new_cluster():
+def test_nodes_being_rebuilt_do_not_bootstrap_a_new_cluster():
     with make_cluster() as cluster:
         trade(cluster, 1)
         survivor, *others = cluster.running
@@ -191,7 +191,7 @@ def test_founders_under_rebuild_do_not_bootstrap_a_new_cluster():
 @pytest.mark.parametrize("new_commands", [0, 10, 30])
 @pytest.mark.parametrize("has_id", [True, False])
 @pytest.mark.campaign
-def test_two_wiped_founders_do_not_overwrite_the_survivors_state(has_id, new_commands, snapshot_entries):
+def test_two_wiped_nodes_do_not_overwrite_the_state_of_the_surviving_node(has_id, new_commands, snapshot_entries):
     with make_cluster(has_id=has_id, snapshot_entries=snapshot_entries, retain_entries=2) as cluster:
         trade(cluster, 10)
         survivor, *others = cluster.running
@@ -214,7 +214,7 @@ def test_two_wiped_founders_do_not_overwrite_the_survivors_state(has_id, new_com
         assert survivor.state.to_snapshot() == had
 
 
-def test_wiped_founders_that_reach_a_member_do_not_bootstrap_a_new_cluster():
+def test_wiped_nodes_that_reach_a_surviving_member_do_not_bootstrap_a_new_cluster():
     with make_cluster() as cluster:
         trade(cluster, 3)
         empty(*cluster.running[1:])
@@ -222,7 +222,7 @@ def test_wiped_founders_that_reach_a_member_do_not_bootstrap_a_new_cluster():
         assert [node.status.role for node in cluster.running] == ["follower", "learner", "learner"]
 
 
-def test_a_founder_with_a_configured_id_neither_bootstraps_nor_opens_a_foreign_folder():
+def test_a_configured_cluster_id_prevents_starting_as_a_different_cluster():
     with make_cluster(1) as cluster:
         trade(cluster, 1)
         (node,) = cluster.running
@@ -234,7 +234,7 @@ def test_a_founder_with_a_configured_id_neither_bootstraps_nor_opens_a_foreign_f
         assert (node.status.role, node.status.last_index) == ("learner", 0)
 
 
-def test_empty_nodes_with_the_old_id_in_their_configuration_join_a_recovered_cluster():
+def test_wiped_nodes_can_rejoin_after_disaster_recovery_changes_the_cluster_id():
     with make_cluster() as cluster:
         trade(cluster, 3)
         (old_id,) = ids_of(cluster.running)
@@ -248,7 +248,7 @@ def test_empty_nodes_with_the_old_id_in_their_configuration_join_a_recovered_clu
         assert ids_of(cluster.running) == {survivor.state.cluster_id} != {old_id}
 
 
-def test_a_recovered_node_keeps_leading_when_an_unknown_node_of_the_old_cluster_connects():
+def test_a_node_of_the_old_cluster_cannot_unseat_the_leader_after_disaster_recovery():
     with make_cluster() as cluster:
         trade(cluster, 1)
         cluster.network.cut_off("n1")
@@ -265,7 +265,7 @@ def test_a_recovered_node_keeps_leading_when_an_unknown_node_of_the_old_cluster_
 
 
 @pytest.mark.wide
-def test_an_empty_node_adopts_no_other_clusters_id_while_it_installs_a_snapshot():
+def test_a_node_installing_a_snapshot_does_not_adopt_a_foreign_cluster_id():
     """It would have the id of one cluster and the state of the other, and confirm entries that it does not store."""
     with make_cluster(5, has_id=False, snapshot_entries=10, retain_entries=0, longest_installation_s=20.0) as cluster:
         trade(cluster, 25)
@@ -282,7 +282,7 @@ def test_an_empty_node_adopts_no_other_clusters_id_while_it_installs_a_snapshot(
         assert ids_of([emptied]) == {None} != ids_of([recovered])
 
 
-def test_a_new_leader_sends_no_snapshot_to_a_follower_whose_digest_it_has_confirmed():
+def test_a_new_leader_sends_no_snapshot_to_an_up_to_date_follower():
     with make_cluster(retain_entries=0) as cluster:
         trade(cluster, 3)
         leader = cluster.settle()
@@ -298,7 +298,7 @@ def test_a_new_leader_sends_no_snapshot_to_a_follower_whose_digest_it_has_confir
         assert SnapshotChunk not in sent
 
 
-def test_without_cluster_ids_a_node_recovered_as_sole_voter_rejects_its_old_clusters_leader(monkeypatch):
+def test_disaster_recovery_fences_off_the_old_leader_even_without_cluster_ids(monkeypatch):
     """As after `node recover` of a release without ids."""
     monkeypatch.setattr(StorageFolder, "bind", lambda *_: None)
     with make_cluster(has_id=False) as cluster:

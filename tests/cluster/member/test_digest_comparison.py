@@ -15,7 +15,7 @@ def heard(comparison: DigestComparison, peer: str, index: int, digest: str | Non
     return comparison.differences
 
 
-def test_matching_peer_digests_advance_the_majority_confirmed_index():
+def test_an_index_is_confirmed_once_a_majority_reports_the_same_digest():
     comparison = DigestComparison("a")
     assert comparison.agreed_index(200, OF_FIVE) == 0
     assert heard(comparison, "b", 150) == []
@@ -33,7 +33,7 @@ def test_a_single_node_confirms_its_own_digest():
     assert DigestComparison("a").agreed_index(17, ("a",)) == 17
 
 
-def test_a_single_diverging_peer_of_three_does_not_outvote_this_node():
+def test_a_node_is_not_considered_diverged_when_only_a_minority_disagrees():
     comparison = DigestComparison("a")
     first = [Difference("b", 150, "own-150", "other")]
     assert heard(comparison, "b", 150, "other") == first
@@ -41,7 +41,7 @@ def test_a_single_diverging_peer_of_three_does_not_outvote_this_node():
     assert heard(comparison, "b", 160, "other") == first
 
 
-def test_a_node_whose_digest_differs_from_the_majority_is_outvoted():
+def test_a_node_is_considered_diverged_when_the_majority_has_a_different_digest():
     comparison = DigestComparison("a")
     heard(comparison, "c", 150, "other")
     heard(comparison, "b", 140, "other")

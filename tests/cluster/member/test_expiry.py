@@ -154,7 +154,7 @@ def test_an_expiry_entry_is_logged_when_due_and_not_earlier(make_node):
     assert node.last_index == index + 1
 
 
-def test_orders_that_expire_together_expire_in_one_entry_and_others_later(make_node):
+def test_orders_with_the_same_expiry_time_expire_in_one_log_entry(make_node):
     node = make_node()
     first, second = node.wall_ns + SECOND_NS, node.wall_ns + 2 * SECOND_NS
     node.enter(order("a", first), order("b", second), order("c", first))
@@ -167,7 +167,7 @@ def test_orders_that_expire_together_expire_in_one_entry_and_others_later(make_n
     assert node.statuses()["b"] is OrderStatus.EXPIRED
 
 
-def test_a_pending_command_expires_orders_without_an_extra_entry(make_node):
+def test_order_expiry_needs_no_extra_log_entry_when_a_command_is_pending(make_node):
     node = make_node()
     node.enter(order("gone", node.wall_ns + SECOND_NS))
     index = node.last_index
@@ -207,7 +207,7 @@ def test_an_expiry_is_logged_once_even_if_the_disk_stalls(make_node):
     assert node.statuses() == {"gone": OrderStatus.EXPIRED}
 
 
-def test_after_its_clock_jumps_back_a_leader_logs_no_expiry_until_the_clock_reaches_the_expiry_time(make_node):
+def test_a_backward_clock_jump_causes_no_premature_expiry_entries(make_node):
     node = make_node()
     true_ns = node.wall_ns
     node.wall_ns += 60 * SECOND_NS

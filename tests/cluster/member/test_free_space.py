@@ -37,7 +37,7 @@ def test_one_full_disk_of_three_does_not_block_commands(space):
     assert space.peers_with_space(OTHERS) == ["n3"]
 
 
-def test_a_full_node_reports_its_free_space_and_refers_clients_to_other_nodes(space):
+def test_a_node_with_a_full_disk_refers_clients_to_other_nodes(space):
     fill(space)
     assert not space.may_propose(OTHERS, VOTERS)
     with pytest.raises(StorageFullError) as refused:
@@ -49,7 +49,7 @@ def test_a_full_node_reports_its_free_space_and_refers_clients_to_other_nodes(sp
     assert refused.value.retry_after_s > 0
 
 
-def test_a_node_with_the_only_history_copy_refuses_orders_at_a_higher_free_space_limit_with_hysteresis(space):
+def test_a_node_with_the_only_copy_of_the_history_needs_extra_free_space_to_accept_orders(space):
     space.keeps_only_copy = True
     for free_mib, refuses in ((384, False), (383, True), (415, True), (416, False), (384, False)):
         fill(space, free_mib * MIB)
@@ -77,7 +77,7 @@ def test_commands_are_refused_if_no_majority_has_disk_space(space):
     assert space.may_propose(OTHERS, VOTERS)
 
 
-def test_a_full_node_suggests_no_other_node_if_no_majority_has_space(space):
+def test_a_disk_full_error_suggests_no_other_node_if_most_disks_are_full(space):
     fill(space)
     space.told("n2", storage_full=True, is_voter=True)
     with pytest.raises(StorageFullError, match=r"free some space there$"):

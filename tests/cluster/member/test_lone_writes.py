@@ -43,7 +43,7 @@ def warmed_up(cluster):
     return leader
 
 
-def test_a_single_order_costs_each_node_one_write_and_one_fsync_and_the_sync_marker_waits_for_idle_time():
+def test_a_single_order_costs_each_node_one_write_and_one_fsync():
     with make_cluster() as cluster:
         leader = warmed_up(cluster)
         costs = []
@@ -83,7 +83,7 @@ def test_the_writer_thread_handles_a_slow_disk_until_the_disk_is_fast_again():
 
 
 @pytest.mark.wide
-def test_inline_writes_stop_for_a_minute_after_an_fsync_nearly_causes_an_election():
+def test_a_very_slow_fsync_temporarily_moves_log_writes_off_the_event_loop():
     with make_cluster() as cluster:
         leader = warmed_up(cluster)
         leader.sync_s = (0.3, 0.3)
@@ -95,7 +95,7 @@ def test_inline_writes_stop_for_a_minute_after_an_fsync_nearly_causes_an_electio
         assert order(cluster, leader) == {"n1", "n2", "n3"}
 
 
-def test_a_leader_stuck_in_an_inline_write_is_replaced_and_its_entry_is_executed():
+def test_a_leader_blocked_in_a_disk_write_is_replaced_without_losing_its_entry():
     with make_cluster() as cluster:
         old = warmed_up(cluster)
         others = [node.node_id for node in cluster.others(old)]
@@ -111,7 +111,7 @@ def test_a_leader_stuck_in_an_inline_write_is_replaced_and_its_entry_is_executed
         cluster.checks.finished()
 
 
-def test_a_follower_stuck_in_an_inline_write_blocks_no_commit_and_causes_no_election():
+def test_a_follower_blocked_in_a_disk_write_does_not_disrupt_the_cluster():
     with make_cluster() as cluster:
         leader = warmed_up(cluster)
         follower, term = cluster.others(leader)[0], leader.raft.term
@@ -126,7 +126,7 @@ def test_a_follower_stuck_in_an_inline_write_blocks_no_commit_and_causes_no_elec
         cluster.checks.finished()
 
 
-def test_nodes_whose_common_disk_pauses_keep_their_leader():
+def test_a_simultaneous_disk_stall_on_all_nodes_causes_no_election():
     with make_cluster() as cluster:
         leader = warmed_up(cluster)
         term = leader.raft.term

@@ -83,7 +83,7 @@ def traded() -> tuple[StateMachine, Feed, EntryResult]:
     return machine, feed, result
 
 
-def test_saved_recent_results_include_entries_that_order_reports_need_but_the_feed_has_dropped():
+def test_results_needed_for_order_reports_are_saved_even_if_the_feed_has_dropped_them():
     machine, feed, result = traded()
     feed.apply(machine.apply_entry(2, Entry(2, (Run("test", 5, [RaiseLevel(5)]),))))
     assert feed.entries_after(0) is None
@@ -92,7 +92,7 @@ def test_saved_recent_results_include_entries_that_order_reports_need_but_the_fe
     assert fields_of(past.results[0]) == fields_of(result)
 
 
-def test_results_of_another_log_or_version_are_refused():
+def test_saved_results_from_a_different_log_or_format_version_are_refused():
     machine, feed, _ = traded()
     raw = encode_recent(machine, feed.past(), [])
     with pytest.raises(ValueError, match="another log"):

@@ -29,9 +29,7 @@ def test_a_snapshot_that_came_from_the_leader_is_not_written_again():
 @pytest.mark.parametrize(
     ("entries", "replay_bytes"), [(20_000, 30), (400_000, 600)], ids=["its size", "a raised limit"]
 )
-def test_a_snapshot_is_due_when_new_log_bytes_exceed_the_limit_and_the_last_snapshots_size(
-    entries, replay_bytes, monkeypatch
-):
+def test_a_snapshot_is_due_once_the_log_has_grown_by_enough_bytes(entries, replay_bytes, monkeypatch):
     monkeypatch.setattr("raftbook.cluster.member.settings.REPLAY_BYTES", 30)
     settings = ClusterSettings(member_count=1, snapshot_entries=entries, retain_entries=1)
     with SimulatedCluster(seed=1, settings=settings) as cluster:

@@ -66,7 +66,7 @@ def test_a_removal_that_would_leave_no_working_majority_is_refused():
 
 
 @pytest.mark.parametrize("report", [{"storage_full": True}, {"role": RECOVERING}], ids=["full", "recovering"])
-def test_removing_a_healthy_voter_of_three_is_refused_while_another_is_out_of_disk_or_recovering(report):
+def test_a_healthy_voter_cannot_be_removed_while_the_quorum_depends_on_it(report):
     with make_cluster() as cluster:
         leader = cluster.settle()
         healthy, idle = cluster.others(leader)
@@ -80,7 +80,7 @@ def test_removing_a_healthy_voter_of_three_is_refused_while_another_is_out_of_di
     ("fourth", "is_third_dead", "is_refused"),
     [("observer", True, True), ("future voter", True, False), ("absent voter", False, False)],
 )
-def test_a_pending_voter_counts_towards_the_quorum_for_a_removal_only_if_healthy(fourth, is_third_dead, is_refused):
+def test_the_quorum_check_for_a_removal_counts_a_healthy_joining_voter(fourth, is_third_dead, is_refused):
     with make_cluster() as cluster:
         leader = cluster.settle()
         removed, third = cluster.others(leader)
@@ -97,7 +97,7 @@ def test_a_pending_voter_counts_towards_the_quorum_for_a_removal_only_if_healthy
 
 
 @pytest.mark.wide
-def test_without_a_majority_only_the_removal_of_a_working_voter_is_refused():
+def test_a_request_to_remove_a_dead_voter_is_accepted_without_a_quorum():
     with make_cluster() as cluster:
         leader = cluster.settle()
         one, other = cluster.others(leader)
@@ -114,7 +114,7 @@ def test_without_a_majority_only_the_removal_of_a_working_voter_is_refused():
         cluster.wait(lambda: set(leader.raft.voters) == {leader.node_id, other.node_id})
 
 
-def test_a_silent_node_holds_the_feature_level_back_until_it_is_removed():
+def test_an_unreachable_node_blocks_a_feature_level_upgrade_until_it_is_removed():
     with make_cluster() as cluster:
         leader = cluster.settle()
         enter(cluster, add("n4"))
@@ -217,7 +217,7 @@ def test_a_single_node_grows_to_three():
         cluster.wait_for_leader("n2", "n3")
 
 
-def test_a_voters_removal_waits_until_a_majority_of_the_remaining_voters_has_disk_space():
+def test_removing_a_voter_waits_until_the_remaining_quorum_has_disk_space():
     with make_cluster() as cluster:
         leader = cluster.settle()
         full, removed = cluster.others(leader)

@@ -22,7 +22,7 @@ def resting(node):
     return [one.client_order_id for one in sorted(node.state.exchange.orders(), key=lambda one: one.order_id)]
 
 
-def test_an_order_sent_to_a_leader_without_a_quorum_is_not_placed_when_the_quorum_returns_20_s_later():
+def test_a_pending_order_is_not_placed_after_a_long_loss_of_quorum():
     with make_cluster() as cluster:
         leader = cluster.settle()
         first, second = cluster.others(leader)
@@ -48,7 +48,7 @@ def test_a_short_loss_of_the_majority_only_delays_an_order():
         cluster.wait(lambda: resting(leader) == ["delayed"], timeout_s=4)
 
 
-def test_after_a_failover_waiting_orders_execute_in_arrival_order_whichever_node_took_them():
+def test_pending_orders_execute_in_arrival_order_after_a_failover():
     with make_cluster(election_timeout_min_s=3, election_timeout_max_s=4, fallback_timeout_s=5) as cluster:
         old = cluster.settle()
         nodes = cluster.others(old)

@@ -56,7 +56,7 @@ def test_the_clock_warning_says_on_which_machines_to_check_ntp():
         assert [line["fix"] for line in lines] == [f"check that NTP runs on {where}"]
 
 
-def test_log_time_ahead_of_the_clock_is_logged_once_with_the_catch_up_time():
+def test_log_timestamps_in_the_future_cause_a_single_warning():
     log = ClockLog()
     with capture_logs() as lines:
         for passed_s in range(100):

@@ -26,7 +26,7 @@ def started_with(free_bytes):
 
 
 @pytest.mark.parametrize(("is_alone", "free_mib"), [(True, 0), (True, 300), (False, 0), (False, 200)])
-def test_freeing_exactly_the_missing_bytes_lets_the_node_accept_orders(is_alone, free_mib):
+def test_freeing_the_advised_amount_of_disk_space_lets_the_node_accept_orders(is_alone, free_mib):
     disk, watch = started_with(free_mib * MIB)
     space = FreeSpace("n1", MARGIN)
     space.keeps_only_copy = is_alone
@@ -57,7 +57,7 @@ def test_the_advice_suggests_a_history_limit_only_if_it_would_free_enough_space(
     assert advise(space, MARGIN, history).startswith(f"free 469,762,048 bytes on its disk{words}")
 
 
-def test_a_node_starting_on_a_full_disk_temporarily_frees_three_quarters_of_its_reserved_space():
+def test_a_node_starting_on_a_full_disk_temporarily_releases_reserved_space():
     _, watch = started_with(0)
     watch.lend_if_full()  # A second start lends no more.
     assert watch.measure(0) == watch.measure(0) == StorageFigures(48 * MIB, 16 * MIB)
@@ -65,7 +65,7 @@ def test_a_node_starting_on_a_full_disk_temporarily_frees_three_quarters_of_its_
     assert watch.measure(0) == StorageFigures(24 * MIB, 40 * MIB)
 
 
-def test_a_start_with_room_for_the_history_keeps_the_whole_reserve():
+def test_a_node_starting_with_enough_disk_space_keeps_its_reserved_space():
     disk, _ = started_with(64 * MIB)
     assert disk.reserve_bytes() == 64 * MIB
 

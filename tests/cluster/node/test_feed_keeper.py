@@ -13,7 +13,7 @@ from tests.support.memory_node import MemoryNode
 from tests.support.sample_orders import ACME, order
 
 
-async def test_reports_are_delivered_before_a_single_feed_notification_per_loop_iteration():
+async def test_order_reports_are_delivered_before_market_data_listeners_are_notified():
     service = MemoryNode()
     told: list[str] = []
 
@@ -53,7 +53,7 @@ async def test_the_feed_includes_every_applied_entry_when_read():
     assert [(held.update.first_sequence, held.update.sequence) for held in updates] == [(1, 1), (2, 2)]
 
 
-async def test_the_feed_skips_a_log_index_without_results():
+async def test_the_feed_advances_past_a_log_entry_that_has_no_results():
     keeper = FeedKeeper(StateMachine, events_kept=10, run=lambda action: action())
     keeper.applied(1)
     keeper.executed(EntryResult(2, 0))

@@ -95,7 +95,7 @@ async def test_a_child_ignores_termination_signals_meant_for_the_node(capfd, end
     assert capfd.readouterr().err == ""
 
 
-async def test_no_descriptor_is_left_open(monkeypatch):
+async def test_forking_a_child_leaks_no_file_descriptor(monkeypatch):
     gc.collect()  # What an earlier test left may be closed by it.
     open_before = descriptors()
     assert await computed_by_child(lambda: b"x", timeout_s=10) == b"x"
@@ -140,7 +140,7 @@ os.waitpid(fork_child(work), 0)
 
 
 @pytest.mark.parametrize("when", ["before it begins", "while it works"])
-def test_a_child_does_nothing_more_when_its_node_is_killed(when):
+def test_a_forked_child_dies_when_its_parent_is_killed(when):
     needs_linux("PR_SET_PDEATHSIG")
     command = [sys.executable, "-c", NODE, when]
     with subprocess.Popen(command, cwd=PROJECT_FOLDER, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as node:

@@ -53,7 +53,7 @@ def test_a_short_election_does_not_make_a_node_stale(node):
 
 
 @pytest.mark.parametrize("latest", [None, Confirmation(10.0, 100)], ids=["no leader", "a leader that fell silent"])
-def test_a_node_that_loses_contact_with_its_leader_becomes_stale_as_of_the_last_contact(node, latest):
+def test_staleness_is_measured_from_the_last_contact_with_the_leader(node, latest):
     node.live(3, latest)
     assert node.stale_since_s is None
     node.live(0.5, latest)
@@ -64,7 +64,7 @@ def test_a_node_that_loses_contact_with_its_leader_becomes_stale_as_of_the_last_
     assert node.stale_since_s is None
 
 
-def test_a_node_that_hears_its_leader_and_gets_no_entries_is_stale(node):
+def test_a_node_that_misses_committed_entries_is_stale_despite_heartbeats(node):
     node.live(5, lambda now: Confirmation(now, 101))
     assert node.stale_since_s == 10
 

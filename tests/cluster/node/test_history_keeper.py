@@ -110,7 +110,7 @@ async def test_history_queries_return_the_same_fills_after_a_restart_from_a_snap
         assert len((await fills(service)).answers) == 82
 
 
-async def test_fee_queries_and_history_startup_scan_the_ended_instruments_only_once_in_total(tmp_path):
+async def test_repeated_fee_queries_do_not_rescan_ended_instruments(tmp_path):
     units = "price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1 quote=USD floor=0 cap=200 taker=1"
     lines = ["asset USD decimals=2", "a deposits 500 USD ref=r", "b deposits 500 USD ref=r"]
     lines += [f"instrument P{number} {units}" for number in range(50)]
@@ -248,7 +248,7 @@ async def test_a_history_query_to_a_stopping_node_is_referred_to_another_node(tm
         await stopping
 
 
-async def test_a_restart_loses_nothing_while_the_history_does_not_work(tmp_path, monkeypatch):
+async def test_fills_made_during_a_history_outage_survive_a_node_restart(tmp_path, monkeypatch):
     with monkeypatch.context() as broken:
         broken.setattr("raftbook.cluster.node.history_keeper._SNAPSHOT_WAITS_S", -1)
         broken.setattr("sys.executable", "/bin/false")
@@ -272,7 +272,9 @@ async def test_the_log_may_grow_only_within_its_memory_and_disk_limits(tmp_path)
 
 
 @pytest.mark.parametrize("prefers_trading", [False, True])
-async def test_a_single_node_does_not_compact_past_a_failing_history(tmp_path, monkeypatch, prefers_trading):
+async def test_a_single_node_by_default_postpones_log_compaction_while_history_writes_fail(
+    tmp_path, monkeypatch, prefers_trading
+):
     monkeypatch.setattr("raftbook.cluster.node.snapshots.MOST_SKIPPED", 3)
     with monkeypatch.context() as broken:
         broken.setattr("sys.executable", "/bin/false")
@@ -290,9 +292,7 @@ async def test_a_single_node_does_not_compact_past_a_failing_history(tmp_path, m
             assert len((await fills(service)).answers) == 80
 
 
-async def test_log_compaction_accepts_history_that_is_only_in_the_sqlite_wal_once_the_raft_log_is_full(
-    tmp_path, monkeypatch
-):
+async def test_compaction_of_a_full_log_does_not_wait_for_a_sqlite_checkpoint(tmp_path, monkeypatch):
     async with market(tmp_path) as service:
         history = SimpleNamespace(has_synced=lambda _: False, is_overdue=True, write_ahead_index=7, fault=None)
         with monkeypatch.context() as blocked:
@@ -304,7 +304,7 @@ async def test_log_compaction_accepts_history_that_is_only_in_the_sqlite_wal_onc
             assert "keeps reading" in service._member.space.history_trouble
 
 
-async def test_a_deleted_history_file_is_rebuilt_without_a_gap_when_a_failed_log_replay_is_retried(tmp_path):
+async def test_a_deleted_history_file_is_fully_rebuilt_by_a_delayed_log_replay(tmp_path):
     async with market(tmp_path) as service:
         await trade(service, 1, 3)
         await fills(service)
@@ -317,7 +317,7 @@ async def test_a_deleted_history_file_is_rebuilt_without_a_gap_when_a_failed_log
         assert (page.complete_from, len(page.answers)) == (0, 6)
 
 
-async def test_a_snapshot_waits_as_long_as_a_repair_makes_progress(tmp_path):
+async def test_a_snapshot_keeps_waiting_while_a_history_repair_makes_progress(tmp_path):
     keeper, now = HistoryKeeper(Settings(str(tmp_path), False, 1 << 30, 0, 0), StateMachine, lambda: None, Jobs()), 0
     keeper._loop = SimpleNamespace(time=lambda: now)
     for _ in range(5):
@@ -327,7 +327,7 @@ async def test_a_snapshot_waits_as_long_as_a_repair_makes_progress(tmp_path):
     assert (keeper.has_synced(5), keeper.is_overdue) == (False, True)
 
 
-async def test_a_failing_history_shows_in_every_status_until_it_recovers(tmp_path, monkeypatch):
+async def test_status_reports_show_a_history_failure_until_it_is_resolved(tmp_path, monkeypatch):
     monkeypatch.setattr("raftbook.cluster.node.history_keeper._RESTART_S", 0.02)
     monkeypatch.setattr(
         "cli.commands.operating.cluster.HISTORY_WAIT_S", 60
@@ -391,7 +391,7 @@ def take_history(source: Path, target: Path) -> None:
 
 
 @pytest.mark.parametrize("trades", [True, False])
-async def test_a_history_ahead_of_a_restored_log_serves_only_entries_of_that_log(tmp_path, trades):
+async def test_history_newer_than_a_restored_log_is_not_served(tmp_path, trades):
     question = FILLS if trades else Find("transfers", 1000)
     await life(tmp_path / "live", 1, trades=trades)
     shutil.copytree(tmp_path / "live", tmp_path / "backup")
@@ -418,7 +418,7 @@ async def test_a_single_node_reuses_an_outdated_history_file_and_counts_no_trade
             assert sum(day.trade_count for day in days.candles) == 30
 
 
-async def test_the_history_file_stores_the_id_of_its_last_command_to_identify_its_raft_log(tmp_path):
+async def test_the_history_file_records_which_raft_log_it_belongs_to(tmp_path):
     async with market(tmp_path) as service:
         await trade(service, 1, 2)
         await fills(service)
@@ -429,7 +429,7 @@ async def test_the_history_file_stores_the_id_of_its_last_command_to_identify_it
     assert not [*_proofs([founding])], "every cluster has that origin"
 
 
-async def test_a_history_from_another_log_is_not_served_even_if_it_ends_before_the_snapshot(tmp_path):
+async def test_a_foreign_history_file_is_detected_even_after_log_compaction(tmp_path):
     await life(tmp_path / "other", 100, trades=False)
     await life(tmp_path / "own", 1)
     await life(tmp_path / "own", 16)
@@ -448,7 +448,7 @@ async def test_stopping_a_node_during_history_startup_leaves_no_process(tmp_path
 
 
 @pytest.mark.interpreted
-async def test_idle_history_is_pruned_by_cluster_time_and_only_while_the_node_is_ready(tmp_path, monkeypatch):
+async def test_an_idle_node_prunes_expired_history_once_it_is_ready(tmp_path, monkeypatch):
     monkeypatch.setattr("raftbook.cluster.node.history_keeper._TELL_TIME_S", 0.01)
     monkeypatch.setattr("raftbook.cluster.node.history_keeper._AWAIT_TIME_S", 0.01)
     async with market(tmp_path, keep_days=2) as service:
@@ -477,7 +477,7 @@ async def test_a_canceled_or_timed_out_query_is_withdrawn_from_the_history_proce
     assert said == [frame(Ask(1, FILLS)), frame(Forget(1))]
 
 
-async def test_order_changes_are_recorded_from_the_entry_that_raises_the_feature_level(tmp_path):
+async def test_the_history_records_order_amendments_only_after_the_feature_level_upgrade(tmp_path):
     """So every node has the same items, however it has packed the entries."""
     node = MemoryNode(is_upgraded=False)
     keeper = node.history = HistoryKeeper(
@@ -496,7 +496,7 @@ async def test_order_changes_are_recorded_from_the_entry_that_raises_the_feature
     assert decode_order_event(kept).order.price == 10200
 
 
-async def test_log_replay_gives_the_same_pages_as_the_history_file(tmp_path):
+async def test_log_replay_gives_the_same_records_as_the_history_file(tmp_path):
     async with market(tmp_path) as service:
         await trade(service, 1, 5)
         end = service.state.index - 1
@@ -513,7 +513,7 @@ async def test_log_replay_gives_the_same_pages_as_the_history_file(tmp_path):
             assert found == decompress(kept.items, kept.item_count) != []
 
 
-async def test_replay_of_a_compacted_log_is_retried_and_fills_the_history_after_the_snapshot(tmp_path, monkeypatch):
+async def test_a_failed_history_rebuild_from_a_compacted_log_is_retried(tmp_path, monkeypatch):
     monkeypatch.setattr("raftbook.cluster.node.log_replay._RETRY_S", 0.5)
     await life(tmp_path, 1)
     async with market(tmp_path) as service:

@@ -59,7 +59,7 @@ def test_a_node_is_dialled_at_its_addresses_in_the_log_and_in_the_configuration(
     assert known.peers == {"n2": (("127.0.0.1", 9102), ("127.0.0.1", 7102))}
 
 
-def test_after_disaster_recovery_a_node_dials_only_voters_and_configured_or_newly_added_peers():
+def test_former_peers_are_not_dialled_after_disaster_recovery():
     table = {
         f"n{number}": FIRST._replace(node_id=f"n{number}", peer_address=f"127.0.0.1:910{number}", added_at=added_at)
         for number, added_at in ((1, 2), (2, 2), (4, 30), (5, 50))
@@ -70,7 +70,7 @@ def test_after_disaster_recovery_a_node_dials_only_voters_and_configured_or_newl
     assert known.peers["n4"] == (("127.0.0.1", 9104),)
 
 
-def test_the_founders_are_those_of_the_log_whatever_the_configuration_says():
+def test_the_log_overrides_the_configured_list_of_founding_members():
     alone = load_config("single", {})
     table = {"n1": FIRST, "n2": SECOND, "n3": FIRST._replace(node_id="n3")}
     assert founders_of(alone, table) == ("n1", "n3")

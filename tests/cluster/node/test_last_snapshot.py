@@ -65,7 +65,7 @@ async def served(service: NodeService, origin: str) -> list[object]:
     ]
 
 
-async def test_a_restart_after_a_shutdown_snapshot_replays_nothing_and_keeps_reports_feeds_and_log(tmp_path):
+async def test_a_shutdown_snapshot_lets_a_node_restart_without_log_replay(tmp_path):
     service, failures = await after_a_trade(tmp_path, log_retain_entries=0)
     before = await served(service, service.origin)
     assert await leave(service) is None
@@ -126,9 +126,7 @@ async def test_the_shutdown_snapshot_replaces_a_snapshot_in_progress(tmp_path):
     ("trouble", "reason"),
     [("signal", "told again"), ("time", "not enough time"), ("disk", "disk space"), ("history", "history does not")],
 )
-async def test_the_shutdown_snapshot_is_abandoned_on_a_signal_a_timeout_a_full_disk_or_a_history_failure(
-    tmp_path, trouble, reason
-):
+async def test_an_abandoned_shutdown_snapshot_is_discarded_at_the_next_start(tmp_path, trouble, reason):
     service, failures = await after_a_trade(tmp_path)
     asked: list[int] = []
     service.loop.snapshots.is_in_history = lambda index: asked.append(index) or False
@@ -157,7 +155,7 @@ async def test_a_failed_snapshot_process_leaves_no_file_and_does_not_halt_the_no
     assert (left_in(tmp_path), failures) == ([], [])
 
 
-async def test_an_invariant_violation_found_during_the_shutdown_snapshot_halts_the_node_and_leaves_no_file(tmp_path):
+async def test_an_invariant_violation_during_the_shutdown_snapshot_halts_the_node(tmp_path):
     service, failures = await after_a_trade(tmp_path)
     service.state.exchange.books["ACME"].listing.closed_net_quantity += 1
     await service.leave_snapshot(timeout_s=60, is_urgent=lambda: False)

@@ -18,7 +18,7 @@ def busy_leader() -> MemoryNode:
     return leader
 
 
-async def test_a_single_order_is_sent_to_followers_before_the_inline_log_write():
+async def test_the_leader_sends_a_single_order_to_followers_before_writing_it_to_disk():
     leader = busy_leader()
     done: list[str] = []
     send = leader.transport.send
@@ -39,14 +39,14 @@ async def test_a_single_order_is_sent_to_followers_before_the_inline_log_write()
     assert [(node.state.index, node._worker.held) for node in leader.cluster_nodes.values()] == [(index + 1, [])] * 3
 
 
-async def test_the_sync_mark_is_written_when_no_further_order_arrives():
+async def test_an_idle_node_appends_an_fsync_marker_to_its_log():
     logs = [node._folder.wal for node in busy_leader().cluster_nodes.values()]
     assert all(log.lacks_mark for log in logs)
     await asyncio.sleep(0.1)
     assert not any(log.lacks_mark for log in logs)
 
 
-async def test_only_one_sync_mark_is_queued_while_the_writer_thread_hangs():
+async def test_fsync_markers_do_not_pile_up_while_the_writer_thread_hangs():
     leader = busy_leader()
     leader._worker.held = []
     leader.loop.writer.measure()
@@ -58,7 +58,7 @@ async def test_only_one_sync_mark_is_queued_while_the_writer_thread_hangs():
 @pytest.mark.interpreted
 @pytest.mark.parametrize("work", ["zeros", "compaction"])
 @pytest.mark.parametrize("took_s", [0.0, 30.0])
-async def test_inline_writes_stop_after_the_disk_has_stalled_in_other_work(work, took_s, monkeypatch):
+async def test_a_stall_in_background_disk_work_moves_log_writes_off_the_event_loop(work, took_s, monkeypatch):
     leader = busy_leader()
     wal, now = leader._folder.wal, [0.0]
     leader._worker._clock = lambda: now[-1]

@@ -51,7 +51,7 @@ class Node:
         )
 
 
-async def test_a_waiter_gets_its_reports_once_its_last_submission_is_executed():
+async def test_waiting_for_a_batch_returns_once_all_its_commands_have_executed():
     node = Node()
     waiting = node.wait("a", 1, 3)
     await asyncio.sleep(0)
@@ -95,7 +95,7 @@ async def test_waiting_for_an_evicted_report_raises_an_error_instead_of_returnin
         await waiting
 
 
-async def test_a_snapshot_wakes_the_waiters_for_the_submissions_it_covers():
+async def test_installing_a_snapshot_ends_the_wait_for_the_submissions_it_includes():
     node = Node()
     covered, later = node.wait("a", 1, 1), node.wait("a", 2, 1)
     await asyncio.sleep(0)
@@ -108,7 +108,7 @@ async def test_a_snapshot_wakes_the_waiters_for_the_submissions_it_covers():
     assert fields(await later) == [("a", 2, executed)]
 
 
-async def test_nonadjacent_commands_of_an_origin_in_an_entry_are_reported_together():
+async def test_a_batch_interleaved_with_other_commands_gets_only_its_own_reports():
     node = Node()
     waiting = node.wait("a", 1, 2)
     await asyncio.sleep(0)
@@ -116,7 +116,7 @@ async def test_nonadjacent_commands_of_an_origin_in_an_entry_are_reported_togeth
     assert [report.execution for report in await waiting] == [executions[0], executions[2]]
 
 
-async def test_the_publisher_neither_reports_nor_keeps_results_that_no_submitted_command_caused():
+async def test_engine_initiated_events_produce_no_submission_reports():
     node = Node(reports_kept=2)
     waiting = node.wait("a", 1, 1)
     await asyncio.sleep(0)
@@ -173,7 +173,7 @@ async def test_only_the_newest_reports_are_kept():
     assert held == list(range(91, 101))
 
 
-async def test_a_batch_of_reports_is_evicted_whole_once_newer_reports_fill_the_limit():
+async def test_reports_are_evicted_in_whole_batches():
     node = Node(reports_kept=10)
     node.execute("a", *range(1, 9))
     node.execute("b", *range(1, 10))

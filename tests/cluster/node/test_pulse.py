@@ -46,7 +46,7 @@ def looked_at():
     gc.enable()
 
 
-def test_the_housekeeping_timer_runs_young_generation_gc_after_work_and_then_stops(looked_at):
+def test_the_housekeeping_timer_stops_when_the_node_goes_idle(looked_at):
     timers, beats = Timers(), []
     pulse = Pulse(lambda: beats.append(None), RegularLooks().look, timers.later)
     assert timers.waiting == []
@@ -63,7 +63,7 @@ def test_the_housekeeping_timer_runs_young_generation_gc_after_work_and_then_sto
         assert timers.waiting == []
 
 
-def test_the_pulse_timer_keeps_firing_while_there_is_work(looked_at):
+def test_the_housekeeping_timer_keeps_firing_while_the_node_is_busy(looked_at):
     timers, beats = Timers(), []
     pulse = Pulse(lambda: beats.append(None), RegularLooks().look, timers.later)
     for _ in range(10):

@@ -31,7 +31,7 @@ def exchange_with_sessions():
 @pytest.mark.parametrize(
     "make", [rich_exchange, listed_exchange, venue_exchange, deep_exchange, exchange_with_sessions]
 )
-def test_a_replaced_state_is_freed_without_the_garbage_collector(make):
+def test_a_discarded_exchange_state_is_freed_without_the_garbage_collector(make):
     gc.freeze()
     gc.disable()
     try:

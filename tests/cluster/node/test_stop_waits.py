@@ -29,7 +29,7 @@ def seconds_of_settling(prepare) -> float:
 
 
 @pytest.mark.parametrize("has_own", [False, True])
-def test_shutdown_waits_for_a_peers_pending_command_even_after_local_commands_have_executed(has_own):
+def test_shutdown_also_waits_for_pending_commands_from_peers(has_own):
     async def prepare(node, peer):
         if has_own:
             await node.submissions.submit([Tick()], wait_s=0.1)

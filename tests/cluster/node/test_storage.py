@@ -126,7 +126,7 @@ class TestLogWriter:
         assert index < 1000
         await writer.close()
 
-    async def test_the_writer_thread_finishes_all_disk_work_before_reporting_a_batch(self):
+    async def test_the_writer_thread_finishes_all_disk_work_before_reporting_a_batch_as_durable(self):
         """The loop may write the next one at once."""
         disk = SimulatedDisk()
         wal, _ = WriteAheadLog.open(disk, IDENTITY)
@@ -136,7 +136,7 @@ class TestLogWriter:
         await writer.close()
         assert seen == [(False, 1)]
 
-    async def test_an_inline_write_leaves_the_sync_mark_and_disk_check_to_the_writer_thread(self):
+    async def test_a_log_write_on_the_event_loop_leaves_housekeeping_to_the_writer_thread(self):
         disk = SimulatedDisk()
         wal, _ = WriteAheadLog.open(disk, IDENTITY)
         watch, done = Watch(), []
@@ -151,7 +151,7 @@ class TestLogWriter:
         assert set(watch.threads) == {"log-writer"}
         assert not wal.lacks_mark
 
-    async def test_the_writer_does_no_more_work_after_a_failed_inline_write(self):
+    async def test_the_log_writer_stops_after_a_failed_write_on_the_event_loop(self):
         disk = SimulatedDisk()
         wal, _ = WriteAheadLog.open(disk, IDENTITY)
         writer = make_writer(
@@ -222,7 +222,7 @@ def wait_for_snapshot(writer: SnapshotWriter) -> SnapshotInfo:
 
 
 class TestSnapshotWriter:
-    def test_a_child_writes_the_state_as_it_was_at_the_fork(self, tmp_path: Path):
+    def test_the_snapshot_process_writes_the_state_as_of_the_fork(self, tmp_path: Path):
         store = SnapshotStore(FileDisk(tmp_path), IDENTITY)
         writer = snapshot_writer(store)
         state = bytearray(b"at the fork")
@@ -234,7 +234,7 @@ class TestSnapshotWriter:
         assert store.load(info) == b"at the fork"
         assert not writer.is_busy
 
-    def test_the_snapshot_body_is_freed_before_recent_results_are_encoded(self, tmp_path: Path):
+    def test_the_snapshot_process_frees_the_encoded_state_before_encoding_command_results(self, tmp_path: Path):
         store = SnapshotStore(FileDisk(tmp_path), IDENTITY)
         writer, bodies = snapshot_writer(store), [memoryview(b"state")]
         body = weakref.ref(bodies[0])
@@ -242,7 +242,7 @@ class TestSnapshotWriter:
         wait_for_snapshot(writer)
         assert store.load_recent() == b"freed"
 
-    def test_a_written_snapshot_becomes_the_latest_only_after_approval(self, tmp_path: Path):
+    def test_a_written_snapshot_is_not_used_until_it_is_confirmed(self, tmp_path: Path):
         disk = FileDisk(tmp_path)
         store = SnapshotStore(disk, IDENTITY)
         writer = snapshot_writer(store)
@@ -260,7 +260,7 @@ class TestSnapshotWriter:
         info = wait_for_snapshot(writer)
         assert (info.index, store.latest()) == (7, info)
 
-    def test_recent_results_load_only_for_the_newest_snapshot_and_are_deleted_with_their_snapshot(self, tmp_path: Path):
+    def test_saved_command_results_are_loaded_only_for_the_newest_snapshot(self, tmp_path: Path):
         store = SnapshotStore(FileDisk(tmp_path), IDENTITY)
         writer = snapshot_writer(store)
         writer.start(7, 2, lambda: b"state", lambda: b"results")
@@ -287,7 +287,7 @@ class TestSnapshotWriter:
         assert not writer.is_busy
         assert store.indexes() == []
 
-    def test_an_invariant_violation_in_the_snapshot_process_raises_state_diverged_and_saves_no_snapshot(
+    def test_an_invariant_violation_aborts_the_snapshot_with_a_divergence_error(
         self, tmp_path: Path, capfd: pytest.CaptureFixture[str]
     ):
         def look() -> bytes:
@@ -325,7 +325,7 @@ class TestSnapshotWriter:
             writer.start(7, 2, lambda: b"")
         assert not writer.is_busy
 
-    def test_a_child_keeps_none_of_the_nodes_descriptors(self, tmp_path: Path):
+    def test_the_snapshot_process_closes_inherited_file_descriptors(self, tmp_path: Path):
         reading, writing = os.pipe()
         writer = snapshot_writer(SnapshotStore(FileDisk(tmp_path), IDENTITY))
 
@@ -406,7 +406,7 @@ class TestSnapshotWriter:
         assert 0.2 <= writer.took_s <= time.monotonic() - began_at + 0.1
 
 
-class TestPreparing:
+class TestPreparingSnapshotInstallation:
     class Slow:
         """An installation that takes until `gate` is open."""
 
@@ -420,9 +420,7 @@ class TestPreparing:
                 raise self.failure
 
     @pytest.mark.parametrize("failure", [None, StorageError("disk"), AssertionError("bug")])
-    async def test_a_snapshot_is_prepared_off_the_event_loop_and_its_result_is_reported_once(
-        self, failure: Exception | None
-    ):
+    async def test_snapshot_installation_is_prepared_off_the_event_loop(self, failure: Exception | None):
         slow = self.Slow(failure)
         told: list[tuple[object, Exception | None, str]] = []
 

@@ -123,7 +123,7 @@ def test_an_audit_tracks_order_lists_and_fees_in_the_base_asset():
         ("contract.positions['bob'].quantity = 0", "what trade 2 closes for bob does not fit its position"),
     ],
 )
-def test_an_audit_tracks_a_contract_from_any_state_to_its_payout(fault, problem):
+def test_an_audit_checks_contract_positions_and_collateral_through_settlement(fault, problem):
     exchange = Exchange(feature_level=4)
 
     def apply(*lines):
@@ -167,7 +167,7 @@ def test_an_audit_tracks_a_refund():
     assert [(one.account, one.amount) for one in movements[-3:]] == [("alice", 900), ("bob", 102), ("fees", -2)]
 
 
-def test_an_audit_drops_totals_from_before_a_change_of_an_assets_decimals():
+def test_an_audit_resets_the_totals_of_an_asset_when_its_decimals_change():
     exchange, one = Exchange(closed_orders_kept=1, feature_level=4), Number(1, 0)
     audit = Audit(exchange)
     used = (AddAsset("OLD", 0), AddAsset("USD", 0), Deposit("a", "OLD", one, "in"), Withdraw("a", "OLD", one, "out"))

@@ -212,9 +212,7 @@ def commit(node, index):
 
 
 @pytest.mark.parametrize("of_cluster", [16, 22], ids=["its last entries may be those of a deposed leader", "too short"])
-def test_a_backup_fails_if_the_node_does_not_catch_up_with_the_clusters_commit_index(
-    node, target, monkeypatch, of_cluster
-):
+def test_a_backup_fails_if_the_node_does_not_reach_the_cluster_commit_index(node, target, monkeypatch, of_cluster):
     monkeypatch.setattr(backup, "_CATCH_UP_S", 0)
     commit(node, 15)
     with pytest.raises(DataFolderError, match=f"n1 is behind.*up to entry 15.*has committed entry {of_cluster}"):

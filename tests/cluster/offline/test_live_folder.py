@@ -41,7 +41,7 @@ def read_everything(node):
     return node.replay().finish().chain_digest.hex()
 
 
-class TestNothingChanges:
+class TestReadingModifiesNoFile:
     def test_reading_the_locked_folder_of_a_node_changes_no_file(self, written):
         with pytest.raises(DataFolderError):
             FileDisk(written.folder).lock()
@@ -80,7 +80,7 @@ class TestNothingChanges:
         assert fingerprint(written.folder) == before
 
 
-class TestWhileItIsWritten:
+class TestReadingDuringWrites:
     @pytest.mark.campaign
     def test_every_read_during_writes_gives_a_consistent_past_state(self, written):
         """A writer writes over zeros, begins segments, takes snapshots, compacts and truncates without a pause."""
@@ -124,7 +124,7 @@ class TestWhileItIsWritten:
         assert written.log.last_index > 41 + MOMENTS
 
     @pytest.mark.wide
-    async def test_replaying_a_running_nodes_folder_gives_the_nodes_digests(self, tmp_path):
+    async def test_replaying_the_folder_of_a_running_node_reproduces_its_digests(self, tmp_path):
         async with single_node(tmp_path, snapshot_entries=10, log_retain_entries=5) as service:
             await service.submissions.submit([AddInstrument("ACME", 2, 0, Number(1, 2), Number(1, 0))], wait_s=10)
             for number in range(60):

@@ -60,7 +60,7 @@ def states_of(written, node, indexes):
         assert state.exchange.log_index <= index
 
 
-class TestEntries:
+class TestListingLogEntries:
     def test_each_log_entry_is_decoded_with_its_kind_and_timestamp(self, written):
         written.append(NO_OP)
         written.enter(ACME)
@@ -127,8 +127,8 @@ class TestEntries:
                 node.entries(1, 1)
 
 
-class TestStates:
-    def test_every_state_is_rebuilt_from_the_log_alone(self, trading):
+class TestRebuildingState:
+    def test_the_state_at_any_index_can_be_rebuilt_from_the_log_alone(self, trading):
         with StoredNode.open(trading.folder) as node:
             assert node.rebuildable_indexes() == [(0, 42)]
             states_of(trading, node, range(43))
@@ -149,7 +149,7 @@ class TestStates:
             assert node.replay(15, after=25).begin_index == 10
             states_of(written, node, range(31))
 
-    def test_a_compacted_log_rebuilds_only_states_reachable_from_its_snapshots(self, written):
+    def test_replay_of_a_compacted_log_must_start_from_a_snapshot(self, written):
         written.enter(ACME)
         written.enter_orders(29)
         written.snapshot()
@@ -207,7 +207,7 @@ class TestStates:
             assert entry_line(entry).endswith("n1, n2")
             assert node.replay().finish().to_snapshot() == written.state.to_snapshot()
 
-    def test_expiry_events_have_no_submission_origin(self, written):
+    def test_replayed_expiry_events_are_not_attributed_to_any_command(self, written):
         """Orders expire before the first command of an entry, and in one without any."""
         written.append(NO_OP)
         written.enter(ACME)
@@ -239,7 +239,7 @@ class TestStates:
         assert replay.command_count == 4
         assert replay.state.chain_digest.hex() == written.digests[5]
 
-    def test_a_peers_snapshot_supersedes_the_log_after_a_crash_during_installation(self, tmp_path, trading):
+    def test_replay_uses_a_received_snapshot_that_is_ahead_of_the_log(self, tmp_path, trading):
         """A crash came between the snapshot and the log's record of it; the node would start with the snapshot."""
         leader = WrittenNode(tmp_path / "leader")
         leader.term = 2
@@ -270,7 +270,7 @@ class TestStates:
             states_of(trading, node, [19, 21, 42])
 
 
-class TestDamage:
+class TestDamagedFiles:
     def test_a_torn_tail_is_not_reported_as_damage(self, trading):
         path = trading.path("log")
         with path.open("ab") as log:

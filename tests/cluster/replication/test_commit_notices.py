@@ -54,7 +54,7 @@ def test_a_commit_notice_after_an_idle_period_is_sent_immediately(cluster, notic
         cluster.run_for(1.5 * WAIT_S)
 
 
-def test_under_load_appends_replace_commit_notices_and_the_final_notice_follows_shortly(cluster, notices):
+def test_under_load_the_commit_index_is_piggybacked_on_appends(cluster, notices):
     leader = cluster.wait_for_leader()
     first, *_, last = [order(cluster, leader) for _ in range(ORDERS)]
     assert [index for _, index in notices] == [first, first]
@@ -88,7 +88,7 @@ def test_a_commit_notice_is_delayed_only_under_load_and_for_a_bounded_time():
     assert notices.take_due(peers, 15) == peers
 
 
-def test_under_load_a_new_follower_gets_an_immediate_commit_notice_only_if_it_has_a_waiting_client():
+def test_a_new_follower_with_a_waiting_client_is_notified_of_a_commit_immediately():
     notices = CommitNotices(wait_s=2)
     notices.committed(0, now=10)
     notices.take_due((), 10)

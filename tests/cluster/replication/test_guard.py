@@ -54,7 +54,7 @@ def test_a_term_conflict_replaces_all_entries_from_that_index_on():
     assert comparison.review_append((1, 1), 2, entries("1b 3-")) == Verified(3, 2, (2, 1), [(NO_OP_COMMAND, 3, 3)])
 
 
-def test_a_heartbeat_verifies_the_followers_log_only_up_to_its_previous_index():
+def test_a_heartbeat_confirms_a_log_match_only_up_to_its_previous_index():
     assert compared("1a 1b 1c").review_append((1, 1), 3, ()) == Verified(1, 1, (3, 1), [])
 
 
@@ -64,12 +64,12 @@ def test_a_follower_asks_a_new_leader_to_resend_from_its_last_committed_command(
     assert comparison.review_append(previous, 4, ()) == Mismatch(3)
 
 
-def test_a_follower_whose_committed_commands_are_compacted_asks_for_entries_after_its_commit_index():
+def test_a_follower_with_a_compacted_log_asks_for_entries_after_its_commit_index():
     comparison = Comparison(log_of(entries("1a 1b 2- 2c"), committed=3, base=2), "n2", 3)
     assert comparison.review_append((4, 2), 4, ()) == Mismatch(4)
 
 
-def test_compacted_entries_count_as_verified_once_the_leader_matches_the_snapshots_end():
+def test_an_append_that_overlaps_compacted_entries_is_accepted():
     comparison = compared("1a 1b 2c 3d", committed=3, base=3)
     assert comparison.review_append((1, 1), 4, entries("1b")) == Verified(2, 2, (4, 3), [])
     assert comparison.review_append((2, 1), 5, entries("2c 3d 4e")) == Verified(5, 5, (4, 3), [(b"\0e", 5, 4)])
@@ -85,7 +85,7 @@ def test_compacted_entries_count_as_verified_once_the_leader_matches_the_snapsho
         pytest.param((0, 0), "1a", 2, id="a log that ends in what a snapshot covers"),
     ],
 )
-def test_the_log_of_another_cluster_is_a_conflict(previous, sent, at):
+def test_an_append_that_contradicts_committed_entries_is_a_conflict(previous, sent, at):
     comparison = Comparison(log_of(entries("1a 1b 1c 1d"), committed=3, base=2), "n2", 3)
     assert comparison.review_append((0, 0), 9, ()) == Verified(0, 0, (4, 1), []), "this heartbeat fits every log"
     assert comparison.review_append(previous, 9, entries(sent)) == Conflict(at)
@@ -101,7 +101,7 @@ TERMS = st.lists(st.integers(1, 3), max_size=6)
 
 
 @given(TERMS, TERMS, TERMS, st.data())
-def test_a_follower_accepts_a_leaders_log_only_if_it_extends_the_committed_entries(shared, own, other, data):
+def test_a_follower_accepts_only_a_log_that_extends_its_committed_entries(shared, own, other, data):
     """Two logs part after `shared`. Their terms may coincide afterwards, as those of two clusters do."""
 
     def continued(log, terms, name):
@@ -140,11 +140,11 @@ def test_a_follower_accepts_a_leaders_log_only_if_it_extends_the_committed_entri
     ("last_index", "last_term", "is_current"),
     [(3, 2, True), (4, 2, True), (2, 2, False), (1, 3, True), (9, 1, False)],
 )
-def test_a_candidates_log_is_compared_by_term_and_then_by_length(last_index, last_term, is_current):
+def test_candidate_logs_are_compared_by_term_and_then_by_length(last_index, last_term, is_current):
     assert log_is_current(log_of(entries("1a 2b 2c")), last_index, last_term) is is_current
 
 
-def test_a_conflict_tells_the_operator_what_to_do():
+def test_a_log_conflict_error_tells_the_operator_what_to_do():
     assert str(log_conflict("The logs differ")).endswith(
         "of this name. This node stops and keeps its log. Compare the folders with `raftbook log dump`; "
         "stop the nodes that have the wrong log, and rebuild them with `raftbook node rebuild`"

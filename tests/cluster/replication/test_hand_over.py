@@ -107,7 +107,7 @@ def voter(match_index: int, *, needs_snapshot: bool = False) -> Progress:
     return Progress(match_index + 1, match_index, is_voter=True, needs_snapshot=needs_snapshot)
 
 
-class TestSuccessor:
+class TestLeadershipTransferRules:
     @pytest.mark.parametrize(
         ("why", "followers", "quiet", "successor"),
         [
@@ -138,7 +138,7 @@ class TestSuccessor:
             ("the successor stands, and is gone from here", False, {"connected": (), "leader": None, "term": 5}),
         ],
     )
-    def test_a_leadership_transfer_ends_on_a_new_leader_a_lost_successor_or_its_deadline(self, what, is_over, change):
+    def test_a_leadership_transfer_ends_on_success_or_failure_or_timeout(self, what, is_over, change):
         view = {"own_id": "n1", "term": 4, "leader": "n1", "connected": ("n2", "n3"), "now": 10.5} | change
         assert LeadershipTransfer("n2", 4, deadline=11.0).is_over(**view) == is_over
 
@@ -272,7 +272,7 @@ class TestLeadershipTransfer:
             assert recorder.of(VoteReply, sender=old.node_id) == [granted]
 
 
-class TestWhoCannot:
+class TestNodesIneligibleForLeadershipTransfer:
     def test_a_follower_cannot_transfer_leadership(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
@@ -331,7 +331,7 @@ class TestWhoCannot:
             assert gap_s < LONGEST_GAP_S
 
 
-class TestInVain:
+class TestFailedLeadershipTransfer:
     @pytest.mark.parametrize("period_s", [0.1, pytest.param(Load.PERIOD_S, marks=pytest.mark.campaign)])
     def test_an_unanswered_transfer_times_out_and_can_be_retried(self, period_s):
         with make_cluster() as cluster:
@@ -354,7 +354,7 @@ class TestInVain:
     @pytest.mark.parametrize("member_count", [3, pytest.param(5, marks=pytest.mark.campaign)])
     @pytest.mark.parametrize("loses_power", [False, True])
     @pytest.mark.parametrize("seed", seeds(3, quick=1))
-    def test_no_order_is_lost_if_the_successor_dies_on_timeout_now(self, seed, loses_power, member_count):
+    def test_no_order_is_lost_if_the_successor_dies_during_a_leadership_transfer(self, seed, loses_power, member_count):
         with make_cluster(seed, member_count=member_count) as cluster:
             leader = cluster.settle()
             load = Load(cluster)
@@ -428,7 +428,7 @@ class TestInVain:
 
     @pytest.mark.parametrize("period_s", [0.1, pytest.param(Load.PERIOD_S, marks=pytest.mark.campaign)])
     @pytest.mark.parametrize("seed", seeds(3, quick=1))
-    def test_a_leader_that_is_cut_off_while_it_hands_over_loses_nothing(self, seed, period_s):
+    def test_no_order_is_lost_if_the_leader_is_partitioned_during_a_leadership_transfer(self, seed, period_s):
         with make_cluster(seed, member_count=5) as cluster:
             leader = cluster.settle()
             load = Load(cluster, period_s)
@@ -444,7 +444,7 @@ class TestInVain:
             load.end()
 
 
-class TestTimeoutNow:
+class TestTimeoutNowMessage:
     def test_timeout_now_from_an_older_term_is_answered_with_the_current_term(self):
         with make_cluster() as cluster:
             leader = cluster.settle()

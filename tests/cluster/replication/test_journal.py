@@ -38,7 +38,7 @@ def contents(journal: Journal) -> list[tuple[bytes, int, int]]:
     return [tuple(entry) for entry in journal[:]]
 
 
-def test_a_new_log_contains_only_its_base_entry():
+def test_a_new_log_contains_only_a_sentinel_entry_at_index_zero():
     journal = Storage().journal
     assert contents(journal) == [(b"", 0, 0)]
     assert (journal.base_index, journal.last_index, journal.last_term, journal.durable_index) == (0, 0, 0, 0)
@@ -77,7 +77,7 @@ def test_truncation_lowers_the_durable_index():
     assert contents(storage.journal) == [(b"", 0, 0), (b"a", 1, 1), (b"other", 2, 2)]
 
 
-def test_compaction_drops_entries_but_keeps_the_term_of_the_base():
+def test_compaction_keeps_the_term_of_the_last_compacted_entry():
     storage = Storage()
     storage.fill(b"a", b"bb", b"ccc")
     storage.journal.compact(2)
@@ -100,7 +100,7 @@ def test_a_reset_log_continues_after_the_snapshot_index():
     assert contents(storage.journal) == [(b"", 10, 4), (b"c", 11, 4)]
 
 
-class TestVoters:
+class TestStoredVoterList:
     """The newest list counts, committed or not."""
 
     def test_truncating_a_voter_list_entry_restores_the_previous_list(self):
@@ -135,7 +135,7 @@ class TestVoters:
 
 
 @given(st.lists(COMMANDS, min_size=1, max_size=20), st.integers(0, 60), st.data())
-def test_a_batch_is_as_long_as_its_limit_allows_and_never_empty(commands, limit_bytes, data):
+def test_a_batch_holds_as_many_entries_as_fit_its_byte_limit_but_at_least_one(commands, limit_bytes, data):
     storage = Storage()
     storage.fill(*commands)
     start = data.draw(st.integers(1, len(commands)))

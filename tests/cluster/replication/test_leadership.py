@@ -34,7 +34,7 @@ def wait_until_stepped_down(cluster: SimulatedCluster, leader: SimulatedNode) ->
     return cluster.scheduler.now - began_at
 
 
-class TestComingBack:
+class TestRejoiningAfterPartition:
     @pytest.mark.parametrize("member_count", [3, pytest.param(5, marks=pytest.mark.campaign)])
     @pytest.mark.parametrize("seed", seeds(4, quick=1))
     def test_a_member_returning_from_a_long_partition_does_not_unseat_the_leader(self, seed, member_count):
@@ -90,7 +90,7 @@ class TestComingBack:
             assert leader.raft.term <= term + 3
 
 
-class TestSteppingDown:
+class TestLeaderStepDown:
     @pytest.mark.parametrize("member_count", [2, 3, 4, 5])
     @pytest.mark.parametrize("seed", seeds(4, quick=1))
     def test_a_leader_that_is_cut_off_leads_no_longer_than_the_fallback_timeout(self, seed, member_count):
@@ -114,7 +114,7 @@ class TestSteppingDown:
     @pytest.mark.parametrize(
         ("member_count", "answering", "leads"), [(4, 1, False), (4, 2, True), (5, 1, False), (5, 2, True)]
     )
-    def test_a_leader_stays_with_a_majority_and_steps_down_with_only_half(self, member_count, answering, leads):
+    def test_a_leader_stays_in_office_only_while_it_reaches_a_majority(self, member_count, answering, leads):
         with make_cluster(member_count=member_count) as cluster:
             leader = cluster.settle()
             for follower in cluster.others(leader)[answering:]:

@@ -40,7 +40,7 @@ EMPTY = Follower(answers=False, is_trusted=False, missing_entries=12_345)
 NEARLY = EMPTY._replace(missing_entries=5)
 
 
-class TestNextStep:
+class TestPlanningMembershipChanges:
     """n1 leads."""
 
     @pytest.mark.parametrize(
@@ -119,14 +119,14 @@ class TestNextStep:
             ),
         ],
     )
-    def test_the_next_membership_step_matches_the_table_of_rules(self, why, voters, wanted, followers, step):
+    def test_the_planner_picks_the_expected_next_membership_change(self, why, voters, wanted, followers, step):
         known = {f"n{number}": follower for number, follower in followers.items()}
         assert next_step("n1", ids(voters), ids(wanted), known) == step._replace(
             voters=step.voters and ids(step.voters)
         )
 
     @given(st.data())
-    def test_each_membership_step_changes_one_voter_towards_the_target_and_keeps_a_working_majority(self, data):
+    def test_each_membership_change_affects_one_voter_and_keeps_a_quorum(self, data):
         nodes = ids("12345")
         voters = tuple(sorted({"n1", *data.draw(st.sets(st.sampled_from(nodes)))}))
         wanted = {"n1", *data.draw(st.sets(st.sampled_from(nodes)))}
@@ -152,7 +152,7 @@ def ids(numbers: str) -> tuple[str, ...]:
     return tuple(f"n{number}" for number in numbers)
 
 
-class TestEntries:
+class TestVoterListEncoding:
     def test_a_voter_list_round_trips_through_its_encoding(self):
         assert decode_voters(encode_voters(("a", "b"))) == ("a", "b")
 
@@ -268,7 +268,7 @@ class TestObservers:
             assert appends[1] >= count
 
     @pytest.mark.parametrize("seed", seeds(10, quick=3))
-    def test_a_wiped_founder_does_not_bootstrap_a_cluster_with_joining_nodes(self, seed):
+    def test_joining_nodes_do_not_count_towards_a_bootstrap_quorum(self, seed):
         with make_cluster(seed) as cluster:
             leader = cluster.settle()
             founder = cluster.others(leader)[0]
@@ -284,7 +284,7 @@ class TestObservers:
             cluster.settle()
 
 
-class TestVoters:
+class TestVoterChanges:
     @pytest.mark.parametrize(
         ("period_s", "entries"), [(0.03, 30), pytest.param(0.003, 300, marks=pytest.mark.campaign)]
     )
@@ -389,7 +389,7 @@ def has_entries(message: Message) -> bool:
     return isinstance(message, AppendEntries) and bool(message.entries)
 
 
-class TestTwoLeadersInTurn:
+class TestVoterChangesAcrossLeaderChanges:
     """Ongaro's schedule of 2015. Of four voters, the leader adds a fifth, and only that one hears of it. The next one
     adds a sixth to the same list, and commits with it and one more. Then the first two come back with the fourth voter.
     """

@@ -173,24 +173,24 @@ def leader():
 
 
 class TestCandidate:
-    def test_a_candidate_requests_pre_votes_on_each_timeout_and_votes_after_a_majority(self, follower):
+    def test_a_candidate_requests_real_votes_only_after_winning_the_pre_vote(self, follower):
         assert follower.wait(TIMEOUT_S - 0.125) == []
         for seconds in (0.125, TIMEOUT_S):
             assert follower.wait(seconds) == to_both(VoteRequest(3, 3, 2, pre_vote=True, handed_over=False))
         assert follower.hear("n3", VoteReply(3, granted=True, pre_vote=True), syncs=False) == []
         assert follower.wait() == to_both(VoteRequest(3, 3, 2, pre_vote=False, handed_over=False))
 
-    def test_the_first_vote_request_is_not_flagged_as_a_transfer(self):
+    def test_an_ordinary_vote_request_is_not_flagged_as_a_leadership_transfer(self):
         assert Member().campaign() == to_both(VoteRequest(1, 0, 0, pre_vote=False, handed_over=False))
 
     @pytest.mark.parametrize("message", [heartbeat(), TermNotice(3)])
-    def test_a_granted_pre_vote_is_ignored_after_hearing_a_leader_or_a_later_term(self, follower, message):
+    def test_a_node_abandons_its_pre_vote_on_seeing_a_leader_or_a_newer_term(self, follower, message):
         follower.wait(TIMEOUT_S)
         follower.hear("n2", message)
         assert follower.hear("n3", VoteReply(3, granted=True, pre_vote=True)) == []
 
     @pytest.mark.parametrize(("peer", "term"), [("n4", 1), ("n1", 1), ("n2", 2), ("n2", 0)])
-    def test_only_another_voters_vote_of_this_term_counts(self, peer, term):
+    def test_a_candidate_ignores_votes_with_the_wrong_sender_or_term(self, peer, term):
         member = Member()
         member.campaign()
         member.hear(peer, VoteReply(term, granted=True, pre_vote=False))
@@ -237,7 +237,7 @@ class TestCandidate:
         assert follower.raft.term == 2
 
 
-class TestVoter:
+class TestGrantingVotes:
     @pytest.mark.parametrize(
         ("asked", "reply"),
         [
@@ -278,7 +278,7 @@ class TestVoter:
         member.hear("n2", CommitNotice(2, 4))
         assert (member.raft.is_trusted, member.raft.has_founded, member.log.voted_for) == (True, False, "n2")
 
-    def test_voting_rights_are_persisted_when_gained_at_bootstrap_and_when_lost_for_an_outdated_log(self):
+    def test_gaining_and_losing_voting_rights_is_persisted(self):
         member = Member(is_trusted=False, may_found=True)
         assert (member.raft.has_founded, member.raft.is_old_copy) == (False, False)
         member.wait()
@@ -296,7 +296,7 @@ class TestFollower:
         assert follower.log.commit_index == 3
         assert follower.hear("n2", AppendEntries(2, 7, 2, 3, ())) == [("n2", AppendReply(2, 7, 5, False, True))]
 
-    def test_after_a_reconnect_logs_are_compared_from_the_last_agreed_digest(self, follower):
+    def test_log_matching_after_a_reconnect_skips_entries_confirmed_by_digest(self, follower):
         follower.connect("n2")
         assert follower.hear("n2", heartbeat()) == [("n2", AppendReply(2, 3, 2, False, True))]
         follower.agreed["n2"] = 2
@@ -308,7 +308,7 @@ class TestFollower:
     def test_an_empty_follower_rejects_an_append_with_a_previous_entry(self):
         assert Member().hear("n2", AppendEntries(2, 1, 2, 0, ())) == [("n2", AppendReply(2, 1, 1, False, True))]
 
-    def test_a_commit_notice_of_the_current_term_commits_and_counts_as_a_heartbeat(self, follower):
+    def test_a_follower_accepts_a_commit_notice_only_from_the_current_term(self, follower):
         follower.wait(TIMEOUT_S)
         follower.hear("n3", CommitNotice(3, 3))
         assert (follower.raft.leader, follower.raft.commit_index) == (None, 2)
@@ -320,7 +320,7 @@ class TestFollower:
             follower.raft.received("n2", AppendEntries(2, 3, 2, 2, ((2, ENTRY), (2, encode_cluster_id("a")[:1]))))
         assert follower.log.last_index == 3
 
-    def test_a_leader_outside_the_voter_list_is_followed_once_it_matches_the_committed_log(self, follower):
+    def test_a_follower_accepts_an_unknown_leader_that_has_its_committed_entries(self, follower):
         assert follower.hear("n4", heartbeat(3)) == [("n4", AppendReply(3, 3, 2, False, False))]
         assert follower.hear("n4", AppendEntries(3, 1, 2, 2, ())) == [("n4", acknowledgement(3, 1, is_voter=False))]
         assert follower.raft.leader == "n2"
@@ -331,23 +331,23 @@ class TestFollower:
         ("peer", "is_trusted", "error"),
         [("n3", True, LogConflictError), ("n4", False, LogConflictError), ("n4", True, ProtocolError)],
     )
-    def test_a_conflicting_log_halts_a_follower_unless_the_leader_is_not_a_voter(
+    def test_a_follower_raises_an_error_if_a_leader_contradicts_its_committed_entries(
         self, message, peer, is_trusted, error
     ):
         with pytest.raises(error, match=f"^{peer} leads with a log that differs from that of n1 at entry 2"):
             Member(is_trusted=is_trusted).follow().hear(peer, message)
 
-    def test_two_leaders_of_one_term_are_a_conflict(self, leader):
+    def test_a_second_leader_in_the_same_term_raises_a_log_conflict_error(self, leader):
         with pytest.raises(LogConflictError, match=r"^n2 leads .* at entry 1\."):
             leader.hear("n2", AppendEntries(1, 0, 0, 0, ()))
 
 
-class TestSnapshotsOfAFollower:
+class TestFollowerReceivingSnapshots:
     def test_a_snapshot_covered_by_the_log_only_advances_the_commit_index(self, follower):
         assert follower.hear("n2", snapshot(3)) == [("n2", acknowledgement(2, 3))]
         assert follower.raft.commit_index == 3
 
-    def test_a_snapshot_beyond_the_log_replaces_log_state_and_voters(self, follower):
+    def test_a_follower_installs_a_snapshot_that_is_ahead_of_its_log(self, follower):
         assert follower.hear("n2", snapshot(data=BODY[:2])) == [("n2", SnapshotReply(2, 9, 2))]
         for _ in range(2):
             assert follower.hear("n2", snapshot()) == [("n2", SnapshotReply(2, 9, len(BODY)))]
@@ -363,7 +363,7 @@ class TestSnapshotsOfAFollower:
         assert follower.install() == [("n3", acknowledgement(3, 3))]
         assert (follower.log.base_index, follower.log.last_index) == (3, 4)
 
-    def test_a_snapshot_overtaken_by_the_log_is_not_restored(self, follower):
+    def test_a_follower_skips_a_snapshot_if_its_log_catches_up_first(self, follower):
         follower.hear("n2", snapshot(4))
         follower.hear("n2", AppendEntries(2, 3, 2, 4, ((2, ENTRY),)))
         follower.install()
@@ -387,9 +387,7 @@ class TestSnapshotsOfAFollower:
         assert follower.raft.lacks_space_bytes == lacks_space * len(BODY)
 
     @pytest.mark.parametrize(("peer", "message"), [("n3", heartbeat(3)), ("n2", snapshot())])
-    def test_a_follower_stops_reporting_lack_of_snapshot_space_after_a_new_leader_or_a_stored_chunk(
-        self, follower, peer, message
-    ):
+    def test_a_follower_clears_its_out_of_space_status_when_replication_resumes(self, follower, peer, message):
         assert follower.raft.lacks_space_bytes == 0
         follower.disk.capacity_bytes = 0
         follower.raft.received("n2", snapshot())
@@ -402,13 +400,13 @@ class TestSnapshotsOfAFollower:
         with pytest.raises(ProtocolError, match="n2 sent a snapshot that differs"):
             follower.hear("n2", snapshot(data=BODY * 2))
 
-    def test_a_sole_voter_refuses_a_snapshot_beyond_its_log(self):
+    def test_a_sole_voter_refuses_a_snapshot_that_is_ahead_of_its_log(self):
         with pytest.raises(ProtocolError, match=r"^n2 leads .* at entry 9, .* gives it no vote; stop n2$"):
             Member(("n1",)).hear("n2", snapshot())
 
 
 class TestLeader:
-    def test_a_leader_commits_on_a_voters_acknowledgement_and_then_sends_commit_notices(self, leader):
+    def test_a_leader_commits_on_a_majority_and_then_notifies_its_followers(self, leader):
         assert leader.raft.propose(b"entry") == 2
         assert leader.wait() == to_both(AppendEntries(1, 1, 1, 1, ((1, ENTRY),)))
         assert leader.hear("n2", acknowledgement(1, 2, is_voter=False)) == []
@@ -435,7 +433,7 @@ class TestLeader:
         leader.hear("n2", acknowledgement(1, 2))
         assert (leader.raft.may_propose_voters, leader.raft.electorate.committed_voters) == (True, ("n1", "n2"))
 
-    def test_a_leader_tracks_the_liveness_lag_and_pause_of_each_follower(self, leader):
+    def test_a_leader_tracks_the_replication_status_of_each_follower(self, leader):
         leader.raft.propose(b"entry")
         leader.wait(0.25)
         leader.hear("n2", acknowledgement(1, 2))
@@ -538,7 +536,7 @@ class TestLeader:
     @pytest.mark.parametrize(
         "event", [lambda one: one.connect("n3"), lambda one: one.hear("n3", acknowledgement(1, 1))]
     )
-    def test_a_snapshot_transfer_ends_on_a_disconnect_or_when_the_log_suffices(self, leader, event):
+    def test_a_leader_drops_a_snapshot_transfer_when_the_follower_reconnects_or_catches_up(self, leader, event):
         leader.compact(1)
         leader.raft.propose(b"entry")
         leader.hear("n2", acknowledgement(1, 2))
@@ -553,7 +551,7 @@ class TestLeader:
     def test_a_follower_refuses_to_transfer_leadership(self, follower):
         assert not follower.raft.transfer_leadership()
 
-    def test_a_follower_behind_the_log_gets_a_snapshot_anew_after_a_pause_or_a_reconnect(self, leader):
+    def test_an_interrupted_snapshot_transfer_restarts_from_the_beginning(self, leader):
         leader.compact(1)
         leader.connect("n3")
         chunk = [("n3", replace(snapshot(1, 1), snapshot_term=1))]
@@ -570,7 +568,7 @@ class TestLeader:
         leader.hear("n3", SnapshotReply(1, 1, 2))
         assert of_kind(SnapshotChunk, leader.hear("n3", SnapshotReply(1, 1, 0))) == chunk
 
-    def test_a_follower_that_is_still_behind_after_a_snapshot_gets_the_next(self, leader):
+    def test_a_follower_that_still_lags_after_one_snapshot_is_sent_a_newer_snapshot(self, leader):
         leader.compact(1)
         leader.connect("n3")
         leader.hear("n3", AppendReply(1, 1, 1, False, True))
@@ -581,7 +579,7 @@ class TestLeader:
         assert [chunk.index for _, chunk in of_kind(SnapshotChunk, sent)] == [2]
 
 
-class TestMajority:
+class TestLeaderQuorum:
     @pytest.mark.parametrize(("size", "needed"), [(2, 1), (3, 1), (4, 2), (5, 2)])
     def test_a_leader_steps_down_when_no_majority_has_replied_within_the_fallback_timeout(self, size, needed):
         peers = ("n2", "n3", "n4", "n5")[: size - 1]
@@ -611,7 +609,7 @@ class TestMajority:
         leader.wait(1)
         assert (leader.raft.commit_index, leader.raft.due_at) == (2, inf)
 
-    def test_a_newly_added_voter_counts_towards_the_quorum_at_once_and_gets_a_full_timeout_to_reply(self):
+    def test_a_newly_added_voter_counts_towards_the_quorum_at_once(self):
         leader = Member(("n1",), ())
         leader.wait(TIMEOUT_S)
         leader.raft.propose_voters(("n1", "n2"))
@@ -620,13 +618,13 @@ class TestMajority:
         leader.wait(0.125)
         assert not leader.raft.leads
 
-    def test_the_leader_of_two_voters_commits_its_followers_removal_without_an_acknowledgement(self):
+    def test_the_leader_of_two_voters_can_remove_its_follower_without_an_acknowledgement(self):
         leader = Member(("n1", "n2"), ("n2",)).lead()
         leader.raft.propose_voters(("n1",))
         leader.wait()
         assert leader.raft.commit_index == 2
 
-    def test_a_leader_requests_a_raft_tick_only_if_an_acknowledgement_covers_new_entries(self, leader):
+    def test_a_duplicate_acknowledgement_triggers_no_raft_tick(self, leader):
         leader.raft.propose(b"entry")
         leader.wait()
         for index in (1, 2):
@@ -647,7 +645,7 @@ class TestMajority:
 
 
 class TestRoles:
-    def test_the_status_has_the_role_and_the_indexes(self, follower):
+    def test_the_raft_status_reports_the_role_and_log_indexes(self, follower):
         follower.hear("n2", AppendEntries(2, 3, 2, 2, ((2, ENTRY),)), syncs=False)
         assert follower.raft.status() == ("follower", "n2", 2, 0, 4, 3, 2, 2)
         follower.campaign()
@@ -700,9 +698,7 @@ class TestRoles:
 @pytest.mark.parametrize(
     ("acknowledged", "keep_entries", "base"), [(9, 9, 7), (9, 1, 8), (7, 9, 7), (6, 1, 6), (1, 9, 5)]
 )
-def test_log_compaction_retains_up_to_twice_its_byte_limit_for_a_lagging_follower(
-    leader, acknowledged, keep_entries, base
-):
+def test_log_compaction_retains_extra_entries_for_a_lagging_follower(leader, acknowledged, keep_entries, base):
     for _ in range(8):
         leader.raft.propose(b"entry")
     leader.hear("n2", acknowledgement(1, 9))
@@ -711,6 +707,6 @@ def test_log_compaction_retains_up_to_twice_its_byte_limit_for_a_lagging_followe
     assert leader.raft.compact(2, 0, 0) == base, "an older snapshot changes nothing"
 
 
-def test_a_follower_has_caught_up_when_it_lacks_fewer_entries_than_the_limit():
+def test_a_follower_counts_as_caught_up_when_its_lag_is_below_the_limit():
     assert obstacle_of(Follower(True, True, MOST_MISSING_ENTRIES - 1)) == ""
     assert obstacle_of(Follower(True, True, MOST_MISSING_ENTRIES)).startswith("it has caught up; it lacks")

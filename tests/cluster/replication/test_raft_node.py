@@ -261,7 +261,7 @@ class TestReplication:
             followers[0].resume_disk()
             cluster.wait_applied(index, leader.node_id, followers[0].node_id)
 
-    def test_nothing_is_committed_while_the_leaders_own_disk_stalls(self):
+    def test_nothing_is_committed_while_the_disk_of_the_leader_stalls(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             followers = cluster.others(leader)
@@ -328,7 +328,7 @@ class TestReplication:
             follower.raft.received(other.node_id, CommitNotice(follower.raft.term - 1, 1))
             assert recorder.messages == [(follower.node_id, other.node_id, TermNotice(follower.raft.term))]
 
-    def test_a_commit_notice_commits_only_entries_verified_against_that_leader(self):
+    def test_a_commit_notice_from_a_new_leader_does_not_commit_stale_entries(self):
         with make_cluster() as cluster:
             old = cluster.settle()
             new = cluster.others(old)[0]
@@ -434,7 +434,7 @@ class TestReplication:
             cluster.settle()
             assert entries_of(follower) == [b"%d" % number for number in range(100)]
 
-    def test_a_probe_over_a_slow_link_sends_its_entries_once(self):
+    def test_a_slow_link_does_not_make_the_leader_send_entries_twice(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             follower = cluster.others(leader)[0]
@@ -466,7 +466,7 @@ class TestReplication:
             cluster.wait_applied(index, timeout_s=2.0)
 
 
-class TestOutbox:
+class TestRepliesQueuedForFsync:
     class Wire:
         def __init__(self) -> None:
             self.sent: list[tuple[str, Message]] = []
@@ -547,7 +547,7 @@ class TestOutbox:
         assert [peer for peer, _message in wire.sent] == ["n3"]
 
 
-def test_acknowledgements_from_before_a_followers_reconnect_do_not_count():
+def test_acknowledgements_sent_before_a_follower_reconnected_do_not_count():
     """It may have come back with another disk."""
     with make_cluster(member_count=5) as cluster:
         leader = cluster.settle()

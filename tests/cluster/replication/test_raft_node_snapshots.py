@@ -40,7 +40,7 @@ def compact(cluster: SimulatedCluster, node: SimulatedNode) -> None:
     cluster.wait(lambda: node.status.base_index >= index - retain_entries)
 
 
-class TestSnapshots:
+class TestCatchUpBySnapshot:
     def test_a_snapshot_refused_for_lack_of_space_is_resent(self):
         """Found by the simulator: the space came back before the member had said that it had none."""
         with make_cluster(storage_margin_bytes=0) as cluster:
@@ -108,7 +108,7 @@ class TestSnapshots:
             assert follower.status.last_index == last
             assert follower.restored_at == []
 
-    def test_an_installed_snapshot_survives_power_loss_before_the_log_records_it(self):
+    def test_a_snapshot_survives_power_loss_right_after_its_installation(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             follower = cluster.others(leader)[0]
@@ -123,7 +123,7 @@ class TestSnapshots:
             assert follower.raft.applied_index == index
             cluster.settle()
 
-    def test_a_transfer_of_many_chunks_sends_each_once(self, monkeypatch):
+    def test_a_snapshot_transfer_sends_each_chunk_once(self, monkeypatch):
         """Heartbeats to an empty log are acknowledged at index 0; that must not start the transfer anew."""
         monkeypatch.setattr(snapshot_transfer, "CHUNK_BYTES", 16)
         monkeypatch.setattr(snapshot_transfer, "WINDOW_BYTES", 48)
@@ -214,7 +214,7 @@ def _first_offered(leader: SimulatedNode) -> int:
     return transfer.info.index
 
 
-class TestInstallation:
+class TestSnapshotInstallation:
     """A snapshot from the leader takes a while to be prepared; the member goes on meanwhile."""
 
     LONG = 3.0
@@ -260,7 +260,7 @@ class TestInstallation:
             assert all(reply.received_bytes == installation.info.size_bytes for reply in recorder.of(SnapshotReply))
             cluster.settle()
 
-    def test_the_leader_retains_later_entries_until_a_snapshot_is_installed(self):
+    def test_the_leader_retains_the_entries_that_a_follower_needs_after_its_snapshot(self):
         """Else it would need the next one by then, and so on for as long as there is a load."""
         with make_cluster(longest_installation_s=self.LONG, retain_entries=0) as cluster:
             leader, follower, installation = self.begin(cluster)
@@ -284,7 +284,7 @@ class TestInstallation:
             cluster.settle()
             assert follower.restored_at
 
-    def test_an_installation_is_abandoned_if_the_log_has_reached_the_snapshot(self):
+    def test_a_follower_does_not_install_a_snapshot_that_its_log_already_covers(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             follower = cluster.others(leader)[0]
@@ -302,7 +302,7 @@ class TestInstallation:
             assert follower.status.last_index == last
             cluster.settle()
 
-    def test_an_installation_finishes_even_without_a_known_leader(self):
+    def test_a_snapshot_installation_finishes_even_without_a_known_leader(self):
         with make_cluster(longest_installation_s=self.LONG) as cluster:
             _leader, follower, _installation = self.begin(cluster)
             cluster.network.message_filter = lambda _sender, receiver, _message: receiver != follower.node_id
@@ -336,7 +336,7 @@ class TestInstallation:
             follower.start()
             cluster.settle()
 
-    def test_a_second_snapshot_is_ignored_during_an_installation(self):
+    def test_a_follower_ignores_a_second_snapshot_while_installing_the_first(self):
         with make_cluster(longest_installation_s=self.LONG) as cluster:
             leader, follower, installation = self.begin(cluster)
             other = SnapshotChunk(leader.raft.term, installation.info.index + 7, 1, 100, bytes(32), 0, bytes(10))
@@ -347,7 +347,7 @@ class TestInstallation:
             assert [reply for reply in recorder.of(SnapshotReply) if reply.index == other.index] == []
             cluster.settle()
 
-    def test_a_new_leaders_snapshot_starts_soon_after_the_running_installation_ends(self):
+    def test_a_follower_promptly_installs_a_second_snapshot_after_finishing_the_first(self):
         """Found by the simulator: the majority needed this member, and its leader waited 5 s for an answer."""
         with make_cluster(longest_installation_s=10 * self.LONG) as cluster:
             old = cluster.settle()
@@ -368,7 +368,7 @@ class TestInstallation:
             cluster.wait(lambda: follower.raft.installation is not None, timeout_s=0.7)
             assert follower.raft.installation.info.index == index
 
-    def test_a_follower_catches_up_after_power_loss_during_an_installation(self):
+    def test_a_follower_catches_up_after_power_loss_during_snapshot_installation(self):
         with make_cluster(longest_installation_s=self.LONG) as cluster:
             _leader, follower, _installation = self.begin(cluster)
             follower.lose_power()
@@ -378,7 +378,7 @@ class TestInstallation:
             cluster.settle()
 
 
-class TestLearners:
+class TestNodesWithWipedDisks:
     def test_a_member_with_an_empty_disk_does_not_count_towards_a_commit(self):
         raft = RaftSettings(fallback_timeout_s=30.0)
         with make_cluster(raft=raft) as cluster:
@@ -467,7 +467,7 @@ class TestLearners:
             assert follower.is_voter
 
 
-class TestStanding:
+class TestVotingRightsAndBootstrap:
     """A learner that hears leader "a" of term 3; its entries up to 10 may be from before the learner's loss."""
 
     def test_a_recovering_node_regains_its_vote_once_a_newly_proposed_entry_commits(self):
@@ -477,7 +477,7 @@ class TestStanding:
         assert standing.caught_up_with(10, 3, 3) is None
         assert standing.caught_up_with(11, 3, 3) == "a"
 
-    def test_a_committed_entry_of_an_earlier_term_does_not_restore_the_vote(self):
+    def test_a_recovering_node_does_not_regain_its_vote_through_an_entry_of_an_earlier_term(self):
         standing = Standing(("a", "b", "c"), is_voter=False, is_empty=True, founding_wait_s=0)
         standing.leader_heard("a", 3, 10)
         assert standing.caught_up_with(11, 2, 3) is None
@@ -489,7 +489,7 @@ class TestStanding:
         assert standing.caught_up_with(60, 5, 5) is None
         assert standing.caught_up_with(101, 5, 5) == "b"
 
-    def test_losing_the_leader_resets_the_catch_up_target_of_a_recovering_node(self):
+    def test_a_recovering_node_must_catch_up_again_after_losing_the_leader(self):
         standing = Standing(("a", "b", "c"), is_voter=False, is_empty=True, founding_wait_s=0)
         standing.leader_heard("a", 3, 10)
         standing.leader_lost()
@@ -513,7 +513,7 @@ class TestStanding:
             standing.greeted(f"p{peer}", peer_is_fresh=True)
         assert standing.founds_cluster(0.0)
 
-    def test_a_founder_waits_before_bootstrap_and_a_process_pause_does_not_count(self):
+    def test_a_process_pause_does_not_count_towards_the_bootstrap_delay(self):
         standing = Standing(("a",), is_voter=False, is_empty=True, founding_wait_s=1.0)
         assert [standing.founds_cluster(now) for now in (0.0, 0.25, 60.0, 60.25, 60.5)] == [False] * 4 + [True]
 
@@ -531,7 +531,7 @@ class TestStanding:
             assert not standing.founds_cluster(0.0)
 
 
-def test_a_ballot_counts_each_voter_once_and_only_for_its_term():
+def test_an_election_counts_each_voter_once():
     ballot = Ballot()
     assert not ballot.is_won
     ballot.open(7, "a", ("a", "b", "c", "d", "e"))
@@ -547,7 +547,7 @@ def test_a_ballot_counts_each_voter_once_and_only_for_its_term():
     assert not ballot.is_won
 
 
-def test_a_closed_ballot_counts_nothing_and_is_not_won():
+def test_a_closed_election_counts_no_more_votes():
     ballot = Ballot()
     ballot.open(1, "a", ("a", "b", "c"))
     assert ballot.count("b", 1)

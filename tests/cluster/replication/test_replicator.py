@@ -187,7 +187,7 @@ def test_a_heartbeat_is_sent_slightly_before_its_interval_ends(leader):
     assert [leader.replicate(after_s=share * HEARTBEAT_S) for share in (0.85, 0.1, 0.1)] == [[], [(10, 0)], []]
 
 
-def test_a_full_window_sends_only_heartbeats_at_the_acknowledged_index(leader):
+def test_a_leader_sends_only_heartbeats_while_the_send_window_is_full(leader):
     for _ in range(25):
         leader.add()
         assert len(leader.replicate(after_s=0)) == 1

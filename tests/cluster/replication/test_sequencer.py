@@ -63,7 +63,7 @@ def test_submissions_after_a_sequence_gap_wait_until_it_is_filled():
     assert sequencer.pack(intake, 0) == [RawRun("a", 1, (b"1", b"2"))]
 
 
-def test_nothing_is_packed_at_the_limit_of_entries_in_flight():
+def test_no_new_entry_is_built_while_too_many_are_in_flight():
     intake = Intake("me")
     offer(intake, "a", b"1")
     sequencer = leader(SequencerLimits(max_in_flight=2))
@@ -118,12 +118,12 @@ def test_a_leader_that_regains_its_majority_packs_the_backlog_in_arrival_order()
     assert packed(sequencer, piled_up("z", "me", "a", "z")) == [["z", "me", "a", "z"]]
 
 
-def test_an_earlier_flood_from_one_origin_does_not_block_other_origins():
+def test_a_flood_of_commands_from_one_node_does_not_block_other_nodes():
     entries = packed(leader(SequencerLimits(max_in_flight=2, max_entry_commands=2)), piled_up(*"zzzz", "a"))
     assert entries[:2] == [["z", "z"], ["a", "z"]]
 
 
-def test_origins_are_served_round_robin_after_a_partly_executed_entry():
+def test_the_sequencer_turns_to_round_robin_after_an_entry_hits_the_work_limit():
     intake, sequencer = piled_up(*"zzzz", "a"), leader(SequencerLimits(max_entry_commands=2))
     sequencer.pack(intake, 0)
     sequencer.was_cut(1)
@@ -155,7 +155,7 @@ def test_the_sequencer_packs_each_command_once_and_in_order_within_the_entry_siz
     assert packed == offered
 
 
-def test_entries_shrink_after_a_partial_execution_until_an_entry_executes_fully():
+def test_log_entries_temporarily_shrink_after_one_hits_the_work_limit():
     intake, sequencer = Intake("me"), leader(SequencerLimits(max_entry_commands=2000))
     offer(intake, "a", *[b"1"] * 3000)
     sequencer.was_cut(200)
@@ -188,7 +188,7 @@ def running(**limits):
 
 
 @pytest.mark.parametrize("limit", ["max_entry_commands", "max_entry_bytes"])
-def test_without_a_backlog_entries_are_filled_round_robin_by_origin(limit):
+def test_log_entries_normally_take_commands_from_each_node_in_round_robin_order(limit):
     sequencer, intake = running(**{limit: 3})
     for origin, count in (("c", 3), ("b", 1), ("A", 1), ("d", 2)):
         offer(intake, origin, *[b"x"] * count)
@@ -198,7 +198,7 @@ def test_without_a_backlog_entries_are_filled_round_robin_by_origin(limit):
     assert packed(sequencer, intake) == [["A", "b"]]
 
 
-def test_without_a_backlog_a_large_command_waits_to_start_the_next_entry():
+def test_a_command_that_does_not_fit_waits_for_the_next_log_entry():
     sequencer, intake = running(max_entry_bytes=3)
     for origin, raw in (("a", b"x"), ("b", b"large"), ("c", b"xx")):
         offer(intake, origin, raw)
@@ -209,19 +209,19 @@ def test_a_backlog_fills_each_entry_to_its_last_byte():
     assert packed(leader(SequencerLimits(max_entry_bytes=3)), piled_up(*"zazaz")) == [[*"zaz"], [*"az"]]
 
 
-def test_a_backlog_that_exactly_fits_the_in_flight_limit_keeps_arrival_order():
+def test_a_small_backlog_is_proposed_in_arrival_order():
     limits = SequencerLimits(max_in_flight=2, max_entry_commands=2)
     assert packed(leader(limits), piled_up(*"zzza")) == [["z", "z"], ["z", "a"]]
 
 
-def test_the_sequencer_stays_round_robin_after_a_pause_that_left_no_backlog():
+def test_round_robin_ordering_continues_after_an_idle_pause():
     sequencer, intake = running()
     sequencer.has_paused = True
     assert sequencer.pack(intake, 0) == []
     assert packed(sequencer, piled_up(*"za")) == [["a", "z"]]
 
 
-def test_pipelining_stops_for_two_entries_after_a_partly_executed_entry():
+def test_pipelining_pauses_after_an_entry_hits_the_work_limit():
     sequencer, intake = running(max_entry_commands=1)
     offer(intake, "a", b"1", b"2", b"3")
     packed(sequencer, intake)
@@ -236,7 +236,7 @@ def test_pipelining_stops_for_two_entries_after_a_partly_executed_entry():
     assert sequencer.pack(intake, 1) == [RawRun("a", 3, (b"3",))]
 
 
-def test_sequencer_throttling_after_a_partly_executed_entry_ends_with_a_new_term():
+def test_a_new_term_resets_sequencer_throttling():
     sequencer, intake = leader(), piled_up(*"zaz")
     sequencer.was_cut(0)
     sequencer.restart_if_due({}, 0)
@@ -245,12 +245,12 @@ def test_sequencer_throttling_after_a_partly_executed_entry_ends_with_a_new_term
     assert [run.origin for run in sequencer.pack(intake, 1)] == [*"zaz"]
 
 
-def test_in_a_flood_round_robin_starts_with_the_oldest_pending_command():
+def test_round_robin_over_a_large_backlog_starts_with_the_oldest_command():
     sequencer = leader(SequencerLimits(max_in_flight=1, max_entry_commands=2), z=1)
     assert packed(sequencer, piled_up(*"zaaz")) == [["a", "a"], ["z"]]
 
 
-def test_an_unexecuted_command_is_repacked_after_a_partial_execution_and_in_a_new_term():
+def test_a_proposed_command_that_was_not_executed_is_proposed_again():
     sequencer, intake = leader(), piled_up("a")
     assert packed(sequencer, intake) == [["a"]]
     sequencer.was_cut(0)
@@ -265,12 +265,12 @@ def test_a_backlog_split_across_several_log_entries_keeps_its_arrival_order():
 
 
 @pytest.mark.interpreted
-def test_an_idle_leader_does_not_search_the_intake():
+def test_an_idle_leader_does_not_scan_for_pending_commands():
     sequencer, intake = running()
     assert sequencer.pack(SimpleNamespace(taken=intake.taken), 0) == []
 
 
-def test_log_entries_alternate_between_a_nodes_single_commands_and_its_bulk_batches():
+def test_log_entries_alternate_between_single_commands_and_bulk_batches():
     sequencer, intake = running(max_entry_commands=1)
     for origin in ("a", "a-batch"):
         offer(intake, origin, b"1", b"2")

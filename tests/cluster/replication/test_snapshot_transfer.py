@@ -113,6 +113,6 @@ def test_an_invalid_snapshot_offer_is_refused_and_resets_the_transfer(offer: dic
 
 
 @pytest.mark.parametrize(("offset", "data"), [(0, bytes(15)), (14, b"x"), (10**12, b"x")])
-def test_pieces_beyond_the_announced_size_are_refused(offset: int, data: bytes) -> None:
+def test_chunks_beyond_the_announced_snapshot_size_are_refused(offset: int, data: bytes) -> None:
     with pytest.raises(SnapshotError, match="of a snapshot that has 14 bytes"):
         Follower().collector.add(chunk(data, offset))

@@ -218,7 +218,7 @@ async def test_idle_unauthenticated_connections_do_not_lock_out_a_peer(tmp_path:
     assert not n2._knocking
 
 
-async def test_handshakes_start_a_few_per_loop_iteration_and_newest_first():
+async def test_a_burst_of_handshakes_is_spread_over_several_event_loop_iterations():
     handshakes, begun = listening.Handshakes(), []
 
     async def begin(number: int) -> None:

@@ -89,7 +89,7 @@ def test_a_frame_of_another_connection_is_refused() -> None:
         frames.next_payload()
 
 
-def test_epoch_and_size_limit_can_change_between_two_frames_of_a_chunk() -> None:
+def test_the_decoder_can_be_reconfigured_between_two_buffered_frames() -> None:
     frames = decoder(epoch=0, limit=5)
     frames.receive(encode_frame(0, b"hello") + encode_frame(EPOCH, bytes(900)))
     assert frames.next_payload() == b"hello"

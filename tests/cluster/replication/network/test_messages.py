@@ -228,7 +228,7 @@ def test_a_wrong_shape_type_or_range_is_refused(wrong: object) -> None:
 
 
 @pytest.mark.parametrize("right", [VOTE, REPORT, [12, TERM], [3, 1, 2, 3, 4, [[5, b"a"]]], [9, [["n1.1", 1, [b"a"]]]]])
-def test_valid_counterparts_of_the_malformed_messages_round_trip(right: list[object]) -> None:
+def test_well_formed_cbor_messages_round_trip(right: list[object]) -> None:
     assert encode(decode(cbor2.dumps(right))) == cbor2.dumps(right)
 
 
@@ -273,7 +273,7 @@ def test_a_decode_error_names_the_expected_type_and_the_position() -> None:
         decode(cbor2.dumps([5, "1", 7, 8, True, False]))
 
 
-def test_a_large_message_carries_its_bytes_untouched() -> None:
+def test_a_large_message_round_trips_with_little_size_overhead() -> None:
     entries = tuple((5, bytes([number]) * 10_240) for number in range(100))
     message = AppendEntries(5, 100_000, 5, 100_000, entries)
     payload = encode(message)

@@ -126,7 +126,7 @@ def removed_n1(names) -> str | None:
     return "n1" if "n1" in names else None
 
 
-async def test_a_removed_nodes_certificate_is_refused_when_presented_under_another_node_id(certificates: Path) -> None:
+async def test_the_certificate_of_a_removed_node_is_refused_under_another_node_id(certificates: Path) -> None:
     with capture_logs() as logs:
         async with contextlib.AsyncExitStack() as stack:
             n2, _ = await start_node(

@@ -33,7 +33,7 @@ FAULTS = (
         ("stock_replication.pipelined_acknowledgements", "stock_replication.slow_round_trip"),
         (
             f"{_HERE}/test_replication.py::TestPipelinedAcknowledgements::test_raftbook_keeps_acknowledged_entries_with_pipelined_appends",
-            "cluster/replication/test_guard.py::test_a_heartbeat_verifies_the_followers_log_only_up_to_its_previous_index",
+            "cluster/replication/test_guard.py::test_a_heartbeat_confirms_a_log_match_only_up_to_its_previous_index",
             f"{_RAFT_NODE}::TestReplication::test_late_and_repeated_acknowledgements_change_nothing",
         ),
     ),
@@ -42,8 +42,8 @@ FAULTS = (
         "a message of the snapshot path commits a tail that nobody compared",
         ("stock_replication.snapshot_path",),
         (
-            f"{_HERE}/test_replication.py::TestSnapshotPath::test_raftbook_replaces_an_old_leaders_uncommitted_entries_with_a_snapshot",
-            f"{_HERE}/test_replication.py::TestSnapshotPath::test_a_heartbeat_without_a_previous_entry_commits_nothing",
+            f"{_HERE}/test_replication.py::TestCatchUpBySnapshot::test_raftbook_replaces_uncommitted_entries_on_a_former_leader_with_a_snapshot",
+            f"{_HERE}/test_replication.py::TestCatchUpBySnapshot::test_a_heartbeat_without_a_previous_entry_commits_nothing",
         ),
     ),
     Fault(
@@ -60,9 +60,9 @@ FAULTS = (
         "nothing is ever synced",
         ("stock_storage.no_sync",),
         (
-            f"{_HERE}/test_storage.py::TestNoSync::test_raftbook_keeps_a_committed_entry_when_all_nodes_lose_power",
+            f"{_HERE}/test_storage.py::TestMissingFsync::test_raftbook_keeps_a_committed_entry_when_all_nodes_lose_power",
             f"{_RAFT_NODE}::TestReplication::test_nothing_is_committed_while_the_disks_of_a_majority_stall",
-            f"{_RAFT_NODE}::TestReplication::test_nothing_is_committed_while_the_leaders_own_disk_stalls",
+            f"{_RAFT_NODE}::TestReplication::test_nothing_is_committed_while_the_disk_of_the_leader_stalls",
             "cluster/replication/storage/test_disk.py::test_the_disk_syncs_only_with_durability_fsync",
         ),
     ),
@@ -71,7 +71,7 @@ FAULTS = (
         "a torn file of term and vote is read as term 0, and the node votes twice",
         ("stock_storage.torn_meta_file",),
         (
-            f"{_HERE}/test_storage.py::TestTornVote::test_raftbook_remembers_a_vote_that_it_gave",
+            f"{_HERE}/test_storage.py::TestVoteDurability::test_raftbook_remembers_a_vote_that_it_gave",
             f"{_LOG}::test_truncating_the_last_segment_anywhere_recovers_an_earlier_state",
         ),
     ),
@@ -88,7 +88,7 @@ FAULTS = (
         "a flipped bit of the journal or of a dump is taken for the truth",
         ("stock_storage.flipped_bit", "stock_storage.altered_dump"),
         (
-            f"{_LOG}::test_any_flipped_bit_is_detected_as_damage_except_in_the_final_sync_mark",
+            f"{_LOG}::test_any_flipped_bit_in_synced_log_records_is_detected",
             "cluster/replication/storage/test_snapshot_store.py::test_a_snapshot_with_any_flipped_bit_or_truncation_is_reported_as_damaged",
             "system/test_bad_start.py::test_a_log_with_a_flipped_byte_before_its_end",
         ),
@@ -133,7 +133,7 @@ FAULTS = (
         "after an exception a command is executed twice, or for ever",
         ("stock_commands.raising_callback", "stock_commands.raising_command"),
         (
-            f"{_HERE}/test_commands.py::TestExceptions::test_raftbook_propagates_an_exception_from_applying_an_entry",
+            f"{_HERE}/test_commands.py::TestExceptionsWhileApplying::test_raftbook_propagates_an_exception_from_applying_an_entry",
             "serving/process/test_runner.py::test_an_exception_in_a_callback_halts_the_node",
         ),
     ),
@@ -141,14 +141,14 @@ FAULTS = (
         12,
         "the answer to a request of an earlier process is taken for that to a new one",
         ("stock_commands.late_reply",),
-        (f"{_HERE}/test_commands.py::TestAnswers::test_raftbook_answers_a_request_only_after_executing_it",),
+        (f"{_HERE}/test_commands.py::TestCommandReplies::test_raftbook_answers_a_request_only_after_executing_it",),
     ),
     Fault(
         12,
         "a command is said to have failed, and is executed",
         ("stock_commands.failure_of_what_is_executed",),
         (
-            f"{_HERE}/test_commands.py::TestAnswers::test_raftbook_reports_a_commands_outcome_across_a_leader_change",
+            f"{_HERE}/test_commands.py::TestCommandReplies::test_raftbook_reports_the_outcome_of_a_command_across_a_leader_change",
             f"{_FAILOVER}::test_orders_whose_node_dies_before_it_answers_are_executed_once",
         ),
     ),
@@ -156,14 +156,14 @@ FAULTS = (
         12,
         "what a snapshot covers is never answered",
         ("stock_commands.callback_lost_over_snapshot",),
-        ("cluster/node/test_publisher.py::test_a_snapshot_wakes_the_waiters_for_the_submissions_it_covers",),
+        ("cluster/node/test_publisher.py::test_installing_a_snapshot_ends_the_wait_for_the_submissions_it_includes",),
     ),
     Fault(
         12,
         "a command that could not be sent is forgotten",
         ("stock_commands.failed_send",),
         (
-            f"{_HERE}/test_commands.py::TestAnswers::test_raftbook_sends_a_pending_command_after_reconnecting",
+            f"{_HERE}/test_commands.py::TestCommandReplies::test_raftbook_sends_a_pending_command_after_reconnecting",
             f"{_PARTITIONS}::test_orders_wait_at_a_follower_that_is_cut_off_and_are_judged_when_it_is_back",
         ),
     ),
@@ -173,8 +173,8 @@ FAULTS = (
         ("stock_sockets.unpickled",),
         (
             f"{_HERE}/test_sockets.py::TestPickle::test_raftbook_treats_a_pickle_in_the_log_as_opaque_bytes",
-            f"{_HERE}/test_sockets.py::TestPickle::test_every_pysyncobj_entry_type_is_skipped_or_applied_as_opaque_bytes",
-            f"{_HERE}/test_sockets.py::TestPickle::test_nothing_of_raftbook_unpickles_or_evaluates",
+            f"{_HERE}/test_sockets.py::TestPickle::test_no_pysyncobj_entry_type_makes_raftbook_unpickle_its_payload",
+            f"{_HERE}/test_sockets.py::TestPickle::test_raftbook_source_never_uses_pickle_or_eval",
             f"{_TRANSPORT}::test_a_connection_that_does_not_start_with_a_hello_is_closed_at_once",
             "cluster/replication/network/test_messages.py::test_any_bytes_give_a_message_or_a_protocol_error",
         ),
@@ -211,7 +211,9 @@ FAULTS = (
         16,
         "any number of members is added at once, before any of them is committed",
         ("stock_elections.four_adds_at_once",),
-        (f"{_HERE}/test_elections.py::TestMembers::test_raftbook_ignores_pysyncobj_membership_entries_in_the_log",),
+        (
+            f"{_HERE}/test_elections.py::TestMembershipChanges::test_raftbook_ignores_pysyncobj_membership_entries_in_the_log",
+        ),
     ),
     Fault(
         17,
@@ -219,7 +221,7 @@ FAULTS = (
         ("stock_elections.vote_counted_twice",),
         (
             f"{_RAFT_NODE}::TestElections::test_a_duplicate_vote_counts_only_once",
-            "cluster/replication/test_raft_node_snapshots.py::test_a_ballot_counts_each_voter_once_and_only_for_its_term",
+            "cluster/replication/test_raft_node_snapshots.py::test_an_election_counts_each_voter_once",
         ),
     ),
     Fault(
@@ -227,8 +229,8 @@ FAULTS = (
         "who comes back with a higher term unseats a leader whose majority was never in doubt",
         ("stock_elections.rejoining_minority",),
         (
-            f"{_HERE}/test_elections.py::TestRejoining::test_raftbook_keeps_its_leader_when_a_minority_rejoins",
-            "cluster/replication/test_leadership.py::TestComingBack::test_a_follower_cut_off_from_only_the_leader_does_not_unseat_it",
+            f"{_HERE}/test_elections.py::TestRejoiningAfterPartition::test_raftbook_keeps_its_leader_when_a_minority_rejoins",
+            "cluster/replication/test_leadership.py::TestRejoiningAfterPartition::test_a_follower_cut_off_from_only_the_leader_does_not_unseat_it",
         ),
     ),
     Fault(
@@ -236,7 +238,7 @@ FAULTS = (
         "a leader that is cut off goes on as one for half a minute, and what is read there is out of date",
         ("stock_elections.two_leaders",),
         (
-            f"{_HERE}/test_elections.py::TestTwoLeaders::test_a_partitioned_raftbook_leader_steps_down_within_the_fallback_timeout",
+            f"{_HERE}/test_elections.py::TestPartitionedLeader::test_a_partitioned_raftbook_leader_steps_down_within_the_fallback_timeout",
             f"{_PARTITIONS}::test_reads_in_a_minority_are_local_or_refused_and_right_in_the_majority",
         ),
     ),
@@ -251,15 +253,15 @@ FAULTS = (
         "for a follower that is far behind every send copies the whole log",
         ("stock_replication.whole_log_in_every_send",),
         (
-            f"{_HERE}/test_replication.py::TestFarBehind::test_raftbook_sends_a_backlog_in_bounded_appends",
-            "cluster/replication/test_journal.py::test_a_batch_is_as_long_as_its_limit_allows_and_never_empty",
+            f"{_HERE}/test_replication.py::TestLaggingFollower::test_raftbook_sends_a_backlog_in_bounded_appends",
+            "cluster/replication/test_journal.py::test_a_batch_holds_as_many_entries_as_fit_its_byte_limit_but_at_least_one",
         ),
     ),
     Fault(
         20,
         "all that is committed is executed in one tick, and heartbeats wait",
         ("stock_commands.long_replay",),
-        (f"{_HERE}/test_commands.py::TestLongReplay::test_raftbook_replays_in_slices_to_leave_time_for_heartbeats",),
+        (f"{_HERE}/test_commands.py::TestLongLogReplay::test_raftbook_replays_in_slices_to_leave_time_for_heartbeats",),
     ),
     Fault(
         21,
@@ -272,7 +274,7 @@ FAULTS = (
         "while a dump is being written the leader sends empty messages until its clock stops it",
         ("stock_replication.empty_snapshot_messages",),
         (
-            f"{_HERE}/test_replication.py::TestSnapshotUnderWay::test_raftbook_sends_the_previous_snapshot_while_writing_the_next",
+            f"{_HERE}/test_replication.py::TestReplicationWhileWritingASnapshot::test_raftbook_sends_the_previous_snapshot_while_writing_the_next",
         ),
     ),
 )

@@ -30,7 +30,7 @@ def submit(node: SimulatedNode, symbol: str) -> list[Execution]:
     return answers
 
 
-class TestExceptions:
+class TestExceptionsWhileApplying:
     """Row 11: an exception while an entry is applied is logged, and the entry is applied once more."""
 
     def test_stock_pysyncobj_executes_a_command_twice_if_its_callback_raises(self):
@@ -53,7 +53,7 @@ class TestExceptions:
                 cluster.run_for(1.0)
 
 
-class TestAnswers:
+class TestCommandReplies:
     """Row 12: who asks, and what he is told."""
 
     def test_stock_pysyncobj_gives_a_restarted_process_the_reply_to_an_old_request(self):
@@ -96,7 +96,7 @@ class TestAnswers:
         assert outcome["executed"] == [["pay 100", "pay 100"]] * 2
 
     @pytest.mark.parametrize("seed", range(5))
-    def test_raftbook_reports_a_commands_outcome_across_a_leader_change(self, seed):
+    def test_raftbook_reports_the_outcome_of_a_command_across_a_leader_change(self, seed):
         with make_cluster(seed) as cluster:
             leader = cluster.settle()
             submitter = cluster.others(leader)[0]
@@ -133,7 +133,7 @@ class TestAnswers:
             assert [answer.accepted for answer in answers] == [True]
 
 
-class TestLongReplay:
+class TestLongLogReplay:
     """Row 20: all that is committed is applied in one tick."""
 
     def test_stock_pysyncobj_blocks_for_many_election_timeouts_during_a_long_replay(self):

@@ -13,7 +13,7 @@ from tests.cluster.replication.test_raft_node import make_cluster
 pytestmark = pytest.mark.campaign
 
 
-class TestMembers:
+class TestMembershipChanges:
     """Row 16: the check for one change of members at a time reads a field that nobody sets."""
 
     def test_stock_pysyncobj_adds_four_members_at_once_and_loses_its_majority(self):
@@ -43,7 +43,7 @@ class TestMembers:
             assert {node.node_id: node.raft._core._core.otherNodes for node in cluster.nodes.values()} == peers
 
 
-class TestVotes:
+class TestDuplicateVotes:
     """Row 17: votes are counted as they come, and not by who they are of."""
 
     def test_stock_pysyncobj_counts_a_duplicate_vote_twice(self):
@@ -51,7 +51,7 @@ class TestVotes:
         assert outcome == {"vote": "response_vote", "voters": ["B"], "leads_after_each": [False, True, True]}
 
 
-class TestRejoining:
+class TestRejoiningAfterPartition:
     """Row 17: who was cut off comes back with a higher term."""
 
     def test_stock_pysyncobj_lets_a_rejoining_minority_unseat_a_healthy_leader(self):
@@ -79,7 +79,7 @@ class TestRejoining:
             assert {node.raft.term for node in cluster.nodes.values()} == {term}
 
 
-class TestTwoLeaders:
+class TestPartitionedLeader:
     """Row 18: a leader does not know for how long it is one."""
 
     def test_stock_pysyncobj_serves_stale_reads_from_a_partitioned_leader(self):

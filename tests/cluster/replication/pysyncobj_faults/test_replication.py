@@ -41,15 +41,15 @@ class TestPipelinedAcknowledgements:
             cluster.wait(lambda: all(entries_of(node) == entries for node in cluster.running))
 
 
-class TestSnapshotPath:
+class TestCatchUpBySnapshot:
     """Row 2: a message of the snapshot path raises the commit index over a tail that nobody compared."""
 
-    def test_stock_pysyncobj_acknowledges_unreplicated_orders_on_the_snapshot_path(self):
+    def test_stock_pysyncobj_loses_acknowledged_orders_when_a_follower_needs_a_snapshot(self):
         outcome = run("stock_replication.snapshot_path")
         assert outcome["acknowledged"]
         assert not set(outcome["acknowledged"]) & set(outcome["kept"])
 
-    def test_raftbook_replaces_an_old_leaders_uncommitted_entries_with_a_snapshot(self):
+    def test_raftbook_replaces_uncommitted_entries_on_a_former_leader_with_a_snapshot(self):
         with make_cluster() as cluster:
             old = cluster.settle()
             cluster.network.cut_off(old.node_id)
@@ -129,7 +129,7 @@ class TestCommitIndexPastTheLog:
 class TestBadSnapshot:
     """Row 10: a snapshot that does not load is swallowed, and answered with success."""
 
-    def test_stock_pysyncobj_counts_a_follower_that_failed_to_load_a_snapshot(self):
+    def test_stock_pysyncobj_treats_a_failed_snapshot_load_as_successful_replication(self):
         outcome = run("stock_replication.bad_snapshot")
         assert outcome["damaged_snapshots"]
         assert outcome["claimed_beyond_the_leaders_log"]
@@ -173,7 +173,7 @@ class TestLargeEntries:
             assert all(entries_of(node) == entries for node in cluster.nodes.values())
 
 
-class TestFarBehind:
+class TestLaggingFollower:
     """Row 19: for a follower that is far behind, every send copies the whole log from there on."""
 
     def test_stock_pysyncobj_copies_the_whole_backlog_for_every_send(self):
@@ -198,7 +198,7 @@ class TestFarBehind:
             assert all(sum(len(command) for _term, command in m.entries) <= 1000 for m in appends)
 
 
-class TestOrderOfSends:
+class TestMessageSendOrder:
     """Row 21: peers stand in a set, so the order of messages depends on the hash seed."""
 
     def test_stock_pysyncobj_sends_in_an_order_that_depends_on_the_hash_seed(self):
@@ -207,7 +207,7 @@ class TestOrderOfSends:
         assert len(set(orders)) > 1
 
 
-class TestSnapshotUnderWay:
+class TestReplicationWhileWritingASnapshot:
     """Row 22: while a snapshot is being written, a leader has none to send to a follower that needs one."""
 
     def test_stock_pysyncobj_floods_empty_messages_while_writing_a_snapshot(self):

@@ -38,7 +38,7 @@ class TestPickle:
             cluster.wait_applied(leader.propose(bomb))
             assert all(entries_of(node) == [bomb] for node in cluster.nodes.values())
 
-    def test_every_pysyncobj_entry_type_is_skipped_or_applied_as_opaque_bytes(self):
+    def test_no_pysyncobj_entry_type_makes_raftbook_unpickle_its_payload(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             follower = cluster.others(leader)[0]
@@ -57,7 +57,7 @@ class TestPickle:
             assert follower.raft.applied_index == index
             assert len(follower.applied) == 1
 
-    def test_nothing_of_raftbook_unpickles_or_evaluates(self):
+    def test_raftbook_source_never_uses_pickle_or_eval(self):
         banned = {"pickle", "cPickle", "marshal", "shelve", "dill", "cloudpickle", "eval", "exec", "__import__"}
         for path in sorted((PROJECT_ROOT / "raftbook").rglob("*.py")):
             for node in ast.walk(ast.parse(path.read_text())):
@@ -71,14 +71,14 @@ class TestPickle:
                 assert not names & banned, f"{path}:{node.lineno} uses {names & banned}"
 
 
-class TestStrangers:
+class TestUnauthenticatedPeers:
     """Row 14: a node is who it says it is, and so is an administrator."""
 
     def test_stock_pysyncobj_executes_an_order_from_an_unauthenticated_fake_leader(self):
         outcome = run("stock_sockets.self_declared_peer")
         assert outcome == {"believed": True, "leader": "localhost:9", "executed": ["forged order"]}
 
-    def test_stock_pysyncobj_lets_a_stranger_read_the_log_and_add_a_member(self):
+    def test_stock_pysyncobj_lets_an_unauthenticated_peer_read_the_log_and_add_a_member(self):
         outcome = run("stock_sockets.served_strangers")
         assert outcome["readers_saw"] >= 1
         assert outcome["members"] == ["localhost:9"]

@@ -15,7 +15,7 @@ from tests.cluster.replication.test_raft_node import Recorder, entries_of, make_
 pytestmark = pytest.mark.campaign
 
 
-class TestNoSync:
+class TestMissingFsync:
     """Row 4: nothing is ever synced."""
 
     def test_stock_pysyncobj_acknowledges_entries_without_fsync(self):
@@ -39,7 +39,7 @@ class TestNoSync:
             assert all(entries_of(node) == [b"order"] for node in cluster.nodes.values())
 
 
-class TestTornVote:
+class TestVoteDurability:
     """Row 5: term and vote are not synced, and a torn file of them is read as term 0."""
 
     def test_stock_pysyncobj_votes_twice_in_one_term(self):
@@ -80,7 +80,7 @@ class TestFlippedBit:
         assert outcome["kept"] == ["sell 900 at 5000"]
         assert outcome["errors"] == []
 
-    def test_stock_pysyncobj_loads_a_damaged_dump_as_another_state(self):
+    def test_stock_pysyncobj_silently_loads_a_corrupted_snapshot(self):
         assert run("stock_storage.altered_dump") == {"loaded": True, "as_it_was": False}
 
 

@@ -90,7 +90,7 @@ def test_a_locked_folder_cannot_be_locked_again(disk, tmp_path):
     assert second.names() == []
 
 
-def test_a_forked_child_does_not_keep_its_parents_folder_lock(disk, tmp_path):
+def test_a_forked_child_does_not_keep_the_folder_lock_of_its_parent(disk, tmp_path):
     disk.lock()
     readable, writable = os.pipe()
     child_is_up, up = os.pipe()

@@ -85,7 +85,7 @@ def test_half_written_files_are_removed():
     assert disk.names() == ["log.tmp"]
 
 
-def test_the_parent_adopts_a_snapshot_written_by_a_forked_child(tmp_path):
+def test_the_parent_process_can_load_a_snapshot_written_by_a_forked_child(tmp_path):
     disk = FileDisk(tmp_path)
     store = SnapshotStore(disk, N1)
     write(store, 1)
@@ -186,7 +186,7 @@ def test_damage_after_opening_is_found_on_load():
         store.load(info)
 
 
-def test_another_clusters_snapshot_is_refused():
+def test_a_snapshot_from_another_cluster_is_refused():
     disk = SimulatedDisk()
     write(SnapshotStore(disk, N1), 5)
     with pytest.raises(DataFolderError, match="belongs to cluster local-3, not to prod"):
@@ -201,7 +201,7 @@ def test_a_snapshot_with_the_wrong_file_name_is_refused():
         SnapshotStore(disk, N1).latest()
 
 
-def test_adopting_a_superseded_snapshot_changes_nothing():
+def test_registering_an_outdated_snapshot_changes_nothing():
     """Found by the simulator: two newer ones came from the leader while it waited to be adopted."""
     disk = SimulatedDisk()
     store = SnapshotStore(disk, N1)
@@ -230,7 +230,7 @@ def test_removing_a_snapshot_twice_is_harmless(disk, tmp_path):
 
 
 @pytest.mark.parametrize("disk", [SimulatedDisk, FileDisk])
-def test_a_snapshot_that_was_never_accepted_is_deleted_on_restart(disk, tmp_path):
+def test_an_unconfirmed_snapshot_is_deleted_on_restart(disk, tmp_path):
     disk = disk(tmp_path) if disk is FileDisk else disk()
     store = SnapshotStore(disk, N1)
     write(store, 5)
@@ -240,7 +240,7 @@ def test_a_snapshot_that_was_never_accepted_is_deleted_on_restart(disk, tmp_path
     assert disk.names() == [FIVE]
 
 
-def test_a_snapshot_superseded_before_its_acceptance_is_deleted():
+def test_an_unconfirmed_snapshot_is_deleted_if_a_newer_one_exists():
     disk = SimulatedDisk()
     store = SnapshotStore(disk, N1)
     store.write(5, 1, BODY)

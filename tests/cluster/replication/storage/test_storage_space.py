@@ -20,7 +20,7 @@ MIB = 1 << 20
 MARGIN = 16 * MIB
 
 
-def test_a_disk_counts_as_full_below_the_free_space_threshold_and_recovers_an_eighth_above_it():
+def test_the_disk_full_status_has_hysteresis():
     space = FreeSpace("n1", MARGIN)
     assert space.has_space
     for free_bytes, changes, has_space in [
@@ -37,7 +37,7 @@ def test_a_disk_counts_as_full_below_the_free_space_threshold_and_recovers_an_ei
         assert space.has_space is has_space
 
 
-def test_a_node_with_an_incomplete_reserve_counts_as_full_despite_free_space():
+def test_a_disk_counts_as_full_until_its_reserve_file_is_fully_allocated():
     space = FreeSpace("n1", MARGIN)
     assert space.has_whole_reserve
     assert space.measured(StorageFigures(1000 * MIB, MARGIN - 1))
@@ -47,7 +47,7 @@ def test_a_node_with_an_incomplete_reserve_counts_as_full_despite_free_space():
     assert space.has_space
 
 
-def test_the_reserve_file_size_equals_the_free_space_threshold_up_to_a_maximum():
+def test_the_reserve_file_size_is_capped():
     assert reserve_file_bytes(MIB) == MIB
     assert reserve_file_bytes(DEFAULT_MARGIN_BYTES) == MAX_RESERVE_FILE_BYTES
 
@@ -56,7 +56,7 @@ def written(watch: DiskWatch, log_bytes: int) -> StorageFigures | None:
     return watch.measure(log_bytes) if watch.is_outdated(log_bytes) else None
 
 
-class TestDiskWatch:
+class TestFreeSpaceMonitoring:
     def make(self) -> tuple[SimulatedDisk, DiskWatch]:
         disk = SimulatedDisk()
         disk.capacity_bytes = 100 * MIB
@@ -86,7 +86,7 @@ class TestDiskWatch:
         assert written(watch, 1024) == StorageFigures(0, 15 * MIB)
         assert written(watch, 1024) is None
 
-    def test_free_space_is_measured_after_the_next_write_on_request(self):
+    def test_a_requested_free_space_check_runs_after_the_next_write(self):
         _disk, watch = self.make()
         watch.is_due = True
         assert written(watch, 1024)

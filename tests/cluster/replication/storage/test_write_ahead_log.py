@@ -102,7 +102,7 @@ def test_everything_that_was_flushed_is_recovered(disk, tmp_path):
     assert reopen(disk) == expected
 
 
-def test_a_recovered_log_goes_on_where_it_ended():
+def test_a_reopened_log_continues_after_its_last_entry():
     disk = SimulatedDisk()
     for start in (1, 4, 7):
         log, recovered = WriteAheadLog.open(disk, N1)
@@ -204,7 +204,7 @@ def test_after_a_failed_write_nothing_more_is_written():
 # What is durable.
 
 
-def test_the_log_position_advances_on_append_and_the_durable_position_only_when_a_batch_is_durable():
+def test_the_durable_position_advances_only_when_a_batch_is_marked_durable():
     log, _ = WriteAheadLog.open(SimulatedDisk(), N1)
     log.record_vote(1, "n1")
     append(log, 1, 2)
@@ -242,7 +242,7 @@ def test_entries_overwritten_during_a_batch_write_are_not_marked_durable_by_that
     assert log.durable_index == 20
 
 
-def test_a_batch_in_flight_during_a_reset_does_not_advance_the_durable_index():
+def test_a_batch_started_before_a_log_reset_does_not_advance_the_durable_index():
     log, _ = WriteAheadLog.open(SimulatedDisk(), N1)
     append(log, *range(1, 11))
     batch = log.take_batch()
@@ -275,7 +275,7 @@ def small_log(segment_size_bytes: int = 500) -> tuple[SimulatedDisk, RecoveredLo
 
 
 @pytest.mark.campaign
-def test_any_flipped_bit_is_detected_as_damage_except_in_the_final_sync_mark():
+def test_any_flipped_bit_in_synced_log_records_is_detected():
     disk, whole = small_log()
     names = log_names(disk)
     assert len(names) >= 3
@@ -333,7 +333,7 @@ def damaged_bytes(disk: SimulatedDisk, up_to: int) -> list[int]:
     return found
 
 
-def test_damage_in_a_batch_without_a_sync_mark_is_detected_once_the_next_batch_follows():
+def test_corruption_in_a_batch_is_detected_once_the_next_batch_is_written():
     disk = SimulatedDisk()
     log, _ = WriteAheadLog.open(disk, N1)
     ends = []
@@ -348,7 +348,7 @@ def test_damage_in_a_batch_without_a_sync_mark_is_detected_once_the_next_batch_f
     assert damaged_bytes(disk, ends[1]) == list(range(ends[1]))
 
 
-def test_a_batch_that_creates_or_removes_a_segment_is_not_eligible_for_an_inline_write():
+def test_a_batch_that_creates_or_removes_a_segment_needs_the_writer_thread():
     log, _ = WriteAheadLog.open(SimulatedDisk(), N1, segment_size_bytes=1000)
     log.reset(5, 1)
     assert not log.next_batch_is_simple
@@ -483,7 +483,7 @@ def test_record_bytes_inside_a_command_are_not_mistaken_for_a_record():
     assert reopen(disk).entries == []
 
 
-def test_another_nodes_log_is_refused_with_the_name_of_its_owner():
+def test_the_log_of_another_node_is_refused_with_the_name_of_its_owner():
     disk, _ = small_log()
     for stranger in (Identity("local-3", "n2"), Identity("prod", "n1")):
         with pytest.raises(DataFolderError, match=r"belongs to node n1 of cluster local-3, not to node .*--data-dir"):
@@ -550,7 +550,7 @@ def test_compaction_stops_at_the_durable_index():
     assert reopen(disk) == RecoveredLog(1, None, False, 3, 1, entries(4, 5))
 
 
-def test_the_log_recovers_after_compacting_past_an_earlier_truncation():
+def test_the_log_reopens_correctly_after_truncation_and_compaction():
     disk = SimulatedDisk()
     log, _ = WriteAheadLog.open(disk, N1, segment_size_bytes=300)
     for index in range(1, 21):
@@ -563,7 +563,7 @@ def test_the_log_recovers_after_compacting_past_an_earlier_truncation():
     assert reopen(disk) == RecoveredLog(2, None, False, 10, 2, entries(11, 12, term=2))
 
 
-def test_compaction_removes_segments_whose_later_entries_were_truncated():
+def test_compaction_removes_segments_that_hold_truncated_entries():
     disk = SimulatedDisk()
     log, _ = WriteAheadLog.open(disk, N1, segment_size_bytes=300)
     for index in range(1, 41):
@@ -620,7 +620,7 @@ def test_appends_without_truncation_never_cause_a_rewrite_of_the_log_files():
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_segments_whose_removal_was_undone_by_a_crash_do_no_harm(seed):
+def test_deleted_segments_that_reappear_after_a_crash_are_ignored(seed):
     disk = SimulatedDisk()
     log, _ = WriteAheadLog.open(disk, N1, segment_size_bytes=300)
     for index in range(1, 31):
@@ -734,7 +734,7 @@ def test_only_the_last_segment_has_preallocated_space():
     assert "later segments follow" in inspect(disk).damage.message
 
 
-def test_damage_before_preallocated_space_is_detected_even_if_it_is_all_zeros():
+def test_zeroed_records_are_not_mistaken_for_preallocated_space():
     disk = SimulatedDisk()
     vouched_bytes = log_over_zeros(disk).size_bytes - HEADER_BYTES
     assert damaged_bytes(disk, vouched_bytes + 2 * HEADER_BYTES) == list(range(vouched_bytes))
