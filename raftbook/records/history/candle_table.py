@@ -67,7 +67,7 @@ class CandleTable:
     def count_again(self, since: int, symbols: set[str], blocks: Iterable[list[Trade]]) -> None:
         """Recomputes the candles that contain the time `since`, after the newest trades were deleted.
 
-        Deletes the later candles of `symbols`. `blocks` has the trades of all blocks from the minute of `since` on.
+        Deletes the later candles of `symbols`. `blocks` must have all trades of that minute, and all later trades.
         """
         connection, minute = self._connection, since - since % MINUTE_NS
         later = [(symbol, length, since - since % length) for symbol in symbols for length in KEPT]

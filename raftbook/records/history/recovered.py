@@ -112,8 +112,8 @@ class Recovered:
     def _extent_of_runs(self, connection: Connection, extent: Extent) -> Extent:
         """Collects the intact blocks in `_keys`, in log order. Returns `extent` with gaps where blocks are missing."""
         sql = "SELECT min(first_order_id) FROM sound WHERE number >= ?"
-        # A new history starts at block FIRST_NEW_BLOCK. Look for order 1 from that block on. If it is not there, the
-        # start was deleted by retention, or lies in the lower-numbered blocks of an earlier release.
+        # Check whether the blocks from FIRST_NEW_BLOCK on have the venue's first order. If not, retention has deleted
+        # that order, or an earlier release wrote it into a block with a lower number.
         has_beginning = connection.execute(sql, (FIRST_NEW_BLOCK,)).fetchone() == (1,)
         expected, last, latest = FIRST_NEW_BLOCK if has_beginning else 0, 0, 0
         sql = "SELECT * FROM sound WHERE last_index > ? AND last_index <= ? ORDER BY number, last_time DESC"

@@ -72,7 +72,7 @@ def _offsets(raw: bytes, count: i64) -> list[int]:
 
 @final
 class Fields(MainFields):
-    """Reads the fields of MainFields: by walking the bytes when compiled, and otherwise with msgspec."""
+    """Reads the main fields of an encoded event. The compiled build walks the bytes; plain Python uses msgspec."""
 
     __slots__ = ()
 

@@ -23,7 +23,7 @@ from raftbook.vocabulary.types import MAX_INTEGER
 UNKNOWN: Final = "unknown.sqlite"
 _NAME: Final = re.compile(r"(damaged-\d+)-(\d+)-(\d+)\.(?:sqlite|block|wal)")
 _REPAIRED: Final = "repaired-"
-"""The prefix of a repaired copy that is ready. The rest of its name is the name that the damaged file will get."""
+"""Marks a finished repair. The copy `repaired-X` replaces the database, after that is renamed to `X`."""
 _RELIED_NAME: Final = "relied-on"
 """The name of a file that stores one log index. Entries up to it may exist only in SQLite's write-ahead file."""
 
