@@ -117,7 +117,7 @@ def test_prediction_market_books_are_archived_30_days_after_the_winner_is_declar
     assert len(archived(exchange)) == 3
 
 
-def test_a_snapshot_restore_does_not_change_when_old_books_are_archived():
+def test_a_restored_exchange_archives_old_books_at_the_same_time():
     exchange = venue(6, lines=PAST + ended_products(ARCHIVED_PER_ENTRY), now=9 * MONTH)
     assert (archived(exchange), exchange.next_archiving) == ([], None)
     other = restored(exchange)
