@@ -241,7 +241,7 @@ async def test_orders_and_cancels_wait_without_a_task(alice, keyed_service):
 
 
 async def test_orders_keep_their_place_among_other_requests(alice, keyed_service):
-    """All messages come in one turn of the loop, so none has begun when the next is read."""
+    """All messages come in one iteration of the loop, so none has begun when the next is read."""
     await alice.say("order.place", **alice.signed(**ORDER, quantity="1", newClientOrderId="first"))
     await alice.say("session.logon", **alice.signed())
     await alice.say("order.place", **ORDER, quantity="1", newClientOrderId="second")
@@ -252,7 +252,7 @@ async def test_orders_keep_their_place_among_other_requests(alice, keyed_service
     assert [order.client_order_id for order in keyed_service.state.exchange.orders("alice")] == ["third"]
 
 
-async def test_each_order_has_its_own_key_which_may_be_revoked_in_the_turn_in_which_it_comes(
+async def test_each_order_has_its_own_key_which_may_be_revoked_in_the_iteration_in_which_it_arrives(
     alice, keyed_service, monkeypatch
 ):
     def revoke_first(_service: MemoryNode) -> bool:
@@ -299,8 +299,10 @@ def test_a_parameter_that_is_no_text_stays_as_it_was_written(written):
 
 
 @pytest.mark.parametrize("is_joining", [False, True])
-@pytest.mark.parametrize("turns", range(4))
-async def test_a_cancel_never_overtakes_its_order_whichever_of_them_has_a_task(alice, keyed_service, is_joining, turns):
+@pytest.mark.parametrize("iterations", range(4))
+async def test_a_cancel_never_overtakes_its_order_whichever_of_them_has_a_task(
+    alice, keyed_service, is_joining, iterations
+):
     if is_joining:
         keyed_service.joined.clear()
     for number in range(12):
@@ -311,7 +313,7 @@ async def test_a_cancel_never_overtakes_its_order_whichever_of_them_has_a_task(a
             if number >> place & 1:
                 await alice.say("ping")
             await alice.say(method, **parameters)
-            for _ in range(turns):
+            for _ in range(iterations):
                 await asyncio.sleep(0)
     keyed_service.joined.set()
     assert {(await alice.hear())["status"] for _ in range(12 * 3)} == {200}
