@@ -1,4 +1,4 @@
-"""A call that opens or closes a WebSocket may be canceled at any turn of the loop. It leaves nothing behind."""
+"""A call that opens or closes a WebSocket may be canceled in any iteration of the loop. It leaves nothing behind."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ from tests.support.certificates import make_certificates
 from tests.support.silent_links import silenced
 
 
-async def cancel_after(turns, work, *, times=1):
+async def cancel_after(iterations, work, *, times=1):
     """Returns whether the work was still running."""
     task = asyncio.create_task(work)
-    for _ in range(turns):
+    for _ in range(iterations):
         await asyncio.sleep(0)
     was_running = not task.done()
     for _ in range(times):
@@ -52,11 +52,11 @@ async def test_a_canceled_feed_leaves_no_socket_and_no_task(client, use, times):
     await use(client)
     await asyncio.sleep(0.01)
     before = held()
-    for turns in itertools.count():
-        if not await cancel_after(turns, use(client), times=times):
+    for iterations in itertools.count():
+        if not await cancel_after(iterations, use(client), times=times):
             break
         await asyncio.sleep(0.01)
-        assert (held(), client._http.streams) == (before, set()), turns
+        assert (held(), client._http.streams) == (before, set()), iterations
 
 
 @pytest.mark.wide
@@ -69,8 +69,8 @@ async def test_a_canceled_tls_handshake_leaves_no_closed_socket_in_the_loop(tmp_
     async with serve(lambda one: one.wait_closed(), "127.0.0.1", 0, ssl=context_of(tmp_path, "ours/n1")) as server:
         url, before = f"https://127.0.0.1:{server.sockets[0].getsockname()[1]}", held()[1]
         async with RaftbookClient(url, ca_file=str(tmp_path / "ours/ca.pem")) as client, asyncio.timeout(PATIENCE_S):
-            for turns in itertools.count():
-                if not await cancel_after(turns, connect()):
+            for iterations in itertools.count():
+                if not await cancel_after(iterations, connect()):
                     break
                 while held()[1] != before:  # noqa: ASYNC110 (the loop tells nobody)
                     await asyncio.sleep(0.001)
@@ -80,11 +80,11 @@ async def test_a_canceled_tls_handshake_leaves_no_closed_socket_in_the_loop(tmp_
 async def test_a_canceled_book_ends_its_subscription_on_a_shared_connection(client):
     async with client.local_book("ACME", level=3):
         [connection] = client._feed_pools.get()._connections
-        for turns in itertools.count():
-            if not await cancel_after(turns, use_book(client)):
+        for iterations in itertools.count():
+            if not await cancel_after(iterations, use_book(client)):
                 break
             await asyncio.sleep(0.01)
-            assert (list(connection._subscriptions), connection._leaving) == ([("l3", "ACME")], {}), turns
+            assert (list(connection._subscriptions), connection._leaving) == ([("l3", "ACME")], {}), iterations
 
 
 async def test_a_canceled_close_drops_the_connection_to_a_silent_node(client, nodes):
@@ -106,10 +106,10 @@ async def test_closing_a_websocket_does_not_hang_if_the_node_stops_reading(clien
 
 async def test_a_feed_still_raises_its_subscription_error_after_a_read_was_canceled(client):
     await client.cluster()
-    for turns in itertools.count():
+    for iterations in itertools.count():
         feed = client.feed("book", "NONE")
         reading = asyncio.create_task(anext(feed))
-        for _ in range(turns):
+        for _ in range(iterations):
             await asyncio.sleep(0)
         if not reading.cancel():
             assert isinstance(reading.exception(), ProblemError)
@@ -121,14 +121,14 @@ async def test_a_feed_still_raises_its_subscription_error_after_a_read_was_cance
 
 def test_a_canceled_close_still_ends_subscriptions_of_an_in_memory_exchange():
     async def cancel_each_close(client):
-        for turns in range(4):
+        for iterations in range(4):
             connection = await client._streams().open()
             await connection.send({"op": "subscribe", "channel": "orders", "account": "alice"})
             visit = connection._conversation._visit
             assert visit.subscriptions
-            await cancel_after(turns + 1, connection.close())
+            await cancel_after(iterations + 1, connection.close())
             await asyncio.sleep(0.01)
-            assert not visit.subscriptions, turns
+            assert not visit.subscriptions, iterations
 
     with raftbook.in_memory("spot") as exchange:
         exchange._runner.run(cancel_each_close(exchange._original))
