@@ -58,5 +58,5 @@ def test_members_stagger_their_snapshots():
             for node_id, node in cluster.nodes.items():
                 if node.status.base_index not in (0, *bases[node_id]):
                     bases[node_id].append(node.status.base_index)
-        turns = {node_id: [index // (entries // 3) for index in indexes] for node_id, indexes in bases.items()}
-        assert turns == {"n1": [3, 6], "n2": [2, 5], "n3": [1, 4]}
+        slots = {node_id: [index // (entries // 3) for index in indexes] for node_id, indexes in bases.items()}
+        assert slots == {"n1": [3, 6], "n2": [2, 5], "n3": [1, 4]}

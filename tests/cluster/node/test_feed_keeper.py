@@ -32,15 +32,15 @@ async def test_order_reports_are_delivered_before_market_data_listeners_are_noti
 
 
 async def test_the_feed_schedules_no_work_while_no_listener_is_interested():
-    turns, interests = [], [False, False]
-    keeper = FeedKeeper(StateMachine, events_kept=10, run=turns.append)
+    scheduled, interests = [], [False, False]
+    keeper = FeedKeeper(StateMachine, events_kept=10, run=scheduled.append)
     for number in range(2):
         keeper.listen(lambda: None, lambda number=number: interests[number])
     for index, expected in ((1, 0), (2, 1)):
         keeper.applied(index)
         for _ in range(3):
             await asyncio.sleep(0)
-        assert len(turns) == expected
+        assert len(scheduled) == expected
         interests[1] = True
 
 

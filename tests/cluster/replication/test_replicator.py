@@ -38,7 +38,7 @@ class Leader:
         self.journal.add(bytes(40), self.journal.last_index + 1, 1)
 
     def replicate(self, commit_index=0, after_s=HEARTBEAT_S):
-        """What this turn sends."""
+        """Returns the messages that one iteration sends."""
         self.sent.clear()
         self.now += after_s
         self.replicator.replicate("n2", commit_index, self.now)

@@ -78,7 +78,7 @@ async def test_closing_the_acceptor_first_accepts_the_queued_connections(
     acceptor.start(backlog=100)
     address = HOST, acceptor.port
     with socket.create_connection(address):
-        acceptor.close()  # The loop has had no turn.
+        acceptor.close()  # The loop has not run an iteration yet.
         assert len(taken) == 1
         with pytest.raises(ConnectionRefusedError):
             socket.create_connection(address)

@@ -43,11 +43,11 @@ class Flood(NamedTuple):
         os.waitpid(self.process_id, 0)
 
 
-def start_flood(port: int, *, count: int = 60, turn: int | None = None) -> Flood:
+def start_flood(port: int, *, count: int = 60, permits: int | None = None) -> Flood:
     """Connect to a port of this machine `count` times, or until it is refused. To be called before there are threads.
 
-    With `turn`, each connection waits for a byte of that descriptor: a listener with a short queue would drop what does
-    not fit in, to be repeated a second later.
+    With `permits`, each connection waits for a byte of that descriptor: a listener with a short queue would drop what
+    does not fit in, to be repeated a second later.
     """
     end_of_parent, lifeline = os.pipe()
     process_id = os.fork()
@@ -57,8 +57,8 @@ def start_flood(port: int, *, count: int = 60, turn: int | None = None) -> Flood
         connections = []
         with suppress(OSError):
             for _ in range(count):
-                if turn is not None:
-                    _wait_for_turn(turn, end_of_parent)
+                if permits is not None:
+                    _wait_for_permit(permits, end_of_parent)
                 connections.append(socket.create_connection(("127.0.0.1", port)))
         os.read(end_of_parent, 1)
         os._exit(0)
@@ -66,8 +66,8 @@ def start_flood(port: int, *, count: int = 60, turn: int | None = None) -> Flood
     return Flood(process_id, lifeline)
 
 
-def _wait_for_turn(turn: int, end_of_parent: int) -> None:
-    readable, _, _ = select.select([turn, end_of_parent], [], [])
+def _wait_for_permit(permits: int, end_of_parent: int) -> None:
+    readable, _, _ = select.select([permits, end_of_parent], [], [])
     if end_of_parent in readable:
         os._exit(0)
-    os.read(turn, 1)
+    os.read(permits, 1)

@@ -188,8 +188,8 @@ def no_descriptor_left() -> Outcome:
     """Once no connection could be accepted for want of a file descriptor, the node does not listen any more."""
     node = ListeningNode(PEER, bindRetryTime=0.05)
     port, transport = node.port(), node.transport
-    turn, next_turn = os.pipe()
-    flood = start_flood(port, turn=turn)
+    permits, give_permit = os.pipe()
+    flood = start_flood(port, permits=permits)
     leave_descriptors(20)
 
     def is_unbound() -> bool:
@@ -197,7 +197,7 @@ def no_descriptor_left() -> Outcome:
 
     accepted, goes_on = 0, True
     while goes_on and not is_unbound():
-        os.write(next_turn, b".")
+        os.write(give_permit, b".")
         goes_on = node.until(lambda before=accepted: is_unbound() or len(transport._unknownConnections) > before)
         accepted = len(transport._unknownConnections)
     flood.end()
