@@ -99,7 +99,7 @@ def test_engine_matches_oracle_on_commands_with_client_sequence_numbers(seed):
     assert skipped > 10
 
 
-def test_an_out_of_sequence_or_expired_command_is_not_recorded_as_a_duplicate(exchange):
+def test_an_out_of_sequence_command_is_skipped_as_too_early_and_an_expired_one_as_too_late(exchange):
     result = exchange.execute(1, raw_entry(1, 1, (copy(2, 1), copy(1, until=0))))
     assert result.runs[0].skips == {0: ("too_early", b""), 1: ("too_late", b"")}
 
