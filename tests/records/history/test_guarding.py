@@ -109,7 +109,7 @@ class Node:
 
     def __init__(self, folder, story, stack):
         self.path, self._story, self._stack = folder / HISTORY_NAME, story, stack
-        self.now, self.turn_s, self.heard, self._state, self._process = START_S, 0.0, {}, "", None
+        self.now, self.iteration_s, self.heard, self._state, self._process = START_S, 0.0, {}, "", None
         self.verdict, self.source = Confirmed, nothing
 
     def has(self, up_to, damage="", **past):
@@ -160,7 +160,7 @@ class Node:
             is_busy = self._process.run_slice()
             if not is_busy:
                 self._note_state()
-            self.now += self.turn_s if is_busy else REST_S
+            self.now += self.iteration_s if is_busy else REST_S
         pytest.fail("the history never rests")
 
     def _note_state(self):
@@ -358,7 +358,7 @@ def test_a_history_file_is_moved_aside_if_trade_ids_skip_ahead(node):
 def test_missing_history_is_fetched_from_a_peer_before_queries_are_answered(node, own, peer):
     node.has(own)
     node.peer_has(30, **peer)
-    node.turn_s = 0.3
+    node.iteration_s = 0.3
     node.start(
         *(told(index, index + 1) for index in range(24, 30)), ASK, until=lambda: "Answered" in node.heard, seconds=20
     )
@@ -640,12 +640,12 @@ def test_a_file_that_cannot_be_opened_is_rebuilt(node, was_open, has_head):
 def test_a_long_repair_reports_progress_and_keeps_accepting_entries(node, disk, monkeypatch, waiting):
     monkeypatch.setattr("raftbook.records.history.worker.process._MAX_QUEUED", 3)
     node.has(30, BAD_HEAD)
-    node.turn_s = 0.6
+    node.iteration_s = 0.6
     node.start(ASK, *(told(30 + one, 31 + one) for one in range(waiting)), seconds=9, until=node.is_copying)
     with node.with_free(disk):
         node.say()
     node.say(seconds=30, until=lambda: "Answered" in node.heard)
-    node.turn_s = 0
+    node.iteration_s = 0
     node.say()
 
 

@@ -336,7 +336,7 @@ def test_a_backup_fills_a_gap_and_the_newer_trades_stay(tmp_path, played):
 
 
 @pytest.mark.parametrize("is_proven", [True, False])
-def test_history_set_aside_during_replay_is_deleted_once_the_log_confirms_it(tmp_path, played, is_proven):
+def test_the_file_set_aside_during_replay_is_deleted_only_if_it_is_proven_to_match_the_log(tmp_path, played, is_proven):
     write_history(tmp_path, played, END)
     with Node(tmp_path, played, watermarks={"n1.1": 100}, is_final=False) as node:
         node.say(told_of(played, 0, 100), Ask(1, TRADES), seconds=3)

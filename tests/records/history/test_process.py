@@ -151,7 +151,7 @@ def test_entries_after_a_missing_range_are_spooled_to_disk_if_there_is_room(tmp_
 
 
 def test_an_abandoned_search_is_canceled(tmp_path, monkeypatch):
-    """The first search would never end. The second one waits for its turn, and must not begin."""
+    """The first search would never end. The second one waits in the queue, and must not begin."""
     begun = []
 
     def endless(reader, question):
