@@ -309,9 +309,9 @@ def test_at_any_speed_a_price_is_first_passed_as_in_the_recording(seed, step_s):
     prices = accumulate(Random(seed).choices(range(-9, 10), k=400), initial=5_000)
     path = [(time, price, time % 4 == 0) for time, price in enumerate(prices)]
     playback = Playback(iter(path))
-    turns = [playback.advance(step_s) for _ in path]
-    assert max(map(len, turns)) <= 32
-    assert first_passes(chain(*turns)) == first_passes(point[1:] for point in path)
+    batches = [playback.advance(step_s) for _ in path]
+    assert max(map(len, batches)) <= 32
+    assert first_passes(chain(*batches)) == first_passes(point[1:] for point in path)
 
 
 def test_a_fast_playback_keeps_a_gap_back_to_earlier_prices():
