@@ -218,10 +218,10 @@ def handshake(accepting: ssl.SSLContext, dialling: ssl.SSLContext, server_hostna
     client = dialling.wrap_bio(to_client, to_server, server_hostname=server_hostname)
     steps = [client.do_handshake, server.do_handshake, lambda: client.write(b"1"), lambda: server.write(b"2")]
     steps += [lambda: server.read(1), lambda: client.read(1)]
-    turns = 0
+    rounds = 0
     while steps:
-        turns += 1
-        assert turns < 50, "the handshake does not end"
+        rounds += 1
+        assert rounds < 50, "the handshake does not end"
         for step in tuple(steps):
             try:
                 step()
