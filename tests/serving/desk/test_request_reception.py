@@ -38,7 +38,9 @@ def order(name):
     return limit("alice", name, Side.BUY, 100, 1)
 
 
-async def test_the_requests_of_one_turn_are_entered_together_and_each_gets_its_report(service, submit, monkeypatch):
+async def test_the_requests_of_one_iteration_are_entered_together_and_each_gets_its_report(
+    service, submit, monkeypatch
+):
     sizes, enter = [], service.submissions.enter
     monkeypatch.setattr(
         service.submissions, "enter", lambda commands, *rest: sizes.append(len(commands)) or enter(commands, *rest)

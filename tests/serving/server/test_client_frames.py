@@ -102,7 +102,7 @@ class RecordedTransport:
 
 
 class Listener:
-    """A door that hears everything. It holds the connection for a turn after as many messages as `takes` says."""
+    """A door that hears everything. It holds the connection for one iteration after `takes` messages."""
 
     is_busy = False
 

@@ -464,7 +464,7 @@ async def test_a_message_in_very_many_pieces_is_none():
         assert await websocket_end(address, pieces) == 1009
 
 
-async def test_of_much_that_comes_at_once_a_turn_of_the_loop_takes_a_little(monkeypatch):
+async def test_a_burst_of_frames_is_read_one_slice_per_loop_iteration(monkeypatch):
     """All of it is answered all the same."""
     slices = []
     take_frames = NodeWebSocketProtocol._take_frames

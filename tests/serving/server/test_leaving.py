@@ -77,7 +77,7 @@ async def test_a_request_on_a_connection_that_was_never_accepted_is_answered():
     async with serving() as (server, listener):
         client = connected_to(listener.getsockname()[1])
         client.sendall(REQUEST)
-        # The loop has had no turn since the system took the connection.
+        # The loop has not run an iteration since the system took the connection.
         await server.shutdown()
         assert client.recv(65536).startswith(b"HTTP/1.1 200 OK\r\n")
         client.close()

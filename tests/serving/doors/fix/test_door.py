@@ -76,7 +76,7 @@ async def test_requests_and_their_answers():
         assert both == ["35=W|262=c|55=S1|268=0", "35=W|262=c|55=S2|268=0"]
 
 
-async def test_an_answer_does_not_overtake_an_update_that_waits_for_its_turn(monkeypatch):
+async def test_an_answer_does_not_overtake_a_queued_update(monkeypatch):
     async with Venue() as venue:
         client = await venue.log_on()
         await client.ask("35=e|324=s|55=ACME|263=1")

@@ -152,7 +152,7 @@ async def test_pages_have_each_position_and_account_once(http, service, monkeypa
     assert (accounts["mallory"]["status"], accounts["a"]["balances"][0]["credit_limit"]) == ("blocked", "900.00")
     assert [one["quantity"] for one in accounts["bob"]["positions"]] == ["-5", "-5"]
 
-    # A page also has the positions that are opened while it waits for its turn.
+    # A page also has the positions that are opened while it waits in the queue.
     positions = Positions(service.state, "RAIN")
     earlier = positions.all_names()
     for number, fields in enumerate(trade("RAIN", "0.5", "1")):

@@ -96,19 +96,19 @@ async def test_the_balances_of_all_are_those_of_one_log_index_though_the_node_go
     usd = Number(10, 0)
     for account in accounts:
         service.execute(Deposit(account, "USD", usd, "d"))
-    turns = 0
+    yields = 0
 
-    async def turn():
-        nonlocal turns
-        turns += 1
-        service.execute(Transfer(accounts[turns], "USD", usd, f"t{turns}", accounts[-turns]))
-        service.execute(Transfer(accounts[-turns - 9], "USD", usd, f"t{turns}", f"new{turns}"))
-        if turns == 3:
+    async def on_yield():
+        nonlocal yields
+        yields += 1
+        service.execute(Transfer(accounts[yields], "USD", usd, f"t{yields}", accounts[-yields]))
+        service.execute(Transfer(accounts[-yields - 9], "USD", usd, f"t{yields}", f"new{yields}"))
+        if yields == 3:
             service.restore_from_itself()
 
-    index, texts = await balances_of_all(lambda: service.feed, "USD", turn)
+    index, texts = await balances_of_all(lambda: service.feed, "USD", on_yield)
 
-    assert turns > 5
+    assert yields > 5
     exchange = service.state.exchange
     assert index == service.state.index
     assert list(map(msgspec.json.decode, texts)) == list(map(record_to_json, exchange.balances(None, "USD")))

@@ -1,4 +1,4 @@
-"""Snapshots that take long to write: others have their turn meanwhile, and nothing that happens then is missing."""
+"""Snapshots that take long to write: the writer yields to other tasks, and nothing that happens then is missing."""
 
 from __future__ import annotations
 

@@ -83,15 +83,15 @@ async def test_a_limited_number_of_pongs_may_wait_behind_a_snapshot(monkeypatch,
         assert protocol.is_open == stays
 
 
-async def test_only_a_few_connections_write_long_messages_in_one_turn():
+async def test_only_a_few_connections_write_long_messages_in_one_iteration():
     async with open_stream_market() as market, AsyncExitStack() as stack:
         clients = [await stack.enter_async_context(open_stream(market.url)) for _ in range(3 * WRITES_PER_ITERATION)]
         protocols = websockets_of_the_node()
         for protocol in protocols:
             protocol.write_pieces([b"\x81\x02{", b"}"])
-        for turns_left in (2, 1, 0):
+        for iterations_left in (2, 1, 0):
             await asyncio.sleep(0)
-            assert sum(bool(protocol._backlog) for protocol in protocols) == turns_left * WRITES_PER_ITERATION
+            assert sum(bool(protocol._backlog) for protocol in protocols) == iterations_left * WRITES_PER_ITERATION
         assert [await client.hear() for client in clients] == [{}] * len(clients)
 
 
