@@ -21,8 +21,8 @@ from collections import deque
 Address = tuple[str, int]
 
 _HOST = "127.0.0.1"
-_TURN_S = 1e-5
-"""Each turn of the loop takes this long, so a task that never waits still reaches its timeout."""
+_ITERATION_S = 1e-5
+"""Each iteration of the loop takes this long, so a task that never waits still reaches its timeout."""
 
 
 class _Selector(selectors.DefaultSelector):
@@ -32,7 +32,7 @@ class _Selector(selectors.DefaultSelector):
         events = super().select(0)
         if not events and timeout is None:
             raise RuntimeError("all tasks wait, and no timer is set; if a thread or a process works, use `real_loop`")
-        self.now += _TURN_S if events else max(timeout, _TURN_S)
+        self.now += _ITERATION_S if events else max(timeout, _ITERATION_S)
         return events
 
 
