@@ -337,7 +337,7 @@ def open_files(process_id: int) -> int:
 
 
 async def connect_silently(address: tuple[str, int], sources: Sequence[str], stack: contextlib.ExitStack) -> None:
-    """Fifty at a time, because each turn of the loop is long while clients trade."""
+    """Fifty at a time, because each iteration of the loop is long while clients trade."""
 
     async def connect(source: str) -> None:
         connection = stack.enter_context(socket.socket())

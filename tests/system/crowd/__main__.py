@@ -94,7 +94,7 @@ class Participant:
 async def fail_over(venue: Venue, admin: RaftbookClient, crowd: list[Participant]) -> None:
     victim = max(HOSTS, key=venue.connections_of)
     await admin.transfer_leader(victim)
-    steady = asyncio.gather(*(one.trade(turn * EVERY_S / len(crowd)) for turn, one in enumerate(crowd * 3)))
+    steady = asyncio.gather(*(one.trade(slot * EVERY_S / len(crowd)) for slot, one in enumerate(crowd * 3)))
     await asyncio.sleep(EVERY_S)
     connections = {node: venue.connections_of(node) for node in HOSTS}
     venue.processes[victim].kill()

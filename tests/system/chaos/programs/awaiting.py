@@ -1,4 +1,4 @@
-"""A program with `await`. Its steps are canceled at random turns of the loop, or the loop is blocked."""
+"""A program with `await`. Its steps are canceled in random iterations of the loop, or the loop is blocked."""
 
 from __future__ import annotations
 
@@ -28,9 +28,9 @@ from tests.system.chaos.programs.play import (
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
 
-TURN_S: Final = 0.001
-"""The program computes this long in each counted turn of the loop. So answers arrive within a few turns."""
-FIRST_GUESS_TURNS: Final = 60
+ITERATION_S: Final = 0.001
+"""The program computes this long in each counted loop iteration. So answers arrive within a few iterations."""
+FIRST_GUESS_ITERATIONS: Final = 60
 WORKERS: Final = 3
 
 
@@ -41,11 +41,11 @@ async def all_of(calls: Iterable[Awaitable[object]]) -> None:
             raise end
 
 
-async def turns_until_done(task: asyncio.Task[None], at_most: int, turn_s: float = TURN_S) -> int:
-    for turn in range(at_most):
+async def iterations_until_done(task: asyncio.Task[None], at_most: int, iteration_s: float = ITERATION_S) -> int:
+    for iteration in range(at_most):
         if task.done():
-            return turn
-        time.sleep(turn_s)  # noqa: ASYNC251 (the program computes)
+            return iteration
+        time.sleep(iteration_s)  # noqa: ASYNC251 (the program computes)
         await asyncio.sleep(0)
     return at_most
 
@@ -108,21 +108,21 @@ class AwaitingPlay(Play):
         if not step.cancels:
             task = asyncio.create_task(self._judged(step))
             if step.blocks_s and step.way != "pipeline":
-                await turns_until_done(task, self.draw.randrange(FIRST_GUESS_TURNS // 2))
+                await iterations_until_done(task, self.draw.randrange(FIRST_GUESS_ITERATIONS // 2))
                 time.sleep(step.blocks_s)  # noqa: ASYNC251 (the program computes)
             await task
-        length = FIRST_GUESS_TURNS
+        length = FIRST_GUESS_ITERATIONS
         for _ in range(step.cancels):
             task = asyncio.create_task(self._judged(step))
             # Half of the cancels come near the end, where the step closes what it has opened.
-            turn = self.draw.randint(self.draw.choice((0, length * 2 // 3)), length)
-            turns = await turns_until_done(task, turn)
+            iteration = self.draw.randint(self.draw.choice((0, length * 2 // 3)), length)
+            iterations = await iterations_until_done(task, iteration)
             if not task.cancel():
-                length = turns + 2
+                length = iterations + 2
                 continue
             self.cancels, length = self.cancels + 1, length + 1 + length // 16
             if self.draw.random() < 0.25:  # A second cancel hits the cleanup.
-                await turns_until_done(task, self.draw.randint(1, 4), 0.0)
+                await iterations_until_done(task, self.draw.randint(1, 4), 0.0)
                 task.cancel()
             if not (await asyncio.wait([task], timeout=SETTLING_S))[0]:
                 self.fault(f"{step.way} goes on after a cancel", repr(task))

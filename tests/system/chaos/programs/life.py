@@ -52,14 +52,14 @@ class SlowLink(TcpProxy):
 
     def __init__(self, target_port: int, bytes_per_s: int) -> None:
         super().__init__(0, target_port)
-        self._bytes_per_s, self._turn = bytes_per_s, asyncio.Lock()
+        self._bytes_per_s, self._bandwidth_lock = bytes_per_s, asyncio.Lock()
 
     async def _carry(self, reader, writer, gate, way_back) -> None:
         read = reader.read
 
         async def read_slowly(_size: int) -> bytes:
             data = await read(self._bytes_per_s // 20)
-            async with self._turn:
+            async with self._bandwidth_lock:
                 await asyncio.sleep(len(data) / self._bytes_per_s)
             return data
 
@@ -133,7 +133,7 @@ async def _fill_deep_book(operator: HttpDoor, node_id: str) -> None:
 
 async def _play(jobs: Sequence[Job], folder: Path, release: EarlierRelease, lane_count: int) -> None:
     lanes: list[list[Job]] = [[] for _ in range(lane_count)]
-    # The programs at the instance share its key, and so its rate limit. They take turns.
+    # The programs at the instance share its key, and so its rate limit. They run one after the other.
     lanes[0] += [job for job in jobs if job.program.is_limited and job.program.uses_instance]
     with ExitStack() as links:
         for job in jobs:

@@ -19,7 +19,7 @@ RATE_LIMIT: Final = 300
 class Step(msgspec.Struct, frozen=True, omit_defaults=True):
     """One use of the client, with `size` commands or reads. Those of `submit` and `read` are concurrent calls.
 
-    With `cancels`, the step runs that often, and is canceled each time at a random turn of the loop. A blocking program
+    With `cancels`, the step runs that often, and is canceled each time in a random loop iteration. A blocking program
     gets Ctrl-C instead. With `blocks_s`, the program computes that long in the middle of the step.
     """
 
