@@ -110,7 +110,7 @@ def test_a_full_leader_hands_over_to_one_that_has_space(seed):
 
 
 def test_a_leader_stays_while_nobody_with_space_can_take_over():
-    """It hands over to nobody that is full too, or the two would take turns for ever."""
+    """It hands over to nobody that is full too, or the two would alternate for ever."""
     with make_cluster() as cluster:
         leader = cluster.settle()
         full, gone = cluster.others(leader)
