@@ -25,7 +25,7 @@ def soaked(duration_s, outcome=lambda command: None):
     return soak(KINDS, duration_s, run, lambda: sum(10 if "slow" in command else 1 for command in ran)), ran
 
 
-def test_kinds_share_the_time_and_their_commands_take_turns():
+def test_kinds_share_the_time_and_their_commands_alternate():
     code, ran = soaked(60)
     assert (code, Counter(command.split()[0] for command in ran)) == (0, {"slow": 3, "one": 15, "two": 15})
 
