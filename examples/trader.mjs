@@ -133,8 +133,8 @@ async function useNode(url) {
 
 async function stayConnected() {
   if (globalThis.WebSocket === undefined) fail("use Node 22 or later, or run `node --experimental-websocket`");
-  for (let turn = 0; ; turn += 1) {
-    const url = urls[turn % urls.length];
+  for (let attempt = 0; ; attempt += 1) {
+    const url = urls[attempt % urls.length];
     await useNode(url).catch((error) => console.error(`leaving ${url}: ${error.cause?.message ?? error.message}`));
     await sleep(200);
   }

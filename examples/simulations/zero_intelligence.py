@@ -16,11 +16,11 @@ COSTS = {f"seller-{cost}": cost for cost in range(25, 145, 10)}
 BEST_GAIN = sum(max(0, value - cost) for value, cost in zip(VALUES.values(), COSTS.values(), strict=True))
 
 
-def efficiency(seed, turns=1_000):
+def efficiency(seed, rounds=1_000):
     """The gains from trade in one period, as a share of the most that is possible."""
     random, waiting, gain = Random(seed), [*VALUES, *COSTS], 0  # noqa: S311
     with raftbook.in_memory(Path(__file__).with_name("market.toml")) as exchange:
-        for _ in range(turns):
+        for _ in range(rounds):
             trader = random.choice(waiting)
             if trader in VALUES:
                 report = exchange.buy("GOOD", 1, price=random.randint(1, VALUES[trader]), account=trader)
