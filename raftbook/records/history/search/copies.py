@@ -25,7 +25,8 @@ from raftbook.vocabulary.event_bytes import split_events
 from raftbook.vocabulary.types import MAX_INTEGER
 
 PAGE_ITEMS: Final = 4096
-"""The number of items in a page for a peer: about 100 kB. A single log entry can have a million items."""
+"""The maximum number of items in a page for a peer (about 100 kB). A page may end inside a log entry, since one entry
+can have a million items."""
 CHECKSUM_ITEMS: Final = 4_000_000
 """After this many items, a checksum stops at the next entry boundary, so that the query ends within seconds."""
 _MAX_COUNTED_BLOCKS: Final = 16_384
