@@ -148,6 +148,7 @@ nav:
           - operating/history.md
           - operating/reverse-proxy.md
           - operating/setups.md
+          - operating/compose.md
           - operating/kubernetes.md
           - operating/distance.md
           - operating/sharding.md
