@@ -9,8 +9,10 @@ import pytest
 from msgspec.structs import replace
 
 from raftbook.cluster.config.cluster import SecurityConfig
-from raftbook.serving.process.node import BEHIND_PROXY_S, PROXY_PAUSE_S, SEND_AWAY_S, _send_clients_away
+from raftbook.cluster.node.submissions import MAX_SETTLE_S
+from raftbook.serving.process.node import BEHIND_PROXY_S, PROXY_PAUSE_S, SEND_AWAY_S, SNAPSHOT_S, _send_clients_away
 from raftbook.serving.server import server as http_server
+from raftbook.serving.server.http_protocol import QUIET_S
 from tests.serving.server.test_leaving import serving
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.server import url_of
@@ -89,7 +91,7 @@ async def test_the_connections_of_one_key_are_sent_away_together(monkeypatch):
 async def test_sending_away_ends_in_time(case, seconds):
     config = replace(THREE, security=SecurityConfig(trusted_proxies=("127.0.0.1",))) if case == "proxy" else THREE
     service = MemoryNode(None if case == "single node" else config)
-    async with crowd(service, 2 if case == "few clients" else 22) as (server, _, _):
+    async with crowd(service, 2 if case == "few clients" else 18) as (server, _, _):
         if case == "no majority":
             service.disconnect("n2", "n3")
         elif case == "majority is lost meanwhile":
@@ -97,3 +99,8 @@ async def test_sending_away_ends_in_time(case, seconds):
         began = now()
         await _send_clients_away(service, server, lambda: case == "second signal" and now() > began + 2.8)
         assert now() - began == pytest.approx(seconds, abs=0.1)
+
+
+def test_the_time_limits_of_a_stop_add_up_to_25_seconds_at_most():
+    draining_s = QUIET_S + 2 * http_server.DRAIN_S + MAX_SETTLE_S  # The snapshot's time runs meanwhile.
+    assert max(SEND_AWAY_S, PROXY_PAUSE_S + BEHIND_PROXY_S) + max(draining_s, SNAPSHOT_S) <= 25
