@@ -473,7 +473,9 @@ def test_a_refusal_lists_only_the_operations_of_traders():
 
 
 @pytest.mark.parametrize(
-    ("name", "cell"), [("valueDate", "45355"), ("sent_ts", "930"), ("x", "20240304"), ("x", "1709542800.19")]
+    ("name", "cell"),
+    [(name, "45355") for name in ("valueDate", "sent_ts", "TradeDateLocal", "order_time_et", "TradeDt", "Trade Day")]
+    + [("x", cell) for cell in ("20240304", "04032024", "1709542800.19")],
 )
 def test_advice_never_takes_a_time_for_an_amount(name, cell):
     for known in ("qty", "price"):
@@ -494,6 +496,9 @@ def test_ids_that_step_by_one_beside_a_steady_price_are_not_played(prices, step)
 def test_a_markdown_fence_is_skipped(prices, fenced):
     assert orders(fenced.format("side,qty,price\nsell,300,60")) == [SELL]
     assert [SELL] in pasted(orders, fenced.format("way,n,p\nsell,300,60"))
+    for layout in ("[#]", "[\n#\n]"):
+        listed = fenced.format(layout.replace("#", '{"side": "sell", "n": 300, "price": 60}'))
+        assert orders(listed, ["--column quantity=n"]) == [SELL]
     assert prices(fenced.format("date,price\n2024-01-01,5\n2024-01-02,6")) == [5, 6]
     assert people(fenced.format("name\nAnn")) == [("Ann", "")]
 

@@ -26,14 +26,16 @@ WAITING: Final = re.compile(r"|open|new|untriggered|working|active|live|pending|
 _YEAR_FIRST: Final = re.compile(r"([0-9]{4})[-/.]?([0-9]{2})[-/.]?([0-9]{2})(?![0-9])")
 _YEAR_LAST: Final = re.compile(r"([0-9]{1,2})[-/.]([0-9]{1,2})[-/.]([0-9]{4})(?![0-9])")
 _EPOCH_TIME: Final = re.compile(r"(1[0-9]{9})([0-9]{3}){0,3}(\.[0-9]+)?")
-_COMPACT_TIME: Final = re.compile(r"(19|20)[0-9]{2}(0[1-9]|1[0-2])(0[1-9]|[12][0-9]|3[01])([0-9]{4,9})?(\.[0-9]+)?")
-_TIME_NAME: Final = re.compile(r"(?i:^(date|time)|(date|time|stamp|epoch|(\b|_)ts|ed.?at)[ _(]*(utc|[mun]?s)?\)?$)")
+_YEAR, _MONTH, _DAY = "(19|20)[0-9]{2}", "(0[1-9]|1[0-2])", "(0[1-9]|[12][0-9]|3[01])"
+_COMPACT_TIME: Final = re.compile(rf"({_YEAR}{_MONTH}{_DAY}|{_DAY}{_DAY}{_YEAR})([0-9]{{4,9}})?(\.[0-9]+)?")
+_TIME_NAME: Final = re.compile(r"\b(date|time|datum\b|dt\b)|(date|time|stamp|epoch|\b(ts|day)|ed ?at) ?(utc|[mun]?s)?$")
+_BETWEEN_WORDS: Final = re.compile(r"[\W_]+|(?<=[a-z])(?=[A-Z])")
 
 
 def holds_times(name: str, cells: Sequence[str]) -> bool:
     """Whether a column is named like `valueDate`, or most of its cells are times such as 20240304 or 1709542800."""
     count = sum(bool(_EPOCH_TIME.fullmatch(cell) or _COMPACT_TIME.fullmatch(cell)) for cell in cells)
-    return bool(_TIME_NAME.search(name)) or 2 * count > len(cells)
+    return bool(_TIME_NAME.search(_BETWEEN_WORDS.sub(" ", name).lower().strip())) or 2 * count > len(cells)
 
 
 def nanoseconds(text: str) -> int:

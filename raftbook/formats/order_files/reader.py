@@ -40,6 +40,7 @@ _FEWEST_CELLS: Final = 3
 _FILLED_LINE: Final = re.compile(rb"(\S[^\n]*)(\n?)")
 _ARRAY: Final = re.compile(rb"\[\s*([{\]]|$)")
 _ARRAY_OF_ARRAYS: Final = re.compile(rb"\s*\[\s*\[")
+_FENCE: Final = re.compile(rb"\s*(```|~~~)")
 _fields_decoder: Final = msgspec.json.Decoder(dict[str, msgspec.Raw])
 
 
@@ -133,7 +134,7 @@ class OrderFileReader:
         found = list(islice(_FILLED_LINE.finditer(self._begun), MOST_ROWS_BEFORE_NAMES))
         # A line that is too long for a command need not be whole, so that memory stays bounded.
         lines = [line[1].rstrip() for line in found if line[2] or is_all or len(line[1]) > MAX_LINE_BYTES]
-        if lines and self._begins_document(lines[0]):
+        if any(map(self._begins_document, lines[1:2] if _FENCE.match(self._begun) else lines[:1])):
             self._whole = []
             return True
         for place, line in enumerate(lines):
@@ -173,6 +174,7 @@ class OrderFileReader:
         return first.endswith((b"{", b"[", b",", b":")) if self._is_live else not _is_whole_object(first)
 
     def _read_whole(self, text: bytes) -> list[Line]:
+        text = unfenced(decoded(text)).encode() if _FENCE.match(text) else text
         if _ARRAY_OF_ARRAYS.match(text):
             refuse_by_line(text[:MAX_LINE_BYTES])
         first = text.lstrip(_WHITE_SPACE).partition(b"\n")[0]
