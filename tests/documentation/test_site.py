@@ -218,6 +218,7 @@ def test_the_readme_shows_commands_that_run():
     [
         ("binance/index", "in-a-sandbox"),
         ("group", "the-ranking"),
+        ("operating/security", "a-lost-machine"),
         ("operating/security", "settings-that-all-nodes-share"),
         ("prediction-market", "several-answers"),
         ("three-machines", "names-and-nat"),
