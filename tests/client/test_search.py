@@ -140,6 +140,22 @@ async def test_a_reconnect_skips_discovery_and_learns_new_members_later(venue):
         assert "http://new:8101" in client.urls
 
 
+async def test_the_discovery_after_a_reconnect_contacts_no_other_node(venue):
+    _, (first, second, third) = venue
+    async with RaftbookClient(first.url, second.url, third.url) as client:
+        async with client.session() as session:
+            first.break_connections()
+            await session.submit(new("a1"))
+            for address in (first, second, third):
+                address.paths.clear()
+            await asyncio.sleep(31)
+        assert (first.paths, second.paths, third.paths) == ([], ["/v1/cluster"], [])
+        for _ in range(2):  # The first request starts the search for the leader.
+            await client.book("ACME")
+            await asyncio.sleep(1)
+        assert client.url == first.url
+
+
 async def read(client):
     await client.book("ACME")
 
