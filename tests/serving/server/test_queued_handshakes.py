@@ -15,7 +15,7 @@ from tests.tiers import needs_linux
 
 
 class EndlessQueue(listening.Handshakes):
-    async def wait_for_slot(self):
+    async def wait_for_slot(self, *, is_check):
         await asyncio.Event().wait()
 
 
@@ -60,6 +60,37 @@ def test_a_client_that_has_left_the_queue_costs_no_handshake():
             )
         )
     assert (fault, ours.fileno()) == ("it left before its handshake", -1)
+
+
+@pytest.mark.parametrize("waited_s", [0, 3])
+def test_a_check_of_haproxy_goes_before_a_short_or_long_queue(waited_s):
+    (names,) = re.findall(r"check-alpn (\S+)", (PROJECT_FOLDER / "deploy" / "haproxy.cfg").read_text())
+    client, hello = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), ssl.MemoryBIO()
+    client.set_alpn_protocols(names.split(","))
+    with pytest.raises(ssl.SSLWantReadError):
+        client.wrap_bio(ssl.MemoryBIO(), hello, server_hostname="n1").do_handshake()
+    queue = listening.Handshakes()
+
+    async def wait_for_slot(*, is_check):
+        queue._is_due = True  # Nobody is admitted yet.
+        others = [asyncio.create_task(listening.Handshakes.wait_for_slot(queue)) for _ in range(20)]
+        await asyncio.sleep(waited_s)
+        check = asyncio.create_task(listening.Handshakes.wait_for_slot(queue, is_check=is_check))
+        others += [asyncio.create_task(listening.Handshakes.wait_for_slot(queue)) for _ in range(20)]
+        await asyncio.sleep(0)
+        queue._admit()
+        await check
+        assert sum(one.done() for one in others) < 3 * listening.HANDSHAKES_AT_ONCE
+        await asyncio.gather(*others)
+        raise ConnectionError("admitted")
+
+    queue.wait_for_slot = wait_for_slot
+    ours, theirs = socket.socketpair()
+    with ours, theirs, asyncio.Runner(loop_factory=VirtualLoop) as runner:
+        theirs.send(hello.read())
+        limits = {"handshake_timeout_s": 5, "shutdown_timeout_s": 1}
+        connecting = listening.connect_protocol(ours, asyncio.Protocol, tls=client, handshakes=queue, **limits)
+        assert runner.run(connecting) == "admitted"
 
 
 def test_a_node_waits_longer_than_haproxy():

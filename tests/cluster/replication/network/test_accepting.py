@@ -218,7 +218,9 @@ async def test_idle_unauthenticated_connections_do_not_lock_out_a_peer(tmp_path:
     assert not n2._knocking
 
 
-async def test_a_burst_of_handshakes_is_spread_over_several_event_loop_iterations():
+@pytest.mark.parametrize("is_long", [False, True], ids=["short wait: oldest first", "long wait: newest first"])
+async def test_a_burst_of_handshakes_is_spread_over_several_event_loop_iterations(monkeypatch, is_long):
+    monkeypatch.setattr(listening, "_FAIR_S", -1 if is_long else 1000)
     handshakes, begun = listening.Handshakes(), []
 
     async def begin(number: int) -> None:
@@ -231,4 +233,4 @@ async def test_a_burst_of_handshakes_is_spread_over_several_event_loop_iteration
     while (before := len(begun)) < 49:
         await asyncio.sleep(0)
         assert len(begun) - before <= listening.HANDSHAKES_AT_ONCE
-    assert begun == [0, *range(49, 1, -1)]
+    assert begun == [0, *sorted(range(2, 50), reverse=is_long)]
