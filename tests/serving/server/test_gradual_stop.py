@@ -8,17 +8,21 @@ from contextlib import AsyncExitStack, asynccontextmanager
 import pytest
 from msgspec.structs import replace
 
+from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster import SecurityConfig
 from raftbook.cluster.node.submissions import MAX_SETTLE_S
 from raftbook.serving.process.node import BEHIND_PROXY_S, PROXY_PAUSE_S, SEND_AWAY_S, SNAPSHOT_S, _send_clients_away
+from raftbook.serving.process.node_app import NodeApp
 from raftbook.serving.server import server as http_server
 from raftbook.serving.server.http_protocol import QUIET_S
 from tests.serving.server.test_leaving import serving
 from tests.support.memory_node import MemoryNode, make_config
-from tests.support.server import url_of
+from tests.support.server import serve, url_of
 from tests.support.stream_client import open_stream
+from tests.support.waiting import until
 
 THREE = make_config("127.0.0.1:8101", "127.0.0.1:8102", "127.0.0.1:8103")
+CHECK = "raftbook-draining: 404\r\n"
 
 
 @pytest.fixture(autouse=True)
@@ -43,7 +47,7 @@ async def test_each_client_is_told_once_at_its_own_time_and_is_still_served():
     service = MemoryNode(THREE)
 
     async def client(stream):
-        assert await stream.hear() == {"type": "server_shutdown"}
+        assert await stream.hear() == {"type": "server_shutdown", "spread": True}
         told_s, answer = round(now() - began), await stream.ask("cancel_all", account="amy", request_id=1)
         assert answer["report"]["status"] == "accepted"
         assert (await stream.closing())[:2] == ([], 1001)
@@ -76,11 +80,72 @@ async def test_the_connections_of_one_key_are_sent_away_together(monkeypatch):
     assert told == [0, 0, 0, 1, 1, 1, 2, 2, 2]
 
 
+async def get(address, path, headers) -> bytes:
+    """Returns the head of the answer on a new connection."""
+    reader, writer = await asyncio.open_connection(*address)
+    writer.write(f"GET {path} HTTP/1.1\r\nhost: localhost\r\n{headers}\r\n".encode())
+    head = await reader.readuntil(b"\r\n\r\n")
+    writer.close()
+    return head
+
+
+async def test_behind_a_proxy_that_can_drain_a_node_answers_its_checks_and_takes_the_whole_time():
+    service = MemoryNode(replace(THREE, security=SecurityConfig(trusted_proxies=("127.0.0.1",))))
+    async with crowd(service, 18) as (server, address, streams):
+        assert b"raftbook-draining" not in await get(address, "/readyz", CHECK)
+        began, stopping = now(), asyncio.create_task(_send_clients_away(service, server, lambda: False))
+        _, hearing = await asyncio.wait(
+            map(asyncio.create_task, (one.hear() for one in streams)), return_when="FIRST_COMPLETED"
+        )
+        assert now() - began == pytest.approx(PROXY_PAUSE_S, abs=0.1)
+        for path, headers, status in (
+            ("/readyz", CHECK, b"404"),
+            ("/healthz", CHECK, b"404"),
+            ("/readyz", "", b"503"),
+            ("/healthz", "", b"200"),
+        ):
+            head = await get(address, path, headers)
+            assert (head.split()[1], b"raftbook-draining: 1" in head) == (status, True)
+        await stopping
+        assert now() - began == pytest.approx(SEND_AWAY_S, abs=0.1)
+        await server.shutdown()
+        await asyncio.gather(*hearing)
+
+
+async def test_a_client_behind_a_proxy_cannot_claim_that_the_proxy_drains():
+    service = MemoryNode(THREE)
+    async with crowd(service, 3) as (server, address, _):
+        await get(address, "/readyz", CHECK + "x-forwarded-for: 192.0.2.1\r\n")
+        await _send_clients_away(service, server, lambda: False)
+        with pytest.raises(ConnectionRefusedError):
+            await asyncio.open_connection(*address)
+
+
+@pytest.mark.parametrize(("is_crowd", "nodes_used"), [(True, {1, 2}), (False, {1})])
+async def test_clients_with_the_same_urls_spread_over_the_other_nodes_only_in_a_crowd(
+    monkeypatch, is_crowd, nodes_used
+):
+    monkeypatch.setattr(http_server, "MOVES_AT_ONCE", 2 if is_crowd else 100)
+    service = MemoryNode(THREE)
+    async with serving(service) as (server, listener), AsyncExitStack() as opened:
+        others = [
+            await opened.enter_async_context(serve(NodeApp(service.cluster_nodes[name]))) for name in ("n2", "n3")
+        ]
+        urls, sessions = [url_of(listener), *others], []
+        for _ in range(30):
+            client = await opened.enter_async_context(RaftbookClient(*urls, prefer_leader=False))
+            sessions.append(await opened.enter_async_context(client.session()))
+        await _send_clients_away(service, server, lambda: False)
+        await server.shutdown()
+        await until(lambda: all(session.url in others for session in sessions))
+        assert {urls.index(session.url) for session in sessions} == nodes_used
+
+
 @pytest.mark.parametrize(
     ("case", "seconds"),
     [
         ("large crowd", SEND_AWAY_S),
-        ("proxy", PROXY_PAUSE_S + BEHIND_PROXY_S),
+        ("proxy", BEHIND_PROXY_S),
         ("few clients", 0),
         ("single node", 0),
         ("no majority", 0),
@@ -103,4 +168,4 @@ async def test_sending_away_ends_in_time(case, seconds):
 
 def test_the_time_limits_of_a_stop_add_up_to_25_seconds_at_most():
     draining_s = QUIET_S + 2 * http_server.DRAIN_S + MAX_SETTLE_S  # The snapshot's time runs meanwhile.
-    assert max(SEND_AWAY_S, PROXY_PAUSE_S + BEHIND_PROXY_S) + max(draining_s, SNAPSHOT_S) <= 25
+    assert max(SEND_AWAY_S, BEHIND_PROXY_S) + max(draining_s, SNAPSHOT_S) <= 25

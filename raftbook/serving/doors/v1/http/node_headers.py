@@ -9,11 +9,13 @@ from starlette.types import ASGIApp, Scope
 
 from raftbook.errors import NotReadyError, ProblemError
 from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER, LOG_TIME_HEADER, NODE_HEADER, STAMPS_HEADER
-from raftbook.serving.desk.keys import Keys
+from raftbook.serving.desk.desk import Desk
 from raftbook.serving.server.formats.headers import header_of
 from raftbook.serving.server.formats.problems import STALE_HEADER, problem_of
 from raftbook.serving.server.middleware import AnswerHeaders, Checked
 
+DRAINING: Final = b"raftbook-draining"
+"""In an answer: the node sends its clients away. In a proxy's check: the node shall then answer 404, and not 503."""
 _NODE: Final = NODE_HEADER.lower().encode()
 _CLUSTER: Final = CLUSTER_HEADER.lower().encode()
 _CLUSTER_ID: Final = CLUSTER_ID_HEADER.lower().encode()
@@ -61,8 +63,8 @@ class Node(Protocol):
     def takes_stamps(self) -> bool: ...
 
 
-def with_node_headers(service: Node, keys: Keys | None, cluster_name: str, app: ASGIApp) -> ASGIApp:
-    cluster = quote(cluster_name)
+def with_node_headers(service: Node, desk: Desk, cluster_name: str, app: ASGIApp) -> ASGIApp:
+    cluster, keys = quote(cluster_name), desk.keys
 
     def tell_of_node(scope: Scope) -> list[tuple[bytes, bytes]]:
         """The node and its start, which clients include in signatures, and the cluster. Its own clients learn more."""
@@ -78,6 +80,8 @@ def with_node_headers(service: Node, keys: Keys | None, cluster_name: str, app: 
             headers.append((_CLUSTER_ID, cluster_id.encode()))
         if service.takes_stamps:
             headers.append((_STAMPS, b"1"))
+        if desk.is_leaving:
+            headers.append((DRAINING, b"1"))
         return headers
 
     def check_cluster(scope: Scope) -> None:
