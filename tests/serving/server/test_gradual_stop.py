@@ -11,7 +11,14 @@ from msgspec.structs import replace
 from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster import SecurityConfig
 from raftbook.cluster.node.submissions import MAX_SETTLE_S
-from raftbook.serving.process.node import BEHIND_PROXY_S, PROXY_PAUSE_S, SEND_AWAY_S, SNAPSHOT_S, _send_clients_away
+from raftbook.serving.process.node import (
+    BEHIND_PROXY_S,
+    PROXY_PAUSE_S,
+    PROXY_SILENCE_S,
+    SEND_AWAY_S,
+    SNAPSHOT_S,
+    _send_clients_away,
+)
 from raftbook.serving.process.node_app import NodeApp
 from raftbook.serving.server import server as http_server
 from raftbook.serving.server.http_protocol import QUIET_S
@@ -112,10 +119,12 @@ async def test_behind_a_proxy_that_can_drain_a_node_answers_its_checks_and_takes
         await asyncio.gather(*hearing)
 
 
-async def test_a_client_behind_a_proxy_cannot_claim_that_the_proxy_drains():
+@pytest.mark.parametrize(("more", "age_s"), [("x-forwarded-for: 192.0.2.1\r\n", 0), ("", PROXY_SILENCE_S + 1)])
+async def test_a_node_stops_listening_if_the_check_came_from_a_client_or_long_ago(more, age_s):
     service = MemoryNode(THREE)
     async with crowd(service, 3) as (server, address, _):
-        await get(address, "/readyz", CHECK + "x-forwarded-for: 192.0.2.1\r\n")
+        await get(address, "/readyz", CHECK + more)
+        await asyncio.sleep(age_s)
         await _send_clients_away(service, server, lambda: False)
         with pytest.raises(ConnectionRefusedError):
             await asyncio.open_connection(*address)

@@ -218,9 +218,16 @@ async def test_idle_unauthenticated_connections_do_not_lock_out_a_peer(tmp_path:
     assert not n2._knocking
 
 
-@pytest.mark.parametrize("is_long", [False, True], ids=["short wait: oldest first", "long wait: newest first"])
-async def test_a_burst_of_handshakes_is_spread_over_several_event_loop_iterations(monkeypatch, is_long):
-    monkeypatch.setattr(listening, "_FAIR_S", -1 if is_long else 1000)
+@pytest.mark.parametrize(
+    ("fair_s", "fair_count", "newest_first"),
+    [(1000, 50, 0), (-1, 50, 48), (1000, 20, 28)],
+    ids=["short queue", "long wait", "many wait"],
+)
+async def test_a_burst_of_handshakes_is_spread_over_several_event_loop_iterations(
+    monkeypatch, fair_s, fair_count, newest_first
+):
+    monkeypatch.setattr(listening, "_FAIR_S", fair_s)
+    monkeypatch.setattr(listening, "_FAIR_COUNT", fair_count)
     handshakes, begun = listening.Handshakes(), []
 
     async def begin(number: int) -> None:
@@ -233,4 +240,4 @@ async def test_a_burst_of_handshakes_is_spread_over_several_event_loop_iteration
     while (before := len(begun)) < 49:
         await asyncio.sleep(0)
         assert len(begun) - before <= listening.HANDSHAKES_AT_ONCE
-    assert begun == [0, *sorted(range(2, 50), reverse=is_long)]
+    assert begun == [0, *range(49, 49 - newest_first, -1), *range(2, 50 - newest_first)]
