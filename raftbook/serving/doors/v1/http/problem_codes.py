@@ -95,6 +95,7 @@ NOT_HELD: Final[Codes] = {404: ("not_held",)}
 OTHER_HISTORY: Final[Codes] = {409: ("other_history",)}
 RANKING_OFF: Final[Codes] = {409: ("ranking_off",)}
 HMAC_SECRET: Final[Codes] = {409: ("no_hmac_secret",)}
+PROXY_CHECK: Final[Codes] = {404: ("draining",)}
 TRANSFERRING: Final[Codes] = {409: ("transfer_refused",), 503: ("draining", "outcome_unknown")}
 CERTIFYING: Final[Codes] = {400: ("certificate_invalid",), 404: ("unknown_node",), 409: ("no_ca_key",)}
 SESSION_CONTROL: Final[Codes] = {
