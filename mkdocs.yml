@@ -201,6 +201,7 @@ nav:
           - reference/monitoring.md
           - reference/security.md
           - reference/proxies.md
+          - reference/deployment-files.md
           - reference/backups.md
           - reference/history-file.md
           - reference/database.md

@@ -73,7 +73,7 @@ def test_the_workflow_runs_the_tests_of_the_bot_and_of_the_pages(tmp_path):
     # ccxt pins other versions than our locks do. Its blocking client is plain Python, and runs with ours too.
     (tmp_path / "ccxt").symlink_to(CLIENT["ccxt"].folder / "lib" / f"python{PYTHON}" / "site-packages" / "ccxt")
     output = run(test["run"], project, PYTHONPATH=str(tmp_path), PYTEST_ADDOPTS="-p no:schemathesis")
-    assert " 5 passed" in output
+    assert " 6 passed" in output
 
 
 @pytest.mark.long
