@@ -119,8 +119,9 @@ class End(msgspec.Struct, tag=True):
 
 
 def tell(message: msgspec.Struct) -> None:
-    sys.stdout.buffer.write(msgspec.json.encode(message) + b"\n")
-    sys.stdout.buffer.flush()
+    # With PYTHONUNBUFFERED, `sys.stdout.buffer` loses the rest of a line when a signal interrupts its write.
+    with open(sys.stdout.fileno(), "wb", closefd=False) as output:
+        output.write(msgspec.json.encode(message) + b"\n")
 
 
 class CommandLine:
