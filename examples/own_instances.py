@@ -13,10 +13,10 @@ with Instance(venue, account="alice") as alice, Instance(venue, account="bob") a
     with alice.local_book("ACME") as hers, bob.local_book("ACME") as his, bob.feed("trades", "ACME") as trades:
         next(trades)  # A feed begins with a snapshot.
         offer = bob.sell("ACME", 10, price=101)
-        alice.buy("ACME", 4, price=101)
+        bought_at = alice.buy("ACME", 4, price=101)["log_index"] or 0
         print("bob sees a trade: {quantity} at {price}".format(**next(trades)))
         for book in (hers, his):
-            book.wait_until(lambda book: book.log_index >= alice.log_index)
+            book.wait_until(lambda book: book.log_index >= bought_at)
         assert hers.depth() == his.depth()
         print("both books have the asks", hers.asks)
     bob.cancel(offer)
