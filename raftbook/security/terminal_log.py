@@ -29,7 +29,7 @@ ROUTINE: Final = ("websocket asked for", "connection open", "connection closed",
 """The events that are hidden at level info."""
 
 _SENTENCES: Final = {
-    "node started": ("{node} of {cluster} is running. Ctrl-C stops it.", "api_address origin tls"),
+    "node started": ("{node} of {cluster} is running. Ctrl-C stops it.", "api_address applied_index origin tls"),
     "instance ready": ("Your instance of {cluster} is ready. Ctrl-C stops it.", ""),
     "new leader": ("{leader} is the leader (term {term})", "before"),
     "peer_connected": ("peer_connected {peer}", "dialled fresh start"),
@@ -40,7 +40,7 @@ _SENTENCES: Final = {
 }
 """By event: its sentence, and the values that it leaves out. All other values follow the sentence."""
 _BLOCKS: Final = ("node started", "instance ready")
-_LABELS: Final = {"page": "page, API", "peer_address": "for peers", "fix_address": "FIX", "applied_index": "log index"}
+_LABELS: Final = {"page": "page, API", "peer_address": "for peers", "fix_address": "FIX"}
 _NOT_VALUES: Final = ("event", "level", "logger", "timestamp", "node", "exception")
 _CAUSES: Final = ("reason", "problem", "error", "detail", "why")
 _GENERATED_ID: Final = re.compile(r"[0-9a-f]{12}-[0-9]+")
