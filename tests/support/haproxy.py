@@ -40,13 +40,15 @@ async def behind_haproxy(
     ca_file: str | None = None,
     node_ids: Sequence[str] = ("n1", "n2", "n3"),
     changes: Sequence[tuple[str, str]] = (),
+    port: int = 0,
 ) -> AsyncIterator[int]:
     """The port of loopback on which it serves these nodes (HOST:PORT) over TLS, with the certificate `proxy`.
 
     `ca_file` is that of the nodes, if they use TLS. The log is haproxy.log in `folder`.
+    Start the nodes first. HAProxy uses a node until its first check fails, and then leaves it out for two seconds.
     """
     program = require_haproxy()
-    (port,) = free_ports(1, besides={int(node.rpartition(":")[2]) for node in nodes})
+    port = port or free_ports(1, besides={int(node.rpartition(":")[2]) for node in nodes})[0]
     public, settings, log = folder / "exchange.pem", folder / "haproxy.cfg", folder / "haproxy.log"
     public.write_text(certificates.certificate_file("proxy").read_text() + certificates.key_file("proxy").read_text())
     text = re.sub(r"(?m)^ *(log|user|group) .*\n", "", (PROJECT_FOLDER / "deploy" / "haproxy.cfg").read_text())

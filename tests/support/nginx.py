@@ -68,7 +68,13 @@ def documented_settings(nodes: Sequence[str], port: int, certificates: Certifica
 
 @contextlib.asynccontextmanager
 async def behind_nginx(
-    nodes: Sequence[str], folder: Path, certificates: CertificateFolder, *, tls: bool = False, location: str = ""
+    nodes: Sequence[str],
+    folder: Path,
+    certificates: CertificateFolder,
+    *,
+    tls: bool = False,
+    location: str = "",
+    port: int = 0,
 ) -> AsyncIterator[int]:
     """The port of loopback on which nginx serves these nodes (HOST:PORT) over TLS, with the certificate `proxy`.
 
@@ -77,7 +83,7 @@ async def behind_nginx(
     program = shutil.which("nginx", path=f"{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin")
     if program is None:
         pytest.skip("nginx is not installed: run .ci/install-test-tools (Debian: apt-get install nginx-light)")
-    (port,) = free_ports(1)
+    port = port or free_ports(1)[0]
     documented = documented_settings(nodes, port, certificates, tls=tls).replace(
         "location / {", f"location / {{{location}"
     )
