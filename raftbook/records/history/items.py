@@ -5,10 +5,10 @@ the number of their kind.
 
 | item | says |
 |---|---|
-| `trade` | |
+| `trade` | two orders traded |
 | `order_accepted` | an order list began; only its first order's event is kept |
-| `order_canceled` | an order ended without the status filled; one sized by amount may still have traded in full |
-| OrderFilled | an order ended with the trade before this item |
+| `order_canceled` | an order ended, but not as `filled`. An order sized by amount may still have traded in full |
+| OrderFilled | the preceding trade filled an order completely |
 | `transferred` | a deposit, withdrawal or transfer |
 | `position_settled` | an account was paid for its position in a contract |
 | `money_moved` | a correction or a dividend gave an account money, or took it |

@@ -331,9 +331,10 @@ class Items(Struct, frozen=True, array_like=True):
 
 
 class Checksum(Struct, frozen=True, array_like=True):
-    """The CRC-32 of the items up to log index `through`. It does not depend on how they are packed.
+    """The answer to FindChecksum: the CRC-32 of the items after the query's `after`, up to log index `through`.
 
-    It ends at the first gap. If the range begins in a gap, `through` is the query's `after`.
+    The value does not depend on how the items are packed. It covers only the items before the history's first gap.
+    If the requested range begins in a gap, it covers no items, and `through` equals `after`.
     """
 
     through: int
