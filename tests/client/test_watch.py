@@ -119,7 +119,7 @@ def test_a_command_stays_in_doubt_until_it_is_superseded_or_expires():
 
 
 @pytest.mark.parametrize("has_doubt", [False, True])
-def test_the_dead_mans_switch_cancels_orders_only_when_the_program_stops_reading_its_watch(exchange, has_doubt):
+def test_the_dead_mans_switch_cancels_orders_only_when_the_program_stops_iterating_over_watch(exchange, has_doubt):
     exchange.submit(BID)
     if has_doubt:
         exchange._original._http.outcomes.doubt(None, 2**62)
