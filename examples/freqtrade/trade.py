@@ -44,7 +44,7 @@ with tempfile.TemporaryDirectory() as folder, raftbook.connect(URL) as client:
         while not has_traded("sell"):
             pass
     finally:
-        bot.terminate()
+        bot.kill()  # This bot has nothing to save. After a SIGTERM during its start, freqtrade may never end.
         bot.wait()
     for fill in client.fills(account="freqtrade", limit="all"):
         print(fill["side"], fill["quantity"], "BTC at", fill["price"])
