@@ -333,7 +333,7 @@ class Items(Struct, frozen=True, array_like=True):
 class Checksum(Struct, frozen=True, array_like=True):
     """The answer to FindChecksum: the CRC-32 of the items after the query's `after`, up to log index `through`.
 
-    The value does not depend on how the items are packed. It covers only the items before the history's first gap.
+    The value does not depend on how the items are packed. It covers the items before the first gap in that range.
     If the requested range begins in a gap, it covers no items, and `through` equals `after`.
     """
 
