@@ -6,6 +6,7 @@ authentication.py       API keys: a bearer token, or a signature on each request
 reasons.py              explains why a connection failed
 failures.py             PURE: whether an error leaves a request in doubt
 outcomes.py             PURE: the reports and the unknown outcomes for which `watch` waits
+backoff.py              the pause of a loop that repeats a failed request
 health.py               tells a failed node from a venue that pauses
 dialled_http.py         connects httpx through our dialler
 proxy.py                connects through a company's proxy
