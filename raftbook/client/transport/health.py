@@ -50,7 +50,10 @@ class NodeWatch:
     With `interrupts`, the block then ends with LostAnswerError.
     """
 
-    def __init__(self, http: HttpExchange, nodes: Nodes, url: str, *, interrupts: bool = False) -> None:
+    def __init__(
+        self, http: HttpExchange, nodes: Nodes, url: str, *, interrupts: bool = False, waited_s: float = 0.0
+    ) -> None:
+        self._suspect_s = SUSPECT_S - waited_s
         self._http, self._nodes, self._url, self._interrupts = http, nodes, url, interrupts
         self._limit = asyncio.timeout(None)
         self._watching: asyncio.TimerHandle | asyncio.Task[None]
@@ -58,7 +61,7 @@ class NodeWatch:
     async def __aenter__(self) -> None:
         await self._limit.__aenter__()
         # Start watching only after SUSPECT_S. A timer is cheaper than a task.
-        self._watching = asyncio.get_running_loop().call_later(SUSPECT_S, self._start)
+        self._watching = asyncio.get_running_loop().call_later(self._suspect_s, self._start)
 
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, _: object) -> None:
         self._watching.cancel()

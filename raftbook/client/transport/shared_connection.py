@@ -180,11 +180,12 @@ class SharedConnection:
                 self.lacks_cluster_id = streams.http.cluster_id is None
                 self.has_socket = stream.home is not None
                 if self.has_socket:
-                    self._silence = stream.watch_silence(self._mark_late)
+                    self._silence = stream.watch_silence(self._mark_late, streams.nodes)
                 self._opening.set_result(None)
                 await self._read(stream)
         except Exception as error:  # noqa: BLE001 (each subscription raises it)
-            reason = error
+            is_hung = self.is_silent and isinstance(error, StreamEndedError)
+            reason = StreamEndedError(f"{self.url} does not answer") if is_hung else error
         self.has_ended = True
         for subscription in self._subscriptions.values():
             subscription.end(reason)
