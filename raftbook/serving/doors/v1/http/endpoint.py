@@ -167,9 +167,10 @@ async def check_no_body(request: Request) -> None:
 
 async def _response(request: Request, answer: HttpAnswer, media_type: str) -> Response:
     headers = {"Vary": "Accept", **answer.headers}
+    desk, caller = desk_of(request.scope), caller_of(request.scope)
     if answer.log_index is not None:
         headers[LOG_INDEX_HEADER] = str(answer.log_index)
-    desk, caller = desk_of(request.scope), caller_of(request.scope)
+        desk.note_answer(caller)
     if has_parts(answer.document):
         pieces = sliced_pieces(answer.document, media_type, desk.slices)
         return await streamed_response(pieces, media_type, headers, caller.check_current)
@@ -188,6 +189,7 @@ async def _copied(request: Request, copy: Copy, media_type: str) -> Response:
         return pieces()
 
     body = await desk_of(request.scope).slices.pieces(caller.name, copy.size, begin)
+    desk_of(request.scope).note_answer(caller)
     caller.check_current()  # The key may have been revoked meanwhile.
     return response_of(body, 200, media_type, headers)
 
