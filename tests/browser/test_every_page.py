@@ -115,6 +115,26 @@ async def test_the_main_action_is_in_sight(urls, page: Page, server: str, path: 
             assert (await page.locator(".top").bounding_box())["height"] < 100, "the header has over two rows"
 
 
+@pytest.mark.parametrize(
+    ("path", "missing"),
+    [("/", "**/assets/**"), ("/docs", "**/basics/dom.js"), ("/questions", "**/questions.css")],
+)
+async def test_a_page_with_a_missing_file_says_so_and_loads_again(urls, browser: Browser, path: str, missing: str):
+    async with await browser.new_page(is_mobile=True) as page:
+        await page.route(missing, lambda route: route.abort())
+        await page.goto(urls["node"] + path)
+        await expect(page.get_by_role("dialog")).to_contain_text("This page did not load")
+        for size in (PHONE, LAPTOPS[0]):
+            await page.set_viewport_size({"width": size[0], "height": size[1]})
+            await save(page, f"missing-file-{path[1:] or 'trading'}")
+            await in_sight(page, "#load-failure button")
+        await page.unroute(missing)
+        async with page.expect_navigation():
+            await page.get_by_role("button", name="Load again").click()
+        await page.locator(MAIN_ACTIONS[path]).first.wait_for()
+        await expect(page.locator("#load-failure")).to_have_count(0)
+
+
 async def test_the_longest_ticket_scrolls_behind_its_button(urls, page: Page):
     await page.goto(urls["node"])
     await page.locator("#share").wait_for()

@@ -6,6 +6,7 @@
 | `body_timeout_s`, from then until its body is complete | 408 if no response has begun; close |
 | `max_header_bytes`, for a header and for the trailers | 431; close |
 | `keep_alive_timeout_s`, between requests | close |
+| `max_connections_per_address`, when the address opens another | 503 on its longest idle connection; close that |
 | MAX_PIPELINED queued requests | answer the earlier ones; close |
 | `max_held_body_bytes`, for the bodies of unanswered requests | 429 if no response has begun; close |
 | `write_timeout_s`, while the client reads nothing | abort |
@@ -18,7 +19,7 @@ the connection still gets its responses. A GET or HEAD is canceled when its clie
 from __future__ import annotations
 
 import asyncio
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Callable
 from enum import Enum
 from http import HTTPStatus
@@ -255,6 +256,10 @@ class NodeHttpProtocol(ClientConnection):
             return
         if self._exchanges:
             self.state.run(self._exchanges[0].run(self.state.app))
+        else:
+            answered = self.state.answered.setdefault(self.bodies.source, OrderedDict())
+            answered[self] = self.active_at
+            answered.move_to_end(self)
         self.read_on()
 
     def upgrade(self, fields: list[tuple[bytes, bytes]], begin: Begin) -> None:
@@ -263,7 +268,7 @@ class NodeHttpProtocol(ClientConnection):
         if self.transport.is_closing():
             return
         self._exchanges.clear()
-        self.state.connections.discard(self)
+        self.unlist()
         websocket = NodeWebSocketProtocol(self.state, self.bodies, self.on_closed)
         self.transport.set_protocol(websocket)
         websocket.connection_made(self.transport)
@@ -273,7 +278,15 @@ class NodeHttpProtocol(ClientConnection):
         """The application has failed: end the connection, with `problem` as the answer if none has begun."""
         self._close_with(None if self._exchanges[0].has_begun else problem)
 
-    # Methods that the server calls at shutdown, and to enforce timeouts.
+    # Methods that the server calls at shutdown, and to enforce limits.
+
+    @property
+    def is_idle(self) -> bool:
+        is_busy = self._exchanges or self._expected is not Expected.REQUEST or self.buffered_bytes
+        return not (is_busy or self._is_over or self.transport.is_closing())
+
+    def give_way(self, problem: ProblemError) -> None:
+        self._close_with(problem, lingers=True)
 
     def leave(self) -> None:
         """The next answer is the last on this connection, and says so (`connection: close`)."""
@@ -418,12 +431,13 @@ class NodeHttpProtocol(ClientConnection):
             self.transport.close()
             return
         self.transport.write(answer)
-        if not self.transport.can_write_eof():
-            self.transport.close()  # TLS cannot half-close, but has its own closing handshake.
-            return
         # Half-close first. A full close would reset a client that still sends, and it would lose the response (RFC
         # 9112, section 9.6).
-        self.transport.write_eof()
+        if self.transport.can_write_eof():
+            self.transport.write_eof()
+        elif not lingers:
+            self.transport.close()  # TLS cannot half-close, but has its own closing handshake.
+            return
         self.loop.call_later(LINGER_S, self.transport.close)
 
 

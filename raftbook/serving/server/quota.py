@@ -83,19 +83,19 @@ class Share:
     """The part of a quota that one connection holds."""
 
     _quota: Quota
-    _source: str
+    source: str
     held: int = 0
 
     def take(self, amount: int) -> str | None:
         """Reserves `amount`. Returns an error message if it does not fit, else None."""
-        fault = self._quota.take(self._source, amount)
+        fault = self._quota.take(self.source, amount)
         if fault is None:
             self.held += amount
         return fault
 
     def release(self, amount: int) -> None:
         self.held -= amount
-        self._quota.release(self._source, amount)
+        self._quota.release(self.source, amount)
 
     def release_all(self) -> None:
         """Releases all that the connection holds. It is safe to call twice."""

@@ -5,6 +5,7 @@ The node reads the files once, when it starts, and serves them by their exact na
 
 from __future__ import annotations
 
+import base64
 import gzip
 import hashlib
 from collections.abc import Callable, Mapping, Sequence
@@ -28,8 +29,9 @@ _MEDIA_TYPES: Final[Mapping[str, str]] = {
     ".woff2": "font/woff2",
     ".txt": "text/plain; charset=utf-8",
 }
+_ROOT: Final = Path(__file__).parent / "web"
 _REFERENCE_POLICY: Final = (
-    "default-src 'none'; script-src 'self'; img-src 'self' data:; connect-src 'self'; "
+    "default-src 'none'; {scripts}; img-src 'self' data:; connect-src 'self'; "
     "style-src 'self'; font-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 )
 
@@ -79,7 +81,9 @@ def page_routes(api_addresses: Callable[[], Sequence[str]]) -> list[Route]:
         _page_route("/admin", assets["admin.html"], policy),
         _page_route("/questions", assets["questions/questions.html"], policy),
         _page_route("/ranking", assets["group/ranking.html"], policy),
-        _page_route("/docs", assets["reference/reference.html"], lambda _: _REFERENCE_POLICY),
+        _page_route(
+            "/docs", assets["reference/reference.html"], lambda _: _REFERENCE_POLICY.format(scripts=_scripts())
+        ),
     ]
 
 
@@ -93,10 +97,25 @@ def _page_route(path: str, asset: Asset, policy: Callable[[Request], str]) -> Ro
 @cache
 def load_assets() -> Mapping[str, Asset]:
     """Every file in web/, by its path there. Declarations of types are left out."""
-    root = Path(__file__).parent / "web"
-    files = {file.relative_to(root).as_posix(): file for file in root.rglob("*") if file.is_file()}
+    files = {file.relative_to(_ROOT).as_posix(): file for file in _ROOT.rglob("*") if file.is_file()}
     served = {name: file for name, file in files.items() if not file.name.startswith(".") and file.suffix != ".ts"}
-    return {name: Asset(name, file.read_bytes()) for name, file in served.items()}
+    return {name: Asset(name, _body_of(file)) for name, file in served.items()}
+
+
+def _body_of(file: Path) -> bytes:
+    body = file.read_bytes()
+    return body.replace(b"</title>", b"</title><script>%b</script>" % _inline(), 1) if file.suffix == ".html" else body
+
+
+@cache
+def _inline() -> bytes:
+    """Returns the only script inside the pages, which reports missing files. Line ends are as a browser hashes them."""
+    return (_ROOT / "frame/load_failure.js").read_text(encoding="utf-8").encode()
+
+
+def _scripts() -> str:
+    """Returns the policy for scripts. It allows this node's files, and the inline script by its hash."""
+    return f"script-src 'self' 'sha256-{base64.b64encode(hashlib.sha256(_inline()).digest()).decode()}'"
 
 
 def content_security_policy(api_addresses: Sequence[str], *, secure: bool) -> str:
@@ -108,7 +127,7 @@ def content_security_policy(api_addresses: Sequence[str], *, secure: bool) -> st
     return "; ".join(
         (
             "default-src 'none'",
-            "script-src 'self'",
+            _scripts(),
             "style-src 'self'",
             "img-src 'self'",
             "font-src 'self'",

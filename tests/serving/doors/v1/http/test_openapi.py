@@ -23,6 +23,7 @@ from raftbook.serving.doors.v1.http.problem_codes import REFUSALS
 from raftbook.serving.process.node_app import NodeApp
 from raftbook.vocabulary.types import EventKind, Reason
 from tests.fuzzing.__main__ import PROJECT_FOLDER
+from tests.serving.doors.v1.test_page import own_scripts
 from tests.support.memory_node import MemoryNode
 from tests.support.openapi_check import OpenApiCheck
 from tests.support.sample_orders import bracket
@@ -245,7 +246,7 @@ async def test_the_reference_page_is_whole_and_takes_nothing_from_elsewhere(http
     assert page.headers["content-type"] == "text/html; charset=utf-8"
     policy = page.headers["content-security-policy"]
     assert "default-src 'none'" in policy
-    assert "script-src 'self';" in policy
+    assert f"script-src {own_scripts(page)};" in policy
     named = re.findall(r'(?:src|href)="([^"]+)"', page.text)
     assert {name.startswith("/") for name in named} == {True}
     for name in named:
