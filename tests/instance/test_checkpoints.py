@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
+from unittest.mock import Mock
 
 import pytest
 
@@ -183,3 +184,12 @@ async def test_a_node_stops_collecting_checkpoints_when_its_last_instance_discon
         await instance.stop()
         await asyncio.sleep(1)
     assert collecting() == 0
+
+
+@pytest.mark.parametrize("path", ["/v1/checkpoint", "/v1/voters"])
+async def test_a_node_signs_the_same_text_once_for_a_crowd(venue, monkeypatch, path):
+    url, node = next(iter(venue.nodes.items()))
+    client = (await venue.client(url)).at(url)
+    monkeypatch.setattr(node.signer, "_key", key := Mock(wraps=node.signer._key))
+    notes = {(await client.get(path)).document for _ in range(3)}
+    assert (len(notes), key.sign.call_count) == (1, 1)

@@ -113,10 +113,17 @@ class Router:
             route.path_regex = re.compile(route.path_regex.pattern, re.DOTALL)
             for method in route.methods or ():
                 self._by_method.setdefault(method, []).append(route)
+        self._by_path = {
+            (method, route.path): [one for one in others if one.path_regex.match(route.path)]
+            for method, others in self._by_method.items()
+            for route in others
+        }
+        """The routes that match a declared path, so that a request for it need not try all others."""
 
     def find(self, scope: Scope) -> Route | None:
         """Returns the route of a request, and notes it in the scope with the parameters in the path."""
-        return scope["route"] if _find_route(scope, self._by_method.get(scope["method"], ())) else None
+        routes = self._by_path.get((scope["method"], scope["path"])) or self._by_method.get(scope["method"], [])
+        return scope["route"] if _find_route(scope, routes) else None
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         request = Request(scope, receive)

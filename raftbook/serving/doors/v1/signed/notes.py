@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+from functools import lru_cache
 from typing import Any, Final
 
 from starlette.requests import Request
 from starlette.responses import Response
 
 from raftbook.errors import NotEnabledError, NotReadyError
-from raftbook.notary.handovers import with_chain
-from raftbook.notary.notes import Note
+from raftbook.notary.handovers import Handover, with_chain
+from raftbook.notary.notes import Note, Signer
 from raftbook.notary.voters import Voters
 from raftbook.queries.venue import feature_level_of, voters_of
 from raftbook.serving.desk.node_desk import NodeDesk
@@ -43,6 +44,21 @@ def signed_endpoint(
     )
 
 
+# A crowd asks for the same few texts, most of all in an outage. Each of these three remembers its last results.
+
+_signed: Final = lru_cache(maxsize=8)(Signer.sign)
+
+
+@lru_cache(maxsize=8)
+def _voters(cluster_id: str, version: int, keys: tuple[tuple[str, str | None], ...]) -> Voters:
+    return Voters.of_keys(cluster_id, version, dict(keys))
+
+
+@lru_cache(maxsize=8)
+def _signed_list(signer: Signer, voters: Voters, handovers: tuple[Handover, ...]) -> Note:
+    return with_chain(signer.sign(voters.format()), handovers)
+
+
 class SigningHandlers(Handlers):
     """The base of handlers that sign as this node. A handler has a `signed_endpoint`, and calls `settle` and `sign`."""
 
@@ -58,7 +74,7 @@ class SigningHandlers(Handlers):
 
     def sign(self, text: str, log_index: int | None = None) -> Response:
         """Returns the answer with this node's signature of `text`, which is of `log_index` or of the present."""
-        return self._answer(self._service.signer.sign(text), log_index)
+        return self._answer(_signed(self._service.signer, text), log_index)
 
     def _answer(self, note: Note, log_index: int | None = None) -> Response:
         headers = {LOG_INDEX_HEADER: str(self._reads.state.index if log_index is None else log_index)}
@@ -75,7 +91,7 @@ class SigningHandlers(Handlers):
         version, keys = voters_of(state)
         if level < SIGNING_LEVEL or cluster_id is None or not keys:
             raise NotReadyError("this node does not know the voters of its cluster yet; try again, or use another node")
-        return Voters.of_keys(cluster_id, version, keys)
+        return _voters(cluster_id, version, tuple(keys.items()))
 
 
 class VoterHandlers(SigningHandlers):
@@ -96,7 +112,7 @@ class VoterHandlers(SigningHandlers):
                 f"the voters {', '.join(voters.keyless)} have not entered their signing keys, so no majority can sign; "
                 "start them, or remove them with `raftbook cluster remove-node`"
             )
-        return self._answer(with_chain(self._service.signer.sign(voters.format()), self._service.handovers))
+        return self._answer(_signed_list(self._service.signer, voters, tuple(self._service.handovers)))
 
     def _expects_more(self, voters: Voters) -> bool:
         """Whether a connected voter has no key in the list, this node has an old one, or a handover is under way."""
