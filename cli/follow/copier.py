@@ -15,6 +15,7 @@ from cli.follow.lag import Lag
 from cli.follow.tables import EXACT, GAPS, VERSION, Holding, Position, holdings_in, rows_of
 from raftbook.client import RaftbookClient
 from raftbook.client.transport.answers import Answer
+from raftbook.client.transport.backoff import backoff_s, failures_after
 from raftbook.client.transport.nodes import is_wrong_cluster, may_serve_later
 from raftbook.errors import (
     DatabaseAwayError,
@@ -28,6 +29,7 @@ from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER, LOG_TIM
 
 POLL_S: Final = 0.2
 RETRY_S: Final = 1.0
+"""The pause after a failure. It backs off to twice this time at most, since nothing tells when the trouble is over."""
 PATIENCE_S: Final = 60.0
 """The copier gives up if the database refuses it for so long. With `--once`, this holds for all failures."""
 _WAIT_S: Final = 5.0
@@ -55,6 +57,7 @@ class Copier:
         self._balances: dict[Holding, Decimal | None] = {}
         self._failing_since: float | None = None
         self._refused_since: float | None = None
+        self._failures = 0
 
     async def run(self) -> Position:
         """Raises a RaftbookError for a failure that waiting does not mend, and for any at the start."""
@@ -75,7 +78,11 @@ class Copier:
                     raise
                 if told != (told := str(error)):
                     tell(f"{told}; trying again", "warning")
-            await asyncio.sleep(RETRY_S)
+                await self._back_off(error)
+
+    async def _back_off(self, error: RaftbookError | None) -> None:
+        self._failures = self._failures + 1 if error is None else failures_after(error, self._failures)
+        await asyncio.sleep(backoff_s(self._failures, RETRY_S, 2 * RETRY_S) if self._failures else RETRY_S)
 
     def _has_lasted(self, error: RaftbookError) -> bool:
         """Notes a failure, and returns whether to give up. An outage before a refusal does not count as refusal."""
@@ -102,7 +109,7 @@ class Copier:
                 rows = {GAPS: [[position.log_index, after.log_index - 1]]}
                 after = after._replace(has_gaps=True, balance_count=0)
             if after != position and not self._database.write(position, after, rows, stretch):
-                await asyncio.sleep(RETRY_S)  # Another copier has written first. It may go on for a while.
+                await self._back_off(None)  # Another copier has written first. It may go on for a while.
                 self._balances.clear()
                 position = self._database.position() or await self._begin()
                 continue
@@ -112,7 +119,7 @@ class Copier:
                 tell(f"warning: the copy lacks the log indexes {lacking}", "warning")
             if self._failing_since is not None:
                 tell("the cluster and the database answer again")
-            position, self._failing_since = after, None
+            position, self._failing_since, self._failures = after, None, 0
             is_at_end = position.log_index > answer.log_index
             if is_at_end and answer.stale_since is None:
                 self._lag.copied(position.log_index - 1, answer.log_index, 0.0)
@@ -173,7 +180,7 @@ class Copier:
                     tell(f"{told}; trying again", "warning")
                 if self._has_lasted(error):
                     raise DatabaseAwayError(f"{told}; end those transactions, and start again") from error
-            await asyncio.sleep(RETRY_S)
+                await self._back_off(error)
 
     def _restored(self) -> WrongHistoryError:
         return WrongHistoryError(

@@ -40,6 +40,11 @@ class Lease:
     def is_held(self) -> bool:
         return self._client.log_time_now < self.until
 
+    @property
+    def is_guarding(self) -> bool:
+        """Whether a sign of life can still keep the quotes."""
+        return self._client.log_time_now < self.renewed_at + GUARD_S * _SECOND
+
     async def acquire(self) -> None:
         """Claims the account once it is free. Of several claims, the last one wins."""
         while True:

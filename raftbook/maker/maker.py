@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from decimal import ROUND_UP, Decimal
 from typing import TYPE_CHECKING, Final, TypeVar
 
+from raftbook.client.transport.backoff import backoff_s, failures_after
 from raftbook.errors import InvalidCommandError, OrdersRefusedError, ProblemError, RaftbookError
 from raftbook.maker import rule
 from raftbook.maker.lease import GUARD_S, LEASE_S, Lease
@@ -114,14 +115,14 @@ class Maker:
 
     async def run(self) -> None:
         """Quotes until all named markets have ended, or until it is canceled. Then it takes the quotes away."""
-        filled, is_away = asyncio.Event(), False
+        filled, is_away, failures = asyncio.Event(), False, 0
         watching = asyncio.create_task(self._watch(filled))
         try:
             while self._markets or not self._names:
                 filled.clear()
                 try:
                     await self.step()
-                    is_away = False
+                    is_away, failures = False, 0
                 except RaftbookError as error:
                     if isinstance(error, ProblemError) and (
                         (error.status in _LASTING_STATUSES and error.code != OrdersRefusedError.code)
@@ -131,10 +132,11 @@ class Maker:
                     if not is_away:
                         self._tell(f"the maker waits for the cluster: {error}")
                         filled.set()
-                    is_away = True
+                    # A step renews the guard, which never waits for a back-off.
+                    is_away, failures = True, 0 if self._lease.is_guarding else failures_after(error, failures)
                 await asyncio.sleep(_REST_S)
                 with suppress(TimeoutError):
-                    async with asyncio.timeout(_LOOK_S):
+                    async with asyncio.timeout(backoff_s(failures, _LOOK_S, 2 * _LOOK_S) if failures else _LOOK_S):
                         await filled.wait()
         finally:
             watching.cancel()
@@ -155,12 +157,16 @@ class Maker:
                 await self._quote(market)
 
     async def _watch(self, filled: asyncio.Event) -> None:
+        failures = 0
         while True:
-            with suppress(RaftbookError):  # The steps go on without this feed, and report what fails.
+            try:
                 async with self._client.own_positions(self._account, interval_ms=50) as feed:
                     async for _ in feed:
                         filled.set()
-            await asyncio.sleep(_LOOK_S)
+                        failures = 0
+            except RaftbookError as error:  # The steps go on without this feed, and report what fails.
+                failures = failures_after(error, failures)
+            await asyncio.sleep(backoff_s(failures, _LOOK_S) if failures else _LOOK_S)
 
     async def _look(self) -> None:
         client = self._client

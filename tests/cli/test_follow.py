@@ -25,6 +25,7 @@ from cli.follow.lag import Lag
 from cli.main import app
 from raftbook.basics.listening import free_ports
 from raftbook.client import connect
+from raftbook.client.transport.nodes import unreachable
 from raftbook.engine import CorrectSettlement, Number, PayDividend
 from raftbook.errors import DatabaseAwayError, DatabaseError, DatabaseRefusalError
 from raftbook.security.signing import format_key
@@ -304,6 +305,30 @@ def test_an_error_of_sqlite_ends_it_with_its_cause(file, sql, words):
         run(file, sql)
         client.submit_many([*trade("ACME", "5", "1"), *trade("ACME", "6", "1")])
         assert_refused(url, file, words)
+
+
+@pytest.mark.parametrize("is_refused", [False, True])
+def test_it_backs_off_unless_its_connections_are_refused(file, monkeypatch, is_refused):
+    error = unreachable({"http://n1": "refused" if is_refused else "timed out"})
+    failures, pauses, ask = [*[error] * 40, None, error], [], copier.Copier._next
+
+    async def failing(*arguments):
+        if failures and (failure := failures.pop(0)):
+            raise failure
+        return await ask(*arguments)
+
+    async def sleep(pause_s):
+        pauses.append(pause_s)
+
+    monkeypatch.setattr(history, "STRETCH_ITEMS", 4)
+    monkeypatch.setattr(copier, "RETRY_S", 1)
+    monkeypatch.setattr(copier, "asyncio", SimpleNamespace(sleep=sleep))
+    monkeypatch.setattr(copier.Copier, "_next", failing)
+    with served_node(*PAST) as url:
+        assert follow(url, file).exit_code == 0
+    first, *later, after_success = pauses[:41]
+    assert max(first, after_success) <= 1 <= min(later) <= max(later) <= 2
+    assert len(set(later)) == (1 if is_refused else 39)
 
 
 def test_it_outlasts_an_outage_but_gives_up_after_a_minute_of_refusals(file, monkeypatch):

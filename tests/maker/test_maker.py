@@ -3,14 +3,16 @@
 import asyncio
 from contextlib import asynccontextmanager, suppress
 from decimal import Decimal
+from itertools import pairwise
 from random import Random
 
 import pytest
 
 from raftbook.client import RaftbookClient
 from raftbook.client.transport import authentication
+from raftbook.client.transport.nodes import unreachable
 from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError
-from raftbook.maker.lease import LEASE_S
+from raftbook.maker.lease import GUARD_S, LEASE_S
 from raftbook.maker.maker import Maker
 from raftbook.security.signing import format_key
 from raftbook.vocabulary.commands import RaiseLevel
@@ -144,6 +146,39 @@ async def test_it_waits_while_the_node_refuses_new_orders_and_then_quotes():
         await asyncio.sleep(LEASE_S)
         assert venue.said("its disk is nearly full")
         venue.node.fill_disk(free_bytes=1 << 30)
+        await asyncio.sleep(3 * LEASE_S)
+        assert await venue.orders()
+        running.cancel()
+        await asyncio.wait([running])
+
+
+@pytest.mark.parametrize("is_refused", [False, True])
+async def test_it_backs_off_in_an_outage_but_not_while_a_renewal_can_keep_its_quotes(monkeypatch, is_refused):
+    error = unreachable({"http://n1": "refused"}) if is_refused else ProblemError(503, "no_quorum", "no majority")
+    clock, steps, feeds = asyncio.get_running_loop().time, [], []
+
+    def failing(times):
+        def fail(*_, **__):
+            times.append(clock() - began)
+            raise error
+
+        return fail
+
+    async with open_venue() as venue:
+        maker, began = await venue.started("RAIN"), clock()
+        with monkeypatch.context() as patch:
+            patch.setattr(Network, "log_time_now", property(lambda _: venue.admin.log_time_now))
+            patch.setattr(maker, "step", failing(steps))
+            patch.setattr(venue.network, "own_positions", failing(feeds))
+            running = asyncio.create_task(maker.run())
+            for _ in range(90):
+                await asyncio.sleep(1)
+                await venue.admin.log_time()
+        pauses = [(at, round(later - at, 3)) for at, later in pairwise(steps)]
+        assert max(pause for at, pause in pauses if is_refused or at < GUARD_S - 2) == 1.2
+        assert max(pause for _, pause in pauses) <= 2.2
+        assert len(feeds) >= 90 if is_refused else len(feeds) <= 26
+        assert is_refused or sum(at > 40 for at in steps) <= 36  # Without a back-off, they are 42.
         await asyncio.sleep(3 * LEASE_S)
         assert await venue.orders()
         running.cancel()

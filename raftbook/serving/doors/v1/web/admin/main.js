@@ -119,5 +119,5 @@ const openKeyDialog = startKeyDialog(credentials, KEY, () => {
 });
 startTheme(() => {});
 addEventListener("hashchange", showView);
-setInterval(() => document.hidden || isLoading || refresh(), INTERVAL_MS);
+api.every(INTERVAL_MS, () => isLoading || refresh());
 showView();

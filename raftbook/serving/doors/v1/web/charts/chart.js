@@ -112,7 +112,7 @@ export class PriceChart {
       if (asked !== this.#asked) return;
       empty.hidden = false;
       setText(empty, "The chart could not be loaded. Trying again …");
-      setTimeout(() => asked === this.#asked && this.show(instrument), RETRY_MS);
+      this.#api.pause(RETRY_MS).then(() => (asked === this.#asked ? this.show(instrument) : undefined));
     }
   }
 

@@ -38,7 +38,7 @@ export class Lookup {
       } catch (error) {
         if (error instanceof Refused && [400, 403, 404].includes(error.status)) throw error;
       }
-      await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
+      await this.#api.pause(PAUSE_MS);
     }
   }
 

@@ -66,7 +66,7 @@ export class ClusterView {
       const isTold = began - this.#toldAt < INTERVAL_MS;
       if (!isTold) await this.#poll();
       const pauseMs = (isTold ? this.#toldAt : began) + INTERVAL_MS - performance.now();
-      await new Promise((resolve) => setTimeout(resolve, Math.max(100, pauseMs)));
+      await this.#api.pause(Math.max(100, pauseMs));
     }
   }
 

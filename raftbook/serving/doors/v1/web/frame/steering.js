@@ -71,7 +71,7 @@ export class Steering {
     byId("reset-sandbox").addEventListener("click", () => this.#reset(byId("reset-sandbox")));
     for (;;) {
       if (!document.hidden) await this.#load();
-      await new Promise((resolve) => setTimeout(resolve, INTERVAL_MS));
+      await this.#api.pause(INTERVAL_MS);
     }
   }
 

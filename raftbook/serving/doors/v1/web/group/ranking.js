@@ -134,5 +134,5 @@ function row({ rank, account, value, profit, unpriced }, text, lastRank) {
 
 for (;;) {
   if (!document.hidden) await load();
-  await new Promise((resolve) => setTimeout(resolve, INTERVAL_MS));
+  await api.pause(INTERVAL_MS);
 }

@@ -20,7 +20,7 @@ export class AnswerList {
   constructor(api, onChoose) {
     this.#api = api;
     this.#onChoose = onChoose;
-    setInterval(() => document.hidden || this.#load(), INTERVAL_MS);
+    api.every(INTERVAL_MS, () => this.#load());
   }
 
   /** @param {Instrument} chosen @param {Positions} positions */

@@ -24,8 +24,6 @@ export class MarketList {
   #rows = new Map();
   /** The tickers of markets that have ended. Each is asked for once. @type {Map<string, V1.Ticker>} */
   #final = new Map();
-  /** @type {number | undefined} */
-  #timer;
   #button = byId("instrument");
   #panel = byId("markets");
   #list = byId("market-rows");
@@ -39,7 +37,8 @@ export class MarketList {
     this.#api = api;
     this.#instruments = instruments;
     this.#onChoose = onChoose;
-    this.#panel.addEventListener("toggle", ({ newState }) => (newState === "open" ? this.#opened() : clearInterval(this.#timer)));
+    this.#panel.addEventListener("toggle", ({ newState }) => newState === "open" && this.#opened());
+    api.every(INTERVAL_MS, () => this.#panel.matches(":popover-open") && this.#load());
     this.#panel.addEventListener("keydown", (event) => this.#walk(event));
     this.#search.addEventListener("input", () => this.#filter());
   }
@@ -70,7 +69,6 @@ export class MarketList {
     if (this.#search.hidden) this.#rows.get(this.#chosen?.symbol ?? "")?.focus();
     else this.#search.focus();
     this.#load();
-    this.#timer = setInterval(() => this.#load(), INTERVAL_MS);
   }
 
   async #load() {

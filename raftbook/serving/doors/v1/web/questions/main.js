@@ -83,10 +83,9 @@ async function load() {
   }
   loadedAt = Date.now();
   render();
-  setTimeout(() => {
-    isLoading = false;
-    if (isOutdated) load();
-  }, 250);
+  await api.pause(250);
+  isLoading = false;
+  if (isOutdated) load();
 }
 
 function draw() {

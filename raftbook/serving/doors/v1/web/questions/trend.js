@@ -43,10 +43,9 @@ export class Trend {
       this.#clear("The chart could not be loaded.");
       this.#drawn = "";
     });
-    setTimeout(() => {
-      this.#isLoading = false;
-      this.show(this.#topic);
-    }, INTERVAL_MS);
+    await this.#api.pause(INTERVAL_MS);
+    this.#isLoading = false;
+    this.show(this.#topic);
   }
 
   /** @param {string} note */

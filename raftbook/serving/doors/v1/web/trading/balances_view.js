@@ -120,7 +120,7 @@ export class BalancesView {
       this.#worth = answer?.document ?? this.#worth;
       this.#readAt = answer?.logIndex ?? null;
       this.#draw();
-      await new Promise((resolve) => setTimeout(resolve, SHORTEST_INTERVAL_MS));
+      await this.#api.pause(SHORTEST_INTERVAL_MS);
     }
     this.#isLoading = false;
   }
