@@ -51,6 +51,8 @@ class WebSocket(ClientConnection):
         """The number of times that bytes have arrived."""
         self.pieces = 0
         """The number of those times that continued a frame or a message. Pings and short answers do not count."""
+        self.has_other_pings = False
+        """True if the owner sends pings of its own, several in each `ping_timeout`. The keepalive then sends none."""
         self._partial = bytearray()
         self._needed = 0
         """The size of the incomplete frame in `_partial`, or 0 if it is not known yet."""
@@ -66,7 +68,7 @@ class WebSocket(ClientConnection):
         assert self.ping_timeout is not None
         while True:
             await asyncio.sleep(self.ping_interval)
-            if self.state.name == "OPEN":
+            if self.state.name == "OPEN" and not self.has_other_pings:
                 self.protocol.send_ping(b"")
                 self.send_data()
             arrivals = self.arrivals
