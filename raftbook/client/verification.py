@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, Self, TypeVa
 import msgspec
 
 from raftbook.client.histories import NodeHistory, Reader, ask_checksums, ask_histories, shared_parts, unfinished
+from raftbook.client.transport.backoff import backoff_s
 from raftbook.errors import ProblemError, RaftbookError, UnreachableError
 
 if TYPE_CHECKING:
@@ -22,7 +23,8 @@ if TYPE_CHECKING:
 
 HISTORY_WAIT_S: Final = 10.0
 """The time that `verify` waits for histories that are catching up."""
-_LOOK_AGAIN_S: Final = 0.2
+_LOOK_AGAIN_S: Final = (0.2, 1.0)
+"""The first and the longest pause meanwhile."""
 
 
 class NodeDigests(NamedTuple):
@@ -142,10 +144,10 @@ async def _compare_histories(
     nodes: Mapping[str, Client], index: int
 ) -> tuple[tuple[NodeHistory, ...], tuple[str, ...]]:
     """Returns what each history covers, and the ids of the nodes whose history differs."""
-    give_up_at = asyncio.get_running_loop().time() + HISTORY_WAIT_S
+    give_up_at, failures = asyncio.get_running_loop().time() + HISTORY_WAIT_S, 0
     histories = await ask_histories(nodes, at_least=index, wait_s=HISTORY_WAIT_S / 2)
     while unfinished(histories) and asyncio.get_running_loop().time() < give_up_at:
-        await asyncio.sleep(_LOOK_AGAIN_S)
+        await asyncio.sleep(backoff_s(failures := failures + 1, *_LOOK_AGAIN_S))
         histories = await ask_histories(nodes, at_least=index, wait_s=HISTORY_WAIT_S / 2)
     odd: set[str] = set()
     for part, node_ids in shared_parts(histories, index):

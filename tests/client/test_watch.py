@@ -8,6 +8,7 @@ import subprocess
 import sys
 from contextlib import aclosing
 from itertools import islice
+from unittest.mock import patch
 
 import pytest
 
@@ -118,15 +119,59 @@ def test_a_command_stays_in_doubt_until_it_is_superseded_or_expires():
     assert (outcomes.doubts, outcomes.settled_index) == ({}, 13)
 
 
-@pytest.mark.parametrize("has_doubt", [False, True])
-def test_the_dead_mans_switch_cancels_orders_only_when_the_program_stops_iterating_over_watch(exchange, has_doubt):
+def test_the_dead_mans_switch_cancels_orders_when_the_program_stops_iterating_over_watch(exchange):
     exchange.submit(BID)
-    if has_doubt:
-        exchange._original._http.outcomes.doubt(None, 2**62)
     views = exchange.watch(cancel_after_s=4)
-    assert {(len(view.orders), view.is_stale) for view in islice(views, 12)} == {(1, has_doubt)}
+    assert {(len(view.orders), view.is_stale) for view in islice(views, 12)} == {(1, False)}
     exchange.advance(4.1)
     assert exchange.orders() == []
+
+
+def test_the_guard_is_not_renewed_once_an_unknown_outcome_has_lasted_as_long_as_the_guard(exchange, caplog):
+    exchange.submit(BID)
+    exchange._original._http.outcomes.doubt(None, 2**62)
+    views = exchange.watch(cancel_after_s=8)
+    assert {(len(view.orders), view.is_stale) for view in islice(views, 12)} == {(1, True)}
+    assert [len(view.orders) for view in islice(views, 6)][-1] == 0
+    assert caplog.text.count("does not renew cancel_after") == 1
+
+
+def test_unknown_outcomes_that_follow_each_other_do_not_stop_the_renewals(exchange):
+    exchange.submit(BID)
+    views, http = exchange.watch(cancel_after_s=8), exchange._original._http
+    for sender in range(6):
+        http.outcomes.doubt(Stamp(sender, 1, 0, 0), http.clock.now_ns() + 6 * 10**9)
+        assert {(len(view.orders), view.is_stale) for view in islice(views, 4)} == {(1, True)}
+
+
+async def test_a_renewal_fences_a_lost_order_while_an_older_unknown_outcome_has_stopped_the_renewals(me, nodes):
+    async with aclosing(me.watch(cancel_after_s=4)) as views:
+        me._http.outcomes.doubt(None, 2**62)
+        await anext(views)
+        nodes.service.pass_time(10 * 10**9)
+        nodes.service.stall()
+        with pytest.raises(OutcomeUnknownError):
+            await me.submit(BID | {"valid_for_s": 3_600}, wait_s=0.2)
+        nodes.service.resume()
+        assert len(me._http.outcomes.doubts) == 2
+        await anext(views)
+        assert [*me._http.outcomes.doubts] == [None]
+
+
+@pytest.mark.parametrize(("is_stale", "most"), [(False, 36), (True, 0)], ids=["busy node", "no majority"])
+async def test_a_watch_backs_off_while_it_cannot_settle_an_unknown_outcome(me, nodes, is_stale, most):
+    async with aclosing(me.watch(wait_s=0.1)) as views:
+        await current(views)
+        nodes.views[0].stale_since = nodes.views[1].stale_since = 1 if is_stale else None
+        await asyncio.sleep(3)
+        with patch.object(me, "_read", side_effect=UnreachableError("no answer")) as read:
+            me._http.outcomes.doubt(None, 0)
+            await asyncio.sleep(20)
+        assert read.call_count <= most
+        nodes.views[0].stale_since = nodes.views[1].stale_since = None
+        began = now()
+        await current(views)
+        assert now() - began < 1.5
 
 
 async def test_an_account_view_is_stale_while_the_dead_mans_switch_is_unconfirmed(me, nodes):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import doctest
 import runpy
 from decimal import Decimal
-from itertools import islice
+from itertools import groupby, islice
 
 import pytest
 
@@ -44,6 +44,20 @@ def test_the_maker_keeps_its_quotes_until_the_mid_price_moves_or_it_stops(exchan
     assert run(exchange, 1) == [(6, "buy", "100.22"), (7, "sell", "100.28")]
     exchange.advance(21)
     assert exchange.orders() == []
+
+
+def test_the_maker_loses_its_quotes_in_a_long_unknown_outcome_and_quotes_again_afterwards(exchange):
+    http, counts = exchange._original._http, []
+
+    def count_quotes():
+        counts.append(len(exchange.orders()))
+        if len(counts) == 5:
+            http.outcomes.doubt(None, http.clock.now_ns() + 60 * 10**9)
+
+    run(exchange, 100, count_quotes)
+    assert [count for count, _ in groupby(counts)] == [0, 2, 0, 2]
+    exchange.advance(21)
+    assert exchange.orders() == [], "the guard is set again"
 
 
 @pytest.mark.parametrize("held", [None, Decimal(30), Decimal(45)])

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import aclosing
+from itertools import pairwise
 
 import pytest
 
@@ -40,6 +41,15 @@ def test_a_maker_keeps_its_quotes_when_its_node_is_down_beyond_the_cancel_after_
 def test_a_maker_keeps_its_quotes_through_ten_seconds_without_a_majority(seed):
     life = LifeWithQuoter(seed, [Fault("no majority", "quoter", "submit_many", duration_s=10)])
     assert kinds_of_violations(life) <= {"saw an error"}  # The calls of the other programs need a majority.
+
+
+@pytest.mark.long
+@in_both_places
+def test_a_maker_quotes_again_after_a_minute_without_a_majority(seed):
+    life = LifeWithQuoter(seed, [Fault("no majority", "quoter", "submit_many", duration_s=60)])
+    assert kinds_of_violations(life) <= {"saw an error", "guard fired"}
+    calls = [call for call in life.programs["quoter"].calls if call.end == "done" and call.names]
+    assert max(later.began_at - call.began_at for call, later in pairwise(calls)) == pytest.approx(63, abs=4)
 
 
 @pytest.mark.long
