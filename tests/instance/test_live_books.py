@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import aclosing
 
 import pytest
 
+from raftbook.client.transport.feed_streams import FeedStreams
 from raftbook.serving.desk.feeds.delivery import Delivery
 from tests.support.silent_links import silenced
 from tests.support.slow_link import slow_link
@@ -98,3 +100,46 @@ async def test_books_are_stale_after_system_sleep_until_they_are_verified_again(
     assert instance.auditor.stale_since is not None
     await asyncio.sleep(4)
     assert instance.auditor.stale_since is None
+
+
+async def current(views):
+    async with asyncio.timeout(20):
+        while (view := await anext(views)).is_stale:
+            pass
+    return view
+
+
+@pytest.mark.wide
+async def test_views_are_stale_while_the_forwarded_feed_is_silent_and_the_tape_is_not(venue):
+    for_orders, _, for_feeds = venue.listeners
+    instance = await venue.instance(feed_urls=for_feeds)
+    async with aclosing(instance.client.watch(account="alice", wait_s=0.1)) as views:
+        await current(views)
+        with silenced(instance.auditor._client, for_orders):
+            venue.enter("alice buy 1 ACME @ 99 id=unseen")
+            await asyncio.sleep(4.1)
+            assert (await anext(views)).is_stale
+            assert instance.auditor.stale_since is None
+        assert len((await current(views)).orders) == 1
+
+
+@pytest.mark.wide
+async def test_views_stay_stale_after_a_reconnect_until_the_forwarded_feed_has_caught_up(venue, instance, monkeypatch):
+    open_stream = FeedStreams.open
+
+    async def slow_at_the_venue(streams, *arguments, **options):
+        await asyncio.sleep(0 if streams.nodes.is_instance else 2.5)
+        return await open_stream(streams, *arguments, **options)
+
+    async with (
+        slow_link(instance.url, 100_000) as link,
+        await venue.client(link.url) as client,
+        aclosing(client.watch(account="alice", wait_s=0.1)) as views,
+    ):
+        await current(views)
+        link.listener.cut(refuse=True)
+        await asyncio.sleep(4)
+        venue.enter("alice buy 1 ACME @ 99 id=unseen")
+        monkeypatch.setattr(FeedStreams, "open", slow_at_the_venue)
+        link.listener.heal()
+        assert len((await current(views)).orders) == 1

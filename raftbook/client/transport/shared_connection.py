@@ -128,7 +128,8 @@ class SharedConnection:
 
     def ping_at(self, loop_s: float) -> None:
         assert self._silence is not None, "the connection has a socket"
-        self.home.loop.call_at(loop_s, self._silence.ping)
+        # Add a margin, since a timer may fire early. The feed would then wait a second for the next ping.
+        self.home.loop.call_at(loop_s + 0.001, self._silence.ping)
 
     def has_room(self, place: Place) -> bool:
         is_usable = not (self.has_ended or self.is_silent)
