@@ -50,6 +50,8 @@ NODE_HEADER: Final = "Raftbook-Node"
 """Every answer has this header: `id.suffix` of the node, which the signature of the next request names."""
 STAMPS_HEADER: Final = "Raftbook-Stamps"
 """Every answer of a server that takes stamped commands has this header, with the value 1."""
+CROWDED_HEADER: Final = "Raftbook-Crowded"
+"""A node with many WebSockets adds this header to its answers, with the value 1."""
 LOG_TIME_HEADER: Final = "Raftbook-Log-Time"
 """Every answer has this header too: the log time in nanoseconds, for clients whose own clock may be wrong."""
 

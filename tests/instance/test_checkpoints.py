@@ -87,7 +87,7 @@ async def test_an_instance_fails_over_from_a_node_that_sends_no_valid_new_checkp
     instance = await venue.instance()
     liar, confirmations = instance.source, set()
     forge_checkpoints(monkeypatch, venue.nodes[liar], FORGERIES[forgery])
-    for _ in range(100):
+    for _ in range(160):
         await asyncio.sleep(0.1)
         confirmations.add(instance.auditor._confirmed)
     assert len(confirmations) >= 10
@@ -110,7 +110,7 @@ async def test_an_instance_polls_all_voters_when_pushed_checkpoints_fall_behind(
     monkeypatch.setattr(CheckpointWatch, "_tell", later_each_time)
     await asyncio.sleep(3)
     asked = record_requests(venue)
-    await asyncio.sleep(4)
+    await asyncio.sleep(4 + 6)
     assert sum("/v1/checkpoint?" in targets for targets in asked.values()) == 3
 
 
@@ -141,6 +141,7 @@ async def test_a_node_cannot_hide_withheld_market_data_by_replaying_a_checkpoint
     await asyncio.sleep(1.5)
     forge_tapes(venue.nodes[liar], lambda _: b"")
     await venue.trade(2)
+    await asyncio.sleep(6)
     assert instance.source != liar
 
 

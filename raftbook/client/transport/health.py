@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+from itertools import count
 from typing import Final
 
+from raftbook.client.transport.backoff import backoff_s
 from raftbook.client.transport.failures import LostAnswerError
 from raftbook.client.transport.http import HttpExchange
 from raftbook.client.transport.nodes import Nodes
@@ -16,6 +18,12 @@ SUSPECT_S: Final = 1.0
 READY_TIMEOUT_S: Final = 1.0
 """A suspected node has failed if its answer takes this much longer than that of a ready node."""
 ASK_AGAIN_S: Final = 0.25
+LONGEST_PAUSE_S: Final = 1.25
+
+
+def probe_pause_s(failures: int, longest_s: float = LONGEST_PAUSE_S) -> float:
+    """Returns the pause before a node is asked again whether it is ready. It grows only after an election's time."""
+    return max(ASK_AGAIN_S, backoff_s(failures, ASK_AGAIN_S / 2, longest_s))
 
 
 async def is_ready(http: HttpExchange, url: str, timeout_s: float | None = None) -> bool:
@@ -27,14 +35,17 @@ async def is_ready(http: HttpExchange, url: str, timeout_s: float | None = None)
         return False
 
 
-async def another_ready_node(http: HttpExchange, nodes: Nodes, *urls: str) -> tuple[str, float]:
+async def another_ready_node(
+    http: HttpExchange, nodes: Nodes, *urls: str, longest_pause_s: float = LONGEST_PAUSE_S
+) -> tuple[str, float]:
     """Waits until a node other than `urls` is ready. Returns its URL, and the seconds that its answer took."""
     clock = asyncio.get_running_loop().time
 
-    async def when_ready(other: str, pause_s: float) -> tuple[str, float]:
+    async def when_ready(other: str, delay_s: float) -> tuple[str, float]:
+        failures = count(1)
         while True:
-            await asyncio.sleep(pause_s)
-            began_at, pause_s = clock(), ASK_AGAIN_S
+            await asyncio.sleep(delay_s)
+            began_at, delay_s = clock(), probe_pause_s(next(failures), longest_pause_s)
             if await is_ready(http, other):
                 return other, clock() - began_at
 
@@ -80,8 +91,9 @@ class NodeWatch:
             self._limit.reschedule(0)
 
     async def _better_node(self) -> str:
+        rounds = count(1)
         while True:
             other, took_s = await another_ready_node(self._http, self._nodes, self._url)
             if not await is_ready(self._http, self._url, took_s + READY_TIMEOUT_S):
                 return other
-            await asyncio.sleep(ASK_AGAIN_S)
+            await asyncio.sleep(probe_pause_s(next(rounds)))

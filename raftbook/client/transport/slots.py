@@ -100,6 +100,24 @@ class LaterRequest:
             await asyncio.wait((self._work,))
 
 
+class Unbroken:
+    """Lets requests run to their end even if their callers are canceled, until `close` is called."""
+
+    def __init__(self) -> None:
+        self._tasks: set[asyncio.Task[Any]] = set()
+
+    async def result(self, request: Coroutine[Any, Any, _T]) -> _T:
+        self._tasks.add(task := asyncio.create_task(request, name="unbroken request"))
+        task.add_done_callback(self._tasks.discard)
+        task.add_done_callback(partial(_wake, {(ended := task.get_loop().create_future()): None}))
+        await ended
+        return task.result()
+
+    async def close(self) -> None:
+        if tasks := [task for task in self._tasks if task.cancel()]:
+            await asyncio.wait(tasks)
+
+
 async def first_of(*work: Coroutine[Any, Any, _T]) -> _T:
     """Runs all of `work` side by side. Returns or raises like the one that ends first, and cancels the others.
 

@@ -130,9 +130,12 @@ async def test_a_node_stops_listening_if_the_check_came_from_a_client_or_long_ag
             await asyncio.open_connection(*address)
 
 
-@pytest.mark.parametrize(("is_crowd", "nodes_used"), [(True, {1, 2}), (False, {1})])
+@pytest.mark.parametrize(
+    ("is_crowd", "crowded", "nodes_used"),
+    [(True, [], {1, 2}), (False, [], {1}), (True, [1], {2}), (True, [1, 2], {1, 2})],
+)
 async def test_clients_with_the_same_urls_spread_over_the_other_nodes_only_in_a_crowd(
-    monkeypatch, is_crowd, nodes_used
+    monkeypatch, is_crowd, crowded, nodes_used
 ):
     monkeypatch.setattr(http_server, "MOVES_AT_ONCE", 2 if is_crowd else 100)
     service = MemoryNode(THREE)
@@ -144,6 +147,10 @@ async def test_clients_with_the_same_urls_spread_over_the_other_nodes_only_in_a_
         for _ in range(30):
             client = await opened.enter_async_context(RaftbookClient(*urls, prefer_leader=False))
             sessions.append(await opened.enter_async_context(client.session()))
+            with monkeypatch.context() as patch:
+                patch.setattr("raftbook.serving.doors.v1.http.node_headers.CROWDED_SHARE", -1)
+                for place in crowded:
+                    await client.at(urls[place]).get("/healthz")
         await _send_clients_away(service, server, lambda: False)
         await server.shutdown()
         await until(lambda: all(session.url in others for session in sessions))

@@ -91,7 +91,8 @@ def door_of_node(
     ]
     endpoints += routes_of(OpenApiHandlers(endpoints, service.config))
     routes = [*endpoints, stream.route, *page_routes(lambda: service.cluster.nodes.api_addresses)]
-    return door_with(routes, partial(with_node_headers, service, desk, service.config.cluster.name))
+    name = service.config.cluster.name
+    return door_with(routes, partial(with_node_headers, service, desk, name, streams=lambda: stream.connections))
 
 
 def door_with(routes: Sequence[Route], around: Callable[[ASGIApp], ASGIApp]) -> Door:

@@ -2,18 +2,28 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final, Protocol
 from urllib.parse import quote
 
 from starlette.types import ASGIApp, Scope
 
 from raftbook.errors import NotReadyError, ProblemError
-from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER, LOG_TIME_HEADER, NODE_HEADER, STAMPS_HEADER
+from raftbook.security.signing import (
+    CLUSTER_HEADER,
+    CLUSTER_ID_HEADER,
+    CROWDED_HEADER,
+    LOG_TIME_HEADER,
+    NODE_HEADER,
+    STAMPS_HEADER,
+)
 from raftbook.serving.desk.desk import Desk
 from raftbook.serving.server.formats.headers import header_of
 from raftbook.serving.server.formats.problems import STALE_HEADER, problem_of
 from raftbook.serving.server.middleware import AnswerHeaders, Checked
 
+CROWDED_SHARE: Final = 0.01
+"""A node is crowded if its WebSockets exceed this share of `max_connections`. New instances then spread."""
 DRAINING: Final = b"raftbook-draining"
 """In an answer: the node sends its clients away. In a proxy's check: the node shall then answer 404, and not 503."""
 _NODE: Final = NODE_HEADER.lower().encode()
@@ -21,6 +31,7 @@ _CLUSTER: Final = CLUSTER_HEADER.lower().encode()
 _CLUSTER_ID: Final = CLUSTER_ID_HEADER.lower().encode()
 _LOG_TIME: Final = LOG_TIME_HEADER.lower().encode()
 _STAMPS: Final = STAMPS_HEADER.lower().encode()
+_CROWDED: Final = CROWDED_HEADER.lower().encode()
 _STALE: Final = STALE_HEADER.lower().encode()
 _IS_FOR_THIS_CLUSTER: Final = "raftbook.is_for_this_cluster"
 """A key in the scope of a request."""
@@ -63,7 +74,9 @@ class Node(Protocol):
     def takes_stamps(self) -> bool: ...
 
 
-def with_node_headers(service: Node, desk: Desk, cluster_name: str, app: ASGIApp) -> ASGIApp:
+def with_node_headers(
+    service: Node, desk: Desk, cluster_name: str, app: ASGIApp, *, streams: Callable[[], int] = int
+) -> ASGIApp:
     cluster, keys = quote(cluster_name), desk.keys
 
     def tell_of_node(scope: Scope) -> list[tuple[bytes, bytes]]:
@@ -74,6 +87,8 @@ def with_node_headers(service: Node, desk: Desk, cluster_name: str, app: ASGIApp
             is_market_read = scope["method"] != "POST" and scope["path"].startswith(_MARKET_PATHS)
             if is_market_read and (since := service.stale_since) is not None:
                 headers.append((_STALE, b"%d" % since))
+            if streams() > CROWDED_SHARE * desk.limits.max_connections:
+                headers.append((_CROWDED, b"1"))
         incarnation = service.origin if keys is None else keys.incarnation
         headers += (_NODE, incarnation.encode()), (_CLUSTER, cluster.encode())
         if (cluster_id := service.cluster_id) is not None:

@@ -1,0 +1,183 @@
+"""Trouble does not raise the load that an instance puts on the nodes, and the instance is still back soon after it."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections import Counter
+
+import pytest
+
+from raftbook.serving.doors.v1.http import node_headers
+from raftbook.serving.doors.v1.stream.checkpoint_watch import CheckpointWatch
+from tests.instance.test_checkpoints import FORGERIES, forge_checkpoints, log_time_passes, record_requests  # noqa: F401 (a fixture)
+from tests.instance.test_lies import assert_sound
+from tests.support.virtual_loop import Listener
+
+pytestmark = pytest.mark.wide
+
+
+@pytest.fixture(autouse=True)
+def jitter(monkeypatch):
+    """All random pauses follow this generator."""
+    monkeypatch.setattr("random.SystemRandom.random", lambda _: generator.random())
+    return (generator := random.Random(1))
+
+
+@pytest.fixture
+def connections(monkeypatch):
+    """Counts the connections that each listener accepts."""
+    accept, counts = Listener.accept, Counter()
+
+    def counting(listener):
+        accepted = accept(listener)
+        counts[listener] += 1
+        return accepted
+
+    monkeypatch.setattr(Listener, "accept", counting)
+    return counts
+
+
+def split(venue):
+    """Cuts each node off from the others."""
+    for node in venue.nodes.values():
+        node.disconnect(node.node_id)
+    for node in venue.nodes.values():
+        node.lose_majority()
+
+
+def kill(venue, *urls):
+    for url in urls:
+        venue.listeners[url].cut(refuse=True)
+
+
+async def seconds_until_current(instance):
+    clock = asyncio.get_running_loop().time
+    began = clock()
+    while instance.auditor.stale_since is not None and clock() < began + 60:  # noqa: ASYNC110 (virtual time)
+        await asyncio.sleep(0.05)
+    return clock() - began
+
+
+async def test_an_idle_instance_opens_no_connections(venue, connections):
+    await venue.instance()
+    await asyncio.sleep(2)
+    connections.clear()
+    await asyncio.sleep(35)
+    assert not connections
+
+
+@pytest.mark.sweep
+@pytest.mark.parametrize("seed", range(3))
+async def test_the_last_node_gets_at_most_20_requests_in_an_outage_of_20_seconds(venue, jitter, seed):
+    jitter.seed(seed)
+    instance = await venue.instance()
+    await asyncio.sleep(2)
+    last, *others = venue.nodes
+    asked = record_requests(venue)
+    kill(venue, *others)
+    split(venue)
+    await asyncio.sleep(20)
+    assert instance.auditor.stale_since is not None
+    assert len(asked[last]) <= 20, asked[last]
+    assert asked[last].count("/v1/stream?") <= 2
+
+
+async def test_nodes_without_a_majority_get_less_than_one_request_a_second(venue):
+    await venue.instance()
+    asked = record_requests(venue)
+    split(venue)
+    await asyncio.sleep(60)
+    assert max(map(len, asked.values())) < 60, asked
+
+
+async def test_slow_nodes_get_few_requests_and_no_new_connections(venue, monkeypatch, connections):
+    """No checkpoint comes with the tape, and one node signs so late that the instance gives its request up."""
+    instance = await venue.instance()
+    await asyncio.sleep(2)
+    *_, slow = venue.nodes
+    app = venue.apps[slow]
+
+    async def serve_slowly(scope, receive, send):
+        await asyncio.sleep(0.3)
+        await app(scope, receive, send)
+
+    venue.apps[slow] = serve_slowly
+    monkeypatch.setattr(CheckpointWatch, "_collect", lambda *_: asyncio.sleep(0))
+    asked = record_requests(venue)
+    connections.clear()
+    await asyncio.sleep(40)
+    assert len(asked[slow]) <= 30, asked[slow]
+    assert connections[venue.listeners[slow]] <= 1 + asked[slow].count("/v1/stream?")
+    await assert_sound(instance, venue)
+
+
+async def test_a_checkpoint_that_is_two_seconds_late_causes_no_request(venue, monkeypatch):
+    await venue.instance()
+    await asyncio.sleep(2)
+    asked = record_requests(venue)
+    with monkeypatch.context() as patch:
+        patch.setattr(CheckpointWatch, "_collect", lambda *_: asyncio.sleep(0))
+        await asyncio.sleep(1)
+    await asyncio.sleep(5)
+    assert not asked
+
+
+@pytest.mark.parametrize("outage_s", [7, 23, 61])
+@pytest.mark.parametrize("is_down", [True, False], ids=["all nodes down", "no majority"])
+async def test_an_instance_is_current_within_3_seconds_after_an_outage(venue, is_down, outage_s):
+    instance = await venue.instance()
+    kill(venue, *venue.nodes) if is_down else split(venue)
+    await asyncio.sleep(outage_s)
+    assert (await instance.status())["problem"].startswith("cannot forward")
+
+    for url, node in venue.nodes.items():
+        venue.listeners[url].heal()
+        node.connect()
+    if not is_down:
+        venue.leader.wait(5)  # The nodes elect a leader.
+    assert await seconds_until_current(instance) <= 3
+    await asyncio.sleep(1.1)
+    assert (await assert_sound(instance, venue))["problem"] is None
+
+
+async def test_an_instance_leaves_a_stale_node_once_another_one_is_ready(venue):
+    leader, follower, last = venue.nodes
+    instance = await venue.instance(url=[last, leader, follower])
+    kill(venue, leader, follower)
+    venue.nodes[last].lose_majority()
+    await asyncio.sleep(6)
+
+    venue.listeners[follower].heal()
+    assert await seconds_until_current(instance) <= 5.5
+    assert instance.source == follower
+
+
+async def test_an_instance_leaves_a_node_that_hangs_within_5_seconds(venue, monkeypatch):
+    instance = await venue.instance(url=(follower := list(venue.nodes)[1]))
+    await asyncio.sleep(2)
+    venue.listeners[follower].hang()
+    forge_checkpoints(monkeypatch, venue.nodes[follower], FORGERIES["none"])
+    await asyncio.sleep(4.5)
+    source, stale_since = instance.source, instance.auditor.stale_since
+    venue.listeners[follower].heal()
+    assert (source not in (None, follower), stale_since) == (True, None)
+
+
+@pytest.mark.parametrize(("is_crowd", "nodes_used"), [(False, 1), (True, 3)])
+async def test_instances_with_one_list_of_urls_spread_only_in_a_crowd(venue, monkeypatch, is_crowd, nodes_used):
+    if is_crowd:
+        monkeypatch.setattr(node_headers, "CROWDED_SHARE", 0)
+    urls = list(venue.nodes)
+    instances = [await venue.instance(f"own{number}", url=urls) for number in range(10)]
+    assert instances[0].source == urls[0]
+    assert len({one.source for one in instances}) == nodes_used
+    assert all(one.source == one.auditor.tape_reader._client.url for one in instances)
+
+
+async def test_a_crowd_does_not_spread_to_a_node_that_is_down(venue, monkeypatch):
+    monkeypatch.setattr(node_headers, "CROWDED_SHARE", -1)
+    *living, down = urls = list(venue.nodes)
+    kill(venue, down)
+    instances = [await venue.instance(f"own{number}", url=urls) for number in range(8)]
+    assert {one.auditor.tape_reader._client._nodes.given[0] for one in instances} == {*living}
