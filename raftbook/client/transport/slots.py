@@ -11,7 +11,7 @@ from typing import Any, Generic, TypeVar
 
 from raftbook.client.transport.pacing import Window
 from raftbook.client.transport.timeouts import running_timeout
-from raftbook.errors import RaftbookError
+from raftbook.errors import RaftbookError, UnreachableError
 
 _T = TypeVar("_T")
 
@@ -111,6 +111,8 @@ class Unbroken:
         task.add_done_callback(self._tasks.discard)
         task.add_done_callback(partial(_wake, {(ended := task.get_loop().create_future()): None}))
         await ended
+        if task.cancelled():  # By `close`. The caller was not canceled, so it must get an error.
+            raise UnreachableError("this client is closed")
         return task.result()
 
     async def close(self) -> None:
