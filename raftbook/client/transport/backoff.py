@@ -15,11 +15,29 @@ from raftbook.errors import RaftbookError, UnreachableError
 LONGEST_S: Final = 8.0
 
 
-def backoff_s(failures: int, first_s: float, longest_s: float = LONGEST_S) -> float:
-    """Returns the pause after `failures` failures in a row. After the first one, it is at most `first_s`."""
-    return min(first_s * 2.0 ** min(failures - 1, 32), longest_s) * random.SystemRandom().uniform(0.5, 1.0)
+def random_share() -> float:
+    return random.SystemRandom().uniform(0.5, 1.0)
+
+
+def backoff_s(failures: int, first_s: float, longest_s: float = LONGEST_S, share: float | None = None) -> float:
+    """Returns the pause after `failures` failures in a row. After the first one, it is at most `first_s`.
+
+    Loops that should repeat together pass the same `share`.
+    """
+    return min(first_s * 2.0 ** min(failures - 1, 32), longest_s) * (share or random_share())
+
+
+def reconnect_pause_s(failures: int, *, is_brief: bool, share: float | None = None) -> float:
+    """Returns the pause before a WebSocket is opened again: up to 2 s, or up to 1 s if it `is_brief`."""
+    pause_s = backoff_s(failures, 0.04, 2.0, share)
+    return min(pause_s, 1.0) if is_brief else pause_s
+
+
+def is_refused(error: RaftbookError) -> bool:
+    """Whether all connections were refused. Such an attempt costs a node nothing."""
+    return isinstance(error, UnreachableError) and {*error.reasons.values()} == {"refused"}
 
 
 def failures_after(error: RaftbookError, failures: int) -> int:
-    """Returns the failures in a row after one more error. Refused connections cost a node nothing, so they give 0."""
-    return 0 if isinstance(error, UnreachableError) and {*error.reasons.values()} == {"refused"} else failures + 1
+    """Returns the failures in a row after one more error. Refused connections give 0."""
+    return 0 if is_refused(error) else failures + 1
