@@ -106,11 +106,17 @@ class Unbroken:
     def __init__(self) -> None:
         self._tasks: set[asyncio.Task[Any]] = set()
 
-    async def result(self, request: Coroutine[Any, Any, _T]) -> _T:
+    async def result(self, request: Coroutine[Any, Any, _T], grace_s: float) -> _T:
+        """If the caller is canceled, the request gets `grace_s` more. A node could otherwise answer for ever."""
         self._tasks.add(task := asyncio.create_task(request, name="unbroken request"))
         task.add_done_callback(self._tasks.discard)
         task.add_done_callback(partial(_wake, {(ended := task.get_loop().create_future()): None}))
-        await ended
+        try:
+            await ended
+        except asyncio.CancelledError:
+            limit = task.get_loop().call_later(grace_s, task.cancel)
+            task.add_done_callback(lambda _: limit.cancel())
+            raise
         if task.cancelled():  # By `close`. The caller was not canceled, so it must get an error.
             raise UnreachableError("this client is closed")
         return task.result()
