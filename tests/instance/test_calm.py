@@ -11,6 +11,7 @@ import pytest
 from raftbook.serving.doors.v1.http import node_headers
 from raftbook.serving.doors.v1.stream.checkpoint_watch import CheckpointWatch
 from tests.instance.test_checkpoints import FORGERIES, forge_checkpoints, log_time_passes, record_requests  # noqa: F401 (a fixture)
+from tests.instance.test_failed_nodes import FAULTS
 from tests.instance.test_lies import assert_sound
 from tests.support.virtual_loop import Listener
 
@@ -65,6 +66,36 @@ async def test_an_idle_instance_opens_no_connections(venue, connections):
     connections.clear()
     await asyncio.sleep(35)
     assert not connections
+
+
+async def test_an_idle_instance_asks_a_majority_every_10_seconds_and_for_the_addresses_once_a_minute(venue):
+    await venue.instance()
+    asked = record_requests(venue)
+    await asyncio.sleep(75)
+    paths = Counter(target.partition("?")[0] for targets in asked.values() for target in targets)
+    assert paths == {"/v1/checkpoint": 2 * 7, "/v1/cluster": 1}
+
+
+@pytest.mark.parametrize("fault", ["killed", "hangs"])
+async def test_the_third_node_signs_the_nonce_if_the_second_has_failed(venue, fault):
+    instance = await venue.instance(url=(urls := list(venue.nodes)))
+    FAULTS[fault](venue, urls[1])
+    problems = set()
+    for _ in range(250):
+        await asyncio.sleep(0.1)
+        problems.add(instance.auditor.problem)
+    venue.listeners[urls[1]].heal()
+    assert (problems, instance.auditor._proven_at > 20) == ({None}, True)
+
+
+async def test_an_instance_leaves_a_node_that_keeps_saying_stale_and_fresh(venue):
+    instance = await venue.instance()
+    liar = instance.source
+    for subscriber in list(venue.apps[liar].desk.stale_notices._subscribers.values()):
+        for since in 1, None, 1, None:
+            subscriber.tell(since)
+    await asyncio.sleep(3)
+    assert (await assert_sound(instance, venue))["node_url"] not in (None, liar)
 
 
 @pytest.mark.sweep

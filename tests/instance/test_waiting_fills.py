@@ -119,7 +119,8 @@ async def test_an_instance_retries_a_failing_node_request_at_most_once_a_second_
         await instance.client.book("ACME")
         await asyncio.sleep(0.25)
     tries = [sum(counted in target for target in targets) for targets in asked.values()]
-    assert 2 <= max(tries) <= 7, asked
+    assert sum(tries) >= 2, asked  # The tape tries one node after the other, with pauses of up to 2 s.
+    assert max(tries) <= 7, asked
     venue.apps.update(apps)
     await venue.trade(1)
     await assert_sound(instance, venue)
