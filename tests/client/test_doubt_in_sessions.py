@@ -419,7 +419,7 @@ class TestWaitingForPendingCommands:
         assert [one["request_id"] for one in venue.sockets[0].sent[bool(account) :]] == [2]
 
     @pytest.mark.parametrize(
-        ("answer", "account", "left_at"), [(problem(503), None, 1), (HANGS, None, 2), (HANGS, "a", 5)]
+        ("answer", "account", "left_at"), [(problem(503), None, 1), (HANGS, None, 1.3), (HANGS, "a", 5)]
     )
     async def test_a_session_fails_over_if_polling_for_pending_commands_fails(self, answer, account, left_at):
         (venue := Venue(answer)).leave_pending(url=N2)

@@ -80,12 +80,13 @@ async def test_an_idle_instance_asks_a_majority_every_10_seconds_and_for_the_add
 async def test_the_third_node_signs_the_nonce_if_the_second_has_failed(venue, fault):
     instance = await venue.instance(url=(urls := list(venue.nodes)))
     FAULTS[fault](venue, urls[1])
-    problems = set()
+    problems, asked = set(), record_requests(venue)
     for _ in range(250):
         await asyncio.sleep(0.1)
         problems.add(instance.auditor.problem)
     venue.listeners[urls[1]].heal()
     assert (problems, instance.auditor._proven_at > 20) == ({None}, True)
+    assert sum("nonce=" in target for target in asked[urls[2]]) == 2
 
 
 async def test_an_instance_leaves_a_node_that_keeps_saying_stale_and_fresh(venue):
@@ -138,8 +139,25 @@ async def test_slow_nodes_get_few_requests_and_no_new_connections(venue, monkeyp
     asked = record_requests(venue)
     connections.clear()
     await asyncio.sleep(40)
-    assert len(asked[slow]) <= 30, asked[slow]
+    assert len(asked[slow]) <= 22, asked[slow]
     assert connections[venue.listeners[slow]] <= 1 + asked[slow].count("/v1/stream?")
+    await assert_sound(instance, venue)
+
+
+async def test_a_slow_voter_is_awaited_and_no_node_has_to_relay_its_signature(venue):
+    _, slow, dead = urls = list(venue.nodes)
+    instance = await venue.instance(url=urls)
+    app = venue.apps[slow]
+
+    async def serve_slowly(scope, receive, send):
+        await asyncio.sleep(1.5)
+        await app(scope, receive, send)
+
+    venue.apps[slow] = serve_slowly
+    kill(venue, dead)
+    asked = record_requests(venue)
+    await asyncio.sleep(25)
+    assert [target for targets in asked.values() for target in targets if "voter=" in target] == []
     await assert_sound(instance, venue)
 
 

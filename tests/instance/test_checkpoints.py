@@ -11,7 +11,7 @@ import pytest
 from raftbook.client import RaftbookClient
 from raftbook.cluster.replication.network.messages import SigningQuestion
 from raftbook.notary.notes import Note
-from raftbook.serving.doors.v1.signed.tape import DATED_PATH
+from raftbook.serving.doors.v1.signed.tape import DATED_PATH, TapeHandlers
 from raftbook.serving.doors.v1.stream import session
 from raftbook.serving.doors.v1.stream.checkpoint_watch import CheckpointWatch
 from tests.instance.test_lies import assert_sound, forge_tapes
@@ -89,8 +89,9 @@ async def test_an_instance_fails_over_from_a_node_that_sends_no_valid_new_checkp
     instance = await venue.instance()
     liar, confirmations = instance.source, set()
     forge_checkpoints(monkeypatch, venue.nodes[liar], FORGERIES[forgery])
-    for _ in range(160):
+    for step in range(200):
         await asyncio.sleep(0.1)
+        assert step < 130 or instance.source != liar
         confirmations.add(instance.auditor._confirmed)
     assert len(confirmations) >= 10
     assert (await assert_sound(instance, venue))["node_url"] != liar
@@ -166,6 +167,21 @@ async def test_an_instance_polls_each_second_if_nodes_cannot_push_checkpoints(ve
     assert [targets.count("/v1/checkpoint?") >= 8 for targets in asked.values()] == [True] * 3
     assert not any("/v1/stream?" in targets for targets in asked.values())
     await assert_sound(instance, venue)
+
+
+async def test_a_hung_voter_does_not_delay_a_checkpoint(venue, monkeypatch):
+    ask, clock = CheckpointWatch._ask, asyncio.get_running_loop().time
+
+    async def ask_or_hang(watch, name, *more):
+        return await (asyncio.sleep(0.8) if name == "n2" else ask(watch, name, *more))
+
+    monkeypatch.setattr(CheckpointWatch, "_ask", ask_or_hang)
+    watch, began = (
+        CheckpointWatch(venue.leader, TapeHandlers(venue.apps[next(iter(venue.apps))].desk, venue.leader)),
+        clock(),
+    )
+    note = await watch._collect(venue.leader.log_time_now // 10**9)
+    assert ({one.name for one in note.signatures}, clock() - began < 0.1) == ({"n1", "n3"}, True)
 
 
 async def test_a_voter_does_not_sign_for_a_future_second(venue):

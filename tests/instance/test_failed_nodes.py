@@ -135,6 +135,19 @@ async def test_a_pipeline_answers_every_command_in_order(venue, follower, client
     assert [report["events"][-1]["canceled_count"] for report in reports[3::4]] == [1] * 20
 
 
+@pytest.mark.parametrize("guards", [False, True], ids=["plain", "cancel_on_disconnect"])
+async def test_an_idle_session_leaves_a_node_that_a_feed_has_found_hung_unless_that_would_cancel_orders(
+    venue, follower, guards
+):
+    client = await venue.client(follower)
+    async with client.local_book("ACME"), client.session(cancel_on_disconnect=guards and "alice") as session:
+        await session.submit(new("a1"))
+        venue.listeners[follower].hang()
+        await asyncio.sleep(4)
+        assert (session.url == follower) is guards
+        venue.listeners[follower].heal()
+
+
 async def test_an_invalid_command_in_a_session_is_an_error_and_holds_up_no_other(client):
     async with client.session() as session:
         commands = new("a1", price="abc"), {"op": "nwe"}, new("a2")

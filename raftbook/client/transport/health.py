@@ -95,5 +95,6 @@ class NodeWatch:
         while True:
             other, took_s = await another_ready_node(self._http, self._nodes, self._url)
             if not await is_ready(self._http, self._url, took_s + READY_TIMEOUT_S):
+                self._nodes.hangs[self._url] += 1
                 return other
             await asyncio.sleep(probe_pause_s(next(rounds)))

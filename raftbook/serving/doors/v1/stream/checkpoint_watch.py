@@ -22,7 +22,9 @@ from raftbook.serving.server.formats.frames import Encoding
 from raftbook.vocabulary.types import SECOND_NS
 
 WAIT_S: Final = 0.4
-"""The time limit for sealing a block, and for a voter's answer."""
+"""The time limit for sealing a block, and for a voter to catch up. Its answer may take twice as long."""
+GRACE_S: Final = 0.05
+"""The wait for all signatures. Then a majority is enough, so that a hung voter does not make each checkpoint late."""
 
 
 class CheckpointWatch:
@@ -63,16 +65,29 @@ class CheckpointWatch:
         query = f"second={second}&at_least={service.state.index}&wait_s={WAIT_S}"
         question = SigningQuestion(DATED_PATH, query, service.node_id, "")
         note = voters.verified(service.signer.sign(self._tape.dated_text(second)))
-        asking = [self._ask(name, question, voters) for name in voters.names if name != service.node_id]
-        for other in await asyncio.gather(*asking):
-            if other is not None and other.text == note.text:
-                note = note.merged(other)
+        clock = asyncio.get_running_loop().time
+        all_until = clock() + GRACE_S
+        others = [name for name in voters.names if name != service.node_id]
+        asking = [asyncio.create_task(self._ask(name, question, voters)) for name in others]
+        try:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(None) as limit:
+                    for answer in asyncio.as_completed(asking):
+                        if (other := await answer) is not None and other.text == note.text:
+                            note = note.merged(other)
+                        if len({one.name for one in note.signatures}) >= voters.majority:
+                            if clock() >= all_until:
+                                break
+                            limit.reschedule(all_until)
+        finally:
+            for task in asking:
+                task.cancel()
         return note if len({one.name for one in note.signatures}) >= voters.majority else None
 
     async def _ask(self, name: str, question: SigningQuestion, voters: Voters) -> Note | None:
         """Returns None if the voter is silent or refuses, as a release before 0.7.0 does."""
         with suppress(RaftbookError):
-            answer = await self._service.peer_signatures.ask(name, question, timeout_s=WAIT_S)
+            answer = await self._service.peer_signatures.ask(name, question, timeout_s=2 * WAIT_S)
             return voters.verified(Note.parse(answer.body))
         return None
 
