@@ -67,9 +67,7 @@ async def test_an_auditing_instance_sends_only_a_few_requests_to_each_node(venue
         await venue.trade(busy_s)
         assert instance.auditor.folder.checkpoint.size == venue.leader.state.blocks.tree.size
     assert max(map(len, asked.values())) <= 7, asked
-    assert sum("nonce=" in target for targets in asked.values() for target in targets) == 2 * (
-        3 if has_one_address else 2
-    )
+    assert sum("nonce=" in target for targets in asked.values() for target in targets) == 2 * 2
     assert (await assert_sound(instance, venue))["checked_trades"] == 8
 
 
