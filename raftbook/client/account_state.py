@@ -1,4 +1,4 @@
-"""An account's open orders, fills and busts, built from the channel `orders` and from the history. Pure."""
+"""An account's open orders, fills, busts and money, built from its channels and from the history. Pure."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from decimal import Context, Decimal
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 if TYPE_CHECKING:
-    from raftbook.client.documents import Fill, Order, Report
+    from raftbook.client.documents import Balance, Fill, Instrument, Order, Position, Report
 
 _EXACT: Final = Context(prec=60)
 """The program's own context might round."""
@@ -34,12 +34,48 @@ class AccountView(NamedTuple):
     is_stale: bool
     """If true, do not trade: the view or a book may be out of date, or `cancel_after` could not be renewed."""
 
+    @property
+    def balances(self) -> list[Balance]:
+        """With `money=True`: the venue's balances of the account. They may be newer than `log_index`."""
+        return self._money("balances")
+
+    @property
+    def positions(self) -> list[Position]:
+        """With `money=True`: the venue's positions of the account in contracts. They may be newer than `log_index`."""
+        return self._money("positions")
+
+    def _money(self, channel: str) -> list[Any]:
+        if not isinstance(self, _MoneyView):
+            raise AttributeError(f"a view has {channel} only with watch(money=True)")  # noqa: TRY004 (for hasattr)
+        return self.rows[channel]
+
+
+class _MoneyView(AccountView):
+    """Keeps the money outside the tuple, since programs unpack its six fields."""
+
+    rows: dict[str, list[Any]]
+
+
+class Money:
+    """The newest snapshot of the channel `balances` or `positions`. A current view needs one from `due_index` on."""
+
+    def __init__(self) -> None:
+        self.rows: list[Any] = []
+        self.index, self.due_index, self.version = -1, 0, 0
+
+    def take(self, index: int, rows: list[Any]) -> None:
+        """Applies a snapshot, unless it is older. A new value of a position does not count as a change."""
+        if index >= self.index:
+            before, after = ([_without(row, {"value", "profit"}) for row in one] for one in (self.rows, rows))
+            self.rows, self.index, self.version = rows, index, self.version + (before != after)
+
 
 class AccountState:
     """Counts the fills after log index `start`. Without one, it starts at the first snapshot."""
 
-    def __init__(self, account: str, start: int | None) -> None:
+    def __init__(self, account: str, start: int | None, *, has_money: bool = False) -> None:
         self.account, self.start = account, start
+        self.money = {"balances": Money(), "positions": Money()} if has_money else {}
         self.index = self.due_index = start or 0
         """A current view must have reached `due_index`, where the account is known to have changed."""
         self.due_sequences: dict[str, int] = {}
@@ -49,8 +85,8 @@ class AccountState:
         self._confirmed_index = 0
         self.version = 0
         """Counts the changes. A rejection is no change, or a program would repeat a refused order at full speed."""
-        self.quote_assets: dict[str, str] = {}
-        """By symbol. `update` needs it for a trade with a fee, which is in the quote asset unless it names another."""
+        self.instruments: dict[str, Instrument] = {}
+        """By symbol. `update` needs those of `needed_symbols`."""
         self._orders: dict[int, Any] = {}
         self._fills: list[Fill] = []
         self._busts: list[Fill] = []
@@ -60,7 +96,21 @@ class AccountState:
     def take_view(self, *, is_stale: bool) -> AccountView:
         fills, busts, self._fills, self._busts = self._fills, self._busts, [], []
         orders = [order.copy() for order in self._orders.values()]
-        return AccountView(orders, fills, busts, self._net_bought.copy(), self.index, is_stale)
+        view = AccountView(orders, fills, busts, self._net_bought.copy(), self.index, is_stale)
+        if self.money:
+            view = _MoneyView(*view)
+            view.rows = {channel: [row.copy() for row in money.rows] for channel, money in self.money.items()}
+        return view
+
+    def needed_symbols(self, events: Iterable[Any]) -> set[str]:
+        """Returns the symbols whose instruments tell the asset of a fee, or whether money has moved."""
+        names = {"maker_fee", "taker_fee", "leaves_quantity", "trade_id"} if self.money else {"maker_fee", "taker_fee"}
+        return {event["symbol"] for event in events if not names.isdisjoint(event)}
+
+    def _expect_money(self, index: int, *, of_positions: bool) -> None:
+        for channel, money in self.money.items():
+            if of_positions or channel == "balances":
+                money.due_index = max(money.due_index, index)
 
     def expect(self, report: Report) -> None:
         """Notes that the feed will bring this report's events. They are applied only then, and so only once."""
@@ -68,6 +118,8 @@ class AccountState:
             accounts = event.get("account"), event.get("maker_account"), event.get("taker_account")
             if self.account in accounts and event["event"].startswith(_IN_FEED):
                 self.due_index = max(self.due_index, event["log_index"])
+            elif self.account in accounts and "log_index" in event:  # For example, a deposit.
+                self._expect_money(event["log_index"], of_positions="symbol" in event)
 
     def confirm(self, index: int, orders: Iterable[Order], last_fills: Iterable[Fill]) -> None:
         """Takes reads from `index` or later. If they show nothing new, the state holds for `index` too."""
@@ -84,16 +136,25 @@ class AccountState:
         before, self._orders = self._orders, {order["order_id"]: _without(order, _NOT_IN_ORDERS) for order in orders}
         self.ended_in_gap = before.keys() - self._orders.keys()
         self.version += 1
+        self._expect_money(index, of_positions=True)
         for fill in history:
             if fill["log_index"] > self.index:
                 self._count(fill)
         self.update(index, (), history)
 
-    def update(self, index: int, events: Iterable[Any], history: Iterable[Fill]) -> None:
+    def update(self, index: int, events: Iterable[Any], history: Iterable[Fill], *, has_busts: bool = False) -> None:
         """Applies the events of one log entry. `history` has at least the fills that it has busted."""
         assert index >= self.index, "an older message would repeat fills"
         self.index = index
+        if has_busts:  # Also those of fills from before the loop.
+            self._expect_money(index, of_positions=True)
         for event in events:
+            if (
+                self.money
+                and self.needed_symbols([event])
+                and "quote_asset" in (one := self.instruments[event["symbol"]])
+            ):
+                self._expect_money(index, of_positions="cap_price" in one and event["event"] == "trade")
             if event["event"] == "trade":
                 for role in ("maker", "taker"):  # The account may be on both sides.
                     if event.get(f"{role}_account") == self.account:
@@ -121,7 +182,7 @@ class AccountState:
         fill |= {name: order[name] for name in ("account", "order_id", "client_order_id", "side")}
         fill |= {"price": trade["price"], "quantity": trade["quantity"], "liquidity": role}
         if f"{role}_fee" in trade:
-            fill["fee_asset"] = self.quote_assets[trade["symbol"]]
+            fill["fee_asset"] = self.instruments[trade["symbol"]]["quote_asset"]
         names = ("fee", "fee_asset", "closed_quantity")
         fill |= {name: trade[f"{role}_{name}"] for name in names if f"{role}_{name}" in trade}
         if trade.get("auction"):

@@ -119,9 +119,16 @@ def cut(exchange):
     exchange._runner.call(lambda: [stream.end(1006, "") for stream in list(exchange._original._http.streams)])
 
 
+def assert_money_equals_reads(view, balances, positions):
+    """A position's value may lag, since its change does not concern the account."""
+    assert view.balances == list(balances)
+    assert without(view.positions, "value", "profit") == without(positions, "value", "profit")
+
+
 @pytest.mark.wide
+@pytest.mark.parametrize("money", [pytest.param(False, marks=pytest.mark.long), True])
 @pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 9))])
-def test_streamed_account_views_match_queried_orders_and_fills_under_random_trading_and_disconnects(seed):
+def test_streamed_account_views_match_queried_orders_and_fills_under_random_trading_and_disconnects(seed, money):
     dice, earlier, trade_ids, orders, fills, busts = Dice(seed), [], [0], [], [], []
 
     def submit(size):
@@ -140,7 +147,7 @@ def test_streamed_account_views_match_queried_orders_and_fills_under_random_trad
     with raftbook.in_memory({"limits": {"feed_events_kept": 4}}) as exchange:
         fund(exchange)
         submit(100)
-        views = exchange.watch(account="amy", from_sequence=0 if seed % 2 else None, wait_s=0.01)
+        views = exchange.watch(account="amy", from_sequence=0 if seed % 2 else None, wait_s=0.01, money=money)
         view = current_view()
         start = 0 if seed % 2 else view.log_index
         for _ in range(300):
@@ -153,6 +160,8 @@ def test_streamed_account_views_match_queried_orders_and_fills_under_random_trad
             view = current_view()
             orders = view.orders
             assert orders == without(exchange.orders(account="amy"), *NOT_KEPT)
+            if money:
+                assert_money_equals_reads(view, exchange.balances(account="amy"), exchange.positions(account="amy"))
         place, net = itemgetter("trade_id", "liquidity"), Counter()
         rows = sorted(
             (row for row in exchange.fills(account="amy", limit="all") if row["log_index"] > start), key=place

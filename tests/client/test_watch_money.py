@@ -1,0 +1,98 @@
+"""With `money=True`, the views of `watch` have the venue's own balances and positions."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from itertools import islice
+
+import pytest
+
+import raftbook
+from raftbook.client.account_state import AccountState, Money
+from raftbook.client.feed import Feed
+from tests.client.test_watch_against_reads import cut, fund
+
+
+@pytest.fixture
+def exchange():
+    with raftbook.in_memory({}, account="amy") as exchange:
+        fund(exchange)
+        yield exchange
+
+
+@pytest.fixture
+def views(exchange):
+    with closing(exchange.watch(money=True, wait_s=0.01)) as views:
+        current(views)
+        yield views
+
+
+def current(views):
+    return next(view for view in islice(views, 500) if not view.is_stale)
+
+
+def trade(exchange, symbol, price, buyer="amy", seller="ben"):
+    exchange.sell(symbol, 10, price=price, account=seller)
+    return exchange.buy(symbol, 10, price=price, account=buyer)
+
+
+def test_a_balance_has_the_fee_in_the_coin_that_net_bought_leaves_out(exchange, views):
+    trade(exchange, "RECEIVED", 5)
+    view = current(views)
+    assert (view.net_bought["RECEIVED"], view.balances[0]["balance"]) == (10, "1000000009.990000")
+
+
+def test_a_continued_loop_has_the_money_after_a_bust_of_an_earlier_fill(exchange):
+    before = list(exchange.balances())
+    trade(exchange, "SPOT", 5)
+    with closing(exchange.watch(money=True, wait_s=0.01)) as views:
+        assert current(views).balances != before
+        exchange.correct_trade(1, explanation="a mistake")
+        assert current(views).balances == before
+
+
+def test_a_view_with_money_still_unpacks_into_six_fields(views):
+    assert len(next(views)) == 6
+
+
+def test_a_view_without_the_option_names_it_and_subscribes_to_no_money(exchange, monkeypatch):
+    monkeypatch.setattr(Money, "__init__", None)
+    with closing(exchange.watch()) as views, pytest.raises(AttributeError, match=r"only with watch\(money=True\)"):
+        _ = next(views).balances
+
+
+def test_an_ordinary_change_needs_no_further_request(exchange, views, monkeypatch):
+    monkeypatch.setattr(Feed, "resubscribe", None)
+    for symbol in "PLAIN", "SPOT", "POWER":
+        trade(exchange, symbol, 5)
+        exchange.cancel(exchange.buy(symbol, 1, price=1))
+        assert all(not view.is_stale for view in islice(views, 5, 80))
+
+
+def test_money_becomes_current_after_a_gap_in_which_it_has_not_changed():
+    with raftbook.in_memory({"limits": {"feed_events_kept": 4}}, account="amy") as exchange:
+        fund(exchange)
+        with closing(exchange.watch(money=True, wait_s=0.01)) as views:
+            current(views)
+            cut(exchange)
+            for _ in range(5):
+                exchange.buy("PLAIN", 1, price=1)
+            assert len(current(views).orders) == 5
+
+
+def test_an_older_snapshot_is_ignored():
+    money = Money()
+    money.take(7, [{"asset": "USD"}])
+    money.take(6, [])
+    assert (money.index, money.rows) == (7, [{"asset": "USD"}])
+
+
+@pytest.mark.parametrize(
+    ("symbol", "due"),
+    [("PLAIN", []), ("SPOT", ["balances"]), ("POWER", ["balances", "positions"])],
+)
+def test_a_fill_makes_only_the_channels_due_that_it_can_change(exchange, symbol, due):
+    state = AccountState("nobody", 0, has_money=True)
+    (state.instruments[symbol],) = exchange.instruments(symbol=symbol)
+    state.update(9, [{"event": "trade", "symbol": symbol, "trade_id": 1}], [])
+    assert [channel for channel, money in state.money.items() if money.due_index == 9] == due
