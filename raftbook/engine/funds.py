@@ -104,6 +104,7 @@ def transfer(state: State, command: MoneyCommand) -> None:
     refusal = _move(state, command)
     if refusal is None:
         state.funds.remember(answer)
+        state.funds.last_move = answer
         _tell(state, answer, duplicate=False)
     else:
         state.funds.remember(answer._replace(reason=refusal.reason, detail=refusal.detail))

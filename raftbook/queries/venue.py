@@ -49,6 +49,11 @@ def quote_assets_of(state: State) -> Collection[str]:
     return state.exchange.catalog.quote_assets.keys()
 
 
+def last_move_of(state: State) -> object:
+    """A marker that stays the same object until the next deposit, withdrawal or transfer, or a snapshot's restore."""
+    return state.exchange.funds.last_move
+
+
 def assets_of(state: State) -> dict[str, AssetRecord]:
     """The assets by name, oldest first."""
     return state.exchange.assets

@@ -89,7 +89,7 @@ def _markets(state: State, median_of: Callable[[State, str], int | None]) -> lis
         if book.instrument.base_asset is not None
     ]
     for markets in state.exchange.catalog.ended_markets.values():
-        found += islice(((True, place, symbol) for place, symbol in markets if median_of(state, symbol)), 1)
+        found += islice(((True, place, symbol) for place, symbol in markets if median_of(state, symbol) is not None), 1)
     return [symbol for _, _, symbol in sorted(found)]
 
 
@@ -135,7 +135,8 @@ class Prices:
             if base is not None and quote is not None and (median := median_of(state, symbol)) is not None:
                 rate = Fraction(median, POWERS_OF_TEN[instrument.price_decimals])
                 rates[quote].append((base, rate, symbol))
-                rates[base].append((quote, 1 / rate, symbol))
+                if rate:  # A named price may be zero.
+                    rates[base].append((quote, 1 / rate, symbol))
         prices, reached = {asset: Fraction(1)}, [asset]
         for known in reached:  # The loop also visits the assets that it appends.
             for other, rate, symbol in rates[known]:
@@ -166,6 +167,15 @@ class Prices:
         total = sum(amount * self._prices.get(asset, 0) for asset, amount in amounts.items())
         unpriced = sorted(asset for asset, amount in amounts.items() if amount and asset not in self._prices)
         return Worth((2 * total + self._unit) // (2 * self._unit), unpriced)
+
+    def profit(self, held: Held, came_in: Mapping[str, int]) -> Worth:
+        """The gain over keeping `came_in`, the net deposits and transfers. It is unknown if anything is `unpriced`."""
+        amounts = self.amounts(held)
+        amounts.subtract(came_in)
+        return self.worth(amounts)
+
+    def is_open_contract(self, symbol: str) -> bool:
+        return symbol in self._contracts and self._books[symbol].settlement_price is None
 
 
 class AccountWorth(NamedTuple):

@@ -153,6 +153,8 @@ def test_questions_in_free_text_are_added_edited_and_settled_by_their_words(run)
     assert run("question settle CITY --winner Paris,TX --winner 東京", "yes\n").exit_code == 0
     shown = run("question list CITY -o table").stdout
     assert all(words in shown for words in ("won by Paris,TX and 東京: Where?", "Edited: ", "[b]éé"))
+    assert "does not use the price of CITY-A2" in run("ranking --in USD --price CITY-A2=1").stderr
+    assert "--price takes MARKET=PRICE" in run("ranking --price CITY-A2").stderr
     ranked = run("ranking --in USD --settled --without bob --without nobody --since 2020-01-01 -o table")
     assert ("alice" in ranked.stdout, "bob" in ranked.stdout, "no account nobody" in ranked.stderr) == (
         True,

@@ -103,14 +103,24 @@ class Funds:
 
     `transfers` has the answered transfers by account and reference, oldest first. From feature level 4 on, `queue` has
     those of all accounts, in the order in which they are forgotten; below that level it is None. `transfer_counts`
-    counts the accepted ones by asset.
+    counts the accepted ones by asset. `last_move` is another object after each accepted one. No rule reads it.
 
     A debt is a negative free balance, so it needs no state of its own. Only an adjustment can increase one. `_debtors`
     indexes the debts by asset and account, and `_most_owed` is an upper bound on each asset's total debt. Both may
     still include repaid debts.
     """
 
-    __slots__ = ("_debtors", "_most_owed", "assets", "came_in", "credit", "queue", "transfer_counts", "transfers")
+    __slots__ = (
+        "_debtors",
+        "_most_owed",
+        "assets",
+        "came_in",
+        "credit",
+        "last_move",
+        "queue",
+        "transfer_counts",
+        "transfers",
+    )
 
     def __init__(self) -> None:
         self.assets: dict[str, AssetRecord] = {}
@@ -119,6 +129,7 @@ class Funds:
         self.transfers: dict[str, OrderedDict[str, AnsweredTransfer]] = {}
         self.queue: deque[AnsweredTransfer] | None = None
         self.transfer_counts: dict[str, int] = {}
+        self.last_move = object()
         self._debtors: dict[str, dict[str, Balance]] = {}
         self._most_owed: dict[str, int] = {}
 

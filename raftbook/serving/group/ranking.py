@@ -24,8 +24,7 @@ class Valuation:
         if account in self._left_out or not (any(amounts.values()) or came_in):
             return
         value, unpriced = self._prices.worth(amounts)
-        amounts.subtract(came_in or {})
-        profit, traded = self._prices.worth(amounts)
+        profit, traded = self._prices.profit(held, came_in or {})
         self._lacks_history |= came_in is None
         self._unpriced.update(unpriced, traded)
         self._rows.append((account, value, None if came_in is None or traded else profit, unpriced))

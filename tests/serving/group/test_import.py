@@ -177,6 +177,8 @@ def test_with_pseudonyms_the_names_stay_on_this_machine(url, tmp_path):
     guess = run("account", "import", roster, "--pseudonyms", "--other-people", "--dry-run", key=other)
     assert {one["account"] for one in json.loads(guess.stdout)["people"]}.isdisjoint(accounts)
     assert "nobody of" in names(key=other)[1]
+    late = run("ranking", "--in", "USD", "--roster", roster, "--since", "2200-01-01").stderr
+    assert ("--since leaves no account" in late, "admin key" in late) == (True, False)
     assert key_name(jose, "José", "jose@example.edu", "") != people[0]["key_name"]
 
     roster.write_text(f"name,email,account\nJosé García,jose@example.edu,{jose}\nLate,,\n", encoding="utf-8")

@@ -1,17 +1,20 @@
-"""`GET /v1/ranking`."""
+"""`GET /v1/ranking`, and the profit in `GET /v1/accounts/{account}/value`."""
 
 from __future__ import annotations
 
 import asyncio
 
 import msgspec
+import pytest
 
 from raftbook.cluster.config.cluster import RankingConfig
 from raftbook.formats.json import command_from_fields
 from raftbook.queries.worth import Held, Prices, median_price
+from raftbook.records.history.questions import FindCameIn
+from raftbook.serving.doors.v1.http.deposits import RETRY_S, WAIT_S
 from raftbook.serving.group.ranking import Valuation
 from tests.engine.scripting import Session
-from tests.support.keyed_venue import ADMIN, READER, assert_refused, config_with_keys, venue_of
+from tests.support.keyed_venue import ADMIN, ALICE, READER, assert_refused, config_with_keys, venue_of
 from tests.support.memory_node import make_config
 from tests.support.money import take_back
 
@@ -36,8 +39,9 @@ async def test_value_and_profit_are_known_or_said_to_be_unknown():
             found = (await client.get("/v1/ranking")).json()
         async with venue.unchecked_client(ADMIN) as admin:
             for one in found["accounts"]:
-                own = (await admin.get(f"/v1/accounts/{one['account']}/value?asset=USD")).json()
+                own = (await admin.get(f"/v1/accounts/{one['account']}/value")).json()
                 assert (own["value"], own["unpriced"]) == (one["value"], one["unpriced"])
+                assert one["profit"] in (own["profit"], None), "the sums that the node keeps outlast a gap"
         return [tuple(one.values()) for one in found["accounts"]], " ".join(found["warnings"])
 
     rows, warnings = await after(
@@ -159,6 +163,10 @@ async def test_only_settled_results_count_and_makers_and_earlier_classes_are_lef
         *trade("RAIN", "ann", "old", "10", "0.6"),
         *trade("RAIN", "ann", "maker", "30", "0.9"),
     ) == {"ann": "0.00", "old": "0.00"}
+    async with venue.unchecked_client(ADMIN) as admin:
+        own = (await admin.get("/v1/accounts/maker/value")).json()
+    assert (own["value"], own["profit"], own["settled"], own["ranking_open"]) == ("96.00", "0.00", True, True)
+    assert "only once they are settled" in own["profit_note"]
     assert await profits(query="?settled=false&without=") == {"ann": "3.00", "old": "1.00", "maker": "-4.00"}
     assert await profits({"op": "settle_question", "question": "RAIN", "winner": "no"}) == {
         "old": "1.00",
@@ -174,3 +182,98 @@ async def test_only_settled_results_count_and_makers_and_earlier_classes_are_lef
         pass
     async with venue.unchecked_client(READER) as client:
         assert "does not reach back" in (await client.get(f"/v1/ranking?since={start}")).json()["warnings"][0]
+
+
+async def enter(venue, *commands):
+    await venue.submit(*(command_from_fields(one["op"], one) for one in commands))
+
+
+@pytest.fixture
+async def traded():
+    """Alice has bought 2 COIN at 10, and 10 RAIN at 0.20. The prices are 20 and 0.20."""
+    venue = await venue_of(config_with_keys())
+    await enter(
+        venue,
+        {"op": "add_asset", "asset": "USD", "decimals": 2},
+        *({"op": "add_asset", "asset": asset, "decimals": 0} for asset in ("COIN", "NEW")),
+        *({**MARKET, "symbol": symbol, "base_asset": "COIN"} for symbol in ("COIN", "SECOND")),
+        {**MARKET, "symbol": "NEW", "base_asset": "NEW"},
+        {**MARKET, "symbol": "RAIN", "floor_price": "0", "cap_price": "1"},
+        *(money("deposit", name, "1000", "USD") for name in ("alice", "cy")),
+        money("deposit", "ben", "10", "COIN"),
+        *trade("COIN", "alice", "ben", "2", "10"),
+        *trade("COIN", "cy", "ben", "5", "20"),
+        *trade("RAIN", "alice", "cy", "10", "0.2"),
+    )
+    return venue
+
+
+async def test_named_prices_replace_those_of_the_trades_and_the_ranking_says_so(traded):
+    async with traded.unchecked_client(ADMIN) as admin:
+
+        async def profits(price):
+            found = (await admin.get("/v1/ranking", params={"price": price})).json()
+            assert found["warnings"][0].endswith("not those of the trades: " + price.replace(",", ", "))
+            return {one["account"]: one["profit"] for one in found["accounts"]}
+
+        assert await profits("COIN=12.5,RAIN=1") == {"ben": "32.50", "alice": "13.00", "cy": "-45.50"}
+        assert await profits("COIN=0,NEW=3") == {"ben": "120.00", "alice": "-20.00", "cy": "-100.00"}
+        assert (await admin.get("/v1/accounts/alice/value")).json()["profit"] == "20.00"
+        for query, words in {
+            "price=SECOND=5": "does not use the price of SECOND; it uses COIN",
+            "price=RAIN=1&settled": "does not use the price of RAIN",
+            "price=RAIN=1.01": "from 0.00 to 1.00",
+            "price=COIN=-1": "from 0.00",
+            "price=COIN=1.001": "at most 2 decimals",
+            "price=COIN=1e99": "COIN needs a price",
+            "price=COIN=1,COIN=2": "named twice",
+            "price=COIN": "MARKET=PRICE",
+        }.items():
+            refused = await admin.get(f"/v1/ranking?{query}")
+            assert_refused(refused, 400, "malformed")
+            assert words in refused.json()["detail"]
+        assert_refused(await admin.get("/v1/ranking?price=COINS=1"), 404, "unknown_symbol")
+
+
+async def test_reads_of_a_profit_share_one_query_until_the_next_transfer(traded, monkeypatch):
+    history, queries, delay_s = traded.service.history, [], WAIT_S / 2
+    ask = history.ask
+
+    async def ask_slowly(query, kind, **limit):
+        queries.append(type(query))
+        await asyncio.sleep(delay_s)
+        return await ask(query, kind, **limit)
+
+    monkeypatch.setattr(history, "ask", ask_slowly)
+    async with traded.unchecked_client(ALICE) as alice:
+
+        async def figures():
+            found = (await alice.get("/v1/accounts/alice/value")).json()
+            assert not found["ranking_open"]
+            assert ("keeping the deposits" if found["profit"] else "unknown") in found["profit_note"]
+            return found["value"], found["profit"]
+
+        assert await asyncio.gather(*(figures() for _ in range(5))) == [("1020.00", "20.00")] * 5
+        await enter(traded, *trade("COIN", "alice", "ben", "1", "19"))
+        assert (await figures(), queries) == (("1021.00", "21.00"), [FindCameIn])
+
+        # Money that comes before a read, or while it waits for the history, is no profit.
+        await enter(traded, money("transfer", "cy", "100", "USD", to_account="alice"))
+        waiting = asyncio.create_task(figures())
+        await asyncio.sleep(delay_s / 2)
+        await enter(traded, money("deposit", "alice", "1", "COIN"))
+        assert [await figures(), await waiting] == [("1141.00", "21.00"), ("1121.00", "21.00")]
+
+        delay_s = 1
+        await enter(traded, money("withdraw", "alice", "41", "USD"))
+        assert await figures() == ("1100.00", None), "a slow history does not hold up the value"
+        await asyncio.sleep(delay_s)
+        assert (await figures(), len(queries)) == (("1100.00", "21.00"), 4)
+
+        delay_s = 0
+        history.store.skip(history.store.index + 1)
+        await enter(traded, {"op": "tick"})
+        await enter(traded, money("deposit", "alice", "1", "NEW"))
+        assert [await figures(), await figures(), len(queries)] == [("1100.00", None), ("1100.00", None), 5]
+        await asyncio.sleep(RETRY_S)
+        assert [await figures(), len(queries)] == [("1100.00", None), 6], "a gap may be filled, so it asks again"

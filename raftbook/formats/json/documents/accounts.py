@@ -166,6 +166,10 @@ class AccountValue(TypedDict):
 
     `balances` has the value of each asset, and `positions` that of each open position. It is null without a price.
     Each figure is rounded by itself.
+
+    `profit` is the gain over keeping the deposits and transfers, or null if it is unknown. `profit_note` explains it.
+    With `settled`, contracts count towards it only once they have a result. `ranking_open` says whether every key may
+    read the ranking. Nodes before 0.12.0 send none of these four.
     """
 
     account: AccountName
@@ -174,6 +178,10 @@ class AccountValue(TypedDict):
     unpriced: list[str]
     balances: dict[str, SignedDecimalText | None]
     positions: dict[str, SignedDecimalText | None]
+    profit: NotRequired[SignedDecimalText | None]
+    profit_note: NotRequired[str]
+    settled: NotRequired[bool]
+    ranking_open: NotRequired[bool]
 
 
 class AssetTotals(TypedDict):
@@ -214,8 +222,8 @@ class Standing(TypedDict):
 class Ranking(TypedDict):
     """The accounts by their profit in `asset`, or by their value if a profit is unknown.
 
-    `prices_from` has the market whose trades give each other asset its price. `warnings` say what is unknown.
-    With `settled`, contracts without a result count at what they have cost.
+    `prices_from` has the market whose trades give each other asset its price. `warnings` say what is unknown,
+    and which prices were named. With `settled`, contracts without a result count at what they have cost.
     """
 
     asset: str

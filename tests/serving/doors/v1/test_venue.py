@@ -70,7 +70,7 @@ async def test_the_value_of_an_account_and_what_waits_for_the_operator(http):
     assert Decimal(found["value"]) == Decimal(found["balances"]["USD"]) + 7
     await enter(http, {"op": "add_asset", "asset": "EUR", "decimals": 2})
     found = await read(http, "/v1/accounts/alice/value", asset="EUR")
-    assert [*found.values()] == ["alice", "EUR", "0.00", ["USD"], {"USD": None}, {"RAIN": None}]
+    assert [*found.values()][:6] == ["alice", "EUR", "0.00", ["USD"], {"USD": None}, {"RAIN": None}]
     assert (await http.get("/v1/accounts/alice/value?asset=YEN")).json()["code"] == "unknown_asset"
 
     assert await read(http, "/v1/attention") == []

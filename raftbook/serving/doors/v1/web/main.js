@@ -257,6 +257,21 @@ async function showSymbol(symbol) {
   showInstrument(known(instruments.get(symbol)));
 }
 
+/** Shows the market that the address names. If it cannot, the address goes back to the market that the ticket trades. */
+async function followAddress() {
+  const { hash } = location;
+  try {
+    const symbol = decodeURIComponent(hash.slice(1));
+    const [found] = symbol === "" || instruments.has(symbol) ? [] : await api.instrumentsNamed(symbol);
+    if (found !== undefined && !instruments.has(symbol)) instruments.set(symbol, new Instrument(found));
+    if (location.hash !== hash) return;
+    if (symbol !== "") showInstrument(known(instruments.get(symbol)));
+  } catch {
+    toast("bad", `Cannot open the market ${hash.slice(1)}`, "Check the link, or choose a market from the list.");
+  }
+  if (instrument !== null && location.hash === hash) history.replaceState(null, "", `#${encodeURIComponent(instrument.symbol)}`);
+}
+
 function aboutChanged() {
   if (instrument === null || book === null) return;
   showAbout(instrument, book, positions);
@@ -614,6 +629,8 @@ byId("connection").addEventListener("click", () => {
   startedTabs.show("cluster");
   byId("cluster-title").scrollIntoView({ block: "nearest" });
 });
+// A link to a market that is opened in this tab changes only the fragment.
+addEventListener("hashchange", () => fieldsOfLink(location.hash) === null && followAddress());
 byId("open-help").addEventListener("click", () => byId("help-dialog").showModal());
 
 startShortcuts({

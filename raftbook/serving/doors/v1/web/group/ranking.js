@@ -1,4 +1,4 @@
-// The ranking for a projector: /ranking, or /ranking?in=USD&settled&without=maker&since=2027-02-01. It asks the node again every few seconds.
+// The ranking for a projector: /ranking, or /ranking?in=USD&settled&without=maker&since=2027-02-01&price=ACME=50. It asks the node again every few seconds.
 
 import { messageOf } from "../basics/checks.js";
 import { byId, element, setText } from "../basics/dom.js";
@@ -7,6 +7,7 @@ import { keyProblem, sentence } from "../basics/reasons.js";
 import { Api, Refused } from "../connection/api.js";
 import { NodeList } from "../connection/nodes.js";
 import { Credentials } from "../connection/signing.js";
+import { recentAccounts } from "../frame/accounts.js";
 import { startKeyDialog } from "../frame/key_dialog.js";
 import { takeLink } from "../frame/link.js";
 import { readRoster } from "./roster.js";
@@ -26,12 +27,15 @@ const api = new Api(new NodeList(location.origin), credentials);
 const asked = new URLSearchParams(location.search);
 const asset = asked.get("in") ?? asked.get("asset");
 const query = new URLSearchParams([...asked].filter(([name]) => ["settled", "without", "since"].includes(name)));
+if (asked.has("price")) query.set("price", asked.getAll("price").join());
 if (asset !== null) query.set("asset", asset);
 const openKeyDialog = startKeyDialog(credentials, KEY, load);
 /** The dialog opens once for each key that is refused. @type {Key | null | undefined} */
 let refusedKey;
 /** The names of the open roster, by account. @type {Map<string, string>} */
 let names = new Map();
+/** The accounts of the key, or without a key the last one of the trading page. @type {{key?: Key | null, accounts: string[]}} */
+let own = { accounts: [] };
 
 /** Unless the address names an asset, the values are in the quote asset of most markets. */
 async function ranking() {
@@ -42,6 +46,12 @@ async function ranking() {
   }
   /** @type {V1.Ranking} */
   const found = (await api.get(String(query) === "" ? "/v1/ranking" : `/v1/ranking?${query}`)).document;
+  const { key } = credentials;
+  if (own.key !== key) {
+    // A venue without keys refuses this, and the ranking does without the mark.
+    const accounts = key === null ? recentAccounts().slice(0, 1) : await api.get("/v1/key").then(({ document }) => document.accounts, (error) => (error instanceof Refused && error.status < 429 ? [] : null));
+    own = accounts === null ? { accounts: [] } : { key, accounts };
+  }
   // The parameter `without` would replace the operator's own list, so the page leaves out a sandbox's traders itself.
   const hidden = found.accounts.filter(({ account }) => api.isSandbox.value && SANDBOX_TRADERS.includes(account));
   const shown = found.accounts.filter((each) => !hidden.includes(each));
@@ -124,7 +134,7 @@ function row({ rank, account, value, profit, unpriced }, text, lastRank) {
   const colour = { none: "soft", loss: "sell-text", gain: "buy-text" }[sign];
   return element(
     "tr",
-    { class: rank <= LEADING_RANKS && rank < lastRank && "leading" },
+    { class: rank <= LEADING_RANKS && rank < lastRank && "leading", "aria-current": own.accounts.includes(account) && "true" },
     element("td", {}, String(rank)),
     element("td", { class: "account" }, element("bdi", {}, name), element("small", {}, tag)),
     element("td", {}, [text(value), ...unpriced].join(" + ")),

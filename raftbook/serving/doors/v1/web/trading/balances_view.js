@@ -1,4 +1,4 @@
-// The table of balances, the account's total value, and its payouts, corrections and dividends. The node works out the values.
+// The table of balances, the account's total value and profit, and its payouts, corrections and dividends. The node works out the values.
 
 import { known } from "../basics/checks.js";
 import { allOf, byId, element, everyFrame, setText } from "../basics/dom.js";
@@ -162,7 +162,26 @@ export class BalancesView {
       setText(known(shown.querySelector("dt")), totalLabel(worth.unpriced));
       setText(known(shown.querySelector("dd")), `${showValue(worth.value)} ${this.#target}`);
     }
+    showProfit(worth);
   }
+}
+
+/** Older nodes send no profit. @param {V1.AccountValue | null} worth */
+function showProfit(worth) {
+  for (const shown of allOf(".profit, #profit-about")) shown.hidden = worth?.profit === undefined;
+  if (worth?.profit === undefined) return;
+  const { profit, profit_note: note = "", asset } = worth;
+  const [sign, colour] = !/[1-9]/.test(profit ?? "") ? ["", ""] : profit?.startsWith("-") ? ["−", "sell-text"] : ["+", "buy-text"];
+  for (const shown of allOf(".profit")) {
+    const figure = known(shown.querySelector("dd"));
+    shown.title = note;
+    setText(known(shown.querySelector("dt")), worth.settled ? "Profit, settled only" : "Profit");
+    setText(figure, profit === null ? "unknown" : `${sign}${showValue(profit.replace("-", ""))} ${asset}`);
+    figure.className = colour;
+  }
+  setText(byId("profit-note"), note);
+  byId("to-ranking").hidden = !worth.ranking_open;
+  byId("to-ranking").setAttribute("href", `/ranking?in=${encodeURIComponent(asset)}`);
 }
 
 /**
