@@ -8,7 +8,7 @@ ITU-T I.371).
 from __future__ import annotations
 
 import math
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Hashable
 from typing import Final
 
@@ -113,3 +113,27 @@ class RequestLimit:
     def charge(self, name: str, count: int) -> None:
         """Counts `count` requests of `name`, even beyond the limit."""
         self._limiter.charge(name, self._clock(), count)
+
+
+class RecentRequests:
+    """Counts the requests of each key in the last minute: in the current second, and in the 59 before it."""
+
+    def __init__(self, clock: Callable[[], float]) -> None:
+        self._clock = clock
+        self._ends_at_s = -math.inf
+        self._counts: dict[str, int] = {}
+        self._seconds: deque[tuple[float, dict[str, int]]] = deque(maxlen=60)
+
+    def add(self, key_id: str, count: int) -> None:
+        now_s = self._clock()
+        if now_s >= self._ends_at_s:
+            self._ends_at_s, self._counts = now_s // 1 + 1, {}
+            self._seconds.append((self._ends_at_s, self._counts))
+        self._counts[key_id] = self._counts.get(key_id, 0) + count
+
+    def by_key(self) -> Counter[str]:
+        total: Counter[str] = Counter()
+        for ends_at_s, counts in self._seconds:
+            if self._clock() < ends_at_s + 59:
+                total.update(counts)
+        return total

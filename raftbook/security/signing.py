@@ -30,6 +30,7 @@ from base64 import b64decode, urlsafe_b64encode
 from contextlib import suppress
 from hashlib import sha256
 from typing import Final, NamedTuple
+from urllib.parse import parse_qsl
 
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
@@ -90,11 +91,18 @@ def format_key(key: ApiKey) -> str:
 
 
 def key_in(text: str) -> str:
-    """Returns the key in the text of a key file: the JSON that `raftbook account create` prints, or the key alone."""
+    """Returns the key in the JSON that `raftbook account create` prints, in a card's link, or the key alone.
+
+    Raises InvalidKeyError if a link has no key. Nodes do not use this: they take only keys.
+    """
     text = text.removeprefix("\N{BYTE ORDER MARK}").strip()
     if text.startswith("{"):
         with suppress(ValueError, RecursionError):
             return str(json.loads(text).get("key", text))
+    elif text.lower().startswith(("http://", "https://")) or "/#" in text:
+        fragment = "".join(text.split()).partition("#")[2]  # A printed link has line breaks.
+        if not (text := dict(parse_qsl(fragment)).get("key", "")):
+            raise InvalidKeyError("this link has no key; put the card's whole link in quotes, or a shell cuts it at &")
     return text
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime, timedelta
 from http import HTTPStatus
@@ -192,3 +193,19 @@ async def test_with_a_key_the_page_goes_on_when_its_node_dies_or_restarts(tmp_pa
             await expect(page.locator("#key-dialog")).to_be_hidden()
         finally:
             await context.close()
+
+
+async def test_the_operator_sees_the_busiest_key_first(guarded: str, browser: Browser):
+    async with await browser.new_context() as context:
+        for _ in range(100):
+            await context.request.get(
+                f"{guarded}/v1/key", headers={"Authorization": f"Bearer {format_key(KEYS['watcher'])}"}
+            )
+        page = await context.new_page()
+        await page.goto(f"{guarded}/admin#accounts")
+        await use_key(page, format_key(KEYS["operator"]))
+        busiest = page.get_by_label("Busiest keys at this node").locator("tbody tr").first
+        await expect(busiest).to_contain_text("watcher")
+        await expect(busiest.locator("td.number")).to_have_text(re.compile(r"1\d\d"))
+        await busiest.get_by_role("link", name="alice").click()
+        await expect(page.get_by_label("Keys", exact=True)).to_contain_text("Requests/min")

@@ -8,6 +8,7 @@ import threading
 import tomllib
 from contextlib import contextmanager
 
+import httpx
 import msgspec
 import pytest
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
@@ -19,6 +20,7 @@ from raftbook.cluster.config.cluster_file import parse_config
 from raftbook.errors import BusyError
 from raftbook.security.hmac_secrets import secret_of
 from raftbook.security.signing import derive_public_key, format_key, parse_key
+from raftbook.serving.group.cards import link_of
 from raftbook.serving.process.node_app import NodeApp
 from raftbook.vocabulary.types import Role
 from tests.support.api_keys import creation_of, key_of
@@ -29,14 +31,15 @@ OPERATOR = key_of(Role.ADMIN, "operator1")
 
 
 @contextmanager
-def served(config, listener):
+def served(config, listener, *keys):
     """The node in a loop and thread of its own, since the command has one too."""
     started, ended = threading.Event(), threading.Event()
     services = []
 
     async def run():
         services.append(service := MemoryNode(config))
-        service.execute(creation_of(OPERATOR, "*"))
+        for key in (OPERATOR, *keys):
+            service.execute(creation_of(key, "*"))
         async with serve(NodeApp(service), listener):
             started.set()
             await asyncio.to_thread(ended.wait)
@@ -88,6 +91,7 @@ def test_a_key_is_made_listed_and_revoked(node):
     assert told(run("revoke", made["key"], node=node))["events"][0]["event"] == "key_revoked"
     table = run("list", node=node, output="table").stdout
     assert "revoked" in table
+    assert "requests/min" in table
     assert "alice, bob" in table
 
 
@@ -247,3 +251,39 @@ def test_a_file_without_a_key_is_wrong_usage(node, tmp_path, content, words):
     finished = listing(node, "--api-key", f"@{file}", COLUMNS="400")
     assert finished.exit_code == 2
     assert words in finished.stderr
+
+
+def test_the_link_of_a_card_is_a_key_and_its_address_is_not_used(node, tmp_path):
+    link = link_of("https://game.invalid", "ops", OPERATOR)
+    for given in (link, f"@{key_file(tmp_path, link.encode())}"):
+        finished = listing(node, RAFTBOOK_API_KEY=given)
+        assert (told(finished)[0]["key_id"], finished.stderr) == (OPERATOR.key_id, "")
+    # This command reads the key without a client.
+    password = CliRunner().invoke(app, ["fix", "password", "A", "B"], env={"RAFTBOOK_API_KEY": link})
+    assert password.exit_code == 0, password.output
+
+
+def test_a_link_that_the_shell_has_cut_needs_quotes(node, tmp_path):
+    cut = link_of("https://game.invalid", "ops", OPERATOR).partition("&")[0]
+    for given in (cut, f"@{key_file(tmp_path, cut.encode())}"):
+        finished = listing(node, RAFTBOOK_API_KEY=given)
+        assert finished.exit_code == 2
+        assert "quotes" in finished.stderr
+        assert "game.invalid" not in finished.output
+
+
+def test_the_list_adds_up_the_requests_at_all_nodes_and_names_a_missing_one(monkeypatch):
+    monkeypatch.setattr("cli.commands.operating.account.COUNTS_WAIT_S", 60)
+    listeners = [free_listener() for _ in range(3)]
+    urls = [url_of(listener) for listener in listeners]
+    config = make_config(*(url.removeprefix("http://") for url in urls))
+    config = msgspec.structs.replace(config, security=SecurityConfig(require_keys=True))
+    reader = key_of(Role.READ, "reader01")
+    listeners[2].close()
+    with served(config, listeners[0], reader) as first, served(config, listeners[1], reader):
+        for url in (urls[0], urls[1], urls[1]):
+            httpx.get(f"{url}/v1/key", headers={"Authorization": f"Bearer {format_key(reader)}"}, trust_env=False)
+        first.url = urls[0]
+        finished = run("list", node=first)
+    assert told(finished)[1]["requests_last_minute"] == 3
+    assert "the requests at n3 are not counted" in finished.stderr

@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from raftbook.security.rate_limits import RateLimiter
+from raftbook.security.rate_limits import RateLimiter, RecentRequests
 
 
 def test_a_seconds_worth_at_once_and_then_the_rate():
@@ -95,3 +95,18 @@ def test_new_names_are_cheap_when_the_table_is_full_of_busy_ones():
         limiter.take(Name(), 0.0)
     assert len(limiter) <= 1_000
     assert Name.looked_up < 50 * 3_000
+
+
+def test_a_request_is_recent_for_a_minute():
+    now_s = 0.0
+    recent = RecentRequests(lambda: now_s)
+    for second in range(200):
+        now_s = second + 0.5
+        recent.add("a", 1)
+        recent.add("a", 2)
+        assert recent.by_key() == {"a": 3 * min(second + 1, 60)}
+    recent.add("b", 1)
+    now_s = 258.9
+    assert recent.by_key() == {"a": 3, "b": 1}
+    now_s = 259.0
+    assert recent.by_key() == {}

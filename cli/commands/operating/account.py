@@ -33,6 +33,8 @@ app = typer.Typer(
 
 KEY_ID_BYTES: Final = 8
 SECRET_BYTES: Final = 32
+REQUESTS: Final = "requests_last_minute"
+COUNTS_WAIT_S: Final = 3.0
 FOR_ALL_ACCOUNTS: Final = (
     "warning: limits apply to each account, and this key can trade for any number of them. So it can stall the venue "
     "for seconds; guard it like an admin key, or name its accounts with --accounts"
@@ -162,6 +164,7 @@ async def _create(client: RaftbookClient, command: CreateKey) -> dict[str, objec
 KEYS: Final = (
     Column("key id", "key_id"),
     Column("name", "name"),
+    Column("requests/min", REQUESTS, right=True, rare=True),
     Column("role", "role", rank=2),
     Column("accounts", lambda key: ", ".join(key["accounts"]), rank=3, wrapped=True),
     Column("created", lambda key: _moment(key["created_at"]), rank=4),
@@ -171,6 +174,30 @@ KEYS: Final = (
 
 def _moment(timestamp: int | None) -> str:
     return f"{utc_time(timestamp)[:19]} UTC" if timestamp is not None else ""
+
+
+async def _keys_with_requests(client: RaftbookClient, read: options.Read) -> list[Json]:
+    """The keys, with the sum of their requests at the nodes that answer. Warns about the other nodes."""
+    import asyncio
+
+    from raftbook.client.verification import clients_of
+
+    async def counts_at(node: RaftbookClient) -> dict[str, int] | None:
+        try:
+            return {key["key_id"]: key[REQUESTS] for key in await asyncio.wait_for(node.keys(), COUNTS_WAIT_S)}
+        except (RaftbookError, TimeoutError, KeyError):  # An older node does not count.
+            return None
+
+    keys = await client.keys(**read._asdict())
+    if not keys or len(members := (await client.cluster())["nodes"]) == 1:
+        return list(keys)  # A lone node has answered already, also through a proxy.
+    nodes = clients_of(client, members)
+    found = dict(zip(nodes, await asyncio.gather(*map(counts_at, nodes.values())), strict=True))
+    if missing := [node_id for node_id, counts in found.items() if counts is None]:
+        tell(f"warning: the requests at {', '.join(missing)} are not counted (no answer, or an older release)")
+    if not (known := [counts for counts in found.values() if counts is not None]):
+        return [{name: value for name, value in key.items() if name != REQUESTS} for key in keys]
+    return [{**key, REQUESTS: sum(counts.get(key["key_id"], 0) for counts in known)} for key in keys]
 
 
 @app.command("list")
@@ -184,6 +211,7 @@ def list_(
 ) -> None:
     """Lists the accounts with what they have, and the API keys, including revoked ones.
 
+    It adds up each key's requests of the last minute at all nodes.
     As JSON, it lists the keys, or with --accounts the accounts.
     """
 
@@ -200,7 +228,7 @@ def list_(
         else:
             print_result(accounts, output, lambda rows: FittingTable("accounts", ACCOUNTS, rows))
     if not only_accounts:
-        keys = talk(access, lambda client: client.keys(**read._asdict()))
+        keys = talk(access, lambda client: _keys_with_requests(client, read))
         print_result(keys, output, lambda keys: FittingTable("API keys", KEYS, keys, style))
 
 

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Final
 
 from raftbook.errors import ProblemError
-from raftbook.security.rate_limits import RequestLimit
+from raftbook.security.rate_limits import RecentRequests, RequestLimit
 from raftbook.vocabulary.commands import OF_TRADERS, AddNode, NewList
 from raftbook.vocabulary.readers.encoded_orders import EncodedOrder, Submission
 from raftbook.vocabulary.records import KeyRecord, NodeRecord
@@ -33,6 +33,7 @@ class Rules:
     ) -> None:
         self.of_addresses = RequestLimit("address", address_requests_per_s, clock)
         self.of_keys = RequestLimit("key", key_requests_per_s, clock)
+        self.recent = RecentRequests(clock)
         self.current = current
 
 
@@ -63,6 +64,7 @@ class Caller:
 
     def sign_in(self, record: KeyRecord) -> None:
         """Gives the caller a key that keys.py has verified, and counts one request against the key's rate limit."""
+        self.rules.recent.add(record.key_id, 1)
         self.rules.of_keys.take(record.key_id)
         self.record = record
 
@@ -85,8 +87,14 @@ class Caller:
 
     # Counting requests and orders against the caller's rate limits.
 
+    def note_requests(self, count: int) -> None:
+        """Adds to the key's requests of the last minute. Call it before any refusal, so that a flood shows in full."""
+        if self.record is not None:
+            self.rules.recent.add(self.record.key_id, count)
+
     def count_request(self) -> None:
         """Counts one request of a connection against the rate limits, and checks that the key is still valid."""
+        self.note_requests(1)
         self.rules.of_addresses.take(self.address)
         if self.record is not None:
             self.check_current()
@@ -95,6 +103,7 @@ class Caller:
     def count_more(self, count: int) -> None:
         """Charges `count` extra requests to the rate limits. It never raises, even if this overdraws them."""
         if count > 0:
+            self.note_requests(count)
             self.rules.of_addresses.charge(self.address, count)
             if self.record is not None:
                 self.rules.of_keys.charge(self.record.key_id, count)

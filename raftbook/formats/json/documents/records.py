@@ -280,7 +280,7 @@ class Position(TypedDict):
 
 
 class ApiKey(TypedDict):
-    """An API key without its secret, which nodes do not have."""
+    """An API key without its secret, which nodes do not have. The list of keys counts its requests at one node."""
 
     key_id: str
     name: str
@@ -289,6 +289,7 @@ class ApiKey(TypedDict):
     public_key: str
     created_at: int
     revoked_at: NotRequired[int]
+    requests_last_minute: NotRequired[int]
 
 
 class Account(TypedDict):

@@ -10,6 +10,7 @@ import { shorter } from "../trading/funds.js";
 
 const PAGE = 100;
 const MOST_NAMED = 3;
+const MOST_BUSY = 3;
 
 /** @param {Venue} venue @param {string | null} account @returns {View} */
 export function accountsView(venue, account) {
@@ -40,6 +41,8 @@ function allAccounts(venue) {
     }),
     empty: "No accounts. The first deposit opens one.",
   });
+  const busiest = keyTable(venue);
+  const traffic = panel("Busiest keys at this node", [], busiest.node);
   const limits = venueLimits(venue);
   const from = element("input", { type: "search", placeholder: "Go to a name", "aria-label": "Show accounts from this name on", maxlength: 36 });
   from.addEventListener("input", venue.refresh);
@@ -50,13 +53,32 @@ function allAccounts(venue) {
 
   async function refresh() {
     const cursor = from.value.trim() === "" ? "" : `&cursor=${encodeURIComponent(from.value.trim())}`;
-    const [{ document, nextCursor }] = await Promise.all([venue.api.get(`/v1/accounts?limit=${PAGE}${cursor}`), limits.refresh()]);
+    const [{ document, nextCursor }, keys] = await Promise.all([venue.api.get(`/v1/accounts?limit=${PAGE}${cursor}`), venue.read("/v1/keys"), limits.refresh()]);
     next = nextCursor;
     further.hidden = next === null;
     table.show(document);
+    const busy = keys.filter((key) => key.requests_last_minute && key.revoked_at === undefined).sort((a, b) => Number(b.requests_last_minute) - Number(a.requests_last_minute));
+    busiest.show(busy.slice(0, MOST_BUSY));
+    traffic.hidden = busy.length === 0;
   }
 
-  return { panels: [...limits.panels, panel("Accounts", [from, further, button("New deposit", () => transfer(venue, "deposit"), "primary")], table.node)], refresh };
+  return { panels: [...limits.panels, traffic, panel("Accounts", [from, further, button("New deposit", () => transfer(venue, "deposit"), "primary")], table.node)], refresh };
+}
+
+/** @param {Venue} venue @returns {Table<V1.ApiKey>} */
+function keyTable(venue) {
+  return new Table({
+    columns: [
+      { title: "Name", cell: (key) => key.name },
+      { title: "Id", cell: (key) => key.key_id },
+      { title: "Role", cell: (key) => key.role },
+      { title: "Accounts", cell: ({ accounts }) => (accounts.length === 1 && accounts[0] !== "*" ? element("a", { href: `#accounts/${accounts[0]}` }, accounts[0]) : some(accounts)) },
+      numbers("Requests/min", "requests_last_minute"),
+    ],
+    key: (key) => key.key_id,
+    actions: (key) => ({ Revoke: () => revokeKey(venue, key) }),
+    empty: "No keys.",
+  });
 }
 
 /** @param {string[]} texts */
@@ -97,13 +119,7 @@ function oneAccount(venue, account) {
     key: (order) => order.order_id,
     empty: "No open orders.",
   });
-  /** @type {Table<V1.ApiKey>} */
-  const keys = new Table({
-    columns: [text("Name", "name"), text("Id", "key_id"), text("Role", "role"), { title: "Accounts", cell: (key) => some(key.accounts) }],
-    key: (key) => key.key_id,
-    actions: (key) => ({ Revoke: () => revokeKey(venue, key) }),
-    empty: "No keys.",
-  });
+  const keys = keyTable(venue);
   const limits = accountLimits(venue, account);
   const blocking = button("Block", () => block(venue, account));
   const unblocking = button("Unblock", () => unblock(venue, account));
