@@ -2,19 +2,33 @@
 
 from __future__ import annotations
 
+import asyncio
 import doctest
+import re
 import runpy
+import signal
+import socket
+import subprocess
+import sys
 from decimal import Decimal
 from itertools import groupby, islice
+from random import Random
+from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
 import raftbook
+from raftbook.client.blocking import SyncSession
+from raftbook.errors import UnreachableError
 from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
+from tests.support.waiting import block_until
+from tests.system.system_cluster import DEADLINE_S, SystemCluster
 
 pytestmark = pytest.mark.wide
 
-MAKER = runpy.run_path(str(PROJECT_FOLDER / "examples" / "market_maker.py"))
+PATH = PROJECT_FOLDER / "examples" / "market_maker.py"
+MAKER = runpy.run_path(str(PATH))
 
 
 @pytest.fixture
@@ -38,10 +52,12 @@ def run(exchange, count, before_commands=lambda: None, held=None):
     return [(order["order_id"], order["side"], order["price"]) for order in exchange.orders()]
 
 
-def test_the_maker_keeps_its_quotes_until_the_mid_price_moves_or_it_stops(exchange):
+def test_the_maker_keeps_its_quotes_until_the_others_move_past_its_price_or_it_stops(exchange):
     assert run(exchange, 30) == [(3, "buy", "99.97"), (4, "sell", "100.03")]
     exchange.buy("ACME", 1, price="99.50", account="bob")
-    assert run(exchange, 1) == [(6, "buy", "100.22"), (7, "sell", "100.28")]
+    assert run(exchange, 3) == [(3, "buy", "99.97"), (4, "sell", "100.03")]
+    exchange.buy("ACME", 1, price="100.02", account="bob")
+    assert run(exchange, 1) == [(7, "buy", "99.99"), (8, "sell", "100.05")]
     exchange.advance(21)
     assert exchange.orders() == []
 
@@ -62,12 +78,121 @@ def test_the_maker_loses_its_quotes_in_a_long_unknown_outcome_and_quotes_again_a
 
 @pytest.mark.parametrize("held", [None, Decimal(30), Decimal(45)])
 def test_the_position_stays_within_the_limit_although_cancels_come_too_late(exchange, held):
-    def hit_the_bid_and_move_the_price():
-        exchange.sell("ACME", 5, price="99.60", time_in_force="ioc", account="bob")
-        exchange.replace("bob", order_id=2, price=Decimal(exchange.order(order_id=2, account="bob")["price"]) + 1)
+    def hit_the_bid():
+        exchange.sell("ACME", 5, price="99.01", time_in_force="ioc", account="bob")
 
-    run(exchange, 30, hit_the_bid_and_move_the_price, held)
+    run(exchange, 30, hit_the_bid, held)
     assert (held or 0) + sum(int(fill["quantity"]) for fill in exchange.fills()) == MAKER["LIMIT"]
+
+
+def test_a_lone_maker_follows_trades_and_quotes_that_move_past_it(exchange):
+    exchange.buy("ACME", 1, price="100.50", account="bob")
+    exchange.sell("ACME", 1, price="100.50", account="carol")
+    assert [price for *_, price in run(exchange, 3)] == ["100.47", "100.53"]
+    exchange.buy("ACME", 1, price="100.52", account="bob")
+    assert [price for *_, price in run(exchange, 3)] == ["100.49", "100.55"]
+    exchange.cancel_all("bob")
+    exchange.cancel_all()
+    exchange.buy("ACME", 1, price=99, account="bob")
+    exchange.sell("ACME", 1, price="99.80", account="bob")
+    assert [price for *_, price in run(exchange, 3)] == ["99.77", "99.83"]
+
+
+@pytest.mark.parametrize("seed", [*range(4), *(pytest.param(one, marks=pytest.mark.long) for one in range(4, 60))])
+def test_copies_come_to_rest_from_any_positions(exchange, seed):
+    """Some copies decide on the same book, so their commands come late. Odd seeds begin with a trade."""
+    draw = Random(seed)
+    count = (30, 30, 2, 2)[seed % 4]
+    held = {f"copy{n}": Decimal(draw.choice((draw.randint(-50, 50), draw.randint(-500, 500)))) for n in range(count)}
+
+    def decide(account, book):
+        view = SimpleNamespace(orders=exchange.orders(account=account), net_bought={"ACME": 0})
+        return [{**one, "account": account} for one in MAKER["commands"](view, book, Decimal("0.01"), held[account])]
+
+    def come_to_rest(book):
+        for _ in range(40):
+            waiting, sent = draw.sample([*held], len(held)), 0
+            while waiting:
+                together = [waiting.pop() for _ in range(min(draw.randint(1, 5), len(waiting)))]
+                if commands := [command for account in together for command in decide(account, book)]:
+                    sent += len(exchange.submit_many(commands))
+            if not sent:
+                return
+        pytest.fail(f"the copies still send commands: {held}")
+
+    if seed % 2:
+        exchange.buy("ACME", 1, price=100, account="bob")
+        exchange.sell("ACME", 1, price=100, account="carol")
+    with exchange.local_book("ACME", level=3) as book:
+        come_to_rest(book)
+        prices = [Decimal(order["price"]) for account in held for order in exchange.orders(account=account)]
+        assert len(prices) >= len(held)
+        assert seed % 2 == 0 or max(abs(price - 100) for price in prices) <= Decimal("0.05")
+        exchange.cancel_all("bob")  # The market moves away, past the prices of the copies.
+        exchange.buy("ACME", 1, price=90, account="bob")
+        exchange.sell("ACME", 1, price=max(Decimal(book.top.bid.price), 95) + Decimal("0.01"), account="bob")
+        come_to_rest(book)
+
+
+def test_the_maker_prints_why_a_quote_was_rejected(exchange, capsys):
+    exchange.set_status("ACME", "halted")
+    run(exchange, 1)
+    assert "halt" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("outcome", [UnreachableError("no node answers"), {"status": "rejected", "reason": "any"}])
+def test_the_guard_stays_set_if_the_last_cancel_fails(exchange, monkeypatch, outcome):
+    def interrupt():
+        if exchange.orders():
+            raise KeyboardInterrupt
+
+    monkeypatch.setattr(SyncSession, "submit", Mock(side_effect=[outcome]))
+    with pytest.raises((UnreachableError, SystemExit)):
+        run(exchange, 5, interrupt)
+    assert len(exchange.orders()) == 2
+    exchange.advance(21)
+    assert exchange.orders() == []
+
+
+@pytest.mark.long
+def test_ctrl_c_and_sigterm_cancel_the_quotes_and_lift_the_guard(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    with SystemCluster(tmp_path, node_count=1) as venue:
+        asyncio.run(venue.start_and_elect())
+        with raftbook.connect(url := venue.url("n1"), account="bob") as desk:
+            desk.buy("ACME", 1, price=99)
+            desk.sell("ACME", 1, price=101)
+            for number in (signal.SIGINT, signal.SIGTERM):
+                command = [sys.executable, PATH, f"{url},{url}", number.name]
+                # A test run in the background ignores SIGINT, and its children would too.
+                maker = subprocess.Popen(command, preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL))  # noqa: PLW1509
+                try:
+                    block_until(lambda: len(desk.orders(account=number.name)) == 2, deadline_s=DEADLINE_S)  # noqa: B023
+                    maker.send_signal(number)
+                    assert maker.wait(DEADLINE_S) == 0
+                finally:
+                    maker.kill()
+                    maker.wait()
+                assert desk.orders(account=number.name) == []
+                desk.buy("ACME", 1, price=1, account=number.name)
+            desk.cancel_after(timeout_s=21)  # It fires after any guard that a maker has left.
+            block_until(lambda: not desk.orders(), deadline_s=21 + DEADLINE_S)
+            assert [len(desk.orders(account=name)) for name in ("SIGINT", "SIGTERM")] == [1, 1]
+
+
+@pytest.mark.long
+def test_a_dead_url_gives_one_plain_line():
+    with socket.socket() as unused:
+        unused.bind(("127.0.0.1", 0))
+        command = [sys.executable, PATH, f"http://127.0.0.1:{unused.getsockname()[1]}", "maker"]
+        ended = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert (ended.returncode, ended.stderr.count("\n")) == (1, 1)
+    assert ended.stderr.startswith("no node answers at")
+
+
+def test_the_example_has_at_most_fifty_lines_of_code():
+    code = re.sub(r'(?s)""".*?"""', "", PATH.read_text())
+    assert len(re.findall(r"(?m)^ *[^#\s]", code)) <= 50
 
 
 def test_the_tutorial_prints_what_it_shows():
