@@ -28,4 +28,5 @@ def __getattr__(name: str) -> object:
         return import_module("raftbook.sandbox")
     if name in __all__:
         return getattr(import_module(f"raftbook.{_MODULES.get(name, 'client')}"), name)
-    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    hint = "; use raftbook.connect(url), or raftbook.RaftbookClient(url) with asyncio" if "Client" in name else ""
+    raise AttributeError(f"module {__name__!r} has no attribute {name!r}{hint}")

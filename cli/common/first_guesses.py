@@ -29,7 +29,7 @@ GUESSES: Final = {
     ("node start --port",): "the ports are in the configuration; `raftbook init FOLDER --port PORT` writes one",
     ("instance start --port",): "use --listen 127.0.0.1:PORT",
     ("instrument create",): "use `raftbook instrument add`",
-    ("account add",): "`raftbook account create` creates an API key",
+    ("account add", "user", "users"): "`raftbook account create` creates an API key",
     ("login",): "give your key with --api-key @FILE, or in RAFTBOOK_API_KEY",
     ("version", "-V", "-v"): "use `raftbook --version`",
     ("* --json",): "most commands print JSON in a pipe, or with -o json",

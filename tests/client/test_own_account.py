@@ -114,6 +114,8 @@ def test_cancel_and_replace_refuse_a_report_without_exactly_one_accepted_order(a
     ("call", "error", "words"),
     [
         (lambda one: one.place_order, AttributeError, "did you mean buy or sell or submit"),
+        (lambda _: raftbook.Client, AttributeError, r"use raftbook.connect\(url\)"),
+        (lambda _: raftbook.AsyncClient, AttributeError, r"RaftbookClient\(url\) with asyncio"),
         (lambda one: one.get_balance, AttributeError, "did you mean balances"),
         (lambda one: one.book("ACME").asks, AttributeError, r'use book\["asks"\]'),
         (lambda _: RaftbookClient().__enter__(), TypeError, "async with"),

@@ -44,5 +44,5 @@ async def test_trades_are_reported_as_unaudited_when_an_instance_falls_too_far_b
     assert warnings[-3:] == [
         "the instance is too far behind, so it cannot check some trades; taking new books",
         "some fills of an account are not checked",
-        "the trades of a period are not checked; `raftbook instance status` lists it",
+        "the trades of a period are not checked",
     ]
