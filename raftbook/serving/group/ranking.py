@@ -29,7 +29,7 @@ class Valuation:
         self._unpriced.update(unpriced, traded)
         self._rows.append((account, value, None if came_in is None or traded else profit, unpriced))
 
-    def ranking(self, *, settled: bool = False) -> Ranking:
+    def ranking(self, *, settled: bool = False, named: Collection[str] = ()) -> Ranking:
         has_profits = all(profit is not None for _, _, profit, _ in self._rows)
         scored = sorted((-(row[2] or 0) if has_profits else -row[1], row) for row in self._rows)
         ranks: dict[int, int] = {}
@@ -50,7 +50,7 @@ class Valuation:
         ]
         if self._lacks_history:
             warnings.append("the history of this node lacks earlier deposits and transfers, so profits are unknown")
-        if settled and self._prices.markets:
+        if settled and any(market not in named for market in self._prices.markets.values()):
             warnings.append("only contracts are settled, so other assets still count at the prices of their markets")
         ranking = Ranking(
             asset=self._prices.asset,

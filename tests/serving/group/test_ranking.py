@@ -219,6 +219,7 @@ async def test_named_prices_replace_those_of_the_trades_and_the_ranking_says_so(
         assert await profits("COIN=12.5,RAIN=1") == {"ben": "32.50", "alice": "13.00", "cy": "-45.50"}
         assert await profits("COIN=0,NEW=3") == {"ben": "120.00", "alice": "-20.00", "cy": "-100.00"}
         assert (await admin.get("/v1/accounts/alice/value")).json()["profit"] == "20.00"
+        assert len((await admin.get("/v1/ranking?price=COIN=1&settled")).json()["warnings"]) == 1
         for query, words in {
             "price=SECOND=5": "does not use the price of SECOND; it uses COIN",
             "price=RAIN=1&settled": "does not use the price of RAIN",

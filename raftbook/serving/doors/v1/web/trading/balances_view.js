@@ -31,7 +31,7 @@ export class BalancesView {
   #target = null;
   /** The last answer to GET /v1/accounts/{account}/value. It may be about another account or asset. @type {V1.AccountValue | null} */
   #worth = null;
-  /** The log index of `#worth`, or null if the last request failed. @type {number | null} */
+  /** The log index of `#worth`, or null if the last request failed or had no profit, which may come later. @type {number | null} */
   #readAt = null;
   #isOutdated = false;
   #isLoading = false;
@@ -118,7 +118,7 @@ export class BalancesView {
       // Without an answer the last values stay; the top bar tells about the connection.
       const answer = await this.#api.get(`/v1/accounts/${encodeURIComponent(this.#account)}/value?asset=${encodeURIComponent(this.#target)}`).catch(() => null);
       this.#worth = answer?.document ?? this.#worth;
-      this.#readAt = answer?.logIndex ?? null;
+      this.#readAt = this.#worth?.profit === null ? null : (answer?.logIndex ?? null);
       this.#draw();
       await this.#api.pause(SHORTEST_INTERVAL_MS);
     }
