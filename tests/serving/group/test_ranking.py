@@ -236,6 +236,16 @@ async def test_named_prices_replace_those_of_the_trades_and_the_ranking_says_so(
         assert_refused(await admin.get("/v1/ranking?price=COINS=1"), 404, "unknown_symbol")
 
 
+async def test_a_trader_cannot_name_prices_to_learn_what_others_hold():
+    venue = await venue_of(msgspec.structs.replace(config_with_keys(), ranking=RankingConfig(enabled=True)))
+    assets = ({"op": "add_asset", "asset": asset, "decimals": 2} for asset in ("USD", "COIN"))
+    await enter(venue, *assets, {**MARKET, "symbol": "COIN", "base_asset": "COIN"})
+    async with venue.unchecked_client(ALICE) as alice, venue.unchecked_client(READER) as projector:
+        assert (await alice.get("/v1/ranking")).status_code == 200
+        assert_refused(await alice.get("/v1/ranking?price=COIN=1"), 403, "forbidden")
+        assert (await projector.get("/v1/ranking?price=COIN=1")).status_code == 200
+
+
 async def test_reads_of_a_profit_share_one_query_until_the_next_transfer(traded, monkeypatch):
     history, queries, delay_s = traded.service.history, [], WAIT_S / 2
     ask = history.ask
