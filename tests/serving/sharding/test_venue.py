@@ -37,7 +37,8 @@ async def test_commands_go_to_their_shard_and_pages_are_joined(market, monkeypat
     needs = (await market.http.get("/v1/attention")).json()
     assert [(need["shard"], need["symbol"]) for need in needs] == [("north", "RAIN"), ("south", "SNOW")]
     value = "/v1/accounts/alice/value?asset=USD"
-    assert (await market.http.get(f"{value}&shard=south")).json()["positions"] == {"SNOW": "7.00"}
+    found = (await market.http.get(f"{value}&shard=south")).json()
+    assert (found["positions"], found["profit"]) == ({"SNOW": "7.00"}, "-0.06"), "she has paid a fee"
     assert (await market.http.get(value)).json()["field"] == "shard"
 
 
