@@ -149,12 +149,9 @@ class AccountState:
         if has_busts:  # Also those of fills from before the loop.
             self._expect_money(index, of_positions=True)
         for event in events:
-            if (
-                self.money
-                and self.needed_symbols([event])
-                and "quote_asset" in (one := self.instruments[event["symbol"]])
-            ):
-                self._expect_money(index, of_positions="cap_price" in one and event["event"] == "trade")
+            market = self.instruments[event["symbol"]] if self.money and self.needed_symbols([event]) else ()
+            if "quote_asset" in market:
+                self._expect_money(index, of_positions="cap_price" in market and event["event"] == "trade")
             if event["event"] == "trade":
                 for role in ("maker", "taker"):  # The account may be on both sides.
                     if event.get(f"{role}_account") == self.account:

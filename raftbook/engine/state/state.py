@@ -103,7 +103,7 @@ class Funds:
 
     `transfers` has the answered transfers by account and reference, oldest first. From feature level 4 on, `queue` has
     those of all accounts, in the order in which they are forgotten; below that level it is None. `transfer_counts`
-    counts the accepted ones by asset. `last_move` is another object after each accepted one. No rule reads it.
+    counts the accepted ones by asset. `last_move` changes with each accepted one. Only caches read it.
 
     A debt is a negative free balance, so it needs no state of its own. Only an adjustment can increase one. `_debtors`
     indexes the debts by asset and account, and `_most_owed` is an upper bound on each asset's total debt. Both may
