@@ -19,8 +19,9 @@ LOGON = "> 35=A|34=1|98=0|108=10; < 35=A|34=1|108=10"
 class Venue(OwnNumbers):
     """A Service and a Numbering. Each D gets a report."""
 
-    def __init__(self, expected=1, *, awaits_resend=False) -> None:
+    def __init__(self, expected=1, *, awaits_resend=False, first_outgoing=1) -> None:
         super().__init__()
+        self.first_outgoing = first_outgoing
         self.time_s, self.heard, self.reports, self.sent = 0.0, [], [], []
         self.is_paused = self.lacks_mark = self.has_forgotten = False
         self.has_room, self.expected, self.awaits_resend = True, expected, awaits_resend
@@ -59,7 +60,7 @@ class Venue(OwnNumbers):
         while True:
             self.heard += texts_of(self.session.poll(self.now, has_room=self.has_room))
             if logon := self.session.take_logon():
-                self.next_outgoing = 1
+                self.next_outgoing = self.first_outgoing
                 if logon.account == "eve":
                     self.session.refuse("no")
                 else:
@@ -172,6 +173,32 @@ def test_new_reports_stop_waiting_when_the_client_answers_the_test_request_after
     venue = Venue(5, awaits_resend=True)
     venue.reports.append(b"11=a\x01")
     venue.run(f"{script}; > 35=0|34=8|112=1; < 11=a")
+
+
+RESENT = "< 35=8|34=2|43=Y|11=a; < 35=4|34=3|43=Y|123=Y|36=5"
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        f"> 35=A|34=5|108=10|789=2; < 35=A|34=4|789=6; {RESENT}; < 34=5|11=new",
+        "> 35=A|34=5|108=10|789=4; < 35=A|34=4|789=6; < 34=5|11=new",
+        "> 35=A|34=5|108=10|789=x; < 35=A|34=4; < 34=5|11=new",
+        "> 35=A|34=5|108=10|789=-2; < 35=A|34=4; < 34=5|11=new",
+        (
+            f"> 35=A|34=7|108=10|789=2; < 35=A|789=5; {RESENT}; < 35=1|34=5; < 11=new; > 35=D|34=5|{DUP}|11=b; < 11=b; "
+            f"> 35=4|34=6|{DUP}|123=Y|36=8; > 35=1|34=8|112=c; < 35=0|112=c"
+        ),
+        "> 35=A|34=7|108=10|789=4; < 35=A|789=5; < 35=1; < 11=new; > 35=0|34=8|112=4; < 35=2|7=5|16=0",
+    ],
+    ids=["missed", "none missed", "malformed", "negative", "both have missed", "the client does not resend"],
+)
+def test_a_logon_with_the_next_expected_number_gets_what_it_lacks_before_any_new_report(script):
+    venue = Venue(5, first_outgoing=4)
+    venue.sent.append(Numbered(2, "8", b"11=a\x01", venue.now.wall_ns))
+    venue.reports.append(b"11=new\x01")
+    venue.may_take = lambda _: True
+    venue.run(script)
 
 
 def test_a_lost_report_is_never_skipped():

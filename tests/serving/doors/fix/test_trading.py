@@ -187,6 +187,27 @@ async def test_after_a_failure_each_report_comes_once_and_each_request_is_execut
         await check(client, [])
 
 
+async def test_after_a_failure_a_logon_with_the_next_expected_number_gets_each_missed_report_once():
+    async with three() as venue, Venue(node=venue.node.cluster_nodes["n2"]) as failing:
+        old = await log_on(failing)
+        await expect(old, "35=A")
+        old.send(BUY.format("a"))
+        await asyncio.sleep(0.01)  # The client never reads this report.
+        venue.node.disconnect("n2")
+        venue.order(Side.SELL, 100, 2)
+        client = await log_on(venue, 3, "|789=2")
+        await expect(client, "35=A|789=4", "150=0|43=Y", "150=F|43=Y", "35=4|123=Y|36=5", "35=1")
+        assert client.numbers == [4, 2, 3, 4, 5]
+        await check(client, [])
+
+
+async def test_a_logon_whose_next_expected_number_is_too_high_gets_a_logout_and_the_session_can_go_on():
+    async with Venue() as venue:
+        await expect(await log_on(venue), "35=A")
+        await expect(await log_on(venue, 2, "|789=99999"), "35=5")
+        await expect(await log_on(venue, 2, "|789=2"), "35=A|789=3")
+
+
 async def test_orders_are_canceled_when_the_connection_or_its_node_is_gone():
     async with three() as venue:
         leader, nodes = venue.node, venue.node.cluster_nodes

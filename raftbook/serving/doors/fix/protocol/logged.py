@@ -266,6 +266,9 @@ class LoggedSession:
             return
         if number < kept.next_incoming:
             session.refuse(too_low(kept.next_incoming, number), logout_number=numbers.take_own())
+        elif (expected := self._logon.next_expected) > numbers.next_outgoing:
+            reason = f"NextExpectedMsgSeqNum (789) too high, expecting at most {numbers.next_outgoing} but received"
+            session.refuse(f"{reason} {expected}; log on with MsgSeqNum 1", logout_number=numbers.take_own())
         else:
             session.accept(now, self, numbers, kept.next_incoming, awaits_resend=not kept.ended_orderly)
             self._knows_incoming = True

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import Enum
 from typing import Final
@@ -40,6 +41,8 @@ class Logon:
     cancels_on_disconnect: bool
     username: str
     password: str = field(repr=False)
+    next_expected: int = 0
+    """NextExpectedMsgSeqNum (789): the client waits for a resend from this number on. 0 if it does not."""
 
 
 def purpose_of(target: str, comp_id: str) -> Purpose | None:
@@ -76,4 +79,10 @@ def read_logon(message: Message, comp_id: str) -> Logon:
         raise FieldError(tags.ENCRYPT_METHOD, WRONG_VALUE, "must be 0; use TLS to encrypt")
     cancels = message.flag(tags.CANCEL_ON_DISCONNECT)
     username, password = message.unchecked(tags.USERNAME) or "", message.unchecked(tags.PASSWORD) or ""
-    return Logon(sender, target, account, purpose, number, heartbeat_s, has_reset_flag, cancels, username, password)
+    expected = 0
+    if number != 1:
+        with suppress(FieldError):  # A malformed value is ignored. The client can still send a ResendRequest.
+            expected = max(0, message.whole(tags.NEXT_EXPECTED_MSG_SEQ_NUM))
+    return Logon(
+        sender, target, account, purpose, number, heartbeat_s, has_reset_flag, cancels, username, password, expected
+    )

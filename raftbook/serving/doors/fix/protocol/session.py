@@ -255,20 +255,23 @@ class Session:
         self._heartbeat_s, self._heard_at_s = float(logon.heartbeat_s), now.monotonic_s
         self._reports_at_s = now.monotonic_s + RESEND_WAIT_S if awaits_resend else -inf
         self._early, self._early_bytes, self._asked_up_to = {}, 0, 0
+        self.next_incoming = expected + 1 if logon.number == expected else expected
         answer = outgoing(
             kinds.LOGON,
             (tags.ENCRYPT_METHOD, 0),
             (tags.HEART_BT_INT, logon.heartbeat_s),
             (tags.RESET_SEQ_NUM_FLAG, "Y" if logon.has_reset_flag else None),
+            (tags.NEXT_EXPECTED_MSG_SEQ_NUM, self.next_incoming if logon.next_expected else None),
         )
         self._put_first(answer)
         self._logon_number = numbering.next_outgoing
-        self.next_incoming = expected
-        if logon.number == expected:
-            self.next_incoming += 1
-        else:
+        if logon.number > expected and logon.next_expected:
+            # The client must resend unasked. If it does not, its answer to the TestRequest causes a ResendRequest.
+            self._early[logon.number] = _ANSWERED
+        elif logon.number > expected:
             self._keep_early(logon.number, _ANSWERED)
-        if awaits_resend:  # After our ResendRequest, or the client's gap fill would skip its answer.
+        # This follows our ResendRequest, or the client's gap fill would skip its answer.
+        if awaits_resend or (logon.number > expected and logon.next_expected > 0):
             self.send(outgoing(kinds.TEST_REQUEST, (tags.TEST_REQ_ID, self._logon_number)))
 
     def refuse(self, reason: str, *, logout_number: int | None = None) -> None:
@@ -342,6 +345,8 @@ class Session:
         if own.kind == kinds.LOGOUT:
             self.has_logged_out = True
             self.close("the service sent a Logout")
+        elif own.kind == kinds.LOGON and self._logon is not None and 0 < self._logon.next_expected < number:
+            self._resend = range(self._logon.next_expected, number + 1)  # A gap fill covers this Logon.
         return self._framed(number, own.kind, encoded(own.body))
 
     def _write_piece(self, message: LongMessage) -> bytes:
