@@ -55,6 +55,10 @@ class TrustedProxies:
         ip = _ip_of(str(address)) if self else None
         return ip is not None and any(ip in network for network in self._networks)
 
+    def may_check(self, address: str) -> bool:
+        """Whether a proxy's health check may come from this address. Any may, unless proxies are named."""
+        return not self or address in self
+
     def client_of(self, peer: str, forwarded_for: str) -> str:
         """The address of the client. `peer` has connected, and `forwarded_for` has all its X-Forwarded-For.
 

@@ -119,9 +119,17 @@ async def test_behind_a_proxy_that_can_drain_a_node_answers_its_checks_and_takes
         await asyncio.gather(*hearing)
 
 
-@pytest.mark.parametrize(("more", "age_s"), [("x-forwarded-for: 192.0.2.1\r\n", 0), ("", PROXY_SILENCE_S + 1)])
-async def test_a_node_stops_listening_if_the_check_came_from_a_client_or_long_ago(more, age_s):
-    service = MemoryNode(THREE)
+@pytest.mark.parametrize(
+    ("more", "age_s", "proxies"),
+    [
+        ("x-forwarded-for: 192.0.2.1\r\n", 0, ()),
+        ("x-forwarded-for: 127.0.0.1\r\n", 0, ("127.0.0.1",)),
+        ("", PROXY_SILENCE_S + 1, ()),
+        ("", 0, ("127.0.0.9",)),
+    ],
+)
+async def test_a_node_stops_listening_if_the_check_came_from_a_client_or_long_ago(more, age_s, proxies):
+    service = MemoryNode(replace(THREE, security=SecurityConfig(trusted_proxies=proxies)))
     async with crowd(service, 3) as (server, address, _):
         await get(address, "/readyz", CHECK + more)
         await asyncio.sleep(age_s)

@@ -9,6 +9,8 @@ import pytest
 
 from raftbook.basics import listening
 from raftbook.basics.systems import has_hung_up
+from raftbook.cluster.config.cluster import LimitsConfig
+from raftbook.serving.server.server import BoundedServer
 from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
 from tests.support.virtual_loop import VirtualLoop
 from tests.tiers import needs_linux
@@ -96,3 +98,25 @@ def test_a_check_of_haproxy_goes_before_a_short_or_long_queue(waited_s):
 def test_a_node_waits_longer_than_haproxy():
     (connect_s,) = re.findall(r"timeout connect (\d+)s", (PROJECT_FOLDER / "deploy" / "haproxy.cfg").read_text())
     assert int(connect_s) < listening._QUEUED_S
+
+
+@pytest.mark.real_loop
+@pytest.mark.parametrize(("proxies", "goes_first"), [((), True), (("127.0.0.1",), True), (("127.0.0.9",), False)])
+async def test_the_alpn_name_of_a_check_counts_only_from_a_trusted_proxy_if_any_is_named(proxies, goes_first):
+    client, hello = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), ssl.MemoryBIO()
+    client.set_alpn_protocols(["raftbook-check"])
+    with pytest.raises(ssl.SSLWantReadError):
+        client.wrap_bio(ssl.MemoryBIO(), hello, server_hostname="n1").do_handshake()
+    server, asked = BoundedServer(lambda _: None, LimitsConfig(), tls=client, proxies=proxies), []
+
+    async def wait_for_slot(*, is_check):
+        asked.append(is_check)
+        raise ConnectionError
+
+    server._handshakes.wait_for_slot = wait_for_slot
+    ours, theirs = socket.socketpair()
+    with ours, theirs:
+        theirs.send(hello.read())
+        server._take(None, ours, "127.0.0.1")
+        await asyncio.wait(server._connecting)
+    assert asked == [goes_first]
