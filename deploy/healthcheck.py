@@ -18,9 +18,11 @@ url = os.environ.get("RAFTBOOK_URL", "http://127.0.0.1:8101")
 if not url.startswith(("http://", "https://")):
     sys.exit(f"RAFTBOOK_URL: {url!r} must begin with http:// or https://")
 context = ssl.create_default_context(cafile=os.environ.get("RAFTBOOK_CA_FILE")) if url.startswith("https") else None
+# Docker puts HTTPS_PROXY into every container, but such a proxy cannot reach the node.
+opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context))
 try:
     if context and (certificate := os.environ.get("RAFTBOOK_CERT_FILE")):
         context.load_cert_chain(certificate, os.environ.get("RAFTBOOK_CERT_KEY_FILE"))
-    urllib.request.urlopen(f"{url}/healthz", timeout=TIMEOUT_S, context=context).close()  # noqa: S310 (checked above)
+    opener.open(f"{url}/healthz", timeout=TIMEOUT_S).close()
 except OSError as error:
     sys.exit(f"{url}/healthz: {error}")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import signal
+import socket
 import subprocess
 import sys
 
@@ -82,3 +83,15 @@ async def test_the_health_check_shows_the_node_its_own_certificate(tmp_path, mon
     async with locked_node(tls=node_tls(certificates, require_client_certificates=True)) as (url, _):
         assert await check(URL=url, CA_FILE=files.ca_file) == 1
         assert await check(CERT_FILE=files.certificate_file, CERT_KEY_FILE=files.key_file) == 0
+
+
+@pytest.mark.parametrize("has_tls", [False, True])
+async def test_the_health_check_ignores_a_proxy_in_its_environment(tmp_path, has_tls):
+    certificates = make_certificates(tmp_path, ["n1"])
+    async with locked_node(tls=node_tls(certificates) if has_tls else None) as (url, _):
+        with socket.socket() as closed:
+            closed.bind(("127.0.0.1", 0))
+            variables = dict.fromkeys(["HTTP_PROXY", "HTTPS_PROXY"], f"http://127.0.0.1:{closed.getsockname()[1]}")
+            variables |= {"RAFTBOOK_URL": url, "RAFTBOOK_CA_FILE": str(certificates.certificate_file("ca"))}
+            check = await asyncio.create_subprocess_exec(sys.executable, ROOT / "deploy/healthcheck.py", env=variables)
+            assert await check.wait() == 0
