@@ -21,7 +21,9 @@ spec:
   replicas: 3
   ordinals: {start: 1}                    # The pod raftbook-1 is the node n1.
   podManagementPolicy: Parallel           # One node alone never gets ready.
-  minReadySeconds: 35                     # Longer than DNS keeps an old address, or a rolling update loses the majority.
+  # Kubernetes' own rolling update can take two nodes away, so kubernetes-restart.sh replaces the pods.
+  updateStrategy: {type: OnDelete, rollingUpdate: null}     # Without the null, `apply` cannot change the type.
+  minReadySeconds: 35                     # That script's pause. It must be longer than DNS keeps an old address.
   selector: {matchLabels: {app: raftbook}}
   template:
     metadata: {labels: {app: raftbook}}

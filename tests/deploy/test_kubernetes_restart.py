@@ -1,0 +1,56 @@
+"""deploy/kubernetes-restart.sh, with a kubectl that replays the pods' states and a sleep that takes no time."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+
+import pytest
+import yaml
+
+from tests.deploy.image import ROOT
+from tests.tiers import needs_linux
+
+pytestmark = pytest.mark.wide
+
+READY = "True,True,True,"
+KUBECTL = """#!/bin/sh
+case "$1 $2" in
+    "get statefulset") echo "$WAIT_S" ;;
+    "get pods") read -r state || state=True,True,True,; [ "$state" != error ] && echo "$state" ;;
+    "delete pod") echo "$3" >> calls; exit "$DELETE_CODE" ;;
+esac
+"""
+
+
+def restart(folder, states, *, wait_s="4", delete_code="0"):
+    """Returns the exit code, and the pauses and deleted pods in their order. After `states`, all pods are ready."""
+    needs_linux("a shell script")
+    for name, text in {"kubectl": KUBECTL, "sleep": '#!/bin/sh\necho "$1" >> calls', "calls": ""}.items():
+        (folder / name).write_text(text)
+        (folder / name).chmod(0o700)
+    variables = {"PATH": f"{folder}:{os.defpath}", "WAIT_S": wait_s, "DELETE_CODE": delete_code}
+    script, lines = ROOT / "deploy/kubernetes-restart.sh", "".join(f"{state}\n" for state in states)
+    code = subprocess.run(script, cwd=folder, env=variables, input=lines, text=True, check=False).returncode
+    return code, " ".join((folder / "calls").read_text().split())
+
+
+def test_kubernetes_replaces_no_pod_by_itself():
+    *_, stateful_set = yaml.safe_load_all((ROOT / "deploy/kubernetes.yaml").read_text())
+    assert stateful_set["spec"]["updateStrategy"] == {"type": "OnDelete", "rollingUpdate": None}
+
+
+@pytest.mark.parametrize("trouble", ["True,False,True,", "True,True,", "True,True,2027-01-04T12:00:00ZTrue,", "error"])
+def test_the_pause_begins_again_after_any_pod_was_away(tmp_path, trouble):
+    states = [trouble, READY, READY, READY, READY, READY, trouble]
+    assert restart(tmp_path, states) == (0, "2 2 2 raftbook-3 2 2 2 2 2 raftbook-2 2 2 raftbook-1 2 2")
+
+
+def test_a_failed_deletion_ends_the_restart(tmp_path):
+    assert restart(tmp_path, [], delete_code="1") == (1, "2 2 raftbook-3")
+
+
+def test_no_pod_is_deleted_without_a_pause_in_the_manifest(tmp_path):
+    code, calls = restart(tmp_path, [], wait_s="")
+    assert code != 0
+    assert not calls
