@@ -76,6 +76,52 @@ def test_a_client_in_a_reference_cycle_with_its_iterator_closes_on_collection(se
     dropped.check_end()
 
 
+class Owner:
+    """Is in a reference cycle, and younger than its client. So the garbage collector finalizes the client first."""
+
+    def __init__(self, client, finalize):
+        self.client, self.finalize, self.cycle = client, finalize, self
+
+    def __del__(self):
+        self.finalize(self.client)
+
+
+def collect_owner(url, finalize):
+    dropped = Dropped(client := raftbook.connect(url, account="owen"))
+    client.buy("ACME", 1, price=1)
+    gc.collect()
+    owner = Owner(client, finalize)
+    with dropped.paused():
+        del client
+    del owner
+    gc.collect()
+    return dropped
+
+
+def test_an_owner_in_a_reference_cycle_cancels_its_orders_in_its_finalizer(served):
+    collect_owner(served.first, lambda client: client.cancel_all()).check_end()
+    with raftbook.connect(served.first, account="owen") as observer:
+        assert not observer.orders()
+
+
+def test_a_client_that_a_finalizer_hands_on_works_until_it_is_dropped_again(served):
+    kept = []
+    dropped = collect_owner(served.first, kept.append)
+    assert kept.pop().cancel_all()["status"] == "accepted"
+    dropped.check_end()
+
+
+@pytest.mark.filterwarnings("error::pytest.PytestUnraisableExceptionWarning")
+def test_a_client_with_an_iterator_closes_when_its_own_thread_collects_it(served):
+    dropped = Dropped(client := raftbook.connect(served.first))
+    client.views = client.watch(account="alice")
+    next(client.views)
+    with dropped.paused():
+        dropped.loop.call_soon_threadsafe(gc.collect)
+        del client
+    dropped.check_end()
+
+
 def test_a_command_in_flight_gets_its_report_after_the_client_is_dropped(served):
     dropped = Dropped(client := raftbook.connect(served.first))
     session = client.session().__enter__()
@@ -98,7 +144,8 @@ def test_a_session_with_cancel_on_disconnect_keeps_an_unreferenced_client_alive(
 
 def test_dropping_a_client_of_another_process_does_nothing(served):
     with raftbook.connect(served.first) as client:
-        client._runner._process_id += 1
-        client._runner.__del__()
-        client._runner._process_id -= 1
+        lifetime = client._runner._lifetime
+        lifetime.process_id += 1
+        lifetime.__del__()
+        lifetime.process_id -= 1
         assert client.cluster()
