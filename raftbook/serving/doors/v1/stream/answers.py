@@ -12,15 +12,20 @@ from msgspec import Raw
 from raftbook.serving.desk.desk import Visit
 from raftbook.serving.desk.disclosure import ReportWriter
 from raftbook.serving.desk.feeds.outlet import Outlet
+from raftbook.serving.desk.report_warnings import REASONS_WITH_WARNINGS
 from raftbook.serving.desk.request import Request
 from raftbook.serving.desk.stamping import final_problem
 from raftbook.serving.server.formats.frames import Encoding, begin_text_frame, end_text_frame
 from raftbook.serving.server.formats.problems import problem_json, unexpected
+from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.commands import CorrectTrade
-from raftbook.vocabulary.execution import Report
+from raftbook.vocabulary.event_bytes import reason_at
+from raftbook.vocabulary.execution import Execution, Report
+from raftbook.vocabulary.types import Reason
 
 _CLOSING_BRACE: Final = 125
 _CorrectTrade: Final = CorrectTrade
+_UNKNOWN_ORDER: Final = Reason.UNKNOWN_ORDER.encode()
 
 
 @final
@@ -34,8 +39,8 @@ class CborId:
 
 
 def write_answers(requests: Sequence[Request], visit: Visit, outlet: Outlet) -> None:
-    """Writes them all at once. Only lists and corrections get their warnings, so that orders do not pay for it."""
-    doubtful = [request for request in requests if _may_have_warning(request)]
+    """Writes them all at once. Only refusals, lists and corrections get warnings, so that orders do not pay."""
+    doubtful = [request for request in requests if _is_doubtful(request)]
     warnings: Mapping[Request, str] = visit.warnings(doubtful) if doubtful else {}
     out, writer = BytesWriter(), visit.writer()
     for request in requests:
@@ -46,11 +51,23 @@ def write_answers(requests: Sequence[Request], visit: Visit, outlet: Outlet) -> 
     outlet.flush()
 
 
-def _may_have_warning(request: Request) -> bool:
+def may_have_warning(execution: Execution) -> bool:
+    """Decodes no refusal. Late cancels are common. They name a closed order, so their account is not mistyped."""
+    if execution.accepted:
+        return execution.is_about_list
+    result = execution.result
+    if result is None:
+        return True
+    reason = reason_at(result.events, execution.first)
+    return execution.order_at == NONE if reason == _UNKNOWN_ORDER else reason in REASONS_WITH_WARNINGS
+
+
+def _is_doubtful(request: Request) -> bool:
     report = request.report
-    if not isinstance(report, Report) or report.execution is None:
+    if not isinstance(report, Report) or report.execution is None or report.skipped is not None:
         return False
-    return report.execution.is_about_list or type(request.command) is _CorrectTrade
+    execution = report.execution
+    return execution.is_about_list or type(request.command) is _CorrectTrade or may_have_warning(execution)
 
 
 def _frame(request: Request, writer: ReportWriter, out: BytesWriter, warning: str | None) -> bytes:

@@ -17,24 +17,21 @@ from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.desk import Visit
 from raftbook.serving.desk.disclosure import ReportWriter
 from raftbook.serving.desk.feeds.outlet import Outlet
-from raftbook.serving.desk.report_warnings import REASONS_WITH_WARNINGS
 from raftbook.serving.desk.request import SUBMISSION_WAIT_S, Request
 from raftbook.serving.desk.stamping import door_refusal, final_problem
+from raftbook.serving.doors.v1.stream.answers import may_have_warning
 from raftbook.serving.server.formats.frames import binary_frame
 from raftbook.serving.server.formats.problems import problem_json, unexpected
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.commands import OF_TRADERS, TABLE, Command, Malformed, NewList
-from raftbook.vocabulary.event_bytes import reason_at
 from raftbook.vocabulary.execution import Execution, Report
 from raftbook.vocabulary.fields import alternatives
 from raftbook.vocabulary.readers.encoded_orders import EncodedOrder, read_submission
 from raftbook.vocabulary.records import Instrument
-from raftbook.vocabulary.types import Reason
 
 MAX_INVALID: Final = 16
 """In one message. Each error is much longer than its command can be."""
 _OPERATIONS: Final = alternatives([row.op for row in TABLE if row.kind in OF_TRADERS])
-_UNKNOWN_ORDER: Final = Reason.UNKNOWN_ORDER.encode()
 
 
 @final
@@ -77,7 +74,7 @@ class BinaryOrderEntry:
                 own.append(request)
                 report = request.report
                 execution = report.execution if isinstance(report, Report) and report.skipped is None else None
-                if execution is not None and _may_have_warning(execution):
+                if execution is not None and may_have_warning(execution):
                     doubtful.append(request)
             else:
                 others.append(request)
@@ -143,17 +140,6 @@ class BinaryOrderEntry:
         for message in self._answers.take():
             self._outlet.queue_answer(binary_frame(message))
         self._outlet.flush()
-
-
-def _may_have_warning(execution: Execution) -> bool:
-    """Decodes no refusal. Late cancels are common. They name a closed order, so their account is not mistyped."""
-    if execution.accepted:
-        return execution.is_about_list
-    result = execution.result
-    if result is None:
-        return True
-    reason = reason_at(result.events, execution.first)
-    return execution.order_at == NONE if reason == _UNKNOWN_ORDER else reason in REASONS_WITH_WARNINGS
 
 
 def _read(
