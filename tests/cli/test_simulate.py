@@ -63,6 +63,10 @@ def test_a_remedy_against_accidents_is_tried_with_accidents(raftbook):
     assert "founds a cluster, though it could reach" in finished.stderr
 
 
+def test_a_remedy_is_found_by_its_name_of_an_earlier_release(raftbook):
+    assert raftbook("simulate", "--seed", "1", "--steps", "1", "--without", "origins take turns").exit_code in (0, 1)
+
+
 def test_wrong_usage_says_what_to_write(raftbook, tmp_path):
     for arguments, advice in (
         (("--story",), "name it with --seed"),
