@@ -146,5 +146,10 @@ class _DaemonThreads(Executor):
             except Exception as error:  # noqa: BLE001 (the future raises it)
                 result.set_exception(error)
 
-        threading.Thread(target=run, name="lookup", daemon=True).start()
+        try:
+            threading.Thread(target=run, name="lookup", daemon=True).start()
+        except RuntimeError as error:
+            if "interpreter shutdown" not in str(error):
+                raise
+            run()  # Python 3.12.1 starts no thread for a function of `atexit`, which may have orders to cancel.
         return result
