@@ -37,6 +37,7 @@
     ├── UnreachableError        a client found no node that answers
     ├── OutcomeUnknownError     a request was sent and its answer lost; resubmit with the same client order ids
     └── ProblemError            an answer of the HTTP interface that is no success (RFC 9457)
+        ├── NoNodeError         a proxy reaches no node, and no command was taken; it is an UnreachableError too
         └── InstanceStoppedError  the answer of an instance that has stopped; it is a VenueFaultError too
 
 A business rejection is none of these: it is an event with a reason (vocabulary/events.py). A programmer's mistake
@@ -356,6 +357,14 @@ class ProblemError(RaftbookError):
         self.detail = detail
         self.members = {} if members is None else dict(members)
         self.retry_after_s = retry_after_s
+
+
+class NoNodeError(ProblemError, UnreachableError):
+    """A proxy has answered, but reaches no node. No command was taken. `status` and `code` are those of its answer."""
+
+    def __init__(self, answer: ProblemError) -> None:
+        RaftbookError.__init__(self, answer.detail)
+        vars(self).update(vars(answer), reasons={})
 
 
 class InstanceStoppedError(ProblemError, VenueFaultError):
