@@ -1,0 +1,251 @@
+"""One test for each reason why a view of `watch` is stale, or its guard is not renewed. Only that reason holds."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict, deque
+from contextlib import aclosing, contextmanager
+from unittest.mock import patch
+
+import pytest
+
+from raftbook.client import RaftbookClient
+from raftbook.client.feed import Feed
+from raftbook.errors import OutcomeUnknownError, ProblemError, UnreachableError
+from tests.client.test_watch import BID, current, now, trade
+from tests.client.test_watch_against_reads import INSTRUMENTS
+
+GUARD_S = 4
+
+
+class Channels:
+    """Disturbs the feeds of one channel, and leaves the others alone."""
+
+    def __init__(self, monkeypatch) -> None:
+        self.stale: set[str] = set()
+        self.replacements = defaultdict(deque)
+        """By channel, the messages that arrive in place of the next ones."""
+        self.feeds: dict[str, Feed] = {}
+        self._gates: dict[str, asyncio.Event] = {}
+        read, stale_since = Feed.__anext__, Feed.stale_since.fget
+
+        async def read_late(feed):
+            self.feeds[channel := feed._request["channel"]] = feed
+            message = await read(feed)
+            if channel in self._gates:
+                await self._gates[channel].wait()
+            return self.replacements[channel].popleft() if self.replacements[channel] else message
+
+        monkeypatch.setattr(Feed, "__anext__", read_late)
+        marked = property(lambda feed: 1 if feed._request["channel"] in self.stale else stale_since(feed))
+        monkeypatch.setattr(Feed, "stale_since", marked)
+
+    @contextmanager
+    def held(self, channel):
+        """The channel's messages are late, and its feed does not know that."""
+        self._gates[channel] = asyncio.Event()
+        yield
+        self._gates.pop(channel).set()
+
+
+@pytest.fixture
+def channels(monkeypatch):
+    return Channels(monkeypatch)
+
+
+@pytest.fixture
+async def me(nodes, channels):
+    async with RaftbookClient(nodes.first, account="amy") as client:
+        yield client
+
+
+@pytest.fixture
+async def other(nodes):
+    """Another program of the same account. The watch does not get its reports."""
+    async with RaftbookClient(nodes.second, account="amy") as client:
+        yield client
+
+
+@pytest.fixture
+async def funded(other):
+    await other.add_asset("USD", 4)
+    await other.add_instrument(INSTRUMENTS[-1])
+    for account in ("amy", "ben"):
+        await other.deposit(account, "USD", 10**6, reference="first")
+
+
+async def are_stale(views) -> bool:
+    await asyncio.sleep(0.01)
+    return all([(await anext(views)).is_stale for _ in range(3)])
+
+
+async def survives(me, nodes, views) -> bool:
+    """Iterates for longer than the guard lasts. Returns whether the venue still has the account's orders."""
+    for _ in range(2 * GUARD_S + 2):
+        nodes.service.pass_time(500_000_000)
+        await me.cancel_all(account="nobody")  # An entry lets the guard fire.
+        await me.cluster()  # The client learns the new time.
+        await asyncio.sleep(0.5)
+        await anext(views)
+    return bool(await me.orders())
+
+
+@pytest.mark.parametrize("channel", ["orders", "l3", "balances", "positions"])
+async def test_a_view_is_stale_while_one_of_its_feeds_is_stale(me, channels, channel):
+    async with me.local_book("ACME", level=3) as book, aclosing(me.watch(book, money=True, wait_s=0.1)) as views:
+        await current(views)
+        channels.stale.add(channel)
+        assert await are_stale(views)
+        channels.stale.clear()
+        assert not (await anext(views)).is_stale
+
+
+async def test_a_view_is_stale_until_the_feed_brings_a_reported_order(me, channels):
+    async with aclosing(me.watch(wait_s=0.1)) as views:
+        await current(views)
+        with channels.held("orders"):
+            await me.submit(BID)
+            assert await are_stale(views)
+        assert len((await current(views)).orders) == 1
+
+
+@pytest.mark.parametrize("has_filled", [False, True], ids=["rests", "fills"])
+async def test_a_view_is_stale_until_the_feed_brings_an_order_whose_report_was_lost(me, nodes, channels, has_filled):
+    await me.sell("ACME", 1, price=99 if has_filled else 100, account="ben")
+    async with aclosing(me.watch(wait_s=0.1)) as views:
+        await current(views)
+        with channels.held("orders"):
+            nodes.service.stall()
+            with pytest.raises(OutcomeUnknownError):
+                await me.submit(BID, wait_s=0.2)
+            nodes.service.resume()
+            await me.cancel_all(account="nobody")  # It fences the order, and causes no message for this account.
+            assert not me._http.outcomes.doubts
+            assert await are_stale(views)
+        view = await current(views)
+        assert (view.net_bought["ACME"], len(view.orders)) == (has_filled, not has_filled)
+
+
+@pytest.mark.parametrize("ending", ["cancel", "fill", "gap"])
+async def test_a_view_is_stale_while_a_book_shows_an_own_order_that_has_ended(me, other, channels, ending):
+    await me.submit(BID)
+    async with me.local_book("ACME", level=3) as book, aclosing(me.watch(book, wait_s=0.1)) as views:
+        await current(views)
+        with channels.held("l3"):
+            if ending == "gap":
+                channels.feeds["orders"].start_again()  # It ignores the update, and gets a snapshot.
+                await other.cancel_all()
+                await channels.feeds["orders"].resubscribe()
+                await asyncio.sleep(1)
+            else:
+                await (other.cancel_all() if ending == "cancel" else other.sell("ACME", 1, price=99, account="ben"))
+            assert await are_stale(views)
+            assert ((await anext(views)).orders, len(book.bids)) == ([], 1)
+        await current(views)
+        assert book.bids == []
+
+
+@pytest.mark.usefixtures("funded")
+@pytest.mark.parametrize(
+    ("change", "channel"),
+    [
+        ("deposit", "balances"),
+        ("order", "balances"),
+        ("bust", "balances"),
+        ("fill", "positions"),
+        ("bust", "positions"),
+    ],
+)
+async def test_a_view_is_stale_until_its_money_shows_a_known_change(me, other, channels, change, channel):
+    await other.buy("POWER", 2, price=1)
+    await other.sell("POWER", 1, price=1, account="ben")
+    changes = {
+        "deposit": lambda: me.deposit("amy", "USD", 1, reference="second"),
+        "order": lambda: other.buy("POWER", 1, price=1),
+        "fill": lambda: other.sell("POWER", 1, price=1, account="ben"),
+        "bust": lambda: other.correct_trade(1, explanation="a mistake"),
+    }
+    async with aclosing(me.watch(money=True, wait_s=0.1)) as views:
+        before = getattr(await current(views), channel)
+        with channels.held(channel):
+            assert (await changes[change]())["status"] == "accepted"
+            assert await are_stale(views)
+        assert getattr(await current(views), channel) != before
+
+
+async def test_a_view_is_stale_once_half_of_the_guard_has_passed_without_a_renewal(me, nodes):
+    async with aclosing(me.watch(cancel_after_s=100, wait_s=0.1)) as views:
+        await current(views)
+        with patch.object(me, "cancel_after", side_effect=UnreachableError("no answer")) as renew:
+            for passed_s, is_tried, is_stale in (
+                (23, False, False),
+                (3, True, False),
+                (22, True, False),
+                (3, True, True),
+            ):
+                nodes.service.pass_time(passed_s * 10**9)
+                await me.cluster()  # The client learns the new time.
+                assert ((await anext(views)).is_stale, renew.called) == (is_stale, is_tried)
+        assert not (await anext(views)).is_stale
+
+
+@pytest.mark.parametrize("is_first", [True, False], ids=["older than a report", "older than a view"])
+async def test_the_snapshot_of_a_node_that_lags_does_not_take_an_order_from_the_views(me, other, channels, is_first):
+    async with other.own_orders("amy") as feed:
+        old = await anext(feed)
+    async with aclosing(me.watch(wait_s=0.1)) as views:
+        if not is_first:
+            await current(views)
+        await me.submit(BID)
+        await asyncio.sleep(0.1)
+        channels.replacements["orders"].append(old)
+        if not is_first:
+            await channels.feeds["orders"].resubscribe()
+        assert [len((await anext(views)).orders) for _ in range(10)] == [1] * 10
+        assert not channels.replacements["orders"]
+        await trade(me)
+        assert (await current(views)).net_bought == {"ACME": 1}
+
+
+@pytest.mark.parametrize(
+    ("channel", "is_renewed"), [("none", True), ("orders", False), ("l3", False), ("balances", True)]
+)
+async def test_the_guard_fires_while_the_orders_or_a_book_are_stale(me, nodes, channels, channel, is_renewed):
+    await me.submit(BID)
+    async with (
+        me.local_book("ACME", level=3) as book,
+        aclosing(me.watch(book, money=True, cancel_after_s=GUARD_S, wait_s=0.01)) as views,
+    ):
+        await current(views)
+        channels.stale.add(channel)
+        assert await survives(me, nodes, views) is is_renewed
+
+
+async def test_the_guard_fires_while_the_feed_lacks_a_reported_order(me, nodes, channels):
+    async with aclosing(me.watch(cancel_after_s=GUARD_S, wait_s=0.01)) as views:
+        await current(views)
+        with channels.held("orders"):
+            await me.submit(BID)
+            assert not await survives(me, nodes, views)
+
+
+@pytest.mark.parametrize("reason", ["submission_expired", "account_blocked"])
+async def test_a_refused_renewal_ends_the_loop_unless_it_was_only_late(me, reason):
+    refusal = {"status": "rejected", "reason": reason, "detail": "the details"}
+    with patch.object(me, "cancel_after", return_value=refusal):
+        async with aclosing(me.watch(cancel_after_s=GUARD_S)) as views:
+            if reason == "submission_expired":
+                assert await are_stale(views)
+            else:
+                with pytest.raises(ProblemError, match="cancel_after was refused: the details") as caught:
+                    await anext(views)
+                assert (caught.value.status, caught.value.code) == (400, reason)
+
+
+async def test_a_program_gets_a_stale_view_after_wait_s(me, channels):
+    async with aclosing(me.watch(wait_s=3)) as views:
+        await current(views)
+        channels.stale.add("orders")
+        began = now()
+        assert (await anext(views)).is_stale
+        assert now() - began == pytest.approx(3, abs=0.1)
