@@ -11,6 +11,7 @@ from operator import itemgetter
 import pytest
 
 import raftbook
+from tests.tiers import seeds
 
 MONEY = {"price_decimals": 2, "quantity_decimals": 1, "quote_asset": "USD", "maker_fee": "-0.02", "taker_fee": "0.1"}
 INSTRUMENTS = [
@@ -129,6 +130,20 @@ def assert_money_equals_reads(view, balances, positions):
 @pytest.mark.parametrize("money", [pytest.param(False, marks=pytest.mark.long), True])
 @pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 9))])
 def test_streamed_account_views_match_queried_orders_and_fills_under_random_trading_and_disconnects(seed, money):
+    compare(seed, steps=300, money=money)
+
+
+@pytest.mark.wide
+@pytest.mark.parametrize("seed", seeds(8, quick=1, first=1))
+def test_account_views_match_queried_orders_and_fills_with_tiny_pages(monkeypatch, seed):
+    monkeypatch.setattr("raftbook.client.watch._ROWS_PER_PAGE", 2 + seed // 2)
+    monkeypatch.setattr("raftbook.client.client.ORDERS_PER_PAGE", 7)
+    monkeypatch.setattr("raftbook.client.paging.ROWS_PER_PAGE", 7)
+    compare(seed, steps=40, money=False, bust_share=0.5)
+
+
+def compare(seed, *, steps, money, bust_share=0.0):
+    """`bust_share` of the steps also bust one of the account's fills, of any age."""
     dice, earlier, trade_ids, orders, fills, busts = Dice(seed), [], [0], [], [], []
 
     def submit(size):
@@ -150,10 +165,13 @@ def test_streamed_account_views_match_queried_orders_and_fills_under_random_trad
         views = exchange.watch(account="amy", from_sequence=0 if seed % 2 else None, wait_s=0.01, money=money)
         view = current_view()
         start = 0 if seed % 2 else view.log_index
-        for _ in range(300):
+        for _ in range(steps):
             exchange.advance(0.25)
-            if dice.random() < 0.25:
+            if is_cut := dice.random() < 0.25:
                 cut(exchange)
+            if bust_share and fills and dice.random() < bust_share:
+                exchange.correct_trade(dice.choice(fills)["trade_id"], explanation="a mistake", allow_debt=True)
+            if is_cut:
                 for _ in range(dice.randint(0, 6)):  # These push the missed events out of the feed.
                     submit(1)
             submit(dice.choice([1, 1, 1, 1, 2, 3, 5, 30]))
