@@ -1,0 +1,82 @@
+"""A node that stops reports each order that it executes, even to clients that never send a command again."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from contextlib import AsyncExitStack, suppress
+from itertools import count
+
+import httpx
+import pytest
+from websockets.exceptions import ConnectionClosed
+
+from raftbook.client import RaftbookClient
+from raftbook.formats.json import command_from_fields
+from raftbook.serving.process.node import _send_clients_away
+from raftbook.serving.process.node_app import NodeApp
+from raftbook.serving.server import server as http_server
+from tests.serving.server.test_leaving import serving
+from tests.support.memory_node import MemoryNode, make_config
+from tests.support.sample_orders import ACME, order
+from tests.support.server import serve, url_of
+from tests.support.stream_client import open_stream
+from tests.tiers import seeds
+
+THREE = make_config("127.0.0.1:8101", "127.0.0.1:8102", "127.0.0.1:8103")
+
+
+async def trade_on_stream(stream, name, dice):
+    """Sends until shortly after it is told to move. Returns the ids of the orders that were reported."""
+
+    async def send():
+        with suppress(ConnectionClosed):
+            for number in count():
+                await asyncio.sleep(dice.uniform(0.1, 0.9))
+                await stream.say("new", **order(f"{name}-{number}"), request_id=number)
+
+    sending = asyncio.create_task(send())
+    heard = await stream.hear_until(lambda message: message.get("type") == "server_shutdown")
+    asyncio.get_running_loop().call_later(dice.uniform(0, 1), sending.cancel)
+    later, code, _ = await stream.closing()
+    sending.cancel()
+    assert code == 1001
+    return [message["report"]["order"]["client_order_id"] for message in heard + later if "report" in message]
+
+
+async def trade_over_http(url, name, dice):
+    reported = []
+    async with httpx.AsyncClient(base_url=url, trust_env=False) as client:
+        with suppress(httpx.TransportError):
+            while (answer := await client.post("/v1/orders", json=order(f"{name}-{len(reported)}"))).is_success:
+                reported.append(answer.json()["order"]["client_order_id"])
+                await asyncio.sleep(dice.uniform(0, 0.5))
+    return reported
+
+
+@pytest.mark.sweep
+@pytest.mark.parametrize("seed", seeds(8, quick=1))
+@pytest.mark.parametrize("hurried_after_s", [60, 1.5], ids=["one signal", "two signals"])
+async def test_each_executed_order_gets_its_report(monkeypatch, seed, hurried_after_s):
+    monkeypatch.setattr(http_server, "MOVES_AT_ONCE", 2)
+    monkeypatch.setattr(http_server, "MOVES_PER_S", 1)
+    service, dice, clock = MemoryNode(THREE), random.Random(seed), asyncio.get_running_loop().time
+    service.execute(command_from_fields("add_instrument", ACME))
+    async with serving(service) as (server, listener), AsyncExitStack() as opened:
+        url = url_of(listener)
+        streams = [await opened.enter_async_context(open_stream(url)) for _ in range(6)]
+        service.cluster_nodes.delay_s = 0.3  # So an order is in flight for longer than a client has to move.
+        trading = asyncio.gather(
+            *(trade_on_stream(stream, f"s{number}", dice) for number, stream in enumerate(streams)),
+            *(trade_over_http(url, f"h{number}", dice) for number in range(2)),
+        )
+        await asyncio.sleep(dice.uniform(1, 2))
+        hurried_at = clock() + hurried_after_s
+        await _send_clients_away(service, server, lambda: clock() > hurried_at)
+        await server.shutdown()
+        reported = await trading
+    await asyncio.sleep(5)
+    async with serve(NodeApp(service.cluster_nodes["n2"])) as url, RaftbookClient(url) as judge:
+        executed = [one["client_order_id"] for one in await judge.at(url).orders(account="alice")]
+    assert all(reported)
+    assert sorted(name for names in reported for name in names) == sorted(executed)
