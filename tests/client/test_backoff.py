@@ -2,7 +2,8 @@
 
 import pytest
 
-from raftbook.client.transport.backoff import backoff_s
+from raftbook.client.transport.backoff import backoff_s, failures_after, reconnect_pause_s
+from raftbook.errors import ProblemError, UnreachableError
 
 
 @pytest.mark.parametrize(("failures", "limit_s"), [(1, 0.5), (2, 1), (3, 2), (4, 4), (5, 8), (6, 8), (10**6, 8)])
@@ -14,3 +15,23 @@ def test_the_pause_doubles_up_to_8_seconds_and_a_random_half_of_it_may_be_left_o
 
 def test_a_loop_can_name_its_own_longest_pause():
     assert 0.5 <= backoff_s(100, 0.04, 1.0) <= 1.0
+
+
+@pytest.mark.parametrize(
+    ("failures", "is_brief", "longest_s"), [(1, False, 0.04), (2, True, 0.08), (50, False, 2), (50, True, 1)]
+)
+def test_a_websocket_is_opened_again_within_2_seconds_or_within_1_if_the_pause_is_brief(failures, is_brief, longest_s):
+    assert reconnect_pause_s(failures, is_brief=is_brief, share=1.0) == longest_s
+
+
+@pytest.mark.parametrize(
+    ("error", "failures"),
+    [
+        (UnreachableError("no node", {"a": "refused", "b": "refused"}), 0),
+        (UnreachableError("no node", {"a": "refused", "b": "timeout"}), 4),
+        (UnreachableError("no node"), 4),
+        (ProblemError(503, "busy", "try later"), 4),
+    ],
+)
+def test_only_refused_connections_do_not_count_as_a_failure(error, failures):
+    assert failures_after(error, 3) == failures

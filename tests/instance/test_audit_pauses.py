@@ -1,0 +1,75 @@
+"""The pauses between the rounds of an instance's audit, while no checkpoint comes with the tape."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import closing
+from itertools import pairwise
+from unittest.mock import AsyncMock
+
+import pytest
+
+from raftbook.client import RaftbookClient
+from raftbook.client.transport.silence import Moment
+from raftbook.errors import InstanceStoppedError, NoQuorumError, ProblemError
+from raftbook.instance.auditor import STALE_S, Auditor
+from raftbook.instance.folder import InstanceFolder
+from raftbook.instance.tape_reader import TapeReader
+
+FAILURE = NoQuorumError("too few voters")
+
+
+@pytest.fixture
+async def auditor(tmp_path, monkeypatch):
+    """Its tape is connected and silent, and it sends no request. Each random share is three quarters."""
+    monkeypatch.setattr("random.SystemRandom.random", lambda _: 0.5)
+    monkeypatch.setattr(TapeReader, "expects_checkpoints", True)
+    async with RaftbookClient("http://127.0.0.1:8101") as client:
+        with closing(InstanceFolder(tmp_path / "instance")) as folder:
+            auditor = Auditor(client, folder)
+            auditor.tape_reader.url, auditor.tape_reader.books = client.url, object()
+            auditor.read_voters, auditor._prove = AsyncMock(), AsyncMock()
+            yield auditor
+
+
+async def rounds(auditor, *outcomes):
+    """Runs a round for each outcome, which is an error or None. Returns the pause before each, and before one more."""
+    clock, remaining = asyncio.get_running_loop().time, [*outcomes, ProblemError(401, "key_revoked", "the end")]
+    times = [clock()]
+
+    async def confirm(_):
+        times.append(clock())
+        auditor._proven_at = auditor._voters_read_at = clock()
+        if (error := remaining.pop(0)) is not None:
+            raise error
+        auditor._confirmed, auditor.problem = Moment.ago(0), None
+
+    auditor._confirm = confirm
+    with pytest.raises(ProblemError, match="the end"):
+        await asyncio.wait_for(auditor._run_rounds(), 600)
+    return pytest.approx([after - before for before, after in pairwise(times)], abs=0.01)
+
+
+@pytest.mark.parametrize(
+    "error", [FAILURE, InstanceStoppedError(410, "history_forked", "too few voters")], ids=["failure", "claim"]
+)
+async def test_the_pause_doubles_after_each_failed_round_up_to_a_limit(auditor, error):
+    assert await rounds(auditor, *[error] * 5) == [0, 0.75, 1.5, 3, 4.125, 4.125]
+    assert "too few voters" in auditor.problem
+    assert (auditor.read_voters.call_count, auditor._prove.call_count) == (6, 6)
+
+
+async def test_a_good_round_ends_the_back_off(auditor):
+    assert await rounds(auditor, FAILURE, FAILURE, None, FAILURE) == [0, 0.75, 1.5, 4.125, 0.75]
+
+
+@pytest.mark.parametrize(("is_expected", "pause_s"), [(True, 4.125), (False, 1)])
+async def test_the_voters_are_asked_later_if_a_checkpoint_should_come(auditor, monkeypatch, is_expected, pause_s):
+    monkeypatch.setattr(TapeReader, "expects_checkpoints", is_expected)
+    assert await rounds(auditor, None, None) == [0, pause_s, pause_s]
+    assert (auditor.read_voters.call_count, auditor._prove.call_count) == (1, 1)
+
+
+async def test_rounds_are_rare_while_no_node_sends_the_tape(auditor):
+    auditor.tape_reader.url = auditor.tape_reader.books = None
+    assert await rounds(auditor, FAILURE, FAILURE) == [STALE_S, 13, 13]
