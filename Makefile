@@ -155,7 +155,7 @@ fuzz-api: $(VENV)/ready
 mutants: $(if $(MUTANTS),,mutants-main-job) mutants-engine
 
 # Tries a sample of the faults on the way of orders, in the history's decisions, in the client's rules of doubt and order,
-# in an instance's relay, and in the rules for removed nodes and wrong clocks.
+# in an instance's relay, in `watch`, the gradual stop and the back-off, and in the rules for removed nodes and wrong clocks.
 # Takes some minutes. SAMPLE="--parts history --seed 2 --count 100" draws another, and SAMPLE="'sequencer.*'" tries one whole file.
 mutants-main-job: $(VENV)/ready interpreted
 	$(BIN)/python -m tools.mutants $(SAMPLE)

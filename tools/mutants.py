@@ -151,6 +151,24 @@ CLOCKS: Final = Part(
     ),
 )
 """Which clock counts for log time, signatures, FIX sessions and clients. Warnings and advice are left out."""
+WATCH: Final = Part(
+    whole("client", "watch account_state"),
+    ("tests/client/test_watch*.py", "tests/client/test_account_state.py"),
+)
+STOP: Final = Part(
+    {
+        "serving.process.node": "_send_clients_away",
+        "serving.server.server": "stop_listening crowd send_away",
+        "serving.server.websocket_protocol": "leave close_if_quiet",
+    },
+    ("tests/serving/server/test_gradual_stop*.py", "tests/serving/server/test_leaving.py"),
+)
+"""How a node that stops sends its clients away."""
+BACKOFF: Final = Part(
+    {"client.transport.backoff": "*", "instance.auditor": "_run_rounds _wait_for_round _back_off"},
+    ("tests/client/test_backoff.py", "tests/instance/test_calm.py"),
+)
+"""The rule by which loops back off, and the pauses between an instance's audits."""
 PARTS: Final = {
     "orders": ORDERS,
     "history": HISTORY,
@@ -158,6 +176,9 @@ PARTS: Final = {
     "relay": RELAY,
     "removal": REMOVAL,
     "clocks": CLOCKS,
+    "watch": WATCH,
+    "stop": STOP,
+    "backoff": BACKOFF,
 }
 HANGS_S: Final = 60
 """A test hangs if it takes this much real time."""
