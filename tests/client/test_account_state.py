@@ -103,3 +103,20 @@ def test_a_snapshot_identifies_orders_that_closed_during_a_feed_gap():
     state.reset(10, [{"order_id": 1}, {"order_id": 2}], [])
     state.reset(20, [{"order_id": 2}, {"order_id": 3}], [])
     assert state.ended_in_gap == {1}
+
+
+def test_the_event_of_a_repeated_order_does_not_bring_back_its_old_state():
+    state = AccountState("amy", 0)
+    event = {"event": "order_accepted", "order_id": 1, "status": "open", "leaves_quantity": "5", "duplicate": True}
+    state.update(10, [event], [])
+    assert state.take_view(is_stale=False).orders == []
+
+
+@pytest.mark.parametrize("line", ["open 2 buy 1", "canceled 1 buy 0", "trade 7 maker=1 1", "snapshot", "bust 5!"])
+def test_each_change_of_the_account_counts_as_news(line):
+    state, (kind, *words) = AccountState("amy", 0), line.split()
+    play(state, 10, "open", ["1", "buy", "5"])
+    for index in 11, 12:
+        before = state.version
+        play(state, index, kind, [f"{index}!"] if kind == "bust" else words)
+        assert state.version > before

@@ -276,3 +276,9 @@ def test_mutating_the_orders_of_a_view_does_not_affect_later_views(exchange):
     views = exchange.watch()
     next(views).orders[0].clear()
     assert next(views).orders[0]["price"] == "99.00"
+
+
+def test_a_watch_continues_from_the_newest_log_index(exchange):
+    exchange.submit(BID)
+    index = next(exchange.watch()).log_index
+    assert next(exchange.watch(from_sequence=index)).log_index == index

@@ -96,3 +96,33 @@ def test_a_fill_makes_only_the_channels_due_that_it_can_change(exchange, symbol,
     (state.instruments[symbol],) = exchange.instruments(symbol=symbol)
     state.update(9, [{"event": "trade", "symbol": symbol, "trade_id": 1}], [])
     assert [channel for channel, money in state.money.items() if money.due_index == 9] == due
+
+
+@pytest.mark.parametrize(("field", "is_change"), [("value", False), ("profit", False), ("quantity", True)])
+def test_a_new_value_of_a_position_does_not_wake_the_program(field, is_change):
+    money = Money()
+    money.take(7, [{field: "1"}])
+    money.take(7, [{field: "2"}])
+    assert (money.version, money.rows) == (1 + is_change, [{field: "2"}])
+
+
+@pytest.mark.parametrize(
+    ("event", "due"),
+    [
+        ({"event": "trade", "maker_account": "amy"}, ["orders"]),
+        ({"event": "trade", "taker_account": "amy"}, ["orders"]),
+        ({"event": "deposited", "account": "amy"}, ["balances"]),
+        ({"event": "deposited", "account": "ben"}, []),
+        ({"event": "position_settled", "account": "amy", "symbol": "POWER"}, ["balances", "positions"]),
+    ],
+)
+def test_a_report_makes_only_the_channels_due_that_it_concerns(event, due):
+    state = AccountState("amy", 0, has_money=True)
+    state.expect({"events": [event | {"log_index": 9}, event | {"log_index": 8}]})
+    assert [channel for channel, one in {"orders": state, **state.money}.items() if one.due_index == 9] == due
+
+
+def test_a_snapshot_of_the_orders_makes_all_money_due():
+    state = AccountState("amy", 0, has_money=True)
+    state.reset(9, [], [])
+    assert [money.due_index for money in state.money.values()] == [9, 9]

@@ -10,7 +10,7 @@ from unittest.mock import patch
 import pytest
 
 from raftbook.client import RaftbookClient
-from raftbook.client.feed import Feed
+from raftbook.client.feed import RECONNECT_TIMEOUT_S, Feed
 from raftbook.errors import OutcomeUnknownError, ProblemError, UnreachableError
 from tests.client.test_watch import BID, current, now, trade
 from tests.client.test_watch_against_reads import INSTRUMENTS
@@ -249,3 +249,74 @@ async def test_a_program_gets_a_stale_view_after_wait_s(me, channels):
         began = now()
         assert (await anext(views)).is_stale
         assert now() - began == pytest.approx(3, abs=0.1)
+
+
+@pytest.mark.usefixtures("funded")
+async def test_a_view_is_stale_until_the_instrument_of_a_fee_is_known(me, other):
+    async with aclosing(me.watch(wait_s=0.1)) as views:
+        await current(views)
+        with patch.object(me, "instruments", side_effect=UnreachableError("no answer")) as read:
+            await other.buy("POWER", 1, price=1)
+            await other.sell("POWER", 1, price=1, account="ben")
+            await asyncio.sleep(10)
+            assert await are_stale(views)
+        assert 8 <= read.call_count <= 20
+        assert read.call_args.kwargs["at_least"] > 0, "a node that lags may not know the instrument"
+        assert [fill["fee_asset"] for fill in (await current(views)).fills] == ["USD"]
+
+
+async def test_an_error_that_cannot_pass_ends_the_loop(me):
+    with patch.object(me, "cancel_after", side_effect=ProblemError(403, "forbidden", "the key may only read")):
+        async with aclosing(me.watch(cancel_after_s=GUARD_S)) as views:
+            with pytest.raises(ProblemError, match="may only read"):
+                await anext(views)
+
+
+async def test_a_failed_renewal_is_logged_once_a_minute_with_its_cause(me, nodes, caplog):
+    error = OutcomeUnknownError("the outcome is unknown")
+    error.__cause__ = UnreachableError("no answer")
+    with patch.object(me, "cancel_after", side_effect=error):
+        async with aclosing(me.watch(cancel_after_s=GUARD_S)) as views:
+            for lines in 1, 1, 2:
+                assert await are_stale(views)
+                assert caplog.text.count("will be repeated: no answer") == lines
+                nodes.service.pass_time(35 * 10**9)
+                await me.cluster()  # The client learns the new time.
+
+
+@pytest.mark.usefixtures("funded")
+@pytest.mark.parametrize("change", ["order", "deposit", "book"])
+async def test_a_watch_waits_until_something_changes_and_then_wakes_at_once(me, other, change):
+    changes = {
+        "order": lambda: other.buy("POWER", 1, price=1),
+        "deposit": lambda: other.deposit("amy", "USD", 1, reference="second"),
+        "book": lambda: other.submit(BID | {"account": "ben"}),
+    }
+    async with me.local_book("ACME") as book, aclosing(me.watch(book, money=True, wait_s=30)) as views:
+        await current(views)
+        waiting = asyncio.ensure_future(anext(views))
+        await asyncio.sleep(2.1)
+        assert not waiting.done()
+        await changes[change]()
+        assert not (await asyncio.wait_for(waiting, 0.12)).is_stale
+
+
+async def test_the_first_view_of_a_named_account_comes_at_once_with_its_guard(me, other):
+    await other.submit(BID | {"account": "ben"})
+    began = now()
+    async with aclosing(me.watch(account="ben", cancel_after_s=120, wait_s=30)) as views:
+        view = await anext(views)
+    assert (len(view.orders), view.is_stale, now() - began < 1) == (1, False, True)
+
+
+async def test_a_watch_outlasts_a_long_outage_and_counts_only_the_fills_since_its_start(me, other, nodes, channels):
+    await trade(other)
+    async with aclosing(me.at(nodes.first).watch()) as views:
+        await current(views)
+        nodes.kill_first()
+        channels.feeds["orders"].start_again()  # It will get a snapshot, and so must read the history.
+        await trade(other)
+        await asyncio.sleep(RECONNECT_TIMEOUT_S + 10)
+        assert await are_stale(views)
+        nodes.link.heal()
+        assert (await current(views)).net_bought == {"ACME": 1}

@@ -1,0 +1,118 @@
+"""Which fills `watch` takes from the history after a gap, for every position of its start, the gap and the pruning."""
+
+from __future__ import annotations
+
+import asyncio
+from itertools import combinations_with_replacement, pairwise, product
+from types import SimpleNamespace
+
+import pytest
+
+from raftbook.client.account_state import AccountState
+from raftbook.client.watch import HISTORY_WAIT_S, Watch, _back_off
+from raftbook.errors import ProblemError, UnreachableError
+
+FILLS = [
+    {"log_index": index, "trade_id": index, "order_id": index % 2, "liquidity": "maker", "corrected": index % 3 == 0}
+    for index in range(1, 8)
+]
+
+
+class Page(list):
+    complete_from: int | None = None
+
+
+class Node:
+    """A client at a node whose history has the fills from `kept_from` on. It is complete from `complete_from` on."""
+
+    def __init__(self, kept_from=0, *others, complete_from=None):
+        self.kept_from, self.complete_from, self.urls = kept_from, complete_from or kept_from or None, others
+        self.is_down, self.asked_at = False, []
+        self._http = SimpleNamespace(outcomes=None, clock=SimpleNamespace(now_ns=lambda: 0), is_closed=False)
+
+    def at(self, other):
+        return other
+
+    async def _read(self, path, *, account, order_id):
+        assert (path, account) == ("/v1/fills", "amy")
+        self.asked_at.append(asyncio.get_running_loop().time())
+        if self.is_down:
+            raise UnreachableError("no answer")
+        kept = [fill for fill in FILLS if fill["log_index"] >= self.kept_from]
+        rows = kept[::-1] if order_id is None else [fill for fill in kept if str(fill["order_id"]) == order_id]
+        return rows, self.complete_from
+
+
+@pytest.fixture(autouse=True)
+def pages_read(monkeypatch):
+    """Each page has one fill."""
+    read = []
+
+    async def pages(ask, options, _):
+        assert options.keys() == {"at_least"}
+        rows, complete_from = await ask()
+        for page in [Page([row]) for row in rows] or [Page()]:
+            page.complete_from = complete_from
+            read.append(page)
+            yield page
+
+    async def ask_histories(nodes, **_):
+        return [*nodes.values()]
+
+    monkeypatch.setattr("raftbook.client.paging.pages", pages)
+    monkeypatch.setattr("raftbook.client.watch.ask_histories", ask_histories)
+    monkeypatch.setattr("random.SystemRandom.random", lambda _: 1.0)
+    return read
+
+
+async def history(node, start, seen, index, order_id=None):
+    watch = Watch(node, [], 1, None)
+    watch._state = AccountState("amy", start)
+    watch._state.index = seen
+    return [fill["log_index"] for fill in await watch._history(index, order_id)]
+
+
+@pytest.mark.parametrize("order_id", [None, "1"])
+async def test_a_watch_gets_all_missed_fills_and_kept_busts_or_fails_at_once(order_id):
+    for (start, seen, index), kept_from in product(combinations_with_replacement(range(7), 3), range(8)):
+        if start < index and kept_from > seen + 1:
+            with pytest.raises(ProblemError, match=f"removed its fills before log index {kept_from},") as caught:
+                await history(Node(kept_from), start, seen, index, order_id)
+            assert (caught.value.status, caught.value.code) == (410, "not_held")
+        else:
+            kept = [one for one in range(max(start + 1, kept_from), index + 1) if order_id is None or one % 2]
+            expected = [one for one in kept if one > seen or one % 3 == 0]
+            assert await history(Node(kept_from), start, seen, index, order_id) == expected
+    assert asyncio.get_running_loop().time() < 1
+
+
+async def test_a_watch_reads_no_page_from_before_its_start(pages_read):
+    await history(Node(), 5, 5, 7)
+    assert len(pages_read) == 3
+
+
+async def test_a_watch_takes_the_fills_from_another_node_that_has_them():
+    assert await history(Node(5, Node(4), Node(1)), 1, 1, 3) == [2, 3]
+
+
+async def test_a_watch_waits_for_a_silent_node_that_may_have_the_removed_fills():
+    other = Node()
+    other.is_down = True
+    asyncio.get_running_loop().call_later(HISTORY_WAIT_S - 5, setattr, other, "is_down", False)
+    assert await history(Node(5, other), 1, 1, 3) == [2, 3]
+
+
+async def test_an_outage_does_not_use_up_the_time_for_filling_a_gap():
+    node, loop = Node(2, complete_from=5), asyncio.get_running_loop()
+    loop.call_later(10, setattr, node, "is_down", True)
+    loop.call_later(200, setattr, node, "is_down", False)
+    with pytest.raises(ProblemError, match="lacks some fills"):
+        await history(node, 1, 1, 3)
+    assert loop.time() == pytest.approx(200 + HISTORY_WAIT_S, abs=5)
+    assert [after - before for before, after in pairwise(node.asked_at[:4])] == pytest.approx([1, 2, 2], abs=0.01)
+
+
+@pytest.mark.parametrize(("failures", "pause_s"), [(1, 0.25), (2, 0.5), (9, 1.25)])
+async def test_a_watch_backs_off_for_little_more_than_a_second(failures, pause_s):
+    await _back_off(failures)
+    assert asyncio.get_running_loop().time() == pytest.approx(pause_s, abs=0.01)
