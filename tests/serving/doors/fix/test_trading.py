@@ -208,6 +208,17 @@ async def test_a_logon_whose_next_expected_number_is_too_high_gets_a_logout_and_
         await expect(await log_on(venue, 2, "|789=2"), "35=A|789=3")
 
 
+@pytest.mark.parametrize(("expected", "answer", "orders"), [(5, "35=5", 1), (4, "35=A", 0)])
+async def test_a_logon_that_is_refused_for_its_next_expected_number_cancels_no_orders(expected, answer, orders):
+    async with Venue() as venue:
+        await check(await log_on(venue), [BUY.format("a"), "35=5"], "35=A", "150=0", "35=5")
+        client = await log_on(venue, 4, f"|8013=Y|789={expected}")
+        await expect(client, answer)
+        client.writer.close()
+        await expect(await log_on(venue, 5), "35=A")
+        assert len(venue.node.state.exchange.orders()) == orders
+
+
 async def test_orders_are_canceled_when_the_connection_or_its_node_is_gone():
     async with three() as venue:
         leader, nodes = venue.node, venue.node.cluster_nodes

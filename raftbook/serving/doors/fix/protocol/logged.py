@@ -245,7 +245,9 @@ class LoggedSession:
             self._seen = 0 if kept is None else kept.connection
             resets = logon.number == 1
             is_too_low = not resets and kept is not None and logon.number < kept.next_incoming
-            cancels = logon.cancels_on_disconnect and not is_too_low
+            # While the session is connected, its outgoing number may still rise before this logon is executed.
+            is_too_high = kept is not None and not kept.is_connected and logon.next_expected > kept.last_mark[0]
+            cancels = logon.cancels_on_disconnect and not (is_too_low or is_too_high)
             next_outgoing = None if numbers is None else numbers.next_outgoing
             socket = (self._log.origin, self._ticket)
             self._steps.add(SessionLogon(*self._name, self._seen, *socket, resets, cancels, next_outgoing))
