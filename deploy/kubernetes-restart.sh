@@ -4,6 +4,11 @@
 set -eu
 
 pods="raftbook-3 raftbook-2 raftbook-1"
+strategy=$(kubectl get statefulset raftbook --output 'jsonpath={.spec.updateStrategy.type}')
+if [ "$strategy" != OnDelete ]; then
+    echo "Kubernetes could replace a second pod meanwhile. Apply the updateStrategy of kubernetes.yaml first." >&2
+    exit 1
+fi
 wait_s=$(kubectl get statefulset raftbook --output 'jsonpath={.spec.minReadySeconds}')
 : "${wait_s:?the StatefulSet raftbook needs minReadySeconds, as in kubernetes.yaml}"
 

@@ -16,20 +16,20 @@ pytestmark = pytest.mark.wide
 READY = "True,True,True,"
 KUBECTL = """#!/bin/sh
 case "$1 $2" in
-    "get statefulset") echo "$WAIT_S" ;;
+    "get statefulset") case "$5" in *updateStrategy*) echo "$STRATEGY" ;; *) echo "$WAIT_S" ;; esac ;;
     "get pods") read -r state || state=True,True,True,; [ "$state" != error ] && echo "$state" ;;
     "delete pod") echo "$3" >> calls; exit "$DELETE_CODE" ;;
 esac
 """
 
 
-def restart(folder, states, *, wait_s="4", delete_code="0"):
+def restart(folder, states, *, wait_s="4", delete_code="0", strategy="OnDelete"):
     """Returns the exit code, and the pauses and deleted pods in their order. After `states`, all pods are ready."""
     needs_linux("a shell script")
     for name, text in {"kubectl": KUBECTL, "sleep": '#!/bin/sh\necho "$1" >> calls', "calls": ""}.items():
         (folder / name).write_text(text)
         (folder / name).chmod(0o700)
-    variables = {"PATH": f"{folder}:{os.defpath}", "WAIT_S": wait_s, "DELETE_CODE": delete_code}
+    variables = {"PATH": f"{folder}:{os.defpath}", "WAIT_S": wait_s, "DELETE_CODE": delete_code, "STRATEGY": strategy}
     script, lines = ROOT / "deploy/kubernetes-restart.sh", "".join(f"{state}\n" for state in states)
     code = subprocess.run(script, cwd=folder, env=variables, input=lines, text=True, check=False).returncode
     return code, " ".join((folder / "calls").read_text().split())
@@ -54,3 +54,7 @@ def test_no_pod_is_deleted_without_a_pause_in_the_manifest(tmp_path):
     code, calls = restart(tmp_path, [], wait_s="")
     assert code != 0
     assert not calls
+
+
+def test_no_pod_is_deleted_while_kubernetes_may_replace_pods_too(tmp_path):
+    assert restart(tmp_path, [], strategy="RollingUpdate") == (1, "")
