@@ -8,11 +8,12 @@ from itertools import pairwise
 from unittest.mock import AsyncMock
 
 import pytest
+from structlog.testing import capture_logs
 
 from raftbook.client import RaftbookClient
 from raftbook.client.transport.silence import Moment
 from raftbook.errors import InstanceStoppedError, NoQuorumError, ProblemError
-from raftbook.instance.auditor import STALE_S, Auditor
+from raftbook.instance.auditor import STALE_S, VOTERS_S, Auditor
 from raftbook.instance.folder import InstanceFolder
 from raftbook.instance.tape_reader import TapeReader
 
@@ -73,3 +74,31 @@ async def test_the_voters_are_asked_later_if_a_checkpoint_should_come(auditor, m
 async def test_rounds_are_rare_while_no_node_sends_the_tape(auditor):
     auditor.tape_reader.url = auditor.tape_reader.books = None
     assert await rounds(auditor, FAILURE, FAILURE) == [STALE_S, 13, 13]
+
+
+async def test_a_round_that_took_long_is_followed_by_a_short_pause(auditor):
+    clock = asyncio.get_running_loop().time
+    auditor._confirmed, auditor._proven_at, began = Moment.ago(0), clock(), clock()
+    assert await auditor._wait_for_round(began - 60) is None
+    assert clock() - began == pytest.approx(0.1, abs=0.005)
+
+
+async def test_fills_that_were_not_checked_are_logged_once(auditor):
+    auditor.tape_reader.skipped_fills = 3
+    with capture_logs() as logs:
+        await rounds(auditor, None, None)
+    assert [(line["event"].partition(";")[0], line["fills"]) for line in logs] == [("some fills are not checked", 3)]
+
+
+async def test_a_key_that_the_voters_do_not_know_ends_the_audit(auditor):
+    await rounds(auditor, ProblemError(401, "unauthenticated", "the end"), FAILURE)
+    assert auditor.problem is None
+
+
+async def test_a_nonce_that_is_due_is_signed_during_the_pause(auditor):
+    clock = asyncio.get_running_loop().time
+    auditor._confirmed, auditor._proven_at, began = Moment.ago(0), clock() - VOTERS_S + 2, clock()
+    auditor._prove.side_effect = lambda: proven_at.append(clock() - began)
+    proven_at = []
+    await asyncio.wait_for(auditor._wait_for_round(began), 60)
+    assert [*proven_at, clock() - began] == pytest.approx([2, 4.125], abs=0.01)

@@ -80,3 +80,28 @@ async def test_each_executed_order_gets_its_report(monkeypatch, seed, hurried_af
         executed = [one["client_order_id"] for one in await judge.at(url).orders(account="alice")]
     assert all(reported)
     assert sorted(name for names in reported for name in names) == sorted(executed)
+
+
+async def test_quiet_clients_are_told_at_the_set_rate_and_closed_a_second_later(monkeypatch):
+    monkeypatch.setattr(http_server, "MOVES_AT_ONCE", 0)
+    clock = asyncio.get_running_loop().time
+    async with serving() as (server, listener), open_stream(url_of(listener)) as stream:
+        began = clock()
+        await server.send_away(8, lambda: False)
+        assert clock() - began == pytest.approx(1 / http_server.MOVES_PER_S, abs=0.005)
+        assert (await stream.closing())[1] == 1001
+        assert clock() - began == pytest.approx(http_server.MOVE_S, abs=0.1)
+
+
+@pytest.mark.parametrize("is_told", [True, False], ids=["told before", "opened during the shutdown"])
+async def test_a_client_with_unread_requests_is_told_once_and_gets_its_answers(is_told):
+    async with serving() as (server, listener), open_stream(url_of(listener)) as stream:
+        (connection,) = server.server_state.connections
+        connection._pause()
+        await stream.say("cancel_all", account="amy", request_id=1)
+        for _ in range(2 * is_told):
+            connection.leave()
+        connection.close_if_quiet()
+        connection._read_on()
+        heard = await stream.hear_until(lambda message: "report" in message)
+        assert [message["type"] for message in heard[:-1]] == ["server_shutdown"]
