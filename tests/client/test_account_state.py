@@ -120,3 +120,12 @@ def test_each_change_of_the_account_counts_as_news(line):
         before = state.version
         play(state, index, kind, [f"{index}!"] if kind == "bust" else words)
         assert state.version > before
+
+
+@pytest.mark.parametrize(("canceled_id", "closes"), [("1", False), ("2", True)])
+def test_a_fill_does_not_close_an_order_that_then_ends_as_canceled(canceled_id, closes):
+    state = AccountState("amy", 0)
+    play(state, 10, "open", ["1", "buy", "5"])
+    play(state, 10, "trade", ["7", "taker=1", "5"])
+    play(state, 10, "canceled", [canceled_id, "buy", "0"])
+    assert ("closes_order" in state.take_view(is_stale=False).fills[0]) is closes

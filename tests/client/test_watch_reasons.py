@@ -320,3 +320,18 @@ async def test_a_watch_outlasts_a_long_outage_and_counts_only_the_fills_since_it
         assert await are_stale(views)
         nodes.link.heal()
         assert (await current(views)).net_bought == {"ACME": 1}
+
+
+@pytest.mark.usefixtures("funded")
+async def test_a_bust_reaches_a_view_after_a_second_snapshot(me, other, channels):
+    async with aclosing(me.watch(wait_s=0.1)) as views:
+        await current(views)
+        await other.buy("POWER", 1, price=1)
+        await other.sell("POWER", 1, price=1, account="ben")
+        await asyncio.sleep(0.1)
+        await channels.feeds["orders"].resubscribe()
+        await asyncio.sleep(1)
+        await other.correct_trade(1, explanation="a mistake")
+        await asyncio.sleep(0.1)
+        view = await anext(views)
+    assert (len(view.fills), len(view.busts), view.net_bought["POWER"]) == (1, 1, 0)
