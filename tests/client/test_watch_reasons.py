@@ -335,3 +335,12 @@ async def test_a_bust_reaches_a_view_after_a_second_snapshot(me, other, channels
         await asyncio.sleep(0.1)
         view = await anext(views)
     assert (len(view.fills), len(view.busts), view.net_bought["POWER"]) == (1, 1, 0)
+
+
+async def test_a_watch_without_a_guard_leaves_the_accounts_timer_alone(me):
+    with patch.object(me, "cancel_after") as renew:
+        async with aclosing(me.watch(wait_s=0.1)) as views:
+            await current(views)
+            me._http.outcomes.doubt(None, 2**62)
+            assert await are_stale(views)
+    renew.assert_not_called()
