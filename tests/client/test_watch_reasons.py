@@ -323,18 +323,19 @@ async def test_a_watch_outlasts_a_long_outage_and_counts_only_the_fills_since_it
 
 
 @pytest.mark.usefixtures("funded")
-async def test_a_bust_reaches_a_view_after_a_second_snapshot(me, other, channels):
+@pytest.mark.parametrize("symbol", ["ACME", "POWER"])
+async def test_a_bust_reaches_a_view_after_a_second_snapshot(me, other, channels, symbol):
     async with aclosing(me.watch(wait_s=0.1)) as views:
         await current(views)
-        await other.buy("POWER", 1, price=1)
-        await other.sell("POWER", 1, price=1, account="ben")
+        await other.buy(symbol, 1, price=1)
+        await other.sell(symbol, 1, price=1, account="ben")
         await asyncio.sleep(0.1)
         await channels.feeds["orders"].resubscribe()
         await asyncio.sleep(1)
         await other.correct_trade(1, explanation="a mistake")
         await asyncio.sleep(0.1)
         view = await anext(views)
-    assert (len(view.fills), len(view.busts), view.net_bought["POWER"]) == (1, 1, 0)
+    assert (len(view.fills), len(view.busts), view.net_bought[symbol]) == (1, 1, 0)
 
 
 async def test_a_watch_without_a_guard_leaves_the_accounts_timer_alone(me):
