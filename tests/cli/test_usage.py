@@ -7,6 +7,7 @@ import signal
 import subprocess
 import sys
 from pathlib import Path
+from typing import Annotated
 
 import pytest
 import typer
@@ -14,6 +15,7 @@ from typer.testing import CliRunner
 
 from cli.common import options
 from cli.main import app
+from cli.root_group import read_values_plainly
 from raftbook import __version__
 from tests.cli.command_line import environment
 from tests.cli.served_node import served_node
@@ -332,3 +334,22 @@ def test_ctrl_c_ends_quietly():
         process.send_signal(signal.SIGINT)
         assert process.wait(timeout=30) == 130
         assert process.stderr.read() == b""
+
+
+@pytest.mark.parametrize(
+    ("arguments", "expected"), [([], (None, None, None)), (["x", "--a", "y", "--b", "1"], (["x"], ["y"], [1]))]
+)
+def test_a_repeatable_value_is_a_list_or_none_with_our_reader_as_with_typers(arguments, expected):
+    read_values_plainly()
+    application, received = typer.Typer(), []
+
+    @application.command()
+    def command(
+        words: Annotated[list[str] | None, typer.Argument()] = None,
+        a: Annotated[list[str] | None, typer.Option()] = None,
+        b: Annotated[list[int] | None, typer.Option(parser=int)] = None,
+    ):
+        received.append((words, a, b))
+
+    application(arguments, standalone_mode=False)
+    assert received == [expected]
