@@ -1,0 +1,78 @@
+"""The requests of `watch` name its account and the log index that it needs, and outlast a proxy's errors."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import aclosing
+from unittest.mock import patch
+
+import pytest
+
+from raftbook.client import RaftbookClient
+from raftbook.client.account_state import AccountState
+from raftbook.errors import ProblemError
+from tests.client.test_watch import current
+
+
+@pytest.fixture
+async def me(nodes):
+    """Its own account is not the one that it watches."""
+    async with RaftbookClient(nodes.first, account="ben") as client:
+        yield client
+
+
+@pytest.mark.parametrize("guard_s", [1, 20])
+async def test_the_guard_is_set_for_the_watched_account(me, guard_s):
+    with patch.object(me, "cancel_after", wraps=me.cancel_after) as renew:
+        async with aclosing(me.watch(account="amy", wait_s=0.1, cancel_after_s=guard_s)) as views:
+            await current(views)
+    renew.assert_called_with("amy", guard_s)
+
+
+async def test_a_proxys_error_page_for_a_renewal_does_not_end_the_loop(me):
+    renew, failures = me.cancel_after, [ProblemError(404, "unexpected_answer", "a proxy's page")]
+
+    async def fail_once(*arguments):
+        if failures:
+            raise failures.pop()
+        return await renew(*arguments)
+
+    with patch.object(me, "cancel_after", fail_once):
+        async with aclosing(me.watch(account="amy", wait_s=0.1, cancel_after_s=20)) as views:
+            await current(views)
+    assert not failures
+
+
+async def test_the_reads_after_a_settled_outcome_name_the_account_and_that_log_index(me):
+    async with aclosing(me.watch(account="amy", wait_s=0.1)) as views:
+        await current(views)
+        with patch.object(me, "orders", wraps=me.orders) as orders, patch.object(me, "fills", wraps=me.fills) as fills:
+            await asyncio.sleep(10)
+            index = me._http.outcomes.settled_index = (await me.cancel_all())["log_index"]
+            began = asyncio.get_running_loop().time()
+            await current(views)
+    assert asyncio.get_running_loop().time() - began <= 0.3
+    orders.assert_called_once_with(account="amy", at_least=index)
+    fills.assert_called_once_with(account="amy", limit=1, at_least=index)
+
+
+@pytest.mark.parametrize(
+    ("field", "is_needed_without_money"),
+    [("maker_fee", True), ("taker_fee", True), ("leaves_quantity", False), ("trade_id", False)],
+)
+def test_an_instrument_is_read_for_a_fee_and_with_money_for_each_order_and_trade(field, is_needed_without_money):
+    events = [{"symbol": "ACME", field: "1"}]
+    assert AccountState("amy", 0, has_money=True).needed_symbols(events) == {"ACME"}
+    assert bool(AccountState("amy", 0).needed_symbols(events)) is is_needed_without_money
+
+
+def test_a_bust_comes_without_the_marks_of_the_history():
+    fill = {"symbol": "ACME", "side": "buy", "quantity": "1", "trade_id": 1, "order_id": 1}
+    state = AccountState("amy", 0)
+    state.update(1, [], [fill | {"corrected": True, "refunded": True}])
+    assert state.take_view(is_stale=False).busts == [fill]
+
+
+async def test_an_endless_wait_is_refused(me):
+    with pytest.raises(ValueError, match="wait_s: expected a number above 0"):
+        me.watch(wait_s=float("inf"))
