@@ -63,7 +63,7 @@ class Terms(NamedTuple):
     timeout_s: float
 
 
-class Request(NamedTuple):
+class PlannedRequest(NamedTuple):
     """A planned HTTP request to `url`. It submits the commands, or asks for their reports.
 
     The node may wait `wait_s` for their execution. The answer counts as lost after `timeout_s`.
@@ -163,7 +163,7 @@ class BatchSender(Sender):
         """The time to wait at this node for the client's pending commands at other nodes."""
         return self.terms.busy_s if self._is_once else self.attempt_s
 
-    def next_post(self) -> Request | None:
+    def next_post(self) -> PlannedRequest | None:
         self.choose_node()
         is_ahead = self.terms.mode is Mode.PIPELINE and not self._is_probing
         if (self._sent and self._rewind_at is None and not is_ahead) or not (commands := self.take(self.terms.batch)):
@@ -174,7 +174,7 @@ class BatchSender(Sender):
             return request._replace(leaves_by=self._context.clock() + HELD_UP_S)
         return request
 
-    def next_follow(self) -> Request | None:
+    def next_follow(self) -> PlannedRequest | None:
         if not self._sent or not self._awaits_answers():
             return None
         self.choose_node()
@@ -183,12 +183,12 @@ class BatchSender(Sender):
             return self._request(commands, min(ATTEMPT_WAIT_S, self.attempt_s), first)
         return None
 
-    def _request(self, commands: list[Outgoing], wait_s: float, follows: tuple[str, int] | None) -> Request:
+    def _request(self, commands: list[Outgoing], wait_s: float, follows: tuple[str, int] | None) -> PlannedRequest:
         answer_s = self.terms.timeout_s
         if self.terms.mode is Mode.CALL or (wait_s and commands[0].stamp is not None):
             answer_s = min(answer_s, ANSWER_S)
         patience_s = max(wait_s, self._deadline - self._context.clock()) + self.terms.timeout_s
-        return Request(self.url, commands, wait_s, wait_s + answer_s, follows, self._round, patience_s)
+        return PlannedRequest(self.url, commands, wait_s, wait_s + answer_s, follows, self._round, patience_s)
 
     def _may_follow(self, command: Outgoing, previous: Outgoing | None, taken: list[Outgoing], /) -> bool:
         """Returns whether `command` may join the request that holds `taken`.
@@ -247,7 +247,7 @@ class BatchSender(Sender):
 
     # Handling the reports or the error of an HTTP request.
 
-    def heard(self, request: Request, answer: Sequence[Report] | BaseException) -> None:
+    def heard(self, request: PlannedRequest, answer: Sequence[Report] | BaseException) -> None:
         """Handles the reports or the error of a request. Gives up all open commands if the deadline has passed."""
         if request.round != self._round:
             return
@@ -268,7 +268,7 @@ class BatchSender(Sender):
         if self._busy_since is None and not self.is_idle and self._context.clock() >= self._deadline:
             self.give_up_all(self._cause_of_delay())
 
-    def _renew(self, request: Request) -> None:
+    def _renew(self, request: PlannedRequest) -> None:
         """Takes back a request that has not left, and plans to make it anew."""
         for command in request.commands:
             command.is_in_flight = False
@@ -280,7 +280,7 @@ class BatchSender(Sender):
         if self.terms.mode is Mode.PIPELINE and self._deadline == inf:
             self._deadline = self._context.clock() + self.terms.wait_s - waited_s
 
-    def _heard_reports(self, request: Request, reports: Sequence[Report]) -> None:
+    def _heard_reports(self, request: PlannedRequest, reports: Sequence[Report]) -> None:
         self._failures.clear()
         if self._busy_since is not None and self.terms.mode is Mode.PIPELINE and request.follows is None:
             self._deadline = inf
@@ -295,7 +295,7 @@ class BatchSender(Sender):
         elif request.wait_s and any(command.is_followed for command in request.commands):
             self._on_stall(request)
 
-    def _on_stall(self, request: Request) -> None:
+    def _on_stall(self, request: PlannedRequest) -> None:
         """Handles a request during whose wait the node executed nothing: leaves the node, waits on, or gives up.
 
         Without stamps, it leaves only after the wait of a call's POST, since a duplicate's report lacks the trades.
@@ -310,7 +310,7 @@ class BatchSender(Sender):
         if is_lost and self.terms.mode is Mode.PIPELINE and first.stamp is None and self._awaits_answers():
             self.give_up_all(LostAnswerError("their node has failed"))
 
-    def _heard_error(self, request: Request, error: BaseException) -> None:
+    def _heard_error(self, request: PlannedRequest, error: BaseException) -> None:
         if request.follows is None and isinstance(error, ProblemError) and error.status == 429:
             self._wait_for_room(request, error)
             return
@@ -327,7 +327,7 @@ class BatchSender(Sender):
         if self.leaving is not None and isinstance(error, RaftbookError):
             self._count_failure(error)
 
-    def _wait_for_room(self, request: Request, problem: ProblemError) -> None:
+    def _wait_for_room(self, request: PlannedRequest, problem: ProblemError) -> None:
         now, pause_s = self._context.clock(), busy_pause_s(problem)
         self._busy_since = now if self._busy_since is None else self._busy_since
         for command in request.commands:

@@ -41,7 +41,7 @@ from raftbook.vocabulary.types import ListType, OrderType, Reason, TimeInForce, 
 if TYPE_CHECKING:
     from raftbook.engine.instrument.listing import Settlement
     from raftbook.engine.state.order_book import OrderBook
-    from raftbook.engine.state.request import Request
+    from raftbook.engine.state.request import EngineRequest
     from raftbook.engine.state.state import State
     from raftbook.vocabulary.commands import NewList, NewOrder
 
@@ -80,7 +80,7 @@ def new_list(state: State, command: NewList) -> bytes:
     return _array_of(_accept(state, command, requests))
 
 
-def requests_of(state: State, command: NewList) -> list[Request]:
+def requests_of(state: State, command: NewList) -> list[EngineRequest]:
     requests = [state.request.of_order(order) for order in command.orders]
     for place, request in enumerate(requests):
         request.place = place
@@ -97,13 +97,15 @@ def _array_of(orders: list[Order]) -> bytes:
     return out.getvalue()
 
 
-def _of_order(request: Request, refusal: Refusal) -> Refusal:
+def _of_order(request: EngineRequest, refusal: Refusal) -> Refusal:
     """The refusal, with the order at fault in its detail."""
     name = f"order {request.place + 1} ({request.client_order_id.decode()})"
     return Refusal(refusal.reason, name if refusal.detail is None else f"{name}: {refusal.detail}")
 
 
-def _repeated_list(state: State, command: NewList, requests: list[Request], known: list[Order | None]) -> list[Order]:
+def _repeated_list(
+    state: State, command: NewList, requests: list[EngineRequest], known: list[Order | None]
+) -> list[Order]:
     """The account has used one of the client order ids. Returns the known orders if this is a copy of their list."""
     places = [place for place, order in enumerate(known) if order is not None]
     orders = [order for order in known if order is not None]
@@ -131,7 +133,7 @@ def _repeated_list(state: State, command: NewList, requests: list[Request], know
     return orders
 
 
-def judge_list(state: State, command: NewList, requests: list[Request]) -> Refusal | None:
+def judge_list(state: State, command: NewList, requests: list[EngineRequest]) -> Refusal | None:
     """All checks from step 2 on. If they pass, each request has its terms."""
     book = requests[0].book
     if state.is_late(command.not_after):
@@ -162,7 +164,7 @@ def judge_list(state: State, command: NewList, requests: list[Request]) -> Refus
     return refusal or _beyond_limits(state, requests)
 
 
-def _beyond_limits(state: State, requests: list[Request]) -> Refusal | None:
+def _beyond_limits(state: State, requests: list[EngineRequest]) -> Refusal | None:
     limits, name, account = state.registry.limits, requests[0].account, requests[0].known_account
     tips = sum([later_tips(request.terms.quantity, request.terms.display_quantity) for request in requests])
     refusal = limits.refusal_of_orders(name, account, len(requests))
@@ -209,11 +211,11 @@ def _fault_of_pair(one: NewOrder, other: NewOrder) -> str | None:
     return None
 
 
-def _leg(request: Request, settlement: Settlement) -> Leg:
+def _leg(request: EngineRequest, settlement: Settlement) -> Leg:
     return Leg(request.side, request.terms.price, request.terms.quantity, settlement.fees_of(request.account))
 
 
-def _quantity_of_exits(entry: Request, book: OrderBook) -> int:
+def _quantity_of_exits(entry: EngineRequest, book: OrderBook) -> int:
     settlement = book.listing.settlement
     if settlement is None:
         return entry.terms.quantity
@@ -222,7 +224,7 @@ def _quantity_of_exits(entry: Request, book: OrderBook) -> int:
 
 
 def _lack_of_funds(
-    first: Request, entry: Leg | None, legs: list[Leg], book: OrderBook, settlement: Settlement
+    first: EngineRequest, entry: Leg | None, legs: list[Leg], book: OrderBook, settlement: Settlement
 ) -> Refusal | None:
     account = first.known_account
     if settlement.contract is not None:
@@ -239,7 +241,7 @@ def _lack_of_funds(
     return refusal
 
 
-def _accept(state: State, command: NewList, requests: list[Request]) -> list[Order]:
+def _accept(state: State, command: NewList, requests: list[EngineRequest]) -> list[Order]:
     book, registry, writer = requests[0].book, state.registry, state.writer
     assert book is not None, "no list of an unknown symbol is accepted"
     names: dict[str, object] = {

@@ -74,7 +74,7 @@ if TYPE_CHECKING:
 
     from raftbook.engine.state.order import OrderList
     from raftbook.engine.state.order_book import OrderBook
-    from raftbook.engine.state.request import Request
+    from raftbook.engine.state.request import EngineRequest
     from raftbook.engine.state.state import State
     from raftbook.vocabulary.commands import CancelAll
 
@@ -99,7 +99,7 @@ _PRICE_AT: Final = OrderState.__struct_fields__.index("price")
 _STATUS_AT: Final = OrderState.__struct_fields__.index("status")
 
 
-def new_order(state: State, request: Request) -> Order | None:
+def new_order(state: State, request: EngineRequest) -> Order | None:
     """O(1) and what it costs as an arriving order; O(log live orders) if it expires."""
     if request.known_order is not None:
         known = order_of_same_generation(state, request)
@@ -130,7 +130,7 @@ def new_order(state: State, request: Request) -> Order | None:
     return order
 
 
-def order_of_same_generation(state: State, request: Request) -> Order | None:
+def order_of_same_generation(state: State, request: EngineRequest) -> Order | None:
     """The order that has the client order id, unless the new one has a higher generation."""
     known = request.known_order
     if known is None:
@@ -139,7 +139,7 @@ def order_of_same_generation(state: State, request: Request) -> Order | None:
     return None if number_in(request.tail, "generation") > number_in(order.tail, "generation") else order
 
 
-def judge_order(state: State, request: Request) -> Terms | Refusal:
+def judge_order(state: State, request: EngineRequest) -> Terms | Refusal:
     """All checks from step 2 on."""
     book = request.book
     if request.is_late(state.writer.time):
@@ -157,7 +157,7 @@ def judge_order(state: State, request: Request) -> Terms | Refusal:
     return judge_new_order(request, book, state.registry, state.writer.time)
 
 
-def _judge_within_limits(state: State, request: Request, book: OrderBook) -> Terms | Refusal:
+def _judge_within_limits(state: State, request: EngineRequest, book: OrderBook) -> Terms | Refusal:
     """list_commands.py counts the orders and the tips of a list together."""
     limits, name, account, time = state.registry.limits, request.account, request.known_account, state.writer.time
     refusal = limits.refusal_to_search(name, time) if _searches(request, book) else None
@@ -174,7 +174,7 @@ def _judge_within_limits(state: State, request: Request, book: OrderBook) -> Ter
     return limits.refusal_of_tips(name, account, later_tips(terms.quantity, terms.display_quantity), time) or terms
 
 
-def _searches(request: Request, book: OrderBook) -> bool:
+def _searches(request: EngineRequest, book: OrderBook) -> bool:
     """Whether the order looks through the book before it trades."""
     if request.time_in_force == FOK:
         return True
@@ -183,7 +183,7 @@ def _searches(request: Request, book: OrderBook) -> bool:
     return request.side == BUY or has(request, "proceeds")
 
 
-def register(state: State, request: Request, book: OrderBook, terms: Terms) -> Order:
+def register(state: State, request: EngineRequest, book: OrderBook, terms: Terms) -> Order:
     """Make the order that was accepted. It waits nowhere yet."""
     registry = state.registry
     if state.refused_orders.accounts:
@@ -198,7 +198,7 @@ def register(state: State, request: Request, book: OrderBook, terms: Terms) -> O
     return order
 
 
-def _refused_by_status(request: Request, book: OrderBook) -> Reason | None:
+def _refused_by_status(request: EngineRequest, book: OrderBook) -> Reason | None:
     if book.phase != AUCTION:
         return _reason_for(book.phase)
     row = row_of(request.order_type)
@@ -211,7 +211,7 @@ def _refused_by_status(request: Request, book: OrderBook) -> Reason | None:
     return None
 
 
-def _repeated_order(state: State, request: Request, known: Order) -> Order:
+def _repeated_order(state: State, request: EngineRequest, known: Order) -> Order:
     if repeats(request, known) and number_in(known.tail, "list_id") == NONE:
         state.writer.repeated(known)
     else:
@@ -225,7 +225,7 @@ def _content(state: State) -> NewOrder | NewList:
     return content_of(command)
 
 
-def is_refused_again(state: State, kind: int, first: Request) -> bool:
+def is_refused_again(state: State, kind: int, first: EngineRequest) -> bool:
     """If the new order or list is a copy of one that was refused, give it the same answer.
 
     Here and below, `first` is the order, or the first order of the list with the `not_after` of the list.
@@ -241,7 +241,7 @@ def is_refused_again(state: State, kind: int, first: Request) -> bool:
     return refused is not None
 
 
-def refuse(state: State, kind: int, refusal: Refusal, first: Request, known: Order | None) -> None:
+def refuse(state: State, kind: int, refusal: Refusal, first: EngineRequest, known: Order | None) -> None:
     """Refuse a new order or list, and remember the refusal so that no copy is accepted later."""
     reason, detail = refusal
     closed = state.registry.closed
@@ -257,7 +257,7 @@ def refuse(state: State, kind: int, refusal: Refusal, first: Request, known: Ord
         )
 
 
-def cancel_order(state: State, request: Request) -> Order | bytes | None:
+def cancel_order(state: State, request: EngineRequest) -> Order | bytes | None:
     """O(1), O(log levels) for the last order at its price."""
     known = request.known_order
     if request.is_late(state.writer.time):
@@ -293,7 +293,7 @@ def cancel_all(state: State, command: CancelAll) -> None:
     state.writer.mass_canceled(command, cancel_groups(state, chosen, Reason.MASS_CANCEL))
 
 
-def replace_order(state: State, request: Request) -> Order | bytes | None:
+def replace_order(state: State, request: EngineRequest) -> Order | bytes | None:
     """A lower quantity, and nothing else, keeps the order's place; any other change is a new arrival.
 
     `quantity` is the whole order's, with what has traded (CME's in-flight mitigation): an order cannot trade more than

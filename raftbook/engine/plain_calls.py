@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from mypy_extensions import i64
 
     from raftbook.engine.instrument.listing import Listing
-    from raftbook.engine.state.request import Request
+    from raftbook.engine.state.request import EngineRequest
     from raftbook.engine.state.state import State
 
 _NAMES: Final = {field.name: field.kind for field in fields_of(NewOrder) if isinstance(field.kind, Text)}
@@ -75,7 +75,7 @@ def set_new_order(
     _set_decimals(request, None if book is None else book.listing)
 
 
-def set_price(request: Request, price: SupportsIndex, listing: Listing | None) -> None:
+def set_price(request: EngineRequest, price: SupportsIndex, listing: Listing | None) -> None:
     """In a contract, 0 is the floor."""
     lowest: i64 = 1
     if listing is not None and listing.is_contract:
@@ -152,7 +152,7 @@ def _set_client_order_id(state: State, client_order_id: Name) -> None:
         raise _invalid_name("client_order_id", name, request.level.number)
 
 
-def _set_decimals(request: Request, listing: Listing | None) -> None:
+def _set_decimals(request: EngineRequest, listing: Listing | None) -> None:
     """Without a listing, the command will be refused."""
     if listing is None:
         request.price_decimals = request.quantity_decimals = 0

@@ -57,7 +57,7 @@ if TYPE_CHECKING:
     from raftbook.engine.sessions.request import RequestOfSession
     from raftbook.engine.sessions.session import Session
     from raftbook.engine.sessions.table import Sessions
-    from raftbook.engine.state.request import Request
+    from raftbook.engine.state.request import EngineRequest
     from raftbook.engine.state.state import State
     from raftbook.vocabulary.commands import SessionMark
 
@@ -298,7 +298,7 @@ def _refuse_malformed(state: State, fault: Malformed) -> None:
     state.writer.refused(COMMAND_REJECTED, state.request, Reason.MALFORMED, fault.detail, None, None)
 
 
-def _other_order(state: State, session: Session, new: Request) -> int:
+def _other_order(state: State, session: Session, new: EngineRequest) -> int:
     """The id of the order that has the new order's name, or NONE. Rule 12 judges a client order id that it knows."""
     order_id = session.names.get(new.client_order_id.decode())
     if order_id is None:
@@ -307,7 +307,7 @@ def _other_order(state: State, session: Session, new: Request) -> int:
     return NONE if known is not None and known.order_id == order_id else order_id
 
 
-def _new_order(state: State, session: Session, request: Request) -> Order | bytes | None:
+def _new_order(state: State, session: Session, request: EngineRequest) -> Order | bytes | None:
     order_id = _other_order(state, session, request)
     if order_id == NONE:
         return new_order(state, request)
@@ -349,7 +349,7 @@ def _change_order(
     return cancel_order(state, request) if is_cancel else replace_order(state, request)
 
 
-def _named_order(state: State, session: Session, request: Request) -> Order | bytes | None:
+def _named_order(state: State, session: Session, request: EngineRequest) -> Order | bytes | None:
     """The session's order that a cancel or replace names: by its id, its current name or its first name."""
     name = request.client_order_id.decode()
     order_id: int = request.order_id

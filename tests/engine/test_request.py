@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from raftbook.engine import CancelOrder, Exchange, Malformed, NewOrder, Number, ReplaceOrder
 from raftbook.engine.state.feature_level import FeatureLevel
 from raftbook.engine.state.registry import OrderRegistry
-from raftbook.engine.state.request import BELOW_ZERO, OTHER, Request
+from raftbook.engine.state.request import BELOW_ZERO, OTHER, EngineRequest
 from raftbook.vocabulary import decode_command, encode_command
 from raftbook.vocabulary.codes import CANCEL_ORDER, NEW_ORDER, NONE, REPLACE_ORDER
 from raftbook.vocabulary.commands import NO_QUANTITY
@@ -24,7 +24,7 @@ NUMBERS = {NewOrder: NEW_ORDER, CancelOrder: CANCEL_ORDER, ReplaceOrder: REPLACE
 
 def read(raw, level, before=b"\x01\x02", after=b"\x18\x19\x1a"):
     """Neither the bytes around the command nor the command before it may matter."""
-    request = Request(Exchange().catalog, OrderRegistry(1), FeatureLevel(level))
+    request = EngineRequest(Exchange().catalog, OrderRegistry(1), FeatureLevel(level))
     request.least_price = BELOW_ZERO if level >= VENUE_LEVEL else 1
     earlier = encode_command(ORDER)
     request.read(earlier, 0, len(earlier), None)

@@ -57,7 +57,7 @@ if TYPE_CHECKING:
     from raftbook.engine.instrument.listing import Fees, Listing, Settlement
     from raftbook.engine.state.feature_level import FeatureLevel
     from raftbook.engine.state.order_book import OrderBook
-    from raftbook.engine.state.request import Request
+    from raftbook.engine.state.request import EngineRequest
     from raftbook.vocabulary.commands import CancelAll, CorrectTrade
     from raftbook.vocabulary.events import Fill, FillCorrection, Indication
 
@@ -521,7 +521,7 @@ class EventWriter:
     def refused(
         self,
         kind: int,
-        request: Request,
+        request: EngineRequest,
         reason: Reason,
         detail: str | None,
         book: OrderBook | None,
@@ -536,7 +536,7 @@ class EventWriter:
         self._refusal(kind, request, reason, detail, book, sequence, order, FALSE)
 
     def refused_again(
-        self, kind: int, request: Request, reason: Reason, detail: str | None, book: OrderBook | None
+        self, kind: int, request: EngineRequest, reason: Reason, detail: str | None, book: OrderBook | None
     ) -> None:
         """Write the refusal for a duplicate of a refused command. As in `repeated`, it gets no sequence number."""
         self._refusal(kind, request, reason, detail, book, NONE, None, TRUE)
@@ -544,7 +544,7 @@ class EventWriter:
     def _refusal(
         self,
         kind: int,
-        request: Request,
+        request: EngineRequest,
         reason: Reason,
         detail: str | None,
         book: OrderBook | None,

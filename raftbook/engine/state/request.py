@@ -109,7 +109,7 @@ class _Names:
 
 
 @final
-class Request(OrderRequest):
+class EngineRequest(OrderRequest):
     """The fields of the current command, whose bytes are `raw[begin:end]`. The object is reused for each command.
 
     A command with an `original` comes from a program that uses the engine as a library. It may have values that the log
@@ -206,9 +206,9 @@ class Request(OrderRequest):
         self.implied_quantity: i64 = NONE
         """The quantity that an exit gets if it names none."""
 
-    def of_order(self, order: NewOrder) -> Request:
-        """Create a separate Request for `order`, whose fields must have the right types."""
-        request = Request(self._catalog, self.registry, self.level)
+    def of_order(self, order: NewOrder) -> EngineRequest:
+        """Create a separate EngineRequest for `order`, whose fields must have the right types."""
+        request = EngineRequest(self._catalog, self.registry, self.level)
         request.original = order
         request.take(order)
         return request

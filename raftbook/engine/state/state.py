@@ -19,7 +19,7 @@ from raftbook.engine.state.feature_level import FeatureLevel
 from raftbook.engine.state.order import order_of
 from raftbook.engine.state.refused_orders import RefusedOrders
 from raftbook.engine.state.registry import OrderRegistry
-from raftbook.engine.state.request import BELOW_ZERO, Request
+from raftbook.engine.state.request import BELOW_ZERO, EngineRequest
 from raftbook.engine.state.senders import Senders
 from raftbook.engine.state.steady_dict import SteadyDict
 from raftbook.engine.state.terms import OrderRequest
@@ -360,7 +360,7 @@ class State:
         symbols = catalog.stored.keys()
         self.books: Mapping[str, OrderBook] = BySymbol(symbols, catalog.find, catalog.count_walk)
         self.instruments: Mapping[str, Instrument] = BySymbol(symbols, catalog.instrument, catalog.count_walk)
-        self.request = Request(catalog, self.registry, self._level)
+        self.request = EngineRequest(catalog, self.registry, self._level)
         self.senders = Senders()
         self.refusal: int = COMMAND_REJECTED
         """The event kind for a refusal of the current command. Only commands about one order have several kinds."""

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from raftbook.engine.state.account import Account
     from raftbook.engine.state.order import Order
     from raftbook.engine.state.order_book import OrderBook
-    from raftbook.engine.state.request import Request
+    from raftbook.engine.state.request import EngineRequest
 
 ANY_QUANTITY: Final = 2**64
 """Stands for an unlimited quantity: it is more than any order may have."""
@@ -220,7 +220,7 @@ def refusal_of_list(
 
 
 def at_market(
-    settlement: Settlement, book: OrderBook, request: Request, wanted: int, fees: Fees, money: int
+    settlement: Settlement, book: OrderBook, request: EngineRequest, wanted: int, fees: Fees, money: int
 ) -> tuple[int, Reason | None]:
     """Simulate a market order that is limited by `money`. Returns the quantity, up to `wanted`, and why it is not more.
 

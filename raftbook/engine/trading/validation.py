@@ -80,7 +80,7 @@ if TYPE_CHECKING:
     from raftbook.engine.state.order import Order
     from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.registry import OrderRegistry
-    from raftbook.engine.state.request import Request
+    from raftbook.engine.state.request import EngineRequest
     from raftbook.engine.state.terms import Tail
     from raftbook.vocabulary.types import OrderTypeRow
 
@@ -88,7 +88,7 @@ _INVALID: Final = -3
 """Returned in place of a number of units if the value is not valid for the instrument."""
 
 
-def judge_new_order(request: Request, book: OrderBook, registry: OrderRegistry, time: i64) -> Terms | Refusal:
+def judge_new_order(request: EngineRequest, book: OrderBook, registry: OrderRegistry, time: i64) -> Terms | Refusal:
     """Validate a new order, and return its terms or a refusal. `time` is log time in ns.
 
     O(1), unless a peg or the funds of a market order need a walk through the book.
@@ -154,12 +154,12 @@ def judge_new_order(request: Request, book: OrderBook, registry: OrderRegistry, 
     return terms
 
 
-def could_wait(request: Request, row: OrderTypeRow, book: OrderBook) -> bool:
+def could_wait(request: EngineRequest, row: OrderTypeRow, book: OrderBook) -> bool:
     """Whether the new order could still be live after its command."""
     return book.phase != TRADING or row.is_stop or (row.has_price and request.time_in_force not in (IOC, FOK))
 
 
-def _terms_of_request(request: Request, book: OrderBook, time: i64, replaced: Order | None) -> Terms | Refusal:
+def _terms_of_request(request: EngineRequest, book: OrderBook, time: i64, replaced: Order | None) -> Terms | Refusal:
     """Convert the request's numbers to units, and check its expiry, tick and lot.
 
     The result is the shared object `request.terms`, which the next command overwrites.
@@ -195,7 +195,7 @@ def _terms_of_request(request: Request, book: OrderBook, time: i64, replaced: Or
     return terms
 
 
-def _takes_bounds(request: Request, book: OrderBook, replaced: Order | None) -> bool:
+def _takes_bounds(request: EngineRequest, book: OrderBook, replaced: Order | None) -> bool:
     """Whether the price may equal the contract's floor or cap. Only an order that joins an auction at once may."""
     if book.phase != AUCTION or request.level.number < CLEARING_LEVEL:
         return False
@@ -204,7 +204,7 @@ def _takes_bounds(request: Request, book: OrderBook, replaced: Order | None) -> 
     return replaced.status == OPEN
 
 
-def _terms_with_tail(request: Request, tail: Tail, book: OrderBook, time: i64) -> Terms | Refusal:
+def _terms_with_tail(request: EngineRequest, tail: Tail, book: OrderBook, time: i64) -> Terms | Refusal:
     """Convert a request with a tail to terms, and price a pegged order from the book. O(`peg_offset`)."""
     peg, offset = tail.fields.get("peg"), tail.fields.get("peg_offset")
     terms = _terms_of_request(request, book, time, None)
@@ -222,7 +222,7 @@ def _terms_with_tail(request: Request, tail: Tail, book: OrderBook, time: i64) -
     return terms
 
 
-def _set_quantity(request: Request, book: OrderBook, terms: Terms) -> Refusal | None:
+def _set_quantity(request: EngineRequest, book: OrderBook, terms: Terms) -> Refusal | None:
     """Set the quantity of an order that names none, or return a refusal. O(orders that it would meet).
 
     An exit gets the quantity that its entry implies. An order with `spend` or `proceeds` gets the most that it can
@@ -282,7 +282,7 @@ def _set_price_of_stop(terms: Terms, tail: Tail | None, book: OrderBook) -> Refu
     return None
 
 
-def _would_trigger(request: Request, terms: Terms, book: OrderBook) -> bool:
+def _would_trigger(request: EngineRequest, terms: Terms, book: OrderBook) -> bool:
     """Whether the stop has `if_reached=refuse`, and the last trade has already reached its stop price."""
     if number_in(request.tail, "if_reached") != REFUSE or book.last_trade == NONE:
         return False
@@ -291,7 +291,7 @@ def _would_trigger(request: Request, terms: Terms, book: OrderBook) -> bool:
     return book.last_trade <= terms.stop_price
 
 
-def _lack_of_funds(request: Request, book: OrderBook, terms: Terms, settlement: Settlement) -> Refusal | None:
+def _lack_of_funds(request: EngineRequest, book: OrderBook, terms: Terms, settlement: Settlement) -> Refusal | None:
     account, side = request.known_account, request.side
     fees = settlement.fees_of(request.account)
     if settlement.contract is not None:
@@ -315,7 +315,7 @@ def _end_of_day(book: OrderBook, time: i64) -> i64:
     return min(days * DAY_NS, MAX_INTEGER)
 
 
-def judge_replace(request: Request, order: Order, book: OrderBook, time: i64) -> Terms | Refusal:
+def judge_replace(request: EngineRequest, order: Order, book: OrderBook, time: i64) -> Terms | Refusal:
     """Validate a replace, and return the order's new terms or a refusal. O(1).
 
     A new quantity at or below the filled quantity ends the order, so it needs no further checks.
@@ -395,7 +395,7 @@ def _range_refusal_of_replace(terms: Terms, order: Order, book: OrderBook) -> Re
     return None
 
 
-def repeats(request: Request, order: Order) -> bool:
+def repeats(request: EngineRequest, order: Order) -> bool:
     """Whether the request is a duplicate of the one that placed `order`. O(1).
 
     It compares with the terms as first entered, ignoring later replaces. 100.5 and 100.50 are the same price.
@@ -413,7 +413,7 @@ def repeats(request: Request, order: Order) -> bool:
     )
 
 
-def _names_quantity(request: Request, entered: Terms, listing: Listing) -> bool:
+def _names_quantity(request: EngineRequest, entered: Terms, listing: Listing) -> bool:
     """Whether the request has the same quantity, or the same `spend`, as the `entered` terms."""
     if request.spend == NONE:
         quantity = _units(request.quantity, request.quantity_decimals, listing.quantity_decimals, 1)
@@ -446,7 +446,9 @@ def _units(mantissa: i64, decimals: i64, wanted_decimals: i64, step: i64) -> i64
     return mantissa
 
 
-def _price(request: Request, name: str, mantissa: i64, decimals: i64, listing: Listing, takes_bounds: bool) -> i64:
+def _price(
+    request: EngineRequest, name: str, mantissa: i64, decimals: i64, listing: Listing, takes_bounds: bool
+) -> i64:
     """Convert the price field `name` like `_units`. A contract's price becomes its distance from the floor.
 
     It must lie strictly between the floor and the cap. With `takes_bounds`, it may also equal either.
@@ -464,16 +466,16 @@ def _price(request: Request, name: str, mantissa: i64, decimals: i64, listing: L
     return price if contract.allows(price, takes_bounds) else _INVALID
 
 
-def _stop_price(request: Request, listing: Listing) -> i64:
+def _stop_price(request: EngineRequest, listing: Listing) -> i64:
     return _price(request, "stop_price", request.stop_price, request.stop_price_decimals, listing, False)
 
 
-def _entered(request: Request, name: str) -> Number:
+def _entered(request: EngineRequest, name: str) -> Number:
     number: Number = getattr(request.command(), name)
     return number
 
 
-def _price_refusal(name: str, request: Request, listing: Listing) -> Refusal:
+def _price_refusal(name: str, request: EngineRequest, listing: Listing) -> Refusal:
     bounds = "be above {} and below {}"
     if name == "price" and request.level.number >= CLEARING_LEVEL:
         bounds += "; only an auction takes these two prices, and not for a stop or an exit"
@@ -495,7 +497,7 @@ def refusal_of_price(name: str, price: Number, listing: Listing, bounds: str) ->
     return Refusal(Reason.PRICE_OUTSIDE_RANGE, f"{name} must {bounds.format(floor, cap)}")
 
 
-def _quantity_refusal(name: str, request: Request, listing: Listing) -> Refusal:
+def _quantity_refusal(name: str, request: EngineRequest, listing: Listing) -> Refusal:
     units = getattr(request.command(), name).to_units(listing.quantity_decimals)
     if units is None:
         return Refusal(Reason.QUANTITY_TOO_PRECISE, f"{name} may have at most {listing.quantity_decimals} decimals")
@@ -566,7 +568,7 @@ def _not_allowed(tail: Tail, row: OrderTypeRow) -> Refusal | None:
     return None
 
 
-def _shape_of_new_order(request: Request, row: OrderTypeRow, book: OrderBook) -> Refusal | None:
+def _shape_of_new_order(request: EngineRequest, row: OrderTypeRow, book: OrderBook) -> Refusal | None:
     """Check that a new order's fields go together. The refusals' texts and their order are part of the digest."""
     order_type, time_in_force = request.order_type, request.time_in_force
     if request.spend != NONE:
@@ -608,7 +610,7 @@ def _shape_of_new_order(request: Request, row: OrderTypeRow, book: OrderBook) ->
     return None if request.tail is None else _shape_of_tail(request, request.tail, row, book.listing)
 
 
-def _shape_of_stop(request: Request, row: OrderTypeRow, book: OrderBook) -> Refusal | None:
+def _shape_of_stop(request: EngineRequest, row: OrderTypeRow, book: OrderBook) -> Refusal | None:
     if request.stop_price == NONE:
         if not has(request, "trailing_percent"):
             return _invalid(f"a {_label(request.order_type)} order needs a stop_price")
@@ -626,7 +628,7 @@ def _shape_of_stop(request: Request, row: OrderTypeRow, book: OrderBook) -> Refu
     return None
 
 
-def _shape_of_tail(request: Request, tail: Tail, row: OrderTypeRow, listing: Listing) -> Refusal | None:
+def _shape_of_tail(request: EngineRequest, tail: Tail, row: OrderTypeRow, listing: Listing) -> Refusal | None:
     refusal = _not_allowed(tail, row)
     if refusal is not None:
         return refusal
@@ -641,12 +643,12 @@ def _shape_of_tail(request: Request, tail: Tail, row: OrderTypeRow, listing: Lis
     return None
 
 
-def has(request: Request, field: str) -> bool:
+def has(request: EngineRequest, field: str) -> bool:
     """Whether this field of the tail is set."""
     return request.tail is not None and field in request.tail.fields
 
 
-def _shape_of_replace(request: Request, order: Order) -> Refusal | None:
+def _shape_of_replace(request: EngineRequest, order: Order) -> Refusal | None:
     price, quantity, stop_price = request.price, request.quantity, request.stop_price
     tip, expire_time = request.display_quantity, request.expire_time
     if price == NONE and quantity == NONE and stop_price == NONE and tip == NONE and expire_time == NONE:

@@ -22,7 +22,7 @@ from typing import Final, cast, final
 from raftbook.errors import BusyError, NotHeldError, OutcomeUnknownError, RaftbookError
 from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.feeds.alarm import Alarm
-from raftbook.serving.desk.request import SUBMISSION_WAIT_S, Answer, Request, refused
+from raftbook.serving.desk.request import SUBMISSION_WAIT_S, Answer, DeskRequest, refused
 from raftbook.serving.desk.service import Service
 from raftbook.serving.desk.stamping import Stamping, door_refusal
 from raftbook.serving.desk.trade_terms import with_trade_terms
@@ -128,9 +128,9 @@ class _Entered:
 
     __slots__ = ("first_sequence", "requests", "since", "waiting_count")
 
-    def __init__(self, requests: list[Request], since: float) -> None:
+    def __init__(self, requests: list[DeskRequest], since: float) -> None:
         self.first_sequence = 0
-        self.requests: list[Request | None] = [*requests]
+        self.requests: list[DeskRequest | None] = [*requests]
         self.waiting_count = len(requests)
         self.since = since
         """The time at which they were entered, on the event loop's clock."""
@@ -152,11 +152,11 @@ class Reception:
         self._service = service
         self._caller = caller
         self._answer = answer
-        self._arrived: list[Request] = []
+        self._arrived: list[DeskRequest] = []
         """Commands that the node does not have yet. They go to it in this loop iteration, unless they must wait."""
         self._behind_batches: set[Caller] = set()
-        """Each `Request.caller` in `_arrived` that had an unexecuted batch when its command arrived."""
-        self._without_terms: list[Request] = []
+        """Each `DeskRequest.caller` in `_arrived` that had an unexecuted batch when its command arrived."""
+        self._without_terms: list[DeskRequest] = []
         """The trade corrections in `_arrived` that still need the terms of their trades."""
         self._holding: asyncio.Task[None] | None = None
         self._entered: dict[int, _Entered] = {}
@@ -170,7 +170,7 @@ class Reception:
     def outstanding(self) -> int:
         return len(self._arrived) + self._waiting_count
 
-    def enter(self, requests: Sequence[Request]) -> None:
+    def enter(self, requests: Sequence[DeskRequest]) -> None:
         if not self._arrived:
             asyncio.get_running_loop().call_soon(self.hand_over)
         self._arrived.extend(requests)
@@ -225,7 +225,7 @@ class Reception:
         self._holding = None
         self.hand_over()
 
-    async def _with_terms(self, request: Request) -> Submission:
+    async def _with_terms(self, request: DeskRequest) -> Submission:
         try:
             return await with_trade_terms(self._service, request.command)
         except RaftbookError as error:
@@ -233,7 +233,7 @@ class Reception:
                 raise
             return door_refusal(request.caller or self._caller, error)
 
-    async def _wait_and_enter(self, requests: list[Request], callers: list[Caller]) -> None:
+    async def _wait_and_enter(self, requests: list[DeskRequest], callers: list[Caller]) -> None:
         clock = asyncio.get_running_loop().time
         began_at = clock()
         try:
@@ -249,7 +249,7 @@ class Reception:
         self._holding = None
         self.hand_over()
 
-    def _enter(self, requests: list[Request]) -> None:
+    def _enter(self, requests: list[DeskRequest]) -> None:
         entered = _Entered(requests, asyncio.get_running_loop().time())
         commands = [request.command for request in requests]
         try:
@@ -270,7 +270,7 @@ class Reception:
         self._waiting_count += len(requests)
         self._give_up_overdue(entered, entered.since)
 
-    def _stamps(self, requests: list[Request]) -> list[bytes]:
+    def _stamps(self, requests: list[DeskRequest]) -> list[bytes]:
         if all(request.stamp is None for request in requests):
             return []
         now = self._stamping.now()
@@ -279,7 +279,7 @@ class Reception:
             for one in requests
         ]
 
-    def _stop_waiting(self, entered: _Entered, sequence: int) -> Request | None:
+    def _stop_waiting(self, entered: _Entered, sequence: int) -> DeskRequest | None:
         """Removes a request so that it can be answered. Returns None if it has been answered before."""
         request = entered.requests[sequence - entered.first_sequence]
         if request is not None:
@@ -301,7 +301,7 @@ class Reception:
 
     def _tell(self) -> None:
         reported, self._reported = self._reported, []
-        answered: list[Request] = []
+        answered: list[DeskRequest] = []
         for entered, reports in reported:
             for report in reports:
                 request = self._stop_waiting(entered, report.sequence)
@@ -327,7 +327,7 @@ class Reception:
         """Answers `pending` to the requests whose deadline has passed, and sets the alarm for the next deadline."""
         soonest = _NEVER
         sequence = entered.first_sequence
-        overdue: list[Request] = []
+        overdue: list[DeskRequest] = []
         for request in entered.requests:
             if request is not None:
                 deadline = entered.since + request.wait_s
@@ -345,7 +345,7 @@ class Reception:
 
 
 async def awaited(
-    enter: Callable[[Sequence[Request]], None],
+    enter: Callable[[Sequence[DeskRequest]], None],
     caller: Caller,
     command: Submission,
     wait_s: float,
@@ -354,7 +354,7 @@ async def awaited(
     """Enters one command, and returns its report. `enter` must deliver its answers to `wake`. Raises RaftbookError."""
     caller.has_submitted = True
     answered = asyncio.get_running_loop().create_future()
-    request = Request(command, wait_s, answered, stamp)
+    request = DeskRequest(command, wait_s, answered, stamp)
     request.caller = caller
     enter([request])
     await answered
@@ -364,7 +364,7 @@ async def awaited(
     return report
 
 
-def wake(requests: Sequence[Request]) -> None:
+def wake(requests: Sequence[DeskRequest]) -> None:
     for request in requests:
         answered = cast("asyncio.Future[None]", request.label)
         if not answered.done():  # The waiting task may have been canceled.

@@ -24,7 +24,7 @@ the usual answer is final.
 
 @final
 @mypyc_attr(acyclic=True)
-class Request:
+class DeskRequest:
     """One command of a client, and later its answer.
 
     `command` is a Command, or the result of `Visit.command_of`. `label` is for the door's own use. The answer is either
@@ -57,11 +57,11 @@ class Request:
         return problem
 
 
-Answer = Callable[[Sequence[Request]], None]
+Answer = Callable[[Sequence[DeskRequest]], None]
 """Tells a client the answers to these requests. It must not raise."""
 
 
-def refused(requests: Sequence[Request], error: Exception) -> Sequence[Request]:
+def refused(requests: Sequence[DeskRequest], error: Exception) -> Sequence[DeskRequest]:
     """Sets the error as the answer of each request, and returns the requests."""
     problem = error if isinstance(error, RaftbookError) else unexpected(error)
     # Avoid a reference cycle, which a node's garbage collector would miss: the traceback's frames hold the requests.

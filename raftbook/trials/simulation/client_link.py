@@ -53,7 +53,7 @@ def copy_of(one: Outgoing) -> Copy:
 
 @dataclass(slots=True)
 class Message:
-    """An HTTP request, or one command of a stream. Its fields are those of the BatchSender's Request."""
+    """An HTTP request, or one command of a stream. Its fields are those of a PlannedRequest."""
 
     copies: list[Copy]
     wait_s: float

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from raftbook.client.batch_sender import ROUND_PAUSE_S, BatchSender, Request, Terms
+from raftbook.client.batch_sender import ROUND_PAUSE_S, BatchSender, PlannedRequest, Terms
 from raftbook.client.outgoing import Outgoing, with_not_after
 from raftbook.client.sender import ANSWER_S, ATTEMPT_WAIT_S, Numbering, Sender
 from raftbook.client.transport.failures import LostAnswerError
@@ -55,11 +55,11 @@ class BatchShell:
         if not self._is_posting and sender.pause_s is not None:
             self._link.after(sender.pause_s + TIMER_S, self._step)
 
-    def _send(self, request: Request) -> None:
+    def _send(self, request: PlannedRequest) -> None:
         copies, heard = list(map(copy_of, request.commands)), partial(self._heard, request)
         self._link.send(request.url, [Message(copies, request.wait_s, request.timeout_s, heard, request.follows)])
 
-    def _heard(self, request: Request, answer: list[Report] | RaftbookError) -> None:
+    def _heard(self, request: PlannedRequest, answer: list[Report] | RaftbookError) -> None:
         if self._is_canceled:
             return
         self._sender.heard(request, answer)

@@ -45,7 +45,7 @@ from raftbook.cluster.replication.storage.write_ahead_log import WriteAheadLog
 from raftbook.cluster.replication.voter_side import VoterSide
 from raftbook.engine import order_commands
 from raftbook.engine.exchange import Exchange
-from raftbook.engine.state.request import Request
+from raftbook.engine.state.request import EngineRequest
 from raftbook.engine.state.senders import Senders
 from raftbook.engine.state.state import Funds
 from raftbook.errors import StorageError
@@ -331,7 +331,7 @@ def _execute_everything(execute: Any, exchange: Exchange, log_index: int, raw_en
 
 
 @_remedy("a client order id is one order", OWN, order_commands, "_repeated_order")
-def _another_order(_: Any, state: Any, request: Request, _known: Any) -> Any:
+def _another_order(_: Any, state: Any, request: EngineRequest, _known: Any) -> Any:
     """A repeated order is one more order."""
     request.client_order_id += b"-again"
     name, registry = request.client_order_id, state.registry
@@ -340,7 +340,7 @@ def _another_order(_: Any, state: Any, request: Request, _known: Any) -> Any:
 
 
 _remedy("a transfer counts once", OWN, Funds, "remember")(lambda *_: None)
-_remedy("nothing is executed late", OWN, Request, "is_late")(lambda *_: False)
+_remedy("nothing is executed late", OWN, EngineRequest, "is_late")(lambda *_: False)
 _remedy("a minority of wrong clocks is outvoted", OWN, Clocks, "agreed_ns")(lambda _, _clocks, own_ns, *_others: own_ns)
 _remedy("what is not executed is sent again", OWN, Gossip, "review")(lambda *_: None)
 

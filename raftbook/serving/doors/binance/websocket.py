@@ -17,7 +17,7 @@ from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.desk import Client, Place, SubscriptionOptions
 from raftbook.serving.desk.feeds.delivery import MessageChannel
 from raftbook.serving.desk.node_desk import NodeVisit
-from raftbook.serving.desk.request import Request
+from raftbook.serving.desk.request import DeskRequest
 from raftbook.serving.doors.binance.common.backend import Backend
 from raftbook.serving.doors.binance.common.decimals import decimals_in, with_decimals
 from raftbook.serving.doors.binance.common.errors import MALFORMED, NO_SBE, REPEATED, BinanceError
@@ -95,7 +95,7 @@ class MessageSession(Session):
             channel = converted(channel, in_microseconds, "microseconds")
         self._visit.follow(place, channel, options)
 
-    def _answer_commands(self, requests: Sequence[Request]) -> None:
+    def _answer_commands(self, requests: Sequence[DeskRequest]) -> None:
         """Only a session that enters commands gets answers."""
 
     def _admit(self) -> Caller:

@@ -19,7 +19,7 @@ from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.desk import SubscriptionOptions
 from raftbook.serving.desk.feeds.outlet import FELL_BEHIND
 from raftbook.serving.desk.reception import awaited
-from raftbook.serving.desk.request import Request
+from raftbook.serving.desk.request import DeskRequest
 from raftbook.serving.doors.binance.account_events import AccountEvents
 from raftbook.serving.doors.binance.common.backend import Backend
 from raftbook.serving.doors.binance.common.calls import NUMBER, TIMEOUT_S, Signer
@@ -112,7 +112,7 @@ class ApiSession(MessageSession):
         if orders := self._requests.take_orders():
             self._visit.enter(orders)
 
-    def _answer_commands(self, requests: Sequence[Request]) -> None:
+    def _answer_commands(self, requests: Sequence[DeskRequest]) -> None:
         self._requests.answer_orders(requests)
 
     async def _answer(self, message: Message) -> None:

@@ -22,7 +22,7 @@ from raftbook.queries import State
 from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.feeds.outlet import Outlet
 from raftbook.serving.desk.reception import wake
-from raftbook.serving.desk.request import Request
+from raftbook.serving.desk.request import DeskRequest
 from raftbook.serving.doors.binance.common.backend import Backend
 from raftbook.serving.doors.binance.common.calls import FLAG, TIMEOUT_S, Signer
 from raftbook.serving.doors.binance.common.errors import MALFORMED, BinanceError, Fault, fault_of
@@ -78,7 +78,7 @@ class OpenRequests:
         self.shows_limits = options.shows_limits
         self.key: str | None = None
         """The key with which the client has logged on."""
-        self._orders: list[Request] = []
+        self._orders: list[DeskRequest] = []
         """Those that were read, and have yet to go to the desk."""
         self._state: State | None = None
         self._now = 0
@@ -126,13 +126,13 @@ class OpenRequests:
         except Exception as error:  # noqa: BLE001 (told by `refuse`)
             self.refuse(message_id, error, shows_limits)
             return True
-        request = Request(submission.command, TIMEOUT_S, _Order(message_id, shows_limits, submission))
+        request = DeskRequest(submission.command, TIMEOUT_S, _Order(message_id, shows_limits, submission))
         request.caller = caller
         self._orders.append(request)
         self._order_count += 1
         return True
 
-    def take_orders(self) -> list[Request]:
+    def take_orders(self) -> list[DeskRequest]:
         """Those that were read since the last call. Their answers go to `answer_orders`."""
         orders, self._orders = self._orders, []
         self._state = None
@@ -166,7 +166,7 @@ class OpenRequests:
 
     # Answers. Those of one loop iteration are written at once.
 
-    def answer_orders(self, requests: Sequence[Request]) -> None:
+    def answer_orders(self, requests: Sequence[DeskRequest]) -> None:
         for request in requests:
             if not isinstance(request.label, _Order):
                 wake([request])

@@ -13,7 +13,7 @@ from raftbook.serving.desk.desk import Visit
 from raftbook.serving.desk.disclosure import ReportWriter
 from raftbook.serving.desk.feeds.outlet import Outlet
 from raftbook.serving.desk.report_warnings import REASONS_WITH_WARNINGS
-from raftbook.serving.desk.request import Request
+from raftbook.serving.desk.request import DeskRequest
 from raftbook.serving.desk.stamping import final_problem
 from raftbook.serving.server.formats.frames import Encoding, begin_text_frame, end_text_frame
 from raftbook.serving.server.formats.problems import problem_json, unexpected
@@ -38,10 +38,10 @@ class CborId:
         self.request_id = request_id
 
 
-def write_answers(requests: Sequence[Request], visit: Visit, outlet: Outlet) -> None:
+def write_answers(requests: Sequence[DeskRequest], visit: Visit, outlet: Outlet) -> None:
     """Writes them all at once. Only refusals, lists and corrections get warnings, so that orders do not pay."""
     doubtful = [request for request in requests if _is_doubtful(request)]
-    warnings: Mapping[Request, str] = visit.warnings(doubtful) if doubtful else {}
+    warnings: Mapping[DeskRequest, str] = visit.warnings(doubtful) if doubtful else {}
     out, writer = BytesWriter(), visit.writer()
     for request in requests:
         try:
@@ -62,7 +62,7 @@ def may_have_warning(execution: Execution) -> bool:
     return execution.order_at == NONE if reason == _UNKNOWN_ORDER else reason in REASONS_WITH_WARNINGS
 
 
-def _is_doubtful(request: Request) -> bool:
+def _is_doubtful(request: DeskRequest) -> bool:
     report = request.report
     if not isinstance(report, Report) or report.execution is None or report.skipped is not None:
         return False
@@ -70,7 +70,7 @@ def _is_doubtful(request: Request) -> bool:
     return execution.is_about_list or type(request.command) is _CorrectTrade or may_have_warning(execution)
 
 
-def _frame(request: Request, writer: ReportWriter, out: BytesWriter, warning: str | None) -> bytes:
+def _frame(request: DeskRequest, writer: ReportWriter, out: BytesWriter, warning: str | None) -> bytes:
     label, report = request.label, request.report
     if report is None:
         assert request.problem is not None, "an answer is a report or a problem"

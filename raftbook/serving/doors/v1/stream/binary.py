@@ -17,7 +17,7 @@ from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.desk import Visit
 from raftbook.serving.desk.disclosure import ReportWriter
 from raftbook.serving.desk.feeds.outlet import Outlet
-from raftbook.serving.desk.request import SUBMISSION_WAIT_S, Request
+from raftbook.serving.desk.request import SUBMISSION_WAIT_S, DeskRequest
 from raftbook.serving.desk.stamping import door_refusal, final_problem
 from raftbook.serving.doors.v1.stream.answers import may_have_warning
 from raftbook.serving.server.formats.frames import binary_frame
@@ -64,11 +64,11 @@ class BinaryOrderEntry:
         visit.enter(requests)
         return len(requests) > 0
 
-    def answer(self, requests: Sequence[Request], visit: Visit) -> list[Request]:
+    def answer(self, requests: Sequence[DeskRequest], visit: Visit) -> list[DeskRequest]:
         """Answers those that came in binary. Returns the others."""
-        own: list[Request] = []
-        others: list[Request] = []
-        doubtful: list[Request] = []
+        own: list[DeskRequest] = []
+        others: list[DeskRequest] = []
+        doubtful: list[DeskRequest] = []
         for request in requests:
             if isinstance(request.label, int):
                 own.append(request)
@@ -80,7 +80,7 @@ class BinaryOrderEntry:
                 others.append(request)
         writer = visit.writer()
         listed_count = len(writer.instruments)
-        warnings: Mapping[Request, str] = visit.warnings(doubtful) if doubtful else {}
+        warnings: Mapping[DeskRequest, str] = visit.warnings(doubtful) if doubtful else {}
         for request in own:
             try:
                 self._answer(request, writer, listed_count, warnings.get(request) if warnings else None)
@@ -89,7 +89,7 @@ class BinaryOrderEntry:
         self._flush()
         return others
 
-    def _answer(self, request: Request, writer: ReportWriter, listed_count: int, warning: str | None) -> None:
+    def _answer(self, request: DeskRequest, writer: ReportWriter, listed_count: int, warning: str | None) -> None:
         request_id, report = request.label, request.report
         assert isinstance(request_id, int)
         if not isinstance(report, Report):
@@ -144,9 +144,9 @@ class BinaryOrderEntry:
 
 def _read(
     message: bytes, decimals: Callable[[], Decimals], caller: Caller
-) -> tuple[list[Request], list[tuple[object, RaftbookError]]]:
+) -> tuple[list[DeskRequest], list[tuple[object, RaftbookError]]]:
     """The valid commands, and the ids of the others with their errors. Raises InvalidCommandError for the whole."""
-    requests: list[Request] = []
+    requests: list[DeskRequest] = []
     invalid: list[tuple[object, RaftbookError]] = []
     for raw in read_requests(message):
         command: Any = read_submission(raw.command)
@@ -156,7 +156,7 @@ def _read(
         if fault is None:
             wait_ms: int = raw.wait_ms
             wait_s = SUBMISSION_WAIT_S if wait_ms == NONE else wait_ms / 1000
-            requests.append(Request(command, wait_s, raw.request_id, raw.stamp))
+            requests.append(DeskRequest(command, wait_s, raw.request_id, raw.stamp))
         elif len(invalid) < MAX_INVALID:
             invalid.append((raw.request_id, fault))
         else:

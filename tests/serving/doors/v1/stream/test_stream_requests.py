@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from raftbook.errors import InvalidCommandError, ProblemError
 from raftbook.formats.json import command_from_fields, command_to_json, dumps
-from raftbook.serving.desk.request import Request, random_client_order_id
+from raftbook.serving.desk.request import DeskRequest, random_client_order_id
 from raftbook.serving.doors.v1.stream.requests import command_fields, label_of, read_frame, read_plain_command
 from raftbook.serving.server.formats.frames import Encoding
 from tests.support.strategies import commands, new_orders
@@ -24,7 +24,7 @@ def carefully(data: bytes):
         frame = read_frame(data, Encoding.JSON)
         fields, wait_s, _ = command_fields(frame)
         command = command_from_fields(frame.op, fields, generate_client_order_id=random_client_order_id)
-        return Request(command, wait_s, label_of(frame))
+        return DeskRequest(command, wait_s, label_of(frame))
     except (InvalidCommandError, ProblemError) as error:
         return str(error)
 
