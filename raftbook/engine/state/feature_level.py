@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 @final
 class FeatureLevel:
-    """A mutable holder of the feature level. State shares it with EngineRequest and EventWriter; only State changes it."""
+    """Holds the feature level. State shares it with EngineRequest and EventWriter, and only State changes it."""
 
     __slots__ = ("number",)
 
