@@ -31,6 +31,7 @@ def read_tree() -> dict[str, str]:
 
 TREE = read_tree()
 UNITS = list(TREE)
+OPTIONAL = [name for name, words in TREE.items() if "OPTIONAL:" in words]
 ENGINE = "raftbook.engine"
 DOORS = "raftbook.serving.doors"
 DOOR_UNITS = (DOORS, "raftbook.instance.endpoints")
@@ -272,6 +273,18 @@ def test_a_file_of_the_engine_imports_only_those_below_it_in_the_list():
 def test_every_unit_that_is_named_exists():
     assert {*UNITS, *DOOR_UNITS, *PYSYNCOBJ_IMPORTERS} <= NAMES
     assert {name for unit, others in KEPT_APART for name in (unit, *others)} <= NAMES
+
+
+def functions_in(body: list[ast.stmt], prefix: str = "") -> set[str]:
+    names = {prefix + node.name for node in body if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)}
+    return names.union(*(functions_in(node.body, f"{node.name}.") for node in body if isinstance(node, ast.ClassDef)))
+
+
+def test_each_function_on_the_path_of_an_order_exists():
+    section = (ROOT / "raftbook/ARCHITECTURE.md").read_text().split("\n## Follow one order\n")[1].split("\n## ")[0]
+    steps = re.findall(r"\| `([\w/]+\.py)` \| `([\w.]+)` \|", section)
+    assert len(steps) == len(re.findall(r"^\|.*`", section, re.MULTILINE)) > 0, "each row was read"
+    assert [step for step in steps if step[1] not in functions_in(parse(ROOT / "raftbook" / step[0]).body)] == []
 
 
 MATCHING = "raftbook.engine.trading.matching"

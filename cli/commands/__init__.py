@@ -1,1 +1,1 @@
-"""The commands. Those in this folder need no cluster."""
+"""The commands. They import OPTIONAL code only when they run, so `raftbook --help` works without it."""

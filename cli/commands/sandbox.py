@@ -18,12 +18,12 @@ from cli.common.access import DEFAULT_URL
 from cli.display.errors import tell
 from cli.display.output import OutputFormat, print_json, wants_table
 from raftbook.errors import RaftbookError
-from raftbook.sandbox.options import CCXT_OPTIONS, Options, ccxt_addresses
 
 if TYPE_CHECKING:
     from collections.abc import Collection
 
     from raftbook.sandbox.handle import Sandbox
+    from raftbook.sandbox.options import Options
 
 app = typer.Typer()
 
@@ -59,6 +59,8 @@ class Market(NamedTuple):
     )
 
     def asked(self, port: int, limits: Any) -> Options:
+        from raftbook.sandbox.options import Options
+
         wanted = () if self.symbols is None else tuple(self.symbols.split(","))
         files = self.config, self.exchange_info
         prices, columns = tuple(self.prices or ()), tuple(self.named or ())
@@ -199,6 +201,8 @@ async def _run(asked: Options, output: OutputFormat | None) -> None:
 
 
 def welcome(announcement: Mapping[str, Any], symbols: Collection[str]) -> str:
+    from raftbook.sandbox.options import CCXT_OPTIONS, ccxt_addresses
+
     url = announcement["url"]
     elsewhere = "" if url == DEFAULT_URL else f" --url {url}"
     return f"""The sandbox is open: {", ".join(symbols)}, with seed {announcement["seed"]}.

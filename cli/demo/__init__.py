@@ -2,7 +2,6 @@
 
 | module | holds |
 |---|---|
-| command | the options |
 | scenario | a market with traders and failovers that ends, and is checked |
 | partition | the part of the scenario in which the leader is cut off |
 | open_market | `--keep`: a sandbox that stays open until Ctrl-C |

@@ -1,1 +1,1 @@
-"""`raftbook top`: a cluster and its markets on one screen, second by second. command.py is the command."""
+"""`raftbook top`: a cluster and its markets on one screen, second by second."""

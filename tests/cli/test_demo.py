@@ -21,7 +21,7 @@ from pathlib import Path
 
 import pytest
 
-from cli.demo.command import temporary_folder
+from cli.commands.demo import temporary_folder
 from cli.demo.partition import Partition
 from raftbook.client import connect
 from raftbook.errors import ConfigError

@@ -132,7 +132,7 @@ class TestModules:
             "cli.commands.trading.market",
             "cli.commands.operating.node",
             "cli.commands.log",
-            "cli.demo.command",
+            "cli.commands.demo",
             "cli.commands.bench",
         } & {*modules}
 

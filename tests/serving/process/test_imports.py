@@ -7,9 +7,8 @@ import sys
 
 import pytest
 
-from tests.test_architecture import TREE
+from tests.test_architecture import OPTIONAL
 
-OPTIONAL = [name for name, words in TREE.items() if "OPTIONAL:" in words]
 RAFT = ["pysyncobj", "raftbook.cluster.member", "raftbook.cluster.replication.raft_node"]
 CLIENT = "import sys; from raftbook.client import *; print(*sys.modules)"
 HANDLE = "import sys; from raftbook import Instance; print(*sys.modules)"

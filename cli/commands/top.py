@@ -1,4 +1,4 @@
-"""`raftbook top`: the command."""
+"""The command `raftbook top`."""
 
 from __future__ import annotations
 
