@@ -71,6 +71,7 @@ markdown_extensions:
   - attr_list
   - def_list
   - md_in_html
+  - sane_lists
   - tables
   - toc:
       permalink: true

@@ -161,7 +161,7 @@ ENTRY_POINTS = {
 """These two import upwards, and only when they are asked to."""
 
 
-def test_a_module_imports_only_from_its_own_folder_and_those_above():
+def test_every_import_respects_the_layer_order_of_the_folders():
     wrong = []
     for module in MODULES:
         if module.name in ENTRY_POINTS:
@@ -190,18 +190,18 @@ def assert_no_circle(imports) -> None:
     TopologicalSorter(graph).prepare()
 
 
-def test_files_import_each_other_in_no_circle():
+def test_there_are_no_import_cycles_between_files():
     assert_no_circle(own_imports())
 
 
-def test_folders_import_each_other_in_no_circle():
+def test_there_are_no_import_cycles_between_folders():
     """The single files in raftbook/ each count as a folder."""
     folders = {module.name: module.path.parent for module in MODULES}
     folders |= {name: name for name, folder in folders.items() if folder == ROOT / "raftbook"}
     assert_no_circle((folders[name], folders[imported]) for name, imported in own_imports())
 
 
-def test_a_door_looks_past_the_desk_only_to_tell_about_the_node_itself():
+def test_protocol_handlers_import_node_internals_only_for_node_status_and_signing():
     reaching = {
         name.removeprefix("raftbook.serving.doors.")
         for name, imported in own_imports()
@@ -233,7 +233,7 @@ def looks_at_the_engine(tree: ast.Module) -> list[str]:
     return imported + [f".{name}" for name in attributes if name.lstrip("_") in ("exchange", "books")]
 
 
-def test_a_door_asks_queries_and_never_looks_at_the_engine():
+def test_doors_use_queries_and_never_access_the_engine_directly():
     found = {
         module.name.removeprefix(f"{DOORS}."): looks
         for module in MODULES
@@ -255,11 +255,11 @@ def test_a_door_asks_queries_and_never_looks_at_the_engine():
         ("last_price_of(call.reads.state, query['books'])", []),
     ],
 )
-def test_the_check_finds_a_look_at_the_engine(source, looks):
+def test_the_check_detects_direct_access_to_the_engine(source, looks):
     assert looks_at_the_engine(ast.parse(source)) == looks
 
 
-def test_a_file_of_the_engine_imports_only_those_below_it_in_the_list():
+def test_an_engine_file_imports_only_files_listed_after_it_in_the_docstring():
     trees = {module.name: module.tree for module in MODULES if within(module.name, [ENGINE])}
     listed = re.findall(r"^    ([\w/]+)\.py ", ast.get_docstring(trees[ENGINE]), re.MULTILINE)
     names = [f"{ENGINE}.{name.replace('/', '.')}" for name in listed]
@@ -270,7 +270,7 @@ def test_a_file_of_the_engine_imports_only_those_below_it_in_the_list():
     assert set(upwards) == POINTING_BACK
 
 
-def test_every_unit_that_is_named_exists():
+def test_every_module_named_in_the_import_rules_exists():
     assert {*UNITS, *DOOR_UNITS, *PYSYNCOBJ_IMPORTERS} <= NAMES
     assert {name for unit, others in KEPT_APART for name in (unit, *others)} <= NAMES
 
@@ -280,11 +280,11 @@ def functions_in(body: list[ast.stmt], prefix: str = "") -> set[str]:
     return names.union(*(functions_in(node.body, f"{node.name}.") for node in body if isinstance(node, ast.ClassDef)))
 
 
-def test_each_function_on_the_path_of_an_order_exists():
+def test_every_function_in_the_order_walkthrough_of_the_architecture_document_exists():
     section = (ROOT / "raftbook/ARCHITECTURE.md").read_text().split("\n## Follow one order\n")[1].split("\n## ")[0]
-    steps = re.findall(r"\| `([\w/]+\.py)` \| `([\w.]+)` \|", section)
-    assert len(steps) == len(re.findall(r"^\|.*`", section, re.MULTILINE)) > 0, "each row was read"
-    assert [step for step in steps if step[1] not in functions_in(parse(ROOT / "raftbook" / step[0]).body)] == []
+    steps = re.findall(r"`([\w.]+)` \(`([\w/]+\.py)`\)", section)
+    assert len(steps) == section.count(".py`") > 0, "each file follows a function"
+    assert [name for name, file in steps if name not in functions_in(parse(ROOT / "raftbook" / file).body)] == []
 
 
 MATCHING = "raftbook.engine.trading.matching"
@@ -315,5 +315,5 @@ MATCHING = "raftbook.engine.trading.matching"
         ("cli.main", "from marshal import loads", ["marshal"]),
     ],
 )
-def test_the_check_finds_what_is_forbidden(name, source, wrong):
+def test_the_check_detects_forbidden_imports(name, source, wrong):
     assert forbidden_imports(name, ast.parse(source)) == wrong
