@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from raftbook.client.documents import Balance, Fill, Instrument, Order, Position, Report
 
 _EXACT: Final = Context(prec=60)
-"""The program's own context might round."""
+"""The context for decimal arithmetic. The program's own context might round."""
 _IN_FEED: Final = ("order_", "trade", "cancel_", "replace_", "list_", "mass_", "fill_")
 """The prefixes of the events that the channel `orders` carries."""
 _OF_EVENTS: Final = {"event", "sequence", "log_index", "timestamp", "reason", "duplicate", "prevented_by_order_id"}
@@ -26,9 +26,9 @@ class AccountView(NamedTuple):
     fills: list[Fill]
     """The fills since the previous view, oldest first. Each comes once, and without `corrected` or `refunded`."""
     busts: list[Fill]
-    """The fills of this loop that the operator has busted since the previous view. Each comes once."""
+    """The fills of this `watch` loop that the operator has busted since the previous view. Each comes once."""
     net_bought: dict[str, Decimal]
-    """By symbol, the quantity bought less that sold in this loop's fills, without busted ones. The default is 0."""
+    """The quantity bought minus that sold in this `watch` loop, by symbol; 0 if none. Busted fills do not count."""
     log_index: int
     """The view has all fills up to this index. Pass it as `from_sequence` to continue after it."""
     is_stale: bool
@@ -57,36 +57,51 @@ class _MoneyView(AccountView):
 
 
 class Money:
-    """The newest snapshot of the channel `balances` or `positions`. A current view needs one from `due_index` on."""
+    """The newest snapshot of the channel `balances` or `positions`.
+
+    It is up to date once its log index, `index`, has reached `due_index`, that of the last known change.
+    """
 
     def __init__(self) -> None:
         self.rows: list[Any] = []
         self.index, self.due_index, self.version = -1, 0, 0
 
     def take(self, index: int, rows: list[Any]) -> None:
-        """Applies a snapshot, unless it is older. A new value of a position does not count as a change."""
+        """Applies a snapshot, unless it is older than the current one.
+
+        If only the `value` or `profit` of a position has changed, `version` stays the same.
+        """
         if index >= self.index:
             before, after = ([_without(row, {"value", "profit"}) for row in one] for one in (self.rows, rows))
             self.rows, self.index, self.version = rows, index, self.version + (before != after)
 
 
 class AccountState:
-    """Counts the fills after log index `start`. Without one, it starts at the first snapshot."""
+    """The state of one account. It counts the fills after log index `start`, or else after the first snapshot."""
 
     def __init__(self, account: str, start: int | None, *, has_money: bool = False) -> None:
         self.account, self.start = account, start
         self.money = {"balances": Money(), "positions": Money()} if has_money else {}
         self.index = self.due_index = start or 0
-        """A current view must have reached `due_index`, where the account is known to have changed."""
+        """`due_index` is the log index of the account's last known change. A current view must have reached it."""
         self.due_sequences: dict[str, int] = {}
-        """By symbol, the sequence at which an order last ended. An older book would show it as another's order."""
+        """For each symbol, the book's sequence at which an order of this account last ended.
+
+        A book with a lower sequence still shows that order, which would look like another trader's.
+        """
         self.ended_in_gap: set[int] = set()
-        """The ids of the orders that the last snapshot has dropped. Their sequences are unknown."""
+        """The ids of the orders that ended unseen: the last snapshot no longer had them.
+
+        The book's sequences at which they ended are unknown.
+        """
         self._confirmed_index = 0
         self.version = 0
-        """Counts the changes. A rejection is no change, or a program would repeat a refused order at full speed."""
+        """Counts the changes of the account. A change wakes the `watch` loop.
+
+        A rejected order does not count, or the program would wake and repeat that order at full speed.
+        """
         self.instruments: dict[str, Instrument] = {}
-        """By symbol. `update` needs those of `needed_symbols`."""
+        """The instruments by symbol. Before `update`, the caller must add those that `needed_symbols` names."""
         self._orders: dict[int, Any] = {}
         self._fills: list[Fill] = []
         self._busts: list[Fill] = []
@@ -103,7 +118,7 @@ class AccountState:
         return view
 
     def needed_symbols(self, events: Iterable[Any]) -> set[str]:
-        """Returns the symbols whose instruments tell the asset of a fee, or whether money has moved."""
+        """Returns the symbols whose instruments `update` needs, to find a fee's asset or see whether money moved."""
         names = {"maker_fee", "taker_fee", "leaves_quantity", "trade_id"} if self.money else {"maker_fee", "taker_fee"}
         return {event["symbol"] for event in events if not names.isdisjoint(event)}
 
@@ -113,7 +128,7 @@ class AccountState:
                 money.due_index = max(money.due_index, index)
 
     def expect(self, report: Report) -> None:
-        """Notes that the feed will bring this report's events. They are applied only then, and so only once."""
+        """Notes the log index that the feed must reach to include this report's events. Does not apply them."""
         for event in report["events"]:
             accounts = event.get("account"), event.get("maker_account"), event.get("taker_account")
             if self.account in accounts and event["event"].startswith(_IN_FEED):
@@ -122,7 +137,7 @@ class AccountState:
                 self._expect_money(event["log_index"], of_positions="symbol" in event)
 
     def confirm(self, index: int, orders: Iterable[Order], last_fills: Iterable[Fill]) -> None:
-        """Takes reads from `index` or later. If they show nothing new, the state holds for `index` too."""
+        """Marks the state as current at `index`, if it agrees with the orders and fills read at `index` or later."""
         is_same = [*self._orders.values()] == [_without(order, _NOT_IN_ORDERS) for order in orders]
         if is_same and all(fill["log_index"] <= self.index for fill in last_fills):
             self._confirmed_index = index
@@ -131,7 +146,10 @@ class AccountState:
         return index <= max(self.index, self._confirmed_index)
 
     def reset(self, index: int, orders: Iterable[Order], history: Sequence[Fill]) -> None:
-        """Applies a snapshot. `history` has at least the missed and the busted fills up to `index`, oldest first."""
+        """Applies a snapshot of the open orders, taken at log index `index`.
+
+        `history` lists fills, oldest first. It must include every fill up to `index` that was missed or busted.
+        """
         self.start = index if self.start is None else self.start
         before, self._orders = self._orders, {order["order_id"]: _without(order, _NOT_IN_ORDERS) for order in orders}
         self.ended_in_gap = before.keys() - self._orders.keys()
@@ -143,10 +161,10 @@ class AccountState:
         self.update(index, (), history)
 
     def update(self, index: int, events: Iterable[Any], history: Iterable[Fill], *, has_busts: bool = False) -> None:
-        """Applies the events of one log entry. `history` has at least the fills that it has busted."""
+        """Applies the events of one log entry. `history` must include every fill that this entry has busted."""
         assert index >= self.index, "an older message would repeat fills"
         self.index = index
-        if has_busts:  # Also those of fills from before the loop.
+        if has_busts:  # A bust moves money, even if its fill is older than this `watch` loop.
             self._expect_money(index, of_positions=True)
         for event in events:
             market = self.instruments[event["symbol"]] if self.money and self.needed_symbols([event]) else ()
@@ -170,7 +188,8 @@ class AccountState:
         elif self._orders.pop(event["order_id"], None) is not None:
             self.due_sequences[event["symbol"]] = event["sequence"]
         elif self._fills and self._fills[-1]["order_id"] == event["order_id"]:
-            # An order for an amount has emptied the book. It has no leaves, but ends as canceled.
+            # An order for an amount of money has emptied the book. It has no open quantity, but it ends as canceled, so
+            # its last fill did not close it.
             self._fills[-1].pop("closes_order", None)
 
     def _apply_trade(self, trade: Any, role: str) -> None:

@@ -28,24 +28,28 @@ if TYPE_CHECKING:
 ROUND_PAUSE_S: Final = 0.05
 """The pause before each attempt, once all nodes have failed."""
 PROBE_SIZE: Final = 250
-"""The maximum number of resent commands in a request, from a failure until a command is executed again.
+"""The maximum number of resent commands in one request. It applies after a failure, until a command is executed.
 
-Nodes keep a limited number of reports, so more duplicates would evict the reports of the first copies.
+Each duplicate gets a report too, and nodes keep a limited number of reports. Too many duplicates could therefore evict
+the reports of the original commands.
 """
 HELD_UP_S: Final = 1.5
-"""A pipeline's batch gets new time limits if its bytes have not left this long after the limits were set.
+"""A pipeline gives a batch new time limits if the batch is still unsent this long after they were set.
 
 A distant node may need a second to open a connection with TLS.
 """
 MAX_RENEWALS: Final = 3
-"""After this many such renewals in a row, the batch is sent as it is. The connection may just be slow to open."""
+"""After this many renewals of its time limits in a row, a batch is sent as it is. The connection may just be slow."""
 
 
 class Mode(Enum):
     CALL = auto()
     """One batch, whose caller waits for definite reports."""
     ONCE = auto()
-    """One batch, whose caller accepts pending reports. A command in doubt is resent only if it has a stamp."""
+    """One batch, whose caller accepts pending reports.
+
+    A command whose outcome is unknown is resent only if it has a stamp.
+    """
     PIPELINE = auto()
     """Many batches. Each is sent while earlier ones are pending, and each final report restarts the timeout."""
 
@@ -77,9 +81,9 @@ class PlannedRequest(NamedTuple):
     """The origin and the first sequence of the pending copies to ask about. None if the commands are to be sent."""
     round: int
     patience_s: float = 0.0
-    """The time after which the caller waits no longer for an answer on a WebSocket, even if its bytes still arrive."""
+    """The longest wait for an answer on a WebSocket whose bytes are still arriving. It extends `timeout_s`."""
     leaves_by: float | None = None
-    """If the commands have not begun to leave by this time, the request must end with HeldUpError instead."""
+    """The deadline to begin sending the commands. After it, the request must fail with HeldUpError."""
 
     @property
     def may_be_dropped(self) -> bool:
@@ -101,9 +105,10 @@ class BatchSender(Sender):
         self.failure: BaseException | None = None
         """The error with which a command was given up. Once it is set, no more commands may be added."""
         self._deadline = context.clock() + terms.wait_s if terms.mode is Mode.CALL else inf
-        """The time at which the open commands are given up.
+        """The time at which the sender gives up on the commands that have no outcome yet.
 
-        A pipeline sets it only after a request without a result, since the user's program may block the event loop.
+        A pipeline sets it only once a request has brought no result. So time in which the user's program blocks the
+        event loop before that does not count.
         """
         self._busy_since: float | None = None
         self._round = 0
@@ -111,15 +116,21 @@ class BatchSender(Sender):
         self._failures: list[RaftbookError] = []
         """The errors since the last answer with reports."""
         self._is_patient = terms.mode is Mode.PIPELINE
-        """Whether to keep retrying after all nodes have failed, even if no node can have taken a command."""
+        """Whether to keep retrying after all nodes have failed, even if no node can have received a command."""
         self._drops_pending = False
-        """Whether the next rewind also repeats pending commands. Otherwise it waits for their reports."""
-        self._is_probing = False
-        """Whether only the oldest batch is sent, since no report has come after a failure."""
-        self._renews = False
-        """Whether the next rewind gives the commands new time limits and stamps, provided that none was taken.
+        """Whether the next resend includes the commands that are pending at a node.
 
-        It is set after a wait for a busy node, earlier commands or the program, which must not use up the time limits.
+        If False, the sender waits for their reports first.
+        """
+        self._is_probing = False
+        """True after a failure, until a command is executed. Meanwhile only the oldest batch is sent."""
+        self._renews = False
+        """Whether the next resend gives the commands new time limits and stamps.
+
+        This applies only if no node accepted any.
+
+        It is set after the commands were delayed by a busy node, by earlier commands or by the user's program. Such a
+        delay must not use up their time limits.
         """
         self._renewals = 0
 
@@ -141,7 +152,7 @@ class BatchSender(Sender):
     def choose_node(self) -> str:
         """Returns the URL for the next request.
 
-        It changes to the client's current node only if this sender leaves its node, or no sent command is open.
+        The sender switches to the client's current node only if it is leaving its own node, or if it awaits no answers.
         """
         if self.leaving is not None or not self._sent:
             self.arrive(self._context.nodes.current)
@@ -160,7 +171,10 @@ class BatchSender(Sender):
 
     @property
     def hold_s(self) -> float:
-        """The time to wait at this node for the client's pending commands at other nodes."""
+        """The time limit for waiting until this node has executed the client's earlier commands.
+
+        Those commands are pending at other nodes, and new ones must not overtake them.
+        """
         return self.terms.busy_s if self._is_once else self.attempt_s
 
     def next_post(self) -> PlannedRequest | None:
@@ -191,9 +205,9 @@ class BatchSender(Sender):
         return PlannedRequest(self.url, commands, wait_s, wait_s + answer_s, follows, self._round, patience_s)
 
     def _may_follow(self, command: Outgoing, previous: Outgoing | None, taken: list[Outgoing], /) -> bool:
-        """Returns whether `command` may join the request that holds `taken`.
+        """Returns whether `command` may be added to a request that already holds the commands `taken`.
 
-        A request has one stamp. So its commands need consecutive numbers and the same `until`.
+        A request carries one stamp for all its commands. So they need consecutive stamp numbers and the same `until`.
         """
         stamp, before = command.stamp, taken[-1].stamp if taken else None
         if stamp and before and (stamp.number != before.number + 1 or stamp.until != before.until):
@@ -209,12 +223,13 @@ class BatchSender(Sender):
         return super()._may_follow(command, previous, taken)
 
     def _could_overtake(self, _command: Outgoing, /) -> bool:
-        return False  # A node takes or refuses a request as a whole, and the next request waits for that answer.
+        return False  # A node accepts or refuses a request as a whole, and the next request waits for that answer.
 
     def _prepare(self, command: Outgoing, previous: Outgoing | None, numbering: Numbering | None, now_ns: int) -> None:
         """Gives a command its stamp and, except in Mode.ONCE, its time limit.
 
-        The `until` of a call's first command covers the time limits of all its commands, so that they fit one request.
+        The stamp of a call's first command stays valid past the time limits of all the call's commands. They can then
+        share that stamp's `until`, and go in one request.
         """
         if not self._is_once:
             command.document = with_not_after(command.given, now_ns)
@@ -226,7 +241,7 @@ class BatchSender(Sender):
     def _awaits_answers(self) -> bool:
         """Whether resending must wait, because a command is in flight or the sender still polls for its report.
 
-        The sender never drops a pending command for a rewind if it is unsafe to resend.
+        The sender always waits for the report of a pending command that is unsafe to resend.
         """
         return any(
             one.is_in_flight or (one.is_followed and not (self._drops_pending and one.is_repeatable))
@@ -256,7 +271,8 @@ class BatchSender(Sender):
             return
         if request.follows is None:
             self._renewals = 0
-        # The sender has left the request's node already. Set `leaving`, so that the new node is not blamed.
+        # The request went to a node that the sender has left since. Set `leaving`, so that a failure of this request is
+        # not blamed on the new node.
         if request.url != self.url:
             self.leaving = self.leaving or LostAnswerError(f"{request.url} has failed")
         if request.wait_s or isinstance(answer, BaseException):
@@ -269,7 +285,7 @@ class BatchSender(Sender):
             self.give_up_all(self._cause_of_delay())
 
     def _renew(self, request: PlannedRequest) -> None:
-        """Takes back a request that has not left, and plans to make it anew."""
+        """Withdraws a request that has not been sent yet. Its commands are sent again with new time limits."""
         for command in request.commands:
             command.is_in_flight = False
         self._renewals += 1
@@ -296,9 +312,10 @@ class BatchSender(Sender):
             self._on_stall(request)
 
     def _on_stall(self, request: PlannedRequest) -> None:
-        """Handles a request during whose wait the node executed nothing: leaves the node, waits on, or gives up.
+        """Handles a request that timed out with nothing executed: leaves the node, waits longer, or gives up.
 
-        Without stamps, it leaves only after the wait of a call's POST, since a duplicate's report lacks the trades.
+        For commands without stamps, the sender changes nodes only when a call's first POST times out. It avoids
+        resending such commands, since it may get the report of a duplicate, which lacks the trades.
         """
         first = request.commands[0]
         is_first_wait = self.terms.mode is Mode.CALL and request.follows is None and len(self._context.nodes) > 1
@@ -357,7 +374,7 @@ class BatchSender(Sender):
     def _cause_of_delay(self) -> RaftbookError:
         """Returns the error that explains why the commands have no reports yet.
 
-        If one node has taken the commands, the error does not blame another that is down.
+        If the commands are pending at one node, the error does not blame another node that is down.
         """
         is_taken = any(command.pending for command in self._sent) and len(self._failures) < len(self._context.nodes)
         if self._failures and (not is_taken or isinstance(self._failures[-1], LostAnswerError)):
@@ -401,7 +418,8 @@ class BatchSender(Sender):
     def _on_pending(self, command: Outgoing, report: Report, /) -> None:
         if self._is_once:
             self._finish(command, report, None)
-        elif report["origin"] is None:  # A gateway has sent it to several shards, so there is no copy to ask about.
+        # A gateway has split the command among shards, so there is no one report to poll.
+        elif report["origin"] is None:
             super()._on_pending(command, report)
         else:
             command.is_followed = True

@@ -30,11 +30,11 @@ class Reader(Protocol):
 class NodeHistory(NamedTuple):
     """The part of the log that the history of one node covers.
 
-    If `state` is `ready`, it has everything from log index `kept_from` on, except for its `gaps`. Each gap has its
-    first and its last log index. Limits have removed what came before `kept_from`.
+    If `state` is `ready`, the history has everything from log index `kept_from` on, except for its `gaps`. Each gap is
+    a pair of its first and its last log index. Retention limits have removed what came before `kept_from`.
 
     With `older_release`, only `kept_from` is known, and the content cannot be compared. With `none`, the node's release
-    has no history. With `catching_up` and `unknown`, the history does not answer, and `problem` says why.
+    has no history. With `catching_up` and `unknown`, the history cannot be queried, and `problem` says why.
     """
 
     node_id: str
@@ -79,10 +79,9 @@ def unfinished(histories: Sequence[NodeHistory]) -> tuple[str, ...]:
 def lost_with(leaving: NodeHistory, others: Sequence[NodeHistory]) -> list[Indexes]:
     """Returns the ranges of the history that would be lost if the node `leaving` were removed. Pure.
 
-    If its history does not answer, these are all the ranges that no other node has.
-
-    Each node removes old entries at its own pace. So what the limits of another node have removed does not count as
-    lost, unless `leaving` has the whole history.
+    If the history of `leaving` does not answer, it returns all the ranges that no other node has. Each node deletes old
+    entries by its own retention limits. A range that another node has deleted this way does not count as lost, unless
+    `leaving` has the whole history.
     """
     parts = leaving.parts if leaving.problem is None else [(1, MAX_INTEGER)]
     kept = [part for other in others for part in other.parts]

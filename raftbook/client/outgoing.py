@@ -26,11 +26,12 @@ _OF_LISTS: Final = frozenset({"new_list"})
 def with_not_after(document: Mapping[str, object], now_ns: int) -> Mapping[str, object]:
     """Returns the command with an absolute `not_after` in place of `valid_for_s`. `now_ns` is log time. O(fields).
 
-    All copies then share one time limit. So none is accepted after one was refused (engine/state/refused_orders.py),
-    and none runs if it reaches the log later. An invalid `valid_for_s` stays, so that the node says what is wrong.
+    Every resent copy of the command then has the same time limit. So no copy is accepted after another was refused
+    (engine/state/refused_orders.py), and no copy runs if it reaches the log after that limit. An invalid `valid_for_s`
+    is left as it is, so that the node reports the error.
     """
     if (own := value_of_field(document.get("not_after"))) is not None:
-        # Raw JSON, from a file or an instance, is replaced by its decoded number.
+        # `not_after` may still be raw JSON, from a file or an instance. If so, replace it with the decoded number.
         is_raw = type(own) is int and own is not document["not_after"]
         return {**document, "not_after": own} if is_raw else document
     given = value_of_field(document.get("valid_for_s"))
@@ -45,8 +46,8 @@ def with_not_after(document: Mapping[str, object], now_ns: int) -> Mapping[str, 
 def may_be_repeated(document: Mapping[str, object]) -> bool:
     """Returns whether the command is safe to resend without a stamp, while an earlier copy may still run.
 
-    That holds if the exchange knows the copy by its id, or if twice has the same effect as once. A delayed copy of any
-    other command could run after the next command, and undo it.
+    It is safe if the exchange recognizes a duplicate by its id, or if running it twice has the same effect as once. A
+    delayed copy of any other command could run after the next command, and undo it.
     """
     return missing_id(document) is None and str(document.get("op")) in _MAY_BE_REPEATED
 
@@ -81,7 +82,7 @@ def names_another_order(report: Report, document: Mapping[str, object]) -> bool:
     if isinstance(op := document.get("op"), str) and op not in ops:
         return True
     for field in ("client_order_id", "client_list_id", "account", "order_id"):
-        # Skip a value that the node converts, such as a number for a name.
+        # Compare only values of the same type. The node converts others, such as a number given as a name.
         if (given := document.get(field)) != (named := order.get(field)) and type(given) is type(named):
             return True
     return False
@@ -138,8 +139,8 @@ class Outgoing:
         """Replaces the command's report with that of an earlier copy, if that copy has decided the outcome."""
         last = self.report
         assert last is not None
-        # Take a copy's refusal only if the last report repeats it. A copy may also be refused for coming too late,
-        # which says nothing about the command.
+        # Use an earlier copy's rejection only if the latest report is a duplicate with the same reason. The copy may
+        # have been rejected just for arriving too late, which says nothing about the command.
         is_same_refusal = report.get("reason") == last.get("reason") and is_duplicate(last)
         if is_definite(report) and not is_duplicate(report) and (report["status"] == "accepted" or is_same_refusal):
             self.report = report
@@ -156,7 +157,10 @@ def runs_of(copies: Iterable[tuple[tuple[str, int], Outgoing]]) -> dict[tuple[st
 
 
 def failure_of(commands: Sequence[Outgoing], error: BaseException) -> BaseException:
-    """Returns the error of a call with these commands: `error` if none was taken, or else OutcomeUnknownError."""
+    """Returns the error to raise for a call with these commands.
+
+    That is `error` if no command has a report or may still run, and otherwise an OutcomeUnknownError.
+    """
     if not any(command.is_in_doubt or command.report is not None for command in commands):
         return error
     unknown = outcome_unknown(commands, cause_of(error))

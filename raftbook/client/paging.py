@@ -23,7 +23,7 @@ DEFAULT_CANDLES: Final = 500
 ROWS_PER_PAGE: Final = 5_000
 TRADES_PER_PAGE: Final = 1_000
 CANDLES_PER_PAGE: Final = 1_500
-"""Nodes return no more trades or candles at once."""
+"""The most trades, and the most candles, that a node returns in one answer."""
 _NEXT: Final = {"cursor": "Raftbook-Next-Cursor", "from_order_id": "Raftbook-Next-Order-Id"}
 
 
@@ -94,7 +94,10 @@ def _candles_of(answer: Answer) -> Table[Candle]:
 
 
 class _Size:
-    """Asks for one more row than the limit, to see whether there are more. The node judges an invalid limit."""
+    """The limit of one request.
+
+    It asks for one extra row, to see whether there are more. An invalid limit is passed on, for the node to reject.
+    """
 
     def __init__(self, limit: Limit, default: int, most: int) -> None:
         self._limit, self._most = limit, most

@@ -61,7 +61,7 @@ def _plain_field(name: str, given: object) -> object:
 
 
 class RowWithAccount(dict[str, object]):
-    """A row of a data frame that has a column for the account. The client does not fill an empty cell there."""
+    """A row of a data frame that has an account column. If its cell is empty, the client fills in no account."""
 
 
 def is_frame(value: object) -> bool:
@@ -71,7 +71,7 @@ def is_frame(value: object) -> bool:
 def rows_of(frame: Any, fields: Collection[str]) -> list[dict[str, object]]:
     """Returns the rows of a data frame as dicts, without empty cells.
 
-    An index counts if it has a name in `fields` or any name of the account, unless a column has that field.
+    An index becomes a field if its name is in `fields` or means the account, and no column has that field.
     """
     missing = set(fields) - set(map(_field_of, frame.columns))
     if indexes := [name for name in frame.index.names if _field_of(name) in missing]:

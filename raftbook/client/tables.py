@@ -27,7 +27,7 @@ _ONLY_IN_LISTS: Final = {"Order": ("accepted_at", "ended_at"), "Trade": ("event"
 
 
 class IncompleteWarning(UserWarning):
-    """Rows are missing, or may be, although the caller has set no limit."""
+    """A warning that rows are missing, or may be, although the caller has set no limit."""
 
 
 class Table(list[_T], Generic[_T]):
@@ -75,7 +75,10 @@ class Table(list[_T], Generic[_T]):
 
 
 def table_of(row_type: str | None, table: Table[_T]) -> Table[_T]:
-    """Gives `table` the name of its rows' type in documents.py. That module is loaded only for an empty data frame."""
+    """Sets the type of the table's rows, by its name in documents.py.
+
+    It stores only the name, so that `to_pandas` need not import that module unless the table is empty.
+    """
     table._row_type = row_type  # noqa: SLF001 (of this module)
     return table
 
@@ -109,7 +112,7 @@ class BookTable(dict[str, Any]):
     warning: str | None = None
     _level = 2
 
-    if not TYPE_CHECKING:  # A type checker would accept any attribute.
+    if not TYPE_CHECKING:  # Hide this method from type checkers, which would otherwise accept any attribute.
 
         def __getattr__(self, name: str) -> NoReturn:
             key = name if name in self else "bids"

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 HISTORY_WAIT_S: Final = 10.0
 """The time that `verify` waits for histories that are catching up."""
 _LOOK_AGAIN_S: Final = (0.2, 1.0)
-"""The first and the longest pause meanwhile."""
+"""The first and the longest pause between two checks of the histories."""
 
 
 class NodeDigests(NamedTuple):
@@ -43,7 +43,7 @@ class NodeDigests(NamedTuple):
     kept_out: tuple[str, ...] = ()
     """A sentence for each node that this one refuses, such as a node of another cluster or with weaker security."""
     different_settings: dict[str, dict[str, str]] | None = None
-    """The settings that differ among this node and its peers, each with its value by node. None if it did not tell."""
+    """The settings that differ between this node and its peers, with their values by node. None if not reported."""
 
 
 class Verification(NamedTuple):
@@ -85,7 +85,11 @@ class Verification(NamedTuple):
 
     @property
     def agree(self) -> bool:
-        """True if enough nodes were compared, none differs, is kept out or hides its digests, and no history lags."""
+        """True if enough nodes were compared, and no problem was found.
+
+        A problem is a node whose state, history or settings differ, or whose history is unfinished. So is a node that
+        belongs to another cluster, refuses the API key, or refuses a peer.
+        """
         is_refused = any(node.problem_code in ("wrong_cluster", "forbidden") or node.kept_out for node in self.nodes)
         differs = self.odd or self.odd_histories or self.different_settings
         return self.has_enough_nodes and not (differs or is_refused or self.unfinished_histories)

@@ -1,8 +1,8 @@
-"""The one rule for loops that repeat a failed request by themselves, so that trouble does not raise a venue's load.
+"""Exponential back-off with jitter, for all of the client's retry loops. It keeps retries from overloading a venue.
 
-The pause doubles with each failure in a row, up to a limit. A random share of it, from half to all, is taken, so a
-crowd that fails together does not return together. A program's own commands and its guard's renewals never wait for it.
-The pages have the same rule in JavaScript.
+The pause doubles with each failure in a row, up to a limit. It is multiplied by a random share from 0.5 to 1, so that
+clients that fail together do not retry together. A program's own commands and the renewals of `cancel_after` never wait
+for it. The pages have the same rule in JavaScript.
 """
 
 from __future__ import annotations
@@ -39,5 +39,8 @@ def is_refused(error: RaftbookError) -> bool:
 
 
 def failures_after(error: RaftbookError, failures: int) -> int:
-    """Returns the failures in a row after one more error. Refused connections give 0."""
+    """Returns the new count of consecutive failures after `error`.
+
+    The count is reset to 0 if all connections were refused.
+    """
     return 0 if is_refused(error) else failures + 1

@@ -38,7 +38,7 @@ class LostAnswerError(RaftbookError):
 
 
 class HeldUpError(UnreachableError):
-    """A request was not sent, since it was held up inside this program for too long. Internal: it is made anew."""
+    """A request was not sent, since this program delayed it for too long. Internal: the client builds a new request."""
 
 
 GIVE_UP: Final = "the client has stopped waiting"
@@ -54,14 +54,14 @@ def is_cancellation(error: BaseException) -> bool:
 
 
 def lost_if_taken(url: str, problem: ProblemError) -> ProblemError | LostAnswerError:
-    """Returns a LostAnswerError if the node may have taken the commands despite `problem`, or else `problem`."""
+    """Returns a LostAnswerError if the node may have accepted the commands despite `problem`, or else `problem`."""
     return LostAnswerError(f"{url} answered {problem.code}: {problem}") if may_have_been_taken(problem) else problem
 
 
 def leaves_doubt(error: BaseException) -> bool:
-    """Whether a request that has ended with this exception may have been taken."""
+    """Whether a node may have accepted a request that has ended with this exception."""
     if isinstance(error, ProblemError):
-        return error.status < 300 or may_have_been_taken(error)  # Below 300, the answer could not be read.
+        return error.status < 300 or may_have_been_taken(error)  # A status below 300 means an unreadable success.
     return not (
         isinstance(error, UnreachableError | InvalidCommandError | ConfigError | UnusableError)
         or is_cancellation(error)

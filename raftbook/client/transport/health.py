@@ -22,7 +22,10 @@ LONGEST_PAUSE_S: Final = 1.25
 
 
 def probe_pause_s(failures: int, longest_s: float = LONGEST_PAUSE_S) -> float:
-    """Returns the pause before a node is asked again whether it is ready. It grows only after an election's time."""
+    """Returns the pause before the next readiness check of a node.
+
+    The first pauses are short, so that the end of an election is noticed quickly.
+    """
     return max(ASK_AGAIN_S, backoff_s(failures, ASK_AGAIN_S / 2, longest_s))
 
 

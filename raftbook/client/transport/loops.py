@@ -14,7 +14,7 @@ from raftbook.client.transport.failures import UnusableError
 _T = TypeVar("_T")
 
 MOST_LOOPS: Final = 32
-"""The number of event loops beyond which the client forgets those that do not run. Some programs never close theirs."""
+"""With this many event loops, the client forgets those that are not running. Some programs never close their loops."""
 CANNOT_COPY: Final = (
     "a client cannot be pickled or deep-copied, since it has connections; pass its `urls`, and create a client there"
 )

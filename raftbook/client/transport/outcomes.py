@@ -29,9 +29,12 @@ class Outcomes:
     def __init__(self) -> None:
         self.listeners: list[Callable[[Report], None]] = []
         self.doubts: dict[int | None, Doubt] = {}
-        """By sender; None stands for commands without a stamp. Threads share it: iterate over a copy."""
+        """The unknown outcomes by sender, with the key None for commands without a stamp.
+
+        Threads share it, so iterate over a copy.
+        """
         self.settled_index = 0
-        """The commands of all former doubts ran up to this log index, or never run."""
+        """Every command that was removed from `doubts` has either run by this log index, or will never run."""
 
     def reported(self, reports: list[Report]) -> list[Report]:
         for listener in tuple(self.listeners):
@@ -53,7 +56,10 @@ class Outcomes:
         return {sender: doubt for sender, doubt in self.doubts.copy().items() if doubt.not_after < now_ns}
 
     def settle(self, doubts: dict[int | None, Doubt], log_index: int) -> None:
-        """Ends these doubts, whose commands cannot run after `log_index`. A newer doubt of their senders stays."""
+        """Forgets the unknown outcomes in `doubts`, whose commands cannot run after `log_index`.
+
+        If a sender has had a newer unknown outcome since, its entry stays.
+        """
         self.settled_index = max(self.settled_index, log_index)
         for sender, doubt in doubts.items():
             if self.doubts.get(sender) is doubt:

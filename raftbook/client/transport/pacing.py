@@ -8,7 +8,10 @@ from typing import Final
 from raftbook.errors import ProblemError
 
 BUSY_PAUSE_S: Final = 0.1
-"""The shortest pause after status 429. A rate limit asks only for the time until it allows one more request."""
+"""The shortest pause after status 429.
+
+The node's `retry_after_s` may be shorter, but after that time its rate limit has room for only one request.
+"""
 MIN_WINDOW: Final = 8
 
 
@@ -17,7 +20,10 @@ def busy_pause_s(problem: ProblemError) -> float:
 
 
 class Window:
-    """The number of commands or calls that may be under way. It adapts to a rate limit, as TCP's does to a link."""
+    """The number of commands or calls that may be in flight.
+
+    It adapts to a rate limit, like TCP's congestion window.
+    """
 
     def __init__(self, limit: float = inf) -> None:
         self.size = self._limit = limit

@@ -25,7 +25,7 @@ from raftbook.security.client_addresses import is_loopback
 VARIABLE: Final = "RAFTBOOK_PROXY"
 _MAX_HEAD_BYTES: Final = 65_536
 _HEAD: Final = re.compile(rb"HTTP/1\.[01] ([2-5][0-9][0-9]).*?\n\r?\n", re.DOTALL)
-_LOGIN: Final = "as USER:PASSWORD@ before the proxy's host"  # Error messages would hide it in a whole URL.
+_LOGIN: Final = "as USER:PASSWORD@ before the proxy's host"  # No example URL: error messages redact the login in a URL.
 _LOGIN_REFUSED: Final = (401, 407)  # Tinyproxy answers a wrong password with 401.
 _ADVICE: Final = {
     403: "ask its administrator to allow this host and port",
@@ -34,7 +34,10 @@ _ADVICE: Final = {
 PAUSES_S: Final = (5.0, 20.0, 80.0, 300.0)
 """The pauses after refused logins in a row. The last one repeats."""
 VERDICT_S: Final = 1.0
-"""How long an accepted login counts as valid, and how long an open attempt holds up those to other nodes."""
+"""The time for which an accepted login counts as valid.
+
+Also the longest time that one login attempt delays connections to other nodes.
+"""
 _POLL_S: Final = 0.01
 
 _log = logging.getLogger("raftbook.client")
@@ -61,14 +64,17 @@ def dialler_of(proxy: str | None, lookup_timeout_s: float) -> Dialler:
 
 
 class _ClientDialler(Dialler):
-    """Does not count the time in which the program blocks its loop."""
+    """A Dialler whose timeouts do not count the time in which the program blocks its loop."""
 
     def _time_limit(self, timeout_s: float) -> AbstractAsyncContextManager[object]:
         return running_timeout(timeout_s)
 
 
 class _Direct(_ClientDialler):
-    """Connects without a proxy. Its errors name the option if other programs on this machine use a proxy."""
+    """Connects without a proxy.
+
+    If the environment names a proxy for other programs, its errors explain RAFTBOOK_PROXY.
+    """
 
     async def connect(self, host: str, port: int, timeout_s: float) -> socket.socket:
         try:
@@ -81,12 +87,12 @@ class _Direct(_ClientDialler):
 
 
 class Logins:
-    """Decides when a client may show its login to the proxy. Directories lock an account after a few wrong logins.
+    """Decides when a client may send its login to the proxy. A few wrong logins can lock the user's company account.
 
     Unless the proxy has just accepted the login, one connection tries it, and the others wait for the answer. The proxy
     may be silent because that node is down. So connections to other nodes wait only for VERDICT_S.
 
-    The loops of several threads may share this, so it has no futures, and its callers poll.
+    The loops of several threads may share this object, so it has no futures, and its callers poll.
     """
 
     def __init__(self) -> None:
@@ -111,7 +117,7 @@ class Logins:
         self._attempts.pop(target, None)
 
     def accepted(self, now: float) -> None:
-        if now >= self._paused_until:  # Otherwise this attempt began before the refused one.
+        if now >= self._paused_until:  # Ignore a success during a pause: its attempt began before the refused login.
             self._valid_until, self._refusals = now + VERDICT_S, 0
 
     def refused(self, refusal: str, now: float) -> float | None:
@@ -150,7 +156,10 @@ class _Tunnels(_ClientDialler):
             raise DialError(f"proxy {self._proxy}: {reason}") from error
 
     async def _log_in(self, target: str, timeout_s: float) -> socket.socket:
-        """Waits in the queue, and opens a tunnel. The attempt outlasts a cancel, so that no refusal is missed."""
+        """Waits for its turn to log in, and opens a tunnel.
+
+        The attempt continues if the caller is canceled, so that a refused login is still counted.
+        """
         loop = asyncio.get_running_loop()
         async with self._time_limit(timeout_s):
             while not self._logins.begin(target, loop.time(), timeout_s):  # noqa: ASYNC110 (see Logins)

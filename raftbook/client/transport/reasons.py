@@ -43,7 +43,8 @@ def _words(error: BaseException, tls: ssl.SSLContext | None, is_connected: bool)
         return None  # Skip this error: it only means that TLS was waiting when something else happened.
     if isinstance(error, ssl.SSLError):
         reason = error.reason or ""
-        if reason in _PLAIN_HTTP and not is_connected:  # Newer OpenSSL gives a forged record such a reason too.
+        # After the handshake, newer OpenSSL gives the same reasons for a forged TLS record.
+        if reason in _PLAIN_HTTP and not is_connected:
             return "it does not use TLS; write http:// instead of https://"
         if tls is not None and _CERTIFICATE_REFUSED.search(reason):
             return f"it requires a client certificate; {cure_of_refusal(files_of_client(tls))}"

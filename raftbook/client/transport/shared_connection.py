@@ -1,7 +1,8 @@
 """One WebSocket for many feeds. A task reads it, and sorts the messages into a buffer for each subscription.
 
-A node's messages name only their *place*: the channel, and the account or symbol. So a connection has one subscription
-for each place. Answers and refusals find their subscription by its number, which is the `request_id` of its requests.
+A feed message does not name its subscription, only its *place*: the channel, and the account or symbol. So a connection
+can have only one subscription for each place. Answers and refusals are matched to a subscription by `request_id`, which
+is the subscription's number.
 """
 
 from __future__ import annotations
@@ -23,7 +24,10 @@ from raftbook.formats.json.market import AT_ONCE_MS
 MAX_SUBSCRIPTIONS: Final = 64
 """The most subscriptions on one connection, as a node allows by default. A node with a lower limit refuses more."""
 MAX_UNREAD_BYTES: Final = 4 << 20
-"""The buffer size at which a subscription ends. Its next message does not count: it may be a snapshot of any size."""
+"""A subscription ends when its unread messages exceed this size.
+
+The oldest message does not count, since it may be a snapshot of any size.
+"""
 
 Message: TypeAlias = dict[str, object]
 Place: TypeAlias = tuple[object, object]
@@ -47,7 +51,10 @@ class Subscription:
         self.number = number
         self.on_late: Callable[[], None] | None = None
         self.wants_pong_from = inf
-        """The first ping that is sent at or after this time puts a `pong` into the buffer, with its `asked_at`."""
+        """The feed wants the pong for the first ping that is sent at or after this time, by the event loop's clock.
+
+        That pong is added to the buffer of unread messages.
+        """
         self._unread: deque[tuple[Message, int]] = deque()
         """The buffered messages, each with the value that `_total_bytes` had after it arrived."""
         self._total_bytes = 0
@@ -110,7 +117,10 @@ class SharedConnection:
         self._numbers = count()
         self._limit = MAX_SUBSCRIPTIONS
         self._stale: dict[object, Message] = {}
-        """The notices `stale` in force, by symbol or None. A node does not repeat them for later subscriptions."""
+        """The node's `stale` notices that still apply, by symbol. The key None stands for all symbols.
+
+        They are kept since a node does not repeat them for later subscriptions.
+        """
         self._silence: SilenceWatch | None = None
         self._task = asyncio.create_task(self._run(streams), name=f"feeds of {url}")
         # Keep asyncio from logging this task as pending: a program may drop an exchange in memory without closing its
@@ -136,7 +146,7 @@ class SharedConnection:
         return is_usable and place not in self._subscriptions and len(self._subscriptions) < self._limit
 
     async def add(self, names: Mapping[str, object]) -> Subscription:
-        """Reserves a place, and waits until the connection is open. Raises the errors of `open_connection`."""
+        """Adds a subscription, and waits until the connection is open. Raises the errors of `open_connection`."""
         subscription = self._subscriptions[place_of(names)] = Subscription(self, names, next(self._numbers))
         for symbol, notice in self._stale.items():
             if symbol in (None, names.get("symbol")):
@@ -168,7 +178,8 @@ class SharedConnection:
     async def send(self, request: Mapping[str, object]) -> None:
         assert self._stream is not None, "`add` waits for the connection"
         if not self._stream.merges_at_once and request.get("interval_ms") in range(AT_ONCE_MS, 50):
-            # Take single updates. An older node refuses these intervals, and closes the connection after 16 refusals.
+            # Drop the interval for an older node, which refuses such short ones, and closes the connection after 16
+            # refusals.
             request = {name: value for name, value in request.items() if name != "interval_ms"}
         with suppress(StreamEndedError):  # Ignore a lost connection: the reading task tells all subscriptions.
             await self._stream.send(request)
@@ -212,8 +223,8 @@ class SharedConnection:
         subscription = next((one for one in self._subscriptions.values() if one.number == number), None)
         if subscription is None:
             self._leaving = {place: awaited for place, awaited in self._leaving.items() if awaited != number}
-        # Lower the limit, and send the feed to another connection. That would not help if the node refuses even the
-        # first subscription (number 0).
+        # The node allows fewer subscriptions on a connection than assumed. Lower the limit, and move the feed to
+        # another connection. Moving would not help if the node refuses even the first subscription (number 0).
         elif answer.get("code") == "too_many_subscriptions" and number:
             self._limit = len(self._subscriptions) - 1
             await self.remove(subscription, NoRoomError(str(answer.get("detail"))))

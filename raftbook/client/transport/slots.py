@@ -23,7 +23,10 @@ class Slots:
         self.window = Window(limit)
         self.running = 0
         self.progress = 0
-        """Raise it to keep callers waiting beyond their limit."""
+        """A counter that the owner increments when a request finishes.
+
+        Each change restarts the waiting callers' timeouts.
+        """
         self._waiting: deque[asyncio.Future[None]] = deque()
 
     async def take(self, limit_s: float) -> bool:
@@ -37,7 +40,7 @@ class Slots:
                 async with running_timeout(limit_s, lambda: self.progress):
                     await slot
         except BaseException:
-            if not (slot.cancel() or slot.cancelled()):  # The slot came together with the cancel.
+            if not (slot.cancel() or slot.cancelled()):  # The slot was granted just as the caller was canceled.
                 self.give_back()
             raise
         return not slot.cancelled()
@@ -107,7 +110,10 @@ class Unbroken:
         self._tasks: set[asyncio.Task[Any]] = set()
 
     async def result(self, request: Coroutine[Any, Any, _T], grace_s: float) -> _T:
-        """If the caller is canceled, the request gets `grace_s` more. A node could otherwise answer for ever."""
+        """Runs `request` and returns its result.
+
+        If the caller is canceled, the request continues for at most `grace_s`.
+        """
         self._tasks.add(task := asyncio.create_task(request, name="unbroken request"))
         task.add_done_callback(self._tasks.discard)
         task.add_done_callback(partial(_wake, {(ended := task.get_loop().create_future()): None}))
@@ -117,7 +123,7 @@ class Unbroken:
             limit = task.get_loop().call_later(grace_s, task.cancel)
             task.add_done_callback(lambda _: limit.cancel())
             raise
-        if task.cancelled():  # By `close`. The caller was not canceled, so it must get an error.
+        if task.cancelled():  # `close` canceled it, so give the caller an error.
             raise UnreachableError("this client is closed")
         return task.result()
 

@@ -17,9 +17,10 @@ _BLOCKED_S: Final = 2.0
 
 @asynccontextmanager
 async def running_timeout(limit_s: float, progress: Callable[[], int] = int) -> AsyncIterator[None]:
-    """Like asyncio.timeout, but it counts in steps. A blocked loop uses up only one of them.
+    """Like asyncio.timeout, but a program that blocks the event loop once does not make it expire.
 
-    The time starts again whenever `progress()` has changed.
+    It counts TIMEOUT_STEPS short timers, and a blocked loop delays only one of them. The count starts again whenever
+    `progress()` has changed.
     """
     loop = asyncio.get_running_loop()
     timer: asyncio.TimerHandle
@@ -49,7 +50,11 @@ async def again_if_blocked(attempt: Callable[[], Awaitable[_T]], *failures: type
     timer: asyncio.TimerHandle
 
     def look() -> None:
-        """Keeps `due_at` ahead of the clock, until this timer comes too late."""
+        """Moves `due_at` forward, and sets the timer again.
+
+        If the timer fired too late, it does neither. `due_at` then stays in the past, which shows that the loop was
+        blocked.
+        """
         nonlocal due_at, timer
         if loop.time() < due_at + _BLOCKED_S:
             due_at = loop.time() + _LOOK_S

@@ -50,7 +50,7 @@ class WebSocket(ClientConnection):
         self.arrivals = 0
         """The number of times that bytes have arrived."""
         self.pieces = 0
-        """The number of those times that continued a frame or a message. Pings and short answers do not count."""
+        """The number of arrivals that continued a partial frame or message. Pings and short answers do not count."""
         self.has_other_pings = False
         """True if the owner sends pings of its own, several in each `ping_timeout`. The keepalive then sends none."""
         self._partial = bytearray()
@@ -72,7 +72,7 @@ class WebSocket(ClientConnection):
                 self.protocol.send_ping(b"")
                 self.send_data()
             arrivals = self.arrivals
-            for _ in range(TIMEOUT_STEPS):  # Wait in steps: a blocked loop uses up only one.
+            for _ in range(TIMEOUT_STEPS):  # Wait in parts, so that a blocked loop uses up only one.
                 await asyncio.sleep(self.ping_timeout / TIMEOUT_STEPS)
                 if self.arrivals != arrivals or self._is_paused:
                     break
@@ -127,7 +127,7 @@ class WebSocket(ClientConnection):
             raise ConcurrencyError("another task is already reading this connection")
         while not self.messages:
             if self._has_ended:
-                await self.recv()  # The library has no message, so it raises why the connection has ended.
+                await self.recv()  # The library's own queue is empty, so `recv` raises the reason for the end.
             else:
                 self._waiter = asyncio.get_running_loop().create_future()
                 await self._waiter
