@@ -12,7 +12,10 @@ _ROW: Final = Struct("<7Q")
 
 
 class KeptTrade(NamedTuple):
-    """`found` has a bit for each account whose fill in this trade was counted. An instance watches fewer than 64."""
+    """A trade as RecentTrades keeps it.
+
+    `found` has a bit for each account whose fill in this trade was counted. An instance watches fewer than 64 accounts.
+    """
 
     instrument: Instrument
     price: int
