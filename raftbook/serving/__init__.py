@@ -1,1 +1,1 @@
-"""How clients reach the exchange. README.md explains the design."""
+"""Serves the exchange to its clients. README.md explains the design."""

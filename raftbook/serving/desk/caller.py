@@ -21,7 +21,7 @@ NO_KEY: Final = "this server requires an API key; send `authenticate` first"
 class Rules:
     """The rate limits and the key lookup that all callers of a desk share. A limit of 0 means no limit.
 
-    `current` returns the latest record of a key, or raises a 401 problem. Without it, no keys are required.
+    `current` returns the latest record of a key, or raises a 401 problem. If `current` is None, no keys are required.
     """
 
     def __init__(
@@ -38,7 +38,7 @@ class Rules:
 
 
 class Caller:
-    """The client behind a request or a connection: its address, its API key and its rights.
+    """The client of a request or a connection: its address, its API key and its rights.
 
     If no keys are required, a caller may do everything. Otherwise it may do nothing until it has signed in. The checks
     raise a 401, 403 or 429 problem.
@@ -52,7 +52,7 @@ class Caller:
 
     @property
     def name(self) -> str:
-        """The id of the caller's key, or its address if it has not signed in."""
+        """The id of the caller's key, or the caller's address if the caller has not signed in."""
         return self.address if self.record is None else self.record.key_id
 
     @property
@@ -88,7 +88,7 @@ class Caller:
     # Counting requests and orders against the caller's rate limits.
 
     def note_requests(self, count: int) -> None:
-        """Adds to the key's requests of the last minute. Call it before any refusal, so that a flood shows in full."""
+        """Adds to the key's request count of the last minute. Call it first, so that refused requests count too."""
         if self.record is not None:
             self.rules.recent.add(self.record.key_id, count)
 
@@ -109,10 +109,10 @@ class Caller:
                 self.rules.of_keys.charge(self.record.key_id, count)
 
     def count_batch(self, size: int) -> None:
-        """Charges a batch of `size` commands to the rate limits. One was already counted when the request began.
+        """Charges a batch of `size` commands to the rate limits. The first command was counted when the request began.
 
-        A batch may overdraw the rate, unless another one has done so meanwhile. Otherwise a client could begin many
-        requests, and only then send their bodies.
+        A batch may exceed the limit, but is refused if the limit is already exceeded. Otherwise a client could open
+        many requests within the limit, and only then send a large batch in each.
         """
         if size > 1:
             self.rules.of_addresses.check_not_overdrawn(self.address)
@@ -168,7 +168,7 @@ class Caller:
             )
 
     def check_sees_digests(self) -> None:
-        """Checks that the caller may see digests and checksums. They cover private events, which could be guessed."""
+        """Checks that the caller may see digests and checksums. They could be used to guess private events."""
         self.check_has_key()
         if not self.sees_all:
             raise _forbidden(
@@ -179,7 +179,8 @@ class Caller:
     def accounts_for(self, account: str | None) -> tuple[str, ...] | None:
         """Returns the accounts that an answer may cover, or None for every account.
 
-        These are `account`, which the key must allow, or by default all accounts of the caller's key.
+        If `account` is given, the key must allow it, and it is the only result. Otherwise the result is the key's
+        accounts.
         """
         self.check_has_key()
         if account is not None:
@@ -215,7 +216,8 @@ class JoiningCaller(Caller):
         self._check_unspent()
 
     def check_command(self, command: Submission) -> None:
-        self.check_current()  # Check the token again: its node may have been removed while the body arrived.
+        # Check the join token again: the node that it added may have been removed while the request's body arrived.
+        self.check_current()
         if not isinstance(command, AddNode) or command.is_voter or command.invitation != self._invitation:
             raise _forbidden("this token is for one new node without a vote")
 

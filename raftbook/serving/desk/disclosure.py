@@ -26,7 +26,7 @@ from raftbook.vocabulary.execution import Execution, Report
 from raftbook.vocabulary.records import Instrument
 
 MANY_EVENTS: Final = 100
-"""A report with more events is written in slices."""
+"""A report with more events than this is encoded piece by piece, so that it does not block the event loop."""
 _Raw: Final = Raw
 
 
@@ -91,8 +91,8 @@ class ReportWriter:
             self._out.truncate(0)
             self.write(self._out, report)
             return _Raw(self._out.getvalue())
-        # The other fields can be built without the events. They depend on them only if there is a single event: a
-        # refusal, or the answer to a duplicate.
+        # Build the report's other fields from a copy without events, since the events are encoded later. This is safe:
+        # only a report with exactly one event (a refusal, or a duplicate) derives fields from it.
         json = self._json(report, execution.replaced(events=()))
         if self._sees_all:
             events = execution.each_event()
@@ -106,7 +106,7 @@ class ReportWriter:
 
 
 def may_read(report: Report, caller: Caller) -> bool:
-    """Whether the caller may fetch a report. One that is pending or skipped tells nothing about its command."""
+    """Whether the caller may fetch a report. Anyone may fetch a pending or skipped report, since it reveals nothing."""
     if report.refusal is not None:
         return caller.sees_all or report.refusal.key_id == caller.key_id
     return report.execution is None or report.skipped is not None or is_own(report.execution, caller)

@@ -1,6 +1,7 @@
 """Looks up an account's order lists, including those that only the history still has.
 
-The orders of a list have consecutive ids, and the first of them is the id of the list. So no search is needed for them.
+The orders of a list have consecutive ids, and the list's id is that of its first order. So the orders are found without
+a search.
 """
 
 from __future__ import annotations
@@ -39,9 +40,9 @@ async def order_states(reads: Reads, account: str, order_ids: Iterable[int]) -> 
 
 
 async def known_lists(reads: Reads, account: str, list_ids: Iterable[int]) -> list[list[KnownOrder]]:
-    """The orders of each of these lists, as they are now. Raises NotReadyError.
+    """Returns the current orders of each of these lists. Raises NotReadyError.
 
-    An id is left out if it is not that of a list of the account, or if this node no longer knows all its orders.
+    An id is skipped if the account has no such list, or if this node no longer knows all orders of the list.
     """
     ranges = [ids_of_list(reads.state, list_id) for list_id in list_ids]
     states = await order_states(reads, account, (order_id for order_ids in ranges for order_id in order_ids))
@@ -56,9 +57,9 @@ async def known_lists(reads: Reads, account: str, list_ids: Iterable[int]) -> li
 
 
 async def best_known_lists(reads: Reads, account: str, list_ids: Iterable[int]) -> dict[int, list[KnownOrder]]:
-    """Like `known_lists`, but keyed by list id, and tolerant of a history that fails or lacks a list.
+    """Like `known_lists`, but keyed by list id, and with a fallback if the history fails or lacks a list.
 
-    Such a list has only the orders that the exchange remembers, without their times.
+    The fallback has only the orders that the exchange remembers, without their times.
     """
     wanted = [*list_ids]
     whole = await if_answered(reads, lambda: known_lists(reads, account, wanted)) or ()
@@ -71,9 +72,10 @@ async def best_known_lists(reads: Reads, account: str, list_ids: Iterable[int]) 
 async def lists_ended(
     reads: Reads, account: str, times: range, count: int, *, newest_first: bool
 ) -> list[list[KnownOrder]]:
-    """Returns the oldest or newest lists whose last order ended within `times`: at least `count`, if so many exist.
+    """Returns the oldest or newest order lists whose last order ended within `times`.
 
-    O(orders of the account that ended at these times, after its first list). Raises NotReadyError.
+    The result has at least `count` lists, if so many exist. Raises NotReadyError. The search may read every order of
+    the account that ended within `times`, from the creation of the account's first list on.
     """
     ask, found = reads.history.ask, dict[int, list[KnownOrder]]()
     first = (await ask(Find("lists", 1, (account,), to_time=times.stop), Page, timeout_s=TIMEOUT_S)).answers

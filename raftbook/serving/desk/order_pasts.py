@@ -61,7 +61,7 @@ class KnownOrder(NamedTuple):
     """An order's state, plus the facts that only the history has. An unknown time is 0.
 
     `reason` says why the order was canceled. `prevented` is the quantity that self-trade prevention removed, and
-    `match_id` names the last such match. Only an exit order of a list has `activated_at`.
+    `match_id` identifies the last prevented match. Only an exit order of a list has `activated_at`.
     """
 
     order: OrderState
@@ -75,7 +75,10 @@ class KnownOrder(NamedTuple):
 
     @property
     def decrement(self) -> int:
-        """The amount by which self-trade prevention lowered the quantity, without the match that ended the order."""
+        """The quantity that self-trade prevention deducted from the order while the order stayed live.
+
+        If self-trade prevention finally canceled the order, the quantity that it canceled is not included.
+        """
         if self.prevented and self.reason == Reason.SELF_TRADE:
             return max(0, self.prevented - (self.order.quantity - self.order.filled_quantity))
         return self.prevented
@@ -143,7 +146,7 @@ async def known_orders(reads: Reads, orders: Sequence[OrderState], index: int | 
 
 
 async def ended_orders(reads: Reads, question: Find | FindEnds) -> list[KnownOrder]:
-    """The orders that the history finds, also those that the exchange has forgotten. Raises NotReadyError."""
+    """Returns the ended orders that the history finds, even those the exchange forgot. Raises NotReadyError."""
     found = [*map(_ended, await _answers(reads, question))]
     return await _with_changes(reads, found, reads.state.index)
 
@@ -169,8 +172,8 @@ async def last_change(reads: Reads, account: str) -> int:
     """Returns the time of the account's last order, trade, transfer, payout or adjustment. Raises NotReadyError."""
     exchange = reads.state.exchange
     now, live = exchange.time, exchange.registry.open_orders(account)
-    # Only changed orders and the newest one matter. The others were accepted earlier, and the query for fills below
-    # covers their trades.
+    # Among the live orders, look up only the newest one and those that were modified. Every other live order was
+    # accepted before the newest one, and the query for fills below finds its trades.
     orders = [order.state() for order in live if order.entered is not None or order is live[-1]]
     times = [min(now, known.changed_at) for known in await known_orders(reads, orders)]
     for what in ("fills", "orders", "transfers", "settlements"):

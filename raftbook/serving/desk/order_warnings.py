@@ -28,7 +28,10 @@ from raftbook.vocabulary.types import (
 
 
 def warning_of_orders(exchange: Exchange, execution: Execution) -> str | None:
-    """Returns the warnings, one per line, or None. `exchange` has executed the command, and perhaps later ones."""
+    """Returns the warnings for an executed order or list, one per line, or None.
+
+    `exchange` is the state after the command, or a later state.
+    """
     if execution.accepted:
         lines = _of_list(exchange, execution) if execution.is_about_list else ()
     else:
@@ -64,9 +67,12 @@ class _Level(NamedTuple):
 
 
 def _level_of(order: OrderState) -> _Level | None:
-    """Returns the order's stop price or limit price as a level. A trailing stop starts to trail at its level."""
+    """Returns the order's stop price or limit price, with the direction in which the market must move to reach it.
+
+    For a trailing stop, this is the price at which it starts to trail.
+    """
     if order.stop_price is not None:
-        trigger = cast("NewOrder", order).trigger  # OrderState has the same tail fields as NewOrder.
+        trigger = cast("NewOrder", order).trigger  # OrderState has the same optional trailing fields as NewOrder.
         return _Level(order.stop_price, order.side == Side.BUY if trigger is None else trigger == Trigger.ABOVE)
     if order.order_type == OrderType.LIMIT and order.price is not None:
         return _Level(order.price, order.side == Side.SELL)
@@ -88,7 +94,8 @@ def _ids_with(kind: EventKind, execution: Execution) -> set[int]:
 def _of_list(exchange: Exchange, execution: Execution) -> Sequence[str]:
     """Returns the warnings for an order list that was accepted or changed.
 
-    Exits are checked only until they are activated. Later, a stop above the entry's price is a way to keep a profit.
+    Exits are checked only until they are activated. After that, a stop above the entry's price may be intended to lock
+    in a profit.
     """
     orders: Sequence[OrderState] = execution.orders or _list_of(exchange, execution.order)
     if not orders:
@@ -106,7 +113,7 @@ def _of_list(exchange: Exchange, execution: Execution) -> Sequence[str]:
 
 
 def _price_of_entry(entry: OrderState, execution: Execution) -> int | None:
-    """Returns the price at which the entry order was filled or is expected to fill, or None if that is unknown."""
+    """Returns the price at which the opening order of a list was filled or is expected to fill, or None if unknown."""
     if entry.status == OrderStatus.FILLED:
         for event in reversed(execution.events):
             if isinstance(event, Trade) and entry.order_id in (event.maker_order_id, event.taker_order_id):
@@ -132,9 +139,10 @@ def _of_exit(order: OrderState, entry_side: Side, entry_price: int, instrument: 
 
 
 def _of_trailing_exit(order: OrderState, percent: int, entry_price: int, instrument: Instrument) -> str | None:
-    """Warns if a trailing stop that buys would trigger above the highest price that it may pay.
+    """Warns if a trailing buy stop would trigger above the highest price that it may pay.
 
-    It starts to trail at the entry's price, but its highest price was fixed before that (rule 27).
+    The stop starts to trail at the price of the list's entry order. But the highest price that it may pay was fixed
+    earlier (rule 27 in engine/SEMANTICS.md).
     """
     tick = instrument.tick_size
     trigger_price = -(-entry_price * (HUNDRED_PERCENT + percent) // (HUNDRED_PERCENT * tick)) * tick

@@ -1,4 +1,4 @@
-"""Finds the trades from which the engine gets the last price after a correction (engine/broken_trades.py)."""
+"""Finds the trades that the engine needs to recompute the last price after a correction (engine/broken_trades.py)."""
 
 from __future__ import annotations
 
@@ -25,10 +25,10 @@ _PAGE: Final = 1_000
 
 
 async def add_other_trades(service: Service, command: CorrectTrade) -> CorrectTrade:
-    """Adds the preceding trade to a correction, and the symbol's latest trade if the engine needs it.
+    """Adds two trades to a correction: the one before the corrected trade, and the symbol's latest if it is needed.
 
-    `command` must already have the terms of its own trade, if it needs them. A trade that this node cannot find for
-    certain is left out.
+    `command` must already have the details of the corrected trade, unless `lacks_terms` says that it needs none. A
+    trade is left out if this node cannot be sure that it has found the right one.
     """
     symbol, log_index = command.symbol, command.trade_log_index
     if symbol is None or log_index is None or not needs_other_trades(service.state):
@@ -40,14 +40,18 @@ async def add_other_trades(service: Service, command: CorrectTrade) -> CorrectTr
 
 
 async def _trade_before(service: Service, symbol: str, trade_id: int, log_index: int) -> Trade | None:
-    """Returns the symbol's last trade before `trade_id` for which `leads_to_price` holds, or None if unknown."""
+    """Returns the symbol's last trade before `trade_id` from which the engine can derive a last price.
+
+    `leads_to_price` decides which trades qualify. Returns None if this node cannot determine the trade.
+    """
     kept, has_all = kept_trades(service.state, symbol)
     found = _first(service.state, reversed(kept[: bisect_left(kept, trade_id, key=trade_id_of)]), trade_id)
     if found is not None or has_all:
         return found
-    # Ask for the gaps first: one that is filled between the queries must still count.
+    # Ask for the history's gaps before the trades. In the other order, a gap could hide a trade and then be filled
+    # before we ask, so we would not notice it.
     extent = await service.history.ask(FindExtent(), Extent, timeout_s=PATIENCE_S)
-    # Try the preceding id first. In a sweep that is the wanted trade, which saves paging through the whole sweep.
+    # Try the preceding trade id first. If one order made many trades, this avoids paging through all of them.
     question = Find("trades", 1, symbol=symbol, from_trade_id=trade_id - 1)
     page = await service.history.ask(question, Page, timeout_s=PATIENCE_S)
     question = Find("trades", _PAGE, symbol=symbol, newest_first=True, cursor=(log_index, 0))

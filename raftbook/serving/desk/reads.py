@@ -28,7 +28,7 @@ class Reports(Protocol):
 
 
 class Reads(Protocol):
-    """A read-only view of a node. All that a door reads between two awaits is from one log index."""
+    """A read-only view of a node. Everything that a door reads between two awaits is from the same log index."""
 
     @property
     def config(self) -> Config: ...

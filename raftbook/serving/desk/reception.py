@@ -1,15 +1,15 @@
 # Compiled with mypyc.
 """Passes the commands of all doors to the node's intake, and routes their reports back.
 
-    may the caller? ──▶ is the node leaving? ──▶ has it joined? ──▶ own batch done? ──▶ key still valid? ──▶ intake
+    caller allowed? ──▶ node not draining? ──▶ node joined? ──▶ caller's batch done? ──▶ key still valid? ──▶ intake
 
-A `Reception` takes these steps for commands that are answered one by one. Each connection has one, and all requests
-with a single command share one. Two kinds of request bypass it: a batch, which is taken or refused as a whole, and a
-request that must wait, which would hold up the others.
+A `Reception` runs these checks for commands that are answered one by one. Each connection has its own, and all requests
+with a single command share one. Two kinds of request bypass it: a batch, which is accepted or refused as a whole, and a
+request that must wait, which would delay the others.
 
-Other clients may overtake a large batch that was answered with `pending`. Its own client may not, so that client's next
-commands wait here until the batch is executed. The batch itself waits here for the commands that the node took before
-it. A command that waits here is not in the intake yet.
+The commands of other clients may overtake a large batch that was answered with `pending`. Those of the same client may
+not, so they wait here until the batch is executed. The batch itself waits here for the commands that the node accepted
+before it. A command that waits here is not in the intake yet.
 """
 
 from __future__ import annotations
@@ -63,10 +63,13 @@ async def _wait_to_enter(service: Service, caller: Caller, wait_s: float, *, fol
 
 
 async def _batch_of(service: Service, caller: Caller, *, is_rest: bool) -> str | None:
-    """Waits until a large batch can enter without overtaking earlier commands. Raises RaftbookError.
+    """Waits until a large batch can be submitted without overtaking earlier commands. Raises RaftbookError.
 
-    Returns the `batch_of` for `submit`: the caller's name, or None to use the node's usual origin. `is_rest` says that
-    earlier parts of the request are already entered. The rest waits only briefly, and then queues behind them.
+    Returns the `batch_of` argument for `submit`. It is the caller's name if the batch may use the node's separate
+    origin for batches, and None if it must use the node's usual origin.
+
+    `is_rest` means that earlier parts of the same request are already submitted. The remainder then waits only briefly,
+    and is queued after those parts.
     """
     try:
         uses_batch_origin = await service.submissions.wait_before_batch(timeout_s=0.0 if is_rest else SUBMISSION_WAIT_S)
@@ -91,12 +94,13 @@ async def _submit_together(
 ) -> Sequence[Report]:
     """Submits the commands of one request, and returns their reports.
 
-    A large batch is entered in parts, so that other clients' commands can run in between. But a client that does not
-    wait fetches its reports later by consecutive sequence numbers. So its batch is entered whole, under the origin for
-    batches, which alternates with the other origins.
+    A large batch is entered in parts, so that other clients' commands can run in between. The exception is a client
+    that does not wait: it fetches its reports later, and needs consecutive sequence numbers for that. Its batch is
+    entered whole, under a separate origin for batches that takes turns with the other origins.
     """
     check_not_draining(service)
-    # A batch that is entered whole need not wait for earlier batches: their common origin keeps them in order.
+    # A large batch that is submitted in one piece need not wait for earlier batches. All such batches share one origin,
+    # which keeps them in order.
     is_whole = wait_s == 0 and len(commands) > PART
     until = await _wait_to_enter(service, caller, wait_s, follows_batches=not is_whole)
     stamps = [] if stamp is None else stamping.logged_batch(caller, stamp, len(commands))
@@ -112,7 +116,8 @@ async def _submit_together(
             batch_of = await _batch_of(service, caller, is_rest=bool(reports)) if len(part) > PART else None
             reports += await service.submissions.submit(part, wait_s=left_s, batch_of=batch_of, stamps=of_part)
         except RaftbookError as error:
-            # Raise NotHeldError as it is: this part was taken too, but a snapshot has replaced its reports.
+            # NotHeldError means that this part was accepted too, but the node loaded a snapshot and so has no reports
+            # for it. Re-raise it, since the error below would ask the client to submit the part again.
             if not reports or isinstance(error, NotHeldError):
                 raise
             raise OutcomeUnknownError(
@@ -153,17 +158,17 @@ class Reception:
         self._caller = caller
         self._answer = answer
         self._arrived: list[DeskRequest] = []
-        """Commands that the node does not have yet. They go to it in this loop iteration, unless they must wait."""
+        """Commands not yet passed to the node. They are passed in this loop iteration, unless they must wait."""
         self._behind_batches: set[Caller] = set()
-        """Each `DeskRequest.caller` in `_arrived` that had an unexecuted batch when its command arrived."""
+        """The callers of the requests in `_arrived` that must wait, because an earlier batch of theirs was pending."""
         self._without_terms: list[DeskRequest] = []
-        """The trade corrections in `_arrived` that still need the terms of their trades."""
+        """The trade corrections in `_arrived` for which the details of the original trade must still be looked up."""
         self._holding: asyncio.Task[None] | None = None
         self._entered: dict[int, _Entered] = {}
         """The groups that still have unanswered commands, by their first sequence number."""
         self._waiting_count = 0
         self._reported: list[tuple[_Entered, Sequence[Report]]] = []
-        """Reports that are answered in this iteration."""
+        """Reports that will be sent to the client in this loop iteration."""
         self._alarm = Alarm()
 
     @property
@@ -194,15 +199,15 @@ class Reception:
         self._reported.clear()
 
     def hand_over(self) -> None:
-        """Enters the commands that have arrived, or lets them wait in a queue."""
+        """Passes the queued commands to the node, or starts a task that waits until they can be passed."""
         if self._holding is not None or not self._arrived:
             return
         if self._without_terms:
             self._holding = asyncio.create_task(self._add_terms())
             return
         if not self._service.draining and (self._behind_batches or _must_wait(self._service, self._caller)):
-            # Before the node has joined, commands wait one by one, each with its own timeout. Afterwards they wait
-            # together for the batch.
+            # Until the node has joined the cluster, commands wait one by one, each with its own timeout. Once it has
+            # joined, they wait together until the caller's earlier batch is executed.
             count = len(self._arrived) if self._service.has_joined else 1
             callers, self._behind_batches = [self._caller, *self._behind_batches], set()
             self._holding = asyncio.create_task(self._wait_and_enter(self._arrived[:count], callers))
@@ -253,7 +258,7 @@ class Reception:
         entered = _Entered(requests, asyncio.get_running_loop().time())
         commands = [request.command for request in requests]
         try:
-            self._caller.check_current()  # The key may have been revoked in this iteration.
+            self._caller.check_current()  # The key may have been revoked since the commands arrived.
             for request in requests:
                 if request.caller is not None:
                     request.caller.check_current()
@@ -295,7 +300,7 @@ class Reception:
 
     def _take_reports(self, entered: _Entered, reports: Sequence[Report]) -> None:
         if not self._reported:
-            # Answer later in this iteration, so that the node can first go on with the log.
+            # Send the answers from a separate callback, so that the node can finish its work on the log first.
             asyncio.get_running_loop().call_soon(self._tell)
         self._reported.append((entered, reports))
 
@@ -375,7 +380,7 @@ def wake(requests: Sequence[DeskRequest]) -> None:
 class RequestReception:
     """Submits the commands of single requests, such as HTTP calls, and awaits their reports.
 
-    `nobody` is a placeholder without a key for the shared `Reception`. Each request brings its own caller.
+    `nobody` is a placeholder caller, without a key, for the shared `Reception`. Each request has its own caller.
     """
 
     def __init__(self, service: Service, stamping: Stamping, nobody: Caller) -> None:
@@ -393,8 +398,8 @@ class RequestReception:
     ) -> Sequence[Report]:
         """Enters the commands, and waits up to `wait_s` for their reports. Raises RaftbookError.
 
-        `when_joined` is called before the first command is entered, when the node has the state of the cluster.
-        `stamp` is that of the first command.
+        `when_joined` is called once the node has the cluster's state, before the first command is entered. `stamp` is
+        the stamp of the first command.
         """
         for command in commands:
             caller.check_command(command)

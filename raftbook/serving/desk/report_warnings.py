@@ -1,8 +1,8 @@
-"""Warnings about commands that were valid, but perhaps not meant: a mistyped account, or too many decimals.
+"""Warns of commands that are valid but may be mistakes, such as a mistyped account or too many decimals.
 
-Accounts need no registration, and blocking or funding one before it trades may be meant. So such a command is executed,
-and its report gets a `warning`. Warnings come from the state of this node, and are no part of the log.
-order_warnings.py has those about orders and lists.
+Accounts need no registration, and an operator may intend to block or fund an account before it trades. So such a
+command is executed, and its report gets a `warning`. Warnings are computed from this node's state, and are not part of
+the log. The warnings about orders and lists are in order_warnings.py.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ from raftbook.vocabulary.readers.encoded_orders import EncodedOrder, Submission
 from raftbook.vocabulary.types import ALL_ACCOUNTS, Reason
 
 MOST_SUGGESTIONS: Final = 3
-"""The most warnings per request that suggest similar account names. Each search takes some milliseconds."""
+"""The maximum number of warnings per request that suggest similar account names. A search takes some milliseconds."""
 
 _CHARACTERS: Final = f"{ascii_letters}{digits}._:-"
 _FUNDING: Final = (Deposit, SetCredit, Transfer, CorrectPayment, PayDividend)
@@ -56,11 +56,14 @@ _ABOUT_AN_ACCOUNT: Final = (SetAccountStatus, SetAccountLimits, CancelAfter, Can
 _WITH_WARNINGS: Final = frozenset((*_FUNDING, *_ABOUT_AN_ACCOUNT, AddAsset, AddInstrument, SetSchedule, CorrectTrade))
 _OF_EMPTY_ACCOUNTS: Final = (Reason.INSUFFICIENT_FUNDS, Reason.UNKNOWN_ORDER)
 REASONS_WITH_WARNINGS: Final = frozenset(reason.encode() for reason in (*_OF_EMPTY_ACCOUNTS, Reason.INVALID_ORDER))
-"""The only reasons for which a refusal can get a warning. They are bytes, so a door need not decode the refusal."""
+"""The only refusal reasons that can get a warning.
+
+They are stored as bytes, so that a door can compare them without decoding the refusal.
+"""
 
 
 def later_warning(reads: Reads, execution: Execution | None) -> str | None:
-    """The warning for a report that is read later, when its command is no longer at hand."""
+    """Returns the warning for a report that is fetched later, when its command is no longer available."""
     if execution is None or execution.event_count == 0:
         return None
     if execution.is_about_list:
@@ -101,7 +104,10 @@ class KnownAccounts:
         return dict.fromkeys(account for key in keys for account in key.accounts if account != ALL_ACCOUNTS)
 
     def is_unseen(self, name: str) -> bool:
-        """Whether the account is unknown. Always False for a key of only some accounts, which may not learn this."""
+        """Whether the account is unknown.
+
+        It is always False if the caller's key is limited to some accounts, so that the caller cannot probe for others.
+        """
         return self._caller.sees_all and name not in self
 
     def warning(self, name: str) -> str | None:
@@ -115,7 +121,8 @@ class KnownAccounts:
     def _nearest(self, name: str) -> list[str]:
         """Returns the known accounts with the most similar names.
 
-        It compares at most MOST_COMPARED, first those that are one typo away. So it is O(1) in the number of accounts.
+        It compares at most MOST_COMPARED names, starting with those one typo away. So it is O(1) in the number of
+        accounts.
         """
         registry = self._exchange.registry
         pools: tuple[Collection[str], ...] = (registry.accounts, registry.closed.by_account, self._of_keys)
@@ -136,7 +143,7 @@ def _slips(name: str) -> Iterator[str]:
 
 
 class _Spellings:
-    """Finds names that differ only in upper and lower case. Making it is O(names), so a request makes it once."""
+    """Finds names that differ only in case. Building the index is O(names), so it is built once per request."""
 
     def __init__(self, kind: str, names: Iterable[str]) -> None:
         self._kind = kind
@@ -162,13 +169,16 @@ class ReportWarnings:
         self._of_receivers: dict[str, str | None] = {}
 
     def look_at_receivers(self) -> None:
-        """Notes which accounts that will get money are unknown. Call it before submitting, which makes them known."""
+        """Records which receivers of money are unknown accounts.
+
+        Call it before submitting the commands, since receiving money makes an account known.
+        """
         accounts = KnownAccounts(self._reads.state, self._caller)
         receivers = dict.fromkeys(name for one in self._commands if isinstance(one, _FUNDING) for name in _funded(one))
         self._of_receivers = {name: accounts.warning(name) for name in receivers}
 
     def of_funding(self, command: Command) -> str | None:
-        """The warning about the accounts to which an accepted command has given money, credit or a debt."""
+        """Returns the warning about unknown accounts to which an accepted command gave money, credit or a debt."""
         names = _funded(command) if isinstance(command, _FUNDING) else []
         return "\n".join(filter(None, map(self._of_receivers.get, names))) or None
 

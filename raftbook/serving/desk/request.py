@@ -38,10 +38,13 @@ class DeskRequest:
         self.wait_s = wait_s
         self.label = label
         self.stamp = stamp
-        """The stamp as the client sent it. With one, `command` may be a DoorRefusal."""
+        """The stamp as the client sent it, or None.
+
+        If a stamped command is refused, `command` becomes a DoorRefusal, since the refusal must go through the log.
+        """
         self.caller: Caller | None = None
-        """The caller of a command that came with its own key, and was already counted against the rate limits. None
-        means the caller of the visit.
+        """The caller, if the command came with its own key. Such a command has already been counted against the rate
+        limits. None means the caller of the visit.
         """
         self.report: Report | Json | None = None
         """The command's report, as JSON if it is from a shard.
@@ -58,7 +61,7 @@ class DeskRequest:
 
 
 Answer = Callable[[Sequence[DeskRequest]], None]
-"""Tells a client the answers to these requests. It must not raise."""
+"""A callback that sends the answers of these requests to the client. It must not raise."""
 
 
 def refused(requests: Sequence[DeskRequest], error: Exception) -> Sequence[DeskRequest]:

@@ -71,7 +71,7 @@ class Cluster(Protocol):
 
 
 class Service(Reads, Protocol):
-    """A node that can be read, and that also takes commands."""
+    """A node that serves reads and accepts commands."""
 
     @property
     def submissions(self) -> Submissions: ...

@@ -26,24 +26,25 @@ from raftbook.vocabulary.types import ALL_ACCOUNTS, STAMPS_LEVEL
 
 MAX_SENDERS: Final = 250_000
 MAX_SENDERS_OF_CALLER: Final = 2_000
-"""The maximum number of senders that one caller may have at one node.
+"""The maximum number of senders (the names in stamps) that one caller may use at one node.
 
-So one key cannot reach MAX_SENDERS, even through all 100 nodes that a cluster can have.
+With this limit, one key cannot reach MAX_SENDERS, even if it uses all 100 nodes that a cluster can have.
 """
 MAX_AHEAD_S: Final = MAX_VALID_FOR_S + 600
 MAX_DETAIL_BYTES: Final = 640
 _MAX_FIELD_BYTES: Final = 96
-"""The size limit of the field name in a logged refusal.
+"""The size limit of the name of the faulty field, in a refusal that is written to the log.
 
-Together with MAX_DETAIL_BYTES, it keeps a refusal shorter than the longest command of a trader.
+Together with MAX_DETAIL_BYTES, it keeps such a refusal shorter than the longest command that a trader can send.
 """
 _ABOUT_THE_COMMAND: Final = (400, 403, 409)
 
 
 def door_refusal(caller: Caller, error: RaftbookError) -> DoorRefusal:
-    """Returns the refusal that is written to the log in place of a stamped command that has this error.
+    """Returns the refusal that is written to the log in place of a stamped command that failed with `error`.
 
-    Raises the error if it is about the request or the node, or if the caller may not write to the log at all.
+    Raises `error` instead if the fault lies with the request or the node rather than with the command, or if the caller
+    may not submit commands at all.
     """
     problem = problem_of(error)
     if problem.status not in _ABOUT_THE_COMMAND or not caller.may_submit:
@@ -59,7 +60,7 @@ def door_refusal(caller: Caller, error: RaftbookError) -> DoorRefusal:
 def with_refusals(
     caller: Caller, allowed: Sequence[Submission], errors: Mapping[int, RaftbookError]
 ) -> list[Submission]:
-    """Puts a stamped batch together again after `NodeDesk.sort_out`, with a refusal in the place of each error."""
+    """Reassembles a stamped batch after `NodeDesk.sort_out`, with a refusal in place of each error."""
     if errors and not caller.may_submit:
         raise stamp_refused("a key without accounts and a join token can stamp only commands that they may submit")
     rest, count = iter(allowed), len(allowed) + len(errors)
@@ -67,20 +68,23 @@ def with_refusals(
 
 
 def _loggable(text: str, max_bytes: int) -> str:
-    """Returns the text without secrets, cut to size. It may quote an API key that a client put into a wrong field."""
+    """Redacts and truncates the text. An error may quote an API key that a client put into the wrong field."""
     raw = redacted(text).encode("utf-8", "replace")
     return raw.decode() if len(raw) <= max_bytes else raw[: max_bytes - 3].decode("utf-8", "ignore") + "…"
 
 
 def final_problem(refusal: DoorRefusal) -> ProblemError:
-    """Returns the error that a stream sends for a refusal that the log has confirmed."""
+    """Returns the error to send on a WebSocket for a stamped command whose refusal is in the log, and so is final."""
     members: dict[str, object] = {} if refusal.field is None else {"field": refusal.field}
     return ProblemError(refusal.status, refusal.code, refusal.detail, members={**members, "is_final": True})
 
 
 @final
 class _Sender:
-    """A sender that has used this node. `logged` is its name in the log, and `owner` the caller that it counts for."""
+    """A sender of stamped commands that has used this node.
+
+    `logged` is the sender's id in the log. `owner` is the caller whose limit of senders it counts against.
+    """
 
     __slots__ = ("logged", "owner", "until")
 
@@ -94,7 +98,8 @@ class _Sender:
 class Stamping:
     """Checks the stamps that arrive at one node, encodes them for the log, and limits the number of senders.
 
-    A sender counts against its caller's limit while it has a row in the engine's table, or can still get one.
+    A sender counts against its caller's limit while it is in the engine's table of senders, or while one of its
+    commands could still add it to that table.
     """
 
     def __init__(self, service: Service) -> None:
@@ -120,7 +125,8 @@ class Stamping:
     def _is_live(self, sender: _Sender, now: int) -> bool:
         """Returns whether the sender has not expired yet, and so still counts against its caller's limit.
 
-        It also checks the engine's row, which another node may have extended. An extra minute covers copies in flight.
+        The expiry in the engine's table of senders counts too, since a command sent to another node may have extended
+        it. One more minute is allowed for commands that are still on their way to the log.
         """
         row = self._service.state.exchange.senders.rows.get(sender.logged)
         return max(minute_of(sender.until), 0 if row is None else int(row.until)) + 1 >= minute_of(now)
@@ -154,8 +160,8 @@ class Stamping:
         return known.logged
 
     def _add(self, caller: Caller, sender: int) -> _Sender:
-        # Hash the key and the sender into the sender's name in the log. Leave out the client's address, since each node
-        # may see a different one. Keep 62 bits, with which compiled code is fastest.
+        # The sender's id in the log is a hash of the key id and the sender. Leave out the client's address, since each
+        # node may see a different one. Keep 62 bits, since compiled code is fastest with integers of up to that size.
         logged = int.from_bytes(blake2b(f"{caller.key_id} {sender}".encode(), digest_size=8).digest()) >> 2
         rows = self._service.state.exchange.senders.rows
         if logged not in rows:

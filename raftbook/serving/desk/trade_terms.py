@@ -19,8 +19,8 @@ async def with_trade_terms(service: Service, command: CorrectTrade) -> CorrectTr
     """Returns the correction with all trade data that the engine needs. Check the client's rights first.
 
     Raises:
-        ProblemError: there is no such trade in the named instrument, or the limits of the history have removed it.
-        NotReadyError: this node cannot tell, but another one may.
+        ProblemError: the named instrument has no such trade, or the history has pruned it.
+        NotReadyError: this node cannot look the trade up, but another node may be able to.
     """
     completed = await _with_own_terms(service, command)
     symbol = symbol_of_trade(service.state, completed)
@@ -44,7 +44,8 @@ async def _with_own_terms(service: Service, command: CorrectTrade) -> CorrectTra
         return command
     if (trade := kept_trade(service.state, trade_id)) is not None:
         return with_terms(service.state, command, trade)
-    # Ask for the gaps first: one that is filled between the two queries must still count.
+    # Ask for the history's gaps before the trade. In the other order, a gap could hide the trade and then be filled
+    # before we ask, so we would not notice it.
     extent = await service.history.ask(FindExtent(), Extent, timeout_s=PATIENCE_S)
     page = await service.history.ask(Find("trades", 1, from_trade_id=trade_id), Page, timeout_s=PATIENCE_S)
     following = decode_trade(page.answers[0].item) if page.answers else None

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""The caller of an HTTP request, or of a handshake."""
+"""Stores and retrieves the caller of an HTTP request or a WebSocket handshake in its ASGI scope."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _DESK: Final = "raftbook.serving.desk"
 
 
 def admit(desk: Desk, scope: Scope) -> None:
-    """The entrance calls this for every request. For IPv6, the address is the network of the site."""
+    """Admits a request, and stores its caller in the scope. An IPv6 client is identified by its site's network."""
     client = scope.get("client")
     scope[_CALLER] = desk.admit("unknown" if client is None else source_of(client[0]))
     scope[_DESK] = desk
@@ -35,7 +35,7 @@ def caller_of(scope: Scope) -> Caller:
 
 
 def keep_caller(scope: Scope, caller: Caller) -> None:
-    """Call this when the caller has signed in, so that the log names its key."""
+    """Stores the caller in the scope. Call it after sign-in, so that the request log names the caller's key."""
     scope[_CALLER] = caller
     if caller.record is not None:
         scope[KEY_ID] = caller.record.key_id

@@ -1,4 +1,4 @@
-"""What the WebSocket connections of all doors have in common."""
+"""The base class for the WebSocket sessions of all doors."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ MAX_MALFORMED_IN_A_ROW: Final = 16
 
 
 class Session(ABC):
-    """A Conversation (server/conversation.py). Its messages are taken one after the other."""
+    """A Conversation (server/conversation.py) that handles a client's messages one at a time."""
 
     _visit: Visit
-    """Each door begins its own."""
+    """Each door's subclass creates the visit."""
 
     def __init__(self, desk: Desk, socket: Socket) -> None:
         self._socket = socket
@@ -28,11 +28,11 @@ class Session(ABC):
 
     @abstractmethod
     def _take(self, message: bytes, encoding: Encoding, /) -> None:
-        """Carries out a message, or begins to."""
+        """Handles one message, or starts handling it."""
 
     @abstractmethod
     def _farewell(self) -> Json:
-        """The last message before the node leaves."""
+        """Returns the last message that the client gets before the node shuts down."""
 
     @property
     def is_busy(self) -> bool:
@@ -52,7 +52,7 @@ class Session(ABC):
         await self._visit.close()
 
     def _count_malformed(self) -> None:
-        """Ends the connection if the client sends nothing else."""
+        """Counts a malformed frame, and closes the connection after too many in a row."""
         self._malformed_in_a_row += 1
         if self._malformed_in_a_row == MAX_MALFORMED_IN_A_ROW:
             self._socket.end(POLICY_VIOLATION, f"{MAX_MALFORMED_IN_A_ROW} malformed frames in a row")

@@ -1,13 +1,13 @@
-"""A group of people who trade against each other, such as a class.
+"""Supports a group of people who trade against each other, such as a class.
 
 people.py      the types of a roster, and its checks against the exchange
 roster.py      reads the list of people, and names their accounts and deposits
-columns.py     which of its columns say who a person is
-gradebooks.py  the rows of such a list that are not people
-reader.py      reads a roster in a process of its own, for nodes
-owners.py      whether an account is somebody else's
-pseudonyms.py  accounts that tell nothing about their owners
-keys.py        the keys of the people, which follow from the administrator's
+columns.py     finds the columns of the list that identify a person
+gradebooks.py  finds the rows of the list that are not people
+reader.py      reads a roster in a child process, for nodes
+owners.py      checks whether an account belongs to somebody else
+pseudonyms.py  account names that reveal nothing about their owners
+keys.py        derives each person's key from the administrator's key
 cards.py       the sheet with a link and a QR code for each person
-ranking.py     the accounts in the order of what they have gained
+ranking.py     ranks the accounts by profit
 """

@@ -1,7 +1,8 @@
-"""Checks that the accounts of a roster are free, or belong to the same people already.
+"""Checks that the accounts of a roster are free, or already belong to the same people.
 
-The name of a roster's key ends with short hashes of the person's name, e-mail address and id. They tell the same person
-in a later roster from another one who asks for the same account. With pseudonyms, these hashes need a secret.
+The name of a roster's key ends with *marks*: short hashes of the person's name, e-mail address and id. A later import
+uses them to distinguish the same person from another who asks for the same account. With pseudonyms, these hashes are
+keyed with a secret.
 """
 
 from __future__ import annotations
@@ -20,25 +21,28 @@ from raftbook.vocabulary.types import DEFAULT_FEE_ACCOUNT
 
 _PREFIX: Final = "roster:"
 _MARK_DIGITS: Final = 6
-"""With these, the name of a key has at most its 64 characters."""
+"""The length of each mark, chosen so that the name of a key stays within its limit of 64 characters."""
 
 
 class Marks(NamedTuple):
-    """The hashes of what a roster says about a person. Each is empty if the roster does not say it."""
+    """The hashes of a person's name, e-mail address and id. A hash is empty if the roster lacks that value."""
 
     name: str = ""
     email: str = ""
     id: str = ""
 
     def contradict(self, other: Marks) -> bool:
-        """The e-mail address counts first, then the id, then the name. So a name can be corrected."""
+        """Whether these are different people. The e-mail address decides first, then the id, then the name.
+
+        So a later roster can correct a name.
+        """
         name, email, own_id = (one == two if one and two else None for one, two in zip(self, other, strict=True))
         if email or (own_id and (name or email is None)):
             return False
         return False in (name, email, own_id)
 
     def confirm(self, other: Marks) -> bool:
-        """A name alone confirms nothing, since two people may have it."""
+        """Whether the e-mail address or the id matches. A name alone is not enough, since two people may share it."""
         return any(one and one == two for one, two in zip(self[1:], other[1:], strict=True))
 
 
@@ -51,9 +55,9 @@ class KnownKey(NamedTuple):
 
 
 def key_name(account: str, name: str, email: str, own_id: str, secret: Secret | None = None) -> str:
-    """The name of a person's key. The order and the accents of their names do not count."""
+    """Returns the name of a person's key. Word order and accents in the person's name do not affect it."""
     words = " ".join(sorted(re.findall(r"\w+", anyascii(name).lower())))
-    # Programs that take an id for a number drop its leading zeros, or add decimals.
+    # Normalize the id: programs that treat it as a number drop its leading zeros, or add decimals.
     texts = (words, email.casefold(), own_id.casefold().lstrip("#0").removesuffix(".0"))
 
     def hashed(text: str) -> str:
@@ -64,7 +68,10 @@ def key_name(account: str, name: str, email: str, own_id: str, secret: Secret | 
 
 
 def marks_in(name: str, account: str) -> Marks | None:
-    """None unless this is the name of a roster's key for that account. The keys of release 0.3 have no marks."""
+    """Parses the marks from a key's name. Returns None if it is not a roster's key for `account`.
+
+    Keys from release 0.3 have empty marks.
+    """
     match = re.fullmatch(rf"{_PREFIX}{re.escape(account)}(?:@(\w*)\.(\w*)\.(\w*))?", name)
     return None if match is None else Marks(*match.groups(""))
 
@@ -76,9 +83,9 @@ class Owners:
         self._fee_accounts = {DEFAULT_FEE_ACCOUNT, *fee_accounts}
         self._funded = set(funded)
         self._given: dict[str, list[tuple[KnownKey, Marks]]] = defaultdict(list)
-        """By account: the keys that rosters have made."""
+        """The keys that rosters have created, by account."""
         self._others: dict[str, KnownKey] = {}
-        """By account: another valid key that trades for it."""
+        """For each account, one valid trading key that no roster has created."""
         self.valid_key_count = 0
         for key in keys:
             self.valid_key_count += not key.is_revoked
@@ -89,7 +96,10 @@ class Owners:
                     self._others[account] = key
 
     def imported(self, paid: Iterable[tuple[str, str]]) -> set[str]:
-        """The accounts that rosters have got. `paid` has the account and the reference of each of their deposits."""
+        """Returns the accounts that earlier rosters have imported.
+
+        `paid` has an (account, reference) pair for each deposit that a roster has made.
+        """
         return {account for account, keys in self._given.items() if keys} | {account for account, _ in paid}
 
     def is_new(self, account: str) -> bool:
@@ -100,7 +110,7 @@ class Owners:
         return any(not key.is_revoked for key, _ in self._given[account])
 
     def fault(self, account: str, name_of_key: str) -> str:
-        """Why this person must not get the account, or nothing."""
+        """Returns the reason why this person must not get the account, or ""."""
         another = "give this person another one in a column account"
         if account in self._fee_accounts:
             return f"the account {account} collects the fees of the exchange; {another}"
@@ -121,7 +131,11 @@ class Owners:
         return ""
 
     def doubt(self, account: str, name_of_key: str, *, has_newcomers: bool) -> str:
-        """Why the account may be somebody else's, or nothing. A roster without newcomers is usually a repeat."""
+        """Returns the reason why the account may belong to somebody else, or "".
+
+        `has_newcomers` says whether the roster has any new account. If not, it is usually a repeated import. Then it is
+        not suspicious that no e-mail address or id confirms the owner.
+        """
         own = marks_in(name_of_key, account) or Marks()
         known = [marks for _, marks in self._given[account] if any(marks)]
         if self.is_new(account) or (known and known[-1].confirm(own) and not known[-1].contradict(own)):

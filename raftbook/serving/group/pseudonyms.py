@@ -1,7 +1,8 @@
-"""Accounts that tell nothing about their owners.
+"""Account names that reveal nothing about their owners.
 
-A plain hash would not do, since anybody could try the names of a class. These hashes need the secret of the admin key,
-which never reaches a node. So nothing needs to be stored: the same roster and key give the same pseudonyms again.
+A plain hash is not enough, since anybody could try the names of a class. So the hashes are keyed with the secret of the
+admin key, which never reaches a node. Nothing needs to be stored: the same roster and key always give the same
+pseudonyms.
 """
 
 from __future__ import annotations
@@ -16,14 +17,20 @@ PSEUDONYM: Final = re.compile(rf"trader-[0-9a-f]{{{_DIGITS}}}")
 
 
 class GivenHashes:
-    """Stands for the secret at a node. The operator's page made these hashes, and is asked for the `missing` ones."""
+    """Stands in for the secret at a node, which must not see it. It holds hashes that the operator's page has computed.
+
+    `missing` collects the texts whose hashes the page must still supply.
+    """
 
     def __init__(self, known: Mapping[str, str]) -> None:
         self._known = known
         self.missing: set[str] = set()
 
     def of(self, text: str) -> str:
-        """A missing hash gets a placeholder, so that one reading finds many of them."""
+        """Returns the hash of `text`.
+
+        A missing hash gets a placeholder, so that one pass can collect many missing ones.
+        """
         if text in self._known:
             return self._known[text]
         self.missing.add(text)
@@ -40,7 +47,10 @@ def secret_hash(secret: Secret, text: str) -> str:
 
 
 def pseudonym_of(secret: Secret, account: str) -> str:
-    """A pseudonym stays as it is, so that a roster can name a person's old account."""
+    """Returns the account's pseudonym.
+
+    If `account` already is a pseudonym, it is returned unchanged. So a roster can name an existing account.
+    """
     if PSEUDONYM.fullmatch(account):
         return account
     return f"trader-{secret_hash(secret, account.casefold())[:_DIGITS]}"

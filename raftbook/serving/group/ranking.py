@@ -1,4 +1,4 @@
-"""Ranks accounts by what they have gained. queries/worth.py says what they are worth. Pure."""
+"""Ranks accounts by profit. queries/worth.py computes their values. Pure."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from raftbook.queries.worth import Held, Prices
 
 
 class Valuation:
-    """Add each account, and then ask for the ranking."""
+    """Builds a ranking. Call `add` for each account, and then `ranking`."""
 
     def __init__(self, prices: Prices, left_out: Collection[str | None]) -> None:
         self._prices, self._left_out = prices, left_out
@@ -19,7 +19,7 @@ class Valuation:
         self._lacks_history = False
 
     def add(self, account: str, held: Held, came_in: Mapping[str, int] | None) -> None:
-        """`came_in` is the sum of its deposits, withdrawals and transfers, in fine units by asset, or None."""
+        """Adds an account. `came_in` is its net deposits and transfers in fine units by asset, or None if unknown."""
         amounts = self._prices.amounts(held)
         if account in self._left_out or not (any(amounts.values()) or came_in):
             return

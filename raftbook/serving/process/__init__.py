@@ -1,1 +1,1 @@
-"""Puts a node or a shard gateway together, and runs it."""
+"""Assembles and runs a node or a shard gateway."""

@@ -1,4 +1,4 @@
-"""Shortens the imports at the start of a process."""
+"""Speeds up the imports at the start of a process."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from raftbook.basics.garbage_collector import without_looks
 
 @contextlib.contextmanager
 def quick_imports() -> Iterator[None]:
-    """Import the modules of a node in this block. The garbage collector rests, since imports leave little garbage."""
-    # httpx would load its command line, with rich and pygments.
+    """A context for importing a node's modules. It pauses the garbage collector, since imports leave little garbage."""
+    # Stop httpx from importing its command line interface, which loads rich and pygments.
     sys.modules.setdefault("httpx._main", None)  # type: ignore[arg-type]  # None: there is no such module.
     with without_looks():
         _import_structlog_without_rich()
@@ -21,7 +21,7 @@ def quick_imports() -> Iterator[None]:
 
 
 def _import_structlog_without_rich() -> None:
-    """Structlog loads rich for coloured tracebacks, which our logs do not have. Later imports of rich still work."""
+    """Imports structlog without rich, which it needs only for coloured tracebacks. Later imports of rich still work."""
     if "rich" in sys.modules:
         return
     sys.modules["rich"] = None  # type: ignore[assignment]  # None: there is no such module.

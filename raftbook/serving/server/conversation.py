@@ -1,6 +1,6 @@
 """The interfaces between the server and a door on a WebSocket connection.
 
-A handshake is an HTTP request like all others, so it passes the same checks. A door accepts it by answering `Upgrade`.
+A handshake is an ordinary HTTP request, so it passes the same checks. A door accepts it by answering `Upgrade`.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 IS_HANDSHAKE: Final = "raftbook.is_handshake"
-"""The server sets this key in the scope of a request for a WebSocket."""
+"""The server sets this key in the scope of a WebSocket handshake."""
 
 GOING_AWAY: Final = 1001
 INVALID_TEXT: Final = 1007
@@ -34,7 +34,7 @@ class Sink(Protocol):
     def buffered_bytes(self) -> int: ...
     def write_frames(self, frames: bytes) -> None: ...
     def write_pieces(self, pieces: Sequence[bytes], /) -> None:
-        """Writes one long frame. It is sent piece by piece, and later frames wait behind it."""
+        """Writes one long frame. It is sent piece by piece, and later frames are queued after it."""
 
     def end(self, code: int, reason: str) -> None: ...
 
@@ -46,14 +46,17 @@ class Socket(Sink, Protocol):
     def is_open(self) -> bool: ...
     @property
     def is_listening(self) -> bool:
-        """Whether the door may take more messages: not while output is backed up, during `hold`, or after the end."""
+        """Whether the door may handle more messages.
+
+        It is False while too much output is unsent, while work that was passed to `hold` runs, and after the close.
+        """
 
     def hold(self, work: Coroutine[None, None, None]) -> None:
         """Runs `work`. Later messages wait until it is done."""
 
 
 class PingingSocket(Socket, Protocol):
-    """The socket of a real connection, which has pings and pongs."""
+    """A Socket on a real connection, which supports pings and pongs."""
 
     def take_over_pings(self, hear: Callable[[bytes | None], None]) -> None:
         """Turns off the server's own pings. `hear` then gets the payload of each pong, and None for each ping."""
@@ -66,10 +69,10 @@ class Conversation(Protocol):
 
     @property
     def is_busy(self) -> bool:
-        """Whether the client waits for an answer. A server that shuts down waits for it too."""
+        """Whether the client is waiting for an answer. If so, a shutdown waits for that answer too."""
 
     def take(self, messages: Sequence[bytes], is_text: bool) -> int:
-        """Takes the first message, and the next ones while the socket is listening. Returns how many it took."""
+        """Handles the first message, and further ones while the socket is listening. Returns how many it handled."""
 
     def leave(self) -> None:
         """Tells the client that the server shuts down."""

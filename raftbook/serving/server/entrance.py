@@ -1,6 +1,6 @@
 """The middleware chain that every request passes before it reaches its door.
 
-request ──▶ whose address? ──▶ log and count ──▶ which door? ──▶ from a foreign web page? ──▶ admitted? ──▶ door
+request ──▶ find client address ──▶ log and count ──▶ choose door ──▶ check origin ──▶ admit ──▶ door
 """
 
 from __future__ import annotations
@@ -19,22 +19,25 @@ from raftbook.serving.server.request_log import RequestLog
 
 
 class Door(NamedTuple):
-    """An API. It gets the requests whose path, with a slash added to its end, begins with one of `paths`."""
+    """One API of the server.
+
+    It gets a request if the request's path, plus a trailing slash, starts with one of `paths`.
+    """
 
     paths: tuple[str, ...]
     app: ASGIApp
     routes: Sequence[Route]
-    """The door's routes, by which metrics and logs label requests."""
+    """The door's routes. Metrics and logs use them to label requests."""
     refusal: Callable[[ProblemError], ASGIApp]
     """Builds the response to a refused request, in the door's own format."""
     around: Callable[[ASGIApp], ASGIApp] = lambda app: app
-    """Adds the door's own middleware, which also sees the requests that are not let in."""
+    """Wraps the door in its own middleware, which also sees refused requests."""
 
 
 class Entrance:
-    """The ASGI application of a process. The last door gets the requests that are for no other one.
+    """The ASGI application of a process. The last door gets the requests that match no other door.
 
-    `admit` raises ProblemError if a request may not come in.
+    `admit` raises ProblemError to refuse a request.
     """
 
     def __init__(

@@ -12,13 +12,13 @@ from starlette.routing import Route
 
 
 class ServerFigures(NamedTuple):
-    """Figures of the server: what it holds for clients now, and what it has refused since its start."""
+    """The server's metrics: what it currently holds for clients, and what it has refused since it started."""
 
     connections: int = 0
     held_body_bytes: int = 0
     refused_bodies: int = 0
     connections_used: float = 0.0
-    """The used fraction of whichever connection limit is closest to full: in total, or for one address."""
+    """The used fraction of the total connection limit or of a per-address limit, whichever is highest."""
 
     def collect(self) -> Iterator[Metric]:
         yield GaugeMetricFamily("raftbook_open_connections", "Clients connected.", value=self.connections)
@@ -52,7 +52,7 @@ class RequestCounts:
                 self._counts[method, route.path, INTERNAL_SERVER_ERROR] += 0
 
     def answered(self, method: str, route: str, status: int, took_s: float) -> None:
-        """Counts a request. `method` and `route` must exist, or clients could make the table grow."""
+        """Counts a request. Pass only known methods and routes, or clients could make the table grow without limit."""
         self._counts[method, route, status] += 1
         self._of_route[route] += 1
         self._seconds[route] += took_s  # type: ignore[assignment]  # A Counter can add floats.

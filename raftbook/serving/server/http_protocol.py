@@ -41,13 +41,13 @@ from raftbook.serving.server.websocket_protocol import NodeWebSocketProtocol
 _log = get_logger()
 
 QUIET_S: Final = 0.5
-"""A server that shuts down ends a connection on which nothing has happened for this long."""
+"""During a shutdown, the server closes a connection that has been idle for this long."""
 
 LINGER_S: Final = 1.0
 """The time that a client gets to stop sending and read its last response, before the socket is closed."""
 
 MAX_PIPELINED: Final = 64
-"""The most requests that may queue behind the current one. If more arrive, only the earlier ones are answered."""
+"""The maximum number of requests queued after the current one. If more arrive, only the earlier ones are answered."""
 
 MAX_UNREAD_BYTES: Final = 64 << 10
 """Reading pauses while more body bytes than this wait for the application."""
@@ -73,15 +73,18 @@ class _LeaveParserError(Exception):
 
 
 class NodeHttpProtocol(ClientConnection):
-    """Parses one connection's requests, and runs the application for each in turn. The parser calls `on_...`."""
+    """Parses one connection's requests, and runs the application for each in turn. `on_*` are parser callbacks."""
 
     def __init__(self, state: ServerState, bodies: Share, on_closed: Callable[[], None]) -> None:
         super().__init__(state, bodies, on_closed)
         self._parser: httptools.HttpRequestParser | None = self._new_parser()
         self._exchanges: deque[Exchange] = deque()
-        """Requests without a whole answer. The application works on the first; the others wait in a queue."""
+        """The requests that are not fully answered yet. The application handles the first, and the others wait."""
         self._incoming: Exchange | None = None
-        """The request whose body is arriving. None if it is already answered, and the rest of its body is dropped."""
+        """The request whose body is arriving.
+
+        It becomes None if that request is answered early. The rest of the body is then dropped.
+        """
         self._offer: RequestHead | None = None
         """The last request that asked for a protocol upgrade."""
         self._url = b""
@@ -126,7 +129,7 @@ class NodeHttpProtocol(ClientConnection):
             self._end(self._header_too_large())
 
     def eof_received(self) -> bool:
-        """The client sends no more. Returns whether the connection stays open for answers (RFC 9112, section 9.6)."""
+        """Handles the client's EOF. Returns whether the connection stays open for answers (RFC 9112, section 9.6)."""
         if self.is_encrypted:
             return False  # Close: the event loop cannot keep a TLS connection half open.
         if not self._is_over:
@@ -275,7 +278,7 @@ class NodeHttpProtocol(ClientConnection):
         websocket.open(self._offer, fields, begin)
 
     def give_up(self, problem: ProblemError) -> None:
-        """The application has failed: end the connection, with `problem` as the answer if none has begun."""
+        """Closes the connection after the application has failed. Sends `problem` unless a response has begun."""
         self._close_with(None if self._exchanges[0].has_begun else problem)
 
     # Methods that the server calls at shutdown, and to enforce limits.
@@ -289,7 +292,7 @@ class NodeHttpProtocol(ClientConnection):
         self._close_with(problem, lingers=True)
 
     def leave(self) -> None:
-        """The next answer is the last on this connection, and says so (`connection: close`)."""
+        """Makes the next answer the last one on this connection. That answer has `connection: close`."""
         self.is_leaving = True
         if self._exchanges:
             self._exchanges[-1].keep_alive = False
@@ -300,7 +303,7 @@ class NodeHttpProtocol(ClientConnection):
         if self._is_over:
             self.transport.close()
         else:
-            # Answer before closing: a request may be on its way, and its client must know that nothing was taken.
+            # Send a 503 before closing: a request may be in transit, and its client must learn that it was not run.
             self.active_at = self.loop.time()
             self._end(draining_problem())
 
@@ -318,7 +321,7 @@ class NodeHttpProtocol(ClientConnection):
 
     @property
     def _is_waiting_for_us(self) -> bool:
-        """Whether the client can do nothing: it waits for an answer, or for us to read."""
+        """Whether the client is blocked by the server: it is waiting for an answer, or reading is paused."""
         return self._is_paused if self._expected is Expected.BODY else bool(self._exchanges)
 
     @property
@@ -385,9 +388,9 @@ class NodeHttpProtocol(ClientConnection):
         return ProblemError(408, "request_timeout", detail)
 
     def _end(self, problem: ProblemError | None) -> None:
-        """Stops taking requests, and closes after answering the complete ones.
+        """Stops accepting requests, and closes the connection after answering the complete ones.
 
-        Sends `problem` only if there are none.
+        `problem` is sent only if no complete request is waiting.
         """
         self._is_over = True
         incoming = self._incoming
@@ -405,7 +408,7 @@ class NodeHttpProtocol(ClientConnection):
 
     @property
     def _answers_head(self) -> bool:
-        """Whether the next answer is for a HEAD, and so has no body."""
+        """Whether the next answer is for a HEAD request, and so has no body."""
         if self._exchanges:
             return self._exchanges[0].is_head
         has_method = self._expected is Expected.HEADER and bool(self._url)
@@ -444,7 +447,7 @@ class NodeHttpProtocol(ClientConnection):
 class Exchange:
     """One HTTP request and its response. It translates between ASGI messages and the bytes of HTTP/1.1.
 
-    `keep_alive` tells whether another request may follow; it may change until the answer begins.
+    `keep_alive` says whether another request may follow. It may change until the response begins.
     """
 
     def __init__(self, connection: NodeHttpProtocol, scope: Scope, *, keep_alive: bool, expects_continue: bool) -> None:
@@ -465,7 +468,7 @@ class Exchange:
         """The body bytes received so far. They count against the quota until the response is written."""
         self.has_begun = False
         self._head = b""
-        """The head of the answer, until it is written together with the first part of the body."""
+        """The response's status line and headers, held back to be written with the first part of the body."""
         self.probed_bytes = 0
         """The number of bytes of the status line that `probe` has already written."""
         self._reading: asyncio.Task[object] | None = None
@@ -569,8 +572,8 @@ class Exchange:
         assert not self.has_begun, "a request has one answer"
         self.has_begun = True
         if self._expects_continue and not self._is_body_whole:
-            # Close after the answer. The client may leave the body out, and its next request would be taken for that
-            # body.
+            # The client is waiting for `100 Continue`, and may now never send its body. Its next request would be
+            # mistaken for that body, so close the connection after the answer.
             self.keep_alive = False
         self._expects_continue = False
         announced = dict(fields).get(b"content-length")

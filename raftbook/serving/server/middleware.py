@@ -1,6 +1,6 @@
-"""ASGI middleware that every request passes. The middleware for web pages is in origins.py.
+"""ASGI middleware that every request passes through. The middleware for web pages is in origins.py.
 
-It returns what the next application returns, and does not await it: that saves a coroutine for each request.
+Each class returns the next application's awaitable instead of awaiting it, which saves a coroutine per request.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from raftbook.serving.server.formats.problems import problem_response
 
 @dataclass
 class AnswerHeaders:
-    """Adds `headers` to every answer. Calls `headers` when the answer is sent. Their names must be in lower case."""
+    """Adds the result of `headers` to every response, at the time of sending. Header names must be in lower case."""
 
     app: ASGIApp
     headers: Callable[[Scope], list[tuple[bytes, bytes]]]
@@ -34,10 +34,7 @@ class AnswerHeaders:
 
 @dataclass
 class Checked:
-    """Calls `check` before the application. If it raises a ProblemError, that is the answer.
-
-    `refuse` makes the answer.
-    """
+    """Calls `check` before the application. If `check` raises a ProblemError, `refuse` builds the response from it."""
 
     app: ASGIApp
     check: Callable[[Scope], None]
@@ -55,7 +52,7 @@ class Checked:
 class ForwardedClients:
     """Replaces the address of a trusted proxy with that of its client, for limits and logs.
 
-    It ignores X-Forwarded-Proto, because with that a request could claim that it came over TLS.
+    It ignores X-Forwarded-Proto, because that header would let a request falsely claim to have come over TLS.
     """
 
     def __init__(self, app: ASGIApp, trusted_proxies: Iterable[str]) -> None:

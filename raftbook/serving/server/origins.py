@@ -4,9 +4,9 @@ A browser lets any page send requests to any address, including 127.0.0.1. It on
 unless the server allows the page's origin (CORS). For WebSockets it does not even do that. So a node refuses requests
 from foreign pages before it does anything. Programs other than browsers send no Origin and are not affected.
 
-If a foreign host name leads to 127.0.0.1, a page from there looks like the node's own (DNS rebinding). So a node on
-loopback answers only requests to its own names, because no page can set the Host header. Over TLS, the certificate
-proves the name.
+If a foreign host name resolves to 127.0.0.1, a page from that host looks like the node's own (DNS rebinding). So a node
+on loopback also checks the Host header, which no page can set, and answers only to its own names. With TLS this is not
+needed, since the certificate proves the name.
 """
 
 from __future__ import annotations
@@ -43,10 +43,10 @@ _PREFLIGHT_HEADERS: Final = {
 
 
 class AllowedOrigins:
-    """The origins of a cluster's pages. `api_addresses` returns the addresses (HOST:PORT) of its nodes now.
+    """The origins of a cluster's pages. `api_addresses` returns the current addresses (HOST:PORT) of its nodes.
 
-    `allowed_origins` are those of reverse proxies. They are valid for any scheme and Host, since a proxy may change
-    both.
+    `allowed_origins` are the origins of reverse proxies. They are accepted whatever the request's scheme and Host,
+    since a proxy may change both.
     """
 
     FOREIGN_HOST = (
@@ -89,7 +89,10 @@ class AllowedOrigins:
 
 
 class InstanceOrigins(AllowedOrigins):
-    """The origins of an instance's page and of its owner's `pages`. Their hosts are not names of the instance."""
+    """Allows calls from an instance's own web page, and from the origins in `pages`.
+
+    Unlike in the base class, the host names of these origins are not accepted in a request's Host header.
+    """
 
     FOREIGN_HOST = "an instance does not answer to the host name {!a}; use localhost, 127.0.0.1 or [::1]"
     FOREIGN_ORIGIN = (
@@ -104,10 +107,10 @@ class InstanceOrigins(AllowedOrigins):
 
 @dataclass
 class OnlyOwnPages:
-    """ASGI middleware: only the cluster's pages may read answers. Other pages get 403 for all but a plain GET.
+    """ASGI middleware that lets only the cluster's pages read answers. Other pages get 403, except for a plain GET.
 
-    If the node listens on loopback without TLS, a request for an unknown host name gets 403 too.
-    `refuse` makes these answers.
+    If the node listens on loopback without TLS, a request for an unknown host name gets 403 too. `refuse` builds these
+    responses.
     """
 
     app: ASGIApp

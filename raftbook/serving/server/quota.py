@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 class Quota:
     """Counts a resource, and allows up to `most` in total and `most_of_source` per client address.
 
-    `full` and `source_full` are the error messages for these limits. {most} and {source} in them are filled in.
+    `full` and `source_full` are the error messages for these limits, with the placeholders {most} and {source}.
     """
 
     most: int
@@ -19,7 +19,7 @@ class Quota:
     full: str
     source_full: str
     proxies: Container[str] = ()
-    """The addresses that may take half of `most`, since each stands for many clients."""
+    """The addresses of proxies. Each may use half of the total limit `most`, since it connects for many clients."""
     held: int = 0
     refused: int = 0
     """The number of refusals since the start."""
@@ -39,7 +39,7 @@ class Quota:
         return fault
 
     def used_share(self) -> float:
-        """Returns the used fraction of whichever limit is closest to full: the total, or that of one address."""
+        """Returns the used fraction of the total limit or of a per-address limit, whichever is highest."""
         shares = (held / self._most_of(source) for source, held in self._by_source.items())
         return max(self.held / self.most, max(shares, default=0))
 

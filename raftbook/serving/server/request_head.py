@@ -68,7 +68,7 @@ class RequestHead:
         url = _WHOLE_URL.fullmatch(self.target)
         if url is None or not _HOST.fullmatch(url[1]):
             return _malformed("the target of the request is not valid; expected a path, such as /v1/orders")
-        # The host in a whole URL replaces the Host field (RFC 9112, section 3.2.2).
+        # The host in an absolute URL replaces the Host field (RFC 9112, section 3.2.2).
         fields = [(b"host", url[1]), *self.without(b"host").fields]
         return RequestHead(self.method, b"/" + url[2], self.version, fields)
 

@@ -19,7 +19,7 @@ from raftbook.serving.server.conversation import is_handshake
 from raftbook.serving.server.figures import RequestCounts
 
 KEY_ID: Final = "raftbook.key_id"
-"""A door notes the id of the caller's key under this name in the scope."""
+"""The scope key under which a door stores the id of the caller's API key."""
 SLOW_S: Final = 10.0
 """Requests that take longer are logged at level info."""
 
@@ -33,10 +33,10 @@ _is_wanted = logging.getLogger(__name__).isEnabledFor
 
 
 class RequestLog:
-    """ASGI middleware. Uses the client's `X-Request-Id` if it is valid, and makes an id otherwise.
+    """ASGI middleware that counts and logs requests. It uses a valid `X-Request-Id`, or else generates an id.
 
-    Level debug logs every request, and all log lines have its id until it is answered. Level info logs slow requests,
-    and those that failed because of the node.
+    At level debug, every request is logged, and log lines written while it is handled carry its id. At level info, only
+    slow requests and server errors are logged.
     """
 
     def __init__(self, app: ASGIApp, counts: RequestCounts, *, clock: Callable[[], float] = time.perf_counter) -> None:

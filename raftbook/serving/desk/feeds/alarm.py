@@ -13,7 +13,7 @@ class Alarm:
     def __init__(self) -> None:
         self._timer: asyncio.Handle | None = None
         self._due_at = inf
-        """The due time. It is kept here, since uvloop's timer has no `when` if it is due within half a millisecond."""
+        """The due time. It is stored because a uvloop timer that is due within half a millisecond has no `when`."""
 
     def set(self, due_at: float, action: Callable[[], None]) -> None:
         """Schedules `action` for the loop time `due_at`, unless the alarm is set to that time or an earlier one."""

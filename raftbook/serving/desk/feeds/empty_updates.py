@@ -1,7 +1,8 @@
-"""Merges the updates of the tape that have no entries, so that a crowd of instances costs few messages.
+"""Merges tape updates that have no entries, so that a node with many instances sends fewer messages.
 
-Such an update only moves the log index on, for example after another participant's `cancel_after`. It is never held
-back if it may seal a block, or from an instance whose reads may wait for that index.
+Such an update only advances the log index, for example after another participant's `cancel_after`. To merge these
+updates, the node delays them. It never delays an update that may seal a block of the tape. Nor does it delay one for an
+instance whose reads may be waiting for the new log index.
 """
 
 from __future__ import annotations
@@ -13,12 +14,15 @@ from raftbook.records.feed.accounts import accounts_of
 from raftbook.vocabulary.types import SECOND_NS
 
 HOLD_PER_READER_S: Final = 0.005
-"""Each further reader lengthens the time between two empty updates by this much. A lone reader gets each at once."""
+"""The interval between empty updates grows by this much for each tape subscriber after the first."""
 LONGEST_HOLD_S: Final = 0.25
 HURRY_S: Final = 1.0
-"""The time for which a reader gets every update at once, after it has asked for that."""
+"""After a tape subscriber asks for updates without delay, none is delayed for it for this long."""
 MOST_EVENTS_READ: Final = 1_000
-"""After more events than these, all readers get the update, and nobody searches for their accounts."""
+"""The maximum number of new events that are searched for the accounts that they concern.
+
+With more events, the search is skipped, and all tape subscribers get the update at once.
+"""
 
 
 class EmptyUpdates:
@@ -27,13 +31,17 @@ class EmptyUpdates:
     def __init__(self) -> None:
         self.due_at = 0.0
         self.hurried: dict[str, float] = {}
-        """The clients that get the next update, and all further ones until the loop time that is given."""
+        """The clients that have asked for updates without delay, each with the loop time when that request expires.
+
+        A client's next update is not delayed even if its request has expired.
+        """
         self._index = self._second = 0
 
     def awaited_by(self, feed: Feed, sent: int, readers: int, now: float) -> set[str] | None:
-        """Returns the accounts and clients that may wait for the feed's index, or None if all readers get it now.
+        """Returns the accounts and clients that need the newest log index now, since they may be waiting for it.
 
-        All readers have the tape up to the log index `sent`.
+        Returns None if all `readers` (tape subscribers) must get the update now. `sent` is the log index up to which
+        all of them have the tape.
         """
         second, hurried = feed.exchange.time // SECOND_NS, self.hurried
         may_hold = now < self.due_at and second == self._second and feed.tapes.after(sent, 0) == ([], False)
@@ -48,7 +56,8 @@ class EmptyUpdates:
     def _accounts(self, feed: Feed) -> set[str] | None:
         """Returns the accounts that the new entries concern, or None if an entry may concern anybody.
 
-        Such an entry has no events, or an event of no account, like the tick of a linearizable read.
+        An entry may concern anybody if it has no events, or an event that names no account. The tick of a linearizable
+        read is an example. The result is also None if there are too many events to search.
         """
         if feed.events_after(self._index, MOST_EVENTS_READ) > MOST_EVENTS_READ:
             return None

@@ -60,7 +60,10 @@ class Outlet:
             self._queued.append(frame)
 
     def write_long(self, pieces: Sequence[bytes]) -> None:
-        """Writes a snapshot or a long answer, after all queued frames. Only later bytes count as backlog."""
+        """Writes a snapshot or a long answer, after all queued frames.
+
+        Its size does not count against the backlog limit, beyond which a slow client is disconnected.
+        """
         self.flush()
         if self._has_room():
             self._allowed_bytes = self.socket.buffered_bytes + sum([len(piece) for piece in pieces])

@@ -1,8 +1,8 @@
 """Warns subscribers when their node is *stale*: cut off from the majority, so that its prices may be out of date.
 
-Subscribers are told, and their connections are closed, so that they continue at another node. A client that connects to
-a stale node is told first and is then served, since perhaps no node is fresh. After a while its connection is closed
-too, since another node may be fresh by then.
+The node notifies its subscribers and closes their connections, so that they continue at another node. A client that
+connects to a stale node is warned but still served, since perhaps no node is fresh. After a while its connection is
+closed too, since another node may be fresh by then.
 """
 
 from __future__ import annotations
@@ -19,13 +19,16 @@ STALE: Final = 4009
 """The code with which a stale node closes the connections of subscribers."""
 REVIEW_S: Final = 0.25
 SPREAD_S: Final = 1.0
-"""Connections close over this time, so that not all subscribers move to the next node at once."""
+"""The closing of connections is spread over this time, so that not all subscribers move to the next node at once."""
 SHORTEST_STAY_S: Final = 12.0
 LONGEST_STAY_S: Final = 20.0
-"""The time for which a new subscriber may stay at a stale node. A Python feed gives up after several connections
-in a row that lasted less than 10 s."""
+"""The upper bound of the random time for which a new subscriber may stay at a stale node.
+
+This and SHORTEST_STAY_S exceed 10 s, because the Python client's feed gives up after several connections in a row that
+last less than 10 s.
+"""
 ANSWERS_S: Final = 10.0
-"""The extra time for which a connection may stay open to get answers that are still due."""
+"""The extra time for which a connection may stay open to receive outstanding answers."""
 
 
 @dataclass(slots=True)

@@ -1,6 +1,6 @@
-"""The routes of /v1, and the answers to errors.
+"""The routes of /v1, and the conversion of errors into responses.
 
-Handlers raise errors. An error of the request or of the cluster becomes a problem that explains it. An unexpected error
+Handlers raise errors. An error in the request or in the cluster becomes a problem that explains it. An unexpected error
 becomes a 500 problem without details.
 """
 
@@ -58,7 +58,10 @@ OPEN_PATHS: Final = (
     "/docs",
     "/v1/stream",
 )
-"""Routes without a declaration: the pages and the documentation need no key, and the stream asks for one itself."""
+"""The routes that are not declared with `Endpoint`, and so skip its check of the API key.
+
+Pages and documentation need no key, and the stream checks the key itself.
+"""
 
 Metrics = Callable[[], Iterable[Metric]]
 
@@ -66,7 +69,7 @@ Metrics = Callable[[], Iterable[Metric]]
 def door_of_node(
     desk: NodeDesk, service: Node, *sources: Metrics, server: Callable[[], ServerFigures] = ServerFigures
 ) -> Door:
-    """`sources` have further metrics of the process."""
+    """Builds the /v1 door of a node. `sources` supply additional metrics of the process."""
     tape = TapeHandlers(desk, service)
     stream = Stream(desk, Watches(ClusterWatch(service), CheckpointWatch(service, tape)))
     needs = NeedHandlers(desk, service, server)
@@ -96,7 +99,7 @@ def door_of_node(
 
 
 def door_with(routes: Sequence[Route], around: Callable[[ASGIApp], ASGIApp]) -> Door:
-    """A door that answers every error with a problem."""
+    """Builds a door for these routes, which answers every error with a problem."""
     for route in routes:
         is_declared = isinstance(route, EndpointRoute)
         assert is_declared or route.path in OPEN_PATHS, f"{route.path}: say who may use it, with @Endpoint(…, role=…)"
@@ -104,7 +107,7 @@ def door_with(routes: Sequence[Route], around: Callable[[ASGIApp], ASGIApp]) -> 
 
 
 class Router:
-    """Calls the handler of the first route that matches. Starlette's application has four more layers."""
+    """Calls the handler of the first route that matches. Starlette's application would add four more layers."""
 
     def __init__(self, routes: Sequence[Route]) -> None:
         self._routes = routes
@@ -119,10 +122,13 @@ class Router:
             for method, others in self._by_method.items()
             for route in others
         }
-        """The routes that match a declared path, so that a request for it need not try all others."""
+        """Maps each declared method and path to the routes that can match it.
+
+        A request for exactly that path tries only these routes instead of all.
+        """
 
     def find(self, scope: Scope) -> Route | None:
-        """Returns the route of a request, and notes it in the scope with the parameters in the path."""
+        """Returns the route of a request, and stores the route and its path parameters in the scope."""
         routes = self._by_path.get((scope["method"], scope["path"])) or self._by_method.get(scope["method"], [])
         return scope["route"] if _find_route(scope, routes) else None
 
@@ -132,12 +138,12 @@ class Router:
             if (route := self.find(scope)) is not None:
                 response = await route.endpoint(request)
             else:
-                _find_route(scope, self._routes)  # For the metrics.
+                _find_route(scope, self._routes)  # Store the route in the scope, for the metrics.
                 response = _routing_problem(self._routes, request.method, scope["path"])
         except RaftbookError as error:
             response = problem_response(problem_of(error))
         except ClientDisconnect:
-            # The request was not complete, so nothing was done. Nobody reads this answer.
+            # The request was incomplete, so nothing was done. The client is gone and will not see this answer.
             response = Response(status_code=400)
         except Exception as error:  # noqa: BLE001 (logged by `unexpected`)
             response = problem_response(unexpected(error, method=scope["method"], path=scope["path"]))
@@ -145,7 +151,7 @@ class Router:
 
 
 def _find_route(scope: Scope, routes: Sequence[Route]) -> bool:
-    """Notes the first route whose path matches in the scope, with the parameters in the path."""
+    """Stores the first matching route and its path parameters in the scope. Returns whether a route matched."""
     path = scope["path"]
     for route in routes:
         if (match := route.path_regex.match(path)) is not None:
@@ -155,9 +161,9 @@ def _find_route(scope: Scope, routes: Sequence[Route]) -> bool:
 
 
 def _routing_problem(routes: Sequence[Route], method: str, path: str) -> Response:
-    """405 if the path exists with other methods, else 404. Both say what exists instead.
+    """Returns 405 if the path exists with other methods, and 404 otherwise. Both responses suggest alternatives.
 
-    For OPTIONS, the answer is the list of methods.
+    An OPTIONS request gets the list of allowed methods.
     """
     methods = {name for route in routes if route.path_regex.match(path) for name in route.methods or ()}
     if methods:

@@ -1,6 +1,6 @@
-"""Serves the pages of traders and operators, and the API reference (web/), without a build step.
+"""Serves the pages for traders and operators, and the API reference (web/), without a build step.
 
-The node reads the files once, when it starts, and serves them by their exact names, so no path leads out of the folder.
+The node reads the files once at startup, and looks them up by exact name. So path traversal is impossible.
 """
 
 from __future__ import annotations
@@ -38,11 +38,11 @@ _REFERENCE_POLICY: Final = (
 _ASK_EACH_TIME: Final = "no-cache"
 """The browser keeps the file, but asks each time whether it has changed. So an upgrade is visible at once."""
 _KEEP_FOR_A_YEAR: Final = "public, max-age=31536000, immutable"
-"""For vendor/, where file names contain the version."""
+"""The cache policy for vendor/, where file names contain the version."""
 
 
 class Asset:
-    """A file of a page. `name` is its path. A KeyError means that its ending has no media type yet."""
+    """A static file, with its path as `name`. Raises KeyError if its extension has no media type in `_MEDIA_TYPES`."""
 
     def __init__(self, name: str, body: bytes) -> None:
         self._ending = name[name.rindex(".") :]
@@ -61,7 +61,7 @@ class Asset:
 
 
 def page_routes(api_addresses: Callable[[], Sequence[str]]) -> list[Route]:
-    """The pages and the API reference. `api_addresses` returns the addresses (HOST:PORT) of all nodes now."""
+    """Returns the routes of the pages and the API reference. `api_addresses` gives each current node's HOST:PORT."""
 
     def policy(request: Request) -> str:
         return content_security_policy(api_addresses(), secure=request.url.scheme == "https")
@@ -96,7 +96,7 @@ def _page_route(path: str, asset: Asset, policy: Callable[[Request], str]) -> Ro
 
 @cache
 def load_assets() -> Mapping[str, Asset]:
-    """Every file in web/, by its path there. Declarations of types are left out."""
+    """Loads every file in web/, keyed by its relative path. TypeScript declarations and hidden files are skipped."""
     files = {file.relative_to(_ROOT).as_posix(): file for file in _ROOT.rglob("*") if file.is_file()}
     served = {name: file for name, file in files.items() if not file.name.startswith(".") and file.suffix != ".ts"}
     return {name: Asset(name, _body_of(file)) for name, file in served.items()}
@@ -109,7 +109,10 @@ def _body_of(file: Path) -> bytes:
 
 @cache
 def _inline() -> bytes:
-    """Returns the only script inside the pages, which reports missing files. Line ends are as a browser hashes them."""
+    """Returns the pages' only inline script, which reports missing files.
+
+    Line endings are normalized, as a browser does before it hashes the script.
+    """
     return (_ROOT / "frame/load_failure.js").read_text(encoding="utf-8").encode()
 
 

@@ -1,7 +1,7 @@
 # Compiled with mypyc.
-"""Messages as WebSocket frames (RFC 6455, section 5.2): JSON in text frames, CBOR in binary ones.
+"""Encodes messages as WebSocket frames (RFC 6455, section 5.2): JSON in text frames, CBOR in binary frames.
 
-A server's frames are not masked, so one frame does for every client that gets the same message.
+A server's frames are not masked, so the same frame can be sent to every client that gets the message.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ def binary_frame(payload: bytes) -> bytes:
 
 
 def begin_text_frame(out: BytesWriter) -> None:
-    """Empties `out`. Write the payload to it next, then call `end_text_frame`. This saves copies of the payload."""
+    """Starts a text frame in `out`. Write the payload next, then call `end_text_frame`. This avoids copying it."""
     out.truncate(0)
     out.write(_HEAD_WITHOUT_LENGTH)
 

@@ -7,7 +7,7 @@ from starlette.types import Scope
 
 
 def header_of(scope: Scope, name: bytes) -> str | None:
-    """The value of the first field of this name."""
+    """Returns the value of the first header with this name, or None."""
     fields: list[tuple[bytes, bytes]] = scope["headers"]
     for field, value in fields:
         if field == name:
@@ -16,6 +16,6 @@ def header_of(scope: Scope, name: bytes) -> str | None:
 
 
 def list_header_of(scope: Scope, name: bytes) -> str:
-    """The values of all fields of this name, as one list with commas."""
+    """Returns the values of all headers with this name, joined with commas."""
     fields: list[tuple[bytes, bytes]] = scope["headers"]
     return b",".join([value for field, value in fields if field == name]).decode("latin-1")

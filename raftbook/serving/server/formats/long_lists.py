@@ -1,4 +1,4 @@
-"""Streams lists that grow with the age of a venue. Their rows are built only as fast as the client reads them."""
+"""Streams lists that keep growing over a venue's lifetime. Rows are built only as fast as the client reads them."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from raftbook.vocabulary.cbor import ARRAY, head
 PART_ROWS: Final = 100
 """The number of rows that are built in one loop iteration. It takes up to 10 ms."""
 HELD_BYTES: Final = 1 << 20
-"""An answer up to this size is buffered, and sent with its length."""
+"""An answer up to this size is buffered, and sent with a Content-Length."""
 
 _OPEN_ARRAY: Final = b"\x9f"
 _BREAK: Final = b"\xff"

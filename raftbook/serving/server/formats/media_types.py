@@ -18,7 +18,7 @@ _OF_BODIES: Final = (JSON, CBOR)
 
 _WEIGHT: Final = re.compile(r"0(\.[0-9]{0,3})?|1(\.0{0,3})?", re.ASCII)
 _MOST_RANGES: Final = 32
-"""The most media ranges that are read from an Accept header. No real client sends more."""
+"""The maximum number of media ranges that are read from an Accept header. No real client sends more."""
 
 
 def body_media_type(request: Request) -> str:
@@ -38,10 +38,10 @@ def body_media_type(request: Request) -> str:
 
 
 def accepted_media_type(request: Request, available: tuple[str, ...]) -> str:
-    """The type in `available` that the client prefers. Raises a 406 problem if it accepts none of them.
+    """Returns the type in `available` that the client prefers. Raises a 406 problem if it accepts none of them.
 
-    If it prefers several equally, the type of the request's own body wins, or else the first. The most specific range
-    that includes a type gives its weight, and 0 excludes it (RFC 9110, 12.5.1).
+    In a tie, the type of the request's body wins, or else the first type. A type gets the weight of the most specific
+    range that includes it, and a weight of 0 excludes it (RFC 9110, 12.5.1).
     """
     header = list_header_of(request.scope, b"accept")
     best = _preferred(header, header_of(request.scope, b"content-type") or "", available)

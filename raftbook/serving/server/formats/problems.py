@@ -32,14 +32,15 @@ LOG_INDEX_HEADER: Final = "Raftbook-Log-Index"
 STALE_HEADER: Final = "Raftbook-Stale-Since"
 
 WWW_AUTHENTICATE: Final = 'Bearer realm="raftbook", Raftbook-Signature realm="raftbook"'
-"""The challenge of a 401 (RFC 9110, 11.6.1). A read key is a bearer token, and others sign (security/signing.py)."""
+"""The challenge of a 401 (RFC 9110, 11.6.1). A read key is a bearer token; other keys sign (security/signing.py)."""
 
 _STATUS_OF_ERROR: Final[dict[type[RaftbookError], int]] = {
     InvalidCommandError: 400,
     WrongSymbolError: 409,
     NotEnabledError: 409,
     MajorityNeededError: 409,
-    OrdersRefusedError: 409,  # After a 507, a client would repeat the order, and its cancels would wait behind it.
+    # 409 instead of 507. A client retries after a 507, and its cancels would have to wait for the retried order.
+    OrdersRefusedError: 409,
     NotHeldError: 404,
     BusyError: 429,
     StorageFullError: 507,
@@ -79,7 +80,9 @@ def problem_response(problem: ProblemError, headers: dict[str, str] | None = Non
 
 def problem_of(error: RaftbookError) -> ProblemError:
     """Converts an operating error into a problem with an HTTP status. A type not in `_STATUS_OF_ERROR` gets 503."""
-    if isinstance(error, InstanceStoppedError):  # If this were passed on, one node could speak in an instance's name.
+    # Only an instance may tell its client that it has stopped. If a node sends that error code, replace the code, or
+    # the client would believe that its own instance has stopped.
+    if isinstance(error, InstanceStoppedError):
         return ProblemError(403, "forbidden", f"a node has answered {error.code}, as only a stopped instance does")
     if isinstance(error, ProblemError):
         return error
@@ -94,7 +97,7 @@ def problem_of(error: RaftbookError) -> ProblemError:
 
 
 def unexpected(error: BaseException, **where: object) -> ProblemError:
-    """Logs an unexpected exception. Returns the problem for the client, which has no details of it."""
+    """Logs an unexpected exception, and returns a 500 problem that reveals no details to the client."""
     _log.error("unexpected error", exc_info=error, **where)
     return ProblemError(500, "internal_error", "the node had an internal error; its log has the details")
 

@@ -20,7 +20,7 @@ def response_of(pieces: Sequence[bytes], status: int, media_type: str, headers: 
 
 
 class _LongResponse(Response):
-    """Sends one piece in each loop iteration."""
+    """A response that sends one piece per loop iteration."""
 
     def __init__(self, pieces: Sequence[bytes], status: int, media_type: str, headers: Mapping[str, str]) -> None:
         super().__init__(None, status, {**headers, "content-length": str(sum(map(len, pieces)))}, media_type)
@@ -40,7 +40,8 @@ async def streamed_response(
 ) -> Response:
     """Returns a streaming response, or a plain one if the body fits in HELD_BYTES.
 
-    `check` is called for each piece, and raises if the client has lost the right to read.
+    `check` is called for each piece of the body. It must raise if the client may no longer read the answer, for example
+    because its key was revoked.
     """
     held = bytearray()
     async for piece in pieces:

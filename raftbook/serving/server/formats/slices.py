@@ -1,16 +1,16 @@
 """Schedules large reads so that none of them blocks the event loop, which all clients share.
 
-A read first declares its size: the most orders or price levels that it will look at.
+A read first declares its size: the maximum number of orders or price levels that it will visit.
 
-| size                | who reads the state                  | when                                    |
+| size                | where it runs                        | when                                    |
 |---------------------|--------------------------------------|-----------------------------------------|
-| up to SMALL_READING | the loop                             | at once, unless many just ran           |
-| up to LARGEST_COPY  | the loop                             | one at a time, alternating by client    |
-| larger              | a forked child, from its own memory  | the same, in a queue of their own       |
+| up to SMALL_READING | on the loop                          | at once, unless many have just run      |
+| up to LARGEST_COPY  | on the loop                          | one at a time; clients take turns       |
+| larger              | in a forked child, on its own memory | likewise, but in a separate queue       |
 
-Most of the time goes into turning orders, events and reports into JSON or CBOR. So a handler returns them as Items,
-which are written a slice at a time. An answer stays a list of pieces until it is sent, since even one copy can be long.
-Lists of all instruments are too long even for that (long_lists.py).
+Most of the time goes into encoding orders, events and reports as JSON or CBOR. So a handler returns them as Items,
+which are encoded a slice at a time. An answer stays a list of pieces until it is sent, since even joining them can take
+too long. Lists of all instruments are too long to hold as pieces, and are streamed (long_lists.py).
 """
 
 from __future__ import annotations
@@ -37,13 +37,13 @@ SLICE_BYTES: Final = 1 << 17
 FIRST_SLICE_BYTES: Final = 1 << 13
 """The first slice is smaller, because many answers may begin in one loop iteration."""
 SMALL_READING: Final = 500
-"""A read request that looks at up to this many orders does not queue behind larger ones."""
+"""A read of up to this many orders is not queued with the larger ones."""
 LARGEST_COPY: Final = 5_000
-"""The most orders that the loop itself copies for one read. It takes up to 15 ms, about as long as a fork."""
+"""The maximum number of orders that one read copies on the loop. That takes up to 15 ms, about as long as a fork."""
 SMALL_PER_ITERATION: Final = 2_000
 """The total size of the small reads that may start at once in one loop iteration. Further ones wait."""
 TINY_READING: Final = 20
-"""A read of up to this many orders never waits, since it costs no more than its request."""
+"""A read of up to this many orders never waits, since it costs no more than handling the request itself."""
 PART: Final = 500
 """The number of values of a long list that are processed in one loop iteration."""
 
@@ -54,14 +54,14 @@ MAP: Final = 0xA0
 
 
 class Items(NamedTuple):
-    """An array that is encoded lazily. `write` converts each of `values` once, in order. They must not change."""
+    """An array that is encoded lazily. `write` converts each of `values` once, in order. `values` must not change."""
 
     values: Sequence[Any]
     write: Callable[[Any], object]
 
 
 class Packed(Sequence[bytes]):
-    """A long list of byte strings in one buffer. A million objects would take long even to free."""
+    """A long list of byte strings in one buffer. Even freeing a million separate objects would take too long."""
 
     def __init__(self) -> None:
         self._data = bytearray()
@@ -110,14 +110,15 @@ class Slices:
         self._read_in_iteration = 0
 
     async def yield_now(self) -> None:
-        """Yields to the event loop until the caller may hold it for a slice. Callers resume in order of arrival."""
+        """Yields to the event loop until it is the caller's turn to run a slice. Callers resume in order of arrival."""
         async with self._slice:
             await asyncio.sleep(0)
 
     async def yield_for_list(self, size: int) -> None:
-        """Yields before a slice of a long list, like `yield_now`.
+        """Lets other work run before the next slice of a long list is built, like `yield_now`.
 
-        All long lists share one place in the queue, so any number of them delay another read by only one slice.
+        Only one list of more than LARGEST_COPY items waits in the queue of `yield_now` at a time. So however many such
+        lists there are, they delay another read by only one slice.
         """
         async with self._long_lists if size > LARGEST_COPY else nullcontext():
             await self.yield_now()
@@ -157,7 +158,8 @@ class Slices:
         """Runs a read of `size` orders, on the loop or in a forked child, and returns the answer in chunks.
 
         `begin` runs on the loop when the read leaves the queue. It must be quick, and return a lazy iterable such as a
-        generator. Up to its first piece, that sees the same state as `begin`. Raises as `written_by_child` does.
+        generator. Until it yields its first piece, the iterable sees the same state as `begin`. Raises the errors of
+        `written_by_child`.
         """
         if size <= LARGEST_COPY or not self.may_fork:
             async with self.reading(client, size):
@@ -188,7 +190,7 @@ class Slices:
             yield values[first : first + PART]
 
     async def encoded(self, document: object, media_type: str) -> list[bytes]:
-        """The encoded document, in pieces. It may have plain values, Raw JSON and Items."""
+        """Encodes a document, and returns it in pieces. The document may contain plain values, Raw JSON and Items."""
         return await self._collected(pieces_of(document, media_type))
 
     async def _collected(self, pieces: Iterable[bytes]) -> list[bytes]:

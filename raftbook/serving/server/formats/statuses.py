@@ -1,4 +1,4 @@
-"""The names of HTTP's statuses, the same on every version of Python."""
+"""The reason phrases of HTTP status codes, identical on every version of Python."""
 
 from __future__ import annotations
 

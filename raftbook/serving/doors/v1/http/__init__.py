@@ -1,1 +1,1 @@
-"""The endpoints of a node. forwarding.py has those that an instance and a shard gateway share."""
+"""The HTTP endpoints of a node. The endpoints of an instance and a shard gateway are in forwarding.py."""

@@ -12,13 +12,13 @@ from raftbook.records.history.questions import FindCameIn, Totals
 from raftbook.serving.desk.reads import Reads
 
 WAIT_S: Final = 0.25
-"""Readers wait for a query only this long after its start, so a slow history does not hold up their values."""
+"""Callers wait for the history query at most this long after it started, so a slow history does not delay them."""
 RETRY_S: Final = 5.0
 """The time limit of a query, and the time from its start until a failed one is repeated."""
 
 
 class Deposits:
-    """The sums stay valid until the next deposit, withdrawal or transfer. All readers share one query."""
+    """Caches each account's net deposits until the next deposit, withdrawal or transfer. Readers share one query."""
 
     def __init__(self, reads: Reads) -> None:
         self._reads = reads
@@ -27,7 +27,7 @@ class Deposits:
         self._query: asyncio.Task[dict[str, dict[str, int]] | None] | None = None
 
     async def of(self, account: str) -> dict[str, int] | None:
-        """The account's net deposits and transfers by asset, in the state at the call. None if they are unknown."""
+        """Returns the account's net deposits and transfers by asset, as of the call, or None if they are unknown."""
         state, query, now = self._reads.state, self._query, asyncio.get_running_loop().time()
         has_failed = query is not None and query.done() and query.result() is None
         if (

@@ -1,7 +1,7 @@
-"""Endpoints are declared above their handlers. The route, the parameters and OpenAPI follow from the declaration.
+"""The `Endpoint` decorator, which declares a handler's route, parameters and OpenAPI description.
 
-A handler returns an HttpAnswer, which is sent as JSON or CBOR, or raises a problem. A client that accepts neither is
-refused before the handler runs. A handler that reads much of the state returns a Reading or a Copy.
+A handler returns an HttpAnswer, which is sent as JSON or CBOR, or raises a problem. A client that accepts neither
+format is refused before the handler runs. A handler that reads much of the state returns a Reading or a Copy.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ MANY: Final = "commands"
 
 
 class HttpAnswer(NamedTuple):
-    """`document` has plain values, Raw JSON, Items and Parts. `log_index` is that of the state that was read."""
+    """A handler's result. `document` may hold plain values, Raw JSON, Items and Parts, as read at `log_index`."""
 
     document: object
     log_index: int | None
@@ -47,9 +47,9 @@ class HttpAnswer(NamedTuple):
 
 
 class Reading(NamedTuple):
-    """An answer that `read` makes from the state at one log index, after a wait in the queue. See slices.py.
+    """A deferred answer. After waiting its turn (slices.py), `read` builds it from the state at one log index.
 
-    `size` is the largest number of orders that it may look at.
+    `size` is the maximum number of orders that `read` may visit.
     """
 
     size: int
@@ -57,7 +57,7 @@ class Reading(NamedTuple):
 
 
 class Copy(NamedTuple):
-    """A document of `size` orders or levels, however many they are. `make` may be called in a child (slices.py)."""
+    """A deferred document of `size` orders or levels, of any length. `make` may run in a child process (slices.py)."""
 
     size: int
     log_index: Callable[[], int]
@@ -73,9 +73,9 @@ _LONGEST_EMPTY_BODY: Final = 64
 
 @dataclass(frozen=True)
 class Endpoint:
-    """Declares the method below it, which takes (request, query), as the handler of `method` on `path`.
+    """Decorates a method that takes (request, query), and declares it the handler of `method` on `path`.
 
-    A handler may have several declarations. `answers` has the possible types of the answer's document.
+    A handler may have several declarations. `answers` lists the possible types of the response document.
     """
 
     method: str
@@ -85,24 +85,24 @@ class Endpoint:
     _: KW_ONLY
     name: str = ""
     description: str = ""
-    """Without these two, the name and the docstring of the method."""
+    """`name` and `description` default to the name and the docstring of the handler."""
     statuses: tuple[int, ...] = (200,)
     query: tuple[Parameter, ...] = ()
     command: str | None = None
-    """The `op` of the command that it submits, or MANY."""
+    """The `op` of the command that the endpoint submits, or MANY."""
     body: type | None = None
-    """The type of a body that is no command."""
+    """The type of the request body, if the body is not a command."""
     example: object = None
-    """A body, for OpenAPI."""
+    """An example request body, for OpenAPI."""
     problems: tuple[Codes, ...] = ()
     role: Role | None = Role.READ
-    """The lowest role that may use it if keys are required. None needs no key. The handler checks the accounts."""
+    """The minimum role, if keys are required. None means that no key is needed. The handler checks the accounts."""
     is_for_joining: bool = False
     """Whether a join token is enough. The handler checks what the token allows."""
     media_types: tuple[str, ...] = (JSON, CBOR)
     has_log_index: bool = False
     headers: Mapping[str, str] = field(default_factory=dict)
-    """Headers that some answers have: name -> description."""
+    """Maps the name of each optional response header to its description."""
 
     def __call__(self, handler: _HandlerT) -> _HandlerT:
         declared = replace(self, name=handler.__name__, description=handler.__doc__ or "")
@@ -111,7 +111,7 @@ class Endpoint:
 
 
 class EndpointRoute(Route):
-    """The route of an endpoint, with its declaration, its handler and the parameters that it knows."""
+    """The route of an endpoint, with its declaration, its handler and its allowed parameters."""
 
     def __init__(self, declared: Endpoint, handler: Handler) -> None:
         async def answer(request: Request) -> Response:
@@ -156,9 +156,9 @@ async def _let_in(request: Request, declared: Endpoint) -> None:
 
 
 async def check_no_body(request: Request) -> None:
-    """Fields in the body would be ignored, so such a request is refused."""
+    """Refuses a request that has fields in its body, since they would be ignored."""
     if has_body(request.scope):
-        with suppress(ProblemError):  # It is too long to be empty.
+        with suppress(ProblemError):  # A body over the limit raises here, and is then refused below as not empty.
             if await has_no_fields(request, _LONGEST_EMPTY_BODY):
                 return
         which = "a GET" if request.method == "GET" else "this"
@@ -203,7 +203,7 @@ class Handlers:
 def read_endpoint(
     path: str, *answers: object, query: tuple[Parameter, ...] = (), problems: Codes | None = None, **declared: Any
 ) -> Endpoint:
-    """An endpoint that reads the state, after `settle_read`: the client says how recent the state must be."""
+    """Declares a GET endpoint whose client can say how recent the state must be. Its handler calls `settle_read`."""
     names = path + "".join(f"{{{parameter.name}}}" for parameter in query)
     unknown = (("{symbol}", problem_codes.UNKNOWN_SYMBOL), ("{asset}", problem_codes.UNKNOWN_ASSET))
     return Endpoint(
@@ -227,7 +227,7 @@ def routes_of(*handlers: object) -> list[EndpointRoute]:
 
 
 def handlers_of(*handlers: object) -> list[tuple[Endpoint, Handler]]:
-    """All handlers in the classes of `handlers` with their declarations, in the order of the source."""
+    """Returns each declaration with its handler, for all objects in `handlers`, in source order."""
     return [
         (declared, getattr(one, name))
         for one in handlers

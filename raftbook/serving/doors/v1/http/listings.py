@@ -1,4 +1,4 @@
-"""The filters and the rows of the lists that have one row for each instrument or question."""
+"""Filters and row readers for the listings that have one row per instrument or question."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _RowT = TypeVar("_RowT")
 
 
 def filters_of(query: Query, name: str = "symbol", default: int | None = None) -> tuple[str | None, int | None]:
-    """The one name that is asked for, and how many ended ones. None means all."""
+    """Returns the requested name, and the number of ended items to include. For both, None means all."""
     if "ended" not in query:
         return query[name], default
     for other in (name, "all"):
@@ -31,13 +31,17 @@ def filters_of(query: Query, name: str = "symbol", default: int | None = None) -
 
 
 def size_of(state: State, name: str | None, ended: int | None) -> int:
-    """The size of the reading that chooses a list with these filters."""
+    """Returns the number of instruments that a listing with these filters must read, for scheduling."""
     if name is not None:
         return 1
     return len(instruments_of(state)) if ended is None else len(live_symbols(state)) + ended
 
 
 def reader_of(chosen: Chosen, read: Callable[[str], _RowT]) -> Callable[[str], _RowT]:
-    """Reads the current rows now, so they are of one log index. The others are read when they are asked for."""
+    """Returns a function that gives the listing's row for an instrument or question.
+
+    The rows for `chosen.current` can still change. So they are read now, all at the same log index. The other rows are
+    read when the function is called.
+    """
     current = {name: read(name) for name in chosen.current}
     return lambda name: current[name] if name in current else read(name)

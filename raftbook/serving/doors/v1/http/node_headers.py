@@ -1,4 +1,4 @@
-"""The headers in which a node says who it is, and those in which a client says which cluster it means."""
+"""Adds the response headers that identify a node, and checks the request headers that name the intended cluster."""
 
 from __future__ import annotations
 
@@ -23,9 +23,14 @@ from raftbook.serving.server.formats.problems import STALE_HEADER, problem_of
 from raftbook.serving.server.middleware import AnswerHeaders, Checked
 
 CROWDED_SHARE: Final = 0.01
-"""A node is crowded if its WebSockets exceed this share of `max_connections`. New instances then spread."""
+"""A node reports itself as crowded if its WebSocket connections exceed this fraction of `max_connections`.
+
+An instance that sees this at startup picks a random node, which spreads the load.
+"""
 DRAINING: Final = b"raftbook-draining"
-"""In an answer: the node sends its clients away. In a proxy's check: the node shall then answer 404, and not 503."""
+"""In a response, this header means that the node is draining. In a proxy's health check, it asks a draining node to
+answer 404 instead of 503.
+"""
 _NODE: Final = NODE_HEADER.lower().encode()
 _CLUSTER: Final = CLUSTER_HEADER.lower().encode()
 _CLUSTER_ID: Final = CLUSTER_ID_HEADER.lower().encode()
@@ -34,7 +39,7 @@ _STAMPS: Final = STAMPS_HEADER.lower().encode()
 _CROWDED: Final = CROWDED_HEADER.lower().encode()
 _STALE: Final = STALE_HEADER.lower().encode()
 _IS_FOR_THIS_CLUSTER: Final = "raftbook.is_for_this_cluster"
-"""A key in the scope of a request."""
+"""A scope key that is set once the request has passed the cluster check."""
 
 _ABOUT_THE_NODE: Final = ("/healthz", "/readyz", "/v1/node")
 _MARKET_PATHS: Final = (
@@ -54,11 +59,11 @@ _MARKET_PATHS: Final = (
     "/v1/trades",
     "/v1/transfers",
 )
-"""Answers about the node itself and its cluster are never out of date."""
+"""The paths whose answers can be stale. Answers about the node itself and its cluster are never out of date."""
 
 
 class Node(Protocol):
-    """What the headers tell of a node, or of an instance. See `NodeService`."""
+    """The properties of a node or an instance that the headers report. See `NodeService`."""
 
     @property
     def origin(self) -> str: ...
@@ -80,7 +85,11 @@ def with_node_headers(
     cluster, keys = quote(cluster_name), desk.keys
 
     def tell_of_node(scope: Scope) -> list[tuple[bytes, bytes]]:
-        """The node and its start, which clients include in signatures, and the cluster. Its own clients learn more."""
+        """Returns the response headers that identify the cluster, and this run of the node.
+
+        Clients include the value of the node's header in their signatures. If the request was meant for this cluster,
+        the response also gets the log time, and the headers for a stale or crowded node if they apply.
+        """
         headers = []
         if _IS_FOR_THIS_CLUSTER in scope:
             headers.append((_LOG_TIME, b"%d" % service.log_time_now))
@@ -100,7 +109,10 @@ def with_node_headers(
         return headers
 
     def check_cluster(scope: Scope) -> None:
-        """A client may try an old address again, where another cluster runs now."""
+        """Refuses a request that is meant for another cluster.
+
+        That happens if a client retries an address that a node of another cluster has taken over.
+        """
         expected = header_of(scope, _CLUSTER)
         if expected not in (None, cluster):
             detail = (
@@ -116,7 +128,11 @@ def with_node_headers(
 
 
 def _check_cluster_id(service: Node, expected_id: str, path: str) -> None:
-    """A node that knows no id may belong to any cluster. So it answers only health and status requests."""
+    """Refuses a request for another cluster id.
+
+    A node that does not know its cluster's id yet cannot check the request. So it allows only health and status
+    requests.
+    """
     cluster_id, expected_id = service.cluster_id, expected_id[:64]
     if cluster_id == expected_id or (cluster_id is None and path in _ABOUT_THE_NODE):
         return

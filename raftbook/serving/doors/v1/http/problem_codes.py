@@ -29,7 +29,7 @@ _OF_CANCELED_ORDERS: Final = frozenset(
         Reason.SCHEDULE,
     }
 )
-"""Reasons of events. They never refuse a command."""
+"""The reasons that appear only in order events, and never in the refusal of a command."""
 
 _OF_SESSIONS: Final = (
     Reason.UNKNOWN_SESSION,
@@ -38,14 +38,14 @@ _OF_SESSIONS: Final = (
     Reason.TOO_MANY_SESSIONS,
     Reason.REPORTS_AT_RISK,
 )
-"""They refuse only commands that nodes make."""
+"""The reasons for refusing FIX session commands, which only nodes submit."""
 
 REFUSALS: Final = tuple(one.value for one in Reason if one not in _OF_CANCELED_ORDERS and one not in _OF_SESSIONS)
 
-# For any request.
+# Any request can get these problems.
 ALWAYS: Final[Codes] = {400: ("malformed",), 406: ("not_acceptable",), 500: ("internal_error",)}
 
-# For requests that match no operation.
+# These problems arise before a request is matched to an operation.
 OUTSIDE: Final[Codes] = {
     400: ("malformed_request",),
     403: ("foreign_origin", "foreign_host"),
@@ -60,7 +60,7 @@ OUTSIDE: Final[Codes] = {
     503: ("too_many_connections", "not_caught_up"),
 }
 
-# For requests that need a key, if keys are required.
+# Requests that need a key can get these problems, if keys are required.
 PROTECTED: Final[Codes] = {
     401: ("unauthenticated", "signature_invalid", "timestamp_outside_window", "replayed", "key_revoked"),
     403: ("forbidden", "foreign_origin", "foreign_host"),
@@ -108,7 +108,7 @@ REPORTS_AT_RISK: Final[Codes] = {409: ("reports_at_risk",)}
 
 
 def merged(*tables: Codes) -> Codes:
-    """All codes by rising status, each once."""
+    """Merges the tables into one, sorted by status and without duplicate codes."""
     return {
         status: tuple(dict.fromkeys(code for table in tables for code in table.get(status, ())))
         for status in sorted({status for table in tables for status in table})

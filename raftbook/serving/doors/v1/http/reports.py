@@ -1,4 +1,4 @@
-"""The status and the headers of answers with reports."""
+"""Chooses the HTTP status and headers for answers that contain reports."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ from raftbook.vocabulary.types import Reason
 
 
 def answer_to_unaccepted(report: Json, log_index: int | None, wait_s: float) -> HttpAnswer | Response:
-    """The answer to a single command that was not accepted. It has the report.
+    """Builds the answer, including the report, to a single command that was not accepted.
 
     The status is 409 if the engine refused the command, and 202 if the client did not want to wait. It is 503
-    `outcome_unknown` if the report did not come within `wait_s`.
+    `outcome_unknown` if the report did not arrive within `wait_s`.
     """
     headers = {} if log_index is None else {LOG_INDEX_HEADER: str(log_index)}
     if report["status"] == "rejected":
@@ -42,5 +42,5 @@ def answer_to_unaccepted(report: Json, log_index: int | None, wait_s: float) -> 
 
 
 def status_of(reports: Sequence[Report]) -> int:
-    """202 if a report is pending. Submissions are executed in their order, so the last one tells."""
+    """Returns 202 if any report is pending, else 200. Submissions run in order, so checking the last is enough."""
     return 202 if reports and reports[-1].execution is None else 200

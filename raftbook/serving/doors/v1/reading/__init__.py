@@ -1,1 +1,1 @@
-"""Strict reading of what a request says. HTTP and the stream share it."""
+"""Strict parsing of requests, shared by HTTP and the stream."""

@@ -1,7 +1,7 @@
 # Compiled with mypyc.
-"""Strict reading of request bodies, in JSON or CBOR. Their size is checked first.
+"""Strict parsing of request bodies in JSON or CBOR. The size of a body is checked first.
 
-CBOR becomes JSON, so that one set of checks is enough.
+CBOR is converted to JSON, so that both formats share one set of checks.
 """
 
 from __future__ import annotations
@@ -36,16 +36,16 @@ from raftbook.vocabulary.cbor import ARRAY, WITHOUT_TAGS
 from raftbook.vocabulary.commands import Command
 
 PART: Final = 250
-"""How many commands of an array are read in one loop iteration. It takes 2 ms in JSON, 4 ms in CBOR."""
+"""The number of commands of an array that are parsed in one loop iteration. That takes 2 ms in JSON, 4 ms in CBOR."""
 
 _MAX_DEPTH: Final = 4
-"""An array of maps of plain values needs two. The orders of a list need two more."""
+"""The maximum nesting of CBOR. An array of flat maps needs two levels, and the orders of a list need two more."""
 _BREAK: Final = b"\xff"
 _INDEFINITE: Final = 31
 _LENGTH_BYTES: Final = {24: 1, 25: 2, 26: 4, 27: 8}
 
 _EMPTY_BODIES: Final = (b"", b"{}", b"[]", b'""', b"null", b"\xa0", b"\xf6")
-"""The last two are the empty map and the null of CBOR."""
+"""The bodies that count as empty. The last two are CBOR's empty map and null."""
 _ReadT = TypeVar("_ReadT")
 _array_decoder: Final = msgspec.json.Decoder(list[msgspec.Raw])
 
@@ -54,13 +54,13 @@ _random_id: Final = random_client_order_id
 
 
 def command_reader(desk: NodeDesk, caller: Caller) -> Callable[[Source], Command]:
-    """Reads a command of any kind that `caller` has sent. It raises InvalidCommandError."""
+    """Returns a function that parses a command of any kind from `caller`. The function raises InvalidCommandError."""
     admit, decimals = desk.admission(caller), desk.decimals(caller)
     return lambda data: command_from_json(data, generate_client_order_id=_random_id, admit=admit, decimals=decimals)
 
 
 async def read_command(request: Request, query: Query, op: str, desk: NodeDesk) -> Command:
-    """The command of kind `op`. Raises InvalidCommandError, or a 400, 413 or 415 problem."""
+    """Parses the request as a command of kind `op`. Raises InvalidCommandError, or a 400, 413 or 415 problem."""
     body = await _read_object(request, desk.limits)
     caller = caller_of(request.scope)
     admit, decimals = desk.admission(caller), desk.decimals(caller)
@@ -70,12 +70,12 @@ async def read_command(request: Request, query: Query, op: str, desk: NodeDesk) 
 
 
 async def read_fields(request: Request, query: Query, limits: LimitsConfig) -> dict[str, object]:
-    """The fields of a command that another program will read. Raises the same errors as `read_command`."""
+    """Returns a command's raw fields, for forwarding. Raises the same errors as `read_command`."""
     return _joined(await _read_object(request, limits), _fields_outside(query))
 
 
 async def read_document(request: Request, limits: LimitsConfig, kind: type[_ReadT]) -> _ReadT:
-    """A body that is no command. Raises the same errors as `read_command`."""
+    """Parses a body that is not a command into `kind`. Raises the same errors as `read_command`."""
     is_cbor = body_media_type(request) == CBOR
     body = await read_body(request.scope, request.receive, limits.max_body_bytes)
     try:
@@ -87,7 +87,7 @@ async def read_document(request: Request, limits: LimitsConfig, kind: type[_Read
 async def read_array(
     request: Request, limits: LimitsConfig, read: Callable[[Source], _ReadT]
 ) -> list[_ReadT | InvalidCommandError]:
-    """What `read` returns for each element of the body's array, or its InvalidCommandError.
+    """Calls `read` on each element of the body's array, and returns each result or its InvalidCommandError.
 
     Raises an error if the body is not an array, or has too many elements.
     """
@@ -117,14 +117,14 @@ def _elements_from_json(body: bytes, most: int) -> Iterable[object]:
 
 
 async def _read_object(request: Request, limits: LimitsConfig) -> bytes:
-    """The body as JSON. A DELETE needs none."""
+    """Returns the body as JSON. A DELETE may omit the body."""
     if request.method == "DELETE" and await has_no_fields(request, limits.max_body_bytes):
         return b"{}"
     is_cbor = body_media_type(request) == CBOR
     body = await read_body(request.scope, request.receive, limits.max_body_bytes)
     if is_cbor:
         return json_from_cbor(fields_from_cbor(body))
-    # Entering and replacing orders must be fast, and this check reads the body again.
+    # The check for repeated fields parses the body again. Skip it for new and replaced orders, which must be fast.
     is_order = request.method != "DELETE" and request.scope["path"].startswith("/v1/orders")
     if not is_order and len(body) <= MAX_COMMAND_JSON_BYTES and (fault := repeated_field(body)):
         raise InvalidCommandError(fault)
@@ -132,7 +132,7 @@ async def _read_object(request: Request, limits: LimitsConfig) -> bytes:
 
 
 async def has_no_fields(request: Request, max_body_bytes: int) -> bool:
-    """Whether the body is missing or says nothing. Some libraries send `{}` with every request, and PHP sends `[]`."""
+    """Whether the body is missing or empty. Some libraries send `{}` with every request, and PHP sends `[]`."""
     body = await read_body(request.scope, request.receive, max_body_bytes)
     return b"".join(body.split()) in _EMPTY_BODIES
 
@@ -163,9 +163,9 @@ def fields_from_cbor(data: bytes) -> dict[str, object]:
 
 
 def elements_from_cbor(data: bytes, most: int) -> Iterator[object]:
-    """The elements of a CBOR array, decoded one at a time. Raises InvalidCommandError if it is not a valid array.
+    """Yields the elements of a CBOR array, decoded one at a time. Raises InvalidCommandError if the array is invalid.
 
-    The head of an array has the number of its elements, or a break ends them (RFC 8949, section 3).
+    An array either has its length in its header, or ends with a break byte (RFC 8949, section 3).
     """
     length = data[0] - ARRAY if data else -1
     length_bytes = _LENGTH_BYTES.get(length, 0)
@@ -187,7 +187,7 @@ def elements_from_cbor(data: bytes, most: int) -> Iterator[object]:
 
 
 def json_from_cbor(value: object) -> bytes:
-    """A CBOR map as a JSON object. Raises InvalidCommandError for values that no command has."""
+    """Converts a CBOR map to a JSON object. Raises InvalidCommandError for values that no command can contain."""
     return json_from_fields(_checked_fields(value))
 
 

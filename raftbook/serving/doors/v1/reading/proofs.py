@@ -1,4 +1,4 @@
-"""Reads the proof with which a caller signs in: a token, or a signature. The desk's keys check it."""
+"""Reads a caller's credentials, which are a token or a signature. The desk's `Keys` verify them."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ from raftbook.vocabulary.records import KeyRecord
 
 
 async def key_in_headers(keys: Keys, request: Request, max_body_bytes: int) -> KeyRecord | None:
-    """The key of a request or a handshake, or None if it shows none. Reads the body only if the headers are valid."""
+    """Returns the verified key of a request or a handshake, or None if it has no credentials.
+
+    The body is read only if the headers are valid.
+    """
     token = token_of(request.headers)
     if token is not None:
         return keys.of_token(token)
@@ -30,7 +33,7 @@ async def key_in_headers(keys: Keys, request: Request, max_body_bytes: int) -> K
 
 
 def key_in_fields(keys: Keys, fields: Mapping[str, Any]) -> KeyRecord:
-    """The key in the stream's op `authenticate`."""
+    """Returns the verified key from the fields of the stream's `authenticate` request."""
     claim, token = [fields[name] for name in SignedClaim._fields], fields["token"]
     if token is not None and not any(claim):
         return keys.of_token(token)
@@ -40,7 +43,7 @@ def key_in_fields(keys: Keys, fields: Mapping[str, Any]) -> KeyRecord:
 
 
 def _target_of(scope: Scope) -> str:
-    """path?query exactly as the client sent it, because the signature covers it."""
+    """Returns the request's path and query exactly as the client sent them, because the signature covers them."""
     raw_path: bytes = scope.get("raw_path") or scope["path"].encode()
     query: bytes = scope["query_string"]
     return (raw_path + b"?" + query if query else raw_path).decode("latin-1")

@@ -1,4 +1,4 @@
-"""Strict reading of parameters. Each is declared once. An error names the parameter and says what to send."""
+"""Strict parsing of parameters. Each is declared once. An error names the parameter and says what to send."""
 
 from __future__ import annotations
 
@@ -46,8 +46,8 @@ _TIMES: Final = [
 class Parameter(NamedTuple):
     """A parameter of a path, a query or a request on the stream.
 
-    `schema` is JSON Schema. `limit` is the key in [limits] that sets the maximum, if the handler checks that.
-    `expectation` is what an error asks for, if that does not follow from the rest.
+    `schema` is JSON Schema. `limit` names the setting in [limits] that is its maximum; the handler must check that.
+    `expectation` describes a valid value in error messages, if the other fields are not enough for that.
     """
 
     name: str
@@ -58,7 +58,7 @@ class Parameter(NamedTuple):
     expectation: str = ""
 
     def read(self, value: object) -> Any:
-        """`value`, if it is valid. A number may be text. Raises a 400 problem."""
+        """Validates and returns `value`. A number may be given as text. Raises a 400 problem."""
         schema = self.schema
         if schema.get("anyOf") is _TIMES:
             return self._read_time(str(value))
@@ -120,7 +120,7 @@ def choice_parameter(name: str, description: str, choices: Iterable[str], defaul
 
 
 def flag_parameter(name: str, description: str) -> Parameter:
-    """The flag is set by `?name`, `?name=true` and `?name=1`, which are the values TRUE."""
+    """Declares a flag. `?name`, `?name=true` and `?name=1` set it; TRUE holds these values."""
     return Parameter(name, {"type": "string", "enum": [*TRUE, "false", "0"], "default": "false"}, description)
 
 
@@ -186,7 +186,7 @@ SUBMIT_PARAMETERS: Final = (
 
 BY_ID: Final = "/v1/orders/{order_id}"
 BY_CLIENT_ID: Final = "/v1/orders/by-client-id/{account}/{client_order_id:path}"
-"""The id may contain `/`."""
+"""The `:path` converter is needed because a client order id may contain `/`."""
 
 PATH_PARAMETERS: Final[Mapping[str, Parameter]] = {
     parameter.name: parameter._replace(required=True)
@@ -233,7 +233,7 @@ def read_values(given: Mapping[str, object], known: Mapping[str, Parameter]) -> 
 
 
 def submission_wait_s(values: Mapping[str, Any], *, is_given: bool) -> float:
-    """How long a submission waits for its execution, from the SUBMIT_PARAMETERS. With `wait=pending` it is 0."""
+    """Returns the seconds to wait for a command's execution, from the SUBMIT_PARAMETERS. `wait=pending` gives 0."""
     if values["wait"] == "committed":
         return float(values["wait_s"])
     if is_given:
@@ -242,7 +242,7 @@ def submission_wait_s(values: Mapping[str, Any], *, is_given: bool) -> float:
 
 
 class Query:
-    """The values in the path and the query of one request. A missing one has its default, or is None."""
+    """The parameter values in a request's path and query. A missing parameter has its default, or is None."""
 
     def __init__(self, request: Request, known: Mapping[str, Parameter]) -> None:
         self.given: dict[str, str] = dict(request.path_params)
@@ -253,14 +253,14 @@ class Query:
         self.values = read_values(self.given, known)
 
     def __contains__(self, name: object) -> bool:
-        """Whether the request has it."""
+        """Whether the request gives this parameter explicitly."""
         return name in self.given
 
     def __getitem__(self, name: str) -> Any:
         return self.values[name]
 
     def named_order(self) -> tuple[str | None, int | str]:
-        """The account, and the order id or client order id, in the path and the query."""
+        """Returns the account, and the order id or client order id, that the request names."""
         return self["account"], self["order_id" if "order_id" in self else "client_order_id"]
 
     def submission_wait_s(self) -> float:
@@ -268,10 +268,10 @@ class Query:
 
 
 async def settle_read(desk: NodeDesk, query: Query, *, least_index: int = 0) -> int:
-    """Waits until the node's state is as recent as the request demands, and has `least_index`. Returns its log index.
+    """Waits until the node's state is as recent as the request demands, and has reached `least_index`.
 
-    The index is valid for what the caller reads before its next await. If the state does not have the `symbol` or
-    `asset` of the request, this raises a 404 problem.
+    Returns the state's log index, which is valid until the caller's next await. Raises a 404 problem if the request's
+    `symbol` or `asset` is unknown.
     """
     at_least, wait_s = query["at_least"], query["wait_s"]
     if at_least is not None and "consistency" in query:
@@ -287,7 +287,7 @@ async def settle_read(desk: NodeDesk, query: Query, *, least_index: int = 0) -> 
 
 
 def _shown(value: object) -> str:
-    """`value` for a message: shortened, with unprintable characters escaped."""
+    """Formats `value` for an error message: shortened, with unprintable characters escaped."""
     if isinstance(value, list | dict):
         return "a list" if isinstance(value, list) else "a map"
     text = ascii(value)

@@ -1,4 +1,4 @@
-"""How an endpoint answers with a signed note, and the list of voters."""
+"""The base for endpoints that answer with a signed note, and the endpoint that lists the voters."""
 
 from __future__ import annotations
 
@@ -24,7 +24,10 @@ from raftbook.vocabulary.types import SIGNING_LEVEL
 
 TEXT: Final = "text/plain"
 KEYS_WAIT_S: Final = 2.0
-"""How long the list waits for the key of a voter that is connected, and for the signatures of a handover."""
+"""How long GET /v1/voters waits for the list of voters to settle.
+
+It waits for a connected voter to register its signing key, and for the voters to sign a change of the list.
+"""
 _LOOK_AGAIN_S: Final = 0.05
 VOTER: Final = Parameter(
     "voter",
@@ -44,7 +47,7 @@ def signed_endpoint(
     )
 
 
-# A crowd asks for the same few texts, most of all in an outage. Each of these three remembers its last results.
+# Many clients ask for the same few texts, especially in an outage. So the next three functions cache their results.
 
 _signed: Final = lru_cache(maxsize=8)(Signer.sign)
 
@@ -60,20 +63,21 @@ def _signed_list(signer: Signer, voters: Voters, handovers: tuple[Handover, ...]
 
 
 class SigningHandlers(Handlers):
-    """The base of handlers that sign as this node. A handler has a `signed_endpoint`, and calls `settle` and `sign`."""
+    """The base class of handlers that sign as this node. Each uses `signed_endpoint`, `settle` and `sign`."""
 
     def __init__(self, desk: NodeDesk, service: Node) -> None:
         super().__init__(desk)
         self._service = service
 
     async def settle(self, query: Query) -> Voters:
-        """Waits as `settle_read`, and returns the current voters. Raises NotEnabledError below SIGNING_LEVEL."""
-        await self._reads.wait_joined(timeout_s=query["wait_s"])  # Until then, the feature level may be an old one.
+        """Waits like `settle_read`, and returns the current voters. Raises NotEnabledError below SIGNING_LEVEL."""
+        # Before the node has joined, its feature level may be out of date.
+        await self._reads.wait_joined(timeout_s=query["wait_s"])
         await settle_read(self._desk, query)
         return self.current_voters()
 
     def sign(self, text: str, log_index: int | None = None) -> Response:
-        """Returns the answer with this node's signature of `text`, which is of `log_index` or of the present."""
+        """Returns a response with `text` signed by this node. `log_index` defaults to the current index."""
         return self._answer(_signed(self._service.signer, text), log_index)
 
     def _answer(self, note: Note, log_index: int | None = None) -> Response:
@@ -115,7 +119,11 @@ class VoterHandlers(SigningHandlers):
         return self._answer(_signed_list(self._service.signer, voters, tuple(self._service.handovers)))
 
     def _expects_more(self, voters: Voters) -> bool:
-        """Whether a connected voter has no key in the list, this node has an old one, or a handover is under way."""
+        """Whether the list of voters is about to change.
+
+        That is so if a connected voter has no key in the list yet, if the list lacks this node's current key, or if the
+        voters are still signing a change of the list (a handover).
+        """
         own = self._service.signer.verifier
         if self._service.awaits_handover or (own.name in voters.names and own not in voters.verifiers):
             return True

@@ -1,4 +1,7 @@
-"""Receipts. Each voter writes the text from its own history, so a client that has equal texts has the same facts."""
+"""Endpoints for signed receipts.
+
+Each voter writes the text from its own history. So equal texts show a client that the voters agree on the facts.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +30,7 @@ from raftbook.serving.server.formats.problems import malformed
 from raftbook.vocabulary.types import ADJUSTMENTS_LEVEL
 
 AHEAD_NS: Final = 1_000_000_000
-"""A time that is further ahead of log time is refused. A node waits for a nearer one."""
+"""How far `before` may be ahead of log time. Within this margin the node waits; beyond it, the request is refused."""
 _ATTEMPTS: Final = 5
 _PAUSE_S: Final = 0.05
 _LEADER_S: Final = 1.0
@@ -47,23 +50,29 @@ def _account_of(request: Request, query: Query) -> str:
 class ReceiptHandlers(SigningHandlers):
     @signed_endpoint("/v1/receipts/fill", query=(OF_ACCOUNT, _TRADE_ID), problems=problem_codes.UNKNOWN_FILL)
     async def fill_receipt(self, request: Request, query: Query) -> Response:
-        """The receipt of an account's fill, signed by this node. It counts with the signatures of a majority."""
+        """The receipt of an account's fill, signed by this node.
+
+        It is valid once a majority of voters has signed it.
+        """
         account, trade_id, wait_s = _account_of(request, query), query["trade_id"], query["wait_s"]
         voters = await self.settle(query)
         state = self._reads.state
         if trade_id > progress_of(state).last_trade_id:
             await self._desk.catch_up(None, is_linearizable=True, wait_s=wait_s)
         elif feature_level_of(state) >= ADJUSTMENTS_LEVEL and not is_corrected(state, trade_id):
-            # The trade may just have been taken back. Without a leader, a voter signs what it knows.
+            # Catch up with the log first, since the trade may just have been busted. If that fails, for example because
+            # there is no leader, sign what this node knows.
             with suppress(RaftbookError):
                 await self._desk.catch_up(None, is_linearizable=True, wait_s=min(wait_s, _LEADER_S))
-        # Asked first: a gap that is filled between the two questions must still count.
+        # Ask for the history's gaps before the fills. In the other order, a gap could hide a fill and then be closed
+        # before we ask, so we would not notice it.
         extent = await self._reads.history.ask(FindExtent(), Extent, timeout_s=wait_s)
         question = Find("fills", 2, accounts=(account,), from_trade_id=trade_id)
         page = await self._reads.history.ask(question, Page, timeout_s=wait_s)
         found = [one for one in page.answers if trade_id_of(one.item) == trade_id]
         if found and extent.lacks(place_of(found[0].item).log_index):
-            raise NotHeldError(_LACKING)  # It may have the trade, but not what became of the order.
+            # The history has the trade, but is incomplete at its log index. So the order's outcome may be missing.
+            raise NotHeldError(_LACKING)
         fills = [fill_document(one, self._reads) for one in found]
         if not fills and page.complete_from and trade_id <= progress_of(self._reads.state).last_trade_id:
             raise NotHeldError(f"{account} has no fill in trade {trade_id}, or {_LACKING}")
@@ -73,10 +82,10 @@ class ReceiptHandlers(SigningHandlers):
 
     @signed_endpoint("/v1/receipts/balance", query=(OF_ACCOUNT, _BEFORE), problems={404: (NotHeldError.code,)})
     async def balance_receipt(self, request: Request, query: Query) -> Response:
-        """The receipt of what an account had before a time, signed by this node.
+        """A receipt of an account's balances just before the time `before`, signed by this node.
 
-        It counts with the signatures of a majority, so give all voters the same `before`.
-        A node signs only when log time has reached it.
+        The receipt is valid once a majority of voters has signed it, so give all voters the same `before`. A node signs
+        only when log time has reached `before`.
         """
         account, wait_s = _account_of(request, query), query["wait_s"]
         voters = await self.settle(query)
@@ -92,13 +101,17 @@ class ReceiptHandlers(SigningHandlers):
         return self.sign(balance_text(voters.cluster_id, account, before, texts))
 
     async def _wait_for_log_time(self, time: int, wait_s: float) -> None:
-        """Returns when no later entry can have an earlier time. On an idle venue, it puts an entry through the log."""
+        """Waits until the applied log has reached `time`, so that no later entry can have an earlier time.
+
+        On an idle venue, it sends an entry through the log to advance the time.
+        """
         for _ in range(_ATTEMPTS):
             if progress_of(self._reads.state).time >= time:
                 return
             await asyncio.sleep(max(0, time - self._reads.log_time_now) / 1e9)
             await self._desk.catch_up(None, is_linearizable=True, wait_s=wait_s)
             if progress_of(self._reads.state).time < time:
-                await asyncio.sleep(_PAUSE_S)  # The leader's clock is a little behind that of this node.
+                # The leader's clock, which dates the entry, lags behind ours. Wait before trying again.
+                await asyncio.sleep(_PAUSE_S)
         if progress_of(self._reads.state).time < time:
             raise NotReadyError("log time has not reached that time yet; try again in a moment")

@@ -1,4 +1,4 @@
-"""The parameter `voter`: a node fetches the note of another voter, for a client that cannot reach that voter itself.
+"""Implements the `voter` parameter: a node fetches another voter's note for a client that cannot reach that voter.
 
 The client checks each signature, so it need not trust this node.
 """
@@ -34,7 +34,10 @@ _LATER_S: Final = 5.0
 
 
 class Relay:
-    """`routes` are those of the handlers. They take `voter`, and other nodes can ask them too."""
+    """Builds the HTTP routes (`routes`) for the given handlers, and relays requests for signatures between nodes.
+
+    A request with the `voter` parameter is passed on to that voter. Requests that other nodes pass on are answered.
+    """
 
     def __init__(self, desk: NodeDesk, service: Node, *handlers: SigningHandlers) -> None:
         self._desk, self._service = desk, service
@@ -48,9 +51,10 @@ class Relay:
         service.peer_signatures.answer = self._answer_peer
 
     def offer(self, path: str, handler: Handler, *query: Parameter, needs_key: bool = True) -> None:
-        """Lets other nodes ask `handler`, which has no route and returns a Response.
+        """Makes `handler` available to other nodes only, without an HTTP route. The handler must return a Response.
 
-        With `needs_key`, they ask for a client with any key. Otherwise they ask for themselves.
+        With `needs_key`, the other node asks on behalf of a client, whose API key may have any role. Without it, the
+        other node asks for itself.
         """
         self._signing[path] = by_name(*READ_PARAMETERS, *query), handler
         if not needs_key:
@@ -82,7 +86,7 @@ class Relay:
         return SigningAnswer(response.status_code, headers, bytes(response.body))
 
     async def _sign(self, question: SigningQuestion) -> Response:
-        """The peer has checked that the client has this key. This node checks what the key may read, and its rate."""
+        """Answers a peer's request. The peer has authenticated the client; this node checks rights and rate limit."""
         if question.path not in self._signing:
             raise ProblemError(404, "no_such_endpoint", f"{self._service.node_id} does not sign {question.path}")
         caller, keys = self._desk.admit(question.address), self._desk.keys

@@ -24,11 +24,11 @@ from raftbook.tape.blocks import TREES_KEPT, Blocks, split_hashes
 from raftbook.vocabulary.types import ARCHIVE_LEVEL, SECOND_NS
 
 DATED_PATH: Final = "/dated-checkpoint"
-"""Only other nodes ask for this path. It has no route."""
+"""A path that only other nodes request. It has no HTTP route."""
 SECOND: Final = integer_parameter("second", "A second of log time that has begun.")._replace(required=True)
 HASHES_PER_PAGE: Final = 4_096
 _HASHES_AN_ORDER: Final = 50
-"""The digest of 50 hashes counts as the work for one order, in the queue of large reads."""
+"""The queue of large reads measures work in orders. Digesting this many hashes counts as reading one order."""
 
 _OF_CHECKPOINT: Final = (
     integer_parameter("size", f"The number of blocks: one of the last {TREES_KEPT} sizes. Default: the newest."),
@@ -53,7 +53,7 @@ def _hashes(blocks: Blocks, first: int, end: int) -> bytes:
 
 class TapeHandlers(SigningHandlers):
     _live_books = "", -1
-    """The last checkpoint with a digest of the live books, and its log index."""
+    """Caches the text and the log index of the last checkpoint that included a digest of the live order books."""
 
     @cached_property
     def _live_books_lock(self) -> asyncio.Lock:
@@ -69,14 +69,15 @@ class TapeHandlers(SigningHandlers):
         cluster_id, log_index = (await self.settle(query)).cluster_id, self._reads.state.index
         if query["live_books"] not in TRUE or sum(one.name in query for one in _OF_CHECKPOINT) > 1:
             return self.sign(*await self._written(caller_of(request.scope).name, cluster_id, query))
-        # Every instance that starts asks this. All that wait share one digest, since it can take a fork.
+        # Every instance asks for the digest of the live books at startup. Computing it may need a fork, so requests
+        # that wait here share one result.
         async with self._live_books_lock:
             if self._live_books[1] < log_index:
                 self._live_books = await self._written("all instances", cluster_id, query)
             return self.sign(*self._live_books)
 
     async def _written(self, client: str, cluster_id: str, query: Query) -> tuple[str, int]:
-        """Returns the text of a checkpoint and its log index, after the client's wait in the queue."""
+        """Waits for the client's turn in the read queue, and returns the text of a checkpoint and its log index."""
         state, work, log_index = self._reads.state, 0, 0
         if query["hashes_from"] is not None:
             work += max(0, state.blocks.tree.size - query["hashes_from"]) // _HASHES_AN_ORDER
@@ -93,19 +94,22 @@ class TapeHandlers(SigningHandlers):
         return text, log_index
 
     async def dated_checkpoint(self, _: Request, query: Query) -> Response:
-        """Signs the newest checkpoint for a node that sends it with the tape."""
+        """Signs the newest checkpoint for another node, which sends it to its readers of the tape."""
         await self.settle(query)
         return self.sign(self.dated_text(query["second"]))
 
     def dated_text(self, second: int) -> str:
-        """Refuses a future second, since a node could keep that checkpoint and show it when it is outdated."""
+        """Returns the text of the newest checkpoint, dated with `second`.
+
+        A future second is refused, since a node could keep that checkpoint and later present it as current.
+        """
         if second * SECOND_NS > self._reads.log_time_now:
             raise NotReadyError(f"log time has not reached the second {second} at this node; try again")
         voters, tree = self.current_voters(), self._reads.state.blocks.tree
         return checkpoint_text(voters.cluster_id, tree.size, tree.root, **dated_lines(second, voters))
 
     def _text(self, cluster_id: str, query: Query) -> Iterator[bytes]:
-        """Raises its problems at once, and makes the digests when the text is asked for."""
+        """Validates the request now. Returns an iterator that computes the digests and yields the checkpoint."""
         state, blocks = self._reads.state, self._reads.state.blocks
         newest = blocks.tree.size
         size = newest if query["size"] is None else query["size"]
@@ -135,9 +139,10 @@ class TapeHandlers(SigningHandlers):
         return write()
 
     def _just_ended(self, query: Query) -> set[str]:
-        """The ended books whose trades count for the digest of all books.
+        """Returns the symbols of recently ended books, whose trades must still be part of the digest of all books.
 
-        An instance before 0.6.0 names its snapshot with `at_least`, and keeps the trades of books that end afterwards.
+        These are the books that ended after the log index `at_least`. An instance older than 0.6.0 passes the index of
+        its snapshot there. It keeps the trades of books that end later, so its own digest includes them.
         """
         if query["books"] not in TRUE or not query["at_least"] or feature_level_of(self._reads.state) < ARCHIVE_LEVEL:
             return set()

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""The answers to commands, as frames."""
+"""Encodes the answers to commands as WebSocket frames."""
 
 from __future__ import annotations
 
@@ -30,7 +30,10 @@ _UNKNOWN_ORDER: Final = Reason.UNKNOWN_ORDER.encode()
 
 @final
 class CborId:
-    """The label of a command that came in CBOR. That of a command in JSON is the text of its `request_id`."""
+    """The `DeskRequest.label` of a command that arrived as CBOR. It wraps the request id.
+
+    A JSON command needs no wrapper: its label is its `request_id` as text.
+    """
 
     __slots__ = ("request_id",)
 
@@ -39,7 +42,10 @@ class CborId:
 
 
 def write_answers(requests: Sequence[DeskRequest], visit: Visit, outlet: Outlet) -> None:
-    """Writes them all at once. Only refusals, lists and corrections get warnings, so that orders do not pay."""
+    """Writes the answers to all these requests, and flushes the connection once.
+
+    To keep ordinary orders fast, it looks for warnings only for refusals, order lists and trade corrections.
+    """
     doubtful = [request for request in requests if _is_doubtful(request)]
     warnings: Mapping[DeskRequest, str] = visit.warnings(doubtful) if doubtful else {}
     out, writer = BytesWriter(), visit.writer()
@@ -52,7 +58,11 @@ def write_answers(requests: Sequence[DeskRequest], visit: Visit, outlet: Outlet)
 
 
 def may_have_warning(execution: Execution) -> bool:
-    """Decodes no refusal. Late cancels are common. They name a closed order, so their account is not mistyped."""
+    """Whether the command's report may get a warning. This is a quick check that does not decode the refusal.
+
+    Cancels that arrive after their order has ended are common, and get no warning. The order was found, so the account
+    cannot be mistyped.
+    """
     if execution.accepted:
         return execution.is_about_list
     result = execution.result

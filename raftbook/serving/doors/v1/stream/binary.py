@@ -1,5 +1,8 @@
 # Compiled with mypyc.
-"""Binary order entry on one connection (raftbook/formats/binary). The label of its commands is their id, an integer."""
+"""Binary order entry on one connection (raftbook/formats/binary).
+
+The `DeskRequest.label` of a binary command is its integer request id.
+"""
 
 from __future__ import annotations
 
@@ -30,27 +33,30 @@ from raftbook.vocabulary.readers.encoded_orders import EncodedOrder, read_submis
 from raftbook.vocabulary.records import Instrument
 
 MAX_INVALID: Final = 16
-"""In one message. Each error is much longer than its command can be."""
+"""A message with more invalid commands than this is refused as a whole.
+
+Each error is much longer than its command, so separate errors would make the answer too large.
+"""
 _OPERATIONS: Final = alternatives([row.op for row in TABLE if row.kind in OF_TRADERS])
 
 
 @final
 class BinaryOrderEntry:
-    """It keeps no reference to the Visit, which refers to the door."""
+    """Decodes binary commands and encodes their answers. It does not store the Visit, which would form a cycle."""
 
     def __init__(self, outlet: Outlet, decimals: Callable[[], Decimals]) -> None:
-        """`decimals` gives what the caller may know of the exchange."""
+        """`decimals` returns the lookup of decimal places, limited to what the caller may know."""
         self._decimals = decimals
         self._outlet = outlet
         self._answers = AnswerWriter()
         self._told_symbols: set[str] = set()
         self._listed_count = 0
-        """How many instruments there were when the live ones were last told."""
+        """How many instruments existed when the client was last sent the live ones. A change triggers an update."""
         self._told_index = 0
-        """The instruments that this entry touched are told."""
+        """The log index of the last entry for which the client was sent the instruments that the entry affected."""
 
     def take(self, message: bytes, visit: Visit) -> bool:
-        """Enters the valid commands of the message, and refuses the rest. Returns whether there was a valid one."""
+        """Submits the message's valid commands, and refuses the rest. Returns whether any command was valid."""
         try:
             requests, invalid = _read(message, self._decimals, visit.caller)
         except InvalidCommandError as error:
@@ -65,7 +71,7 @@ class BinaryOrderEntry:
         return len(requests) > 0
 
     def answer(self, requests: Sequence[DeskRequest], visit: Visit) -> list[DeskRequest]:
-        """Answers those that came in binary. Returns the others."""
+        """Answers the requests that arrived in binary, and returns the others."""
         own: list[DeskRequest] = []
         others: list[DeskRequest] = []
         doubtful: list[DeskRequest] = []
@@ -112,7 +118,10 @@ class BinaryOrderEntry:
             self._answers.report(request_id, writer.shown(report.execution), warning, omitted)
 
     def _symbols_in(self, execution: Execution) -> list[str]:
-        """The instruments that a report may need. The answer to a repeated command touches no book."""
+        """Returns the symbols whose instrument data the client may need in order to decode this report.
+
+        The books that the log entry changed are not enough: the report of a duplicate command changes no book.
+        """
         result = execution.result
         symbols: list[str] = []
         if result is not None and result.log_index != self._told_index:
@@ -126,7 +135,10 @@ class BinaryOrderEntry:
         return symbols
 
     def _tell(self, symbols: Iterable[str], instruments: Mapping[str, Instrument]) -> None:
-        """Events have prices and quantities in the units of their instrument, from its floor. These never change."""
+        """Sends the client each instrument's units and floor price, once. It needs them to decode events.
+
+        Events give prices and quantities in these units, and prices relative to the floor. Neither ever changes.
+        """
         for symbol in symbols:
             if symbol not in self._told_symbols and (one := instruments.get(symbol)) is not None:
                 self._told_symbols.add(symbol)
@@ -145,7 +157,10 @@ class BinaryOrderEntry:
 def _read(
     message: bytes, decimals: Callable[[], Decimals], caller: Caller
 ) -> tuple[list[DeskRequest], list[tuple[object, RaftbookError]]]:
-    """The valid commands, and the ids of the others with their errors. Raises InvalidCommandError for the whole."""
+    """Returns the valid commands, and the id and error of each invalid one.
+
+    Raises InvalidCommandError if the whole message is refused.
+    """
     requests: list[DeskRequest] = []
     invalid: list[tuple[object, RaftbookError]] = []
     for raw in read_requests(message):

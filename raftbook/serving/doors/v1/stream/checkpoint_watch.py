@@ -1,7 +1,7 @@
-"""Collects the voters' checkpoint once a second, and sends it to all instances that read the tape here.
+"""Collects the voters' signatures on a checkpoint once a second, and sends it to this node's tape subscribers.
 
-So the voters sign once for each node, and not once for each instance. They also sign the second, so that this node
-cannot pass off an old checkpoint as new.
+So the voters sign once per node, and not once per instance. The signed text includes the current time in seconds, so
+that this node cannot present an old checkpoint as new.
 """
 
 from __future__ import annotations
@@ -22,13 +22,16 @@ from raftbook.serving.server.formats.frames import Encoding
 from raftbook.vocabulary.types import SECOND_NS
 
 WAIT_S: Final = 0.4
-"""The time limit for sealing a block, and for a voter to catch up. Its answer may take twice as long."""
+"""The time limit for sealing the tape's open block, and for a voter to catch up with this node's log index.
+
+The time limit for a voter's whole answer is twice as long.
+"""
 GRACE_S: Final = 0.05
-"""The wait for all signatures. Then a majority is enough, so that a hung voter does not make each checkpoint late."""
+"""How long to wait for all signatures. After that a majority is enough, so that a hung voter delays no checkpoint."""
 
 
 class CheckpointWatch:
-    """It works only while somebody watches. In a second without a majority, it sends nothing."""
+    """Collects and sends checkpoints while there are watchers. It skips a second in which no majority signs."""
 
     def __init__(self, service: Node, tape: TapeHandlers) -> None:
         self._service, self._tape = service, tape
@@ -61,7 +64,8 @@ class CheckpointWatch:
         """Returns the checkpoint that a majority signs, or None. Raises RaftbookError if this node is not ready."""
         service, voters = self._service, self._tape.current_voters()
         if service.state.blocks.chain and service.state.blocks.second < second:
-            await service.submissions.barrier(timeout_s=WAIT_S)  # In a quiet market, nothing else seals the block.
+            # The next log entry seals the open block. In a quiet market none may come, so send one.
+            await service.submissions.barrier(timeout_s=WAIT_S)
         query = f"second={second}&at_least={service.state.index}&wait_s={WAIT_S}"
         question = SigningQuestion(DATED_PATH, query, service.node_id, "")
         note = voters.verified(service.signer.sign(self._tape.dated_text(second)))
@@ -85,7 +89,7 @@ class CheckpointWatch:
         return note if len({one.name for one in note.signatures}) >= voters.majority else None
 
     async def _ask(self, name: str, question: SigningQuestion, voters: Voters) -> Note | None:
-        """Returns None if the voter is silent or refuses, as a release before 0.7.0 does."""
+        """Returns a voter's verified note, or None if the voter times out or refuses. Releases before 0.7.0 refuse."""
         with suppress(RaftbookError):
             answer = await self._service.peer_signatures.ask(name, question, timeout_s=2 * WAIT_S)
             return voters.verified(Note.parse(answer.body))

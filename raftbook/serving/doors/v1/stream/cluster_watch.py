@@ -1,4 +1,4 @@
-"""Tells connections about the cluster, so that they need not poll. Each message is encoded once for many of them."""
+"""Pushes the cluster's status to connections, so that they need not poll. A message is encoded once for many."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from raftbook.serving.doors.v1.http.cluster import cluster_document
 from raftbook.serving.server.formats.frames import Encoding
 
 INTERVAL_S: Final = 0.8
-"""A page polls when it has heard nothing for a second."""
+"""The interval between messages. It is below one second, after which a web page starts to poll."""
 WATCHERS_PER_ITERATION: Final = 100
-"""Further watchers are told in the next loop iteration, so that orders do not wait for all the writes."""
+"""The number of watchers written to per loop iteration, so that orders need not wait for all the writes."""
 
 
 class ClusterWatch:
-    """It has a timer only while somebody watches. The outlet ends a connection that reads too slowly."""
+    """Sends the cluster's status periodically while there are watchers. The outlet closes slow connections."""
 
     def __init__(self, service: Node) -> None:
         self._service = service

@@ -1,1 +1,1 @@
-"""What the operator of a venue reads: schedules, payouts, positions, all accounts, and the totals of money."""
+"""Read endpoints for a venue's operator: schedules, payouts, positions, all accounts, and the totals of money."""

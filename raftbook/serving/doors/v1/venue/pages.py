@@ -1,4 +1,4 @@
-"""Pages of lists that are sorted by a name. The state keeps no such order, so each page looks at all names."""
+"""Pagination of lists that are sorted by name. The state is not sorted that way, so each page scans all names."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from raftbook.vocabulary.fields import pattern_of
 from raftbook.vocabulary.types import IDENTIFIER_PATTERN, SYMBOL_PATTERN
 
 SLICE_NAMES: Final = 2_500
-"""How many names are looked at in one loop iteration."""
+"""The number of names that are scanned in one loop iteration."""
 
 NEXT_PAGE: Final = {CURSOR_HEADER: "If there is more: the `cursor` of the next page. A page may be short all the same."}
 CURSOR: Final = Parameter(
@@ -26,7 +26,7 @@ CURSOR: Final = Parameter(
 async def first_names(
     names: Iterable[str], cursor: str | None, count: int, yield_now: Callable[[], Awaitable[None]]
 ) -> list[str]:
-    """The first `count` different names from `cursor` on. `names` must not change while this awaits `yield_now`."""
+    """Returns the first `count` distinct names from `cursor` on, sorted. `names` must not change during the awaits."""
     unread, start = iter(names), cursor or ""
     first: list[str] = []
     while True:
@@ -39,16 +39,16 @@ async def first_names(
 
 
 def next_page(names: Sequence[str], limit: int) -> dict[str, str]:
-    """The headers of the page that has the first `limit` of these names."""
+    """Returns the header with the next page's cursor, or no header if there are at most `limit` names."""
     return {CURSOR_HEADER: names[limit]} if len(names) > limit else {}
 
 
 def joined_pages(
     rows: Iterable[Mapping[str, Any]], cursors: Iterable[str], limit: int
 ) -> tuple[list[Mapping[str, Any]], dict[str, str]]:
-    """One page and its headers, from the rows and the next cursors of several shards.
+    """Merges the rows and next cursors of several shards into one page, and returns it with its headers.
 
-    Several shards may know an account. Its rows stay on one page, even if that exceeds `limit`.
+    Several shards may have rows for the same account. These rows stay on one page, even if that exceeds `limit`.
     """
 
     def name_of(row: Mapping[str, Any]) -> str:
