@@ -1,4 +1,4 @@
-"""The rules in an answer of Binance's `exchangeInfo`: filters, and what each symbol allows."""
+"""Parses the trading rules in a response of Binance's `exchangeInfo`: filters, and each symbol's features."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _Count = Annotated[int, Meta(ge=0)]
 
 
 class Filter(Struct, frozen=True, omit_defaults=True, rename="camel"):
-    """A filter of any type. It has only the fields of its type."""
+    """A Binance filter of any type. Fields that its type does not use are None."""
 
     filter_type: str
     min_price: Decimal | None = None
@@ -83,7 +83,7 @@ class SymbolRules(Struct, frozen=True, omit_defaults=True, rename="camel"):
     peg_instructions_allowed: bool = True
 
     def filter(self, *filter_types: str) -> Filter:
-        """The first filter that has one of these types, or one without fields."""
+        """Returns the first filter that has one of these types, or an empty filter if there is none."""
         return next((one for one in self.filters if one.filter_type in filter_types), Filter(""))
 
 

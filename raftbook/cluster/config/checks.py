@@ -32,16 +32,19 @@ from raftbook.vocabulary.records import NO_SCHEDULE, Schedule
 from raftbook.vocabulary.types import ADDRESS_PATTERN, MAX_INTEGER, NEWEST_LEVEL, Role
 
 TLS_FILES: Final = {"ca_file": "certs/ca.pem", "certificate_file": "certs/{id}.pem", "key_file": "certs/{id}.key"}
-"""The keys of the files that `raftbook certs` creates, and where it puts them."""
+"""The configuration keys of the files that `raftbook certs` creates, with their default paths."""
 PATH_KEYS: Final = (*TLS_FILES, "ca_key_file", "hmac_master_file")
 
 MAX_NODES: Final = 9
-"""The most founders. Each adds a disk and a link to wait for, and nine survive the loss of any four."""
+"""The most founders allowed.
+
+Each founder adds a disk and a link to wait for, and nine nodes survive the loss of four.
+"""
 
 
 def check_limits(limits: LimitsConfig, table: Table) -> None:
-    # The largest request must fit the other limits. Otherwise it would be told to retry for ever, or its first reports
-    # would be forgotten before it ends.
+    # The largest allowed request must fit the other limits. Otherwise the client would be told to retry for ever, or
+    # the reports of the request's first commands would be dropped before its last command is executed.
     for smaller, larger in (
         ("max_commands_per_request", "reports_kept"),
         ("max_commands_per_request", "account_max_items"),
@@ -69,8 +72,8 @@ def check_binance(binance: BinanceConfig, table: Table) -> None:
 
 
 def check_raft(raft: RaftConfig, table: Table) -> None:
-    # Two lost heartbeats must not start an election, and a leader that is alone must not step down before the
-    # others have had the time to elect another.
+    # Two lost heartbeats must not start an election. And an isolated leader must not step down before the others have
+    # had time to elect a new one.
     for key, times, smaller in (
         ("election_timeout_min_s", 3, "heartbeat_s"),
         ("election_timeout_max_s", 1, "election_timeout_min_s"),
@@ -217,13 +220,14 @@ def check_account_limits(tables: Sequence[tuple[Command, Table]]) -> None:
 def check_founding(founding: Sequence[tuple[Command, Table]]) -> None:
     """Runs the founding commands in a scratch exchange, and raises ConfigError for the first that is refused."""
     commands = tuple(command for command, _ in founding)
-    # Use the latest possible time, since a `not_after` may have passed by the time the cluster starts.
+    # Run the commands at the latest possible time. A command whose deadline (`not_after`) could pass before the cluster
+    # starts is then refused here.
     entry = Entry(MAX_INTEGER, (Run("configuration", 1, commands),))
     executions = Exchange(feature_level=NEWEST_LEVEL).apply(1, entry)
     assets: set[str] = set()
     for execution, (command, table) in zip(executions, founding, strict=True):
         if isinstance(command, AddAsset):
-            if command.asset in assets:  # Refuse a repeated asset, which the exchange would take for a correction.
+            if command.asset in assets:  # The exchange would treat a repeated asset as a correction.
                 raise ConfigError(f"{table.file}: {table.header} asset exists; correct it there")
             assets.add(command.asset)
         refusal = execution.events[-1]
@@ -238,7 +242,7 @@ def symbols_of(instruments: Sequence[AddInstrument], questions: Sequence[AddQues
 
 
 def other_than_configured(config: Config, exchange: Exchange) -> dict[str, list[str]]:
-    """For `instruments`, `questions` and `schedules`, the names whose tables differ from what the exchange has."""
+    """Returns the names of the configured instruments, questions and schedules that differ from the exchange's."""
 
     def schedule_of(symbol: str) -> Schedule:
         found = exchange.schedule(symbol) if symbol in exchange.instruments else None
@@ -270,7 +274,10 @@ def other_than_configured(config: Config, exchange: Exchange) -> dict[str, list[
 
 
 def fixed_otherwise(config: Config, exchange: Exchange) -> dict[str, list[str]]:
-    """The instruments and assets whose tables differ from the exchange in a fixed setting, by the advice for them."""
+    """Finds the configured instruments and assets that differ from the exchange in a setting that cannot change.
+
+    Returns their names, grouped by the advice to show for them.
+    """
     found: dict[str, list[str]] = {}
     for one in config.instruments:
         wanted, kept = instrument_of(one), exchange.instruments.get(one.symbol)

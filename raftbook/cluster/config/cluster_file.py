@@ -1,12 +1,12 @@
 """Reads and writes a cluster's configuration: a TOML file, whose keys environment variables can override.
 
-    config = load_config("local-3", os.environ)        # a path, or the name of a configuration that is shipped
+    config = load_config("local-3", os.environ)        # a path, or the name of a built-in configuration
     config.node("n1").api_address
 
-The values are checked here, all of them and once. Every fault is a ConfigError of one sentence: which file (or
-variable), which key, what is wrong with it, and what to write.
+All values are validated here, once. Every fault raises a one-sentence ConfigError that names the file (or variable),
+the key, the problem and the fix.
 
-A key of the tables that occur once may also be set as RAFTBOOK_<TABLE>_<KEY>: RAFTBOOK_CLUSTER_DURABILITY,
+The keys of tables that occur only once may also be set as RAFTBOOK_<TABLE>_<KEY>: RAFTBOOK_CLUSTER_DURABILITY,
 RAFTBOOK_LIMITS_MAX_BODY_BYTES, RAFTBOOK_RAFT_HEARTBEAT_S.
 """
 
@@ -66,13 +66,13 @@ _SINGLE: Final[Mapping[str, type[Struct]]] = {
 
 
 def load_config(path_or_name: str | Path, environ: Mapping[str, str], *, defaults: Mapping[str, object] = {}) -> Config:
-    """The configuration in that file, or the shipped one of that name ("local-3"); `environ` is the environment."""
+    """Loads a configuration from a file, or a built-in one by name ("local-3"). `environ` may override keys."""
     text, folder = read_named(path_or_name, shipped_configs(), kind="configuration")
     return parse_config(text, file=str(path_or_name), environ=environ, folder=folder, defaults=defaults)
 
 
 def read_named(path_or_name: str | Path, shipped: Mapping[str, Traversable], *, kind: str) -> tuple[str, Path]:
-    """The text of that file, or of the shipped one of that name; and the folder to which its paths are relative."""
+    """Returns the text of a file, or of a built-in file by name, and the folder that its paths are relative to."""
     file = str(path_or_name)
     if Path(path_or_name).is_file() or not _SHIPPED_NAME.fullmatch(file):
         return read_text(Path(path_or_name), file), Path(path_or_name).parent
@@ -92,9 +92,9 @@ def parse_config(
     folder: Path = Path(),
     defaults: Mapping[str, object] = {},
 ) -> Config:
-    """The configuration that `text` (TOML, or its tables) and `environ` give; `file` is its name in error messages.
+    """Builds a Config from `text` (TOML, or its parsed tables) and `environ`. `file` is its name in error messages.
 
-    The paths in it are relative to `folder`. `defaults` stand in for the tables that it leaves out.
+    Paths in `text` are relative to `folder`. `defaults` supplies the tables that `text` leaves out.
     """
     document = parse_document(text, file=file, environ=environ, known_tables=Config.__struct_fields__)
     document = document._replace(tables={**defaults, **document.tables})
@@ -125,7 +125,7 @@ def parse_config(
 
 def _founding_commands(document: Document, name: str) -> Iterator[tuple[Command, Table]]:
     for number, table in enumerate(document.rows(name), 1):
-        # Accept `id` for `key_id`, which is its name in earlier releases.
+        # Accept `id` as well as `key_id`, since earlier releases used that name.
         fields = {"key_id" if key == "id" else key: value for key, value in table.values.items()}
         if name == "instruments":
             fields.setdefault("quantity_decimals", 0)
@@ -140,7 +140,7 @@ def _founding_commands(document: Document, name: str) -> Iterator[tuple[Command,
 
 
 def dumps(config: Config) -> str:
-    """`config` as TOML text, without the keys that have their default; parse_config makes an equal one of it."""
+    """Returns `config` as TOML, without the keys that have their default. `parse_config` reads it back unchanged."""
     lines: list[str] = []
     for name, value in msgspec.structs.asdict(config).items():
         for table in value if isinstance(value, tuple) else (value,):
@@ -151,7 +151,7 @@ def dumps(config: Config) -> str:
 
 
 def _given(table: Struct | Command) -> dict[str, object]:
-    """The keys of a table that do not have their default."""
+    """Returns the keys and values of a table that differ from their defaults."""
     if isinstance(table, Struct):
         values = msgspec.structs.asdict(table)
         return {key.name: values[key.name] for key in msgspec.structs.fields(table) if values[key.name] != key.default}

@@ -20,8 +20,9 @@ from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.types import NEWEST_LEVEL
 
 STOP_SNAPSHOT_LOG_BYTES: Final = 8 * 1024 * 1024
-"""The least log growth for which a stopping node writes a snapshot. A start replays this much in about half a second,
-so for less, a snapshot would only delay the stop.
+"""A stopping node writes a snapshot only if its log has grown by more than this since the last snapshot.
+
+A restart replays this many bytes in about half a second. For a shorter log, a snapshot would only delay the stop.
 """
 MAX_ENTRY_COMMANDS: Final = 2048 if is_compiled() else 256
 """The most commands per entry. A node executes an entry without a pause, and a full one takes about 10 ms.
@@ -36,14 +37,16 @@ def member_settings(config: Config) -> MemberSettings:
     return MemberSettings(
         raft=RaftSettings(
             **msgspec.structs.asdict(config.raft),
-            # An entry is never split, so it must fit. A higher limit could exceed the transport's message size.
+            # An entry is never split, so the largest entry must fit into one append message. A higher limit than this
+            # could exceed the transport's message size.
             append_limit_bytes=max(1024 * 1024, limits.max_entry_bytes),
         ),
         intake=IntakeLimits(
             max_items=limits.intake_max_items,
             max_bytes=limits.intake_max_bytes,
             account_max_items=limits.account_max_items,
-            # Leave room for the submissions of all nodes, each of which has two origins.
+            # Leave room for the submissions of all nodes. Each node has two origins: one for large batches, and one for
+            # all other commands.
             peer_max_items=2 * limits.intake_max_items * len(config.nodes),
             peer_max_bytes=2 * limits.intake_max_bytes * len(config.nodes),
         ),

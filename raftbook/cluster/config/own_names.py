@@ -1,7 +1,7 @@
-"""Finds a node that announces an address of the network, but listens on a loopback address.
+"""Detects a node that announces a network address, but listens on a loopback address.
 
-Debian's installer writes `127.0.1.1 HOSTNAME` into /etc/hosts. A node that listens on that name is out of reach.
-It may work all the same, since it dials its peers too. So this is a warning, and no error.
+Debian's installer writes `127.0.1.1 HOSTNAME` into /etc/hosts. A node that listens on that name cannot be reached from
+other machines. It may still work, since it also dials its peers. So this is a warning, not an error.
 """
 
 from __future__ import annotations

@@ -23,7 +23,7 @@ KEYS: Final = tuple(name for name in Schedule._fields if name != "offsets")
 
 
 def schedule_in_file(text: str, file: str) -> Json:
-    """The fields of `set_schedule` in a file, without the symbol. Raises ConfigError."""
+    """Parses a schedule file into the fields of `set_schedule`, without the symbol. Raises ConfigError."""
     fields = command_to_json(_schedule_of(Table(file, "key", parse_toml(text, file), {}), "any"))
     if not fields.keys() & {*KEYS}:
         raise ConfigError(f"{file}: there is no schedule in it; to remove one, use --remove")

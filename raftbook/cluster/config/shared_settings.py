@@ -16,7 +16,7 @@ DURABILITY: Final = "[cluster] durability"
 
 
 def shared_settings(config: Config) -> dict[str, str]:
-    """The values by name, as text. A node leaves out the settings of a door that it does not have.
+    """Returns the shared settings by name, as text. The settings of a disabled protocol are left out.
 
     Raises ConfigError if the file of the master secret cannot be used.
     """

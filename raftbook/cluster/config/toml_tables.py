@@ -27,7 +27,7 @@ class Table(NamedTuple):
     header: str
     values: Mapping[str, object]
     variables: Mapping[str, str]
-    """Key -> name of the variable that set it."""
+    """For each key set by an environment variable, the name of that variable."""
     is_dict: bool = False
 
     def example(self, key: str, value: object) -> str:
@@ -40,16 +40,16 @@ class Table(NamedTuple):
 
 
 class Document(NamedTuple):
-    """A parsed file; `file` is what error messages call it, `environ` the environment of the process."""
+    """A parsed configuration file. `file` is its name in error messages, and `environ` the process's environment."""
 
     file: str
     tables: Mapping[str, object]
     environ: Mapping[str, str]
     is_dict: bool
-    """Whether a program gave the tables. Advice is then in Python, not in TOML."""
+    """Whether the tables came from a Python dict. Advice in error messages then uses Python syntax, not TOML."""
 
     def table(self, name: str, struct: type[StructT]) -> tuple[StructT, Table]:
-        """The table [name], empty if absent. ConfigError on a key or value that `struct` does not have."""
+        """Converts the table [name], which may be absent, to `struct`. Raises ConfigError for a bad key or value."""
         values = self.tables.get(name, {})
         if not isinstance(values, dict):
             form = f"{name!r}: {{...}}" if self.is_dict else f"[{name}] above its keys"
@@ -109,7 +109,7 @@ def shortened(value: object) -> str:
 
 
 def format_value(value: object) -> str:
-    """A string, number, boolean, or a list or table of such, as TOML."""
+    """Formats a string, number, boolean, list or table as a TOML value."""
     if isinstance(value, dict):
         return f"{{{', '.join(f'{key} = {format_value(item)}' for key, item in value.items())}}}"
     if isinstance(value, list | tuple):

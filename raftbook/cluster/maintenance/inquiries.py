@@ -1,4 +1,4 @@
-"""Asks which nodes run at some peer addresses. `node recover`, `restore` and `backup` do this before they write."""
+"""Probes peer addresses for running nodes. `node recover`, `restore` and `backup` do this before they write."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ from raftbook.vocabulary.records import NodeRecord
 
 
 def may_have_log(greeting: Greeting) -> bool:
-    """Whether the node may have a log. This is true of a node that refuses the inquiry.
+    """Whether the node that sent `greeting` may have a log. A node that refused the probe is assumed to have one.
 
-    A cluster id alone does not show a log, since the node may have it from its configuration.
+    A cluster id alone does not prove that it has a log, since the id may come from its configuration.
     """
     if greeting.hello is None:
         return True
@@ -36,7 +36,7 @@ def may_have_log(greeting: Greeting) -> bool:
 def ask_nodes(
     config: Config, node_id: str, places: Iterable[tuple[str, Address]]
 ) -> dict[tuple[str, Address], Greeting]:
-    """Asks each node at its address, in the name of `node_id`. Leaves out those that do not answer."""
+    """Probes each (node, address) in `places`, identifying as `node_id`. Nodes that do not answer are left out."""
     files = config.security.tls_files(node_id)
     tls = None
     if files is not None:
@@ -51,9 +51,10 @@ def ask_nodes(
 def ask_members(
     config: Config, node_id: str, table: Mapping[str, NodeRecord], binding: Binding | None
 ) -> dict[tuple[str, Address], Greeting]:
-    """The answers of the other nodes that may have a log of the cluster of `binding`. Takes a few seconds.
+    """Probes the other nodes, and returns the greetings of those that may have a log of the cluster in `binding`.
 
-    They are asked at their addresses in `table` and in the configuration. Raises CertificateError without TLS files.
+    It tries their addresses in `table` and in the configuration, and takes a few seconds. Raises CertificateError if
+    the configured TLS files are missing.
     """
     peers = known_nodes(config, node_id, table, binding).peers
     greetings = ask_nodes(config, node_id, [(peer, address) for peer in peers for address in peers[peer]])
@@ -72,7 +73,10 @@ def ask_members(
 
 
 class Progress(NamedTuple):
-    """The highest commit index that the nodes in `asked` reported. `doubt` says why the real one may be higher."""
+    """The highest commit index that the nodes in `asked` reported.
+
+    `doubt` is the reason why the cluster's real commit index may be higher, or None.
+    """
 
     commit_index: int
     asked: tuple[str, ...]

@@ -28,8 +28,9 @@ MOST_HOSTS: Final = 8
 class Invitation(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
     """The data that a machine needs to join the cluster.
 
-    `configuration` (TOML) is for the new node, which adds its own addresses. `node_id` is free. `ca_certificate` (PEM)
-    is None without TLS. `signs_certificates` is true if the answering node can sign the certificate of the new one.
+    `configuration` (TOML) is for the new node, which adds its own addresses. `node_id` is an unused id for it.
+    `ca_certificate` (PEM) is None without TLS. `signs_certificates` is true if the answering node can sign the new
+    node's certificate.
     """
 
     cluster: str
@@ -81,10 +82,11 @@ def authority_of(security: SecurityConfig) -> Issued:
 
 
 def hosts_for(node_id: str, api_host: str, further: Sequence[str]) -> list[str]:
-    """The hosts in the certificate of a node that joins: that of its `api_address`, and `further` ones.
+    """Returns the hosts for a joining node's certificate: the host of its `api_address`, and the `further` hosts.
 
-    Raises CertificateError if a further host is not valid, or could be the id of a node. Peers know a node by its id in
-    the certificate, and the log does not record further hosts. So such a name is refused even if no node has it yet.
+    Raises CertificateError if a further host is not valid, or looks like a node id. Peers identify a node by the id in
+    its certificate, so such a host would let this node impersonate another. The log does not record further hosts, so
+    the name is refused even if no node has that id yet.
     """
     from raftbook.security import certificates  # noqa: PLC0415 (as in authority_of)
 
@@ -102,9 +104,9 @@ def hosts_for(node_id: str, api_host: str, further: Sequence[str]) -> list[str]:
 
 
 def certificate_for(config: Config, nodes: KnownNodes, node_id: str, request: str, further: Sequence[str] = ()) -> str:
-    """A certificate of that member for the key in `request`, as PEM. It also has the `further` hosts. About 2 ms.
+    """Issues a PEM certificate to `node_id` for the key in `request`, including the `further` hosts. Takes about 2 ms.
 
-    Raises CertificateError if the request is not valid, the CA cannot be read, or the node could pass for another one.
+    Raises CertificateError if the request is not valid, the CA cannot be read, or the node could impersonate another.
     """
     from raftbook.security import certificates  # noqa: PLC0415 (as in authority_of)
 

@@ -1,6 +1,6 @@
-"""Enters a new admin key through a node itself, for `raftbook node new-admin-key`.
+"""Submits a new admin key from inside a node, for `raftbook node new-admin-key`.
 
-The user who runs a node can write to its log, so this needs no API key. No door offers it.
+This needs no API key, since the user who runs a node can write to its log anyway. No client protocol offers it.
 """
 
 from __future__ import annotations

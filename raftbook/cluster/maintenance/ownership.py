@@ -1,7 +1,7 @@
-"""Gives the files that root has written in a node's folder to the user of the node.
+"""Changes the owner of the files that root has written in a node's folder back to the node's user.
 
-Under systemd, only root can reach that folder. So root rebuilds, recovers and restores the node.
-The user can replace any part of the folder's path meanwhile. So the path is resolved once, before root begins.
+Under systemd, only root can reach that folder, so root runs the node's rebuild, recovery and restore. The node's user
+could replace any part of the folder's path meanwhile. So the path is resolved once, before root begins.
 """
 
 from __future__ import annotations
@@ -18,15 +18,15 @@ from raftbook.errors import StorageError
 
 @contextmanager
 def keeping_owner(folder: Path) -> Iterator[None]:
-    """After the block, gives root's files in `folder` to the folder's earlier owner, or else to that of its parent.
+    """Gives root's files in `folder` to the node's user when the block ends or fails. Does nothing unless run as root.
 
-    This holds also if the block fails. It does nothing unless root runs it.
-    Raises StorageError if an owner cannot be changed, or if `folder` links to a folder of another user.
+    That user is the folder's owner before the block, or the parent's owner if the folder was missing or root's. Raises
+    StorageError if an owner cannot be changed, or if `folder` links to a folder of another user.
     """
     with ExitStack() as opened:
         parent = None
         if os.geteuid() == 0:
-            # Ignore a parent that cannot be opened. The block creates it, or says what is wrong with it.
+            # Ignore a parent that cannot be opened. The `with` block will create it, or report the error.
             with suppress(OSError):
                 parent = _open(opened, folder.parent)
         if parent is not None:
@@ -44,7 +44,7 @@ def _open(opened: ExitStack, path: Path | str, parent: int | None = None, flags:
 
 
 def _earlier_folder(opened: ExitStack, name: str, parent: int) -> int | None:
-    """Opens the node's folder, if there is one. A user's link counts only if it leads to a folder of that user."""
+    """Opens the node's folder, if it exists. A user's symlink is followed only if that user owns its target."""
     with suppress(OSError):
         return _open(opened, name, parent, os.O_NOFOLLOW)
     with suppress(OSError):
@@ -55,7 +55,10 @@ def _earlier_folder(opened: ExitStack, name: str, parent: int) -> int | None:
 
 
 def _give_back(folder: Path, parent: int, earlier: int | None, owner: os.stat_result) -> None:
-    """Gives the earlier folder to `owner`, and also a new one that has taken its name."""
+    """Changes the owner of root's files to `owner`.
+
+    This covers the folder that was opened at the start (`earlier`), and any new folder that now has its name.
+    """
     try:
         if earlier is not None:
             _give(earlier, owner)
@@ -71,7 +74,7 @@ def _give_back(folder: Path, parent: int, earlier: int | None, owner: os.stat_re
 
 
 def _give(folder: int, owner: os.stat_result) -> None:
-    """Gives root's files under `folder` to `owner`. Follows no link, since one could point at any file of root."""
+    """Changes root's files under `folder` to `owner`. Follows no links, which could point at any of root's files."""
     for _, _, names, descriptor in os.fwalk(dir_fd=folder):
         for name in (*names, "."):
             with suppress(FileNotFoundError):  # Skip a file that a running node has removed.

@@ -33,14 +33,14 @@ from raftbook.errors import (
 
 
 def set_aside(config: Config, node_id: str, data_dir: Path | None, now: datetime | None = None) -> Path:
-    """Move the node's folder aside, as evidence; returns where it is now. Nothing is deleted but the reserve.
+    """Moves the node's folder aside as evidence, and returns its new path. Only the reserve file is deleted.
 
     At its next start, the node is recovering. It gets the state from the leader, and votes again once it has every
     entry that its old disk may have helped to commit. With a majority of the other nodes healthy, nothing is lost. It
     never founds a cluster, even if its peers are empty too.
 
     Raises:
-        ConfigError: there are no peers to come back from, or they are no majority without this node.
+        ConfigError: there are no peers to rebuild from, or they do not form a majority without this node.
         DataFolderError: there is no such folder, or the node is running.
         StorageError: the folder cannot be moved.
     """
@@ -92,7 +92,7 @@ def set_aside(config: Config, node_id: str, data_dir: Path | None, now: datetime
 
 
 def count_voters(config: Config, folder: Path) -> int:
-    """Returns the number of voters: that of the configuration, or that in the folder if the cluster has grown."""
+    """Returns the number of voters in the configuration, or in the folder's saved node list if that is larger."""
     if not folder.is_dir():
         return len(config.founders)
     with closing(FileDisk(folder)) as disk:
@@ -100,7 +100,7 @@ def count_voters(config: Config, folder: Path) -> int:
 
 
 class Recovered(NamedTuple):
-    """The result of `vote_alone`: the node's last log index before it, and the new cluster id (None in a dry run)."""
+    """The result of `vote_alone`: the last log index before recovery, and the new cluster id (None in a dry run)."""
 
     last_index: int
     cluster_id: str | None

@@ -1,8 +1,8 @@
-"""Makes the folder of a node from a backup: for the cluster that was lost, or for a new one to practise with.
+"""Builds a node's folder from a backup, either to replace the lost cluster or for a new practice cluster.
 
 Either way, the cluster gets a new id, so it never mixes with the one that was backed up.
 
-The folder has the file `restore.unfinished` from the first write to the last. No node starts from it until then.
+The folder contains the file `restore.unfinished` until the last write is done. No node starts while it exists.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ class Backup(NamedTuple):
         with StoredNode.open(folder) as node:
             state, binding = node.replay().finish(), node.binding
         if binding is None and state.cluster_id is not None:
-            # Take the cluster id from the replay. The node had its entry, but had not applied it yet.
+            # Take the cluster id from the replay. The node had the entry with the id, but had not applied it yet.
             binding = Binding(state.cluster_id, state.index)
         return cls(folder, manifest, state, binding)
 
@@ -72,13 +72,13 @@ class Restored(NamedTuple):
 
 
 def restore_same_cluster(backup: Backup, config: Config, node_id: str, data_dir: Path | None) -> Restored:
-    """Makes the folder of one node of the lost cluster. All nodes that are restored from one backup get the same id.
+    """Builds the folder of one node of the lost cluster. All nodes restored from one backup get the same cluster id.
 
     Raises:
         ConfigError: the configuration or the node does not belong to the cluster of the backup.
-        DataFolderError: the folder of the node has files.
-        MajorityNeededError: a node answers that was not restored from this backup.
-        StorageError: a disk refuses.
+        DataFolderError: the node's folder is not empty.
+        MajorityNeededError: a running node was not restored from this backup.
+        StorageError: a disk operation failed.
     """
     folder = config.node_folder(node_id, data_dir)
     cluster_id = hashlib.blake2b(backup.manifest.backup_id.encode(), digest_size=16).hexdigest()
@@ -92,9 +92,9 @@ def restore_same_cluster(backup: Backup, config: Config, node_id: str, data_dir:
 
 
 def restore_for_practice(backup: Backup, config: Config, node_id: str) -> Restored:
-    """Makes the folder of the only node of a new cluster. The other nodes are removed, so it never dials them.
+    """Builds the folder for a new one-node cluster. The other nodes are removed, so that it never dials them.
 
-    It changes `backup.state`. Raises as `restore_same_cluster`, but asks no other node.
+    It changes `backup.state`. It raises the same errors as `restore_same_cluster`, but contacts no other node.
     """
     folder, node = config.node_folder(node_id), config.node(node_id)
     _check_node(backup, config, node_id, None)
@@ -111,7 +111,8 @@ def _remove_other_nodes(backup: Backup, node: NodeConfig) -> bytes:
     state = backup.state
     others = sorted((other for other in backup.members.values() if other.node_id != node.id), key=lambda n: n.is_voter)
     removals = [RemoveNode(other.node_id) for other in others]
-    # Add `node` just before the last removal: the exchange limits the number of voters, and never removes the last one.
+    # Add `node` just before the last removal. Any earlier, it could exceed the limit on the number of voters. Any
+    # later, the removal would fail, since the exchange never removes the last voter.
     commands: list[Command] = [*removals[:-1], node.to_command(), *removals[-1:]]
     sequence = state.watermarks.get(CONFIGURATION_ORIGIN, 0) + 1
     run = RawRun(CONFIGURATION_ORIGIN, sequence, tuple(map(encode_command, commands)))
@@ -173,8 +174,8 @@ def _has_gone_on(backup: Backup, config: Config, node_id: str, restored: Restore
         binding = greeting.notice.binding
         if binding is not None and binding.cluster_id == restored.cluster_id:
             has_gone_on |= greeting.notice.commit_index > backup.state.index + 1
-        # Count a node that refused the handshake only if it is this node or a voter. An observer refuses another
-        # observer, in the restored cluster too.
+        # A node that refused the handshake counts as having another log only if it has this node's id or is a voter. A
+        # refusal by an observer proves nothing: observers refuse each other in the restored cluster too.
         elif may_have_log(greeting) and (greeting.hello is not None or peer in (node_id, *restored.voters)):
             others.append(f"{peer} at {host}:{port}")
     if others:

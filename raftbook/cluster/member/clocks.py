@@ -38,7 +38,7 @@ class Clocks:
         self._voters: Voters | None = None
         """The voters for which the bounds below were computed; None if they must be recomputed."""
         self._earliest, self._latest = -_FOR_EVER, _FOR_EVER
-        """The bounds to which this member's own offset is clamped to get the agreed clock."""
+        """Bounds on the agreed clock's offset. That offset is this member's own, clamped between the two."""
 
     def told(self, peer: str, wall_ns: int, now: float) -> None:
         """Record that a peer's wall clock showed `wall_ns` at `now`, in seconds on this member's monotonic clock."""
@@ -57,7 +57,10 @@ class Clocks:
         return min(max(own_distance, self._earliest), self._latest)
 
     def _bounds(self, voters: Voters) -> tuple[int, int]:
-        """Return the lowest and highest offset that the median can have, whatever the own clock shows. O(n log n)."""
+        """Return the lowest and highest possible offset of the voters' median clock from our monotonic clock.
+
+        The bounds hold whatever our own wall clock shows. O(n log n).
+        """
         peers = sorted([self._distances[voter] for voter in voters if voter in self._distances])
         votes = self._node_id in voters
         unknown_count = len(voters) - votes - len(peers)
@@ -70,11 +73,11 @@ class Clocks:
         return peers[place], peers[place]
 
     def rivals_ahead_ns(self, own_wall_ns: int, now: float, voters: Voters) -> tuple[int, ...]:
-        """Return how far each rival is ahead of this member's own clock. There is none while the clocks agree.
+        """Return how far each rival clock is ahead of this member's clock. Empty while the clocks agree.
 
-        A rival is a clock that may be the voters' median, and that differs from the own one by more than a second.
-        With two voters, or with an unknown clock, several may be the median. So if most clocks are right, the own clock
-        or a rival is right, though the agreed clock may not be.
+        A rival is a clock that may be the voters' median, and that differs from ours by more than a second. With two
+        voters, or with an unknown clock, several clocks may be the median. So if most clocks are right, either our
+        clock or a rival is right, even if the agreed clock is not.
         """
         own = own_wall_ns - int(now * _NS)
         known = [self._distances[voter] - own for voter in voters if voter in self._distances]

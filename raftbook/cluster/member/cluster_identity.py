@@ -26,7 +26,7 @@ class ClusterIdentity:
     def __init__(
         self, node_id: str, folder: StorageFolder, transport: PeerTransport, configured_id: str | None
     ) -> None:
-        """Raises DataFolderError if the folder belongs to another cluster than the configuration names."""
+        """Raises DataFolderError if the folder belongs to a different cluster than the configured one."""
         self._node_id = node_id
         self._folder = folder
         self._transport = transport
@@ -39,14 +39,14 @@ class ClusterIdentity:
 
     @property
     def cluster_id(self) -> str | None:
-        """The id to which this member is bound."""
+        """The cluster id stored in this member's folder, or None. A member that has stored one is *bound*."""
         return None if self._folder.binding is None else self._folder.binding.cluster_id
 
     @property
     def notice(self) -> ClusterNotice:
-        """The notice that tells peers this member's cluster.
+        """The notice that tells peers which cluster this member belongs to.
 
-        Unbound and with an empty log, it names the configured id.
+        If the member has not stored a cluster id yet and its log is empty, the notice carries the configured id.
         """
         binding, journal = self._folder.binding, self._folder.journal
         if binding is None and self._configured_id is not None and journal.last_index == 0:
@@ -81,7 +81,7 @@ class ClusterIdentity:
     def told(self, peer: str, notice: ClusterNotice | None) -> None:
         self._notices[peer] = notice
         own = self.notice
-        # Only a member that is bound to a cluster id refuses a peer. One that is not may be about to learn the id, so
+        # Only a member that is bound to a cluster id refuses a peer. An unbound member may be about to learn the id, so
         # it leaves the decision to the peer.
         reason = None if own.binding is None else why_apart(self._node_id, own, peer, notice)
         if reason is not None:
@@ -93,16 +93,16 @@ class ClusterIdentity:
             raise ProtocolError(self._apart[peer])
 
     def is_confirmed(self, peer: str) -> bool:
-        """Whether `peer` has this member's cluster id, or neither has one.
+        """Whether `peer` has the same cluster id as this member, or neither has an id.
 
-        If not, one lags or is in another cluster.
+        If not, one of the two is lagging, or they are in different clusters.
         """
         notice = self._notices.get(peer)
         theirs = None if notice is None or notice.binding is None else notice.binding.cluster_id
         return theirs == self.cluster_id
 
     def may_vote_for(self, candidate: str) -> bool:
-        """Whether this member may vote for `candidate`. With an empty log, their cluster ids must match.
+        """Whether this member may vote for `candidate`. If this member's log is empty, their cluster ids must match.
 
         A founder with an empty log may vote in a new cluster. In an existing cluster, its log may be empty because it
         has lost its disk.

@@ -39,7 +39,7 @@ class DigestComparison:
     def __init__(self, node_id: str) -> None:
         self._node_id = node_id
         self._waiting: dict[str, Claim] = {}
-        """Claims about indexes that this member has not reached."""
+        """By peer, the claims about log indexes that this member has not applied yet."""
         self.agreed: dict[str, int] = {}
         """By connected peer, the highest index at which it had the same digest."""
         self._differences: dict[str, Difference] = {}
@@ -54,15 +54,16 @@ class DigestComparison:
         return is_majority(voters, self._differences)
 
     def claimed(self, peer: str, claim: Claim) -> None:
-        """Queue a peer's claim for `review`, unless an earlier one still waits.
+        """Queue a peer's claim (its digest at a log index) for `review`, unless an earlier claim still waits.
 
-        If newer claims replaced it, a member that lags might never reach the index of any.
+        If each new claim replaced the waiting one, a lagging member might never reach a claimed index, and never
+        compare.
         """
         if claim.digest:
             self._waiting.setdefault(peer, claim)
 
     def forget(self, peer: str) -> None:
-        """Drop all that is known of a disconnected peer. It may come back with a rebuilt state."""
+        """Forget a disconnected peer's claims and results. The peer may come back with a rebuilt state."""
         self._waiting.pop(peer, None)
         self.agreed.pop(peer, None)
         self._differences.pop(peer, None)

@@ -23,7 +23,7 @@ from raftbook.errors import StorageFullError
 
 _MIB: Final = 1024 * 1024
 _HYSTERESIS: Final = 8
-"""A disk that was full or low has recovered when an eighth of the margin is free on top of that limit."""
+"""A full or nearly full disk counts as recovered once its free space is `margin_bytes` / 8 above the threshold."""
 
 
 class FreeSpace:
@@ -37,15 +37,18 @@ class FreeSpace:
         self.has_space = True
         """Whether this member's disk has space. True until the first measurement."""
         self.history_trouble = ""
-        """Why the log has no room for what only this node's history would keep, or "". New orders are refused then."""
+        """The reason why the history cannot store the oldest log entries, or "" if it can.
+
+        The log must drop these entries to make room. So while this is set, new orders are refused.
+        """
         self.keeps_only_copy = False
-        """Whether this node is alone in its cluster, and may not give up past trades to go on trading."""
+        """Whether this is the cluster's only node, and it must not drop past trades in order to keep trading."""
         self.missing_bytes = 0
-        """The space to free before this member takes new orders again. 0 if its disk makes it refuse nothing."""
+        """The bytes to free before this member accepts new orders again. 0 if disk space causes no refusals."""
         self._is_low = False
         self._full_peers: set[str] = set()
         self._recovering: set[str] = set()
-        """The recovering peers. Their space is ignored, since their acknowledgements do not count for a majority."""
+        """The peers that are catching up after losing their log. Their space is ignored, since they have no vote."""
 
     @property
     def has_whole_reserve(self) -> bool:
@@ -54,7 +57,7 @@ class FreeSpace:
 
     @property
     def order_refusal(self) -> str:
-        """The message with which this node refuses new orders, or "". With a full disk, `check` refuses instead."""
+        """The message with which this node refuses new orders, or "". On a full disk, `check` refuses all commands."""
         cause = self.history_trouble
         if not cause and self._is_low and self.keeps_only_copy:
             cause = "its disk is nearly full"
@@ -63,7 +66,7 @@ class FreeSpace:
         return f"{self._node_id} takes only cancels and no new orders, to keep its past trades: {cause}"
 
     def can_spare(self, size_bytes: int) -> bool:
-        """Whether an optional write of `size_bytes` would leave at least twice the margin free."""
+        """Whether an optional write of `size_bytes` would leave at least twice `margin_bytes` free."""
         figures = self.figures
         return self.has_space and figures is not None and figures.free_bytes >= 2 * self._margin_bytes + size_bytes
 
@@ -101,7 +104,7 @@ class FreeSpace:
     def may_propose(self, connected: Sequence[str], voters: Voters) -> bool:
         """Whether disk space allows the leader to propose entries.
 
-        It runs at every step, so it is O(1) if none is full.
+        This runs at every step, so it is O(1) while no disk is full.
         """
         if not self.has_space:
             return False

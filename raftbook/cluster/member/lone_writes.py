@@ -28,7 +28,7 @@ from raftbook.cluster.replication.storage.write_ahead_log import Batch, WriteAhe
 
 SMALL_BATCH_BYTES: Final = 1024
 FAST_SYNC_S: Final = 0.002
-"""The time of a fast sync. The disk's *lag* is a running sum: each sync adds its own time minus this one."""
+"""The duration of a fast sync. The disk's *lag* is a running sum: each sync adds its duration minus this value."""
 TOLERATED_LAG_S: Final = 0.01
 FIRST_LAG_S: Final = 0.02
 """The initial lag. It is above the tolerated lag, so a disk must first prove to be fast."""
@@ -86,14 +86,17 @@ class LoneWrites:
             self._distrusted_until = self._clock() + DISTRUST_S
 
     def needs_zeros(self) -> bool:
-        """Whether the thread is to call `WriteAheadLog.write_zeros` with `zeros_bytes`. Ask once after each batch."""
+        """Whether the thread should call `WriteAheadLog.write_zeros(zeros_bytes)`. Call once after each batch."""
         if self._small_batches < SMALL_BATCHES_BEFORE_ZEROS or not self._wal.lacks_zeros:
             return False
         self._small_batches = 0
         return self.zeros_bytes > 0 and self._space.can_spare(self.zeros_bytes)
 
     def needs_mark(self) -> bool:
-        """Whether the thread is to call `WriteAheadLog.mark`. After a batch, ask twice, some milliseconds apart."""
+        """Whether the thread should write a MARK record (`WriteAheadLog.mark`), because no further batch has come.
+
+        Call it twice after a batch, some milliseconds apart. It checks that the log has not grown between the calls.
+        """
         is_quiet = self._wal.position == self._position_at_beat
         self._position_at_beat = self._wal.position
         return is_quiet and self._wal.lacks_mark

@@ -1,4 +1,4 @@
-"""Finds the FIX connections that their nodes cannot log off any more. The leader does it for them."""
+"""Finds FIX connections whose node has restarted or gone silent, so that the leader can log them off."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from raftbook.engine.sessions.session import Session
 from raftbook.vocabulary.commands import SessionLogoff
 
 SILENT_REPORTS: Final = 20
-"""A node counts as silent once the leader has sent this many reports without getting one from it: 5 s.
+"""A node counts as silent once the leader has sent this many status reports (5 s) without receiving one from it.
 
-Counting reports instead of seconds keeps a leader that was frozen from taking all other nodes for silent.
+Reports are counted instead of seconds, so that a leader that was frozen does not consider all other nodes silent.
 """
 
 
@@ -22,7 +22,7 @@ class LostConnections:
         self._origins: dict[str, str] = {}
         """The current origin of each connected peer. It changes when the peer restarts."""
         self._missed: dict[str, int] = {}
-        """For each peer with a session, the number of reports that this leader has sent since the peer's last one."""
+        """For each peer with a FIX session, the status reports that this leader has sent since the peer's last one."""
 
     def connected(self, peer: str, start: int) -> None:
         self._origins[peer] = f"{peer}.{start:x}"
@@ -38,7 +38,10 @@ class LostConnections:
         self._missed.clear()
 
     def logoffs(self, sessions: Iterable[Session]) -> list[SessionLogoff]:
-        """Return logoffs for the sessions of restarted or silent nodes. Call it with each report. O(sessions)."""
+        """Return logoffs for the FIX sessions of restarted or silent nodes. O(sessions).
+
+        Call it each time the leader sends its status report.
+        """
         own_node = node_of(self._origin)
         others = [(one, one.connected_at) for one in sessions if one.connected_at and one.connected_at != self._origin]
         self._missed = {node: self._missed.get(node, 0) + 1 for node in {node_of(origin) for _, origin in others}}

@@ -1,11 +1,12 @@
 # Compiled with mypyc.
-"""Decides what a node may do that the log has removed, or does not name. Pure.
+"""Decides the rights of a node that the log has removed or does not list. Pure.
 
-Such a node stays connected, since this member may have missed its adding. Its rights end in two steps:
+Such a node stays connected, since this member may have missed the entry that added it. It loses its rights in two
+steps:
 
 1. It is *barred* once this member has applied its removal. Its commands and its requests for a leadership transfer are
-   dropped, also if another peer passes them on. It may still be needed as a voter or as the leader.
-2. It is *outside* once the list of voters without it is committed. The table says what it sends and gets then.
+   dropped, even if another peer forwards them. It may still be needed as a voter or as the leader.
+2. It is *outside* once the list of voters without it is committed. The table shows how its messages are then handled.
 
 | messages | from it | to it |
 |---|---|---|
@@ -13,10 +14,11 @@ Such a node stays connected, since this member may have missed its adding. Its r
 | votes, terms, replies to Raft's messages | judged by Raft | sent |
 | commands, history, requests for signatures | dropped | not sent |
 | status reports | dropped, if it was removed | without a digest; a removed node gets a notice instead |
-| handovers, signing keys | taken, since instances need its last signature | sent; they are public |
-| clock, release, cluster id, log reminder | taken; only the clocks of voters count | sent |
+| handovers, signing keys | accepted, since instances need its last signature | sent; they are public |
+| clock, release, cluster id, log reminder | accepted; only the clocks of voters count | sent |
 
-The last two rows go on because a member that has missed a node's re-adding needs them when it follows that node.
+The messages in the last two rows are still exchanged. A member may have missed that the node was added again, and needs
+them when it follows that node.
 """
 
 from __future__ import annotations
@@ -30,7 +32,7 @@ from raftbook.vocabulary.records import NodeRecord
 
 @dataclass(eq=False, repr=False)
 class Outsiders:
-    """Answers from the newest table of nodes that this member has applied. An empty table excludes nobody."""
+    """Looks up a node's status in the newest applied table of nodes. If the table is empty, no node is excluded."""
 
     table: Callable[[], Mapping[str, NodeRecord]]
     _raft: RaftNode
@@ -47,7 +49,10 @@ class Outsiders:
         return record.removed_at is not None
 
     def is_outside(self, peer: str) -> bool:
-        """The leader that this member follows is never outside: this member may have missed that it was added again."""
+        """Whether `peer` is barred and has no vote.
+
+        The leader is never outside, since this member may have missed the entry that added it again.
+        """
         return self.is_barred(peer) and not self._raft.electorate.may_vote(peer) and peer != self._raft.leader
 
     def inside(self, peers: Sequence[str]) -> tuple[str, ...]:

@@ -1,7 +1,7 @@
 """Encodes the results of the latest entries. A node stores them beside the snapshot that it writes when it stops.
 
-After its start, the node does not execute these entries again. With their results, it can still serve subscribers
-that resume, instances that are behind, and clients that ask for a report.
+After a restart, the node does not execute these entries again. With the stored results, it can still serve resuming
+subscribers, lagging instances, and clients that ask for a report.
 """
 
 from __future__ import annotations
@@ -20,12 +20,16 @@ from raftbook.vocabulary.execution import EntryResult, ExecutedRun, Touched
 from raftbook.vocabulary.records import Instrument
 
 VERSION: Final = 2
-"""The format's version. A node ignores results of another version.
+"""The version of this format. A node ignores results in a version that it cannot read.
 
-Raise it when the rows below change, or the bytes in an EntryResult.
+Increase it when the rows below or the bytes in an EntryResult change.
 """
 _WITH_ENDED_SYMBOLS: Final = 1
-"""An older version that is still readable. Its release needs the ended symbols too, so it must not read version 2."""
+"""The older format version that is still readable.
+
+Version 1 also stored the symbols of ended instruments. The release that wrote version 1 needs these symbols, so the new
+format has a new number, which that release refuses to read.
+"""
 
 
 class _TouchedRow(NamedTuple):
@@ -33,7 +37,11 @@ class _TouchedRow(NamedTuple):
     first_sequence: int
     last_sequence: int
     instrument: int
-    """The instrument's position in the list. Rows share the object, since the feed detects an update by identity."""
+    """The instrument's number.
+
+    Rows with the same number are decoded to the same Instrument object, since the feed treats a different object as an
+    update of the instrument.
+    """
     phase: int
     indication: Indication
     settlement_price: int | None
@@ -42,7 +50,7 @@ class _TouchedRow(NamedTuple):
 
 
 class _RunRow(msgspec.Struct, array_like=True, omit_defaults=True):
-    """A run without stamps has four fields. So earlier releases can read the results of their feature levels."""
+    """An `ExecutedRun` as stored. Without stamps it encodes to four fields, so that older releases can read it."""
 
     origin: str
     first_sequence: int
@@ -80,7 +88,10 @@ class _Stored(NamedTuple):
     tapes_from: int
     tapes: list[EntryTape]
     earlier_instruments: list[Instrument]
-    """The instruments that no live book has any more. Their positions continue after those of the state."""
+    """Instrument definitions that the results refer to, but that no live book uses any more.
+
+    Their numbers follow those of the state's instruments.
+    """
 
 
 def encode_recent(state: StateMachine, past: FeedPast, reported: Iterable[EntryResult]) -> bytes:
@@ -121,7 +132,7 @@ def decode_recent(raw: bytes, state: StateMachine) -> FeedPast:
     """
     if raw[:1] not in (bytes([VERSION]), bytes([_WITH_ENDED_SYMBOLS])):
         raise ValueError("another release has written them in another form")
-    stored = msgspec.msgpack.decode(memoryview(raw)[1:], type=_Stored)  # Its DecodeError is a ValueError.
+    stored = msgspec.msgpack.decode(memoryview(raw)[1:], type=_Stored)  # msgspec's DecodeError is a ValueError.
     if stored.chain_digest != state.chain_digest:
         raise ValueError("they belong to another log")
     instruments = state.exchange.instruments

@@ -15,7 +15,7 @@ from raftbook.vocabulary.commands import FIRST_LEVELS, Command
 from raftbook.vocabulary.types import NEWEST_LEVEL
 
 BEFORE_LEVELS: Final = Release("", 1)
-"""Stands for any release from before feature levels. Those do not send their version."""
+"""The placeholder for any release from before feature levels. Such releases do not send their version."""
 
 
 def check_level(command: Command, feature_level: int) -> None:

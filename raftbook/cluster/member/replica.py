@@ -19,25 +19,25 @@ class ReplicaObserver(Protocol):
     """Gets a call for each change that the log makes to the state."""
 
     def executed(self, result: EntryResult, watermarks: Mapping[str, int]) -> None:
-        """An entry has been applied; `watermarks` are the state's, the last executed sequence of each origin.
+        """Called after an entry is applied. `watermarks` has the last executed sequence of each origin.
 
-        The result may have executions of NO_ORIGIN, for which nobody waits.
+        The result may include executions that nobody submitted (origin NO_ORIGIN). No client waits for those.
         """
 
     def applied(self, index: int) -> None:
-        """Called when all entries up to `index` are applied, or came with a snapshot."""
+        """Called when all entries up to `index` are applied or covered by an installed snapshot."""
 
     def still_executing(self) -> None:
         """Called now and then in the middle of a long entry. It must not read the state."""
 
     def restored(self, watermarks: Mapping[str, int]) -> None:
-        """The state was replaced by a snapshot: some executions happened without being seen here."""
+        """Called after a snapshot has replaced the state. `executed` is not called for the entries that it covers."""
 
 
 class Replica:
-    """A StateReplica: executes entries, removes their commands from the intake, and tells the observer.
+    """A StateReplica: executes entries, removes their commands from the intake, and notifies the observer.
 
-    Clients' reports start here. So a reported command is applied, hence committed, hence on the disks of a majority.
+    All reports to clients originate here. So a reported command is always committed, and on the disks of a majority.
     """
 
     def __init__(

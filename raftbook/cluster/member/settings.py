@@ -15,9 +15,9 @@ from raftbook.vocabulary.types import NEWEST_LEVEL
 
 SNAPSHOT_ENTRIES: Final = 20_000
 REPLAY_BYTES: Final = 50_000_000
-"""The log size to replay that triggers a snapshot: about 750,000 orders.
+"""A snapshot is due when a restart would replay this many bytes of log: about 750,000 orders.
 
-A larger value slows a start after a kill. A smaller one lowers throughput, since each snapshot takes time.
+A larger value slows a restart after a kill. A smaller one lowers throughput, since each snapshot takes time.
 """
 
 
@@ -29,24 +29,27 @@ def replay_bytes(snapshot_entries: int) -> int:
 class MemberSettings(NamedTuple):
     """The settings of a member.
 
-    `founding_commands` are the encoded commands that the first leader of a new cluster logs before any other.
+    `founding_commands` are the encoded commands that the first leader of a new cluster logs before any submission.
 
-    `founders`: the commands that add the nodes of the configuration. They come before the founding commands, after the
-    one that raises the feature level to the newest. If a peer does not know that level, the cluster begins at level 1.
-    There, as in clusters from before there were levels, the leader enters the nodes when the level has been raised.
+    `founders` are the commands that add the configured nodes. The leader first raises the feature level to the newest,
+    then logs `founders`, and then `founding_commands`. If a peer does not know that level, the cluster begins at level
+    1, like a cluster from before feature levels. The leader then adds the nodes once the level has been raised.
 
-    `founding_limits` set the limits of accounts. They come last, and only in a cluster that begins at the newest level.
-    In any other, `raftbook cluster upgrade` sets them.
+    `founding_limits` set the limits of accounts. They are logged last, and only if the cluster begins at the newest
+    level. Otherwise `raftbook cluster upgrade` sets them.
 
-    A snapshot is due after `snapshot_entries` entries, the first one sooner to stagger the members, or when the
-    commands held in memory exceed `snapshot_log_bytes`. It is also due when the commands since the last one exceed both
-    `replay_bytes()` and the last one's size. For a member that stops, `stop_snapshot_log_bytes` and a quarter of that
-    size are enough. Compaction keeps the last entries before a snapshot, within `retain_entries` and
-    `retain_log_bytes`, for followers that were away briefly.
+    A snapshot is due in any of these cases:
+     - `snapshot_entries` entries have been applied. The first snapshot comes sooner, to stagger the members.
+     - The commands held in memory exceed `snapshot_log_bytes`.
+     - The commands since the last snapshot exceed both `replay_bytes()` and that snapshot's size. At shutdown, the
+       thresholds are `stop_snapshot_log_bytes` and a quarter of that size.
+
+    Compaction keeps the last entries before a snapshot, within `retain_entries` and `retain_log_bytes`, for followers
+    that were away briefly.
 
     A member counts as full with less than `storage_margin_bytes` free on its disk (see free_space.py). It preallocates
-    its log in steps of `zeros_bytes` (see lone_writes.py). A single node refuses new orders shortly above the margin,
-    unless it has `prefer_trading`.
+    its log in steps of `zeros_bytes` (see lone_writes.py). A single node already refuses new orders when its free space
+    nears the margin, unless `prefer_trading` is set.
 
     `release` is the release that the member runs. With a `cluster_id`, it joins only that cluster, and never founds
     one.

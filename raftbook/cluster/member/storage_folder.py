@@ -26,10 +26,10 @@ EVIDENCE_STATE_NAME: Final = "state-diverged.state"
 
 
 class StorageFolder:
-    """The write-ahead log, the snapshots and the state that they give, for one node.
+    """One node's write-ahead log and snapshots, and the state loaded from them.
 
-    `origin` names this start of the node. It comes from the clock, so it is new even if the folder was emptied since
-    the last start. The submissions of a repeated origin would be skipped as duplicates.
+    `origin` names this start of the node. It is derived from the clock, so it is new even if the folder was emptied
+    since the last start. If an origin were reused, its submissions would be skipped as duplicates.
     """
 
     def __init__(
@@ -38,10 +38,10 @@ class StorageFolder:
         """Open the folder of `disk`, which the caller has locked.
 
         Raises:
-            DataFolderError: it belongs to another node or cluster.
+            DataFolderError: the folder belongs to another node or cluster.
             DamagedLogError, SnapshotError: stored data is damaged; the message says how to recover.
-            StateDivergedError: the node halted since its state was not the majority's, and was not rebuilt.
-            LogConflictError: the only voter halted since it met another log, and no operator has decided since.
+            StateDivergedError: the node halted because its state differed from the majority's, and was not rebuilt.
+            LogConflictError: the only voter halted on meeting another log, and no operator has resolved that yet.
         """
         self.disk = disk
         if EVIDENCE_NAME in disk.names():
@@ -82,12 +82,13 @@ class StorageFolder:
         assert self.state.index == info.index
         self.journal = Journal(self.wal, recovered, self.state.voters)
         if self.journal.term_at(info.index) != info.term:
-            # Restart the log at the snapshot. The node crashed after it installed it, but before the log recorded that.
+            # Restart the log at the snapshot. The node crashed after installing the snapshot, but before the log
+            # recorded the installation.
             self.journal.reset(info.index, info.term, self.state.voters)
 
     @classmethod
     def open(cls, folder: Path, cluster: str, node_id: str, durability: Durability) -> StorageFolder:
-        """Create or open the real folder, and keep other processes out of it. Raises as the constructor does."""
+        """Create or open the folder on the real disk, and lock it. Raises the same errors as the constructor."""
         disk = FileDisk(folder, durability)
         disk.lock()
         return cls(disk, cluster, node_id, time.time_ns())
@@ -100,11 +101,13 @@ class StorageFolder:
     def begin_anew(self, cluster_id: str, voters: Voters) -> None:
         """Start a new cluster with these `voters`, which continues this folder's log. The node must not be running.
 
-        The change is on disk when this returns. If a crash leaves only a part of it, the old cluster refuses this node.
+        The change is on disk when this returns. The new cluster id is written first. So if a crash leaves only a part
+        of the change, the old cluster still refuses this node.
         """
         journal, index = self.journal, self.journal.last_index + 1
         self.bind(successor_of(self.binding, cluster_id, index))
-        # Use a new term, so that no lost disk holds another entry with this index and term.
+        # Use a new term. The lost nodes' logs may have a different entry at this index in the current term, and two
+        # different entries must never share an index and a term.
         journal.record_vote(journal.term + 1, None)
         journal.add(encode_voters(voters), index, journal.term)
         journal.committed(index)
@@ -132,7 +135,7 @@ class StorageFolder:
         self._keep(CONFLICT_NAME, f"{message}\n".encode())
 
     def _keep(self, name: str, data: bytes) -> None:
-        discard(self.disk, name)  # An interrupted attempt may have left the file.
+        discard(self.disk, name)  # An interrupted earlier write may have left this file.
         self.disk.create(name, may_use_reserve=True)
         self.disk.append(name, data, may_use_reserve=True)
         self.disk.sync(name)

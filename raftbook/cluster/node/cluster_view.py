@@ -50,14 +50,14 @@ class ClusterView:
         self._table: Mapping[str, NodeRecord] | None = None
         """The node records from which `_nodes` was built: those of the exchange, or the saved ones."""
         self._cluster: tuple[Binding | None, tuple[str, ...]] = (None, ())
-        """The binding and the voters from which `_nodes` was built."""
+        """The cluster binding and the voters from which `_nodes` was built."""
         self._nodes: KnownNodes
         self._connected_nodes: KnownNodes | None = None
         """The nodes last given to the transport. None while it still uses the founders in the configuration."""
 
     @property
     def nodes(self) -> KnownNodes:
-        """The nodes of the cluster. The same object as long as nothing changes."""
+        """The nodes of the cluster. Returns the same object as long as nothing changes."""
         table = self._kept_nodes.newest(self._member.state)
         cluster = (self._folder.binding, self._member.raft.voters)
         if table is not self._table or cluster != self._cluster:
@@ -77,12 +77,12 @@ class ClusterView:
 
     @property
     def kept_out(self) -> Mapping[str, str]:
-        """The nodes that this one has refused lately, or that have refused it, each with the reason."""
+        """The peers with which a handshake was recently refused, by either side, each with the reason."""
         return self._transport.kept_out
 
     @property
     def different_settings(self) -> dict[str, dict[str, str]]:
-        """The shared settings that differ among this node and those connected to it, each with its value by node."""
+        """The shared settings that differ between this node and its connected peers, as {setting: {node: value}}."""
         settings = {node_id: dict(values) for node_id, values in self._transport.settings.items()}
         for node_id in settings.keys() - self._member.raft.voters:
             settings[node_id].pop(DURABILITY, None)
@@ -97,7 +97,8 @@ class ClusterView:
     def reaches_majority(self) -> bool:
         """Whether this node and its connected peers are a majority of the voters.
 
-        It takes the voters from the log. After a restart, the log may name voters that no other source has.
+        The voters come from the Raft log. After a restart, that log may name voters that neither the configuration nor
+        the saved list of nodes has.
         """
         return is_majority(self._member.raft.voters, {self._node_id, *self._transport.connected})
 
@@ -122,14 +123,14 @@ class ClusterView:
 
     @property
     def next_vote(self) -> str:
-        """The reason why this leader's next change of the voters waits; empty if none waits."""
+        """The reason why this leader's next change of the voters must wait, or ""."""
         return self._member.proposer.next_voters.reason
 
     def connect_to_peers(self) -> None:
         """Give the transport the peers' addresses if the nodes have changed, and save the list.
 
-        A founder skips this until the log names nodes, since its transport already knows the other founders. The
-        exception is a restart with a log that is not applied yet, and has voters that the configuration does not name.
+        A founder skips this until the log names nodes, since its transport already knows the other founders. It does
+        not skip it if, after a restart, its unapplied log has voters that the configuration does not name.
         """
         nodes = self.nodes
         own = self._config.node(self._node_id)

@@ -1,4 +1,4 @@
-"""Tells the operator of a full disk how much to free, and whether a lower limit of the history frees that much."""
+"""Advises the operator of a full disk how much space to free, and whether a lower history limit would do it."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ _MIB: Final = 1 << 20
 
 
 def advise(space: FreeSpace, margin_bytes: int, history: Footprint | None) -> str:
-    """Returns "" if the node refuses nothing for its disk."""
+    """Returns the advice, or "" if disk space causes no refusals."""
     if not space.missing_bytes or space.figures is None:
         return ""
-    # An eighth of the margin is for what the node and its history write as they catch up.
+    # Ask for an extra eighth of `margin_bytes`, for the data that the node and its history write while they catch up.
     wanted_bytes = space.missing_bytes + margin_bytes // 8
     advice = f"free {wanted_bytes:,} bytes on its disk"
     if history is None:

@@ -35,7 +35,7 @@ class LeadershipLog:
         self._leader: str | None = None
         """The leader at the last step, if there was one."""
         self._last_leader: str | None = None
-        """The most recent leader. It stays set while there is none."""
+        """The most recent leader. Unlike `_leader`, it stays set while the cluster has no leader."""
 
     def observe(self, raft: RaftNode) -> None:
         """Log a change of leader since the last call. Call it after every step; O(1)."""
@@ -60,9 +60,9 @@ TOLERANCE_S: Final = 1.0
 
 
 class DifferenceLog:
-    """Logs each digest difference once, and marks the comparison as failed.
+    """Logs each digest difference once, and marks the comparison job as failed.
 
-    Unless this node halts, an operator must act.
+    If the difference does not halt this node, an operator must resolve it.
     """
 
     def __init__(self, jobs: Jobs) -> None:
@@ -127,14 +127,15 @@ class ClockLog:
 
 
 def _is_news(told_s: float | None, now_s: float) -> bool:
-    """Whether a wrong clock needs a log line: it has none yet, or has moved by more than a slow drift since."""
+    """Whether a wrong clock needs a log line: it was never logged, or its deviation has changed much since."""
     return told_s is None or abs(now_s - told_s) >= max(TOLERANCE_S, abs(told_s) / 2)
 
 
 def log_refused_configuration(result: EntryResult) -> None:
     """Warn if this entry refused commands of the configuration. Call it for each entry.
 
-    That happens if a peer ran an earlier release when the cluster was founded: its feature level then has no money.
+    That happens if a peer ran an older release when the cluster was founded. The cluster then starts at a feature level
+    that does not support money.
     """
     if not result.runs or result.runs[0].origin != CONFIGURATION_ORIGIN:
         return
@@ -162,8 +163,9 @@ def log_assets(assets: Sequence[AddAsset]) -> None:
 _is_wanted = logging.getLogger(__name__).isEnabledFor
 
 
-# The debug lines below trace a submission: taken, executed on every node, answered. Each has its id, `origin/sequence`
-# as in reports, so it can be followed across nodes. At other log levels, they cost only a check of the level.
+# The functions below log a submission at debug level: when it enters the intake, when each node executes it, and when
+# it is answered. Each line has the submission's id, `origin/sequence` as in reports, so that it can be followed across
+# nodes. At other log levels, these functions only check the level.
 
 
 def log_taken(origin: str, first_sequence: int, commands: Sequence[Submission]) -> None:

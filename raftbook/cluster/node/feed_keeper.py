@@ -1,9 +1,9 @@
 # Compiled with mypyc.
 """Keeps a node's feed in step with the replicated state, and notifies the listeners that deliver it.
 
-Listeners are called two loop iterations after an execution, once for all new entries. Clients that wait for
-their reports resume in the second too (`asyncio.wait` takes the first), and are answered first. While no listener is
-interested, nothing is scheduled.
+Listeners are called two loop iterations after an execution, once for all new entries. Clients that wait for their
+reports also resume in the second iteration (`asyncio.wait` uses up the first), and are answered before the listeners
+run. While no listener is interested, nothing is scheduled.
 """
 
 from __future__ import annotations
@@ -32,9 +32,9 @@ class FeedKeeper:
         self._is_scheduled = False
 
     def listen(self, listener: Callable[[], None], is_interested: Callable[[], bool]) -> None:
-        """Register `listener`, which is called after new entries, once for all that came in two loop iterations.
+        """Register `listener` to be called after new entries. Entries within two loop iterations share one call.
 
-        `is_interested` is asked after each entry. If it says no, `listener` need not be called for that entry.
+        `is_interested` is called after each entry. If it returns False, `listener` may be skipped for that entry.
         """
         self._listeners.append(listener)
         self._interests.append(is_interested)

@@ -62,7 +62,7 @@ class Child(Protocol):
     process_id: int
 
     def poll(self) -> int | None:
-        """The exit code, once it has ended. Never waits."""
+        """Return the exit code, or None while the child is running. Never blocks."""
 
     def kill(self) -> None: ...
     def describe(self, code: int) -> str: ...
@@ -74,7 +74,7 @@ Fork = Callable[[Iterable[Encode]], Child]
 
 
 class ForkedWriter(Outcome):
-    """A forked Child that encodes and writes `files`, with one in memory at a time. Raises as `fork_child` does."""
+    """A forked Child that encodes and writes `files`, one at a time. Raises StorageError if the fork fails."""
 
     def __init__(self, files: Iterable[Encode]) -> None:
         super().__init__()
@@ -142,8 +142,9 @@ def _fork() -> int:
 def _work_and_exit(work: Callable[[], object], keep: int | None, tie: Callable[[], None]) -> NoReturn:
     def prepare_and_work() -> None:
         tie()
-        # The parent handles a signal sent to the whole process group, and ends this child. Without this line, Python
-        # would also write to the parent loop's wakeup socket, which is closed below, and print an error.
+        # Detach the child from the parent's wakeup socket, which is closed below. Otherwise a signal to the whole
+        # process group would make Python write to that socket and print an error. The parent handles such a signal, and
+        # ends this child.
         signal.set_wakeup_fd(-1)
         # Close the inherited descriptors. A child must not keep its parent's sockets: a restarted node needs the ports.
         first_closed = KEPT_DESCRIPTOR
@@ -194,9 +195,9 @@ async def computed_by_child(compute: Callable[[], bytes], *, timeout_s: float) -
 
 
 async def written_by_child(pieces: Iterable[bytes]) -> list[bytes]:
-    """Iterate over `pieces` in a forked child, and return them. So all are made from the state as it is now.
+    """Iterate over `pieces` in a forked child, and return them as a list. All reflect the state at the fork.
 
-    Raises NotReadyError if the child fails or stays silent, and StorageError as `fork_child` does.
+    Raises NotReadyError if the child fails or stays silent, and StorageError if the fork fails.
     """
     outcome, ended, status = Outcome(), 0, 0
     reading, writing = os.pipe()

@@ -4,8 +4,9 @@ A handover is a signed note that links the old list of voters to the new one. A 
 executed itself. All nodes write the same text, since it follows from the log. They exchange new signatures, and send
 all their handovers when they connect. So a new node gets the whole chain, which need not be in the replicated state.
 
-Any node can write a key for another voter into the log. So each node names its own key when it connects, and nobody
-signs a handover that replaces a key which its voter has never named. Such a key never enters the chain.
+Any node could write a false key for another voter into the log. So each node announces its own key when it connects,
+and no node signs a handover that replaces a key which its voter has never announced. A false key therefore never enters
+the chain.
 """
 
 from __future__ import annotations
@@ -55,7 +56,10 @@ class _Stored(msgspec.Struct):
 
 
 def _can_sign(table: _Table) -> bool:
-    """Whether a majority of the voters has a key. Other lists are never published, so the chain skips them."""
+    """Whether a majority of the voters has a signing key.
+
+    If not, this list of voters is never published, and the chain of handovers skips it.
+    """
     keys = keys_of_voters(table.values()).values()
     return 2 * sum(key is not None for key in keys) > len(keys)
 
@@ -81,19 +85,22 @@ class HandoverKeeper:
     ) -> None:
         self._jobs = jobs
         self._overdue = ""
-        """The text of the last handover that has not got its signatures in time."""
+        """The last handover between voter lists whose signatures did not arrive in time, as the text to sign."""
         self._signer, self._folder, self._transport, self._on_disk = signer, folder, transport, on_disk
         handovers, named_keys = _read(folder.disk)
         self._by_text = {handover.note.text: handover for handover in handovers}
         self._named_keys = named_keys
-        """The keys that peers have named as their own, the oldest first."""
+        """The keys that peers have announced as their own, oldest first."""
         self._is_stored = True
         self._able: set[str] = set()
-        """Peers whose release knows handovers."""
+        """The peers whose release supports handovers."""
         self._awaited: dict[str, float] = {}
-        """The texts that lack signatures, each with the loop's time at which this node executed its change."""
+        """The texts of the handovers that lack signatures, each with the loop time at which its change was executed."""
         self._inherited_keys: set[Verifier] = set()
-        """The voters' keys from before a restore or recovery. Most are lost, so they cannot sign a handover."""
+        """The voters' public keys from before a restore or recovery.
+
+        Most of the matching private keys are lost, so their signatures cannot be expected.
+        """
         self.restored(state)
 
     @property
@@ -103,11 +110,11 @@ class HandoverKeeper:
 
     @property
     def is_awaiting(self) -> bool:
-        """Whether the list has just changed, and signatures of the handover are still to come."""
+        """Whether the list of voters has just changed, and signatures of the handover are still expected."""
         return bool(self._awaited)
 
     def restored(self, state: StateMachine) -> None:
-        """Begins with the nodes of a snapshot. This node has not seen the changes before it."""
+        """Start from the node records of a snapshot. This node has not seen the changes before it."""
         self.table: _Table = state.exchange.nodes
         """The node records seen last. Call `changed` after each entry that replaces them."""
         self._signing_table = self.table if _can_sign(self.table) else None
@@ -135,9 +142,10 @@ class HandoverKeeper:
             self._take(self._signer.sign(text) if self._vouches(old, new) else Note(text, ()), is_executed=True)
 
     def _vouches(self, old: Voters, new: Voters) -> bool:
-        """Whether this node may sign the handover: each key that it drops was announced by that key's own voter.
+        """Whether this node may sign the handover from `old` to `new`.
 
-        A change of the voters themselves needs no such proof, since `check_receipt` does not rely on it.
+        Each key that the handover drops must have been announced by the voter that owns it. A handover that adds or
+        removes voters needs no such proof, since `check_receipt` does not rely on such a handover.
         """
         return old.names != new.names or {*old.verifiers} <= {*new.verifiers, *self._named_keys, self._signer.verifier}
 
@@ -178,7 +186,8 @@ class HandoverKeeper:
         if handover == known:
             return
         self._by_text[note.text] = handover
-        # Do not pass on a handover seen for the first time: this node may have dropped it before.
+        # Do not forward a peer's handover that is new to this node. The node may have had it and evicted it earlier, so
+        # forwarding could pass it around for ever.
         if known is not None or is_executed:
             self._tell(handover, tuple(peer for peer in self._transport.connected if peer in self._able))
         if len(self._by_text) > MOST_KEPT:
@@ -186,7 +195,10 @@ class HandoverKeeper:
         self._is_stored = False
 
     def _drop_one(self) -> None:
-        """Drop the oldest handover, preferring one outside the current chain, so that false ones cannot evict it."""
+        """Drop the oldest handover, preferring those that do not lead to the current list of voters.
+
+        So false handovers cannot evict the valid chain.
+        """
         table, binding = self._signing_table, self._folder.binding
         chain = (
             [] if table is None or binding is None else chain_to(_list_of(table, binding.cluster_id), self.handovers)
@@ -197,7 +209,7 @@ class HandoverKeeper:
         self._awaited.pop(text, None)
 
     def store(self) -> None:
-        """Writes the file if anything is new. After a crash, the log and the peers bring back what it lacks."""
+        """Write the file if anything has changed. Updates lost in a crash are recovered from the log and the peers."""
         if not self._is_stored:
             self._is_stored = True
             notes = [one.note.format() for one in self.handovers if one.note.signatures]
@@ -208,7 +220,7 @@ class HandoverKeeper:
             self._transport.send_many(peers, HandoverNotice(handover.note.format().encode()))
 
     def review(self) -> None:
-        """Call this now and then. It stores the handovers, and warns of one that has not got its signatures."""
+        """Store the handovers, and warn of any whose signatures are overdue. Call it periodically."""
         self.store()
         for text, since in list(self._awaited.items()):
             if asyncio.get_running_loop().time() - since > AWAITED_S:
@@ -246,6 +258,9 @@ def _read(disk: Disk) -> tuple[list[Handover], list[Verifier]]:
 
 
 def _write(disk: Disk, stored: _Stored) -> None:
-    """Replaces the file. On a full disk the old one stays, and the peers send the rest after a restart."""
+    """Replaces the file of handovers.
+
+    On a full disk the old file stays, and the peers send the missing handovers again after a restart.
+    """
     with suppress(StorageFullError):
         replace_file(disk, HANDOVERS_NAME, msgspec.json.encode(stored))

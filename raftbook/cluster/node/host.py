@@ -35,7 +35,7 @@ class Host:
     """Monotonic seconds. The event loop's clock is not used, because uvloop's has only millisecond resolution."""
     wall_clock_ns: Callable[[], int] = time.time_ns
     random: Random = field(default_factory=Random)
-    """Draws timeouts and the public id of a cluster."""
+    """The random source for timeouts and for the public id of a cluster."""
     secret_bytes: Callable[[int], bytes] = secrets.token_bytes
     collect_garbage: Callable[[], None] = field(default_factory=lambda: RegularLooks().look)
     log_worker: Worker = field(default_factory=WorkerThread)

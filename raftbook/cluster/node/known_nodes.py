@@ -29,7 +29,7 @@ _decode: Final = msgspec.json.Decoder(tuple[int, list[NodeRecord]]).decode
 class KnownNodes(NamedTuple):
     """The nodes of the cluster, and their addresses.
 
-    `members` are the current nodes, and `ids` also includes removed ones. `peers` are the nodes that this one connects
+    `members` are the current nodes, and `ids` also includes removed ones. `peers` are the nodes that this node connects
     to. An observer connects to no other observer.
     """
 
@@ -115,7 +115,7 @@ class KeptNodes(NamedTuple):
         return state.exchange.nodes if state.index >= self.log_index else self.nodes
 
     def write(self, disk: Disk) -> None:
-        """Replaces the file. On a full disk, the old one stays."""
+        """Replaces the file with the saved nodes. On a full disk, the old file stays."""
         rows = [node.row() for node in self.nodes.values()]
         with suppress(StorageFullError):
             replace_file(disk, NODES_NAME, msgspec.json.encode((self.log_index, rows)))

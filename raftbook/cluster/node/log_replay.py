@@ -39,13 +39,16 @@ class LogReplay:
     _jobs: Jobs
     _clock: Callable[[], float]
     complete_from: int = 0
-    """The first index that a replay can supply, as far as is known. A replay needs a snapshot to start from."""
+    """The first log index that a replay can supply, as far as is known.
+
+    Earlier entries cannot be replayed, since there is no snapshot to start from.
+    """
     _not_before: float = float("-inf")
     _running: asyncio.Task[None] | None = None
     _read_up_to: int = 0
     """The last index that the running process may supply.
 
-    It reads the log once, and later entries may be uncommitted.
+    The process reads the log only once, and later entries may have been uncommitted at that time.
     """
     _asked: asyncio.Queue[Missing] = field(default_factory=asyncio.Queue)
 

@@ -1,8 +1,8 @@
 # Compiled with mypyc.
-"""Writes and syncs the write-ahead log: in a thread, or on the loop where member/lone_writes.py says so.
+"""Writes and syncs the write-ahead log, in a thread or on the event loop (member/lone_writes.py chooses).
 
-It writes one batch at a time. Whatever waits meanwhile is the next batch, so the disk sets the pace and batches grow
-with load.
+It writes one batch at a time. Records that arrive meanwhile form the next batch, so the disk sets the pace and batches
+grow with load.
 """
 
 from __future__ import annotations
@@ -69,14 +69,15 @@ class Worker(Protocol):
         """
 
     def stop(self) -> None:
-        """Returns when all work is done."""
+        """Wait until all work is done, and stop the worker."""
 
 
 class WorkerThread:
     def start(self, on_failure: Callable[[BaseException], None]) -> None:
         self._work, self._told = _Calls(), _Calls()
         asyncio.get_running_loop().add_reader(self._told.reading.fileno(), self._hear)
-        # A daemon thread: a process that exits without `stop` confirms no more writes, so it need not wait for them.
+        # Use a daemon thread. A process that exits without `stop` acknowledges no further writes, so it need not wait
+        # for the thread to finish them.
         self._writing_thread = threading.Thread(target=self._serve, args=(on_failure,), name="log-writer", daemon=True)
         self._writing_thread.start()
 
@@ -145,7 +146,7 @@ class LogWriter:
     """A future that `close` waits on. It completes when nothing is left to write."""
 
     def kick(self) -> None:
-        """Start the next batch, if there is something to write and no other is under way."""
+        """Start writing the next batch, if there is one and the writer is idle."""
         if self.is_busy:
             return
         if self._calls:
@@ -172,18 +173,18 @@ class LogWriter:
         then(batch, took_s)
 
     def compact(self, index: int) -> None:
-        """Remove what a durable snapshot covers, as soon as the batch that is under way is written."""
+        """Remove the log up to `index`, which a durable snapshot covers, after the current batch is written."""
         self.call(lambda: self.wal.compact(index))
 
     def mark(self) -> None:
-        """Write the MARK in the thread. While the thread hangs, only one such call waits."""
+        """Queue a write of the MARK record in the thread, unless one is already queued."""
         if self.wal.mark not in self._calls:
             self.call(self.wal.mark)
 
     def call(self, work: Callable[[], None]) -> None:
         """Run `work` in the thread, after the current batch.
 
-        Removing a large file or syncing a small one can be slow.
+        Use it for disk work that can be slow, such as removing a large file or syncing a small one.
         """
         self._calls.append(work)
         self.kick()
@@ -196,7 +197,7 @@ class LogWriter:
             self._give(partial(self._do, lambda: None))
 
     async def close(self) -> None:
-        """Write what waits, then end the thread."""
+        """Write all pending data, then end the thread."""
         await self._until_idle()
         self._calls.append(self.wal.finish)
         await self._until_idle()

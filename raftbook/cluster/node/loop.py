@@ -1,8 +1,8 @@
 # Compiled with mypyc.
 """Schedules the steps of a node's member, and the writes of its log.
 
-Whenever something has arrived, was synced or is due, the member steps, its messages leave, and the log gets written.
-Steps are coalesced: many messages in one iteration of the event loop make one step.
+After each input, sync or timer, the loop steps the member, sends its messages and writes the log. Steps are coalesced:
+many messages in one iteration of the event loop cause one step.
 
 An idle node sleeps until the member has something due. Only a busy node runs its housekeeping every few milliseconds
 (pulse.py).
@@ -124,7 +124,8 @@ class NodeLoop:
     def step(self) -> None:
         """Step the member, send its messages, and start the next log write. Any exception halts the node.
 
-        A follower writes a lone batch before the member steps, and a leader afterwards (member.py says why).
+        If the loop writes a small batch itself, a follower does so before the member steps, and a leader afterwards
+        (member.py says why).
         """
         self.is_step_scheduled = False
         if self.timers.is_stopped:

@@ -31,10 +31,13 @@ class OwnRecord:
         self._own = own
         self._clock = clock
         self._tells_addresses_at = self._tells_key_at = 0.0
-        """The times of the next checks that the log has this node's addresses (once after each start) and its key."""
+        """The times of the next checks that the log has this node's addresses and its signing key."""
 
     def tell_addresses(self) -> None:
-        """Submit the configured addresses if the log has others. Once they match, it stops checking while ready."""
+        """Submit the configured addresses if those in the log differ.
+
+        Once they match, the check is skipped for as long as the node stays ready.
+        """
         member, own = self._member, self._own
         record = member.state.exchange.nodes.get(own.id)
         if not member.is_ready:
@@ -67,14 +70,15 @@ class OwnRecord:
         self._jobs.failed(job, cause)
 
     def tell_key(self, key: str) -> bool:
-        """Submit this node's public signing key if the log has another or none. Returns whether it tried to."""
+        """Submit this node's public signing key if the log does not have it. Returns whether it tried to submit."""
         member, own = self._member, self._own
         exchange = member.state.exchange
         record = exchange.nodes.get(own.id)
         if record is None or record.removed_at is not None or record.signing_key == key:
             self._jobs.succeeded(Job.SIGNING_KEY)
             return False
-        # The command repeats the addresses in the log, so it must not undo a pending change of address.
+        # The command carries the node's addresses as the log has them. So delay it while a change of address is
+        # pending, or it could undo that change.
         has_moved = (record.peer_address, record.api_address) != (own.peer_address, own.api_address)
         is_due = self._clock() >= self._tells_key_at and not (has_moved and self._tells_addresses_at < float("inf"))
         if is_due and exchange.feature_level >= SIGNING_LEVEL and member.is_ready and not member.raft.is_behind:

@@ -1,7 +1,7 @@
 """Asks another node to sign something for a client, and answers such requests.
 
-The other node answers as if the client had asked it: it looks up the key, and writes the text from its own state.
-GET /v1/needs asks the other nodes for their condition in the same way.
+The other node answers as if the client had asked it directly: it looks up the client's key, and builds the text from
+its own state. GET /v1/needs uses the same requests to ask the other nodes for their condition.
 """
 
 from __future__ import annotations
@@ -25,7 +25,10 @@ from raftbook.errors import BusyError, NoQuorumError
 
 MOST_OF_A_CLIENT: Final = 64
 MOST_AT_ONCE: Final = 4_096
-"""The limits on concurrent signing requests, per client (above) and in total. Further requests get `busy`."""
+"""The limit on concurrent signing requests in total; `MOST_OF_A_CLIENT` is the limit for each client.
+
+Further requests get `busy`.
+"""
 
 
 class PeerSignatures:

@@ -39,7 +39,7 @@ _Waiter = tuple[int, int, int, "asyncio.Future[list[Report] | None]"]
 """(awaited sequence or log index, ticket, first sequence, future). The ticket keeps the heap from comparing futures."""
 
 _INDEX: Final = ""
-"""The key in `_waiters` for those who wait for a log index. All other keys are origins."""
+"""The key in `_waiters` for the waiters on a log index. All other keys are origins."""
 
 
 def _give_up(future: asyncio.Future[list[Report] | None]) -> None:
@@ -48,12 +48,12 @@ def _give_up(future: asyncio.Future[list[Report] | None]) -> None:
 
 
 class Publisher:
-    """Takes executions in as the log is applied, and wakes whoever waits for them. O(log waiters) an entry."""
+    """Stores executions as the log is applied, and wakes the clients that wait for them. O(log waiters) per entry."""
 
     def __init__(self, reports_kept: int) -> None:
         self._reports_kept = reports_kept
         self._runs: dict[str, deque[tuple[EntryResult, ExecutedRun]]] = {}
-        """By origin: executions with consecutive sequences, the newest last."""
+        """The kept runs of each origin, oldest first. Their sequences are consecutive."""
         self._origins: deque[str] = deque()
         """The origin of each kept run, oldest first. Runs are evicted in this order."""
         self._held_count = 0
@@ -65,7 +65,7 @@ class Publisher:
         self._tickets = 0
         self.most_events: int = MOST_EVENTS
         self._long: dict[ExecutedRun, dict[int, LongReport]] = {}
-        """The long reports that somebody has asked for, by run and sequence."""
+        """The reports with more than `most_events` events that clients have requested, by run and sequence."""
 
     # Callbacks from the replica (see ReplicaObserver).
 
@@ -101,7 +101,10 @@ class Publisher:
             due.call(self._reports_of(result, run, due.first - run.first_sequence, due.end - run.first_sequence))
 
     def _due(self, origin: str, end: int) -> list[_Listener]:
-        """Remove and return the parts of the listeners' ranges that lie before the sequence `end`."""
+        """Remove and return the listeners of `origin` that wait for sequences before `end`.
+
+        A listener whose range goes past `end` is split, and keeps waiting for the later sequences.
+        """
         listeners = self._listeners[origin]
         due: list[_Listener] = []
         while listeners and (listener := next(iter(listeners.values()))).first < end:
@@ -177,7 +180,10 @@ class Publisher:
         return [Report(run.origin, run.first_sequence + at, result.execution(run, at)) for at in range(first, end)]
 
     def _judged(self, result: EntryResult, run: ExecutedRun, position: i64) -> Report:
-        """Return the report of a command that may have been skipped. A later copy gets that of the first, if held."""
+        """Return the report of a command that may have been skipped.
+
+        A duplicate gets the report of its first copy, if that report is still kept.
+        """
         report = self._bounded(run, result.execution(run, position))
         if run.skips is None or position not in run.skips:
             return report
@@ -200,13 +206,13 @@ class Publisher:
         return of_run[execution.sequence].report(execution)
 
     def reports(self, origin: str, first_sequence: int, count: int) -> list[Report]:
-        """Return the reports of `count` consecutive submissions. One that is pending or evicted has no execution.
+        """Return the reports of `count` consecutive submissions. A pending or evicted one has no execution.
 
         O(count + later runs of the origin). It searches from the newest run, since most callers want the latest.
         """
         reports: list[Report | None] = [None] * count
         for result, run in reversed(self._runs.get(origin, ())):
-            # Use `int`: in compiled code, a sum with an i64 is an i64 too, and may overflow.
+            # Declare these as `int`, not as mypyc's 64-bit `i64`. In compiled code, a sum with an `i64` may overflow.
             sequence: int = run.first_sequence
             size: int = run.count
             place = sequence - first_sequence  # The position of the run's first execution in `reports`.
@@ -238,10 +244,10 @@ class Publisher:
     async def wait_for_reports(
         self, origin: str, first_sequence: int, count: int, *, watermark: Callable[[], int], wait_s: float
     ) -> list[Report]:
-        """The reports of consecutive submissions: when all are executed, or as they are after `wait_s`.
+        """Wait up to `wait_s` for consecutive submissions to be executed, and return their reports, pending or not.
 
-        `watermark` tells the last sequence of `origin` that is executed. Raises NotHeldError if one was executed long
-        ago, or came with a snapshot.
+        `watermark` returns the last executed sequence of `origin`. Raises NotHeldError if a submission was executed too
+        long ago, or was covered by a snapshot.
         """
         last_sequence = first_sequence + count - 1
         if last_sequence > watermark() and wait_s > 0:

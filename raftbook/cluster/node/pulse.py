@@ -13,9 +13,12 @@ from typing import Final
 from raftbook.basics.garbage_collector import LOOK_INTERVAL_S
 
 BEATS_AFTER_WORK: Final = 2
-"""The beats that follow the last work. Two let the garbage collector scan the young objects, and then the survivors."""
+"""The number of times that the `Pulse` timer fires after the node's last work.
+
+The first time, the garbage collector scans young objects. The second time, it scans those that survived.
+"""
 _LONG_S: Final = 0.5
-"""The threshold of a long stall. Even on an idle node, timers fire more often than this."""
+"""The duration, in seconds, from which a stall counts as long. Even on an idle node, timers fire more often."""
 _CATCHING_UP_S: Final = 2.0
 """The time after a stall in which a node may still be reading requests that arrived during it."""
 
@@ -40,9 +43,9 @@ class Pulse:
         self._timer: asyncio.TimerHandle | None = None
 
     def work(self) -> None:
-        """Start or extend the beats.
+        """Start or extend the beats. Call it before work that may be slow or leave garbage.
 
-        Call it before work that may be slow or leave garbage. O(1): each order calls it often.
+        It is O(1), since it is called several times for each order.
         """
         self._beats_left = BEATS_AFTER_WORK
         if self._timer is None:
@@ -87,7 +90,8 @@ class StallMeter:
 
     def stood_still_s(self, now: float) -> float:
         """The time that a request read now may have waited for a stalled loop. Stalls below `_LONG_S` count as 0."""
-        since_timer_s = now - self._came_at  # After a stall, requests may be read before the next timer comes.
+        # After a stall, requests may be read before a timer fires and records that stall.
+        since_timer_s = now - self._came_at
         if _LONG_S <= since_timer_s < float("inf"):
             return self._long_before(self._came_at) + since_timer_s
         return self._long_before(now)

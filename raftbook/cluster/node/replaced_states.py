@@ -1,4 +1,4 @@
-"""Frees the states that snapshots from peers have replaced, without a pause of the node."""
+"""Frees old states in small steps after a peer's snapshot has replaced them, so that the node does not pause."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from raftbook.engine.disposal import Disposal
 from raftbook.engine.exchange import Exchange
 
 PARTS_A_STEP: Final = 5_000
-"""The number of parts of a state that one call frees. They take a few milliseconds."""
+"""The number of parts of a state that one call frees. That takes a few milliseconds."""
 
 
 class ReplacedStates:

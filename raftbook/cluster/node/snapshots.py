@@ -1,10 +1,10 @@
 """Writes a node's snapshots, and installs those that the leader sends.
 
-A forked child writes them. It has the state as it was at the fork, while the node goes on.
+A forked child writes each snapshot. The child sees the state as it was at the fork, while the node keeps running.
 
-A node that stops may write a last snapshot, so that its next start is quick. Like any other, it is adopted only if a
-majority had the same state, and the history has stored all earlier events. But it removes no entries, so followers that
-lag still get them.
+A stopping node may write a last snapshot, so that its next start is quick. Like any snapshot, it is adopted only if a
+majority had the same state, and the history has stored all earlier events. But the log is not compacted then, so
+lagging followers can still get its entries.
 """
 
 from __future__ import annotations
@@ -41,10 +41,10 @@ RETRY_S: Final = 10.0
 """The pause before a failed snapshot is tried again."""
 
 TIME_LIMIT_S: Final = 600.0
-"""The time limit for writing a snapshot: about a hundred times what a million resting orders take."""
+"""The time limit for writing a snapshot: about 100 times the time needed for a million resting orders."""
 
 MOST_SKIPPED: Final = 50
-"""The number of snapshots, counted by `snapshot_entries`, that a node may skip while its history fails."""
+"""While its history fails, a node may skip this many periodic snapshots, one per `snapshot_entries` entries."""
 
 _LEAVE_INTERVAL_S: Final = 0.05
 _STOP_S: Final = 1.0
@@ -62,9 +62,9 @@ class _Child:
 
 @dataclass(eq=False)
 class SnapshotWriter:
-    """Writes snapshots in a forked child. `poll` from the loop tells when one is done; nothing here waits for a child.
+    """Writes snapshots in a forked child. The loop calls `poll` to learn when a snapshot is done.
 
-    A child that takes longer than `time_limit_s` is killed, since it blocks the next snapshot. `clock` gives seconds.
+    A child that takes longer than `time_limit_s` is killed, since it blocks the next snapshot. `clock` returns seconds.
     """
 
     store: SnapshotStore
@@ -77,7 +77,7 @@ class SnapshotWriter:
     """The time taken to write the last snapshot, accurate to the interval between calls of `poll`."""
     _child: _Child | None = None
     _written: tuple[int, int] | None = None
-    """(index, term) of a snapshot that is on disk, and not the store's newest yet."""
+    """The (index, term) of a snapshot that is on disk, but not adopted yet."""
 
     @property
     def is_busy(self) -> bool:
@@ -100,9 +100,9 @@ class SnapshotWriter:
         self._child = _Child(process, index, term, started_at)
 
     def poll(self, may_adopt: Callable[[int], bool]) -> SnapshotInfo | None:
-        """The snapshot that has just become the store's newest, or None.
+        """Adopt the snapshot once it is written and `may_adopt(index)` is true. Returns it then, and otherwise None.
 
-        That happens once it is written and `may_adopt(index)` allows it. Older ones stay on disk (`superseded`).
+        It becomes the store's newest snapshot. Older ones stay on disk (see `superseded`).
 
         Raises:
             StorageError: the child failed, or took too long.
@@ -123,7 +123,8 @@ class SnapshotWriter:
             return
         self._child = None
         if code == CHILD_DONE:
-            # The snapshot is complete, even if the child finished just before it was to be killed.
+            # Exit code CHILD_DONE means that the snapshot is complete. Keep it, even if the time limit has passed or
+            # the snapshot was abandoned meanwhile.
             self.took_s = took_s
             self._written = (child.index, child.term)
             return
@@ -194,9 +195,10 @@ def prepare(installation: Installation, on_done: OnPrepared) -> None:
 
 
 def log_may_grow(folder: StorageFolder, space: FreeSpace, settings: MemberSettings) -> bool:
-    """Whether the log can keep its entries for a failing history.
+    """Whether the log has room to keep more entries while the history is failing to store them.
 
-    The log is in memory too, so its size is limited. The disk must keep room for the snapshot that will shorten it.
+    The log is also held in memory, so its size is limited. And the disk must keep room for the next snapshot, without
+    which the log cannot be compacted.
     """
     latest = folder.snapshots.latest()
     index, size_bytes = (0, 0) if latest is None else (latest.index, latest.size_bytes)
@@ -227,7 +229,7 @@ class NodeSnapshots:
     _stopped: bool = False
     _not_before: float = float("-inf")
     _written: SnapshotInfo | None = None
-    """An adopted snapshot that `tell` has not logged yet."""
+    """The newly adopted snapshot, until `tell` has written its log line."""
 
     def review(self) -> None:
         """Adopt a finished snapshot and compact the log. Start the next snapshot if one is due.
@@ -255,9 +257,9 @@ class NodeSnapshots:
     async def leave(
         self, point: tuple[int, int], encode_recent: Callable[[], bytes], why_not: Callable[[], str | None]
     ) -> None:
-        """Write the last snapshot of a node that stops, in place of any that is under way. The member must still run.
+        """Write a stopping node's last snapshot, replacing any in progress. The member must still be running.
 
-        It gives up as soon as `why_not` names a reason. Raises StateDivergedError as `review` does.
+        Gives up as soon as `why_not` returns a reason. Raises StateDivergedError if the state is inconsistent.
         """
         self._is_leaving = True
         self.writer.stop()
@@ -285,7 +287,10 @@ class NodeSnapshots:
         return None
 
     def tell(self) -> None:
-        """Log a newly adopted snapshot. The next beat calls this, so that the longest stall includes the adoption."""
+        """Log a newly adopted snapshot.
+
+        The `Pulse` calls this later, so that the logged stall includes the adoption.
+        """
         info, self._written = self._written, None
         if info is not None:
             _log.info(
@@ -313,7 +318,10 @@ class NodeSnapshots:
             self.run(lambda: self._install(installation, failure))
 
     def _install(self, installation: Installation, failure: Exception | None) -> None:
-        """Install a prepared snapshot. A `failure` that another transfer cannot fix is raised, which halts the node."""
+        """Install a prepared snapshot, or handle the `failure` of its preparation.
+
+        If receiving the snapshot again cannot fix the failure, it is raised, which halts the node.
+        """
         index, self._installing = installation.info.index, None
         if failure is None:
             own, received = self.member.state, installation.state
@@ -338,6 +346,6 @@ class NodeSnapshots:
         self.log_writer.call(lambda: self.writer.store.remove(superseded))
 
     def stop(self) -> None:
-        """End a child that is still writing; nothing is installed any more."""
+        """Kill any child that is still writing, and install no further snapshots."""
         self._stopped = True
         self.writer.stop()

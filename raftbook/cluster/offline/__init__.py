@@ -1,14 +1,14 @@
-"""Reads the data folder of a node without the node: the entries of its log, and the state at any index.
+"""Reads a node's data folder directly from disk: the entries of its log, and the state at any index.
 
-    log_entry     one entry of the log, and the replay of entries: the state at an index
-    node_folder   which folder is meant, and its files as they are at one moment
+    log_entry     decodes log entries, and replays them to get the state at an index
+    node_folder   finds a node's folder, and opens its files as they are at one moment
     stored_node   a folder at one moment: identity, vote, segments, snapshots, entries, damage
-    audit         what the entries of a replay did to the balances of accounts
-    views         all of that as JSON
+    audit         checks how the entries of a replay changed the balances of accounts
+    views         entries, states and folders as JSON
     backup        a checked copy of a folder, with its history
 
-It reads a copy of a folder, or the folder of a running node. It changes none of the node's data, and does not see
-what the node writes meanwhile (node_folder.py).
+It reads a copy of a folder, or the folder of a running node. It changes none of the node's data, and does not see what
+the node writes meanwhile (node_folder.py).
 
 **The last entries of a log may not be committed.** Another leader may still replace those after
 `known_committed_index`, so a replay of these shows only what this log holds.

@@ -5,8 +5,8 @@ compares them with the exchange's balances. It checks these invariants:
 
 - The balances of an asset and the collateral of its contracts add up to its deposits minus its withdrawals.
 - The collateral of a contract is what its positions are owed, and a settlement pays exactly that.
-- A correction or a dividend only moves money between accounts and collateral. Nothing else raises a debt.
-- No accepted order ends because money is missing.
+- A correction or a dividend only moves money between accounts and collateral. Nothing else increases a debt.
+- No accepted order is ended for insufficient funds.
 """
 
 from __future__ import annotations
@@ -145,7 +145,7 @@ class Audit:
                     self._contracts[event.symbol].positions.pop(event.account, None)
             self._move(event, change_by_movement(event))
         elif isinstance(event, AssetEvent):
-            self.flows.pop(event.asset.asset, None)  # Its decimals may have changed, so restart its sums.
+            self.flows.pop(event.asset.asset, None)  # Restart the asset's sums: its decimals may have changed.
 
     def finish(self) -> None:
         """Makes the final check of all balances, all positions and each asset's total. O(balances and positions)."""
@@ -234,7 +234,7 @@ class Audit:
             self._movements.append(Movement(*place, reference=event.reference))
 
     def _compare(self, account: str, *, may_owe_more: bool = False) -> None:
-        """Compares the account's balances with what the events say. Each difference is a problem only once."""
+        """Compares the account's balances with those computed from the events. Reports each difference only once."""
         own = {asset: amount for asset, amount in self._balances.get(account, {}).items() if amount}
         found = {balance.asset: balance for balance in self._exchange.balances(account)}
         index = self._exchange.log_index

@@ -1,6 +1,6 @@
 """A child process that rebuilds a missing part of a node's history by replaying the node's own log.
 
-The node gives it a socket. It answers each `Missing` there with `Items`, or with the cause of its failure.
+The node sends `Missing` requests over a socket. The process answers each with `Items`, or with an error text.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class HistoryPages:
         self._state: StateMachine | None = None
         self._after = 0
         self._items: list[bytes] = []
-        """All items after the log index `_after`, up to that of the state."""
+        """The history records produced by the entries after log index `_after`, up to the index of `_state`."""
 
     def page(self, missing: Missing, max_items: int = PAGE_ITEMS) -> Items:
         """Returns one page of the `missing` range, which must be committed. Raises as `StoredNode.replay` does."""

@@ -26,7 +26,7 @@ class EntryKind(StrEnum):
     TICK = "tick"
     """An entry with only Tick commands, which are the barriers of linearizable reads."""
     EMPTY = "empty"
-    """No submissions. It advances log time for expiries and schedules, pays holders, or lets a node finish recovery."""
+    """No submissions. It advances log time for expiries and schedules, pays out contracts, or ends a recovery."""
     NO_OP = "no_op"
     """The first entry of a new leader, which the Raft core writes."""
     VOTERS = "voters"

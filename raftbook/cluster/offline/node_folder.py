@@ -35,10 +35,10 @@ def refuse_backup(folder: Path) -> None:
 
 
 def find_node_folder(data_dir: Path) -> Path:
-    """`data_dir` itself if it holds a log, otherwise the only folder in it that does.
+    """Returns `data_dir` if it holds a log, or else its only subfolder that does.
 
     Raises:
-        DataFolderError: there is no such folder, or none that holds a log, or several.
+        DataFolderError: `data_dir` does not exist, or no subfolder or several hold a log.
         StorageError: it cannot be read.
     """
     if not data_dir.is_dir():
@@ -72,9 +72,9 @@ def _holds_a_log(folder: Path | str) -> bool:
 
 
 _OPENING_ATTEMPTS: Final = 50
-"""The most attempts to open all files while the node changes them.
+"""The limit on attempts to open all files while the node changes them.
 
-They are enough by far: opening takes microseconds, and segments and snapshots appear only every few seconds.
+That is plenty: opening takes microseconds, and new segments and snapshots appear only every few seconds.
 """
 
 
@@ -105,10 +105,13 @@ class _OpenFile(NamedTuple):
 class ReadOnlyDisk:
     """A ReadableDisk with the files of `folder` whose names are `wanted`, as they are at one moment.
 
-    All files are opened at the start, and their lengths noted. After that, a running node can do what it likes: what it
-    appends comes after the noted length, and a file that it removes or replaces stays readable through its descriptor.
-    A node also writes over the zeros at the end of its log, from front to back. So it is noted where the zeros begin,
-    and from there on the file reads as zeros. Otherwise a reader could find a hole before newer records.
+    All files are opened at the start, and their lengths are recorded. A running node cannot change this view
+    afterwards. Appended bytes lie beyond the recorded length, and a removed or replaced file stays readable through its
+    descriptor.
+
+    A node also overwrites the zeros at the end of its log, from front to back. So the offset of those zeros is recorded
+    too, and from there on the file reads as zeros. Otherwise a reader could find a hole before newer records.
+
     When all files are open, the folder is listed again. If its names have changed, all files are opened again.
 
     Nothing is created, locked or written, so the file system may be read-only. `close` closes the files. Safe for

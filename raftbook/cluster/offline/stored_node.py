@@ -37,7 +37,7 @@ _NOTHING_READ: Final = RecoveredLog(0, None, False, 0, 0, [])
 
 @dataclass(frozen=True, slots=True)
 class SnapshotReport:
-    """A snapshot's file, `size_bytes` long.
+    """The result of checking a snapshot file, which is `size_bytes` long.
 
     If it is damaged, `info` is None and `problem` says how. Until `verify_snapshots`, only its header is checked.
     """
@@ -55,8 +55,8 @@ class StoredNode:
 
     The entries of the log are in memory, as bytes. A snapshot is read when it is needed.
 
-    `damage` is the place from which on the log cannot be read. Entries, term and vote are from before it. `problems`
-    has a sentence for everything that is damaged, including snapshots that a replay had to skip.
+    `damage` is the first place where the log cannot be read. Entries, term and vote come from the part before it.
+    `problems` describes all damage found, including snapshots that a replay had to skip.
     """
 
     def __init__(self, folder: Path, disk: ReadOnlyDisk, inspected: InspectedLog) -> None:
@@ -73,7 +73,7 @@ class StoredNode:
         self.damage: Damage | None = inspected.damage
         self.problems: list[str] = [] if inspected.damage is None else [inspected.damage.message]
         self.disk = disk
-        """The segments and snapshots, as they were at that moment."""
+        """The files of the segments and snapshots, as they were when they were opened."""
         self._base_term = log.base_term
         self._entries = log.entries
         self._snapshot_files = None if inspected.identity is None else SnapshotFiles(disk, inspected.identity)
@@ -82,10 +82,10 @@ class StoredNode:
 
     @classmethod
     def open(cls, data_dir: Path) -> StoredNode:
-        """The node in `data_dir`, or in the only folder of a node within it. O(bytes of the log).
+        """Opens the node in `data_dir`, or in its only node subfolder. O(bytes of the log).
 
-        Damage counts only if two readings find it. A node that starts cuts off the torn end of its log, and a reading
-        at that moment may see something that is not damaged.
+        Damage counts only if two reads find it. A starting node truncates the torn end of its log, and a read at that
+        moment may mistake this for damage.
 
         Raises:
             DataFolderError: there is no folder of a node, there are several, or another version wrote the log.
@@ -178,10 +178,11 @@ class StoredNode:
         return self.last_index if self._joins(newest.index, newest.info) else newest.index
 
     def replay(self, to: int | None = None, *, after: int | None = None) -> Replay:
-        """A replay that ends with the state at `to` (default `end_index`). O(snapshot) now, O(entries) when it runs.
+        """Returns a replay that ends at index `to` (default `end_index`). O(snapshot) now, O(entries) when it runs.
 
         It begins at the newest snapshot up to `after`, so it executes every entry after that index. Without `after`, it
-        begins at the newest snapshot up to `to`. If one is damaged, an older one is tried, and `problems` says so.
+        begins at the newest snapshot up to `to`. If that snapshot is damaged, an older one is tried, and `problems`
+        says so.
 
         Raises:
             NotHeldError: that state cannot be rebuilt. The message says which ones can.
@@ -210,7 +211,10 @@ class StoredNode:
         return [(0, None), *snapshots] if self.identity is not None and self.first_index == 1 else [*snapshots]
 
     def _joins(self, index: int, info: SnapshotInfo | None) -> bool:
-        """Whether the log continues the snapshot at `index`. A peer's snapshot may contradict an older log."""
+        """Whether the log continues the snapshot at `index`.
+
+        It may not: a snapshot received from a peer can contradict the log that the node had before.
+        """
         if info is None:
             return True
         if self.first_index <= index <= self.last_index:

@@ -21,10 +21,10 @@ if TYPE_CHECKING:
 
 
 def entry_to_json(entry: LogEntry) -> Json:
-    """An entry with its commands as they were sent. Bytes that are not a valid command only have a `detail`.
+    """Returns an entry as JSON, with its commands as they were sent. An invalid command has only a `detail`.
 
-    `commands[].command` has the form that the command line accepts, unless it is one of a session or a door's
-    refusal. `commands[].stamp` is the stamp as the log has it, with a hashed sender.
+    `commands[].command` has the form that the command line accepts, except for FIX session commands and a door's
+    refusals. `commands[].stamp` is the stamp as the log has it, with a hashed sender.
     """
     decoded = entry.decode()
     json: Json = {"log_index": entry.log_index, "term": entry.term, "kind": decoded.kind.value}
@@ -76,10 +76,10 @@ def events_to_json(executions: Iterable[Execution], instruments: Mapping[str, In
 
 
 def state_to_json(replay: Replay) -> Json:
-    """The state at the index that a replay has reached: digests and counts. O(state), for the state digest.
+    """Returns the digests and counts of the replay's current state. O(state), for the state digest.
 
-    `timestamp` is log time, `digest` the digest chain as nodes tell it, `orders` the open orders, `known_orders` those
-    and the closed ones that are remembered, `trades` all trades since the beginning.
+    `timestamp` is log time, and `digest` is the chain digest that nodes report. `orders` counts the open orders, and
+    `known_orders` adds the closed ones that are still remembered. `trades` counts all trades since the beginning.
     """
     state = replay.state
     exchange = state.exchange

@@ -14,7 +14,7 @@ from raftbook.cluster.replication.ordered_log import RaftSettings, StateReplica
 from raftbook.cluster.replication.raft_core import RaftCore
 
 _LONG_ENTRY_FACTOR: Final = 3
-"""After a long entry, a member excuses silent peers for the time that the entry took, multiplied by this factor."""
+"""After a slow entry, peers may stay silent for this many times its duration, since they must apply it too."""
 _MOST_PATIENCE_S: Final = 60.0
 
 
@@ -30,7 +30,7 @@ class Applier:
         self._long_work_at = float("-inf")
 
     def note_long_work(self) -> None:
-        """Notes that the entry being applied takes long on every member, and not only on this one."""
+        """Notes that the current entry is slow to execute on every member, not only on this one."""
         self._long_work_at = self._clock()
 
     def apply_up_to(self, limit: int) -> float:

@@ -23,7 +23,7 @@ class CommitNotices:
         self._wait_s = wait_s
         self._committed_at = -_NEVER
         self._is_busy = False
-        """Whether the last entry was proposed within `wait_s` of a commit, so that the next is expected as soon."""
+        """Whether the last entry was proposed within `wait_s` of a commit. If so, another is expected soon."""
         self._told: dict[str, int] = {}
         self._awaited: dict[str, int] = {}
         """For each node, the index of the last entry with commands from its clients."""

@@ -29,14 +29,15 @@ from raftbook.cluster.replication.membership import Voters, is_majority
 from raftbook.cluster.replication.replicator import Progress
 
 _LONGEST_LOOK_S: Final = 0.3
-"""The most time between two ticks that counts towards the founding wait. A longer gap means that the process was
-stalled, and could not hear from peers.
+"""The longest interval between two ticks that counts towards the wait before founding a cluster.
+
+A longer interval means that the process was stalled, and could not hear from peers.
 """
 
 
 @dataclass(slots=True)
 class Ballot:
-    """The votes that a candidate has collected in one term. Only `voters`, its own list, count, and each only once."""
+    """The votes that a candidate has collected in one term. Only nodes in `voters` count, and each only once."""
 
     term: int = 0
     voters: Voters = ()
@@ -81,9 +82,10 @@ class Standing:
         self._bound_index = 0
 
     def greeted(self, peer: str, *, peer_is_fresh: bool) -> None:
-        """Records a peer's handshake. A peer that is not fresh proves that the cluster already exists.
+        """Records a peer's handshake. A peer is *fresh* if it has neither log entries nor a cluster id.
 
-        Only fresh founders count towards a new cluster. A fresh node that joins later proves nothing.
+        A peer that is not fresh proves that the cluster already exists. A fresh peer counts towards a new cluster only
+        if it is a founder.
         """
         if not peer_is_fresh:
             self._may_be_new = False
@@ -93,7 +95,8 @@ class Standing:
     def founds_cluster(self, now: float) -> bool:
         """Counts down the founding wait. Returns True once it is over and the cluster is known to be new.
 
-        That needs a majority of fresh founders, this member included, and no sign of an existing cluster.
+        The cluster is new if a majority of the founders, this member included, is fresh, and nothing indicates an
+        existing cluster.
         """
         if self._looked_at is not None:
             self._wait_s -= min(now - self._looked_at, _LONGEST_LOOK_S)
@@ -104,7 +107,7 @@ class Standing:
         """Records an append that ends at `last_index`. A leader's first append sets the index that recovery must pass.
 
         The first append on a connection reaches the end of the leader's log. So any later entry was proposed after this
-        member came back. A new leader or a new term sets the bound again.
+        member came back. A new leader or a new term sets that index again.
         """
         self._may_be_new = False
         if self._leader != (leader, term):
@@ -117,7 +120,8 @@ class Standing:
     def caught_up_with(self, durable_commit_index: int, commit_term: int | None, term: int) -> str | None:
         """Returns the leader of `term` if this member has recovered under it, or else None.
 
-        That needs an entry of `term` which is committed, on this disk, and past the bound of `leader_heard`.
+        Recovery needs an entry of `term` that is committed, is on this disk, and comes after the index that
+        `leader_heard` recorded.
         """
         if self._leader is None or self._leader[1] != term or commit_term != term:
             return None
@@ -147,7 +151,7 @@ class LeadershipTransfer:
     def is_over(self, own_id: str, term: int, leader: str | None, connected: Container[str], now: float) -> bool:
         """Whether the transfer has succeeded or failed, given the `term` and `leader` that this member knows.
 
-        While no leader is known it goes on until the deadline, since callers wait to learn the next leader.
+        While no leader is known, the transfer lasts until the deadline, since callers wait to learn the next leader.
         """
         if now >= self.deadline:
             return True

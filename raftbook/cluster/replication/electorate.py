@@ -12,7 +12,7 @@ from raftbook.cluster.replication.raft_core import RaftCore
 
 
 def listed_voters(journal: Journal, founders: Voters) -> Voters:
-    """The voters by the newest list in the log, committed or not. The `founders` vote until the log has a list."""
+    """Returns the newest list of voters in the log, committed or not, or the `founders` if the log has no list."""
     return journal.newest_list.voters or founders
 
 
@@ -23,7 +23,7 @@ class Electorate:
         self.observers: Collection[str] = ()
         """The nodes without a vote to which a leader also sends its log."""
         self.removed_at: Callable[[str], int | None] = lambda _: None
-        """Returns the index of the applied entry that has removed a node, or None."""
+        """Returns the index of the applied entry that removed a node, or None."""
         self._founders = founders
         self._journal = journal
         self._core = core
@@ -41,17 +41,20 @@ class Electorate:
         return self._journal.committed_voters or self._founders
 
     def may_vote(self, node_id: str) -> bool:
-        """Whether the node is in the newest list, or in the committed one, which counts again if that is cut off."""
+        """Whether the node is in the newest list of voters, or in the committed one.
+
+        The committed list applies again if the entry with the newest list is truncated.
+        """
         return node_id in self.voters or node_id in self.committed_voters
 
     def has_left(self, node_id: str) -> bool:
-        """Whether the node is removed, and the list without it is committed."""
+        """Whether the node is removed, and the list of voters without it is committed."""
         return self.removed_at(node_id) is not None and not self.may_vote(node_id)
 
     def last_index_for(self, observer: str) -> int:
-        """Returns the last entry that a node outside the list may get.
+        """Returns the index of the last entry that may be sent to a node without a vote.
 
-        It gets only applied entries, since one that is not applied yet may remove it.
+        Such a node gets only applied entries, since an unapplied entry might remove it.
         """
         removed_at, applied_index = self.removed_at(observer), self._core.applied_index
         if removed_at is None:

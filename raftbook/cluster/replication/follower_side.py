@@ -31,7 +31,7 @@ from raftbook.errors import ProtocolError, SnapshotError, StorageFullError
 class FollowerSide:
     """Handles a leader's appends, commit notices and snapshot chunks.
 
-    When `installation` is set, the member's driver prepares it off the event loop, and then calls `install`.
+    When a received snapshot appears in `installation`, the node prepares it off the event loop, and calls `install`.
     """
 
     def __init__(
@@ -59,7 +59,10 @@ class FollowerSide:
         self._outbox = outbox
         self._comparisons: dict[str, Comparison] = {}
         self._agreed_indexes = agreed_indexes
-        """For each peer, the last index at which both states had the same digest. The logs are compared from there."""
+        """For each peer, the last index at which its state and ours had the same digest.
+
+        The comparison of the two logs starts at that index.
+        """
         self._collector = SnapshotCollector(snapshots)
         self._collected: tuple[SnapshotInfo, Comparison] | None = None
         """A fully received snapshot, and the comparison with its sender's log. Kept until it is installed or fails."""
@@ -134,17 +137,18 @@ class FollowerSide:
         return comparison
 
     def _is_unproven(self, comparison: Comparison) -> bool:
-        """Whether the leader is not a voter in this log, and has not yet shown all entries that are committed here.
+        """Whether the leader is not a voter in our log, and its log is not yet verified up to our commit index.
 
-        Such a leader was either removed, or got its vote later. It is followed only after it has shown these entries,
-        which include its removal if there was one.
+        Such a leader was either removed, or became a voter later. We follow it only once it has proved that it has our
+        committed entries, which include its removal if there was one.
         """
         return comparison.index < self._journal.commit_index and comparison.leader not in self._electorate.voters
 
     def _conflict(self, peer: str, conflict: Conflict) -> Exception:
-        """Returns the error to raise when a leader's log conflicts with this one.
+        """Returns the error to raise when a leader's log conflicts with ours.
 
-        Usually it stops this member. If this log is trusted and gives the leader no vote, it only ends the connection.
+        The error usually halts this member. It only closes the connection if our log is trusted and does not list that
+        leader as a voter.
         """
         what = f"{peer} leads with a log that differs from that of {self._node_id} at entry {conflict.log_index}"
         if peer in self._electorate.voters or not self._voter_side.is_trusted:
@@ -173,7 +177,8 @@ class FollowerSide:
             raise self._conflict(peer, Conflict(chunk.index))
         self._follow(peer, chunk.term)
         if is_held:
-            # The log has all that the snapshot covers, and maybe acknowledged entries after it: keep them.
+            # The log already has everything that the snapshot covers. Keep the log, since this member may have
+            # acknowledged later entries.
             self._core.commit(chunk.index)
             self._answer_append(peer, chunk.index, chunk.index + 1, success=True)
             return
@@ -208,8 +213,8 @@ class FollowerSide:
             return
         info, comparison = self._collected
         if comparison is not self._comparisons.get(comparison.leader) or comparison.term != self._core.term:
-            # The connection or the term has changed, so this member may get entries past the snapshot. Drop it. The
-            # leader sends it again if it is still needed.
+            # The connection or the term has changed, so this member may get entries past the snapshot. Drop the
+            # snapshot. The leader sends it again if it is still needed.
             self._collected = None
             self._snapshots.drop_incoming()
         elif self._core.applied_index == self._core.commit_index:
@@ -232,8 +237,9 @@ class FollowerSide:
             self._core.applied_index = info.index
             self._core.commit(info.index)
         for comparison in self._comparisons.values():
-            # Count the log as matching every leader's up to the snapshot, which covers only committed entries. The
-            # leader may have changed meanwhile, and may not have sent anything lately.
+            # The snapshot covers only committed entries, so our log now matches every leader's log up to its index.
+            # Update the comparison with each leader: the current one may not be the snapshot's sender, and may not have
+            # sent anything lately.
             comparison.index = max(comparison.index, info.index)
             if comparison.term == self._core.term:
                 self._answer_append(comparison.leader, info.index, info.index + 1, success=True)

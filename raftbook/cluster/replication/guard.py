@@ -42,7 +42,7 @@ class Conflict(NamedTuple):
 
 
 class Verified(NamedTuple):
-    """The append fits: hand `entries` on after `previous`, acknowledge `verified_index`, commit to `commit_index`."""
+    """A valid append. Pass on `entries` after `previous`, acknowledge `verified_index`, commit to `commit_index`."""
 
     verified_index: int
     commit_index: int
@@ -74,8 +74,8 @@ class Comparison:
         log, (index, term) = self._log, previous
         verified_index = index + len(entries)
         if verified_index and not self._has_seen_end:
-            # Detect a leader that lacks committed entries. Its first append reaches the end of its log, unless it is a
-            # heartbeat at index 0.
+            # Detect a leader that lacks entries which we know to be committed. A leader's first append reaches the end
+            # of its log, so it shows that log's length. A heartbeat at index 0 does not, and is skipped.
             if verified_index < log.commit_index:
                 return Conflict(verified_index + 1)
             self._has_seen_end = True
@@ -101,10 +101,10 @@ class Comparison:
         return Verified(verified_index, min(leader_commit_index, verified_index), (before_index, before_term), fresh)
 
     def review_snapshot(self, index: int, term: int) -> Conflict | bool:
-        """Checks an offered snapshot. Returns True if this log is verified up to `index`, so that it is not needed.
+        """Checks an offered snapshot. Returns True if it is not needed, since this log is verified up to `index`.
 
-        Otherwise it is needed even if the log has an entry with this index and term, since the leader can no longer
-        send its own entry for comparison.
+        Otherwise the snapshot is needed, even if the log has an entry with this index and term. The leader has
+        compacted its own entry, so the two entries cannot be compared.
         """
         return Conflict(index) if self._contradicts(index, term) else index <= self.index
 

@@ -1,6 +1,6 @@
-"""The types between the replicated log and the rest of the node: settings, status, and the state machine's interface.
+"""The types that the replicated log shares with the rest of the node: settings, status and interfaces.
 
-Nothing outside `replication` knows which consensus library works behind it.
+Nothing outside `replication` knows which consensus library it uses.
 """
 
 from __future__ import annotations
@@ -12,7 +12,10 @@ from raftbook.cluster.replication.membership import Voters
 from raftbook.cluster.replication.network.messages import Role
 
 RECOVERING: Final = "learner"
-"""The released name for the role of a voter that must catch up before it votes again. Raft's learner is an observer."""
+"""The role of a voter that must catch up before it votes again.
+
+The value "learner" is kept because releases use it. What Raft calls a learner is an observer here.
+"""
 
 
 class RaftSettings(NamedTuple):
@@ -26,9 +29,7 @@ class RaftSettings(NamedTuple):
     apply_slice_s: float = 0.005
     """Longest time that one tick spends on committed entries, so that heartbeats go out during a long replay."""
     notice_wait_s: float = 0.002
-    """The time for which a busy leader delays a commit notice, which its next append may replace
-    (commit_notices.py).
-    """
+    """How long a busy leader delays a commit notice, so that its next append can replace it (commit_notices.py)."""
 
 
 class LogStatus(NamedTuple):
@@ -57,17 +58,17 @@ class ReplicatedState(Protocol):
 
 
 class StateReplica(Protocol):
-    """The state machine to which committed entries are applied. Its methods raise on nothing that a log may hold."""
+    """The state machine to which committed entries are applied. No possible log entry makes it raise."""
 
     @property
     def state(self) -> ReplicatedState:
         """The current state."""
 
     def apply(self, index: int, entry: bytes) -> None:
-        """Execute one committed entry. Indexes rise, not always by one."""
+        """Execute one committed entry. Indexes increase, but may have gaps."""
 
     def advance(self, index: int, voters: Voters | None, cluster_id: str | None) -> None:
-        """Applies an entry without commands. The state keeps its voters or its cluster id, if any, for snapshots."""
+        """Applies an entry without commands. If it has voters or a cluster id, the state keeps them for snapshots."""
 
     def decode(self, body: bytes) -> ReplicatedState:
         """Decodes a snapshot's body. O(bytes). Any thread may call it, since it does not touch the current state.

@@ -1,8 +1,8 @@
 # Compiled with mypyc.
 """Holds Raft messages back until the log records that they depend on are on disk.
 
-Acknowledgements, votes and requests for votes are promises, which a member must keep after a loss of power. So each
-waits until the write-ahead log is durable up to where it stood when the message was made.
+Acknowledgements, votes and requests for votes are promises that a member must keep even after a loss of power. So each
+waits until the write-ahead log is durable up to the position that it had when the message was created.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ class Outbox:
         self._held: deque[tuple[int, str, Message]] = deque()
 
     def send(self, peer: str, message: Message) -> None:
-        """Send `message` as soon as all that the write-ahead log holds now is on disk."""
+        """Send `message` once the current contents of the write-ahead log are on disk."""
         position = self._wal.position
         if self._wal.durable_position >= position:
             self._transport.send(peer, message)

@@ -34,7 +34,7 @@ class RaftCore:
         nodes = {node: PeerNode(node, number) for number, node in enumerate(sorted({*voters, node_id}), start=1)}
         self._self_node = nodes.pop(node_id)
         self._nodes = nodes
-        """The other voters, and all others that were ever connected."""
+        """The other voters, and every other peer that has ever connected."""
         self._callbacks = callbacks
         self.commit_is_due = True
         """Whether the next `tick` must recompute the commit index, as after an acknowledgement of new entries."""
@@ -67,7 +67,10 @@ class RaftCore:
 
     @property
     def durable_commit_index(self) -> int:
-        """The last index that is both committed and on this disk. A lone voter commits in memory before it syncs."""
+        """The last index that is both committed and on this disk.
+
+        It can be below the commit index: for example, a sole voter commits in memory before it syncs.
+        """
         return min(self.commit_index, self._journal.durable_index)
 
     @property
@@ -91,7 +94,7 @@ class RaftCore:
             self.commit_is_due = True
 
     def heard_from(self, peer: str) -> None:
-        """Note that a peer answered: a leader that a majority of the voters stopped answering steps down."""
+        """Records that a peer answered. A leader steps down if a majority of the voters stops answering."""
         self._core._SyncObj__lastResponseTime[self._node(peer)] = self._clock()
 
     def excuse_silence(self) -> None:
@@ -101,7 +104,10 @@ class RaftCore:
             times[node] = self._clock()
 
     def answered_at(self, peer: str) -> float:
-        """Returns the time of `peer`'s last answer. For a voter, the election and getting its vote count as answers."""
+        """Returns the time of `peer`'s last answer.
+
+        The time is also reset when this member is elected, and when `peer` becomes a voter.
+        """
         return float(self._core._SyncObj__lastResponseTime.get(self._node(peer), float("-inf")))
 
     # Operations that drive PySyncObj's core: ticks, appends, elections and changes of voters.
@@ -137,7 +143,8 @@ class RaftCore:
                 self.commit_is_due = not core._SyncObj__otherNodes
                 core.doTick(0.0)
                 if self.commit_is_due:
-                    # A lone voter's core also commits entries that are not on disk yet. Undo that part.
+                    # With only one voter, PySyncObj also commits entries that are not on disk yet. Take those commits
+                    # back.
                     core._SyncObj__raftCommitIndex = min(self.commit_index, self._journal.durable_index)
                 self._review_at = self._majority_answered_at() + self._settings.fallback_timeout_s
                 return
@@ -176,7 +183,8 @@ class RaftCore:
         """Stand for election now: the core raises its term, votes for itself and asks for votes."""
         self._core._SyncObj__raftElectionDeadline = float("-inf")
         self._core.doTick(0.0)
-        # Reset the deadline even if the core did not campaign. It must not do so later, without a pre-vote.
+        # Move the election deadline to "never" even if the core did not campaign. Otherwise the core would campaign by
+        # itself at a later tick, without a pre-vote.
         self._core._SyncObj__raftElectionDeadline = self._clock() + NEVER_S
 
     def vote_requested(self, peer: str, term: int, last_index: int, last_term: int) -> None:
@@ -194,7 +202,7 @@ class RaftCore:
         commit_index: int,
         entries: Sequence[tuple[bytes, int, int]],
     ) -> None:
-        """Follow `peer`, drop what stands after `previous` (index, term), append `entries` (command, index, term)."""
+        """Follow `peer`, truncate the log after `previous` (index, term), append `entries` (command, index, term)."""
         message = {
             "type": "append_entries",
             "term": term,
@@ -206,7 +214,7 @@ class RaftCore:
         self._core._SyncObj__onMessageReceived(self._node(peer), message)
 
     def adopt_term(self, term: int) -> None:
-        """A peer is in a later term: join it as a follower that has not voted."""
+        """Move to a peer's later `term`, as a follower that has not voted yet."""
         assert term > self.term
         self._core._SyncObj__setCurrentTerm(term, None)
         self.step_down()

@@ -39,7 +39,7 @@ class Progress:
     next_index: int
     match_index: int = 0
     is_voter: bool = False
-    """Whether the follower is a voter. Only the acknowledgements of voters count towards a commit."""
+    """Whether the follower reports that it is not recovering. Only then do its acknowledgements count."""
     is_probing: bool = True
     sent_at: float = float("-inf")
     """The time of the last append, or minus infinity if none was sent since probing began."""
@@ -61,8 +61,8 @@ class Progress:
         if self.match_index >= self.next_index - 1:
             self.next_index = self.match_index + 1
             self.is_probing = False
-            # A follower that matches only before the log's base needs a snapshot. An empty log, which matches at 0, is
-            # an example.
+            # The follower needs a snapshot if the entries that it lacks have been compacted. This also covers a
+            # follower with an empty log, whose match index is 0.
             self.needs_snapshot = self.match_index < base_index
 
     def probe_from(self, next_index: int) -> None:
@@ -84,7 +84,7 @@ class Replicator:
         """The current voters. Every other peer is an observer."""
         self._progress: dict[str, Progress] = {}
         self.paused: set[str] = set()
-        """The peers that get only heartbeats. The set outlasts the term."""
+        """The peers that get only heartbeats. The set is kept across terms."""
         self.term = 0
         """The term for which `lead` was called last."""
         self._cached_append: tuple[tuple[int, int, int], AppendEntries, int] | None = None
@@ -97,7 +97,7 @@ class Replicator:
         self._progress = {peer: Progress(next_index) for peer in peers}
 
     def progress(self, peer: str) -> Progress:
-        """Returns a follower's progress. A new one starts at the end of the log, which `Standing` relies on."""
+        """Returns a follower's progress. A new one starts at the end of the log, as `Standing.leader_heard` expects."""
         progress = self._progress.get(peer)
         if progress is None:
             progress = self._progress[peer] = Progress(self._journal.last_index + 1)
@@ -145,7 +145,7 @@ class Replicator:
         return progress.in_flight_bytes < (self._settings.window_bytes if peer in self.voters else 1)
 
     def _fitting_index(self, peer: str, progress: Progress) -> int:
-        """Returns the previous index for a heartbeat: the last entry that the follower should have when it arrives."""
+        """Returns a heartbeat's `previous_index`: the last entry that the follower should have by then."""
         if progress.needs_snapshot:
             return 0
         return progress.next_index - 1 if self._has_room(peer, progress) else progress.match_index

@@ -48,7 +48,10 @@ class Sequencer:
         self._packed_all_of = -1
         """The value of `intake.taken` at the last time that nothing was left to pack."""
         self._restarts = 0
-        """The restarts left after a cut. Each waits until no entry is under way, then packs what was not executed."""
+        """The number of times that packing must still rewind, after an entry was only partly executed (see `was_cut`).
+
+        Each rewind waits until no entry is in flight, and then packs the commands that were not executed.
+        """
         self._commands_after_cut = 0
         self.has_paused = False
         """Whether commands may have piled up since the last `pack`. Set it while the leader cannot propose."""
@@ -69,17 +72,20 @@ class Sequencer:
         return True
 
     def was_cut(self, executed_count: int) -> None:
-        """Records that an entry was cut after `executed_count` commands, so that the rest must be proposed again.
+        """Records that the state machine stopped an entry after `executed_count` commands.
 
-        The next entry is the only one in flight, since it may be cut too. It is also shorter. Otherwise the log would
-        hold each command of a costly batch dozens of times.
+        The remaining commands must be proposed again. The next entry may be stopped early too, so it is made shorter,
+        and is the only entry in flight. Otherwise the log would hold each command of a costly batch dozens of times.
         """
         self._commands_after_cut = max(MIN_COMMANDS_AFTER_CUT, 2 * executed_count)
         self._restarts = 2
-        self._backlog.clear()  # Its commands are costly, so the origins must alternate.
+        self._backlog.clear()  # The commands are slow to execute, so alternate origins, ignoring arrival order.
 
     def restart_if_due(self, watermarks: Mapping[str, int], in_flight: int) -> None:
-        """After a cut, rewinds to the state's `watermarks` once no entry is in flight. Call it before `pack`."""
+        """After an entry was cut short, rewinds to the executed `watermarks` once no entry is in flight.
+
+        Call it before `pack`.
+        """
         if self._restarts > 0 and in_flight == 0:
             self._restarts -= 1
             self._proposed = dict(watermarks)
@@ -88,8 +94,8 @@ class Sequencer:
     def pack(self, intake: Intake, in_flight: int) -> list[RawRun]:
         """Returns the next entry's commands, as runs. Empty if none wait, or too much is in flight.
 
-        The first place rotates, so that a busy origin cannot keep the others out of a full entry. It is O(1) if
-        all was packed and nothing new has arrived, as at most steps of a leader.
+        The origins take turns at going first, so that a busy origin cannot keep the others out of a full entry. It is
+        O(1) if all was packed and nothing new has arrived, as at most steps of a leader.
         """
         most_in_flight = 1 if self._restarts > 0 else self._limits.max_in_flight
         if in_flight >= most_in_flight:
@@ -113,8 +119,8 @@ class Sequencer:
             first_sequence = self._proposed.get(origin, 0) + 1
             commands = intake.run(origin, first_sequence, commands_left, bytes_left)
             size_bytes = sum(map(len, commands))
-            # `intake.run` returns at least one command, even if it is too large. Such a command waits until it comes
-            # first in an entry.
+            # `intake.run` returns at least one command, even if that exceeds `bytes_left`. Such a command is left for a
+            # later entry, in which it comes first.
             if commands and (not runs or size_bytes <= bytes_left):
                 runs.append(RawRun(origin, first_sequence, commands))
                 self._proposed[origin] = first_sequence + len(commands) - 1

@@ -40,7 +40,7 @@ class _Outgoing:
 
 
 class SnapshotSender:
-    """The leader's side: at most one transfer to each follower."""
+    """Sends snapshots from the leader, with at most one transfer per follower."""
 
     def __init__(self, store: SnapshotStore, send: Callable[[str, SnapshotChunk], bool]) -> None:
         self._store = store
@@ -48,7 +48,7 @@ class SnapshotSender:
         self._outgoing: dict[str, _Outgoing] = {}
 
     def offer(self, peer: str, term: int, now: float) -> None:
-        """Send the newest snapshot to `peer`, or go on with the one that is under way; to be called now and then."""
+        """Start sending the newest snapshot to `peer`, or continue the current transfer. Call it periodically."""
         transfer = self._outgoing.get(peer)
         if transfer is None:
             self._begin(peer, now)
@@ -100,7 +100,7 @@ class SnapshotSender:
         try:
             self._send_window(peer, term)
         except NotHeldError:
-            # Newer snapshots have replaced this one: a slow transfer begins anew.
+            # Newer snapshots have replaced this one during a slow transfer. Start again with the newest.
             self._begin(peer, now)
             self._send_window(peer, term)
 
@@ -121,9 +121,9 @@ class SnapshotSender:
 
 
 class SnapshotCollector:
-    """The follower's side: writes chunks to disk until the snapshot is complete. It does not verify the digest.
+    """Writes a snapshot's chunks to the follower's disk until it is complete. It does not verify the digest.
 
-    Every method is quick, and raises StorageError where the disk refuses.
+    Every method is quick, and raises StorageError if a disk operation fails.
     """
 
     def __init__(self, store: SnapshotStore) -> None:
@@ -174,13 +174,13 @@ class SnapshotCollector:
 class Installation:
     """The job of verifying and decoding a snapshot from the leader, before it replaces this member's state.
 
-    For a large snapshot this takes seconds, in which the member must still answer and vote. So its driver calls
-    `prepare` off the event loop, and then `FollowerSide.install` or `installation_failed`. Until then the member keeps
-    its old state.
+    For a large snapshot this takes seconds, in which the member must still answer and vote. So the node calls `prepare`
+    off the event loop, and then `FollowerSide.install` or `installation_failed`. Until then the member keeps its old
+    state.
     """
 
     def __init__(self, info: SnapshotInfo, store: SnapshotStore, replica: StateReplica) -> None:
-        """`replica` has applied all that the member knows to be committed."""
+        """`replica` must have applied every entry that the member knows to be committed."""
         self.info = info
         self._store = store
         self._replica = replica

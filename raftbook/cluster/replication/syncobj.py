@@ -55,7 +55,7 @@ def check_version() -> None:
 
 
 def use_clock(clock: Callable[[], float]) -> Callable[[], float]:
-    """Give PySyncObj another monotonic clock (seconds), for the whole process; returns the one before."""
+    """Replace PySyncObj's monotonic clock (seconds) for the whole process. Returns the previous clock."""
     before: Callable[[], float] = pysyncobj.syncobj.monotonicTime
     pysyncobj.syncobj.monotonicTime = clock
     return before
@@ -78,7 +78,7 @@ class PeerNode(int, Node):  # type: ignore[misc]
 
 
 class _JournalAdapter(PySyncObjJournal):  # type: ignore[misc]
-    """PySyncObj's names for the journal's methods."""
+    """Exposes the Journal under the method names that PySyncObj expects."""
 
     def __init__(self, journal: Journal) -> None:
         self._journal = journal
@@ -105,7 +105,10 @@ class _JournalAdapter(PySyncObjJournal):  # type: ignore[misc]
         pass
 
     def setRaftCommitIndex(self, raftCommitIndex: int) -> None:  # noqa: N802, N803 (PySyncObj's name)
-        """Does nothing. A leader sends the commit index again, and the core's stored value could exceed the log."""
+        """Does nothing: the core's commit index is not stored, since it could exceed the log on disk.
+
+        After a restart, the leader sends the commit index again.
+        """
 
     def getRaftCommitIndex(self) -> int:  # noqa: N802 (PySyncObj's name)
         return self._journal.base_index
@@ -165,7 +168,7 @@ class _VoteTransport(Transport):  # type: ignore[misc]
 
 
 class _Core(SyncObj):  # type: ignore[misc]
-    """PySyncObj with the parts cut off that raftbook replaces. Name mangling is why these names look as they do."""
+    """PySyncObj with the parts disabled that raftbook replaces. The odd method names are due to name mangling."""
 
     def __init__(self, node: PeerNode, others: Sequence[PeerNode], conf: SyncObjConf, callbacks: CoreCallbacks) -> None:
         self.callbacks = callbacks
@@ -183,7 +186,10 @@ class _Core(SyncObj):  # type: ignore[misc]
         self.callbacks.replicate()
 
     def _SyncObj__sendNextNodeIdx(self, *args: object, **kwargs: object) -> None:  # noqa: N802 (PySyncObj's name)
-        """Does nothing: `FollowerSide` acknowledges. The core would confirm unverified entries, before the sync."""
+        """Does nothing: `FollowerSide` acknowledges entries.
+
+        The core would do so before they are checked and synced.
+        """
 
     def _checkCommandsToApply(self) -> None:  # noqa: N802 (PySyncObj's name)
         """Does nothing: `RaftCore.add` appends commands directly, without the core's queue."""
@@ -201,7 +207,7 @@ class _Core(SyncObj):  # type: ignore[misc]
 def make_core(
     node: PeerNode, others: Sequence[PeerNode], journal: Journal, callbacks: CoreCallbacks, settings: RaftSettings
 ) -> Any:
-    """A SyncObj that does nothing until it is ticked. Raises as `check_version`."""
+    """Returns a SyncObj that does nothing until it is ticked. Raises ConfigError for another PySyncObj version."""
     check_version()
     conf = SyncObjConf(
         autoTick=False,

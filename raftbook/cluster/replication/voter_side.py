@@ -103,7 +103,7 @@ class VoterSide:
             self._plan_first_election()
 
     def distrust_old_copy(self) -> None:
-        """Makes the member recover, since an old copy of its folder lacks later votes and acknowledgements."""
+        """Puts the member into recovery, since an old copy of its folder lacks later votes and acknowledgements."""
         self.is_old_copy = True
         self._standing.is_voter = False
         self._wal.record_voter(voter=False)
@@ -231,7 +231,8 @@ class VoterSide:
             term = request.term if granted else self._core.term
             self._transport.send(peer, VoteReply(term, granted=granted, pre_vote=True))
         elif request.term < self._core.term:
-            # Reply with the current term. Otherwise an old term could hold back a candidate with a better log for ever.
+            # Refuse the vote, and tell the candidate the current term. Otherwise a candidate with a more complete log
+            # but an old term might never be elected.
             self._transport.send(peer, VoteReply(self._core.term, granted=False, pre_vote=False))
         else:
             self._core.vote_requested(peer, request.term, request.last_index, request.last_term)

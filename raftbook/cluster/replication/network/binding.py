@@ -1,13 +1,13 @@
-"""The id of a cluster, and which nodes may talk to each other. Pure.
+"""The id of a cluster, and the rules for which nodes may talk to each other. Pure.
 
 Two clusters can have the same name, nodes and addresses. So a leader puts a random id into the log, as soon as the
-feature level allows it: the byte `ID_COMMAND`, then the id as text. A node is *bound* to an id:
+feature level allows it: the byte `ID_COMMAND`, then the id as text. A node becomes *bound* to an id:
 
-- when it knows that this entry is committed, or gets a snapshot that covers it. Until then, it may be cut off;
-- when its log is empty, and a leader that is bound sends it the first entries;
+- when it knows that this entry is committed, or gets a snapshot that covers it. An uncommitted entry may be truncated;
+- when its log is empty, and a bound leader sends it the first entries;
 - by `raftbook node recover` or `restore`, which make a new id. Nothing else changes the binding of a node with a log.
 
-The binding is a record of the write-ahead log. So it is on the disk before the node confirms what follows it.
+The binding is a record of the write-ahead log. So it is on disk before the node acknowledges any later entry.
 """
 
 from __future__ import annotations
@@ -93,17 +93,20 @@ def why_apart(own_id: str, own: ClusterNotice, peer: str, theirs: ClusterNotice 
 
 
 def _may_join(empty: ClusterNotice, other: ClusterNotice) -> bool:
-    """Whether `empty` has no log, and is configured for a cluster from which `other`'s was recovered or restored."""
+    """Whether the sender of `empty` has no log, and is configured for a predecessor of the cluster in `other`.
+
+    Cluster A is a predecessor of cluster B if B was recovered or restored from A.
+    """
     if empty.binding is None or not empty.is_wish or other.binding is None:
         return False
     return empty.binding.cluster_id in other.binding.earlier_ids
 
 
 def _is_left_behind(notice: ClusterNotice, binding: Binding) -> bool:
-    """Whether the node of `notice` still has the log from before the cluster of `binding` was recovered.
+    """Whether the sender of `notice` still has the log from before the cluster in `binding` was recovered.
 
-    This includes an unbound node with committed entries, since a recovered cluster binds new members while their logs
-    are empty.
+    This includes a node that has committed entries but no cluster id. A member of the recovered cluster would have
+    learned the id while its log was still empty.
     """
     if notice.binding is None:
         return binding.is_recovered and notice.commit_index > 0
@@ -111,9 +114,10 @@ def _is_left_behind(notice: ClusterNotice, binding: Binding) -> bool:
 
 
 def _is_foreign(notice: ClusterNotice, binding: Binding) -> bool:
-    """Whether the node of `notice` belongs to another cluster than `binding`.
+    """Whether the sender of `notice` belongs to a different cluster than the one in `binding`.
 
-    An unbound node does if it has committed the index of the id's entry: in this cluster, that would have bound it.
+    A node without a cluster id is foreign if its commit index has reached `binding.since_index`. A node of this cluster
+    would have learned the id from the entry at that index.
     """
     if notice.binding is None:
         return notice.commit_index >= binding.since_index

@@ -3,12 +3,12 @@
 
     size of the payload   4 bytes, big-endian
     CRC32C                4 bytes, of the epoch and the payload
-    epoch                 8 bytes, the number that the receiver chose for this connection; 0 until it has told it
-    payload               one encoded message, or nothing: a keep-alive
+    epoch                 8 bytes, the number that the receiver chose for this connection; 0 until it is known
+    payload               one encoded message, or empty for a keep-alive
 
-TCP's own checksum has 16 bits, and the network card often computes it, so it does not show faults of the host. A
-follower writes what it receives to its log for good. Therefore each frame has a real checksum; it takes 50 µs for a
-mebibyte. The epoch makes sure that bytes of an earlier connection are never taken for bytes of this one.
+TCP's own checksum has only 16 bits, and the network card often computes it, so it misses faults in the host. A follower
+stores what it receives permanently in its log. Therefore each frame has a strong checksum, which takes 50 µs per MiB.
+The epoch ensures that bytes of an earlier connection are never mistaken for bytes of this one.
 """
 
 from __future__ import annotations
@@ -68,10 +68,10 @@ class FrameDecoder:
         self._buffer += data
 
     def next_payload(self) -> bytes | None:
-        """The next whole payload; None if more bytes are needed. O(size).
+        """Returns the next complete payload, or None if more bytes are needed. O(size).
 
-        Raises ProtocolError for a frame that is too large, altered, or of another connection. The decoder is
-        of no use after that: there is no telling where the next frame begins.
+        Raises ProtocolError for a frame that is too large, damaged, or from another connection. The decoder is unusable
+        after that, since the start of the next frame is unknown.
         """
         start = self._position + HEADER_SIZE_BYTES
         if len(self._buffer) < start:

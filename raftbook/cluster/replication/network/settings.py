@@ -1,9 +1,8 @@
 """Compares the settings that must be the same on all nodes. Pure.
 
-Nodes tell them in the handshake. A node with weaker security is kept out, since each node can do everything: one open
-node would open the whole cluster. Other differences are only reported, so a setting can be changed node by node.
-
-This catches mistakes. It cannot stop a node that lies about its settings.
+Nodes exchange these settings in the handshake. A node with weaker security is refused: every node has full rights, so
+one unprotected node would expose the whole cluster. Other differences are only reported, so that a setting can be
+changed node by node. This catches mistakes. It cannot stop a node that lies about its settings.
 """
 
 from __future__ import annotations
@@ -32,7 +31,7 @@ def why_weaker(own_id: str, own: Mapping[str, str], peer: str, theirs: Mapping[s
 
 
 def differences(settings: Mapping[str, Mapping[str, str]]) -> dict[str, dict[str, str]]:
-    """Each setting that differs, with its value by node. A node that lacks a setting is left out for it."""
+    """Returns each setting that differs, with its value by node. Nodes that lack a setting are not compared on it."""
     values: dict[str, dict[str, str]] = {}
     for node_id in sorted(settings):
         for name, value in settings[node_id].items():

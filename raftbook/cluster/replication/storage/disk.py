@@ -87,10 +87,10 @@ class ReadableDisk(Protocol):
         """Returns the file's path, for messages to the operator."""
 
     def names(self) -> list[str]:
-        """Every file of the folder, sorted; without the lock and the reserve."""
+        """Returns the sorted names of all files in the folder, except the lock and the reserve."""
 
     def size(self, name: str) -> int:
-        """Length in bytes."""
+        """Returns the file's length in bytes."""
 
     def read(self, name: str, offset: int = 0, size_bytes: int | None = None) -> bytes:
         """Reads `size_bytes` from `offset`, or all the rest if None. Returns fewer only at the end of the file."""
@@ -125,7 +125,7 @@ class Disk(ReadableDisk, Protocol):
         """Cuts the file to `size_bytes`."""
 
     def rename(self, old: str, new: str) -> None:
-        """Gives a file another name, atomically, replacing what had it."""
+        """Renames a file atomically, replacing any existing file named `new`."""
 
     def remove(self, name: str) -> None:
         """Removes a file, which must exist."""
@@ -134,7 +134,7 @@ class Disk(ReadableDisk, Protocol):
         """Returns when every creation, rename and removal so far is durable."""
 
     def free_bytes(self) -> int:
-        """Space that the node may still fill, the reserve not counted."""
+        """Returns the free space that the node may use, not counting the reserve."""
 
     def reserve(self, size_bytes: int) -> None:
         """Resizes the reserve. Leaves it unchanged if the disk has no room for that."""
@@ -188,7 +188,7 @@ class FileDisk:
         _DISKS.add(self)
 
     def _make_folder(self) -> None:
-        """Make the folder and its parents where they are missing. Their names survive a loss of power."""
+        """Create the folder and any missing parents. Sync their names, so that they survive a loss of power."""
         made = [folder for folder in (self._folder, *self._folder.parents) if not folder.exists()]
         self._folder.mkdir(mode=_FOLDER_MODE, parents=True, exist_ok=True)
         for folder in made:
@@ -256,7 +256,7 @@ class FileDisk:
 
         def write() -> None:
             nonlocal left
-            # Write the rest. A signal or a nearly full disk may cut a write short, and the next write tells which.
+            # Write the rest. A signal can cause a short write too, but only a full disk makes the retry fail.
             while left:
                 left = left[write_at(descriptor, left, offset + len(data) - len(left)) :]
 

@@ -51,20 +51,21 @@ class RecordKind(IntEnum):
     ENTRY = 2
     """A log entry with `index` and `term`. The body is its command."""
     TRUNCATE = 3
-    """Every entry from `index` on is gone."""
+    """Removes every entry from `index` on."""
     VOTE = 4
-    """The node is in `term`; body = whom it voted for, empty for nobody."""
+    """The node's current `term`. The body is the node that it voted for, or empty if it has not voted."""
     VOTER = 5
-    """Body 1: the node takes part in elections. 0: it does not (yet)."""
+    """Whether the node takes part in elections: the body is 1 if it does, and 0 if not."""
     COMPACT = 6
     """A snapshot covers everything up to `index`, whose entry has `term`."""
     RESET = 7
-    """The log is empty and goes on after `index`, `term`: those of a snapshot that a peer sent."""
+    """Empties the log, which then continues after the `index` and `term` of a peer's snapshot."""
     MARK = 8
-    """Exists for its `synced` field, so that damage to the newest records is not mistaken for a torn tail.
+    """A record whose `synced` field confirms that the records before it are on disk.
 
-    It may also carry the commit index in `index`, and the binding to a cluster (binding.py) as its body. Older releases
-    ignore both, so a node can be downgraded.
+    Without it, damage to the newest records would look like a write that a crash interrupted (a torn tail). It may also
+    carry the commit index in `index`, and the binding to a cluster (binding.py) as its body. Older releases ignore
+    both, so a node can be downgraded.
     """
 
 
@@ -76,7 +77,7 @@ class Record(NamedTuple):
 
 
 def encode_record(record: Record, previous_crc: int, offset: int, synced: int) -> tuple[bytes, int]:
-    """The record's bytes, and its crc, which the next one carries."""
+    """Returns the record's bytes, and its CRC, which the next record includes."""
     kind, index, term, body = record
     rest = _HEADER.pack(MAGIC, kind, len(body), previous_crc, offset, synced, index, term) + body
     crc: int = google_crc32c.value(rest)
@@ -148,7 +149,7 @@ _MARK: Final = int(RecordKind.MARK)
 
 
 class TermStart(NamedTuple):
-    """Entries from `first_index` on, to the next TermStart, have `term`."""
+    """The start of a run of entries with the same `term`. The run lasts until the next TermStart."""
 
     first_index: int
     term: int
@@ -172,7 +173,7 @@ class LogState:
     base_term: int = 0
     last_index: int = 0
     term_starts: list[TermStart] = field(default_factory=list)
-    # The header of a segment has no room for these two. The `mark` after it repeats them.
+    # These two fields are not in a segment's header. The MARK record after the header repeats them.
     commit_index: int = field(default=0, compare=False)
     binding: bytes = field(default=b"", compare=False)
 

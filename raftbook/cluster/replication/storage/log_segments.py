@@ -61,7 +61,7 @@ class RecoveredLog:
 
 @dataclass(slots=True)
 class ClosedSegment:
-    """A segment before the current one. No entry above `highest_index` in it is still part of the log."""
+    """A segment before the current one. Any entries in it above `highest_index` are no longer part of the log."""
 
     number: int
     size_bytes: int
@@ -70,7 +70,7 @@ class ClosedSegment:
 
 @dataclass(slots=True)
 class LogImage:
-    """The state of the log as written to disk, and the position in its current segment. The worker side owns it."""
+    """The state of the log as written to disk, and the position in its current segment. Only the writer uses it."""
 
     state: LogState
     closed: list[ClosedSegment]
@@ -79,7 +79,7 @@ class LogImage:
     synced_bytes: int
     crc: int
     is_vouched_for: bool = True
-    """Whether every record of the current segment, except empty MARKs, is reported as synced by a later record."""
+    """Whether each record of the current segment, except empty MARKs, is confirmed by a later record's `synced`."""
     truncated: bool = False
     """Whether some segment may hold entries that were truncated since."""
     zeros_end: int = 0
@@ -208,9 +208,9 @@ class Damage(NamedTuple):
 
 
 class SegmentReport(NamedTuple):
-    """A segment as it was read: whole records up to `whole_bytes`, and `unread_bytes` after them.
+    """The result of reading a segment: intact records up to `whole_bytes`, followed by `unread_bytes`.
 
-    Those are damage, or what a crash tore. Zeros at the end of the last segment are free room, and do not count.
+    Unread bytes are damage or a torn tail. Zeros at the end of the last segment are preallocated, and do not count.
     """
 
     name: str
@@ -229,8 +229,8 @@ def inspect(disk: ReadableDisk, identity: Identity | None = None) -> InspectedLo
     numbers = [int(match[1]) for name in disk.names() if (match := _SEGMENT_NAME.fullmatch(name))]
     if not numbers:
         return None
-    # A crash during a removal can leave old segments before a gap in the numbers. Skip them. If their entries are
-    # needed after all, `finish` reports these as missing.
+    # A crash while segments were being removed can leave old segments before a gap in the numbers. Skip them. If their
+    # entries are needed after all, `finish` reports those entries as missing.
     first = len(numbers) - 1
     while first > 0 and numbers[first - 1] == numbers[first] - 1:
         first -= 1
@@ -297,7 +297,8 @@ class InspectedLog:
         self.image.size_bytes, self.image.crc = reader.end, reader.crc
         self.image.is_vouched_for = reader.content_end <= reader.vouched_end
         if is_last and self.image.is_vouched_for:
-            # Drop the empty MARKs at the end. They may not be on disk, and no record may follow a possible hole.
+            # Drop the empty MARK records at the end, so that new records overwrite them. These MARKs may never have
+            # reached the disk, and records appended after them would then follow a hole in the file.
             assert reader.content_crc is not None
             self.image.size_bytes, self.image.crc = reader.content_end, reader.content_crc
         return True

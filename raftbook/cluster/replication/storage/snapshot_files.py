@@ -33,7 +33,7 @@ from raftbook.errors import DataFolderError, SnapshotError
 FORMAT_VERSION: Final = 1
 DIGEST_BYTES: Final = 32
 MAX_NUMBER: Final = 10**16 - 1
-"""The highest index and term that a name has room for."""
+"""The highest index or term that fits in a file name."""
 
 _MAGIC: Final = b"RBSNAP\x00"
 _PREFIX: Final = struct.Struct("<7sBII")

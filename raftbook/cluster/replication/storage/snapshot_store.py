@@ -49,7 +49,8 @@ _KEPT: Final = 2
 class SnapshotStore(SnapshotFiles):
     """The snapshots of one node's folder. The caller holds the folder's lock.
 
-    Opening removes what a crash left half-written. Every method raises StorageError where the disk refuses.
+    Opening the store removes files that a crash left half-written. Every method raises StorageError if a disk operation
+    fails.
     """
 
     _disk: Disk
@@ -63,10 +64,13 @@ class SnapshotStore(SnapshotFiles):
         self._remove_recent_without_snapshot()
 
     def latest(self, log_base_index: int = 0, *, will_load: bool = False) -> SnapshotInfo | None:
-        """The newest snapshot, verified from end to end the first time (O(bytes), in pieces of 1 MiB), or None.
+        """Returns the newest snapshot, or None. The first call verifies the whole file: O(bytes), in pieces of 1 MiB.
 
-        SnapshotError: it is damaged, or the log begins after it (`log_base_index`). DataFolderError: it is
-        another cluster's, or another version's. With `will_load`, the caller's `load` verifies the body instead.
+        With `will_load`, the body is not verified here, since the caller's `load` does that.
+
+        Raises:
+            SnapshotError: the snapshot is damaged, or ends before `log_base_index`, where the log begins.
+            DataFolderError: the snapshot is from another cluster or format version.
         """
         if self._latest is None:
             held = self.indexes()
@@ -94,7 +98,10 @@ class SnapshotStore(SnapshotFiles):
         return info
 
     def write_recent(self, index: int, term: int, recent: bytes) -> None:
-        """Puts recent results beside a snapshot that is not accepted yet. Safe in a forked child. O(bytes)."""
+        """Writes the latest entries' results beside a snapshot that is not accepted yet.
+
+        Safe in a forked child. O(bytes).
+        """
         name = _recent_name(index, term)
         self._disk.create(name)
         self._disk.append(name, _checksum(recent))
@@ -102,7 +109,7 @@ class SnapshotStore(SnapshotFiles):
         self._disk.sync(name)
 
     def load_recent(self) -> bytes | None:
-        """The recent results of the newest snapshot, or None if it has none. SnapshotError: they are damaged."""
+        """Returns the recent results stored with the newest snapshot, or None. Raises SnapshotError if damaged."""
         name = None if self._latest is None else _recent_name(self._latest.index, self._latest.term)
         if name is None or name not in self._disk.names():
             return None
@@ -146,8 +153,8 @@ class SnapshotStore(SnapshotFiles):
     def superseded(self, log_base_index: int = 0) -> list[tuple[int, int]]:
         """Returns (index, term) of the snapshots that may be removed: all but the newest two.
 
-        If the log is not being compacted, pass its `log_base_index`. Then the oldest snapshot that the log continues is
-        kept too, since `log replay` starts there.
+        If the log is not being compacted, pass its `log_base_index`. The oldest snapshot at or after that index is then
+        kept too, since `log replay` starts from it.
         """
         accepted = self._accepted()
         beginning = next((one for one in accepted if 0 < log_base_index <= one[0]), None)

@@ -35,7 +35,7 @@ class StorageFigures(NamedTuple):
 
 
 def low_disk_bytes(margin_bytes: int) -> int:
-    """The free space below which a single node refuses new orders. The rest above the margin is for cancels."""
+    """The free space below which a one-node cluster refuses new orders. It takes cancels down to `margin_bytes`."""
     return margin_bytes + margin_bytes // 2
 
 
@@ -45,7 +45,10 @@ def reserve_file_bytes(margin_bytes: int) -> int:
 
 
 def lendable_bytes(figures: StorageFigures, margin_bytes: int) -> int:
-    """The part of the reserve file that a start on a full disk frees. The rest stays for terms and votes."""
+    """The bytes of the reserve file that a node frees for its history if it starts on a full disk.
+
+    The rest of the file is kept for writing terms and votes.
+    """
     return max(0, figures.reserve_bytes - max(RESERVE_STEP_BYTES, reserve_file_bytes(margin_bytes) // 4))
 
 
@@ -57,7 +60,8 @@ def keep_reserve(disk: Disk, margin_bytes: int) -> StorageFigures:
     wanted_bytes = reserve_file_bytes(margin_bytes)
     held_bytes = disk.reserve_bytes()
     if held_bytes < wanted_bytes:
-        # Leave half for other programs. Grow by at least one step, so that this is not tried at every call.
+        # Leave half of the free space for other programs. Grow the reserve only to its full size or by at least
+        # `RESERVE_STEP_BYTES`, so that not every call resizes the file.
         affordable_bytes = min(wanted_bytes, held_bytes + disk.free_bytes() // 2)
         if affordable_bytes == wanted_bytes or affordable_bytes >= held_bytes + RESERVE_STEP_BYTES:
             disk.reserve(affordable_bytes)
@@ -74,7 +78,7 @@ class DiskWatch:
         self.is_due = True
         """Set it to force a measurement after the next write."""
         self.is_lending = False
-        """Whether the reserve is not refilled while the disk is full. Any thread may clear it."""
+        """True while part of the reserve is lent to the history, and so not refilled. Any thread may clear it."""
         self._disk = disk
         self._margin_bytes = margin_bytes
         self._step_bytes = margin_bytes // _STEPS_IN_MARGIN
@@ -88,7 +92,10 @@ class DiskWatch:
             self.is_lending = True
 
     def _is_out(self, figures: StorageFigures) -> bool:
-        """Whether a whole reserve file would leave less free than its own size. The node is full then in any case."""
+        """Whether refilling the reserve file would leave less free space than that file's full size.
+
+        The node then counts as full whether or not the reserve is refilled.
+        """
         whole_bytes = reserve_file_bytes(self._margin_bytes)  # The file is larger if the setting was lowered.
         return figures.free_bytes + min(figures.reserve_bytes, whole_bytes) < 2 * whole_bytes
 

@@ -155,8 +155,8 @@ class WriteAheadLog:
             try:
                 write_records(disk, image, [Record(RecordKind.MARK)])
             except StorageFullError:
-                # Go on without the MARK, since even the reserve is used up. The log is still readable, and the next
-                # record will carry the same `synced`.
+                # Continue without the MARK record, since even the disk reserve is used up. The log is still readable,
+                # and the next record also says how much of the log is synced.
                 image.size_bytes, image.crc = mark
         return cls(disk, identity, image, segment_size_bytes), RecoveredLog.of(image.state, entries)
 
@@ -169,7 +169,7 @@ class WriteAheadLog:
 
     @property
     def size_bytes(self) -> int:
-        """Length of the records of all segments; falls with compaction."""
+        """The total size of the records in all segments. Compaction lowers it."""
         return self._image.total_bytes()
 
     def append(self, index: int, term: int, command: bytes) -> None:
@@ -243,7 +243,8 @@ class WriteAheadLog:
         assert batch is self._under_way, "this batch is not under way"
         self._under_way = None
         self.durable_position = batch.position
-        # `_under_way_index` leaves out the batch's entries that were truncated during the write.
+        # Use `_under_way_index`, not the batch's last index: some of the batch's entries may have been truncated while
+        # it was being written.
         self.durable_index = max(self.durable_index, self._under_way_index)
 
     def _add(self, record: Record) -> None:
@@ -257,15 +258,18 @@ class WriteAheadLog:
     # Methods for the worker. They write and sync the segment files.
 
     def write_batch(self, batch: Batch) -> None:
-        """Writes the batch, syncs once, and adds a MARK. Starts a new segment first where the current one is full.
+        """Writes the batch, syncs once, and adds a MARK. Starts a new segment first if the current one is full.
 
-        StorageError ends the process. O(bytes), and now and then a rewrite of the log (see `_roll`).
+        A StorageError must end the process. O(bytes), plus an occasional rewrite of the log (see `_roll`).
         """
         self.write_unmarked(batch)
         self.mark()
 
     def write_unmarked(self, batch: Batch) -> None:
-        """Like `write_batch`, but omits the MARK, whose job the next batch does. If none comes soon, call `mark`."""
+        """Like `write_batch`, but omits the MARK record that says that this batch is synced.
+
+        The next batch says the same. If none comes soon, call `mark`.
+        """
         self._begin_work()
         image = self._image
         if image.size_bytes >= self._segment_size_bytes:
@@ -277,7 +281,7 @@ class WriteAheadLog:
         self._working = False
 
     def mark(self) -> None:
-        """Writes down that the last batch is durable, unless a record says so already. Does not sync."""
+        """Writes a MARK to say that the last batch is durable, unless a record already says so. Does not sync."""
         if self.lacks_mark:
             self._begin_work()
             self._write_mark()
@@ -320,8 +324,8 @@ class WriteAheadLog:
         """
         index = min(index, self.durable_index)
         state = self._image.state
-        # Do not compact during a reset: `durable_index` then refers to a log that is not on disk yet. The reset itself
-        # compacts everything.
+        # Do not compact while a `reset` is queued but not yet on disk. `durable_index` then refers to the new log,
+        # while the files still hold the old one. The reset discards all old entries anyway.
         if index <= state.base_index or self.durable_position < self._reset_position:
             return
         self._begin_work()
@@ -350,9 +354,9 @@ class WriteAheadLog:
     def _roll(self) -> None:
         """Starts the next segment.
 
-        Truncated entries stay on disk until their segment is removed. So that they do not pile up while no
-        snapshot comes, the log is written anew once it has more than doubled since the last time: its size stays
-        below twice what it holds plus a few segments, and the cost of rewriting is O(1) per byte written.
+        Truncated entries stay on disk until their segment is removed, so they could pile up between snapshots.
+        Therefore the log is rewritten once it has more than doubled since the last rewrite. Its size stays below twice
+        its content plus a few segments, and rewriting costs O(1) per byte written.
         """
         disk, image = self._disk, self._image
         # Sync the last MARK, since only the newest segment may have a torn tail.
