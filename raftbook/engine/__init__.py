@@ -3,18 +3,18 @@
 
     an entry of the log ──▶ Exchange (exchange.py) ──▶ executions, whose events are bytes until somebody reads them
 
-No clock, randomness, floats, I/O, logging, threads, or iteration over sets: whoever applies the same log has
+No clock, randomness, floats, I/O, logging, threads, or iteration over sets: the same log always gives
 the same state and the same events, on any machine and in any year. Time is the timestamp in the log.
 
-Each file imports only files that stand below it, but for two types that order.py names:
+Each file imports only files that are listed below it, except for two types that order.py names:
 
     disposal.py                 frees an exchange that is no longer used, in small steps
     exchange.py                 executes an entry: steps, expiries, commands, payouts, indications; and reads the state
     plain_calls.py              checks the arguments of `limit` and the like, and makes them the current command
     snapshot.py                 the state as plain values, and back
-    invariants.py               what always holds, as a check of the whole state
-    money_invariants.py         what always holds of balances, holds and positions
-    adjustments.py              corrections and dividends: a plan of movements, carried out whole or not at all
+    invariants.py               checks the invariants of the whole state
+    money_invariants.py         the invariants of balances, holds and positions
+    adjustments.py              corrections and dividends: a plan of money movements, applied atomically
     broken_trades.py            the last price and the stops after a trade was taken back
     questions.py                questions with several answers
     contracts.py                `settle`, and paying the holders
@@ -29,30 +29,30 @@ Each file imports only files that stand below it, but for two types that order.p
     list_commands.py            `new_list`: two or three orders that are accepted together, or not at all
     order_commands.py           commands about orders: recognizes repeated ones, checks them, carries them out
 
-    sessions/invariants.py      what always holds of sessions
+    sessions/invariants.py      the invariants of sessions
     sessions/rows.py            sessions in a snapshot
     sessions/table.py           all sessions, and which of them gets which report; doors read it
-    sessions/pools.py           how many reports they keep, and which go first
-    sessions/request.py         the current request of a session, read where it stands in the log
+    sessions/pools.py           how many reports sessions keep, and which are dropped first
+    sessions/request.py         the current request of a session, read in place from the log
     sessions/session.py         one session: its connection, and the names of its orders
-    sessions/outbox.py          its latest reports, and the outgoing numbers that they had
+    sessions/outbox.py          a session's latest reports, and their outgoing sequence numbers
 
     trading/level5.py           the rules that only feature level 5 has; skip it unless you read old logs
     trading/mass_endings.py     ends many orders: mass cancels and expiry
     trading/validation.py       converts a command to the instrument's integer units, or says why it is refused
-    trading/auction.py          the one price for a whole gathered book, and the trades at it
+    trading/auction.py          finds the price of an auction, and trades at it
     trading/triggers.py         stops and exits: they wait in a queue, and run as arriving orders
     trading/matching.py         price-time matching: the one place where an order trades with the book
-    trading/self_trade.py       what happens where an order meets one of its own account
-    trading/endings.py          ends an order, and tells its list
+    trading/self_trade.py       self-trade prevention
+    trading/endings.py          ends an order, and updates its list
     trading/settlement.py       whether an order is paid for, and what a trade moves
     trading/limits.py           the limits of an instrument: quantities, notional, price band, protection
 
     state/state.py              what the exchange knows: books, accounts, funds, keys, nodes, refusals
     state/by_symbol.py          a read-only mapping over all symbols
     state/event_writer.py       stamps and collects the events
-    state/outcome.py            what a plain call led to
-    state/request.py            a command about an order, read where it stands in the log
+    state/outcome.py            the result of a plain call
+    state/request.py            a command about an order, read in place from the log
     state/catalog.py            every instrument: live, ended or archived
     state/registry.py           every order that is known, by its id, and the live ones by account
     state/account_limits.py     the limits of accounts, and what each has used
@@ -78,18 +78,18 @@ Each file imports only files that stand below it, but for two types that order.p
     instrument/contract.py      the positions in a contract, and what they hold
     instrument/amounts.py       a balance; whether an amount fits 64 bits; refusals
 
-The way of a new order, which is the way through the code:
+The path of a new order through the code:
 
-    apply          ends what has expired; passes over what was executed before, and gives the rest its time
+    apply          expires orders, skips commands that already ran, and gives the others their log time
     new_order      a client order id that is known? refused before? too late? the symbol? the trading status?
     judge_new_order         decimals to integer units, tick, lot, 64-bit range, limits, post_only
     arrive         trades with the best price first, the longest waiting first; rests or cancels the remainder
-    run_due_orders          what its trades made due runs in turn, as if it had just arrived
-    Execution      what it led to: the events, and the order as it stands
+    run_due_orders          runs the orders that its trades triggered, as if they had just arrived
+    Execution      the result: the events, and the order's new state
 
 Three decisions shape the code:
 
-- An accepted order is paid for. An order that waits holds the most that it can cost. All balances and credit limits of
+- An accepted order is fully funded. An open order holds the most that it can cost. All balances and credit limits of
   an asset together fit 64 bits.
 - A schedule is in the log, with the offsets of its time zone. Each step runs at its own time, so an outage changes no
   trade, and no timer can die or fire twice. The timetable also tells the leader when to log an empty entry.

@@ -1,8 +1,8 @@
 # Compiled with mypyc.
 """Adjustments: corrections of trades and settlements, payments, dividends, refunds (SEMANTICS.md, rules 65-68, 71).
 
-Nothing is rewritten. Each command leads to a plan: a record, and movements of money. A plan is carried out whole, or
-refused whole. Making a plan changes nothing, so a dry run shows the very plan that the command would have.
+History is never rewritten. Each command produces a plan: a record, and movements of money. A plan is applied completely
+or not at all. Making a plan changes nothing, so a dry run shows exactly what the command would do.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ if TYPE_CHECKING:
 Adjustment = CorrectTrade | CorrectSettlement | CorrectQuestion | PayDividend | CorrectPayment | RefundQuestion
 
 _MOST_NAMED: Final = 100
-"""A refusal names so many accounts that lack money."""
+"""The maximum number of accounts that an `insufficient_funds` refusal lists."""
 _NO_SUCH_TRADE: Final = Refusal(Reason.UNKNOWN_TRADE, "there was no such trade, or the history no longer has it")
 _BEYOND_64_BITS: Final = Refusal(Reason.OUT_OF_RANGE, "an amount or a position would not fit 64 bits")
 _TOO_MANY: Final = Refusal(
@@ -59,7 +59,7 @@ _TOO_MANY: Final = Refusal(
 
 
 class Movement(NamedTuple):
-    """The account gets so many units of the asset, or pays them if they are negative."""
+    """A change of one balance. The account receives `units` of the asset, or pays if `units` is negative."""
 
     account: str
     asset: str
@@ -70,7 +70,7 @@ class Movement(NamedTuple):
 
 
 class Shortfall(NamedTuple):
-    """What an account lacks for a plan."""
+    """The amount that an account lacks to pay its part of a plan."""
 
     account: str
     asset: str
@@ -79,11 +79,11 @@ class Shortfall(NamedTuple):
 
 @final
 class Plan:
-    """What an adjustment would do. With `is_duplicate`, it has only the record of the first time.
+    """The effects that an adjustment would have. If `is_duplicate` is set, it has only the original record.
 
-    `totals` has what each account gets in all, by account and asset. `prices` are new results of contracts, by symbol.
-    `fills` are the two sides of a trade that is taken back, and `positions` the positions that their accounts then have
-    in its `contract`.
+    `totals` has each account's net change, by account and asset. `prices` has new settlement prices, by symbol. `fills`
+    has the two sides of a trade that is taken back. `positions` has the resulting positions of those accounts in
+    `contract`.
     """
 
     __slots__ = ("contract", "fills", "is_duplicate", "movements", "positions", "prices", "record", "totals")
@@ -100,7 +100,7 @@ class Plan:
 
     @property
     def paid_prices(self) -> dict[str, int]:
-        """The `prices` at which holders are paid. Those of a refund pay nobody."""
+        """The settlement prices at which holders are paid. Empty for a refund, which has no such payouts."""
         return {} if self.record.adjustment_type is AdjustmentType.REFUND else self.prices
 
     def move(
@@ -112,7 +112,10 @@ class Plan:
 
 
 def adjust(state: State, command: Adjustment) -> None:
-    """O(1) for a trade, O(holders) for a settlement or a refund, and O(accounts log accounts) for a dividend."""
+    """Executes an adjustment, or refuses it.
+
+    O(1) for a trade, O(holders) for a settlement or a refund, and O(accounts log accounts) for a dividend.
+    """
     plan = plan_of(state, command)
     refusal = refusal_of_plan(state, plan, bool(command.allow_debt)) if isinstance(plan, Plan) else plan
     if refusal is not None:
@@ -134,7 +137,7 @@ def adjust(state: State, command: Adjustment) -> None:
     for (name, asset), units in plan.totals.items():
         writer.note_long_work()
         balance = state.funds.balance(state.registry.account(name), asset)
-        amount: int = balance.amount  # Compiled, its own type holds only 64 bits.
+        amount: int = balance.amount  # In compiled code, the field's type holds only 64 bits, so add as an int.
         balance.amount = amount + units
     if plan.contract is not None:
         _change_positions(plan, plan.contract)
@@ -169,7 +172,7 @@ def _change_positions(plan: Plan, contract: Contract) -> None:
 
 
 def refusal_of_plan(state: State, plan: Plan, allows_debt: bool) -> Refusal | None:
-    """Why the plan cannot be carried out now."""
+    """Returns the reason why the plan cannot be applied now, or None if it can."""
     if plan.is_duplicate:
         return None
     if len(state.adjustments.records) >= KEPT_IN_ALL * state.registry.closed.kept:
@@ -188,7 +191,7 @@ def refusal_of_plan(state: State, plan: Plan, allows_debt: bool) -> Refusal | No
 
 
 def shortfalls_of(state: State, plan: Plan) -> list[Shortfall]:
-    """The debts that the plan would make or raise, once all holders are paid. Sorted by account and asset."""
+    """Returns the debts that the plan would create or increase, after all payouts. Sorted by account and asset."""
     payouts = first_payouts(state, plan.paid_prices) if state.feature_level >= DEBTS_LEVEL else {}
     found: list[Shortfall] = []
     for (name, asset), at_once in _changes_of_free(state, plan).items():
@@ -200,7 +203,11 @@ def shortfalls_of(state: State, plan: Plan) -> list[Shortfall]:
 
 
 def _debts_fit(state: State, plan: Plan) -> bool:
-    """Whether every balance stays within 64 bits, even if all that the debtors pay is withdrawn. See funds.py."""
+    """Whether all balances would still fit 64 bits, given the new debts that the plan creates.
+
+    An account that pays more than it has free goes into debt. The check assumes that the receivers withdraw that money.
+    See the top of funds.py.
+    """
     raised: dict[str, int] = {}
     for (name, asset), change in _changes_of_free(state, plan).items():
         state.writer.note_long_work()
@@ -220,7 +227,7 @@ def _free(state: State, name: str, asset: str) -> int:
 
 
 def _unsettled(state: State, prices: dict[str, int]) -> list[tuple[Contract, str, int]]:
-    """The contracts that get their first result, each with its asset and that result."""
+    """Returns (contract, quote asset, price) for each contract in `prices` that is not settled yet."""
     found: list[tuple[Contract, str, int]] = []
     for symbol, price in prices.items():
         book = state.books[symbol]
@@ -230,7 +237,10 @@ def _unsettled(state: State, prices: dict[str, int]) -> list[tuple[Contract, str
 
 
 def first_payouts(state: State, prices: dict[str, int]) -> dict[tuple[str, str], int]:
-    """By account and asset, the payouts of contracts that get their first result. They follow after the command."""
+    """Returns the payouts of the contracts that are not settled yet, by account and asset.
+
+    They are paid after the command.
+    """
     payouts: dict[tuple[str, str], int] = {}
     for contract, asset, price in _unsettled(state, prices):
         for holder in contract.holders:
@@ -241,7 +251,10 @@ def first_payouts(state: State, prices: dict[str, int]) -> dict[tuple[str, str],
 
 
 def _changes_of_free(state: State, plan: Plan) -> dict[tuple[str, str], int]:
-    """By account and asset. Orders hold more or less with another position, and nothing once their contract ends."""
+    """Returns how the plan changes the free balances, by account and asset.
+
+    This includes holds: orders hold a different amount when the position changes, and nothing once their contract ends.
+    """
     changes = dict(plan.totals)
     if plan.contract is not None:
         asset = state.instruments[plan.record.symbol or ""].quote_asset or ""
@@ -258,7 +271,7 @@ def _changes_of_free(state: State, plan: Plan) -> dict[tuple[str, str], int]:
 
 
 def plan_of(state: State, command: Adjustment) -> Plan | Refusal:
-    """What the command would do. `refusal_of_plan` says whether it can be done."""
+    """Returns the plan for the command, or a refusal. `refusal_of_plan` checks whether the plan can be applied."""
     if isinstance(command, CorrectTrade):
         return _plan_of_trade(state, command)
     if isinstance(command, CorrectSettlement):
@@ -273,7 +286,11 @@ def plan_of(state: State, command: Adjustment) -> Plan | Refusal:
 
 
 def _too_late(state: State, reason: Reason, detail: str) -> Refusal:
-    """Advises payments where the level has them: a transfer would not count as profit and loss."""
+    """Returns a refusal for a correction that comes too late.
+
+    If the feature level has `correct_payment`, the detail recommends that command instead of transfers, because a
+    transfer would not count as profit and loss.
+    """
     if state.feature_level >= DEBTS_LEVEL:
         detail = detail.replace("use transfers", "use correct_payment")
     return Refusal(reason, detail)
@@ -290,7 +307,7 @@ def _record(state: State, adjustment_type: AdjustmentType, explanation: str | No
 
 
 def with_trade(command: CorrectTrade, trade: Trade, instrument: Instrument) -> CorrectTrade:
-    """The command with the terms of the trade that it takes back."""
+    """Returns the command, completed with the details of the trade that it takes back."""
     assert command.trade_id == trade.trade_id, "the command names another trade"
     return command._replace(
         symbol=trade.symbol,
@@ -356,7 +373,7 @@ def _plan_of_trade(state: State, command: CorrectTrade) -> Plan | Refusal:
 
 
 def _units_of_trade(book: OrderBook, command: CorrectTrade) -> tuple[int, int] | None:
-    """Its price from the floor, and its quantity. None unless a trade of the instrument can have them."""
+    """Returns the trade's price (counted from the floor) and quantity, or None if invalid for the instrument."""
     instrument, contract = book.instrument, book.listing.contract
     if command.trade_price is None or command.trade_quantity is None:
         return None
@@ -370,7 +387,7 @@ def _units_of_trade(book: OrderBook, command: CorrectTrade) -> tuple[int, int] |
 
 
 def _add_side(state: State, plan: Plan, book: OrderBook, command: CorrectTrade, fill: Fill) -> bool:
-    """Adds one side of the trade to the plan. Returns False unless a trade of the instrument can have this side."""
+    """Adds one side of the trade to the plan. Returns False if that side is not valid for the instrument."""
     record, settlement, contract = plan.record, book.listing.settlement, book.listing.contract
     role = "maker" if fill.is_maker else "taker"
     account, order_id, name, fee = [
@@ -419,7 +436,10 @@ def _add_side(state: State, plan: Plan, book: OrderBook, command: CorrectTrade, 
 
 
 def _give_back(plan: Plan, settlement: Settlement, account: str, order_id: int, sold: int, price: int) -> None:
-    """The account buys back what it has `sold`, at the same price. `sold` is negative if it has bought."""
+    """Adds the movements that reverse one account's side of a trade to the plan.
+
+    The account buys back the quantity `sold` at the trade's price. `sold` is negative if the account was the buyer.
+    """
     contract, symbol, cause = settlement.contract, plan.record.symbol, Cause.TRADE_CORRECTION
     if contract is None:
         factor: int = settlement.quote_factor
@@ -592,7 +612,7 @@ def _plan_of_dividend(state: State, command: PayDividend) -> Plan | Refusal:
         balance = state.registry.accounts[name].balances.get(command.asset)
         if balance is not None and name != command.from_account:
             owned: int = balance.amount
-            units = owned * factor // divisor  # For a negative balance, this rounds what it pays up.
+            units = owned * factor // divisor  # If `owned` is negative, the account pays, rounded up.
             total += units
             plan.move(name, command.paid_asset, units, Cause.DIVIDEND, None)
     plan.move(command.from_account, command.paid_asset, -total, Cause.DIVIDEND, None)

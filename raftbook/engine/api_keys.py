@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""What becomes of each command about API keys.
+"""Executes the commands about API keys.
 
 The exchange keeps the keys, so that all nodes have the same ones, but does not use them itself. The node that receives
 a request checks who signed it, and what the key allows (desk/keys.py).
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 def fault_of_accounts(role: Role, accounts: tuple[str, ...]) -> str | None:
-    """Why a key of this role cannot have these accounts, None if it can."""
+    """Returns why a key with this role cannot have these accounts, or None if it can."""
     if role is Role.ADMIN and accounts != (ALL_ACCOUNTS,):
         return "an admin key is for all accounts"
     if role is Role.TRADE and not accounts:
@@ -28,7 +28,7 @@ def fault_of_accounts(role: Role, accounts: tuple[str, ...]) -> str | None:
 
 
 def create_key(state: State, command: CreateKey) -> None:
-    """O(1), and O(keys) where there are as many as there may be."""
+    """Creates a key. At the limit, it first removes a revoked key, which takes O(keys). Otherwise O(1)."""
     keys, writer = state.api_keys, state.writer
     if command.key_id in keys.records or command.public_key in keys.key_ids:
         detail = "another key has this id or this public key; make a new key"
@@ -52,7 +52,7 @@ def create_key(state: State, command: CreateKey) -> None:
 
 
 def revoke_key(state: State, command: RevokeKey) -> None:
-    """To revoke a key again is no error, and changes nothing. O(1); O(keys) for an admin key."""
+    """Revokes a key. Revoking it again succeeds and changes nothing. O(1); O(keys) for an admin key."""
     keys, writer = state.api_keys, state.writer
     record = keys.records.get(command.key_id)
     if record is None:

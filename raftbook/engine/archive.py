@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""Retires the books of ended instruments, and archives them later (state/catalog.py). Neither has an event."""
+"""Retires the books of ended instruments, and archives them later (state/catalog.py). Neither emits an event."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ TRADES_OF_A_PRICE: Final = 100
 
 
 def review_books(state: State) -> None:
-    """Call this after the last event of an entry. O(books that it has touched)."""
+    """Retires and archives ended books. Call this after the last event of an entry. O(books that the entry touched)."""
     catalog = state.catalog
     for book in state.writer.touched:
         if book.phase == ENDED:
@@ -39,7 +39,7 @@ def retire_if_over(state: State, book: OrderBook) -> None:
 
 
 def save_if_archived(state: State, book: OrderBook) -> None:
-    """Keep what the entry has changed in a book that was unpacked."""
+    """Packs an archived book again, to save the changes that the entry made to it."""
     if book.archived is not None:
         state.catalog.stored[book.symbol] = _packed(state, book)
 
@@ -59,7 +59,8 @@ def _archive_due(state: State) -> None:
         contract = book.listing.contract
         if contract is not None and contract.is_correctable(time):
             catalog.keep(book, min(contract.correctable_until, _in_30_days(state)))
-        elif book.has_new_events:  # Its trades of this entry are not in the book yet.
+        # The book gets this entry's trades only when the entry ends, so archive it in a later entry.
+        elif book.has_new_events:
             catalog.keep(book, time)
         else:
             catalog.stored[book.symbol] = _packed(state, book)

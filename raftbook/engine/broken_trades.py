@@ -1,8 +1,9 @@
 # Compiled with mypyc.
-"""What a trade that is taken back does to its market: the public event, the last price and the stops (rule 66).
+"""Updates a market after a trade is taken back (busted): the public event, the last price and the stops (rule 66).
 
-A book knows only its latest standing trades. So each correction names the trade before its own, and the exchange keeps
-that link. The links lead to the last trade that stands, in whatever order the corrections arrive.
+A standing trade is one that was not taken back. A book remembers only its most recent standing trades, so it may not
+know the new last price. Therefore each correction names the trade before the corrected one, and the exchange stores
+that link. Following the links finds the last standing trade, in whatever order the corrections arrive.
 """
 
 from __future__ import annotations
@@ -25,7 +26,10 @@ if TYPE_CHECKING:
 def with_other_trades(
     command: CorrectTrade, instrument: Instrument, previous: Trade | None, latest: Trade | None = None
 ) -> CorrectTrade:
-    """The command with the instrument's trade before its own, and its latest one. Both may skip trades taken back."""
+    """Adds two trades of the instrument to the command: the one before the corrected trade, and the latest one.
+
+    The caller may skip trades that were taken back when it chooses them.
+    """
     if previous is not None:
         price = Number(previous.price + instrument.floor, instrument.price_decimals)
         command = command._replace(previous_trade_id=previous.trade_id, previous_price=price)
@@ -36,7 +40,7 @@ def with_other_trades(
 
 
 def other_trades_fit(state: State, book: OrderBook, command: CorrectTrade) -> bool:
-    """Whether the instrument can have had the other trades that the command names."""
+    """Whether the previous and the latest trade in the command have plausible ids and prices."""
     last_trade_id: int = state.writer.last_trade_id
     named = [(command.previous_trade_id, command.previous_price), (command.latest_trade_id, command.latest_price)]
     for trade_id, price in named:
@@ -54,14 +58,17 @@ def _priced(book: OrderBook, trade_id: int | None, price: Number | None) -> Pric
 
 
 def can_trade_at(book: OrderBook, price: int) -> bool:
-    """`price` counts from the floor."""
+    """Whether `price`, counted from the floor, is a valid trade price for the instrument."""
     contract = book.listing.contract
     is_in_range = 0 < price <= MAX_INTEGER if contract is None else contract.allows(price, True)
     return is_in_range and price % book.instrument.tick_size == 0
 
 
 def break_trade(state: State, command: CorrectTrade, fill: Fill) -> None:
-    """Call this when the adjustment has its record. O(standing trades + trailing stops that change), amortized."""
+    """Updates the last price and the trailing stops, and publishes the broken trade.
+
+    Call this after the adjustment is recorded. O(standing trades + trailing stops that change), amortized.
+    """
     if state.feature_level < BROKEN_TRADES_LEVEL:
         return
     book = state.catalog.book(command.symbol or "")
@@ -90,7 +97,7 @@ def break_trade(state: State, command: CorrectTrade, fill: Fill) -> None:
 
 
 def _last_standing(state: State, trade: PricedTrade | None) -> PricedTrade | None:
-    """The trade if it stands, or else the last such one before it. None if the links end first."""
+    """Returns `trade` if it still stands, or else the last standing trade before it. None if the links end first."""
     while trade is not None and state.adjustments.of_trade(trade[0]) is not None:
         state.writer.note_long_work()
         trade = state.adjustments.previous_trades.get(trade[0])
@@ -98,7 +105,10 @@ def _last_standing(state: State, trade: PricedTrade | None) -> PricedTrade | Non
 
 
 def _move_trailing_stops(state: State, book: OrderBook, side: int, broken: Fill, standing: dict[int, int]) -> bool:
-    """Gives another best price to the stops that had theirs from the broken trade. Returns whether there were any."""
+    """Recomputes the best price of each trailing stop whose best price came from the broken trade.
+
+    Returns whether any best price changed.
+    """
     trail = book.buy_trail if side == BUY else book.sell_trail
     trade_ids, prices = list(standing), list(standing.values())
     best_from: dict[tuple[int, bool], int] = {}
@@ -120,10 +130,14 @@ def _move_trailing_stops(state: State, book: OrderBook, side: int, broken: Fill,
 
 
 def _best_of(prices: list[int], side: int, former: int, is_first: bool, last_price: int | None) -> int:
-    """Without any price, it is the worst that there can be. The next trade then replaces it."""
+    """Returns the best price that a trailing stop would have without the broken trade.
+
+    If no trade price is known, returns the worst possible price, so that the next trade replaces it.
+    """
     if former in prices:
         return former
-    if not is_first:  # A better price was in the middle of a sweep, where no stop looks.
+    # Ignore prices better than `former`. The stop saw only the last trade of each arriving order, so it missed them.
+    if not is_first:
         prices = [price for price in prices if (price > former) == (side == BUY)]
     if not prices and last_price is not None:
         return last_price

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""The end of a contract: `settle` fixes its price, and the entries from then on pay its holders."""
+"""Settles contracts: `settle` fixes the price, and this entry and the following ones pay the holders."""
 
 from __future__ import annotations
 
@@ -60,7 +60,10 @@ def _rule_out(state: State, book: OrderBook) -> None:
 
 
 def profits_of_ruled_out(book: OrderBook) -> dict[str, int] | None:
-    """The final profits in a ruled-out answer, by account. None if the state does not know them."""
+    """Returns each account's final profit in an answer that was settled before the rest of its question.
+
+    Returns None if the book is no such answer, or if its profits were not stored.
+    """
     contract = book.listing.contract
     if contract is None or not contract.is_ruled_out or (book.has_traded and not contract.profits):
         return None
@@ -72,7 +75,7 @@ def is_refunded(state: State, book: OrderBook) -> bool:
 
 
 def settle_at(state: State, book: OrderBook, price: int) -> None:
-    """Ends the contract, and has its holders paid. One that was settled before only gets this price."""
+    """Ends the contract and schedules its payouts. If it is already settled, only the price changes."""
     contract = book.listing.contract
     assert contract is not None
     if book.phase != ENDED:
@@ -83,13 +86,17 @@ def settle_at(state: State, book: OrderBook, price: int) -> None:
         state.timetable.add_unpaid(book)
     if contract.settlement_price is None and state.feature_level >= ADJUSTMENTS_LEVEL:
         contract.settled_positions = [(one.account, one.quantity) for one in contract.holders if one.quantity != 0]
-        contract.correctable_until = MAX_INTEGER  # An answer's 30 days begin when its question is settled.
+        # No deadline yet. For an answer, the 30 days for corrections begin only when its whole question is settled.
+        contract.correctable_until = MAX_INTEGER
     contract.settlement_price = price
     state.writer.book_event(INSTRUMENT_SETTLED, book, price, False)
 
 
 def keep_correctable(state: State, book: OrderBook) -> None:
-    """The time begins in which the settlement can be corrected. A refund is no longer possible."""
+    """Starts the period in which the settlement can be corrected.
+
+    It also drops the profits that were saved for a refund, since a refund is no longer possible.
+    """
     assert book.listing.contract is not None
     book.listing.contract.profits = {}
     time: int = state.writer.time
@@ -103,7 +110,10 @@ def answers_of(state: State, question: str) -> list[OrderBook]:
 
 
 def settlement_price(state: State, book: OrderBook, entered: Number) -> int | Refusal:
-    """The price from the floor, if the instrument can be settled at it once it has stopped trading, or was."""
+    """Returns the settlement price, counted from the floor, or a refusal. It does not check the trading status.
+
+    A settled contract accepts only the price that it already has.
+    """
     if is_refunded(state, book):
         return REFUNDED
     price, settled, instrument = price_of_result(book, entered), book.settlement_price, book.instrument
@@ -124,7 +134,7 @@ def settlement_price(state: State, book: OrderBook, entered: Number) -> int | Re
 
 
 def price_of_result(book: OrderBook, entered: Number) -> int | Refusal:
-    """The price from the floor, if it is a result that the instrument can have."""
+    """Returns `entered` counted from the floor, or a refusal if it is not a valid settlement price."""
     listing = book.listing
     contract = listing.contract
     if contract is None:
@@ -137,7 +147,7 @@ def price_of_result(book: OrderBook, entered: Number) -> int | Refusal:
 
 
 def pay_holders(state: State) -> None:
-    """As many as one entry may pay. At feature level 5, a contract waits until its last order has ended."""
+    """Pays up to PAYOUTS_PER_ENTRY holders. At feature level 5, a contract waits until its last order has ended."""
     unpaid = state.timetable.unpaid
     left = PAYOUTS_PER_ENTRY
     while unpaid and left > 0 and unpaid[0].is_empty:
@@ -156,7 +166,7 @@ def pay_holders(state: State) -> None:
 
 
 def positions_in(book: OrderBook, account: str | None) -> list[PositionRecord]:
-    """Those of the accounts that have traded, or of one. O(positions returned)."""
+    """Returns the positions of all accounts that have traded the contract, or only of `account`. O(positions)."""
     contract = book.listing.contract
     if contract is None:
         return []
@@ -169,7 +179,7 @@ def positions_in(book: OrderBook, account: str | None) -> list[PositionRecord]:
 
 
 def price_of_positions(book: OrderBook) -> int:
-    """The price that gives them their value: that of the settlement, or else the last trade. It may be NONE."""
+    """Returns the price at which positions are valued: the settlement price, else the last price. It may be NONE."""
     contract = book.listing.contract
     price: int = book.last_trade
     return price if contract is None or contract.settlement_price is None else contract.settlement_price
@@ -180,7 +190,7 @@ def position_record(book: OrderBook, account: str, quantity: int, paid: int, pri
     assert settlement is not None
     assert contract is not None
     value = contract.value(quantity, price)
-    if price == NONE and quantity != 0:  # Its trades stand, but their prices are no longer known.
+    if price == NONE and quantity != 0:  # The position's trades still stand, but their prices are no longer known.
         value = max(0, paid)
     cost, worth, profit = [Number(amount, settlement.quote_decimals) for amount in [paid, value, capped(value - paid)]]
     return PositionRecord(account, book.symbol, Number(quantity, book.listing.quantity_decimals), cost, worth, profit)

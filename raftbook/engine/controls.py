@@ -32,14 +32,14 @@ def set_account_limits(state: State, command: SetAccountLimits) -> None:
 
 
 def cancel_after(state: State, command: CancelAfter) -> None:
-    """O(log accounts)."""
+    """Sets the account's dead man's switch, or clears it if the timeout is 0. O(log accounts)."""
     time: int = state.writer.time
     cancel_at = min(time + command.timeout_s * SECOND_NS, MAX_INTEGER) if command.timeout_s else None
     _change(state, state.account_record(command.account)._replace(cancel_at=cancel_at))
 
 
 def cancel_due_accounts(state: State, time: int) -> None:
-    """Cancel the orders of the accounts whose time is at most this. That uses up their `cancel_after`."""
+    """Cancels the orders of each account whose `cancel_after` is due by `time`, and clears that timer."""
     times = state.cancel_times
     while times and times[0][0] <= time:
         account = times[0][1]

@@ -22,7 +22,10 @@ if TYPE_CHECKING:
 
 @final
 class Disposal:
-    """It holds the parts of the exchange, but not the exchange. Nobody may use that afterwards."""
+    """Frees the parts of an exchange step by step. The exchange must not be used afterwards.
+
+    It keeps references to the parts, but not to the exchange itself.
+    """
 
     __slots__ = ("_parts",)
 

@@ -1,15 +1,15 @@
 # Compiled with mypyc.
-"""The exchange: the whole replicated state, and the one way in which it changes.
+"""The exchange: the whole replicated state, and the only entry point for changing it.
 
 `Exchange.execute` takes the next entry of the ordered log, and returns the result of each of its submissions. It is a
-pure function of the log: two exchanges that have applied the same entries are equal. The only entry on which it raises
-is one that raises the feature level beyond what this release knows. An AssertionError is a bug, and halts the node.
+pure function of the log: two exchanges that have applied the same entries are equal. It raises an exception only if an
+entry sets a feature level that this release does not know. An AssertionError is a bug, and halts the node.
 
 A program that uses the engine as a library can also make plain calls, such as `limit`. Each is an entry of one command.
 
-Schedules take their steps and orders expire before the first command is executed. Settled
-contracts are paid after the last. The indications of auctions come at the end: all commands of an entry have the same
-log time, so an auction has one indication for it.
+Schedules take their steps and orders expire before the first command is executed. Settled contracts are paid after the
+last command. The indications of auctions come at the end: all commands of an entry have the same log time, so an
+auction publishes at most one indication per entry.
 """
 
 from __future__ import annotations
@@ -170,7 +170,7 @@ _GTC: Final = TimeInForce.GTC
 _IOC: Final = TimeInForce.IOC
 _place: Final = attrgetter("place")
 _OF_SHORT_SEARCH: Final = (Reason.TOO_MANY_MATCHES, Reason.QUANTITY_TOO_SMALL)
-"""An order for an amount can get these only because its search was cut short."""
+"""Refusals that an order with `spend` or `proceeds` may get merely because its search of the book was cut short."""
 
 
 def _order_id(order: Order | bytes) -> int:
@@ -237,17 +237,17 @@ _OTHER_COMMANDS: Final[dict[type[Command], Callable[..., None]]] = {
     CorrectPayment: adjust,
     RefundQuestion: adjust,
 }
-"""What carries out each command that is not about one order or a list."""
+"""The handler for each command that is not about one order or a list."""
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class Exchange(State):
-    """The state (state.py), what changes it, and what reads it.
+    """The state (state.py), with the methods that change it and read it.
 
-    `closed_orders_kept` bounds what is remembered of closed and refused orders (closed_orders.py), `most_keys` the API
-    keys. Both are part of the state: they must be the same on every node, and only tests set them.
+    `closed_orders_kept` limits how many closed and refused orders are remembered (closed_orders.py). `most_keys` limits
+    the API keys. Both are part of the state: they must be the same on every node, and only tests set them.
 
-    `feature_level` is the level to begin with. The log can raise it. `sessions` are those of FIX.
+    `feature_level` is the level to begin with. The log can raise it. `sessions` holds the FIX sessions.
     """
 
     __slots__ = ("_is_cut", "_is_divisible", "_owes_command", "sessions")
@@ -271,8 +271,8 @@ class Exchange(State):
             registry.level5, registry.most_looks = None, MAX_INTEGER
 
     # Plain calls. Prices and quantities are integers, in units of the instrument's last decimal place. A contract's
-    # prices count from its floor. An argument that no node would take raises TypeError or ValueError, and nothing
-    # changes. A refusal is an outcome.
+    # prices count from its floor. An invalid argument raises TypeError or ValueError, and nothing changes. A refused
+    # command raises nothing: the Outcome reports it.
 
     def add_instrument(
         self,
@@ -345,13 +345,13 @@ class Exchange(State):
         return self._end_call(self._execute_object(command))
 
     def advance_to(self, time: SupportsIndex) -> Outcome:
-        """Set the time, in nanoseconds. It never goes back. The outcome has the events of steps and expiries."""
+        """Set the time, in nanoseconds. It never goes back. The outcome has the events of schedules and expiries."""
         self._begin_call(integer("time", time, self.writer.time))
         self._expire()
         return self._end_call(None)
 
     def _call(self) -> Outcome:
-        """Execute the command whose fields are set. The time stays the same, so nothing expires."""
+        """Execute the command that is prepared in `self.request`. The time stays the same, so nothing expires."""
         self._begin_call(0)
         return self._end_call(self._execute(self.request.plain))
 
@@ -366,20 +366,23 @@ class Exchange(State):
         self._drop_idle_accounts()
         return self.writer.end_call(order)
 
-    # Entries.
+    # Executing log entries.
 
     def apply(self, log_index: SupportsIndex, entry: Entry) -> list[Execution]:
-        """Execute the entry's submissions in order and say what each led to.
+        """Execute the entry's submissions in order and return the result of each.
 
-        `log_index` is above every earlier one. Log time never runs backwards: it is the entry's timestamp
-        (nanoseconds), or the time before if that is later. A submission is executed if it is the next of its origin
-        (the first is number 1). One that was executed before is passed over. So is a run that leaves a gap, with a
-        RuntimeWarning: a cluster's log brings it again after the missing one, but elsewhere its number is a mistake.
+        `log_index` must be higher than that of every earlier entry. Log time never runs backwards: it becomes the
+        entry's timestamp (nanoseconds), unless the current log time is later.
+
+        Each origin numbers its submissions from 1. A submission is executed only if it has its origin's next number, so
+        a repeated submission is skipped. A run (consecutive submissions of one origin) that starts beyond the next
+        number is skipped too, with a RuntimeWarning. In a cluster, the log repeats that run after the missing
+        submission. Outside a cluster, such a gap is a numbering mistake.
         """
         return list(self.execute_entry(log_index, entry))
 
     def execute_entry(self, log_index: SupportsIndex, entry: Entry) -> EntryResult:
-        """As `apply`, but executions are made only for whoever asks the result for them."""
+        """As `apply`, but the Execution objects are built only when the caller reads them from the result."""
         entry = converted_entry(entry)
         is_divisible = isinstance(entry, DivisibleEntry)
         if not is_divisible:
@@ -399,7 +402,10 @@ class Exchange(State):
         return self._conclude()
 
     def _warn_of_gaps(self, entry: Entry) -> None:
-        """Call this before anything changes, since a filter can turn a warning into an exception."""
+        """Warn about each run of commands that would leave a gap in its origin's sequence numbers.
+
+        Call this before changing the state, because a warnings filter can turn the warning into an exception.
+        """
         following: dict[str, int] = {}
         for run in entry.runs:
             expected = following.get(run.origin, self.watermarks.get(run.origin, 0) + 1)
@@ -413,7 +419,7 @@ class Exchange(State):
                 warn(message, RuntimeWarning, stacklevel=1)
 
     def execute(self, log_index: int, raw_entry: bytes) -> EntryResult:
-        """As `execute_entry`, for an entry as it stands in the log. One that is not valid executes nothing.
+        """As `execute_entry`, for an entry in the log's binary form. An invalid entry executes nothing.
 
         Raises LevelUnknownError at a command that raises the feature level beyond what this release knows. The exchange
         can then execute nothing more: a newer release has to repeat this entry from the state before it.
@@ -439,7 +445,7 @@ class Exchange(State):
             self._end_without_command()
 
     def _must_cut(self) -> bool:
-        """Whether the entry leaves out the next command, and all after it."""
+        """Whether the entry has used up its work limit, so that its remaining commands must be skipped."""
         if self._owes_command:
             self._owes_command = False
         elif self._is_divisible and (
@@ -449,7 +455,10 @@ class Exchange(State):
         return self._is_cut
 
     def _expire(self) -> bool:
-        """Do what has become due, and say whether that had an event. O(log live orders) for each order that ends."""
+        """Run the schedule steps and expiries that are due. Returns whether there was an event.
+
+        O(log live orders) for each order that ends.
+        """
         writer = self.writer
         self.senders.advance_to(writer.time)
         if self.refused_orders.accounts:
@@ -498,7 +507,10 @@ class Exchange(State):
             self.request.forget_names()
 
     def _after_commands(self) -> bool:
-        """Pay holders, tell what changed in the auctions, and plan the next steps. Says whether that had an event."""
+        """Pay the holders of settled contracts, plan the next schedule steps, and publish changed auction indications.
+
+        Returns whether this wrote an event.
+        """
         before = self.writer.event_count
         if self.timetable.is_used:
             pay_holders(self)
@@ -508,7 +520,10 @@ class Exchange(State):
         return self.writer.event_count != before
 
     def _indicate(self) -> None:
-        """O(instruments that the entry has touched), and O(log² levels) for each auction that changed."""
+        """Publish the indication of each auction that changed.
+
+        O(instruments that the entry has touched), and O(log² levels) for each auction that changed.
+        """
         writer = self.writer
         changed = [
             book for book in writer.touched if book.phase == AUCTION and book.indicated_sequence != book.sequence
@@ -523,7 +538,7 @@ class Exchange(State):
             book.indicated_sequence = book.sequence
 
     def _execute_commands(self, raw: bytes, run: RunPlaces, first: int) -> i64:
-        """Carry out the commands of a run, from number `first` on. Returns how many it has carried out."""
+        """Execute the commands of a run, starting at index `first`. Returns the number of executed commands."""
         count: i64 = 0
         writer = self.writer
         at: i64 = run.ends[first - 1] if first else run.begin
@@ -583,14 +598,14 @@ class Exchange(State):
             return execute_for_session(self, self.sessions, request.raw, request.begin, request.end)
         command = request.command()
         if self.feature_level < VENUE_LEVEL and getattr(command, "status", None) is TradingStatus.ENDED:
-            command = Malformed(no_word("status"))  # It came as an object.
+            command = Malformed(no_word("status"))  # The command came as an object, so no decoder checked it.
         if isinstance(command, Malformed):
             self._execute_malformed(command)
             return None
         if isinstance(command, NewList):
             return new_list(self, command)
         self.refusal = REFUSALS[type(command)]
-        # A repeated transfer is answered at any time.
+        # Transfers check their own time limit, because a repeated transfer is answered even if it is late.
         if self.is_late(command.not_after) and self.refusal != TRANSFER_REJECTED:
             book = self.catalog.find(getattr(command, "symbol", None) or "")
             self.refuse(Reason.SUBMISSION_EXPIRED, None, book)
@@ -602,7 +617,7 @@ class Exchange(State):
         self.request.original = command
         self.writer.refused(COMMAND_REJECTED, self.request, Reason.MALFORMED, command.detail, None, None)
 
-    # What reads it.
+    # Reading the state.
 
     @property
     def journal(self) -> EventWriter:
@@ -621,16 +636,17 @@ class Exchange(State):
 
     @property
     def has_unfinished_work(self) -> bool:
-        """Whether the next entry goes on with holders to pay, or with what feature level 5 has left. O(1)."""
+        """Whether work is left for the next entry: holders to pay, or work deferred at feature level 5. O(1)."""
         if self.registry.level5 is not None and self.registry.level5.has_unfinished_work():
             return True
         return self.timetable.is_used and len(self.timetable.unpaid) > 0
 
     @property
     def next_expiry(self) -> int | None:
-        """When next something happens without a command (ns); None if nothing will. No entry is needed before. O(1).
+        """The next time (ns) at which something happens without a command, or None. No entry is needed before. O(1).
 
-        An order expires, a `cancel_after` is due, a session is forgotten, a schedule takes a step, or work goes on.
+        An order expires, a `cancel_after` is due, a session is forgotten, a schedule takes a step, or deferred work
+        continues.
         """
         if self.has_unfinished_work:
             return self.writer.time
@@ -644,25 +660,25 @@ class Exchange(State):
 
     @property
     def next_archiving(self) -> int | None:
-        """From when an entry can archive an ended book (ns); None if no book waits for that. It may have passed."""
+        """The earliest time (ns) at which an entry can archive a book, or None if none waits. It may be in the past."""
         waiting = self.catalog.waiting
         return waiting[0][0] + 1 if waiting and self.feature_level >= ARCHIVE_LEVEL else None
 
     def schedule(self, symbol: str) -> Schedule | None:
-        """KeyError for an unknown symbol."""
+        """The instrument's schedule, or None. Raises KeyError for an unknown symbol."""
         calendar = self.books[symbol].calendar
         return None if calendar is None else calendar.schedule
 
     def coming_steps(self, symbol: str, now: int = 0) -> Iterator[tuple[int, TradingStatus]]:
-        """When the schedule will change the status or uncross, and the status afterwards, if no command comes.
+        """Yield (time, new status) for each coming step of the schedule, assuming that no command intervenes.
 
-        Of batches, it has only the next one after `now`, since log time stands still while an exchange is idle. It may
-        go on for ever. No entry may be applied between two of them.
+        Only the first batch auction after `now` is included. Pass `now`, because log time stands still while an
+        exchange is idle. The iterator may be endless. Do not apply an entry while iterating.
         """
         return coming_steps(self.books[symbol], max(now, self.writer.time))
 
     def positions(self, account: str | None = None, symbol: str | None = None) -> list[PositionRecord]:
-        """Those of accounts that have traded a contract, also of zero, sorted by account and symbol. O(live books)."""
+        """The positions of accounts that have traded a contract, even if zero, by account and symbol. O(live books)."""
         books = [book for name, book in self.live_books.items() if symbol is None or name == symbol]
         return sorted([position for book in books for position in positions_in(book, account)])
 
@@ -677,16 +693,16 @@ class Exchange(State):
         return self.funds.assets
 
     def balances(self, account: str | None = None, asset: str | None = None) -> list[BalanceRecord]:
-        """What is not zero, sorted by account and asset. O(1) for an account, O(accounts log accounts) for all."""
+        """The non-zero balances, sorted by account and asset. O(1) for an account, O(accounts log accounts) for all."""
         return self.funds.balances(self.registry, account, asset)
 
     @property
     def venue_limits(self) -> AccountLimits:
-        """The limits of all accounts that have none of their own. An exchange has none until a command sets them."""
+        """The default limits, for accounts without their own. No limits apply until a command sets them."""
         return self.registry.limits.venue
 
     def usage(self, account: str, now: int = 0) -> UsageRecord:
-        """The account's limits, and what it takes of them. Log time stands still without entries, so give `now`."""
+        """The account's limits, and how much of them it uses. Pass `now`: log time stands still while idle."""
         registry = self.registry
         return registry.limits.usage(account, registry.accounts.get(account), max(now, self.time))
 
@@ -695,25 +711,25 @@ class Exchange(State):
         return _state_of(self.registry.orders.get(index(order_id)))
 
     def order_by_client_id(self, account: str, client_order_id: str) -> OrderState | None:
-        """As `order`, by the name that the account gave it. O(1)."""
+        """As `order`, but looks it up by account and client order id. O(1)."""
         registry = self.registry
         known = registry.find(account, client_order_id) or registry.closed.find(account, client_order_id.encode())
         return _state_of(known)
 
     def trigger_price(self, order_id: SupportsIndex) -> int | None:
-        """The last trade at which a stop that trails would be triggered now. None for every other order. O(1)."""
+        """The trade price that would trigger this trailing stop now. None for every other order. O(1)."""
         order = self.registry.orders.get(index(order_id))
         if not isinstance(order, Order) or order.status != UNTRIGGERED or not order.is_trailing:
             return None
         book = self.books[order.symbol]
-        if book.last_price is None:  # Its trades were taken back.
+        if book.last_price is None:  # The book's trades were taken back.
             return None
         return min(book.trail_of(order).trigger_price(order), MAX_INTEGER)
 
     def refusal_of(self, command: NewOrder | NewList, most_looks: int = MAX_INTEGER) -> Refusal | None:
         """Why the order or list would be refused now, if its client order ids were new. This changes nothing.
 
-        A market order looks at no more than `most_looks` resting orders. What depends on the others is not checked.
+        A market order examines at most `most_looks` resting orders. Checks that would need more of them are skipped.
         """
         registry = self.registry
         usual, looks_before = registry.most_looks, registry.looks
@@ -744,7 +760,7 @@ class Exchange(State):
         side: Side | None = None,
         open_only: bool = True,
     ) -> list[OrderState]:
-        """The orders that meet all conditions, in order-id order. Costs what `iterate_orders` costs for all of them."""
+        """The orders that match all filters, sorted by order id. See `iterate_orders` for the cost."""
         if side is not None and side not in tuple(Side):
             raise TypeError(f"side must be BUY or SELL, not {side!r}")
         return list(self.iterate_orders(account, symbol, side, LIVE_STATUSES if open_only else tuple(OrderStatus)))
@@ -757,10 +773,10 @@ class Exchange(State):
         statuses: Collection[OrderStatus],
         from_order_id: int = 0,
     ) -> Iterator[OrderState]:
-        """As `orders`, one by one, for whoever needs only the first few. No entry may be applied between two of them.
+        """As `orders`, but lazy, for callers that need only the first few. Do not apply an entry while iterating.
 
-        O(live orders of the account), or O(its orders log its orders) where `statuses` asks for others too; O(all
-        orders known) without an account.
+        O(live orders of the account). If `statuses` includes closed ones, O(n log n) in all orders of the account.
+        Without an account, O(all known orders).
         """
         registry = self.registry
         wants_closed = any(status not in LIVE_STATUSES for status in statuses)
@@ -787,17 +803,17 @@ class Exchange(State):
         return book.bids.depth(levels), book.asks.depth(levels)
 
     def level3(self, symbol: str, levels: int | None = None) -> tuple[list[OrderState], list[OrderState]]:
-        """(bids, asks), every resting order of the best `levels` levels in priority. KeyError for an unknown symbol."""
+        """(bids, asks): the orders of the best `levels` levels, in priority order. KeyError for an unknown symbol."""
         book = self.books[symbol]
         bids, asks = book.bids.orders(levels), book.asks.orders(levels)
         return [order.state() for order in bids], [order.state() for order in asks]
 
     def indication(self, symbol: str) -> Indication:
-        """What was told last of the instrument's auction. KeyError for an unknown symbol. O(1)."""
+        """The latest published indication of the instrument's auction. KeyError for an unknown symbol. O(1)."""
         return self.books[symbol].indication
 
     def check(self, *, trust_closed: bool = False) -> None:
-        """Hold the state against every invariant; the AssertionError names the broken one. O(state).
+        """Check every invariant of the state; the AssertionError names the broken one. O(state).
 
         With `trust_closed`, closed orders are only counted, unless they belong to a list. This is much faster.
         """
@@ -810,16 +826,16 @@ class Exchange(State):
 
     @classmethod
     def from_snapshot(cls, data: object, *, use_up: bool = False, trust_closed: bool = False) -> Exchange:
-        """The exchange that `to_snapshot` was taken of. ValueError for whatever is not such a value. O(state).
+        """Restore an exchange from the result of `to_snapshot`. Raises ValueError for any other value. O(state).
 
-        With `use_up`, the lists of orders in `data` are empty afterwards: a large state is not in memory twice.
+        With `use_up`, the lists of orders in `data` are empty afterwards, so that a large state is not in memory twice.
         `trust_closed` is as in `check`.
         """
         exchange = cls()
         restore_into(exchange, exchange.sessions, data, use_up=use_up, trust_closed=trust_closed)
         return exchange
 
-    # A copy, such as that of `copy.deepcopy`, is made from a snapshot. It has the attributes of a subclass too.
+    # `copy.deepcopy` and the like copy the exchange through a snapshot, plus any attributes that a subclass added.
 
     def __getstate__(self) -> tuple[list[PlainValue], dict[str, object]]:
         return self.to_snapshot(), getattr(self, "__dict__", {})

@@ -2,11 +2,12 @@
 """The commands that add assets, and that change balances without a trade.
 
 The balances of an asset and the collateral of its contracts always add up to `came_in`: its deposits minus its
-withdrawals. Together with all credit limits and debts, this fits 64 bits.
-So no balance can leave them, and no trade needs to check it.
+withdrawals. Together with all credit limits and debts, this sum fits 64 bits. So no balance can overflow, and trades
+need no overflow check.
 
-A reference is known for TRANSFERS_KEPT_NS, whatever the load: a forgotten one would be paid again. So from feature
-level 4 on, when the memory for references is full, new transfers are refused until the oldest may be forgotten.
+A transfer's reference is remembered for TRANSFERS_KEPT_NS under any load. If it were forgotten, a retry would pay
+twice. So from feature level 4 on, when the memory for references is full, new transfers are refused until the oldest
+may be forgotten.
 """
 
 from __future__ import annotations
@@ -67,7 +68,10 @@ def add_asset(state: State, command: AddAsset) -> None:
 
 
 def _is_in_use(state: State, asset: str) -> bool:
-    """Whether the state has an amount in its units. Without `came_in`, credit and debts, every balance is zero."""
+    """Whether the state holds any amount of the asset, or an instrument uses it.
+
+    There is no need to scan the balances: if the asset has no net deposits, credit or debts, they are all zero.
+    """
     funds = state.funds
     if funds.came_in[asset] or funds.credit[asset] or funds.transfer_counts.get(asset) or funds.debts(asset):
         return True
@@ -112,12 +116,12 @@ def transfer(state: State, command: MoneyCommand) -> None:
 
 
 def _make_room(state: State) -> bool:
-    """Forgets old references if there are too many for one more. Returns whether it may be added. O(1)."""
+    """Returns whether another transfer reference can be stored. If the queue is full, drops expired ones. O(1)."""
     queue, most = state.funds.queue, KEPT_IN_ALL * state.registry.closed.kept
     if queue is None or len(queue) < most:
         return True
     count = len(queue)
-    for _ in range(2):  # There may have been more than `most` when the level was raised.
+    for _ in range(2):  # Drop two, to shrink a queue that was over the limit when the feature level was raised.
         if len(queue) >= most and state.writer.time > queue[0].time + TRANSFERS_KEPT_NS:
             state.funds.forget(queue.popleft())
     return len(queue) < count
@@ -168,7 +172,7 @@ def _text(state: State, asset: str, units: int) -> str:
 
 
 def _tell(state: State, answer: AnsweredTransfer, *, duplicate: bool) -> None:
-    """The amount is told in units of the asset, however it was written."""
+    """Emits the transfer's event. The amount is written with the asset's number of decimals, not the command's."""
     account, reference, op, asset, amount, to_account, *_ = answer
     decimals = state.funds.assets[asset].decimals
     units = Number(*amount).to_units(decimals)
@@ -177,13 +181,13 @@ def _tell(state: State, answer: AnsweredTransfer, *, duplicate: bool) -> None:
 
 
 def set_credit(state: State, command: SetCredit) -> None:
-    """O(1)."""
+    """Sets an account's credit limit in one asset. O(1)."""
     writer, funds, asset = state.writer, state.funds, command.asset
     limit = units_of(state, asset, command.credit_limit)
     if not isinstance(limit, Refusal):
         account = state.registry.accounts.get(command.account)
         balance = Balance() if account is None else funds.balance(account, asset)
-        used: int = min(balance.held - balance.amount, balance.credit_limit)  # The rest is a debt.
+        used: int = min(balance.held - balance.amount, balance.credit_limit)  # Anything beyond the limit is a debt.
         if not funds.has_room_for(asset, limit - balance.credit_limit):
             limit = _TOO_MUCH
         elif limit < used:

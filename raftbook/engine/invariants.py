@@ -85,7 +85,7 @@ if TYPE_CHECKING:
 
 
 def check_state(state: State, *, trust_closed: bool = False) -> None:
-    """Hold the whole state against every invariant. O(state).
+    """Check every invariant of the whole state. O(state).
 
     With `trust_closed`, closed orders are only counted, unless they belong to a list. They never change, and decoding
     them would be most of the work. Archived instruments are trusted too.
@@ -105,7 +105,7 @@ def check_state(state: State, *, trust_closed: bool = False) -> None:
     for book in books:
         resting_count += _check_book(book, registry, book.phase in (TRADING, AUCTION) and book.place not in behind)
     _check_bought_equals_sold(net_quantity)
-    # Every order is listed by its account, the live ones among the open: `_check_registry` has seen to it.
+    # `_check_registry` has verified that each account lists all of its live orders.
     live_count = sum(len(account.open_orders) for account in registry.accounts.values())
     require(resting_count == live_count, "every live order waits in its book, and no other does")
     _check_groups(state)
@@ -123,13 +123,16 @@ def check_state(state: State, *, trust_closed: bool = False) -> None:
     check_adjustments(state)
     check_results(state, trust_closed)
     _check_catalog(state, books)
-    for book in books:  # Last, since an indication needs valid prices.
+    for book in books:  # Check this last, since computing an auction's indication needs valid prices.
         told = indication(book, state.feature_level) if book.phase == AUCTION else NO_INDICATION
         require(book.indication == told, f"{book.symbol}: what was told of the auction is true, and there is one")
 
 
 def _check_orders(state: State, trust_closed: bool) -> tuple[dict[str, int], list[Order]]:
-    """Returns what all there ever were have bought minus what they have sold, by symbol, and the live that expire."""
+    """Checks every known order.
+
+    Returns bought minus sold by symbol, over all orders ever, and the live orders that have an expiry time.
+    """
     registry, catalog = state.registry, state.catalog
     net: dict[str, int] = {book.symbol: book.listing.closed_net_quantity for book in catalog.unarchived()}
     expiring: list[Order] = []
@@ -178,7 +181,7 @@ def _check_order(order: Order) -> None:
         raise broken_by(order, "the quantity is positive")
     if filled < 0 or leaves < 0:
         raise broken_by(order, "no quantity is negative")
-    # Not `filled + leaves > quantity`: compiled, the sum of two numbers from a snapshot could overflow.
+    # Not `filled + leaves > quantity`: in compiled code, the sum of two numbers from a snapshot could overflow.
     if leaves > quantity - filled:
         raise broken_by(order, "quantity = filled + leaves + canceled")
     canceled = quantity - filled - leaves
@@ -247,7 +250,8 @@ def _check_terms(order: Order) -> None:
     price, stop_price, tip = order.price, order.stop_price, order.display_quantity
     has_price, has_stop = row.has_price, row.is_stop
     may_rest = has_price and time_in_force not in (IOC, FOK)
-    # An instrument may have got its assets after the order ended.
+    # A buy stop in a spot market gets a limit price from the engine. It may lack that price only if it ended before the
+    # instrument had assets.
     is_given_a_price = order.order_type == STOP and order.side == BUY and order.listing.is_spot
     if (price != NONE) != (has_price or is_given_a_price) and (order.is_live or not is_given_a_price):
         raise broken_by(order, "a price is a limit order's")
@@ -265,7 +269,7 @@ def _check_terms(order: Order) -> None:
         raise broken_by(order, "only an order that may rest shows a part of it")
     if order.post_only and not (may_rest and "post_only" in row.fields):
         raise broken_by(order, "only a limit order that may rest is post_only")
-    has_bad_price = price < NONE or (price == 0 and not order.listing.is_contract)  # There, 0 is the floor.
+    has_bad_price = price < NONE or (price == 0 and not order.listing.is_contract)  # 0 is a contract's floor.
     if has_bad_price or (stop_price != NONE and stop_price <= 0) or (tip != NONE and tip <= 0):
         raise broken_by(order, "prices and the tip are positive")
     if not 0 <= order.hidden_quantity <= order.leaves_quantity:
@@ -287,7 +291,7 @@ def _check_tail(order: Order, tail: Tail, feature_level: int) -> None:
 
 
 def _check_list(members: list[Order], state: State) -> None:
-    """The known orders of one list, by order id."""
+    """Checks one list. `members` are its known orders, sorted by order id."""
     let_others_run()
     first = members[0]
     list_id, list_type = number_in(first.tail, "list_id"), number_in(first.tail, "list_type")
@@ -304,7 +308,7 @@ def _check_list(members: list[Order], state: State) -> None:
             raise broken_by(order, "the orders of a list share it")
     entry = first if list_type != OCO and first.order_id == list_id else None
     is_waiting = entry is not None and entry.is_live
-    # Self-trade prevention can end the exits alone.
+    # Self-trade prevention can end the exits while the entry stays live.
     if entry is not None and (entry.status == INACTIVE or (is_waiting and len(live) not in (1, len(ids)))):
         raise broken_by(entry, "an entry is not inactive, and all its exits are live, or none")
     others = members if entry is None else members[1:]
@@ -342,7 +346,7 @@ def _check_pair(order: Order, other: Order) -> None:
 
 
 def _check_expiries(state: State, expiring: list[Order]) -> None:
-    """`expiring` are the live orders that expire."""
+    """Checks the expiry index against `expiring`, the live orders that have an expiry time."""
     expiries, level5 = state.registry.expiries, state.registry.level5
     require(len(expiries) == len(expiring), "the expiries are those of the live orders that expire")
     for order in expiring:
@@ -418,7 +422,8 @@ def _check_groups(state: State) -> None:
             if registry.in_books[symbol].get(name) is not in_book or not (in_book.count or in_book is account.emptied):
                 raise broken(f"account {name}: an instrument knows its orders there, and forgets it without any")
             most = state.instruments[symbol].max_open_orders
-            if most is not None and in_book.count > most and state.feature_level < VENUE_LEVEL:  # Then it can fall.
+            # From VENUE_LEVEL on, the limit can be lowered below the current count.
+            if most is not None and in_book.count > most and state.feature_level < VENUE_LEVEL:
                 raise broken(f"account {name}: no more live orders than allowed")
     require(book_count == sum(map(len, registry.in_books.values())), "an instrument knows no other accounts")
 
@@ -514,7 +519,10 @@ def _check_refusals(state: State, account_name: str, account: dict[int, RefusedO
 
 
 def _check_book(book: OrderBook, registry: OrderRegistry, has_looked: bool) -> int:
-    """Returns how many orders wait in the book. If it `has_looked`, its stops have seen the last trade."""
+    """Checks a book and returns its number of live orders.
+
+    `has_looked` says that the book's stops have been checked against the last trade price.
+    """
     require(book.sequence > 0, f"{book.symbol}: the first event is the instrument's own")
     is_floor = book.last_trade == 0 and book.listing.is_contract
     require(book.last_trade == NONE or book.last_trade > 0 or is_floor, f"{book.symbol}: the last price is positive")
@@ -568,7 +576,10 @@ def _check_standing(book: OrderBook) -> None:
 
 
 def _check_resting(level: PriceLevel, side: i64, price: i64) -> dict[int, Order]:
-    """Returns those that wait only for an uncross, by order id."""
+    """Checks the orders of a price level.
+
+    Returns those that cannot outlast the auction's uncross, keyed by order id.
+    """
     let_others_run()
     ioc: dict[int, Order] = {}
     order = level.head
@@ -616,7 +627,10 @@ def _check_trail(book: OrderBook, trail: Trail, has_looked: bool) -> None:
 
 
 def _check_status(book: OrderBook, gathered_ioc: dict[int, Order], has_looked: bool) -> None:
-    """`gathered_ioc`: the orders of the book that have a price and wait only for the uncross."""
+    """Checks the book against its trading status.
+
+    `gathered_ioc` has the orders with a price that cannot outlast the auction's uncross, such as `ioc` orders.
+    """
     bid, ask, last_price = book.bids.best, book.asks.best, book.last_trade
     require(gathered_ioc == book.until_uncross, f"{book.symbol}: ioc orders wait for an uncross only")
     if book.phase == TRADING:
@@ -639,7 +653,7 @@ def _check_status(book: OrderBook, gathered_ioc: dict[int, Order], has_looked: b
 
 
 def _check_ladder(book: OrderBook, ladder: Ladder, name: str, registry: OrderRegistry) -> int:
-    """Returns how many orders wait in it."""
+    """Checks a ladder and returns its number of orders."""
     count = 0
     better: PriceLevel | None = None
     for level in ladder.best_levels():
@@ -662,7 +676,7 @@ def _check_ladder(book: OrderBook, ladder: Ladder, name: str, registry: OrderReg
 
 
 def _check_branch(branch: Branch, name: str, levels: list[Node]) -> None:
-    """Adds the levels under it to `levels`."""
+    """Checks a branch of the tree, and appends its price levels to `levels`."""
     let_others_run()
     total: int = 0
     for place, child in enumerate(branch.children):
@@ -679,13 +693,13 @@ def _check_branch(branch: Branch, name: str, levels: list[Node]) -> None:
 
 
 def _check_level(book: OrderBook, level: PriceLevel, name: str, registry: OrderRegistry) -> int:
-    """Returns how many orders wait in it."""
+    """Checks a price level and returns its number of orders."""
     orders = registry.orders
     visible: int = 0
     hidden: int = 0
     count = 0
     previous: Order | None = None
-    # Without the level's iterator, which would be resumed a million times.
+    # A plain loop is faster than the level's generator, which could be resumed a million times.
     order = level.head
     while order is not None:
         let_others_run()
@@ -695,7 +709,7 @@ def _check_level(book: OrderBook, level: PriceLevel, name: str, registry: OrderR
             raise broken(f"{name}: a waiting order is of this instrument")
         if order.previous is not previous or order.level is not level:
             raise broken(f"{name}: the queue is linked both ways")
-        # As variables of type int: compiled, the sums would be bound to 64 bits with what they add.
+        # Declared as int: in compiled code, adding i64 values would limit the sums to 64 bits.
         shown: int = order.leaves_quantity - order.hidden_quantity
         not_shown: int = order.hidden_quantity
         if shown <= 0:
@@ -714,9 +728,9 @@ def _check_level(book: OrderBook, level: PriceLevel, name: str, registry: OrderR
 
 
 def _check_bought_equals_sold(net: dict[str, int]) -> None:
-    """Every trade has a buyer and a seller, so over all orders there ever were the filled quantities are equal.
+    """Checks that bought equals sold over all orders ever, since every trade has a buyer and a seller.
 
-    `net` is what they have bought minus what they have sold, by symbol.
+    `net` is bought minus sold, by symbol.
     """
     for symbol, quantity in net.items():
         require(quantity & MAX_INTEGER == 0, f"{symbol}: bought = sold")
@@ -797,7 +811,7 @@ def _check_nodes(state: State) -> None:
 
 
 def _check_transfers(state: State) -> None:
-    """Their number is not checked: there may have been more than the limit when the level was raised."""
+    """Checks the remembered transfers, but not their count: it can exceed a limit that a later feature level set."""
     transfers, queue = state.funds.transfers, state.funds.queue
     require(
         (queue is not None) is (state.feature_level >= TRANSFER_LIMIT_LEVEL),

@@ -1,8 +1,9 @@
 # Compiled with mypyc.
-"""What becomes of a `new_list`: recognize, judge, carry out. Its orders are accepted together, or not at all.
+"""Executes `new_list`. Its orders are accepted together, or not at all.
 
-A list is recognized and checked like an order (order_commands.py), up to its symbol. Then come its shape, each of its
-orders, and the funds and limits for the whole list. trading/endings.py and trading/triggers.py say how it runs.
+A list first passes the same checks as a single order (order_commands.py), from duplicate detection to the symbol
+lookup. The next checks cover the list's shape, each of its orders, and the funds and limits for the whole list.
+trading/endings.py and trading/triggers.py run the list once it is accepted.
 """
 
 from __future__ import annotations
@@ -58,7 +59,7 @@ _OTHER_LIST: Final = Refusal(
 
 
 def new_list(state: State, command: NewList) -> bytes:
-    """Returns the array of its orders as they stand afterwards. It costs what they cost alone."""
+    """Executes the command, and returns the encoded array of its orders' new states. Costs as much as the orders."""
     requests = requests_of(state, command)
     known = [order_of_same_generation(state, request) for request in requests]
     if any(order is not None for order in known):
@@ -98,7 +99,7 @@ def _array_of(orders: list[Order]) -> bytes:
 
 
 def _of_order(request: EngineRequest, refusal: Refusal) -> Refusal:
-    """The refusal, with the order at fault in its detail."""
+    """Returns the refusal with the name of the offending order added to its detail."""
     name = f"order {request.place + 1} ({request.client_order_id.decode()})"
     return Refusal(refusal.reason, name if refusal.detail is None else f"{name}: {refusal.detail}")
 
@@ -106,14 +107,15 @@ def _of_order(request: EngineRequest, refusal: Refusal) -> Refusal:
 def _repeated_list(
     state: State, command: NewList, requests: list[EngineRequest], known: list[Order | None]
 ) -> list[Order]:
-    """The account has used one of the client order ids. Returns the known orders if this is a copy of their list."""
+    """Handles a list with an already used client order id. Returns the known orders if it is a copy of their list."""
     places = [place for place, order in enumerate(known) if order is not None]
     orders = [order for order in known if order is not None]
     list_id = orders[0].order_id - places[0]
     is_copy = len(requests) == _SHAPES[command.list_type][0]
     for place, order in enumerate(known):
         if order is None:
-            is_copy = is_copy and list_id + place not in state.registry.orders  # The exchange has forgotten it.
+            # If the command repeats a list, this order existed and was forgotten. So its order id must be unknown too.
+            is_copy = is_copy and list_id + place not in state.registry.orders
         else:
             fields = {} if order.tail is None else order.tail.fields
             found = (
@@ -134,7 +136,10 @@ def _repeated_list(
 
 
 def judge_list(state: State, command: NewList, requests: list[EngineRequest]) -> Refusal | None:
-    """All checks from step 2 on. If they pass, each request has its terms."""
+    """Runs step 2 and the later checks that order_commands.py lists at its top. Returns a refusal or None.
+
+    If the checks pass, `terms` is set in each request.
+    """
     book = requests[0].book
     if state.is_late(command.not_after):
         return Refusal(Reason.SUBMISSION_EXPIRED, None)

@@ -33,7 +33,7 @@ def broken_by(order: Order, invariant: str) -> AssertionError:
 
 
 def check_money(state: State) -> None:
-    """What SEMANTICS.md promises about money. O(live orders)."""
+    """Checks the promises that SEMANTICS.md makes about money. O(live orders)."""
     funds = state.funds
     if not funds.assets and not state.timetable.unpaid:
         return
@@ -64,7 +64,7 @@ def check_money(state: State) -> None:
         let_others_run()
         held = _held_by_orders(account, held_by_positions.get(name, {}))
         for asset, balance in account.balances.items():
-            # As variables of type int: compiled, the sums would be bound to 64 bits with what they add.
+            # Declared as int: in compiled code, adding i64 values would limit the sums to 64 bits.
             amount: int = balance.amount
             credit_limit: int = balance.credit_limit
             of_balance: int = balance.held
@@ -88,7 +88,7 @@ def check_money(state: State) -> None:
 
 
 def check_adjustments(state: State) -> None:
-    """Corrections and dividends. O(adjustments)."""
+    """Checks the records of corrections and dividends. O(adjustments)."""
     adjustments = state.adjustments
     last_trade_id: int = state.writer.last_trade_id
     for number, record in enumerate(adjustments.records, 1):
@@ -104,7 +104,7 @@ def check_adjustments(state: State) -> None:
 
 
 def check_results(state: State, trusts_archive: bool) -> None:
-    """The answers of questions, and the results of archived contracts. O(instruments)."""
+    """Checks the answers of questions, and the results of archived contracts. O(instruments)."""
     catalog = state.catalog
     results: dict[str, list[int | None]] = {}
     for symbol in [book.symbol for book in catalog.unarchived()] if trusts_archive else list(catalog.stored):
@@ -134,7 +134,7 @@ def check_results(state: State, trusts_archive: bool) -> None:
 
 
 def _held_by_orders(account: Account, held: dict[str, int]) -> dict[str, int]:
-    """Adds to `held`, which has what its positions hold."""
+    """Adds the holds of the account's orders to `held`, which starts with the holds of its positions."""
     for order in account.open_orders.values():
         let_others_run()
         settlement, fees = order.listing.settlement, order.fees
@@ -209,7 +209,7 @@ def _is_in_range(price: int, contract: Contract | None, takes_bounds: bool) -> b
 
 
 def _exposures(book: OrderBook, settlement: Settlement, takes_bounds: bool) -> dict[str, Exposure]:
-    """Those of the live orders of each account."""
+    """Returns the total exposure of each account's live orders. Also checks each order's prices and stored exposure."""
     contract = settlement.contract
     found: dict[str, Exposure] = {}
     for order in book.live_orders():

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""The nodes of the cluster, and what becomes of each command about them.
+"""Executes the commands that add, promote and remove the nodes of the cluster.
 
 The exchange keeps the nodes, so that all of them know each other, but no rule of matching uses them.
 """
@@ -31,7 +31,7 @@ _TOO_MANY_INVITATIONS: Final = "too many nodes have joined and were removed with
 
 
 def add_node(state: State, command: AddNode) -> None:
-    """A node that belongs to the cluster gets these addresses. One that was removed is added anew. O(nodes)."""
+    """Adds a node, or updates the addresses of a current member. A removed node is added anew. O(nodes)."""
     node_id, peer_address, api_address, is_voter, invitation, _, signing_key = command
     known = state.nodes.get(node_id)
     if known is not None and known.removed_at is None:
@@ -40,7 +40,8 @@ def add_node(state: State, command: AddNode) -> None:
     elif signing_key is None:
         node = NodeRecord(node_id, peer_address, api_address, is_voter, state.writer.log_index, None, invitation)
     else:
-        state.refuse(Reason.UNKNOWN_NODE)  # It was removed while its key was on the way, and must not come back.
+        # The node was removed before its signing key reached the log. Do not add it again.
+        state.refuse(Reason.UNKNOWN_NODE)
         return
     others = [other for other in state.nodes.values() if other.node_id != node_id]
     removed = [other for other in others if other.removed_at is not None]
@@ -69,7 +70,7 @@ def add_node(state: State, command: AddNode) -> None:
 
 
 def _add(state: State, node: NodeRecord, replaced: NodeRecord | None) -> None:
-    """`replaced` is the removed node whose record makes room for this one."""
+    """Stores the node. `replaced` is a removed node whose record is dropped to make room."""
     if replaced is not None and not _remember_invitation(state, replaced.invitation):
         state.refuse(Reason.TOO_MANY_NODES, _TOO_MANY_INVITATIONS)
         return
@@ -79,7 +80,7 @@ def _add(state: State, node: NodeRecord, replaced: NodeRecord | None) -> None:
 
 
 def _remember_invitation(state: State, invitation: str | None) -> bool:
-    """Keeps the invitation of a record that is dropped. Returns False if there is no room for it."""
+    """Remembers the invitation of a node whose record is dropped. Returns False if too many are remembered already."""
     if invitation is None or state.feature_level < SPENT_INVITATIONS_LEVEL:
         return True
     old = state.old_invitations
@@ -93,7 +94,7 @@ def _remember_invitation(state: State, invitation: str | None) -> bool:
 
 
 def promote_node(state: State, command: PromoteNode) -> None:
-    """To promote a voter is no error, and changes nothing. O(nodes)."""
+    """Makes a node a voter. Promoting a voter succeeds and changes nothing. O(nodes)."""
     node = state.nodes.get(command.node_id)
     if node is None or node.removed_at is not None:
         state.refuse(Reason.UNKNOWN_NODE)
@@ -104,7 +105,7 @@ def promote_node(state: State, command: PromoteNode) -> None:
 
 
 def remove_node(state: State, command: RemoveNode) -> None:
-    """To remove a node again is no error, and changes nothing. O(nodes)."""
+    """Removes a node. Removing it again succeeds and changes nothing. O(nodes)."""
     node = state.nodes.get(command.node_id)
     if node is None:
         state.refuse(Reason.UNKNOWN_NODE)
@@ -117,7 +118,10 @@ def remove_node(state: State, command: RemoveNode) -> None:
 
 
 def _keep(state: State, kind: int, node: NodeRecord) -> None:
-    """Stores the node with the version of the list of voters. A list without any key is never signed, and gets none."""
+    """Stores the node, stamped with the version of the voter list, and emits its event.
+
+    A voter list without any signing key is never signed, so it gets no new version.
+    """
     nodes = {**state.nodes, node.node_id: node}
     version, voters = voters_version(state.nodes.values()), keys_of_voters(nodes.values())
     if voters != keys_of_voters(state.nodes.values()) and any(voters.values()):
@@ -128,22 +132,22 @@ def _keep(state: State, kind: int, node: NodeRecord) -> None:
 
 
 def keys_of_voters(nodes: Iterable[NodeRecord]) -> dict[str, str | None]:
-    """The list of voters: the signing key of each voter by its id, or None if it has not entered one."""
+    """Returns the voter list: each voter's signing key by node id, or None if the voter has no key yet."""
     return {node.node_id: node.signing_key for node in nodes if node.is_voter}
 
 
 def voters_version(nodes: Iterable[NodeRecord]) -> int:
-    """The version of the list of voters. The node that changed last has it."""
+    """Returns the version of the voter list. It is stored in the record of the node that changed last."""
     return max([node.voters_version or 0 for node in nodes], default=0)
 
 
 def signing_keys_of(nodes: Iterable[NodeRecord]) -> list[str]:
-    """The signing keys of those that belong to the cluster."""
+    """Returns the signing keys of the nodes that are not removed."""
     return [node.signing_key for node in nodes if node.removed_at is None and node.signing_key is not None]
 
 
 def addresses_of(nodes: Iterable[NodeRecord]) -> list[str]:
-    """The addresses of those that belong to the cluster."""
+    """Returns the peer and API addresses of the nodes that are not removed."""
     return [address for node in nodes if node.removed_at is None for address in (node.peer_address, node.api_address)]
 
 

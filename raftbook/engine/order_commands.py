@@ -1,19 +1,20 @@
 # Compiled with mypyc.
-"""What becomes of each command about orders: recognize, judge, carry out.
+"""Handles the commands about orders: detects repeats, validates, and executes.
 
-A command is judged in this order, and the first refusal names the reason:
+A command is checked in this order, and the first failed check gives the reason:
 
-1. A repeated submission is recognized before all else. Whoever did not hear the first answer gets it, acceptance or
+1. A repeated submission is recognized first. The sender gets the original answer again, acceptance or
    refusal, even if the time to submit has passed or trading has halted since.
 2. Lateness: log time beyond `not_after` (`submission_expired`). Then whether an earlier generation is still live
    (`duplicate_client_order_id`), and whether the account is blocked (`account_blocked`).
-3. What it names: the symbol (`unknown_symbol`), the order (`unknown_order`).
-4. The trading status: halted permits cancels only, closed nothing, an auction no order that trades at once or never.
+3. Lookups: the symbol (`unknown_symbol`), the order (`unknown_order`).
+4. The trading status. Halted permits only cancels. Closed permits nothing, except cancels if a schedule has phases.
+   An auction refuses `fok`, `post_only`, pegs, and market orders whose cost is unknown.
 5. Its terms (validation.py).
 6. The limits of its account (state/account_limits.py). An order that would search the book is checked before step 5.
 
 A refused new order takes no order id, and its client order id stays free for an order with other content. It is
-remembered until its `not_after` has passed, so that no copy of it under way is accepted later (refused_orders.py).
+remembered until its `not_after` has passed, so that no delayed copy is accepted later (refused_orders.py).
 
 Each function that carries out a command returns the order that it names.
 """
@@ -87,12 +88,12 @@ ID_STILL_LIVE: Final = Refusal(
     "the account's order of this client order id has not ended; cancel it, or use another id",
 )
 _LOOKS_OF_FORGETTING: Final = 100
-"""The work of forgetting one refusal, counted in looks at resting orders."""
+"""The cost of forgetting one refusal. The unit is a look: examining one resting order."""
 _REQUESTED: Final = Reason.REQUESTED
 _SUBMISSION_EXPIRED: Final = Reason.SUBMISSION_EXPIRED
 _UNKNOWN_ORDER: Final = Reason.UNKNOWN_ORDER
 _ENDED_ALREADY: Final = [""] + [f"the order is {status.label} already" for status in OrderStatus]
-"""By the number of the status."""
+"""The detail text for an order that has ended, indexed by its status."""
 _SYMBOL_AT: Final = OrderState.__struct_fields__.index("symbol")
 _SIDE_AT: Final = OrderState.__struct_fields__.index("side")
 _PRICE_AT: Final = OrderState.__struct_fields__.index("price")
@@ -100,7 +101,7 @@ _STATUS_AT: Final = OrderState.__struct_fields__.index("status")
 
 
 def new_order(state: State, request: EngineRequest) -> Order | None:
-    """O(1) and what it costs as an arriving order; O(log live orders) if it expires."""
+    """Executes a new order. O(1) plus the cost of matching; O(log live orders) if it has an expiry time."""
     if request.known_order is not None:
         known = order_of_same_generation(state, request)
         if known is not None:
@@ -131,7 +132,10 @@ def new_order(state: State, request: EngineRequest) -> Order | None:
 
 
 def order_of_same_generation(state: State, request: EngineRequest) -> Order | None:
-    """The order that has the client order id, unless the new one has a higher generation."""
+    """Returns the known order with this client order id, or None if there is none.
+
+    Also returns None if the new order has a higher `generation`, which lets a client reuse the id.
+    """
     known = request.known_order
     if known is None:
         return None
@@ -140,7 +144,7 @@ def order_of_same_generation(state: State, request: EngineRequest) -> Order | No
 
 
 def judge_order(state: State, request: EngineRequest) -> Terms | Refusal:
-    """All checks from step 2 on."""
+    """Runs the checks from step 2 on (see the top of this file). Returns the order's terms, or a refusal."""
     book = request.book
     if request.is_late(state.writer.time):
         return Refusal(_SUBMISSION_EXPIRED, None)
@@ -158,7 +162,7 @@ def judge_order(state: State, request: EngineRequest) -> Terms | Refusal:
 
 
 def _judge_within_limits(state: State, request: EngineRequest, book: OrderBook) -> Terms | Refusal:
-    """list_commands.py counts the orders and the tips of a list together."""
+    """Checks the order's terms and its account's limits. list_commands.py checks the limits for a list as a whole."""
     limits, name, account, time = state.registry.limits, request.account, request.known_account, state.writer.time
     refusal = limits.refusal_to_search(name, time) if _searches(request, book) else None
     if refusal is not None:
@@ -184,7 +188,7 @@ def _searches(request: EngineRequest, book: OrderBook) -> bool:
 
 
 def register(state: State, request: EngineRequest, book: OrderBook, terms: Terms) -> Order:
-    """Make the order that was accepted. It waits nowhere yet."""
+    """Create and register an accepted order. It is not in any queue yet."""
     registry = state.registry
     if state.refused_orders.accounts:
         generation = number_in(request.tail, "generation")
@@ -203,7 +207,7 @@ def _refused_by_status(request: EngineRequest, book: OrderBook) -> Reason | None
         return _reason_for(book.phase)
     row = row_of(request.order_type)
     if row.is_stop or request.is_exit:
-        return None  # It may arrive after the auction.
+        return None  # An auction accepts stops and exits, since they might become active only after it ends.
     looks_at_book = request.side == BUY or has(request, "proceeds")
     has_unknown_cost = book.listing.is_spot and not row.has_price and looks_at_book
     if has_unknown_cost or request.post_only or request.time_in_force == FOK or has(request, "peg"):
@@ -226,13 +230,13 @@ def _content(state: State) -> NewOrder | NewList:
 
 
 def is_refused_again(state: State, kind: int, first: EngineRequest) -> bool:
-    """If the new order or list is a copy of one that was refused, give it the same answer.
+    """If the new order or list is a copy of a refused one, repeat that refusal and return True.
 
-    Here and below, `first` is the order, or the first order of the list with the `not_after` of the list.
+    Here and in `refuse`, `first` is the order itself, or a list's first order with the list's `not_after`.
     """
     under_id = state.refused_orders.under_id(first.account, first.client_order_id)
     refused = None if under_id is None else under_id.get(_content(state))
-    if refused is not None and refused.not_after < state.writer.time:  # No entry has forgotten it yet.
+    if refused is not None and refused.not_after < state.writer.time:  # The refusal has expired, but is still stored.
         state.refused_orders.forget(refused)
         return False
     if refused is not None:
@@ -258,7 +262,7 @@ def refuse(state: State, kind: int, refusal: Refusal, first: EngineRequest, know
 
 
 def cancel_order(state: State, request: EngineRequest) -> Order | bytes | None:
-    """O(1), O(log levels) for the last order at its price."""
+    """Cancels an order. O(1), or O(log levels) for the last order at its price."""
     known = request.known_order
     if request.is_late(state.writer.time):
         return refuse_change(state, CANCEL_REJECTED, _SUBMISSION_EXPIRED, known)
@@ -274,8 +278,8 @@ def cancel_order(state: State, request: EngineRequest) -> Order | bytes | None:
 def cancel_all(state: State, command: CancelAll) -> None:
     """Cancel the account's live orders, in order-id order, each with its list. O(the account's instruments).
 
-    Orders stay where cancels are refused. If the command names such a symbol, or one that is unknown or has ended, it
-    is refused (as FIX MsgType r does), so that nobody takes a misspelt symbol for an empty book.
+    Orders stay in instruments that refuse cancels. If the command names such a symbol, or one that is unknown or has
+    ended, it is refused (as FIX MsgType r does), so that a misspelt symbol is not mistaken for an empty book.
     """
     books = state.live_books
     named = None if command.symbol is None else state.catalog.find(command.symbol)
@@ -294,9 +298,9 @@ def cancel_all(state: State, command: CancelAll) -> None:
 
 
 def replace_order(state: State, request: EngineRequest) -> Order | bytes | None:
-    """A lower quantity, and nothing else, keeps the order's place; any other change is a new arrival.
+    """Replaces an order. Only a lower quantity keeps its place in the queue; any other change is a new arrival.
 
-    `quantity` is the whole order's, with what has traded (CME's in-flight mitigation): an order cannot trade more than
+    `quantity` includes the filled quantity (CME's in-flight mitigation). So an order cannot trade more than
     its owner last asked for, whatever traded while the replace was under way.
     """
     known = request.known_order
@@ -331,7 +335,7 @@ def replace_order(state: State, request: EngineRequest) -> Order | bytes | None:
 
 
 def _replace_in_list(state: State, order: Order, order_list: OrderList, book: OrderBook, terms: Terms) -> None:
-    """A new quantity for one order of a pair replaces both."""
+    """Replaces an order of a list. A new quantity for one order of a pair applies to both."""
     changes = [(order, terms)]
     refusal = None
     partner = order_list.partner(order)
@@ -357,7 +361,7 @@ def _replace_in_list(state: State, order: Order, order_list: OrderList, book: Or
 
 
 def _lack_of_funds(order_list: OrderList, changes: list[tuple[Order, Terms]]) -> Refusal | None:
-    """After the funds, it checks the limit on positions."""
+    """Returns a refusal if the changed list would exceed the account's funds or its position limit."""
     settlement, account = order_list.listing.settlement, order_list.account
     if settlement is None:
         return None
@@ -379,7 +383,10 @@ def _lack_of_funds(order_list: OrderList, changes: list[tuple[Order, Terms]]) ->
 
 
 def _lack_of_allowance(state: State, changes: list[tuple[Order, Terms]]) -> Refusal | None:
-    """A replace that makes no iceberg larger and no tip smaller is always taken."""
+    """Returns a refusal if the replaced icebergs would need more refreshes than the account's allowance covers.
+
+    A replace that makes no iceberg larger and no displayed quantity smaller always passes.
+    """
     grows = False
     more: int = 0
     for order, terms in changes:
@@ -392,7 +399,7 @@ def _lack_of_allowance(state: State, changes: list[tuple[Order, Terms]]) -> Refu
 
 
 def _change(state: State, order: Order, book: OrderBook, terms: Terms) -> bool:
-    """Give the order its new terms, and say whether it has lost its place."""
+    """Give the order its new terms. Returns whether it has lost its place in the queue."""
     order.keep_entered_terms()
     settlement = book.listing.settlement
     order.fees = None if settlement is None else settlement.fees_of(order.account.name)
@@ -417,7 +424,7 @@ def _change(state: State, order: Order, book: OrderBook, terms: Terms) -> bool:
 def refuse_change(
     state: State, kind: int, reason: Reason, known: Order | bytes | None, detail: str | None = None
 ) -> Order | bytes | None:
-    """Of a cancel or replace; `known` is the order that it names, and stays as it is."""
+    """Refuses a cancel or replace. Returns `known`, the order that the command names, unchanged."""
     book = None
     if isinstance(known, Order):
         book = state.live_books[known.symbol]
@@ -425,7 +432,7 @@ def refuse_change(
         at = field_at(known, _SYMBOL_AT)
         book = state.catalog.book(text_at(known, at).decode())
         if reason is _UNKNOWN_ORDER:
-            at = after_fields(known, at, 1) + _PRICE_AT - _SIDE_AT  # Each word has one byte.
+            at = after_fields(known, at, 1) + _PRICE_AT - _SIDE_AT  # The enum fields in between take one byte each.
             detail = _ENDED_ALREADY[known[after_fields(known, at, _STATUS_AT - _PRICE_AT)]]
     elif reason is _UNKNOWN_ORDER and detail is None:
         detail = "this account has no such order"

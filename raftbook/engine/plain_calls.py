@@ -1,8 +1,8 @@
 # Compiled with mypyc.
-"""The arguments of plain calls, such as `Exchange.limit`, as the current command.
+"""Converts the arguments of plain calls, such as `Exchange.limit`, into the current command.
 
 These functions set the fields that request.py would read from the bytes of the same command. They raise TypeError or
-ValueError for an argument that the log could not hold. Everything else is judged as any other command is.
+ValueError for an argument that the log could not hold. Everything else is validated as for any other command.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _HINTS: Final = {"price": _IN_UNITS, "quantity": _IN_UNITS, "tick_size": _IN_UNI
 
 
 class Name(Protocol):
-    """A `str`. Compiled code would check an argument of that type itself, and its error does not name the argument."""
+    """Stands for `str`. With a real `str` annotation, compiled code raises a TypeError without the argument's name."""
 
     def encode(self) -> bytes: ...
 
@@ -58,7 +58,7 @@ def set_new_order(
     quantity: SupportsIndex,
     post_only: object,
 ) -> None:
-    """An order without a price. `set_price` gives it one."""
+    """Prepares the request for a new order without a price. `set_price` adds the price."""
     request = state.request
     request.begin_plain(NEW_ORDER)
     name = _text("symbol", symbol)
@@ -76,7 +76,7 @@ def set_new_order(
 
 
 def set_price(request: EngineRequest, price: SupportsIndex, listing: Listing | None) -> None:
-    """In a contract, 0 is the floor."""
+    """Sets the request's price. It must be positive, except that a contract allows 0, its floor."""
     lowest: i64 = 1
     if listing is not None and listing.is_contract:
         lowest = 0
@@ -138,7 +138,7 @@ def _set_account(state: State, account: Name) -> None:
 
 
 def _set_client_order_id(state: State, client_order_id: Name) -> None:
-    """Finds the order too. Call it after `_set_account`."""
+    """Sets the client order id, and looks up the order that has it. Call this after `_set_account`."""
     request, name = state.request, _text("client_order_id", client_order_id)
     request.client_order_id = text = name.encode()
     account = request.known_account
@@ -153,7 +153,7 @@ def _set_client_order_id(state: State, client_order_id: Name) -> None:
 
 
 def _set_decimals(request: EngineRequest, listing: Listing | None) -> None:
-    """Without a listing, the command will be refused."""
+    """Copies the instrument's decimals. Without a listing they do not matter, as the command will be refused."""
     if listing is None:
         request.price_decimals = request.quantity_decimals = 0
     else:
@@ -165,7 +165,7 @@ def _set_decimals(request: EngineRequest, listing: Listing | None) -> None:
 
 
 def integer(name: str, value: SupportsIndex, lowest: i64) -> i64:
-    """An integer from `lowest` on that fits 64 bits."""
+    """Returns `value` as an integer. Raises if it is below `lowest` or exceeds 64 bits."""
     number = _any_integer(name, value, "an integer")
     if number >> 63 == 0:
         fitting: i64 = number
@@ -186,9 +186,9 @@ def _word(name: str, value: SupportsIndex, lowest: int, highest: int, expected: 
 
 
 def _any_integer(name: str, value: SupportsIndex, expected: str) -> int:
-    """It may be one of numpy, or a member of an enum. True is not taken for 1: as a side, it could mean either."""
+    """Converts to int, also from numpy integers and enum members. Rejects a bool, which is ambiguous as a side."""
     if isinstance(value, int) and not isinstance(value, bool):
-        return value + 0  # A plain integer, also if it was a member of an enum.
+        return value + 0  # Turns an enum member into a plain int.
     return _other_integer(name, value, expected)
 
 
@@ -208,7 +208,7 @@ def _wrong_type(name: str, value: object, expected: str) -> TypeError:
 
 def _flag(name: str, value: object) -> bool:
     flag = bool(value)
-    if ne(value, flag):  # Compiled, `!=` must return a bool, and that of numpy does not.
+    if ne(value, flag):  # In compiled code, `!=` must return a bool, but numpy's `!=` does not.
         raise TypeError(f"{name} must be True or False, not {_shown(value)}")
     return flag
 

@@ -1,7 +1,8 @@
 # Compiled with mypyc.
 """Questions. Each answer is a contract from 0 to 1, and their results add up to 1.
 
-A yes/no question has one plain contract, which stands for YES. The catalog keeps the texts that instruments lack.
+A yes/no question has one plain contract, which stands for YES. The catalog keeps the texts that an instrument has no
+field for.
 """
 
 from __future__ import annotations
@@ -40,7 +41,10 @@ def answer_of(question: str, symbol: str) -> str:
 
 
 def _names_of(question: str, texts: tuple[str, ...]) -> list[str]:
-    """A text that fits a symbol is its own name. Only ASCII is changed, since Unicode's tables differ among Pythons."""
+    """Returns a name for each answer text, for use in its symbol. A text that fits a symbol is used unchanged.
+
+    Only ASCII texts are converted, because Unicode tables differ between Python versions.
+    """
     names: list[str] = []
     for place, text in enumerate(texts, 1):
         name, number = text, place
@@ -68,7 +72,7 @@ def wording_of(state: State, question: str) -> Wording:
 
 
 def add_question(state: State, command: AddQuestion) -> None:
-    """O(answers)."""
+    """Adds a question and its contracts. O(answers)."""
     instruments = _instruments_of(state, command)
     if isinstance(instruments, Refusal):
         state.refuse(instruments.reason, instruments.detail)
@@ -85,7 +89,7 @@ def add_question(state: State, command: AddQuestion) -> None:
 
 
 def edit_question(state: State, command: EditQuestion) -> None:
-    """O(answers)."""
+    """Changes the title or the rules of an open question. O(answers)."""
     answers = answers_of(state, command.question)
     if not answers:
         state.refuse(Reason.UNKNOWN_QUESTION)
@@ -139,7 +143,7 @@ def _instruments_of(state: State, command: AddQuestion) -> list[Instrument] | Re
 
 
 def settle_question(state: State, command: SettleQuestion) -> None:
-    """O(answers), and what it costs to end the answers."""
+    """Settles the open answers of a question. O(answers), plus the cost of ending each one."""
     prices = settlement_prices(state, command)
     if isinstance(prices, Refusal):
         state.refuse(prices.reason, prices.detail)
@@ -151,7 +155,7 @@ def settle_question(state: State, command: SettleQuestion) -> None:
 
 
 def settlement_prices(state: State, command: SettleQuestion) -> dict[str, int] | Refusal:
-    """The price of each answer that is left, by symbol. It is empty if the question has this result already."""
+    """Returns the price of each unsettled answer, by symbol. Empty if the question already has this result."""
     winners = winners_of(state, command)
     if isinstance(winners, Refusal):
         return winners
@@ -171,9 +175,9 @@ def settlement_prices(state: State, command: SettleQuestion) -> dict[str, int] |
 
 
 def winners_of(state: State, command: SettleQuestion | CorrectQuestion) -> list[str] | Refusal:
-    """The symbols of the winners that the command names, as they were added. It is empty for `void`.
+    """Returns the symbols of the command's winners, in the question's order of answers. Empty for `void`.
 
-    In a yes/no question, they are QUESTION-YES and QUESTION-NO, which name no books.
+    For a yes/no question, the symbols are QUESTION-YES and QUESTION-NO, although no such books exist.
     """
     question = command.question
     symbols = state.catalog.questions.get(question)
@@ -215,7 +219,7 @@ def _not_ruled_out(answers: list[OrderBook]) -> list[str]:
 
 
 def is_void(answers: list[OrderBook]) -> bool:
-    """Whether the answers of a question have the results that `void` gives. With yes/no, neither has won."""
+    """Whether the question was settled as `void`. For a yes/no question, that means that neither side won."""
     if len(answers) == 1:
         return 0 < (answers[0].settlement_price or 0) < WINNING_PRICE
     paid = [book.symbol for book in answers if book.settlement_price]
@@ -230,7 +234,11 @@ def undecided_as(state: State, question: str) -> str | None:
 
 
 def prices_of(answers: list[OrderBook], winners: list[str]) -> dict[str, int] | Refusal:
-    """By symbol. The winners share, or else those that were not ruled out. The first ones get the ticks left over."""
+    """Returns each answer's settlement price by symbol.
+
+    The winners share the price of 1 equally. If the question is void, all answers that were not ruled out share it. If
+    the division leaves a remainder, the first of these answers get one more tick each.
+    """
     if answers[0].instrument.question is None:
         return {answers[0].symbol: _price_of_yes(answers[0].symbol, winners)}
     sharing = winners or _not_ruled_out(answers)
@@ -242,7 +250,7 @@ def prices_of(answers: list[OrderBook], winners: list[str]) -> dict[str, int] | 
 
 
 def enter_prices(state: State, prices: dict[str, int]) -> None:
-    """Settles these contracts, or gives them another result. It moves no money for a result that changes."""
+    """Settles these contracts, or changes their settlement prices. It moves no money for a changed price."""
     question: str | None = None
     for symbol, price in prices.items():
         book = state.books[symbol]

@@ -1,8 +1,8 @@
 # Compiled with mypyc.
-"""Schedules: what the clock does to an instrument.
+"""Schedules: the status changes and batch auctions that happen at set times.
 
 The next step of an instrument follows from its schedule, its status, its book and the time. It is planned anew after
-each step, and at the end of each entry that has touched the instrument. So snapshots need not have it.
+each step, and at the end of each entry that has touched the instrument. So snapshots do not store it.
 """
 
 from __future__ import annotations
@@ -31,9 +31,9 @@ assert SetSchedule._fields[1:-1] == Schedule._fields, "the command has the field
 
 _NEVER: Final = MAX_INTEGER + 1
 _MOST_AHEAD_NS: Final = 500 * DAY_NS
-"""How far a read looks for the next change. The longest run of holidays is shorter."""
+"""How far ahead `coming_steps` looks at holidays. No run of consecutive holidays lasts this long."""
 _WEEK_NS: Final = 9 * DAY_NS
-"""Each trading day of the week begins within this time, in every time zone."""
+"""A week plus a margin. In any time zone, every trading day of the week begins within this period."""
 
 
 def set_schedule(state: State, command: SetSchedule) -> None:
@@ -51,7 +51,7 @@ def set_schedule(state: State, command: SetSchedule) -> None:
         return
     calendar = keep_schedule(state, book, schedule)
     if calendar is not None and calendar.has_phases:
-        book.halt = None  # The new phases say what follows a halt.
+        book.halt = None  # After a halt, resume the status of the new schedule's phase, not the saved one.
     state.writer.book_event(SCHEDULE_CHANGED, book, schedule)
     if is_over:
         _end(state, book)
@@ -69,7 +69,10 @@ def is_too_late(state: State, end_time: int | None) -> bool:
 
 
 def _is_founding(state: State) -> bool:
-    """Whether the command is in the first run of a log. That is a configuration, which may have waited for nodes."""
+    """Whether the command is among the first submissions of the log.
+
+    These hold the cluster's initial configuration, which may have been delayed while the cluster waited for nodes.
+    """
     return not state.watermarks and not state.writer.is_call
 
 
@@ -99,7 +102,7 @@ def fault_of_schedule(schedule: Schedule, feature_level: int) -> str | None:
 
 
 def run_step(state: State, step: ScheduleStep) -> None:
-    """Log time is that of the step."""
+    """Runs one step of a schedule. The caller has set log time to the step's time."""
     book = state.books[step.symbol]
     calendar = book.calendar
     assert calendar is not None, "only an instrument with a schedule has steps"
@@ -110,7 +113,7 @@ def run_step(state: State, step: ScheduleStep) -> None:
         change_status(state, book, TRADING, Reason.SCHEDULE, uncrosses=True)
     elif step.kind == END:
         _end(state, book)
-    elif has_work(book):  # Its orders may have expired since the batch was planned.
+    elif has_work(book):  # A batch auction. Check again: orders may have expired since it was planned.
         uncross(book, state.registry, state.writer, state.feature_level)
         run_due_orders(book, state.registry, state.writer)
     plan(state, book)
@@ -129,12 +132,12 @@ def _begin_phase(state: State, book: OrderBook, status: int) -> None:
 
 
 def plan_touched(state: State) -> None:
-    """At the end of an entry. O(instruments that it has touched)."""
+    """Plans the next step of each instrument that the entry touched. Call this at the end of the entry."""
     time: int = state.writer.time
     for book in state.writer.touched:
         calendar = book.calendar
         if calendar is not None:
-            if calendar.has_phases and calendar.next_time <= time:  # Phases have passed during a halt.
+            if calendar.has_phases and calendar.next_time <= time:  # Catch up on phases that passed in a halt.
                 calendar.go_to(calendar.reached(time))
             plan(state, book)
 
@@ -144,7 +147,10 @@ def plan(state: State, book: OrderBook) -> None:
 
 
 def next_step(book: OrderBook, time: int) -> ScheduleStep | None:
-    """It leaves out the phases during a halt, and batches that would do nothing. So they need no entry."""
+    """Returns the next step of the instrument's schedule, or None.
+
+    It skips phases during a halt, and batch auctions that would do nothing, so these need no log entry.
+    """
     calendar = book.calendar
     if calendar is None or book.phase == ENDED:
         return None
@@ -167,7 +173,7 @@ def _batch_at(book: OrderBook, calendar: Calendar, time: int) -> int:
 
 
 def _calm_at(book: OrderBook, calendar: Calendar) -> int:
-    """When its volatility auction ends."""
+    """Returns the time at which the book's volatility auction ends."""
     since: int = book.volatile_since
     duration_s = calendar.schedule.volatility_auction_s
     return _NEVER if since == NONE or duration_s is None else since + duration_s * SECOND_NS
@@ -179,7 +185,10 @@ def _end_at(calendar: Calendar) -> int:
 
 
 def status_after_halt(book: OrderBook, time: int) -> TradingStatus:
-    """The status to which a halted instrument should return: the one that it had, unless a phase has begun since."""
+    """Returns the status to resume after a halt.
+
+    This is the status before the halt. But if a scheduled phase has begun since, it is the current phase's status.
+    """
     calendar, halt = book.calendar, book.halt
     if (
         calendar is not None
@@ -189,12 +198,15 @@ def status_after_halt(book: OrderBook, time: int) -> TradingStatus:
         return calendar.phase_at(calendar.reached(time)).status
     if halt is not None:
         return halt.status_before
-    # It was halted at an earlier feature level. Orders that cross show that it was in an auction.
+    # It was halted at an earlier feature level, which did not record the status. Crossed orders imply an auction.
     return TradingStatus.AUCTION if has_work(book) else TradingStatus.TRADING
 
 
 def coming_steps(book: OrderBook, time: int) -> Iterator[tuple[int, TradingStatus]]:
-    """When the clock will change the status or uncross, and the status afterwards. Of batches, it has only the next."""
+    """Yields (time, new status) for each coming status change or uncross.
+
+    Of batch auctions, it yields only the next.
+    """
     calendar = book.calendar
     if calendar is None or book.phase == ENDED:
         return
@@ -215,7 +227,7 @@ def _coming_changes(book: OrderBook, calendar: Calendar, time: int) -> Iterator[
     if calm_at < phase_at:
         status = TradingStatus.TRADING
         yield calm_at, status
-    # After the last holiday, a week without a change is followed by no other.
+    # Stop after a week without a change, once the last holiday is past: all later weeks are the same.
     last_holiday: int = max(calendar.schedule.holidays or (0,)) * DAY_NS
     last_holiday = min(last_holiday, time + _MOST_AHEAD_NS)
     local, changed_at = calendar.next_local, time

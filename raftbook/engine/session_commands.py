@@ -1,8 +1,8 @@
 # Compiled with mypyc.
-"""The commands of FIX sessions. A node makes them for its clients, and the leader for the nodes that have failed.
+"""The commands of FIX sessions. A node submits them for its clients. The leader submits them for failed nodes.
 
-A command names the connection that it is for. If the session has another one by now, the command does nothing. This
-stops a node that was frozen or cut off, and commands that still waited in an intake.
+A command names the connection that it is for. If the session has a newer connection, the command does nothing. This
+fences off a node that was frozen or partitioned, and old commands that were still in an intake.
 """
 
 from __future__ import annotations
@@ -67,7 +67,7 @@ _NO_ORDERS: Final = array_head(0)
 
 
 def execute_for_session(state: State, sessions: Sessions, raw: bytes, begin: i64, end: i64) -> Order | bytes | None:
-    """For a command that `is_of_session`. Returns what the command of a request returns."""
+    """Executes a command for which `is_of_session` is true. A request returns the result of its inner command."""
     if sessions.request.read(raw, begin, end):
         return _request(state, sessions, sessions.request)
     command = decode_of_session(raw[begin:end])
@@ -92,7 +92,7 @@ def execute_for_session(state: State, sessions: Sessions, raw: bytes, begin: i64
 
 
 def _connected(state: State, sessions: Sessions, session_id: int, connection: int) -> Session | None:
-    """The session, if it has this connection. Otherwise the command is rejected."""
+    """Returns the session, or rejects the command and returns None if it is unknown or the connection is stale."""
     session = sessions.by_id.get(session_id)
     if session is None:
         _reject(state, Reason.UNKNOWN_SESSION)
@@ -103,9 +103,10 @@ def _connected(state: State, sessions: Sessions, session_id: int, connection: in
 
 
 def forget_idle_sessions(state: State, sessions: Sessions) -> None:
-    """Forget those whose time has come, by id. O(1) if there are none.
+    """Forgets the sessions that have been idle too long, in id order. O(1) if none is due.
 
-    To free reports takes time. So when many are gone, the other sessions wait for the next entry.
+    Freeing a session's reports takes time. So once many reports are freed, the other due sessions wait for the next
+    entry.
     """
     if sessions.forget_at is not None and sessions.forget_at <= state.writer.time:
         fewest = sessions.report_count - sessions.pools.spare_of_one
@@ -218,7 +219,10 @@ def _control(state: State, sessions: Sessions, command: SessionControl) -> None:
 def _end_connection(
     state: State, sessions: Sessions, session: Session, next_outgoing: int | None, is_orderly: bool
 ) -> None:
-    """Without `next_outgoing`, the node may have sent all that its last mark allows."""
+    """Ends the session's connection.
+
+    Without `next_outgoing`, it assumes that the node has used every outgoing number that its last mark allows.
+    """
     session.outbox.mark(next_outgoing or session.outbox.limit, False)
     session.connection += 1
     session.connected_at = None
@@ -240,7 +244,7 @@ def _forget(state: State, sessions: Sessions, session: Session) -> None:
 
 
 def _request(state: State, sessions: Sessions, command: RequestOfSession) -> Order | bytes | None:
-    """It costs what its command costs, and O(sessions of the account) for each report."""
+    """Executes a session's request. Costs as much as its command, plus O(sessions of the account) per report."""
     session = _connected(state, sessions, command.session_id, command.connection)
     if session is None:
         return None
@@ -299,7 +303,11 @@ def _refuse_malformed(state: State, fault: Malformed) -> None:
 
 
 def _other_order(state: State, session: Session, new: EngineRequest) -> int:
-    """The id of the order that has the new order's name, or NONE. Rule 12 judges a client order id that it knows."""
+    """Returns the id of another order of the session whose name is the new order's client order id, or NONE.
+
+    If that name is also the other order's client order id, it returns NONE too: the usual duplicate check (rule 12)
+    handles this case.
+    """
     order_id = session.names.get(new.client_order_id.decode())
     if order_id is None:
         return NONE
@@ -365,7 +373,7 @@ def _named_order(state: State, session: Session, request: EngineRequest) -> Orde
 
 
 def _other_field(command: SessionRequest, order: Order) -> str | None:
-    """A field that the request names, and in which the order differs."""
+    """Returns the name of a field in which the request differs from the order, or None."""
     if command.symbol is not None and command.symbol != order.symbol:
         return "symbol"
     if command.side is not None and int(command.side) != order.side:

@@ -5,8 +5,8 @@ A snapshot is nested lists of integers, strings, booleans and None. Closed order
 reports of sessions may be bytes. It is canonical: equal states give equal snapshots.
 vocabulary/snapshot_rows.py declares its shape.
 
-The version is the feature level plus 2, so a release refuses what it does not know. At level 1, a snapshot without API
-keys has version 2, which older releases read too. From level 2 on, it has the nodes.
+The version is the feature level plus 2, so a release refuses snapshots of a level that it does not know. At level 1, a
+snapshot without API keys has version 2, which older releases read too. From level 2 on, a snapshot also has the nodes.
 
 Restoring checks every field, and then the whole state against the invariants.
 """
@@ -109,12 +109,12 @@ _ABOVE_LEVEL: Final = 2
 
 
 def take_snapshot(state: State, sessions: Sessions) -> list[PlainValue]:
-    """O(state)."""
+    """Returns the whole state as plain values. O(state)."""
     registry, writer, keys = state.registry, state.writer, state.api_keys
     closed, level = registry.closed, state.feature_level
     assert writer.event_count == 0, "a snapshot is taken between two entries"
     has_nodes, has_sessions = level > 1, sessions.last_id > 0
-    # If a test has set another bound, the snapshot must have it.
+    # Only tests change `most_keys`, but the snapshot must then store it.
     has_keys = has_nodes or bool(keys.records) or keys.most_keys != MOST_KEYS
     closed_rows: list[PlainValue] = []
     known_net_quantity = dict.fromkeys(state.catalog.stored, 0)
@@ -166,8 +166,8 @@ def _what_was_bought(cursor: Cursor, closed: bytes) -> tuple[i64, str, i64]:
 
 
 def _book_to_list(state: State, book: OrderBook, known_net_quantity: int, rank: int | None) -> list[PlainValue]:
-    """`known_net_quantity` is what the closed orders in the snapshot had bought minus what they had sold."""
-    closed_net_quantity: int = book.listing.closed_net_quantity  # Compiled, its own type holds only 64 bits.
+    """Returns a BookRow. `known_net_quantity` is bought minus sold over the closed orders in the snapshot."""
+    closed_net_quantity: int = book.listing.closed_net_quantity  # In compiled code, the field holds only 64 bits.
     stops, level = book.stops(), state.feature_level
     values: list[PlainValue] = [
         plain(book.instrument, level),
@@ -204,7 +204,7 @@ def _unfinished_of(state: State, book: OrderBook) -> PlainValue:
 
 
 def _venue_of(state: State, book: OrderBook, rank: int | None, unfinished: PlainValue) -> list[PlainValue] | None:
-    """A VenueRow. None if it would be empty."""
+    """Returns the book's VenueRow, or None if it would be empty."""
     contract, level = book.listing.contract, state.feature_level
     correctable: PlainValue = None
     if contract is not None and contract.is_correctable(state.writer.time):
@@ -241,7 +241,7 @@ def _refused_order_to_list(refused: RefusedOrder, level: int) -> PlainValue:
 
 
 def _money_of(state: State, sessions: Sessions) -> list[PlainValue] | None:
-    """A MoneyRow. None if all its lists are empty, and there are no old invitations or sessions."""
+    """Returns the MoneyRow, or None if all its lists are empty and there are no old invitations or sessions."""
     funds, level = state.funds, state.feature_level
     books = {book.symbol: book for book in state.catalog.unarchived()}
     settlements = [(symbol, book.listing.settlement) for symbol, book in sorted(books.items())]
@@ -268,7 +268,7 @@ def _money_of(state: State, sessions: Sessions) -> list[PlainValue] | None:
 
 
 def _limits_of(state: State) -> list[PlainValue] | None:
-    """A LimitsRow. None if no limit is set."""
+    """Returns the LimitsRow, or None if no limit is set."""
     limiter, level = state.registry.limits, state.feature_level
     records = [limiter.venue, *[limits for _, limits in sorted(limiter.own.items())]]
     named = [limits for limits in records if limits.max_open_orders is not None or limits.allowance is not None]
@@ -280,8 +280,8 @@ def _limits_of(state: State) -> list[PlainValue] | None:
 class _ByOrderId(Generic[_T]):
     """Sorts orders by their ids, one range of ids after the other.
 
-    So no call of C takes long: the other threads of the node wait for each. It is also faster, since the orders of one
-    range stay in the processor's cache.
+    This keeps each sort short, which matters because a call into C blocks the node's other threads. It is also faster,
+    since the orders of one range stay in the processor's cache.
     """
 
     __slots__ = ("_ranges",)
@@ -309,7 +309,7 @@ class _ByOrderId(Generic[_T]):
 def restore_into(state: State, sessions: Sessions, data: object, *, use_up: bool, trust_closed: bool = False) -> None:
     """Fill a new exchange with the snapshot's state. O(n log n).
 
-    Raises ValueError for whatever is not a snapshot, and LevelUnknownError if this release does not know its level.
+    Raises ValueError if `data` is not a valid snapshot, and LevelUnknownError if this release does not know its level.
     With `use_up`, the lists of orders are emptied as they are read. `trust_closed` is as in `check_state`.
     """
     version = data[0] if isinstance(data, list | tuple) and data else None
@@ -443,7 +443,7 @@ def _find_debts(state: State) -> None:
 
 
 def _restore_accounts(state: State, money: MoneyRow) -> dict[str, dict[str, Fees]]:
-    """Restores what accounts have and may do. Returns their own fees, by symbol and account."""
+    """Restores assets, balances, account records and transfers. Returns the per-account fees, by symbol and account."""
     funds, registry, level = state.funds, state.registry, state.feature_level
     for of_asset in money.assets:
         funds.add_asset(AssetRecord._make([getattr(of_asset, field) for field in AssetRecord._fields]))
@@ -512,7 +512,7 @@ def _read_order(state: State, fields: object) -> OrderRow:
 
 
 def _between_archived(state: State, row: ExchangeRow, is_trusted: bool) -> Iterator[BookRow]:
-    """Restores the archive. It yields each other book when the next place is that book's."""
+    """Restores the archived instruments, and yields the other books in between, so that listing order is kept."""
     if row.archive is not None and len(row.archive) == 0:
         raise ValueError("snapshot: the archive is empty")
     catalog, level, books = state.catalog, state.feature_level, row.books[::-1]
@@ -574,7 +574,7 @@ def _read_instrument(state: State, row: InstrumentRow) -> Instrument:
 def _restore_book(
     state: State, read_orders: Callable[[object], list[Order]], row: BookRow, own_fees: dict[str, Fees]
 ) -> list[Order]:
-    """Returns the orders that wait in the book."""
+    """Restores a book, and returns its live orders."""
     book = state.open_book(_read_instrument(state, row.instrument))
     if book.listing.settlement is not None:
         book.listing.settlement.own_fees.update(own_fees)
@@ -586,7 +586,7 @@ def _restore_book(
     if book.phase == AUCTION:
         state.writer.auctions[book.symbol] = book
         book.indicated_sequence = book.sequence
-    book.recorder.is_on = False  # No entry adds these orders.
+    book.recorder.is_on = False  # The restored orders must not appear as changes in the feeds.
     waiting = _restore_waiting(book, read_orders, row)
     book.recorder.is_on = True
     book.standing.restore(row.standing or b"")
@@ -662,7 +662,7 @@ def _restore_waiting(book: OrderBook, read_orders: Callable[[object], list[Order
 
 
 def _restore_lists(waiting: list[Order]) -> dict[int, OrderList]:
-    """Link the orders of each list, and let it hold its money. Returns the lists by their ids."""
+    """Link the orders of each list, and restore the list's hold on funds. Returns the lists by their ids."""
     members: _ByOrderId[Order] = _ByOrderId()
     for order in waiting:
         if number_in(order.tail, "list_id") != NONE:
@@ -722,10 +722,10 @@ def _restore_closed(
 
 
 def _read_closed(state: State, account: str, item: object) -> bytes:
-    """Checks the fields of a closed order, keeps its first terms, and returns its bytes."""
+    """Checks the fields of a closed order, stores its original terms, and returns its bytes."""
     fields = item
     if isinstance(item, bytes) and state.feature_level >= CLOSED_BYTES_LEVEL:
-        decoded = decode_plain(item)  # Its DecodeError is a ValueError.
+        decoded = decode_plain(item)  # This may raise DecodeError, which is a ValueError.
         fields = row_of_closed(decoded, None) if isinstance(decoded, list) else decoded
     row = _read_order(state, fields)
     if account != ("" if state.registry.closed.is_shared else row.account):
@@ -739,7 +739,7 @@ def _read_closed(state: State, account: str, item: object) -> bytes:
 
 
 def _register(registry: OrderRegistry, known: _ByOrderId[Order | bytes], waiting: list[Order]) -> list[Order]:
-    """Take in the closed orders, which are `known`, and the live ones. Returns the live ones by order id."""
+    """Register the closed orders (`known`) and the live ones (`waiting`). Returns the live ones, sorted by id."""
     for order in waiting:
         known.add(order.order_id, order)
     live: list[Order] = []
@@ -754,7 +754,7 @@ def _register(registry: OrderRegistry, known: _ByOrderId[Order | bytes], waiting
 
 
 def _restore_groups(state: State, sessions: Sessions, rows: list[BookRow], live: list[Order]) -> None:
-    """Put the live orders into their groups, by order id."""
+    """Adds each live order to its OrderGroup, in order-id order, and restores level 5's unfinished work."""
     registry, level5 = state.registry, level5_of(state)
     venues = {row.instrument.symbol: row.venue for row in rows if row.venue is not None}
     unfinished = {symbol: venue.unfinished for symbol, venue in venues.items() if venue.unfinished is not None}
@@ -774,12 +774,12 @@ def _restore_groups(state: State, sessions: Sessions, rows: list[BookRow], live:
 def _restore_refused_order(state: State, row: RefusedOrderRow | RefusedListRow) -> None:
     content, refused_orders = row.content(), state.refused_orders
     name = first_order(content).client_order_id
-    # Sorted, the accounts come one after the other; whichever came before this one is the last to have a number.
+    # The rows must be sorted by account, so compare with the account that was added last.
     if refused_orders.accounts and content.account < next(reversed(refused_orders.accounts)):
         raise ValueError("snapshot: refused orders must be sorted by account")
     if content in (refused_orders.under_id(content.account, name.encode()) or {}):
         raise ValueError(f"snapshot: refused order {content.account} {name} occurs twice")
-    # A snapshot that lists too many is refused by the check at the end, not cut short here.
+    # Apply no limit here. The final invariant check rejects a snapshot with too many refusals.
     refused_orders.remember(
         content, row.reason, row.detail, not_after=row.not_after, limit_per_account=MAX_INTEGER, limit=MAX_INTEGER
     )

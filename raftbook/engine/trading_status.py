@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""Commands about instruments: they add one, change its fees, limits or status, end its auction, or clear its book."""
+"""The commands that add an instrument, change its fees, limits or status, end its auction, or clear its book."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
 
 def add_instrument(state: State, command: AddInstrument) -> None:
-    """An instrument trades from its first moment. One that has no assets can be given them later. O(1)."""
+    """Adds an instrument, which starts trading at once, or gives assets to an existing one that has none. O(1)."""
     writer = state.writer
     book = state.catalog.find(command.symbol)
     if book is not None and not _may_get_assets(book, command):
@@ -88,7 +88,7 @@ def _without_assets(instrument: Instrument) -> Instrument:
 
 
 def named_book(state: State, symbol: str) -> OrderBook | None:
-    """The book that the command at work names. If it is unknown or has ended, this refuses the command."""
+    """Returns the book of `symbol`. If it is unknown or has ended, refuses the command and returns None."""
     book = state.catalog.find(symbol)
     if book is None:
         state.refuse(Reason.UNKNOWN_SYMBOL)
@@ -111,20 +111,21 @@ def set_limits(state: State, command: SetLimits) -> None:
     if starts_to_limit:
         for order in book.live_orders():
             state.writer.note_long_work()
-            order.hold()  # This counts its exposure.
+            order.hold()  # Adds the order to its account's exposure.
     state.writer.instrument_event(LIMITS_CHANGED, book, None)
 
 
 def clear_book(state: State, command: ClearBook) -> None:
-    """O(accounts that have orders there)."""
+    """Cancels all orders of an instrument. Finding them is O(accounts that have orders there)."""
     book = named_book(state, command.symbol)
     if book is not None:
         count = cancel_groups(state, state.registry.groups_of(None, book.symbol), Reason.BOOK_CLEARED)
-        state.writer.book_event(BOOK_CLEARED, book, count, is_public=False)  # It counts stops too.
+        # Keep this event off the public tape: the count includes stops, which the market cannot see.
+        state.writer.book_event(BOOK_CLEARED, book, count, is_public=False)
 
 
 def set_fees(state: State, command: SetFees) -> None:
-    """For an instrument, or for one account in it. Orders keep the fees with which they were accepted. O(1)."""
+    """Sets the fees of an instrument, or of one account in it. Existing orders keep their fees. O(1)."""
     name = command.account
     book = named_book(state, command.symbol)
     if book is None:
@@ -149,9 +150,9 @@ def set_fees(state: State, command: SetFees) -> None:
 
 
 def set_status(state: State, command: SetStatus) -> None:
-    """Any status but `ended` may be followed by any other, also by itself: to say again what holds is not an error.
+    """Sets the trading status. Any status is allowed, even the current one, unless the instrument has ended.
 
-    Whatever has gathered trades before trading begins, wherever it comes from.
+    A change to `trading` first uncrosses the book, whatever the previous status was.
     """
     book = named_book(state, command.symbol)
     if book is not None:
@@ -159,7 +160,7 @@ def set_status(state: State, command: SetStatus) -> None:
 
 
 def uncross_auction(state: State, command: Uncross) -> None:
-    """End an auction with its trades."""
+    """Ends an auction: uncrosses the book, and sets the command's status."""
     book = named_book(state, command.symbol)
     if book is None:
         return

@@ -1,2 +1,2 @@
 # Compiled with mypyc.
-"""What an instrument is: its units, assets and fees, its contract, and its calendar."""
+"""The description of an instrument: its units, assets and fees, its contract, and its calendar."""

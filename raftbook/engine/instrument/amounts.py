@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""What all checks share: a balance, a fee, whether an amount fits 64 bits, how it is written, and what a refusal is."""
+"""Basics for all checks: balances, fees, 64-bit range checks, decimal formatting, and refusals."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _SMALL_PART: Final = 0x1FFF_FFFF_FFFF_FFFF
 def product_fits(price: i64, quantity: i64, more: i64) -> bool:
     """Whether price times quantity plus `more` fits a signed 64-bit integer. None of the three is negative.
 
-    Compiled, the engine's integers would overflow in silence.
+    In compiled code, the engine's integers would overflow silently.
     """
     if price < _SMALL_FACTOR and quantity < _SMALL_FACTOR and more < _SMALL_PART:
         return True
@@ -35,7 +35,7 @@ def product_fits(price: i64, quantity: i64, more: i64) -> bool:
 
 @final
 class Balance:
-    """What an account has of an asset, in units of the asset. Its orders hold `held` of it."""
+    """An account's balance of one asset, in the asset's units. `held` is reserved for its orders."""
 
     __slots__ = ("amount", "credit_limit", "held")
 
@@ -56,7 +56,7 @@ class Balance:
 
 
 def fee_on(cost: i64, fee: i64) -> i64:
-    """Rounded down. The product of the two may be beyond 64 bits."""
+    """Returns the fee on `cost`, rounded down. The formula avoids `cost * fee`, which may overflow 64 bits."""
     if fee <= 0:
         return 0
     return cost // MOST_FEE * fee + cost % MOST_FEE * fee // MOST_FEE

@@ -1,11 +1,11 @@
 # Compiled with mypyc.
-"""A schedule as a clock: local time, and the phases of each day.
+"""Converts a schedule into local time and the phases of each day.
 
 Times are log time in nanoseconds. *Local* times are seconds since 1 January 1970, 00:00 on the clock of the zone. They
 follow from the offsets in the schedule alone.
 
-If the phases pass midnight, the calendar puts this clock back, so that the first phase begins at 00:00. Then each
-trading day is one day of the clock.
+If the phases pass midnight, the calendar shifts local time back, so that the first phase begins at 00:00. Then each
+trading day is one day of local time.
 """
 
 from __future__ import annotations
@@ -22,14 +22,15 @@ if TYPE_CHECKING:
 _NIGHT: Final = Phase(0, TradingStatus.CLOSED)
 _CLOSED_DAY: Final = [_NIGHT]
 _FIRST_WEEKDAY: Final = 3
-"""1 January 1970 was three days after a Monday."""
+"""The weekday of 1 January 1970, a Thursday. Monday is 0."""
 
 
 @final
 class Calendar:
-    """`phase` is the one that began last. The next one begins at the local time `next_local`, which is `next_time`.
+    """Tracks the current phase of a schedule.
 
-    Without `has_phases`, they mean nothing.
+    `phase` is the current phase. The next one begins at local time `next_local`, which is log time `next_time`. All
+    three are meaningless unless `has_phases` is set.
     """
 
     __slots__ = (
@@ -55,9 +56,9 @@ class Calendar:
         offsets = schedule.offsets or (Offset(0, 0),)
         self._offsets: list[int] = [offset.offset_s - begins_s for offset in offsets]
         self._starts: list[int] = [offset.from_s for offset in offsets[1:]]
-        """When each offset but the first begins."""
+        """The start of each offset except the first, in seconds."""
         self._highest: list[int] = []
-        """The latest local time before each of the `_starts`."""
+        """For each time in `_starts`, the highest local time that the clock has shown before it."""
         for place, start in enumerate(self._starts):
             last = start - 1 + self._offsets[place]
             self._highest.append(max(last, self._highest[-1]) if self._highest else last)
@@ -77,14 +78,17 @@ class Calendar:
         self.next_time = self.moment(self.next_local)
 
     def reached(self, time: int) -> int:
-        """The latest local time so far. It stands still during an hour that is repeated."""
+        """Returns the highest local time that the clock has shown up to log time `time`.
+
+        So the result stands still while an hour is repeated at the end of daylight saving time.
+        """
         second = time // SECOND_NS
         place = bisect_right(self._starts, second)
         local = second + self._offsets[place]
         return max(local, self._highest[place - 1]) if place else local
 
     def moment(self, local: int) -> int:
-        """The first time at which local time has reached this."""
+        """Returns the first log time at which local time reaches `local`."""
         place = bisect_left(self._highest, local)
         second = local - self._offsets[place]
         return (max(second, self._starts[place - 1]) if place else second) * SECOND_NS
@@ -93,13 +97,13 @@ class Calendar:
         return [phase for phase in self._phases_of(local // DAY_S) if phase.at <= local % DAY_S][-1]
 
     def start_after(self, local: int) -> int:
-        """The local time at which the next phase begins. One begins with every trading day."""
+        """Returns the local time at which the next phase begins. Every trading day begins with a new phase."""
         day = local // DAY_S
         later: list[int] = [phase.at for phase in self._phases_of(day) if phase.at > local % DAY_S]
         return day * DAY_S + (later[0] if later else DAY_S)
 
     def end_of_day(self, time: int) -> int:
-        """When a `day` order expires that is accepted now."""
+        """Returns the expiry time of a `day` order that is accepted at `time`."""
         local = self.reached(time)
         day = local // DAY_S
         last = self._phases_of(day)[-1]

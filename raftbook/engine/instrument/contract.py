@@ -1,8 +1,9 @@
 # Compiled with mypyc.
-"""A contract: the positions of its accounts, what they hold, and the collateral that pays them in the end.
+"""A contract: the positions of its accounts, the funds that they hold, and the collateral that pays them at settlement.
 
-Prices count from the floor. So a buyer's stake is the price, and a seller's is the width less the price. Amounts are in
-units of the quote asset. A position keeps the sums over its live orders, so an order and a trade cost O(1).
+Prices count from the floor, and the *width* is cap minus floor. So a buyer's stake is the price, and a seller's is the
+width less the price. Amounts are in units of the quote asset. A position keeps the sums over its live orders, so an
+order and a trade cost O(1).
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
 
 @final
 class Exposure:
-    """What some live orders can cost and trade, on each side. It never changes."""
+    """The maximum cost and the open quantity of a set of live orders, for each side. Immutable."""
 
     __slots__ = ("buy_cost", "buy_leaves", "sell_cost", "sell_leaves")
 
@@ -65,9 +66,10 @@ def _closed(before: int, bought: int) -> int:
 
 @final
 class Position:
-    """`quantity` is what the account has bought less what it has sold. `exposure` is that of all its live orders.
+    """An account's position in one contract.
 
-    It holds `held` of its `balance`. It has `paid` its stakes and fees, less what it got back.
+    `quantity` is bought minus sold. `exposure` covers all live orders of the account, and `held` is the part of
+    `balance` that is reserved for them. `paid` is the stakes and fees paid, minus the amounts received back.
     """
 
     __slots__ = ("account", "balance", "exposure", "has_traded", "held", "paid", "quantity")
@@ -84,13 +86,16 @@ class Position:
 
 @final
 class Contract:
-    """`positions` has each account that has traded or has live orders. `holders` are those that have traded, in the
-    order of their first trades. `open_interest` is the sum of the long positions.
+    """The positions, the collateral and the settlement of one contract.
 
-    A settlement can be corrected up to the log time `correctable_until`. For that, `settled_positions` has the account
-    and the quantity of each position that was not zero. After that time, neither is part of the state.
-    An answer of a question `is_ruled_out` if it was settled alone. While the question is open, `profits` then has the
-    final profit of each account that has traded, for a refund.
+    `positions` has each account that has traded or has live orders. `holders` has the positions that have traded, in
+    the order of their first trades. `open_interest` is the sum of the long positions.
+
+    A settlement can be corrected up to the log time `correctable_until`. For corrections, `settled_positions` keeps the
+    account and quantity of each non-zero position. After that time, neither field is part of the state.
+
+    `is_ruled_out` marks an answer that was settled before the rest of its question. While the question is open,
+    `profits` keeps the final profit of each account that traded this answer, in case of a refund.
     """
 
     __slots__ = (
@@ -128,23 +133,26 @@ class Contract:
         return time <= self.correctable_until
 
     def allows(self, price: int, takes_bounds: bool) -> bool:
-        """Whether the price is between floor and cap. With `takes_bounds`, these two count."""
+        """Whether the price is between floor and cap. With `takes_bounds`, floor and cap themselves are allowed."""
         return 0 <= price <= self.width if takes_bounds else 0 < price < self.width
 
     def amount(self, price: int, quantity: int) -> int:
-        """Exact, since a tick times a lot is a whole number of units. It may be beyond 64 bits."""
+        """Returns price times quantity in units of the quote asset. It may exceed 64 bits.
+
+        The result is exact, since a tick times a lot is a whole number of units.
+        """
         return price * quantity * self._factor // self._divisor
 
     def value(self, quantity: int, price: int) -> int:
-        """What a settlement at this price pays for a position. It is also the stake of a trade that opens one."""
+        """Returns the payout of a position at this settlement price. That is also the stake to open it at `price`."""
         return self.amount(price, quantity) if quantity > 0 else self.amount(self.width - price, -quantity)
 
     def smaller_stake(self, price: int, quantity: int) -> int:
-        """Fees are a percentage of this."""
+        """Returns the smaller of the buyer's and the seller's stake. Fees are a percentage of it."""
         return self.amount(min(price, self.width - price), quantity)
 
     def exposure(self, side: int, price: int, leaves: int, highest_fee: int) -> Exposure:
-        """Of one order. `price` is NONE if it has none."""
+        """Returns the exposure of one order. `price` is NONE for an order without a price."""
         if price == NONE:
             cost = self.amount(self.width, leaves)
         else:
@@ -153,7 +161,10 @@ class Contract:
         return Exposure(cost, leaves, 0, 0) if side == BUY else Exposure(0, 0, cost, leaves)
 
     def needed(self, quantity: int, exposure: Exposure) -> int:
-        """What an account with this position and these orders holds. Closing a position brings the width back."""
+        """Returns the amount to hold for orders with this exposure, given a position of `quantity`.
+
+        Orders that would close the position need less, because closing releases its collateral (cap minus floor).
+        """
         of_buys = exposure.buy_cost - self.amount(self.width, max(0, -quantity))
         of_sells = exposure.sell_cost - self.amount(self.width, max(0, quantity))
         return max(0, of_buys, of_sells)
@@ -165,18 +176,21 @@ class Contract:
         return position
 
     def expose(self, position: Position, before: Exposure | None, after: Exposure) -> None:
-        """An order or a list of the account has changed."""
+        """Updates a position's exposure and hold after one of the account's orders or lists has changed."""
         position.exposure = position.exposure.plus(before or NO_EXPOSURE, -1).plus(after, 1)
         self._hold(position)
         if not position.has_traded and position.exposure.is_empty:
             del self.positions[position.account]
 
     def paid_in(self, before: int, bought: int, price: int) -> int:
-        """What one side of a trade adds to the collateral, if its position was `before`."""
+        """Returns the amount that one side of a trade adds to the collateral.
+
+        `before` is its position before the trade.
+        """
         return self.value(bought, price) - self.amount(self.width, _closed(before, bought))
 
     def trade(self, position: Position, bought: int, price: int, fee: int) -> int:
-        """One side of a trade. `bought` is negative for the seller. Returns how much of the position it closed."""
+        """Books one side of a trade, and returns the quantity that it closed. `bought` is negative for the seller."""
         before = position.quantity
         paid_in = self.paid_in(before, bought, price)
         self.collateral += paid_in
@@ -195,7 +209,7 @@ class Contract:
         self._hold(position)
 
     def pay_next(self, price: int) -> tuple[Position, int]:
-        """Pay the first holder, and forget its position. Returns that, and the amount."""
+        """Pays the first holder and removes its position. Returns the position and the amount paid."""
         position = self.holders.popleft()
         del self.positions[position.account]
         amount = self.value(position.quantity, price)
@@ -211,13 +225,13 @@ class Contract:
         self.open_interest = self.collateral = 0
 
     def owed(self) -> int:
-        """What the collateral must be. O(holders)."""
+        """Returns the collateral that the positions require. O(holders)."""
         if self.settlement_price is None:
             return self.amount(self.width, self.open_interest)
         return sum([self.value(position.quantity, self.settlement_price) for position in self.holders])
 
     def _hold(self, position: Position) -> None:
-        # Only a damaged snapshot needs more than 64 bits. The invariants refuse it afterwards.
+        # The hold exceeds 64 bits only in a damaged snapshot, which the invariant check rejects afterwards.
         held = capped(self.needed(position.quantity, position.exposure))
         more = held - position.held
         position.balance.held += more

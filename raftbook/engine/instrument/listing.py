@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""An instrument as its orders need it: its units, its assets and its fees."""
+"""The data of an instrument that its orders need: units, assets and fees."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _ORDER_KINDS: Final = [kind for kind, event in enumerate(EVENT_CLASSES) if event
 
 @final
 class Fees:
-    """What an account pays in an instrument, in ten-thousandths of a percent. Orders that pay the same share one."""
+    """An account's fee rates in an instrument, in ten-thousandths of a percent. Orders share these objects."""
 
     __slots__ = ("highest", "maker", "taker")
 
@@ -39,7 +39,7 @@ class Fees:
 
 @final
 class Leg:
-    """What the money of an order in a list depends on. `price` is NONE if it has none."""
+    """The terms of an order in a list that determine its hold. `price` is NONE if the order has no price."""
 
     __slots__ = ("fees", "leaves", "price", "side")
 
@@ -54,13 +54,13 @@ class Leg:
 class Settlement:
     """The assets and fees of an instrument.
 
-    `fees` are those of all accounts that have none in `own_fees`. `fee_balance` gets them. If buyers pay in the base
-    asset, `base_fee_balance` gets theirs; else it is None. `maker_fee` and `taker_fee` are the amounts that the last
-    trade cost. `maker_closed` and `taker_closed` are the quantities of positions that it closed.
+    `fees` applies to all accounts that are not in `own_fees`. Fees are paid into `fee_balance`. If buyers pay in the
+    base asset, their fees go to `base_fee_balance`; otherwise that is None. `maker_fee` and `taker_fee` are the fees of
+    the last trade. `maker_closed` and `taker_closed` are the position quantities that this trade closed.
 
-    A `contract` has no base asset. Its sells hold the quote asset too, so that stands in for it.
+    A `contract` has no base asset. Its sell orders hold the quote asset, so that also serves as the base asset.
 
-    Other instruments count the live orders of each account in `exposures`, once they have had a `max_position`.
+    Other instruments sum up each account's live orders in `exposures`, once they have had a `max_position`.
     """
 
     __slots__ = (
@@ -92,7 +92,7 @@ class Settlement:
         fee_balance_of: Callable[[str], Balance],
         before: Settlement | None,
     ) -> None:
-        """`before` is the settlement that this one replaces. Its positions and the fees of accounts stay."""
+        """`before` is the settlement that this one replaces. Its positions and per-account fees are kept."""
         contract = None if before is None else before.contract
         if contract is None and instrument.is_contract:
             contract = Contract(instrument, quote.decimals)
@@ -112,7 +112,8 @@ class Settlement:
         self.taker_fee: i64 = 0
         self.maker_closed: i64 = 0
         self.taker_closed: i64 = 0
-        # Quantities and notionals become amounts by a factor or by a divisor. The other one is 1.
+        # To convert a quantity or a notional to asset units, multiply by the factor and divide by the divisor. At least
+        # one of the two is always 1.
         quantity_decimals = instrument.quantity_decimals
         notional_decimals = quantity_decimals + instrument.price_decimals
         self._base_factor: i64 = _power_of_ten(base.decimals - quantity_decimals)
@@ -121,15 +122,15 @@ class Settlement:
         self.quote_divisor: i64 = _power_of_ten(notional_decimals - quote.decimals)
 
     def fees_of(self, account: str) -> Fees:
-        """What a new order of this account pays."""
+        """Returns the fee rates for a new order of this account."""
         return self.own_fees.get(account, self.fees) if self.own_fees else self.fees
 
     def asset_of(self, side: i64) -> str:
-        """What an order of this side holds."""
+        """Returns the asset that an order of this side holds."""
         return self.base_asset if side == SELL else self.quote_asset
 
     def needed(self, side: i64, price: i64, leaves: i64, fees: Fees) -> i64:
-        """What such an order holds while it waits, NONE if that is beyond 64 bits. O(1)."""
+        """Returns the amount that such an order holds while it is open, or NONE if that exceeds 64 bits. O(1)."""
         if side == SELL:
             return self.base_amount(leaves)
         cost = self.quote_amount(price * leaves)
@@ -145,7 +146,10 @@ class Settlement:
         return side == BUY and self.base_fee_balance is not None
 
     def sure_to_bring(self, entry: Leg) -> int:
-        """The least that the leaves of an entry bring, in the asset that it gets. It may be beyond 64 bits."""
+        """Returns the minimum amount that a list's entry order receives if its open quantity is filled, after fees.
+
+        The amount is in the asset that the order receives. It may exceed 64 bits.
+        """
         leaves: int = entry.leaves
         highest: int = max(0, entry.fees.highest)
         if entry.side == BUY:
@@ -158,7 +162,7 @@ class Settlement:
         return brought - brought * highest // MOST_FEE
 
     def sure_quantity(self, entry: Leg) -> int:
-        """The quantity that an exit can count on, before it is rounded to a lot."""
+        """The least quantity that a list's entry order leaves for its exits after fees, not yet rounded to a lot."""
         if not self.pays_in_base(entry.side):
             return entry.leaves
         return self.quantity_of(self.sure_to_bring(entry))
@@ -176,9 +180,9 @@ class Settlement:
         return quantity * factor // divisor
 
     def needed_by_list(self, side: i64, entry: Leg | None, others: list[Leg]) -> int:
-        """What a list holds of the asset that orders of this side hold. `others` are its pair or its exits.
+        """Returns the amount that a list holds of `asset_of(side)`. `others` are the list's pair or its exits.
 
-        If one of the orders alone would hold more than fits 64 bits, so does the result.
+        If the hold of a single order exceeds 64 bits, so does the result.
         """
         needed: int = 0
         for leg in others:
@@ -192,19 +196,22 @@ class Settlement:
 
     def _needed_by(self, leg: Leg) -> int:
         if leg.side == BUY and leg.price == NONE:
-            return 0  # It never waits.
+            return 0  # A buy without a price never rests, so it holds nothing.
         needed: int = self.needed(leg.side, leg.price, leg.leaves, leg.fees)
         return _TOO_MUCH if needed == NONE else needed
 
     def exposure(self, entry: Leg | None, others: list[Leg]) -> Exposure:
-        """Of an order or a list. `others` are its pair or its exits: at most one of them can trade."""
+        """Returns the exposure of an order or a list.
+
+        `others` are the list's OCO pair or its exits. At most one of these can trade, so only the largest counts.
+        """
         total = NO_EXPOSURE
         for leg in others:
             total = total.at_least(self.exposure_of(leg))
         return total if entry is None else total.plus(self.exposure_of(entry), 1)
 
     def exposure_of(self, leg: Leg) -> Exposure:
-        """Outside contracts, it has no cost."""
+        """Returns the exposure of one order. Outside contracts, only the quantity counts and the cost is 0."""
         if self.contract is not None:
             return self.contract.exposure(leg.side, leg.price, leg.leaves, leg.fees.highest)
         return Exposure(0, leg.leaves, 0, 0) if leg.side == BUY else Exposure(0, 0, 0, leg.leaves)
@@ -218,12 +225,13 @@ class Settlement:
 
 @final
 class Listing:
-    """`is_limited` says whether the instrument has limits at all. `settlement` is None if it has no assets.
+    """An instrument's units and settlement, in the form that its orders use.
 
-    `is_spot` says that it has a base and a quote asset. An order that buys there can wait only if it has a price.
+    `is_limited` says whether the instrument has any limits. `settlement` is None if it has no assets. `is_spot` says
+    that it has a base and a quote asset. In a spot market, a buy order can rest only if it has a price.
 
-    `closed_net_quantity` is what closed orders had bought minus what they had sold, also those that are forgotten. With
-    it, bought = sold can be checked for ever. Only its value modulo 2**63 counts.
+    `closed_net_quantity` is bought minus sold over all closed orders, including forgotten ones. It lets the invariants
+    check bought = sold at any time. Only its value modulo 2**63 counts.
     """
 
     __slots__ = (
@@ -264,23 +272,26 @@ class Listing:
         write_text(out, instrument.symbol)
         self.closed_net_quantity: i64 = 0
         self.text = out.getvalue()
-        """The symbol as events have it."""
+        """The symbol, encoded as in events."""
         self.heads = [bytes((SHORT_ARRAY | 9, kind)) + self.text for kind in range(max(_ORDER_KINDS) + 1)]
-        """How an OrderEvent of this instrument begins, by its kind."""
+        """The first bytes of an OrderEvent of this instrument, indexed by event kind."""
         self.scratch = out
-        """Its orders write their texts here."""
+        """A scratch buffer in which each of the instrument's orders builds its cached encoding, `Order.text`."""
 
 
 def _power_of_ten(exponent: int) -> int:
-    """At least 1. What does not fit 64 bits would be a divisor of notionals that do not fit them either."""
+    """Returns 10**exponent, clamped to the range from 1 to MAX_INTEGER.
+
+    Clamping is harmless: a divisor beyond 64 bits could only divide notionals that are beyond 64 bits too.
+    """
     return min(POWERS_OF_TEN[max(0, exponent)], MAX_INTEGER)
 
 
-# Compiled, an i64 in a conditional expression becomes an object. So these functions have statements instead.
+# In compiled code, a conditional expression boxes an i64. So these functions use `if` statements instead.
 
 
 def _amount(units: i64, factor: i64, divisor: i64) -> i64:
-    """NONE if it is beyond 64 bits."""
+    """Returns `units * factor // divisor`, or NONE if that exceeds 64 bits."""
     if divisor != 1:
         return units // divisor
     if factor == 1:

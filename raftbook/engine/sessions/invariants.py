@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 def check_sessions(state: State, sessions: Sessions) -> None:
-    """O(reports and names)."""
+    """Checks the invariants of all sessions. O(reports and names)."""
     everyone = [*sessions.by_id.values()]
     _require(sessions.last_id == 0 or state.feature_level >= SESSIONS_LEVEL, "sessions need their feature level")
     _require(len(everyone) <= MOST_SESSIONS, "the number of sessions is limited")

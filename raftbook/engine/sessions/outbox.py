@@ -1,9 +1,9 @@
 # Compiled with mypyc.
-"""The latest reports of a session, and the outgoing numbers that they had.
+"""The latest reports of a session, and their outgoing FIX sequence numbers.
 
-Reports count from 1, and never begin anew. The node's own messages, such as heartbeats, share the outgoing numbers with
-them, but are not in the log. The node logs a *mark* before it changes from one kind to the other. So every node knows
-which report had which number.
+Report numbers start at 1 and are never reset. The node's own messages, such as heartbeats, share the outgoing numbers
+with them, but are not in the log. The node logs a *mark* before it switches between sending reports and its own
+messages. So every node knows which report had which number.
 """
 
 from __future__ import annotations
@@ -21,22 +21,22 @@ if TYPE_CHECKING:
 
 
 def _log_index_of(report: bytes) -> int:
-    """It stands after the kind."""
+    """Returns an encoded report's log index, which is the field after the kind."""
     log_index: int = integer_at(report, after_fields(report, 1, 1))
     return log_index
 
 
 @final
 class Outbox:
-    """It keeps the reports from `first` to before `end`, as bytes. `end` is the number of the next new one.
+    """Stores a session's encoded reports, numbered from `first` up to but excluding `end`.
 
-    The last mark says that from the outgoing number `mark_number` on come reports (`sends_reports`), or own messages.
-    `mark_report` is the next report after it. Without a connection, these two are what the next connection begins with.
-    A mark for reports gives numbers to at most `most_numbered` of them, or to all if that is None.
+    The last mark says what is sent from the outgoing number `mark_number` on: reports if `sends_reports` is set, or
+    else the node's own messages. `mark_report` is the first report after the mark. Without a connection, `mark_number`
+    and `mark_report` are where the next connection starts. A mark for reports covers at most `most_numbered` reports,
+    or all if that is None.
 
-    `spans` has what earlier marks said about the reports that are kept: the outgoing number of a report, its number
-    here, and how many had consecutive numbers from there. `lost_below` is the number after the last span that was
-    dropped.
+    `spans` records how earlier marks numbered the stored reports. Each span is (first outgoing number, first report
+    number, count). `lost_below` is the outgoing number after the last span that was dropped.
     """
 
     __slots__ = (
@@ -54,7 +54,7 @@ class Outbox:
 
     def __init__(self) -> None:
         self._reports: list[bytes] = []
-        """Not a deque, which is slow to read in its middle. The first `_dropped` places are empty."""
+        """A list, because a deque is slow to index in the middle. The first `_dropped` slots are empty."""
         self._dropped = 0
         self.first = 1
         self.end = 1
@@ -65,19 +65,19 @@ class Outbox:
         self.spans: deque[tuple[int, int, int]] = deque()
         self.lost_below = 1
 
-    # What a door reads.
+    # Read-only methods that the FIX door uses.
 
     @property
     def count(self) -> int:
         return self.end - self.first
 
     def all_reports(self) -> list[bytes]:
-        """A copy of those that are kept, the oldest first."""
+        """Returns a copy of the stored reports, oldest first."""
         return self._reports[self._dropped :]
 
     @property
     def limit(self) -> int:
-        """The last mark allows the outgoing numbers below this one."""
+        """The first outgoing number that the last mark does not allow."""
         if not self.sends_reports:
             return self.mark_number + MOST_OWN_MESSAGES
         count, most = self.end - self.mark_report, self.most_numbered
@@ -88,19 +88,20 @@ class Outbox:
         return self._reports[self._dropped + report_number - self.first]
 
     def joined(self, first: int, end: int) -> bytes:
-        """The bytes of the reports from `first` to before `end`. They must be kept."""
+        """Returns the joined bytes of the reports from `first` up to but excluding `end`. All must still be stored."""
         shift = self._dropped - self.first
         return b"".join(self._reports[first + shift : end + shift])
 
     def report(self, report_number: int) -> SessionReport | None:
-        """None if it is no longer kept, or does not exist yet."""
+        """Returns the decoded report, or None if it was dropped or does not exist yet."""
         return decode_report(self.raw(report_number)) if self.first <= report_number < self.end else None
 
     def numbered_from(self, number: int) -> tuple[int, int] | None:
-        """The first report whose outgoing number is `number` or higher, as (outgoing number, report number).
+        """Returns (outgoing number, report number) of the first report with an outgoing number of at least `number`.
 
-        The numbers in between were own messages. Under a mark for reports, this includes those that are not sent yet.
-        The answer holds only from `first_resendable` on. O(log marks).
+        Any outgoing numbers in between belong to the node's own messages. If the last mark is for reports, the reports
+        that are not sent yet count too. The result is valid only if `number` is at least `first_resendable`. O(log
+        marks).
         """
         spans = self.spans
         at = bisect_left(spans, (number, 0, 0))
@@ -117,7 +118,7 @@ class Outbox:
 
     @property
     def first_resendable(self) -> int:
-        """The lowest outgoing number from which on all numbered reports are kept."""
+        """The lowest outgoing number from which all numbered reports are still stored."""
         if self.spans:
             number, report, _ = self.spans[0]
         elif self.sends_reports:
@@ -127,7 +128,10 @@ class Outbox:
         return min(number + self.first - report, self.limit) if report < self.first else self.lost_below
 
     def event_of_fill(self, log_index: int, trade_id: int, is_maker: bool) -> int | None:
-        """The number of the trade's event, if this side's report is kept. O(log reports + reports of its entry)."""
+        """Returns the event number of a trade, or None if this side's report is not stored.
+
+        O(log reports + reports of that entry).
+        """
         reports = self._reports
         at = bisect_left(reports, log_index, self._dropped, key=_log_index_of)
         while at < len(reports) and _log_index_of(reports[at]) == log_index:
@@ -139,10 +143,10 @@ class Outbox:
         return None
 
     def may_have_dropped(self, log_index: int) -> bool:
-        """Whether a report of this entry may be among those that are no longer kept."""
+        """Whether a report of the entry at `log_index` may have been dropped."""
         return self.first > 1 and (self.count == 0 or _log_index_of(self.raw(self.first)) >= log_index)
 
-    # What an operator reads.
+    # Counts and flags that are shown to operators.
 
     @property
     def waiting_count(self) -> int:
@@ -164,23 +168,23 @@ class Outbox:
     def _first_waiting(self) -> int:
         return self.mark_report + (self.limit - self.mark_number if self.sends_reports else 0)
 
-    # What decides about its pool.
+    # Read-only methods that pools.py uses.
 
     @property
     def owed_count(self) -> int:
-        """How many reports come after the last mark. It is 0 if one of them is lost."""
+        """The number of reports after the last mark, or 0 if any of them was dropped."""
         return self.end - self.mark_report if self.mark_report >= self.first else 0
 
     def oldest_time(self) -> int:
-        """The log time of the oldest report. It stands after the kind and the log index."""
+        """Returns the log time of the oldest report, which is the field after the kind and the log index."""
         raw = self.raw(self.first)
         time: int = integer_at(raw, after_fields(raw, 1, 2))
         return time
 
-    # What changes it.
+    # Methods that change the outbox, and the check that precedes a new mark.
 
     def allows(self, next_outgoing: int) -> bool:
-        """Whether a node can have come to this number since the last mark."""
+        """Whether the last mark allows a node to have reached this outgoing number."""
         return self.mark_number <= next_outgoing <= self.limit
 
     def add(self, report: bytes) -> None:
@@ -188,7 +192,7 @@ class Outbox:
         self.end += 1
 
     def mark(self, next_outgoing: int, sends_reports: bool, most_numbered: int | None = None) -> None:
-        """The last mark ends before this number, which it `allows`."""
+        """Ends the last mark and starts a new one at `next_outgoing`. The caller has checked `allows`."""
         count = next_outgoing - self.mark_number
         if self.sends_reports and count > 0:
             self.spans.append((self.mark_number, self.mark_report, count))
@@ -199,14 +203,18 @@ class Outbox:
         self.most_numbered = most_numbered if sends_reports else None
 
     def reset(self) -> None:
-        """Begin at 1 again. The reports without a number follow, unless one of them is lost. Call `mark` before."""
+        """Restarts the outgoing sequence numbers at 1. Call `mark` first.
+
+        Reports that have no outgoing number yet are sent after the reset. But if any such report was dropped, none of
+        them is sent.
+        """
         self.spans.clear()
         self.mark_number = self.lost_below = 1
         if self.mark_report < self.first:
             self.mark_report = self.end
 
     def drop_oldest(self) -> None:
-        """Amortized O(1)."""
+        """Drops the oldest report. Amortized O(1)."""
         self._reports[self._dropped] = b""
         self._dropped += 1
         if 2 * self._dropped > len(self._reports):

@@ -1,12 +1,12 @@
 # Compiled with mypyc.
-"""How many reports the sessions keep, and which of them go first. This is rule 41 of SEMANTICS.md from level 5 on.
+"""How many reports the sessions keep, and which are dropped first. This is rule 41 of SEMANTICS.md from level 5 on.
 
-Three kinds of reports have a pool each, so no kind pushes out another:
+Three kinds of reports have a pool each, so that no kind can evict another:
 
-- *Unsent* reports are those of a connected session, from its last mark on.
+- *Unsent* reports belong to a connected session, and come after its last mark.
 - *Waiting* reports are the same for a session without a connection.
-- *Spare* reports were sent, and serve only a resend. If a session has lost a report of the other kinds, its client
-  must begin anew, so all its reports are spare.
+- *Spare* reports were sent, and are kept only for resends. If a session has lost a report of the other kinds, its
+  client must reset the session, so all its reports are spare.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ READ_AFTER_NS: Final = 600 * SECOND_NS
 
 @final
 class ReportPools:
-    """The limits are multiples of CLOSED_ORDERS_KEPT, so that tests can make them small."""
+    """The sizes of the three pools. They derive from CLOSED_ORDERS_KEPT, so that tests can make them small."""
 
     __slots__ = ("batch", "most_numbered", "most_spare", "most_unsent", "most_waiting", "spare_of_one")
 
@@ -34,16 +34,16 @@ class ReportPools:
         self.most_spare = 100 * kept
         self.spare_of_one = 10 * kept
         self.most_numbered = kept
-        """A mark gives numbers to at most so many reports."""
+        """The maximum number of reports that one mark covers."""
         self.batch = max(1, kept // 40)
-        """Reports are dropped so many at a time."""
+        """The number of reports that are dropped at a time."""
 
     @property
     def most_in_all(self) -> int:
         return self.most_unsent + self.most_waiting + self.most_spare + self.batch
 
     def loser(self, sessions: dict[int, Session], time: int) -> Session | None:
-        """The session that loses its oldest reports next. None if there is room for all. O(sessions)."""
+        """Returns the session that must drop its oldest reports next, or None if all reports fit. O(sessions)."""
         unsent, waiting, spare = _Largest(), _Largest(), _Largest()
         for session in sessions.values():
             owed = session.outbox.owed_count

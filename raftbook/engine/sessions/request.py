@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""The current SessionRequest. Its fields are read where they stand in the log entry.
+"""The current SessionRequest. Its fields are read in place from the log entry.
 
 8f 01 18 66  session_id connection next_incoming command name  symbol … canceled_before
 """
@@ -21,7 +21,10 @@ _MOST_TERMS: Final = 1_000
 
 @final
 class RequestOfSession:
-    """Its command stands in `raw` from `begin` to `end`. Of `terms`, only the fields after the name are its own."""
+    """The parsed fields of the current SessionRequest. Its inner command is `raw[begin:end]`.
+
+    `terms` is a cached SessionRequest that other requests share. Read only its fields that follow `name`.
+    """
 
     __slots__ = ("_known_terms", "begin", "connection", "end", "name", "next_incoming", "raw", "session_id", "terms")
 
@@ -35,21 +38,21 @@ class RequestOfSession:
         self.name: str | None = None
         self.terms = SessionRequest(0, 0, 0, b"")
         self._known_terms: dict[bytes, SessionRequest] = {}
-        """By the bytes after the name."""
+        """A cache of decoded requests, keyed by the bytes after the name."""
 
     @property
     def command(self) -> bytes:
         return self.raw[self.begin : self.end]
 
     def read(self, raw: bytes, begin: i64, end: i64) -> bool:
-        """Reads a command for which `is_of_session` holds. False unless it is a valid SessionRequest."""
+        """Reads a command for which `is_of_session` is true. Returns False if it is not a valid SessionRequest."""
         if raw[begin] != REQUEST_HEAD[0] or raw[begin + 3] != REQUEST_HEAD[3] or end - begin > MAX_COMMAND_BYTES:
             return False
         try:
             at = self._read_up_to_terms(raw, begin + 4)
         except (ValueError, IndexError):
             return False
-        if at >= end:  # Compiled, a slice that ends before its start raises.
+        if at >= end:  # In compiled code, a slice that ends before its start raises.
             return False
         key = raw[at:end]
         terms = self._known_terms.get(key)

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 def rows_of_sessions(sessions: Sessions, level: int) -> list[PlainValue]:
-    """O(reports, and names log names)."""
+    """Returns the snapshot rows of all sessions. O(reports + names log names)."""
     return [_row_of(session, level) for session in sessions.by_id.values()]
 
 
@@ -37,7 +37,7 @@ def _row_of(session: Session, level: int) -> list[PlainValue]:
 
 
 def restore_sessions(state: State, sessions: Sessions, last_id: int, rows: list[object]) -> None:
-    """Call this after the orders are restored. Raises ValueError for what no snapshot has."""
+    """Restores the sessions. Call this after the orders are restored. Raises ValueError for invalid rows."""
     restored = [_session_of(state, read_row(SessionRow, fields, state.feature_level)) for fields in rows]
     report_count = sum(session.outbox.count for session in restored)
     for session in restored:

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""One session: its connection, its incoming number, and the names of its orders."""
+"""One FIX session: its connection, its incoming sequence number, and the names of its orders."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 class Risks(NamedTuple):
-    """Why an action may cost a client reports. FIX has no receipts, so a report that was sent counts too."""
+    """The ways in which an action could lose a client's reports. FIX has no receipts, so sent reports count too."""
 
     is_connected: bool = False
     sent_reports: int = 0
@@ -26,11 +26,12 @@ class Risks(NamedTuple):
 
 @final
 class Session:
-    """SessionRecord describes most attributes. Only the engine changes them.
+    """One FIX session. SessionRecord describes most attributes. Only the engine changes them.
 
-    `names` has the order id of each name that the session remembers, and `current` the current name of each of these
-    orders. A name that no live order answers to is `retired`: it is forgotten with the report whose number it has.
-    `live` has the live orders that the session has entered, by rising id.
+    An order's *name* is the id by which the client refers to it; a cancel or replace changes the name. `names` maps
+    each remembered name to its order id, and `current` maps each of these order ids to the current name. `retired` has
+    the names that no live order uses any more, each with a report number. The name is forgotten when that report is
+    dropped. `live` has the live orders that the session has entered, by rising id.
     """
 
     __slots__ = (
@@ -72,19 +73,19 @@ class Session:
         self.current: SteadyDict[int, str] = SteadyDict()
         self.retired: deque[tuple[int, str]] = deque()
 
-    # What queries read.
+    # Read-only methods that answer queries about the session.
 
     @property
     def open_orders(self) -> int:
         return len(self.live)
 
     def is_held_by(self, origin: str, ticket: int) -> bool:
-        """Whether this socket of this node has the connection."""
+        """Whether the session is connected through the socket `ticket` of the node `origin`."""
         return self.connected_at == origin and self.ticket == ticket
 
     @property
     def awaits_reset(self) -> bool:
-        """Whether an administrator has reset it, and its client has not begun at 1 yet."""
+        """Whether an administrator has reset the session, and its client has not yet restarted at number 1."""
         return self.connected_at is None and self.ended_orderly and self.outbox.mark_number == 1
 
     def risks_of(self, action: SessionAction) -> Risks:
@@ -97,7 +98,7 @@ class Session:
         )
 
     def record(self) -> SessionRecord:
-        """The session as it stands, for events and for people. O(1)."""
+        """Returns the session's current state, for events and queries. O(1)."""
         outbox = self.outbox
         return SessionRecord(
             self.session_id,
@@ -118,14 +119,17 @@ class Session:
             self.idle_since,
         )
 
-    # What changes it.
+    # Methods that change the session.
 
     def give_name(self, order_id: int, name: str) -> None:
         self.names[name] = order_id
         self.current[order_id] = name
 
     def retire(self, name: str) -> None:
-        """Remember the name for as long as the next report is kept."""
+        """Marks an order name that no live order uses any more.
+
+        The session remembers the name until it drops the next report that is added to its outbox.
+        """
         self.retired.append((self.outbox.end, name))
 
     def keep_at_most(self, most_reports: int) -> None:

@@ -1,8 +1,8 @@
 # Compiled with mypyc.
 """All sessions, and which of them gets which report.
 
-While there is a session, the EventWriter tells this table of each event about an order. The table writes the report at
-once, since a report has the order as it is at that moment. A trading session and the drop copies share the bytes.
+While there is a session, the EventWriter notifies this table of each event about an order. The table writes the report
+at once, because a report shows the order's state at that moment. A trading session and the drop copies share the bytes.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ if TYPE_CHECKING:
     from raftbook.vocabulary.records import SessionRecord
 
 _FIRST_FIELDS: Final = 5
-"""Those of a SessionReport up to its order."""
+"""The number of fields of a SessionReport up to and including its order."""
 _UP_TO_REASON: Final = 8
 _UP_TO_FILL: Final = 9
 _FIELDS_OF_FILL: Final = 7
@@ -61,18 +61,18 @@ def forget_time(session: Session) -> int | None:
 
 
 def _has_room(sessions: list[Session], most: int, session_type: SessionType) -> bool:
-    """Drop copies get at most half of the places. So a key that only reads cannot keep traders out."""
+    """Whether another session fits. Drop copies get at most half the slots, so read-only keys cannot block traders."""
     if session_type is SessionType.DROP_COPY and sum([one.is_drop_copy for one in sessions]) >= most // 2:
         return False
     return len(sessions) < most
 
 
 def _has_nothing_to_lose(session: Session, time: int) -> bool:
-    """Whether it is idle, and its client has had all reports and the time to ask for them again."""
+    """Whether the session is idle, and its client has had all reports and enough time to request a resend."""
     since, outbox = session.idle_since, session.outbox
     if since is None or outbox.owed_count > 0:
         return False
-    # After a connection that broke, nobody knows which of its reports have arrived.
+    # After a broken connection, it is unknown which reports reached the client.
     return outbox.end == 1 or (session.ended_orderly and since + READ_AFTER_NS <= time)
 
 
@@ -85,7 +85,7 @@ def _write_optional(out: BytesWriter, text: str | None) -> None:
 
 @final
 class Sessions(Observer):
-    """`by_id` has all sessions, by rising id. Ids are never used again.
+    """The table of all sessions. `by_id` is sorted by id, and ids are never reused.
 
     `forget_at` is the earliest `forget_time`. `report_count` counts the reports that all sessions keep.
     """
@@ -113,22 +113,22 @@ class Sessions(Observer):
         self.report_count = 0
         self.pools = ReportPools(CLOSED_ORDERS_KEPT)
         self.has_pools = False
-        """Whether `pools` say which reports are dropped. At feature level 4, each session keeps its `share`."""
+        """Whether `pools` decides which reports are dropped. At feature level 4, each session keeps its `share`."""
         self.share = 0
-        """An equal share of the spare reports."""
-        # The request at work.
+        """Each session's equal share of the pool of spare reports."""
+        # The request that is being executed.
         self.request = RequestOfSession()
         self.asker: Session | None = None
-        """New orders belong to this session, and it gets the answers."""
+        """The session that sent the request. It owns the new orders, and gets the answers."""
         self.to_rename: int = NONE
-        """The order that gets the name of the request with its next event."""
-        # This is not part of the state.
+        """The id of the order that takes the request's name at its next event."""
+        # A scratch buffer, not part of the state.
         self._out = BytesWriter()
 
-    # What queries read.
+    # Read-only methods that answer queries about sessions.
 
     def get(self, session_id: int) -> Session | None:
-        """None if it is forgotten. A snapshot replaces all objects, so keep the id and not the session. O(1)."""
+        """Returns the session, or None. Keep the id, not the object: loading a snapshot replaces all objects. O(1)."""
         return self.by_id.get(session_id)
 
     def find(self, account: str, suffix: str | None, session_type: SessionType) -> Session | None:
@@ -139,18 +139,19 @@ class Sessions(Observer):
         return None
 
     def has_room_for(self, account: str, session_type: SessionType) -> bool:
-        """Whether one more such session is within the limits. O(sessions)."""
+        """Whether another session of this account and type fits the limits. O(sessions)."""
         account_has_room = _has_room(self.by_account.get(account, []), MOST_SESSIONS_OF_ACCOUNT, session_type)
         return account_has_room and _has_room([*self.by_id.values()], MOST_SESSIONS, session_type)
 
     def may_create(self, account: str, session_type: SessionType, time: int) -> bool:
-        """Whether a logon may create one more such session. O(sessions)."""
+        """Whether a logon may create a session of this account and type, evicting one if needed. O(sessions)."""
         return self.has_room_for(account, session_type) or self.giving_way_to(account, session_type, time) is not None
 
     def giving_way_to(self, account: str, session_type: SessionType, time: int) -> Session | None:
-        """The idle session that is forgotten to make room for a new one, if one may be. O(sessions).
+        """Returns the idle session to evict for a new one, or None if none may be evicted. O(sessions).
 
-        Those that never had a report go first, and the newest of them. So a flood of logons replaces its own sessions.
+        Sessions that never had a report are evicted first, newest first. So a flood of logons evicts the sessions that
+        the flood itself created.
         """
         if not self.has_pools:
             return None
@@ -170,23 +171,26 @@ class Sessions(Observer):
         return [session.record() for session in self.by_id.values()]
 
     def name_of(self, account: str, order_id: int) -> str | None:
-        """The current name of the account's order. None if no session remembers it: its client order id applies."""
+        """Returns the order's current name in its FIX session, or None if no session knows the order.
+
+        An order that no session knows goes by its client order id.
+        """
         for session in self.by_account.get(account, []):
             if order_id in session.current:
                 return session.current[order_id]
         return None
 
     def order_id_of(self, account: str, name: str) -> int | None:
-        """The order that has or had this name in the first session of the account that remembers the name."""
+        """Returns the id of the order that has or had this name. The account's first session that knows it wins."""
         for session in self.by_account.get(account, []):
             if name in session.names:
                 return session.names[name]
         return None
 
-    # Sessions come and go.
+    # Adding and removing sessions.
 
     def add(self, state: State, session: Session) -> None:
-        """O(1). At feature level 4, O(sessions) and O(1) for each report that the others lose."""
+        """Adds a session. O(1). At feature level 4, O(sessions + reports that the other sessions must drop)."""
         self.by_id[session.session_id] = session
         self.by_account.setdefault(session.account, []).append(session)
         self.report_count += session.outbox.count
@@ -203,7 +207,7 @@ class Sessions(Observer):
         return session
 
     def remove(self, state: State, session: Session) -> None:
-        """Its live orders belong to no session afterwards. Call `find_forget_time` then."""
+        """Removes a session. Its live orders then belong to no session. Call `find_forget_time` afterwards."""
         del self.by_id[session.session_id]
         self.by_account[session.account].remove(session)
         if not self.by_account[session.account]:
@@ -212,19 +216,23 @@ class Sessions(Observer):
         self.measure_pools(state)
 
     def measure_pools(self, state: State) -> None:
-        """Call this when the feature level or the number of sessions has changed."""
+        """Recomputes the report limits. Call this when the feature level or the number of sessions changes."""
         state.writer.observer = self if self.by_id else None
         self.pools = ReportPools(state.registry.closed.kept)
         self.has_pools = state.feature_level >= REPORT_POOLS_LEVEL
         self.share = max(1, min(self.pools.spare_of_one, self.pools.most_spare // max(1, len(self.by_id))))
 
     def note_idleness(self, writer: EventWriter, session: Session) -> None:
-        """Call this when it gets or loses a connection, or loses an order. O(1), but O(sessions) for a logon."""
+        """Updates `idle_since`. Call this when the session connects, disconnects or loses an order.
+
+        O(1), but O(sessions) for a logon.
+        """
         is_idle = session.connected_at is None and len(session.live) == 0
         if is_idle and session.idle_since is None:
             time: int = writer.time
             session.idle_since = time
-            if self.forget_at is None:  # Otherwise it is no later than this one, since log time never goes back.
+            # If `forget_at` is set, it is for a session that became idle no later, so it stays.
+            if self.forget_at is None:
                 self.forget_at = forget_time(session)
         elif not is_idle and session.idle_since is not None:
             session.idle_since = None
@@ -260,7 +268,7 @@ class Sessions(Observer):
     def traded(
         self, writer: EventWriter, order: Order, price: i64, quantity: i64, is_maker: bool, auction: bool
     ) -> None:
-        # Matching closes a filled order a little later, and without an event.
+        # Report a filled order as FILLED already. Matching closes it slightly later, without an event.
         status = order.status
         if order.leaves_quantity == 0 and (order.entered is None or order.entered.cut_short is None):
             order.status = FILLED
@@ -280,7 +288,10 @@ class Sessions(Observer):
             self._deliver_to_all(writer, receivers)
 
     def _begin_about(self, writer: EventWriter, kind: int, order: Order, field_count: int) -> list[Session] | None:
-        """Writes a report up to the order's name, for its session and the account's drop copies. None without any."""
+        """Starts a report about the order, and writes the fields up to the order's name.
+
+        Returns the receivers: the order's session and the account's drop copies. Returns None if there are none.
+        """
         of_account = self.by_account.get(order.account.name)
         if of_account is None:
             return None
@@ -338,7 +349,10 @@ class Sessions(Observer):
     def fill_corrected(
         self, writer: EventWriter, event: FillCorrection, fill: Fill, command: CorrectTrade, order: Order | bytes | None
     ) -> None:
-        """It goes to the drop copies, and to the session that keeps the fill, or else to all that may have had it."""
+        """Reports a corrected fill to the drop copies, and to the session that still stores the fill's report.
+
+        If no trading session stores that report, the correction goes to each one that may have dropped the report.
+        """
         of_account, log_index = self.by_account.get(event.account, []), command.trade_log_index or 0
         trading = [session for session in of_account if not session.is_drop_copy]
         event_number: int | None = None
@@ -358,14 +372,17 @@ class Sessions(Observer):
                 self._deliver(writer, session, report)
 
     def add_note(self, writer: EventWriter, session: Session, note: str) -> None:
-        """Add the report of a refusal that a node has decided on. Its event follows, and counts the report."""
+        """Adds the report of a request that a node refused.
+
+        Call this before writing the `session_changed` event, because that event's report count must include the report.
+        """
         fields: list[object] = [None, None, None, None, None, None, False, None, note]
         self._deliver(writer, session, self._write(writer, SESSION_CHANGED, None, fields, events_ahead=1))
 
     def _write(
         self, writer: EventWriter, kind: int, order: Order | bytes | None, later: list[object], events_ahead: int = 0
     ) -> bytes:
-        """The SessionReport of the last event. `later` has its fields after the order, as far as they are set."""
+        """Returns the encoded SessionReport of the last event. `later` has the fields that follow the order."""
         out = self._begin(writer, kind, order, _FIRST_FIELDS + len(later), events_ahead)
         out.write(encode_plain(later)[1:])
         return out.getvalue()
@@ -373,7 +390,7 @@ class Sessions(Observer):
     def _begin(
         self, writer: EventWriter, kind: int, order: Order | bytes | None, field_count: int, events_ahead: i64
     ) -> BytesWriter:
-        """Writes a report of so many fields up to its order."""
+        """Starts a report with `field_count` fields, and writes them up to and including the order."""
         out = self._out
         out.truncate(0)
         out.append(SHORT_ARRAY | field_count)
@@ -392,7 +409,7 @@ class Sessions(Observer):
             self._deliver(writer, session, report)
 
     def _deliver(self, writer: EventWriter, session: Session, report: bytes) -> None:
-        """O(1), and O(sessions) once for each batch of reports."""
+        """Adds the report to the session's outbox. O(1), plus O(sessions) once per batch of reports."""
         session.outbox.add(report)
         self.report_count += 1
         if not self.has_pools:
@@ -402,7 +419,7 @@ class Sessions(Observer):
             self._make_room(writer.time)
 
     def _make_room(self, time: int) -> None:
-        """One batch of reports has come. Up to two go, so that a pool that is too full empties step by step."""
+        """Drops up to two batches of reports for each batch added, so that an overfull pool shrinks step by step."""
         for _ in range(2):
             loser = self.pools.loser(self.by_id, time)
             if loser is None:

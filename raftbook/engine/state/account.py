@@ -29,8 +29,8 @@ if TYPE_CHECKING:
 class OrderGroup:
     """A linked list of one account's live orders with the same instrument, side and session, sorted by order id.
 
-    A mass cancel takes whole groups, so it never looks at an order that stays. `reason` marks a group whose cancel is
-    still pending; only level5.py sets it.
+    A mass cancel selects whole groups, so it never visits an order that it does not cancel. `reason` is set while the
+    group's cancel is still pending; only level5.py sets it.
     """
 
     __slots__ = ("count", "first", "in_book", "last", "reason", "session_id", "side")
@@ -112,10 +112,10 @@ class OrdersInBook:
 class Account:
     """One account's orders and balances.
 
-    `open_orders` has its live orders, including untriggered stops, by client order id and sorted by order id.
-    `in_books` groups them by symbol. The last entry that became empty is kept as `emptied`, since most accounts come
-    back to the same book. `balances` is by asset. `order_count` and `later_tips` (the peaks of its icebergs after their
-    first) count against its limits.
+    `open_orders` maps client order ids to the live orders, including untriggered stops, in order-id order. `in_books`
+    groups these orders by symbol. `emptied` keeps the item of `in_books` that last became empty, since most accounts
+    come back to the same book. `balances` is keyed by asset. `order_count` and `later_tips` count against the account's
+    limits. `later_tips` counts the peaks of its icebergs, except the first peak of each.
     """
 
     __slots__ = (

@@ -1,9 +1,9 @@
 # Compiled with mypyc.
 """The limits of accounts, and what each account has used (SEMANTICS.md, rules 58 to 60).
 
-A command runs to its end, so work is limited where it enters. Each order costs its sender a request, and an account's
-live orders are limited. But iceberg refreshes (later tips) and searches of the book cause work without a request. They
-are charged to the account's *allowance*, a budget that refills with log time.
+A command cannot be interrupted, so work is limited when an order is accepted. Each order costs its sender a request,
+and an account's live orders are limited. But iceberg refreshes (later tips) and searches of the book cause work without
+a request. They are charged to the account's *allowance*, a budget that refills with log time.
 """
 
 from __future__ import annotations
@@ -49,9 +49,9 @@ class AccountLimiter:
         self._most_times = _SPARE_TIMES
 
     def change(self, named: AccountLimits) -> None:
-        """Set the limits that are not None, and reset the used allowance.
+        """Set those limits in `named` that are not None, and reset the used allowance.
 
-        If both are None, drop the account's override.
+        If `named` has an account but neither limit, that account returns to the venue's limits.
         """
         name, orders, allowance = named.account, named.max_open_orders, named.allowance
         before = self.venue if name is None else self.own.get(name, named)
@@ -83,7 +83,10 @@ class AccountLimiter:
         return self.venue.allowance or 0 if own is None or own.allowance is None else own.allowance
 
     def use(self, name: str, looks: int, time: int) -> None:
-        """Charge work, in visits of resting orders, to the account's allowance. It may overdraw. O(1), amortized."""
+        """Charge the account's allowance for visiting `looks` resting orders. O(1), amortized.
+
+        The charge may exceed the allowance that is left.
+        """
         allowance = self.allowance(name) if self.is_on else 0
         if allowance == 0:
             return
@@ -94,7 +97,7 @@ class AccountLimiter:
             self._most_times = 2 * len(self.used_until) + _SPARE_TIMES
 
     def in_use(self, time: int) -> dict[str, int]:
-        """The part of `used_until` that has not passed."""
+        """The items of `used_until` whose allowance is not full again by `time`."""
         return {name: until for name, until in self.used_until.items() if until > time}
 
     def used(self, name: str, time: int) -> int:

@@ -38,13 +38,14 @@ _MOST_UNPACKED: Final = 64
 class Catalog:
     """All instruments by symbol, in listing order. `stored` has every book or archived row, `live` the live books.
 
-    `waiting` is a heap of the ended books: the `kept_until`, the place and the symbol of each.
+    A book's *place* is its position in the listing order. `waiting` is a heap of (`kept_until`, place, symbol) for the
+    ended books that wait to be archived.
 
-    The indexes cover all stages. `questions` has the symbols of each question's answers. `ended_markets` has the place
-    and the symbol of each market that has traded and is no longer live, by base and quote asset. `fee_accounts`,
-    `base_assets` and `quote_assets` have only keys.
+    The following indexes cover live, ended and archived instruments. `questions` has the symbols of each question's
+    answers. `ended_markets` is keyed by base and quote asset, and has (place, symbol) of each market that has traded
+    and is no longer live. `fee_accounts`, `base_assets` and `quote_assets` are dictionaries used as ordered sets.
 
-    `ended_visits` counts how often an instrument that is not live was looked at. It is not part of the state.
+    `ended_visits` counts the lookups of instruments that are not live. It is not part of the state.
     """
 
     __slots__ = (
@@ -84,7 +85,10 @@ class Catalog:
         self.base_assets: dict[str, None] = {}
         self.quote_assets: dict[str, None] = {}
         self.pairs: dict[str, int] = {}
-        """The place of each instrument with a base asset, in listing order."""
+        """Maps the symbol of each instrument with a base asset to its position in the listing order.
+
+        Sorted by position.
+        """
         self.pairs_by_decimals: dict[int, list[str]] = {}
         """The same symbols, by the most decimals that a price or a quantity has."""
         self.ended_visits = 0
@@ -205,7 +209,7 @@ class Catalog:
             return
         last_place = next(reversed(self.pairs.values()), place)
         self.pairs[instrument.symbol] = place
-        if place < last_place:  # Restore the listing order, since an older instrument has got its assets.
+        if place < last_place:  # An older instrument has just been given assets: restore the listing order.
             self.pairs = dict(sorted(self.pairs.items(), key=itemgetter(1)))
         self.pairs_by_decimals.setdefault(_decimals_of(instrument), []).append(instrument.symbol)
 
@@ -227,7 +231,7 @@ class Catalog:
         heappush(self.waiting, (until, book.place, book.symbol))
 
     def forget(self, book: OrderBook) -> None:
-        """Drop a live book that is in no index. Only a mirror of the tape does this."""
+        """Drop a live book that is in no index. Only `Mirror`, which replays the tape, does this."""
         del self.live[book.symbol], self.stored[book.symbol]
 
     def begin_entry(self) -> None:

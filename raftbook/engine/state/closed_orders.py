@@ -4,12 +4,12 @@
 A client whose answer got lost sends its order again, and must get the same answer instead of a second execution (rule
 12 of the matching semantics). Therefore closed orders are remembered. Clients can also ask for them.
 
-A closed order never changes. So it is kept as the bytes that events have of it (OrderState), in a quarter of the memory
+A closed order never changes. So it is kept as an encoded OrderState, as in events, which takes a quarter of the memory
 of an Order.
 
-**Retention.** At feature level 1, an order is forgotten when its account has closed CLOSED_ORDERS_KEPT more. So memory
-grows with the number of accounts. From level 2 on, it is forgotten when all accounts together have closed KEPT_IN_ALL
-times as many. Even at 100,000 orders a second, that covers the default time limit (`not_after`) of a duplicate.
+**Retention.** At feature level 1, each account keeps its last CLOSED_ORDERS_KEPT closed orders. So memory grows with
+the number of accounts. From level 2 on, all accounts together keep the last KEPT_IN_ALL * CLOSED_ORDERS_KEPT. Even at
+100,000 orders a second, that covers the default time limit (`not_after`) of a duplicate.
 """
 
 from __future__ import annotations
@@ -33,14 +33,14 @@ if TYPE_CHECKING:
     from raftbook.vocabulary.snapshot_rows import PlainValue
 
 KEPT_IN_ALL: Final = 50
-"""From feature level 2 on, the exchange remembers this many times CLOSED_ORDERS_KEPT closed orders in all."""
+"""From feature level 2 on, the exchange remembers KEPT_IN_ALL * CLOSED_ORDERS_KEPT closed orders of all accounts."""
 
 _ENTERED: Final = OrderRow.__struct_fields__.index("entered")
 _AFTER_FEES: Final = OrderRow.__struct_fields__.index("taker_fee") + 1
 
 
 def former_name(client_order_id: bytes, order_id: int) -> bytes:
-    """The key for a closed order whose client order id a later generation has reused.
+    """Returns the lookup key for a closed order whose client order id was reused by a newer order.
 
     It cannot clash with a real id, since the byte 0xff never occurs in UTF-8.
     """
@@ -50,7 +50,7 @@ def former_name(client_order_id: bytes, order_id: int) -> bytes:
 def row_of_closed(fields: list[PlainValue], entered: Terms | None) -> list[PlainValue]:
     """Convert a closed order's OrderState fields to those of an OrderRow, in place.
 
-    One has the displayed quantity where the other has the hidden quantity. Both are 0 in a closed order.
+    OrderState has the displayed quantity where OrderRow has the hidden quantity. Both are 0 in a closed order.
     """
     if len(fields) > _ENTERED:
         fields[_ENTERED:_ENTERED] = [None, None]  # Empty fee fields, which must come before the tail.
@@ -73,9 +73,9 @@ def _make_room(of_account: SteadyDict[bytes, bytes], client_order_id: bytes) -> 
 class ClosedOrders:
     """Closed orders by account and client order id. They are in the registry's `orders`, too.
 
-    Each Account shares its dictionary in `by_account` as `closed_orders`. `entered_terms` has, by order id, the
-    original terms of orders whose terms were changed. If a later generation of an order has closed too, the earlier one
-    stays under `former_name`.
+    `by_account` has a dictionary for each account; `Account.closed_orders` is the same object. `entered_terms` has, by
+    order id, the original terms of orders whose terms were changed. If two closed orders have the same client order id
+    (in different generations), the earlier order is stored under the key from `former_name`.
     """
 
     __slots__ = (
@@ -120,7 +120,7 @@ class ClosedOrders:
             self._queues.clear()
 
     def of(self, account: str) -> SteadyDict[bytes, bytes]:
-        """The account's orders by client order id. A new dictionary if it has none."""
+        """The account's closed orders by client order id. Returns a new, empty dictionary if the account has none."""
         return self.by_account.get(account) or SteadyDict()
 
     def find(self, account: str, client_order_id: bytes) -> bytes | None:
@@ -146,11 +146,14 @@ class ClosedOrders:
         queue = self._put(account.name, account.closed_orders, order.client_order_id, closed)
         if len(queue) > self.most:
             self._forget(queue.popleft())
-            if len(queue) > self.most:  # Forget a second one, to shrink a queue that `share` left too long.
+            if len(queue) > self.most:  # Forget a second order: merging the queues in `share` may exceed the limit.
                 self._forget(queue.popleft())
 
     def restore(self, closed: bytes, accounts: dict[str, Account]) -> None:
-        """Add an order from a snapshot, after all that closed before it. The caller adds it to the `orders`."""
+        """Add a closed order from a snapshot. Call this in the order in which the orders closed.
+
+        The caller must add the order to the registry's `orders`.
+        """
         _, client_order_id, name = order_names(closed)
         account = accounts.get(name)
         of_account = self.of(name) if account is None else account.closed_orders

@@ -3,7 +3,7 @@
 
 Every event gets the log index, the log time and, if it belongs to an instrument, the next number of that instrument's
 sequence. Nothing else in the engine writes events. They are written as bytes (vocabulary/event_bytes.py): the digest
-chain covers these bytes, and whoever wants an object or JSON makes it from them.
+chain covers these bytes, and readers decode them into objects or JSON on demand.
 """
 
 from __future__ import annotations
@@ -184,7 +184,7 @@ class EventWriter:
     auction by symbol; their indications are due at the end of the entry. `touched` has the books with an event in this
     entry, and `tape` gets its public part.
 
-    A long command calls `on_long_work` now and then, which must not touch the exchange.
+    A long command calls `on_long_work` periodically. That callback must not touch the exchange.
     """
 
     __slots__ = (
@@ -279,7 +279,11 @@ class EventWriter:
         self.is_call = False
 
     def set_time(self, time: i64) -> None:
-        """Set the time of the following events. Scheduled steps need it, since they were due before this entry."""
+        """Set the timestamp of the following events.
+
+        A schedule step uses this to stamp its events with the time when it was due, which may be before the entry's
+        time.
+        """
         self.time = time
         self._place = encode_plain(self.log_index) + encode_plain(time)
 
@@ -289,9 +293,10 @@ class EventWriter:
         self.is_call = True
 
     def end_command(self, order: Order | bytes | None) -> None:
-        """End a command: the events since the last call become its execution. `order` is the order that it names.
+        """End a command. The events written since the last call form its execution.
 
-        Here and below, a closed order is passed as its bytes. So is the array of a list's orders.
+        `order` is the order that the command is about. Here and below, a closed order is passed as encoded bytes, and
+        the orders of a list as one encoded array.
         """
         marks = self._marks
         write_i64_le(marks, len(self._out))
@@ -366,7 +371,10 @@ class EventWriter:
         return book.sequence
 
     def pass_over(self, book: OrderBook, sequence: i64) -> None:
-        """Count the book's events up to `sequence` as written. A mirror does this for those that it cannot see."""
+        """Advance the book's sequence to `sequence`.
+
+        `Mirror` uses this to skip the private events that the tape omits.
+        """
         if book.sequence < sequence:
             self._number(book)
             book.sequence = sequence
@@ -531,7 +539,7 @@ class EventWriter:
         sequence: i64 = NONE
         if book is not None:
             if book.indicated_sequence == book.sequence:
-                book.indicated_sequence += 1  # A refusal leaves the auction's last indication valid.
+                book.indicated_sequence += 1  # A refusal changes no order, so the last indication stays valid.
             sequence = self._number(book)
         self._refusal(kind, request, reason, detail, book, sequence, order, FALSE)
 
@@ -654,7 +662,7 @@ class EventWriter:
         self._write((kind, self.log_index, self.time, *what))
 
     def _write(self, fields: tuple[object, ...]) -> bytes:
-        """Write an event that is rare enough to be encoded by a library. Returns its bytes."""
+        """Write an event with msgspec, which is fast enough for rare events. Returns its bytes."""
         self.event_count += 1
         layout = layout_of(EVENT_CLASSES[cast("int", fields[0])])
         event: bytes = encode_plain(layout.stored(fields, self.level.number))

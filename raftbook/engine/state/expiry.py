@@ -21,11 +21,11 @@ _sort_key: Final = attrgetter("expire_time", "order_id")
 
 @final
 class Expiries:
-    """The live orders that expire, by the time (ns) at which they do, and then by order id.
+    """The live orders that expire, sorted by expiry time (ns) and then by order id.
 
-    New orders arrive in the order of their ids. So those with the same expiry, such as all `day` orders, share an
-    insertion-ordered dictionary, where adding and removing is O(1). An order whose expiry a replace has changed would
-    break that order, so it goes into a separate sorted dictionary.
+    New orders arrive with rising ids. So orders with the same expiry, such as all `day` orders, stay sorted in a plain
+    dictionary, where adding and removing is O(1). If a replace changes an order's expiry, appending the order there
+    would break the sorting. So it goes into a separate sorted dictionary.
     """
 
     __slots__ = ("_by_time", "_moved")
@@ -68,7 +68,7 @@ class Expiries:
             del self._by_time[order.expire_time]
 
     def due(self, time: int, most: int) -> list[Order]:
-        """The first `most` orders whose expiry is at most `time`. O(most)."""
+        """Returns up to `most` orders that expire at or before `time`, earliest first. O(most)."""
         orders: list[Order] = []
         for moment, group in self._by_time.items():
             if moment > time or len(orders) >= most:

@@ -1,7 +1,7 @@
 # Compiled with mypyc.
 """The engine's orders and order lists, and their encoding in events and snapshots.
 
-Prices and quantities are integers in the instrument's units. NONE stands where there is no value.
+Prices and quantities are integers in the instrument's units. NONE marks a missing value.
 """
 
 from __future__ import annotations
@@ -162,17 +162,17 @@ class Order:
 
     @property
     def is_live(self) -> bool:
-        """Whether it has not ended yet."""
+        """Whether the order has not ended yet."""
         return self.status in (OPEN, UNTRIGGERED, INACTIVE)
 
     @property
     def trigger(self) -> i64:
-        """ABOVE or BELOW: the side of its stop price on which the last trade triggers this stop."""
+        """ABOVE if a trade at or above the stop price triggers this stop, BELOW if a trade at or below it does."""
         return trigger_of(self.order_type, self.side, self.tail)
 
     @property
     def is_trailing(self) -> bool:
-        """Whether it has started to trail."""
+        """Whether this stop has started to trail."""
         return self.tail is not None and "trailing_since" in self.tail.fields
 
     def set_trailing_since(self, time: int | None) -> None:
@@ -252,7 +252,10 @@ class Order:
         return Terms(self.price, self.quantity, self.stop_price, self.display_quantity, self.expire_time)
 
     def entered_terms(self) -> Terms:
-        """The terms of the first submission. A repeated submission is recognized by them."""
+        """The order's terms as first submitted, before any change.
+
+        They are used to recognize a duplicate submission.
+        """
         return self.terms() if self.entered is None else self.entered
 
     def keep_entered_terms(self) -> None:
@@ -383,7 +386,7 @@ class OrderList:
     __slots__ = ("account", "entry_id", "exposure", "held_base", "held_quote", "list_id", "listing", "orders")
 
     def __init__(self, member: Order) -> None:
-        """Create the empty list that `member` names. The order itself is not added."""
+        """Create an empty list from the list fields of `member`. The order itself is not added."""
         self.account = member.account
         self.listing = member.listing
         self.list_id = number_in(member.tail, "list_id")
@@ -401,20 +404,26 @@ class OrderList:
         return [other for other in self.orders if other is not order]
 
     def partner(self, order: Order) -> Order | None:
-        """The other order of its pair, if that is live."""
+        """The other order of this order's pair, or None if there is no live one."""
         for other in self.orders:
             if other is not order and self.entry_id not in (order.order_id, other.order_id):
                 return other
         return None
 
     def needed(self, side: i64, changed: dict[int, Leg]) -> int:
-        """The amount of this side's asset that the list would hold with the `changed` legs, by order id."""
+        """The amount that the list would hold of the asset that orders of this side pay with.
+
+        `changed` maps order ids to new terms, which are used instead of those orders' current terms.
+        """
         assert self.listing.settlement is not None, "the list is not backed by money"
         entry, others = self.legs(changed)
         return self.listing.settlement.needed_by_list(side, entry, others)
 
     def legs(self, changed: dict[int, Leg]) -> tuple[Leg | None, list[Leg]]:
-        """The legs of the entry order, if it is live, and of the others. `changed` overrides legs by order id."""
+        """Returns the Leg of the entry order, or None if that is not live, and the Legs of the other live orders.
+
+        `changed` maps order ids to Legs that are used instead of the current ones.
+        """
         legs = {order.order_id: order.leg() for order in self.orders} | changed
         entry = legs.pop(self.entry_id, None)
         return entry, [*legs.values()]

@@ -149,7 +149,10 @@ class BookSide(Ladder):
         self.unpriced = PriceLevel(NONE, 1, _NOT_RECORDED)
 
     def has_within(self, quantity: int, rank: i64) -> bool:
-        """Whether the levels up to this rank have this quantity together, shown or hidden. O(log levels)."""
+        """Whether the levels up to `rank` hold at least `quantity` in total, including hidden quantity.
+
+        O(log levels).
+        """
         level, _ = self.tree.reached_by(quantity)
         return level is not None and level.rank <= rank
 
@@ -255,7 +258,7 @@ class OrderBook:
         self.first_sequence: i64 = NONE
         """The sequence of the book's first event in the current entry, or NONE."""
         self.trades_before: i64 = 0
-        """The length of `trades` before that event."""
+        """The length of `trades` before the book's first event in the current entry."""
         self.last_trade: i64 = NONE
         self.standing = StandingTrades()
         self.has_broken_trades = False
@@ -300,13 +303,13 @@ class OrderBook:
 
     @property
     def is_empty(self) -> bool:
-        """Whether it has no live order."""
+        """Whether the book has no live order."""
         resting = (self.bids.best, self.asks.best, self.bids.unpriced.head, self.asks.unpriced.head)
         return resting == (None,) * 4 and not self.has_stops and not self.inactive
 
     @property
     def is_over(self) -> bool:
-        """Whether it has ended, and has no orders and no holders."""
+        """Whether the instrument has ended, and has no orders and no holders."""
         contract = self.listing.contract
         return self.phase == ENDED and self.is_empty and (contract is None or not contract.holders)
 
@@ -317,7 +320,7 @@ class OrderBook:
 
     @property
     def has_dropped_trades(self) -> bool:
-        """Whether it has traded, but has lost its `trades` when it was archived."""
+        """Whether the book has traded, but lost its `trades` when it was archived."""
         return self.archived is not None and self.has_traded
 
     @property
@@ -333,7 +336,7 @@ class OrderBook:
     def refuses_cancels(self) -> bool:
         """Whether cancels are refused: the book is closed, and has no scheduled phases.
 
-        A book with phases takes cancels while closed. Otherwise orders would hold their money over the weekend.
+        A book with phases accepts cancels while closed. Otherwise orders would hold their money over the weekend.
         """
         return self.phase == CLOSED and (self.calendar is None or not self.calendar.has_phases)
 
@@ -356,7 +359,10 @@ class OrderBook:
         return self.asks if side == BUY else self.bids
 
     def stops_of(self, stop: Order) -> Ladder:
-        """The ladder in which a stop waits. One without a stop price waits above 0, so any last trade reaches it."""
+        """The ladder in which a stop waits.
+
+        A stop without a stop price waits in `stops_above` at price 0, so any trade triggers it.
+        """
         return self.stops_above if stop.stop_price == NONE or stop.trigger == ABOVE else self.stops_below
 
     def trail_of(self, stop: Order) -> Trail:

@@ -24,7 +24,7 @@ class PriceLevel(Node):
     bits in a queue of stops, or of an auction's market orders. An order holds its funds while it is in the queue
     (settlement.py). `better` and `worse` are the neighbouring levels on its side.
 
-    Only `append`, `remove`, `trade` and `reduce` change the queue, and each tells the `recorder`. The feeds and the
+    Only `append`, `remove`, `trade` and `reduce` change the queue, and each notifies the `recorder`. The feeds and the
     tape are built from these records, so they need no rules for order types. A record names the queue by its `key`
     (vocabulary/execution.py). `sign` is -1 for bids.
     """
@@ -92,7 +92,7 @@ class PriceLevel(Node):
             order.release()
 
     def has_room_for(self, quantity: int) -> bool:
-        """Whether all quantities at this price still fit 64 bits if this one is added."""
+        """Whether the total quantity at this price still fits 64 bits after adding `quantity`."""
         # Test for overflow with a shift. Compiled, a comparison with MAX_INTEGER takes longer.
         return (self.total + quantity) >> 63 == 0
 

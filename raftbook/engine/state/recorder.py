@@ -118,7 +118,7 @@ class ChangeRecorder:
     def record(self, order_id: i64, key: i64, shown: i64, change: i64, total: i64, order_count: i64) -> None:
         """Record a queue change other than a trade, for the feeds and the tape.
 
-        The tape omits the removal of an order that displays nothing any more, since its trade implies that.
+        If a trade has used up an order's displayed quantity, the tape omits the order's removal: the trade implies it.
         """
         self.record_trade(order_id, key, shown, change, total, order_count)
         tape = self._tape

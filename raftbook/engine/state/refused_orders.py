@@ -2,8 +2,9 @@
 """Refused new orders, remembered so that no late copy of one is accepted.
 
 A client sends an order again if its node failed or did not answer. Each copy is a submission of its own, and the log
-may have them in any order. Without a memory, a late copy could be accepted after the book has changed. Then an order
-would rest that its owner believes refused. So a copy of a remembered order gets the same refusal, and changes nothing.
+may have them in any order. Without a memory, a late copy could be accepted after the book has changed. The order would
+then rest, although its owner thinks it was refused. So a copy of a remembered order gets the same refusal, and changes
+nothing.
 
 A copy has the same account, client order id and content. The content is all fields except `not_after`, and 100.5 is the
 same price as 100.50. An order with other content under the same id is a new order, and is checked as one. A
@@ -17,8 +18,8 @@ goes back. This guarantees:
 
 Two refusals need no memory. After `submission_expired`, these copies are late already. (A copy with a later `not_after`
 is a new attempt, which the client asks for.) After `duplicate_client_order_id`, the order that has the id is remembered
-itself, for much longer than copies are under way. But if the refused order has a higher `generation`, it could be
-accepted when that one has ended. So this refusal is remembered.
+itself, for much longer than copies are in flight. But if the refused order has a higher `generation`, it could be
+accepted once the existing order has ended. So this refusal is remembered.
 
 **Limits.**
 
@@ -149,7 +150,7 @@ class RefusedOrders:
         return len(places)
 
     def forget_expired(self, time: int, most: int) -> None:
-        """Forget at most `most` of those whose `not_after` is before `time`. O(log remembered) for each."""
+        """Forget up to `most` refusals whose `not_after` is before `time`. O(log remembered) for each."""
         for _ in range(min(most, len(self.by_expiry))):
             (not_after, _), refused = self.by_expiry.peekitem(0)
             if not_after >= time:

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 
 IDLE_ACCOUNTS: Final = 1_000
-"""The number of idle accounts that may stay in memory. An account that only takes is idle after each order."""
+"""The number of idle accounts that may stay in memory. An account is idle if it has no live orders and no balances."""
 
 
 @final
@@ -88,7 +88,10 @@ class Level5Rules:
         raise NotImplementedError
 
     def go_on(self) -> None:
-        """Continue the unfinished work, within the limit on events. Call it at the start of an entry."""
+        """Continue the cancels, expiries and stops that earlier entries postponed. Call it at the start of an entry.
+
+        The work stops again when it reaches the limit on events.
+        """
         raise NotImplementedError
 
     # At feature level 5, these methods replace the functions of the same names in engine/trading/.
@@ -151,12 +154,12 @@ class OrderRegistry:
         self.most_trailing: i64 = MAX_INTEGER
 
     def find(self, account_name: str, client_order_id: str) -> Order | None:
-        """The account's live order of this client order id."""
+        """The account's live order with this client order id, or None."""
         account = self.accounts.get(account_name)
         return None if account is None else account.open_orders.get(client_order_id.encode())
 
     def find_by_id(self, account_name: str, order_id: int) -> Order | bytes | None:
-        """The live or closed order of this id, if it is the account's."""
+        """The live or closed order with this id, or None unless it belongs to the account."""
         order = self.orders.get(order_id)
         if order is None:
             return None
@@ -176,9 +179,9 @@ class OrderRegistry:
         return account
 
     def drop_idle_accounts(self) -> None:
-        """Drop the accounts without live orders and balances. Call it between entries.
+        """Drop the accounts that have neither live orders nor balances. Call it between entries.
 
-        O(accounts), but it is due again only after their number has doubled.
+        This takes O(accounts), but is needed again only after the number of accounts has doubled.
         """
         idle = [name for name, account in self.accounts.items() if not account.open_orders and not account.balances]
         for name in idle:

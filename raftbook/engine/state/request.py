@@ -112,8 +112,8 @@ class _Names:
 class EngineRequest(OrderRequest):
     """The fields of the current command, whose bytes are `raw[begin:end]`. The object is reused for each command.
 
-    A command with an `original` comes from a program that uses the engine as a library. It may have values that the log
-    refuses, such as a quantity of zero, which the engine then refuses with an event.
+    `original` is set if a program that uses the engine as a library passed the command as an object. Such a command may
+    have values that the log's decoder rejects, such as a quantity of zero. The engine then refuses it with an event.
     """
 
     __slots__ = (
@@ -198,7 +198,7 @@ class EngineRequest(OrderRequest):
         self.number_decimals: i64 = 0
         """The decimals of the number that was read last."""
         self.terms = Terms(NONE, NONE, NONE, NONE, NONE)
-        """The terms in the instrument's units. validation.py sets them."""
+        """The order's prices and quantities in the instrument's units. validation.py sets them."""
         # These fields are for an order in a list. Each such order has a request of its own.
         self.place: i64 = NONE
         """The order's position in its list, from 0. NONE if it is in no list."""
@@ -248,7 +248,7 @@ class EngineRequest(OrderRequest):
             return self._read_other_form()
         if at != end:
             raise ValueError("the command is cut short, or bytes follow it")
-        # The fields do not keep a negative price.
+        # A negative price is stored only as a marker, so such an order cannot be rebuilt from the fields.
         self._is_short_order = number == NEW_ORDER and form == _SHORT_ORDER and self.price != BELOW_ZERO
         return number
 
@@ -515,7 +515,10 @@ class EngineRequest(OrderRequest):
         return decode_command(self.raw[self.begin : self.end], self.level.number)
 
     def encoded(self) -> bytes:
-        """Return bytes in which the encoded command starts at offset `begin`. A plain call is encoded here."""
+        """Return a buffer that has the encoded command at offset `begin`.
+
+        A plain call, such as `Exchange.limit`, has no bytes yet, so this method encodes it.
+        """
         if self.plain == OTHER:
             return self.raw
         if self.plain != CANCEL_ORDER:

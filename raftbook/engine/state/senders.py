@@ -71,8 +71,9 @@ class Senders:
     def admits(self, raw: bytes, begin: i64, end: i64, position: i64) -> bool:
         """Returns whether to execute the stamped command in `raw[begin:end]`, at `position` of its run. O(1).
 
-        It is skipped if its stamp has expired, its number is not above the sender's last, or its predecessor is
-        missing. Otherwise its number is used up. A door's refusal uses up its number too, but is not executed.
+        The command is skipped if its stamp has expired, its number is already used, or the sender has not yet used the
+        number that it must follow (`after`). Otherwise its number becomes the sender's last. A stamp that carries a
+        door's refusal instead of a command uses up its number too, but nothing is executed.
         """
         sender = read_i64_le(raw, begin + _SENDER)
         number, until = i64(read_i32_le(raw, begin + _NUMBER)), i64(read_i32_le(raw, begin + _UNTIL))

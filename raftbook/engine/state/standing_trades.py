@@ -1,7 +1,8 @@
 # Compiled with mypyc.
 """The latest trades of a book that were not busted. After a bust, they give the new last price.
 
-Unlike `OrderBook.trades`, they belong to the exchange's own snapshot, and plain calls keep them too.
+Unlike `OrderBook.trades`, they are stored in `Exchange.to_snapshot`, and are also recorded for library calls such as
+`Exchange.limit`.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ _KEPT_AFTER_END_BYTES: Final = 10 * _TRADE_BYTES
 
 @final
 class StandingTrades:
-    """The packed (id, price) of those trades, oldest first and without gaps. `last_id` is the newest id, or 0."""
+    """Stores (id, price) of the latest unbusted trades, packed and oldest first. `last_id` is the newest id, or 0."""
 
     __slots__ = ("_out", "last_id")
 
@@ -47,7 +48,7 @@ class StandingTrades:
     def packed(self, phase: i64) -> bytes:
         """The bytes of the last 1,000 trades.
 
-        For an ended book, only the last 10, as its archived row keeps no more.
+        For an ended book, it returns only the last 10 trades, since an archived book stores no more than that.
         """
         return self._out.getvalue()[-(_KEPT_AFTER_END_BYTES if phase == ENDED else _KEPT_BYTES) :]
 

@@ -56,9 +56,9 @@ if TYPE_CHECKING:
 
 @final
 class ApiKeys:
-    """The API keys. `records` has them by key id, oldest first. `most_keys` limits them; only tests change it.
+    """The API keys. `records` has them by key id, oldest first. `most_keys` limits their number; only tests change it.
 
-    `changes` counts the changes since this object was made, so that others notice them. It is not part of the state.
+    `changes` is a counter that lets other code detect that the keys have changed. It is not part of the state.
     """
 
     __slots__ = ("changes", "key_ids", "most_keys", "records")
@@ -138,7 +138,7 @@ class Funds:
         self.came_in[record.asset] = self.credit[record.asset] = 0
 
     def has_room_for(self, asset: str, amount: int) -> bool:
-        """Whether all balances, credit limits and debts of the asset still fit 64 bits if so much is added."""
+        """Whether the asset's balances, credit limits and debts still fit 64 bits together after adding `amount`."""
         room = MAX_INTEGER - self.came_in[asset] - self.credit[asset] - amount
         return room >= self._most_owed.get(asset, 0) or room >= sum(self.debts(asset).values())
 
@@ -185,7 +185,10 @@ class Funds:
             self.forget(oldest)
 
     def share(self, now: int, kept: int) -> None:
-        """Put all accounts' transfers into one queue, by time and account, as feature level 4 requires. O(n log n)."""
+        """Put all accounts' transfers into one queue, as feature level 4 requires. O(n log n).
+
+        The queue is sorted by time, and then by account.
+        """
         if self.queue is None:
             for account in self.transfers:
                 self.forget_old(account, now, kept)
@@ -212,7 +215,7 @@ class Funds:
 
 @final
 class Adjustments:
-    """`records` has every correction and dividend, by id. None is forgotten, so none can happen twice."""
+    """All corrections and dividends. `records` has them by id and keeps them forever, so none can be applied twice."""
 
     __slots__ = (
         "_correctable",
@@ -273,7 +276,7 @@ class Adjustments:
         return self._of_trades.get(trade_id)
 
     def latest_like(self, record: AdjustmentRecord) -> AdjustmentRecord | None:
-        """The latest adjustment with the same subject as `record`: a settlement, question or reference. O(1)."""
+        """The latest adjustment about the same settlement, question or reference as `record`, or None. O(1)."""
         return self._latest.get(_subject_of(record))
 
     def keep_correctable(self, contract: Contract, until: int, now: int) -> None:
@@ -298,7 +301,7 @@ def _subject_of(record: AdjustmentRecord) -> tuple[str | None, ...]:
 class State:
     """The state of an exchange: instruments, books, orders, refusals, funds, API keys, nodes and watermarks.
 
-    Iterate over `live_books`. `books` and `instruments` also have all that have ever ended, which can be hundreds of
+    Iterate over `live_books`. `books` and `instruments` also include every ended instrument, which can be hundreds of
     thousands. All three are by symbol, and belong to the `catalog`.
 
     `watermarks` has the last executed sequence of each origin. `request` is the current command. `feature_level` says
@@ -306,7 +309,7 @@ class State:
 
     `nodes` has the nodes by id, including removed ones. Each change makes a new dictionary, so a reader can detect it
     by identity. `old_invitations` has the invitations of nodes that were dropped from `nodes`, each with the log time
-    of that, oldest first.
+    when it was dropped, oldest first.
 
     `accounts` has only the accounts that are blocked or have a `cancel_at`. `cancel_times` has (`cancel_at`, account),
     earliest first.
@@ -363,9 +366,9 @@ class State:
         self.request = EngineRequest(catalog, self.registry, self._level)
         self.senders = Senders()
         self.refusal: int = COMMAND_REJECTED
-        """The event kind for a refusal of the current command. Only commands about one order have several kinds."""
+        """The event kind with which `refuse` rejects the current command. Commands about one order pass their own."""
         self.rechecks_auctions = False
-        """Whether a new feature level may have changed the indications of books that have no event."""
+        """Whether to recompute the indications of all auctions, because a new feature level may have changed them."""
         self.work_limits = WorkLimits()
         self.most_entry_events: i64 = MAX_INTEGER
         self.most_entry_looks: i64 = MAX_INTEGER
@@ -410,11 +413,11 @@ class State:
         return order
 
     def open_book(self, instrument: Instrument, place: int | None = None) -> OrderBook:
-        """Create the book of a new instrument. Only a mirror, which lacks some books, passes the `place`."""
+        """Create the book of a new instrument. Only `Mirror`, which lacks some books, passes their listing `place`."""
         return self.catalog.add(instrument, len(self.catalog.stored) if place is None else place)
 
     def set_instrument(self, book: OrderBook, instrument: Instrument) -> None:
-        """Give the instrument of a book its assets, or other fees or limits."""
+        """Replace the book's instrument, to give it assets or to change its fees or limits."""
         self.catalog.set_instrument(book, instrument)
 
     def account_record(self, name: str) -> AccountRecord:
@@ -423,7 +426,7 @@ class State:
     def keep_account(self, record: AccountRecord) -> None:
         """Store an account's record, and update `cancel_times`.
 
-        O(accounts with a `cancel_at`), but only to shift a list.
+        O(accounts with a `cancel_at`), but that cost is only a fast shift of list items.
         """
         name = record.account
         before = self.account_record(name).cancel_at

@@ -1,7 +1,7 @@
 # Compiled with mypyc.
 """The terms of an order, such as price and quantity, and its optional later fields (its tail).
 
-Prices and quantities are integers in the instrument's units. NONE stands where there is no value.
+Prices and quantities are integers in the instrument's units. NONE marks a missing value.
 """
 
 from __future__ import annotations
@@ -40,12 +40,13 @@ _NO_TAIL: Final = tuple([None for _ in _TAIL_NAMES])
 
 @final
 class Tail:
-    """An order's optional later fields: those that the engine sets, then commands.TAIL in lowest terms. Immutable.
+    """An order's optional later fields. Immutable.
 
-    `fields` has those that are set, by name. `plain` lists all values up to the last one set, and `text` is their
-    encoding for events. `head` is the array header of an order with this tail; it has the same length for every order.
-
-    `trailing_percent` is in hundredths of a percent. It is NONE if unset, and 0 if it has too many decimals.
+    First come the fields that the engine sets, then those of commands.TAIL, with trailing decimal zeros removed from
+    numbers. `fields` has the fields that are set, by name. `plain` lists all values up to the last one set, and `text`
+    is their encoding for events. `head` is the array header of an order with this tail; it has the same length for
+    every order. `trailing_percent` is in hundredths of a percent. It is NONE if unset, and 0 if it has too many
+    decimals.
     """
 
     __slots__ = ("fields", "head", "plain", "text", "trailing_percent")
@@ -95,7 +96,7 @@ class Terms:
 
     If the order was entered with `spend` (in units of the quote asset), `quantity` is computed from that. If the engine
     has computed any term of a new order, `entered` keeps the terms as the client sent them. `entered.cut_short` is the
-    reason why an order for an amount cannot use all of it.
+    reason why an order with `spend` or `proceeds` cannot trade that whole amount.
     """
 
     __slots__ = ("cut_short", "display_quantity", "entered", "expire_time", "price", "quantity", "spend", "stop_price")
@@ -129,7 +130,7 @@ class Terms:
         return values if self.spend == NONE else [*values, self.spend]
 
     def differs_in_quantity_alone(self, other: Terms) -> bool:
-        """Whether all but the quantity is the same."""
+        """Whether the terms are equal, ignoring the quantity."""
         return (
             self.price == other.price
             and self.stop_price == other.stop_price

@@ -86,7 +86,7 @@ class Trail:
         return self._limit(self._group_of[stop.order_id].best, _percent(stop)) * self._sign
 
     def first_trade_id(self, stop: Order) -> int:
-        """The id of the trade from which the stop trails. 0 if that was before feature level 7."""
+        """The id of the trade at which the stop began to trail. 0 if it began before feature level 7."""
         return self._first_ids[stop.order_id]
 
     def stops_at(self, best_price: int) -> list[Order]:
@@ -121,7 +121,7 @@ class Trail:
         self._put_in(group)
 
     def follow(self, last_price: int) -> None:
-        """Make the last trade the best price of all stops that have a worse one."""
+        """Set the best price to `last_price` for every stop whose best price is less favourable."""
         last = last_price * self._sign
         if not self._group_of or last <= self._lowest_best:
             return
@@ -136,7 +136,7 @@ class Trail:
         self._put_in(merged)
 
     def reached(self, last_price: int) -> Order | None:
-        """One of the stops that this last trade triggers. O(1) if there is none."""
+        """Returns a stop that a trade at `last_price` triggers, or None. O(1) if there is none."""
         if not self._group_of or last_price * self._sign > self._highest_limit:
             return None
         group: _Group = self._by_best[self._limits[-1][1]]

@@ -105,8 +105,8 @@ def _trade_at(price: int, book: OrderBook, registry: OrderRegistry, writer: Even
         for order in (maker, taker):
             assert order.level is not None
             if order.leaves_quantity and order.price != NONE and not order.notional_fits():
-                # A sell that traded above its limit. Cancel the rest now, so that no later trade overflows its
-                # notional.
+                # A sell that traded above its limit price has a larger notional than validation checked. Cancel its
+                # remainder now, so that no later trade overflows the notional.
                 end_order(order, CANCELED, Reason.OUT_OF_RANGE, book, registry, writer)
                 continue
             after_fill(order, order.level, book.side_of(order.side), book, registry, writer)
@@ -188,8 +188,9 @@ def _candidates(book: OrderBook, clears: bool) -> tuple[int, int]:
 
 
 def _clearing(book: OrderBook, clears: bool) -> _Clearing | None:
-    """Find the clearing price. None if nothing can trade, or if no limit and no last trade suggests a price.
+    """Find the clearing price.
 
+    Returns None if nothing can trade, or if there is neither a limit price nor a last trade to derive a price from.
     `clears` says whether the rules of CLEARING_LEVEL apply.
     """
     tick = book.instrument.tick_size
@@ -206,7 +207,8 @@ def _clearing(book: OrderBook, clears: bool) -> _Clearing | None:
     lowest = max(ask.price, next_bid.price + tick)
     highest = min(bid.price, next_ask.price - tick)
     if lowest <= highest:
-        # The larger side's last step is only partly filled. If that step has a limit, the limit is the price.
+        # The side with more quantity is only partly filled at its worst price that trades. If the orders there are
+        # limit orders, their limit price is the clearing price.
         if clears and bought > sold and book.bids.reaches(bid.price):
             lowest = bid.price
         elif clears and sold > bought and book.asks.reaches(ask.price):
@@ -214,13 +216,13 @@ def _clearing(book: OrderBook, clears: bool) -> _Clearing | None:
         price = _choose(lowest, highest, book, clears)
         return None if price is None else _Clearing(price, bought, sold)
 
-    # `bought` equals `sold`, but the next bid and the next ask are one tick apart. So every price includes one of them
-    # as its imbalance. Prefer the smaller one.
+    # `bought` equals `sold`, but the next bid and the next ask are one tick apart. So at every price, one of these two
+    # levels accepts the price and stays unfilled: it is the imbalance. Prefer the prices with the smaller imbalance.
     highest_with_bid, lowest_with_ask = highest, lowest
     with_bid, with_ask = next_bid.quantity, next_ask.quantity
     lowest = max(ask.price, demand.step_after(next_bid).price + tick) if with_bid <= with_ask else lowest_with_ask
     highest = min(bid.price, supply.step_after(next_ask).price - tick) if with_ask <= with_bid else highest_with_bid
-    if clears:  # Both stay unfilled, so the price must lie between their limits.
+    if clears:  # The next bid and the next ask both stay unfilled, so the price must lie between their limits.
         lowest, highest = max(lowest, highest_with_bid), min(highest, lowest_with_ask)
     price = _choose(lowest, highest, book, clears)
     if price is None:
@@ -245,8 +247,8 @@ def _choose(lowest: int, highest: int, book: OrderBook, clears: bool) -> int | N
         return middle
     if has_low_end or has_high_end:
         return lowest if has_low_end else highest
-    # The range is unbounded, so all prices are equally good. There is a price only if an order has a limit at one of
-    # the extremes.
+    # The range spans all possible prices, so they are equally good. The auction then has a price only if a sell is
+    # limited at the lowest possible price, or a buy at the highest.
     if not (book.asks.reaches(lowest) or book.bids.reaches(highest)):
         return None
     if clears and book.listing.is_contract:

@@ -47,7 +47,7 @@ def end_others(
     writer: EventWriter,
     prevented_by_order_id: i64 = NONE,
 ) -> None:
-    """End the other orders of its list, if it has one."""
+    """End the other orders of this order's list, if it has one."""
     order_list = order.order_list
     if order_list is not None:
         for other in order_list.others(order):

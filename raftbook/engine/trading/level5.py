@@ -1,8 +1,9 @@
 # Compiled with mypyc.
 """The rules of feature level 5, which cut long work short or spread it over entries (SEMANTICS.md, A1 to A4).
 
-Only old logs and snapshots need them, and clusters that are not upgraded yet. At that level, `registry.level5` is an
-object of this module, and the rest of the engine asks it first. At all other levels, it is None.
+They are needed only for old logs and snapshots, and for clusters that are not upgraded yet. At that level,
+`registry.level5` is an object of this module, and the rest of the engine delegates to it. At all other levels, it is
+None.
 
 An order *is ending* if it has expired or was mass-canceled, but its event is not written yet. A book is *behind* if it
 has due stops or exits that must wait for the next entry.
@@ -86,7 +87,8 @@ class Level5(Level5Rules):
 
     def why_it_cannot_trade(self, taker: Order, makers: BookSide, limit_rank: i64, book: OrderBook) -> Reason | None:
         self._matches_left = self._registry.most_looks
-        # Do not trade while triggered stops still wait: a trade could move the price away from them.
+        # Do not trade while triggered stops wait for a later entry: a trade could move the price back, so that they
+        # would no longer be triggered.
         if book.place in self.behind:
             return Reason.TOO_MANY_MATCHES
         return self._why_it_cannot_fill(taker, makers, limit_rank, book) if taker.time_in_force == FOK else None
@@ -163,7 +165,7 @@ class Level5(Level5Rules):
         return self._most_events - self._writer.command_event_count
 
     def _why_ending(self, order: Order) -> Reason | None:
-        """The reason why this live order, or another of its list, is ending. None if none is."""
+        """The reason why this live order, or another order of its list, is ending. Otherwise None."""
         for one in [order] if order.order_list is None else order.order_list.orders:
             if NONE < one.expire_time <= self._expired_until:
                 return Reason.EXPIRED
@@ -305,7 +307,10 @@ def _has_due(book: OrderBook) -> bool:
 
 @final
 class _LimitedQueue(DueOrders):
-    """A queue that takes at most `places` due stops and lists, and can put back those that have not run."""
+    """A queue of triggered stops and due order lists, with a size limit.
+
+    It accepts at most `places` more items, and can return the items that have not run to the book.
+    """
 
     __slots__ = ("_best_prices", "places")
 
@@ -313,7 +318,7 @@ class _LimitedQueue(DueOrders):
         super().__init__(book, registry, writer)
         self.places = places
         self._best_prices: dict[int, int] = {}
-        """The best price of each trailing stop that was taken, by order id. `put_back` needs it."""
+        """The best price of each trailing stop that was moved into this queue, by order id. `put_back` needs it."""
 
     def takes_another(self) -> bool:
         if self.places == 0:

@@ -40,16 +40,16 @@ _STOP_PROTECTION: Final = 500
 
 
 def band_around(last_price: int, band: int) -> tuple[int, int]:
-    """The lowest and the highest price inside `band`. O(1)."""
+    """The lowest and the highest price within `band` (in hundredths of a percent) of `last_price`. O(1)."""
     lowest = -(last_price * (band - HUNDRED_PERCENT) // HUNDRED_PERCENT)
     return lowest, last_price * (HUNDRED_PERCENT + band) // HUNDRED_PERCENT
 
 
 def price_of_buying_stop(book: OrderBook, stop_price: int, trailing_percent: int) -> int:
-    """The limit price of a buy `stop`: its stop price, or else the last price, plus the protection and trailing
-    percent.
+    """The limit price of a buy `stop`.
 
-    `stop_price` and `trailing_percent` may be NONE. The result may exceed 64 bits.
+    It is the stop price, or else the last price, plus the protection and the trailing percent. `stop_price` and
+    `trailing_percent` may be NONE. The result may exceed 64 bits.
     """
     instrument = book.instrument
     percent = (instrument.market_protection or _STOP_PROTECTION) + max(0, trailing_percent)

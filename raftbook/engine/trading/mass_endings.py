@@ -19,7 +19,10 @@ _AT_A_TIME: Final = 10_000
 
 
 def cancel_groups(state: State, groups: list[OrderGroup], reason: Reason) -> int:
-    """Cancel the groups' orders and their lists, by order id. Returns how many ended. O(log groups) for each."""
+    """Cancel the groups' orders in order-id order, each with the other orders of its list.
+
+    Returns the number of canceled orders. O(log groups) per order.
+    """
     registry, writer = state.registry, state.writer
     if registry.level5 is not None:
         return registry.level5.cancel_groups(groups, reason)

@@ -5,12 +5,12 @@ This is the one place where an order trades with the book (auction.py lets a who
 runs an order that is in no book: a new one, one that lost its place by a replace, an elected stop, or an exit. The
 rules are those of every price-time market (Nasdaq Equity 4, Rule 4757; CME's FIFO):
 
-1. The best price first, and at one price whoever has waited longest.
+1. The best price trades first. At one price, the order that has waited longest trades first.
 2. A trade prints at the price of the order that was resting.
-3. What cannot trade rests (a limit order that is good for longer than now) or is canceled: `ioc`, `no_liquidity` for a
-   market order, and `fok`, which is all or nothing and therefore looks before it trades.
+3. The remainder of a limit order rests if its time in force allows. Any other remainder is canceled, with `ioc`, or
+   with `no_liquidity` for a market order. A `fok` is all or nothing, so it checks the book before it trades.
 
-Three things can stop an order before its quantity or its limit does: an order of its own account (self_trade.py), the
+Three things can stop an order early: an order of its own account (self_trade.py), the
 protection of market orders, and the price band, whose breach starts an auction.
 
 A market order never rests while trading, whatever its time in force: `gtc` means the same as `ioc` (Binance spot
@@ -123,7 +123,8 @@ def waits_for_uncross(order: Order) -> bool:
 def _end_taker(order: Order, book: OrderBook, registry: OrderRegistry, writer: EventWriter) -> None:
     """Close a taker that has traded its whole quantity.
 
-    An order for an amount of money ends as canceled, not filled, if the book offered too little for that amount.
+    An order with `spend` or `proceeds` ends as canceled, not filled, if the book had too little liquidity to trade that
+    whole amount of money.
     """
     if order.entered is not None and order.entered.cut_short is not None:
         _cancel_remainder(order, order.entered.cut_short, book, registry, writer)
@@ -141,10 +142,10 @@ def _gather(order: Order, book: OrderBook, registry: OrderRegistry, writer: Even
 
 
 def _rest(order: Order, book: OrderBook, registry: OrderRegistry, writer: EventWriter) -> None:
-    """Put the order into the book, or cancel it if its notional or all quantities at its price could exceed 64 bits.
+    """Put the order into the book, or cancel it if its notional or its price level's total could exceed 64 bits.
 
-    New orders and replaces were checked for this before. So it can happen only to a sell that traded above its limit,
-    to an elected stop, and to an exit. O(log levels).
+    Validation has checked new orders and replaces for both overflows. So only three kinds of orders can be canceled for
+    them here: a sell that traded above its limit price, a triggered stop, and an exit of a list. O(log levels).
     """
     if book.listing.forbids_self_trades:
         before_resting(order, book, registry, writer)
@@ -162,10 +163,10 @@ def _rest(order: Order, book: OrderBook, registry: OrderRegistry, writer: EventW
 def _trade(
     taker: Order, makers: BookSide, limit_rank: i64, book: OrderBook, registry: OrderRegistry, writer: EventWriter
 ) -> Reason | None:
-    """Trade with the first order at the best price until nothing is left, or nothing within reach.
+    """Match the taker against the best resting orders, until it is filled or none is within its limit.
 
-    Returns what stopped the taker before its quantity and its limit did: `volatility` if the next trade would have left
-    the band, `out_of_range` if its notional would have left 64 bits (a maker's never does, see `_rest`), or
+    Returns the reason if the taker was stopped early: `volatility` if the next trade would have left
+    the band, `out_of_range` if its notional would have exceeded 64 bits (a maker's never does, see `_rest`), or
     `market_protection`. Self-trade prevention closes the taker itself.
     """
     prevents = taker.self_trade_prevention != NO_PREVENTION
@@ -229,7 +230,8 @@ def _can_fill(
 ) -> bool:
     """Whether a `fok` order would be filled completely now. A failed search is charged to the account's allowance.
 
-    An account can read its used allowance. So the charge must not reveal whether icebergs hide enough for the order.
+    An account can read how much allowance it has used. So the charge must not reveal whether the hidden quantity of
+    icebergs would have been enough to fill the order.
     """
     name, looks_before = taker.account.name, registry.looks
     if not makers.has_within(taker.leaves_quantity, limit_rank) and (
@@ -259,7 +261,7 @@ def _may_meet_obstacle(
 
 
 def _search(taker: Order, makers: BookSide, limit_rank: i64, book: OrderBook, registry: OrderRegistry) -> bool:
-    """Goes through the orders that `_trade` would meet, and says whether they fill the taker. O(orders)."""
+    """Whether the resting orders that `_trade` would match are enough to fill the taker. O(orders)."""
     prevention = taker.self_trade_prevention
     needed: int = taker.leaves_quantity
     notional: int = 0

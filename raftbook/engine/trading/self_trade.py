@@ -1,7 +1,7 @@
 # Compiled with mypyc.
 """Self-trade prevention: what happens instead of a trade between two orders of one account.
 
-The taker's mode decides. Nothing prints; every event names the order that prevented it. The modes are those of CME
+The taker's mode decides. No trade happens, and each event names the other order. The modes are those of CME
 and Binance (`cancel_newest` is their "expire taker", `cancel_oldest` their "expire maker") and Coinbase's
 `decrement_and_cancel`.
 """
@@ -72,9 +72,9 @@ def prevent_self_trade(
 
 
 def before_resting(order: Order, book: OrderBook, registry: OrderRegistry, writer: EventWriter) -> None:
-    """Prevent self-trades for an order that is about to rest in a book that forbids them.
+    """Prevent self-trades for an order that is about to rest in a book that forbids self-trades.
 
-    In an auction, this may end it.
+    In an auction, this may cancel the order.
     """
     assert order.group is not None, "a live order has a group"
     if book.phase != AUCTION:

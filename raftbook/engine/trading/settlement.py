@@ -152,7 +152,7 @@ def beyond_position(
         assert settlement.exposures is not None, "an instrument that limits positions counts exposures"
         live = settlement.exposures.get(name, NO_EXPOSURE)
         balance = None if account is None else account.balances.get(settlement.base_asset)
-        if balance is not None:  # Round a fraction of a quantity unit up.
+        if balance is not None:  # Convert the balance to quantity units. Rounding makes the position look larger.
             long, short = -settlement.quantity_of(-balance.amount), -settlement.quantity_of(balance.amount)
     else:
         position = settlement.contract.positions.get(name)

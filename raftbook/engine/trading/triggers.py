@@ -2,8 +2,9 @@
 """Triggers stop orders, and activates the exits of order lists.
 
 A stop watches the last trade price. When a command is finished, the lists whose entry orders are filled join a queue.
-The triggered (elected) stops follow: first the one whose stop price was passed furthest, then by arrival. Each runs to
-its end in turn, as if it had just arrived. Whatever their trades trigger joins the back of the queue.
+The triggered (elected) stops join after them: first the stop whose stop price was passed furthest, with ties broken by
+arrival. Each queued order is then matched completely, in turn, as if it had just arrived. The stops and exits that its
+trades trigger join the back of the queue.
 """
 
 from __future__ import annotations

@@ -1,12 +1,12 @@
 # Compiled with mypyc.
 """Validates new orders and replaces, and converts their numbers to the instrument's integer units.
 
-Each function returns the terms to carry out, or a `Refusal`, and changes nothing. The order of the checks is part of
+Each function returns the validated terms, or a `Refusal`, and changes nothing. The order of the checks is part of
 the behavior, since the first that fails names the reason:
 
 1. shape: the fields go together (`invalid_order`);
 2. time: it has not expired already (`expired`); and the level that a peg names exists (`no_liquidity`);
-3. precision, tick, lot and 64 bits of each number, never rounded; then what the order leaves to the exchange: its
+3. precision, tick, lot and 64 bits of each number, never rounded; then the terms that the exchange computes: the
    quantity, or the price of a `stop` that buys;
 4. an iceberg's displayed quantity against its total quantity;
 5. range: price times quantity, and the total quantity of its price level, fit 64 bits (`out_of_range`);
@@ -120,7 +120,8 @@ def judge_new_order(request: EngineRequest, book: OrderBook, registry: OrderRegi
     meets_book_at_price = row.has_price and not (row.is_stop or request.is_exit)
     may_wait = could_wait(request, row, book)
     if price != NONE:
-        # The notional of an order without a price is checked as it trades, and the level of a stop when it rests.
+        # Two overflow checks happen later. An order without a price has its notional checked as it trades. A stop has
+        # the total quantity of its price level checked when it enters the book.
         if not product_fits(price, quantity, 0):
             return _NOTIONAL_TOO_LARGE
         if meets_book_at_price and may_wait:
@@ -155,7 +156,7 @@ def judge_new_order(request: EngineRequest, book: OrderBook, registry: OrderRegi
 
 
 def could_wait(request: EngineRequest, row: OrderTypeRow, book: OrderBook) -> bool:
-    """Whether the new order could still be live after its command."""
+    """Whether the new order could stay live after the command that enters it, instead of ending at once."""
     return book.phase != TRADING or row.is_stop or (row.has_price and request.time_in_force not in (IOC, FOK))
 
 
@@ -196,7 +197,10 @@ def _terms_of_request(request: EngineRequest, book: OrderBook, time: i64, replac
 
 
 def _takes_bounds(request: EngineRequest, book: OrderBook, replaced: Order | None) -> bool:
-    """Whether the price may equal the contract's floor or cap. Only an order that joins an auction at once may."""
+    """Whether the price may equal the contract's floor or cap.
+
+    This is allowed only for an order that goes straight into a running auction, so not for a waiting stop or exit.
+    """
     if book.phase != AUCTION or request.level.number < CLEARING_LEVEL:
         return False
     if replaced is None:
@@ -241,7 +245,8 @@ def _set_quantity(request: EngineRequest, book: OrderBook, terms: Terms) -> Refu
         return Refusal(Reason.QUANTITY_TOO_PRECISE, f"{name} may have at most {settlement.quote_decimals} decimals")
     if amount > MAX_INTEGER or (buys and request.spend_decimals == BEYOND_64_BITS):
         return Refusal(Reason.OUT_OF_RANGE, f"{name} does not fit 64 bits")
-    # The search sees hidden quantity. Limit it to what the account can afford, so that it reveals no more.
+    # The search below sees the hidden quantity of icebergs. Limit the search to what the account can afford, so that a
+    # refusal reveals nothing about the hidden quantity beyond that amount.
     unaffordable = ANY_QUANTITY
     is_bounded = request.level.number >= ACCOUNT_LIMITS_LEVEL
     if is_bounded and buys:
@@ -351,8 +356,8 @@ def judge_replace(request: EngineRequest, order: Order, book: OrderBook, time: i
 def refusal_of_change(order: Order, terms: Terms, book: OrderBook, *, names_tip: bool) -> Refusal | None:
     """Check a live order's new `terms` against ranges, limits and funds. Returns a refusal or None.
 
-    Their tick and lot must already be valid. The funds of a list are not checked. `names_tip` says whether the command
-    sets `display_quantity`.
+    The caller must have checked the terms against the tick and lot size. Funds are not checked for an order in a list.
+    `names_tip` says whether the command sets `display_quantity`.
     """
     refusal = None
     if terms.display_quantity != NONE:
@@ -456,7 +461,8 @@ def _price(
     contract = listing.contract
     if contract is None or mantissa == NONE:
         return _units(mantissa, decimals, listing.price_decimals, listing.tick_size)
-    # For a negative or huge number, the request holds only a marker. Then take the number as it was entered.
+    # The request stores only a marker for a negative or huge number. In that case, read the number from the command
+    # itself.
     is_whole = mantissa != BELOW_ZERO and decimals != BEYOND_64_BITS
     number: Number = Number(mantissa, decimals) if is_whole else _entered(request, name)
     units = number.to_units(listing.price_decimals)
@@ -680,8 +686,8 @@ def _shape_of_replace(request: EngineRequest, order: Order) -> Refusal | None:
 def _refusal_of_peak(display_quantity: int, quantity: int, *, named: bool) -> Refusal | None:
     """Check an iceberg's displayed quantity against its total quantity. Returns a refusal or None.
 
-    It must be below the total only if the command `named` it. A replace may lower just the total below the displayed
-    quantity; the whole order is then displayed.
+    If the command sets the displayed quantity (`named`), it must be less than the total. A replace that does not set it
+    may lower the total below the displayed quantity; the whole order is then displayed.
     """
     if named and display_quantity >= quantity:
         return _invalid("display_quantity must be less than the quantity; 0 in a replace shows the whole order")
