@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""The pieces of canonical CBOR, and a decoder that interprets no tag."""
+"""Building blocks for reading and writing canonical CBOR, and a decoder that rejects all tags."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 _PIECE_BYTES: Final = 65_536
 _MAX_DEPTH: Final = 4
-"""Of a message between nodes: message, runs, run, raw commands."""
+"""The maximum nesting of a message between nodes: message, runs, run, raw commands."""
 
 NULL: Final = 0xF6
 FALSE: Final = 0xF4
@@ -28,14 +28,14 @@ TEXT: Final = 0x60
 ARRAY: Final = 0x80
 
 HEAD_SIZES: Final = bytes([1] * 24 + [2, 3, 5, 9] + [1] * 4) * 8
-"""The size of the head of an item, by its first byte. Compiled, tables of bytes are read without a call."""
+"""The size of an item's head, indexed by its first byte. Compiled code reads a bytes table without a call."""
 SHORT_TEXT_SIZES: Final = bytes([1 + first - TEXT if TEXT <= first < TEXT + 24 else 0 for first in range(256)])
-"""The size of a text of less than 24 bytes with its head, by its first byte. It is 0 for all other items."""
+"""The total size of a text item shorter than 24 bytes, indexed by its first byte. 0 for all other items."""
 
 
 def write_head(out: BytesWriter, major_type: int, value: i64) -> None:
-    """The shortest head of a CBOR item; for an integer it is the whole item."""
-    # librt's functions take variables of type int, and write integers with a sign: see `event_bytes.write_integer`.
+    """Writes the head of a CBOR item in its shortest form. For an integer, the head is the whole item."""
+    # librt's functions need variables of type int, and write signed integers: see `event_bytes.write_integer`.
     if value < 24:
         short: int = major_type | value
         out.append(short)
@@ -57,7 +57,7 @@ def write_head(out: BytesWriter, major_type: int, value: i64) -> None:
 
 
 def write_item(out: BytesWriter, value: object) -> None:
-    """An integer, a text, bytes, true, false, None, or a list or tuple of them. O(size)."""
+    """Writes an integer, a string, bytes, a bool, None, or a list or tuple of these. O(size)."""
     if value is None:
         out.append(NULL)
     elif isinstance(value, str):
@@ -76,7 +76,7 @@ def write_item(out: BytesWriter, value: object) -> None:
     elif isinstance(value, tuple):
         write_head(out, ARRAY, len(value))
         for item in value:
-            if item is None:  # Most fields are not set, and a call is slow.
+            if item is None:  # Inlined, because most fields are None and a call is slow.
                 out.append(NULL)
             else:
                 write_item(out, item)
@@ -89,14 +89,14 @@ def write_item(out: BytesWriter, value: object) -> None:
 
 
 def encode_item(value: object) -> bytes:
-    """The canonical CBOR of what `write_item` takes. O(size)."""
+    """Returns the canonical CBOR of any value that `write_item` accepts. O(size)."""
     out = BytesWriter()
     write_item(out, value)
     return out.getvalue()
 
 
 def head(major_type: int, value: int) -> bytes:
-    """See `write_head`."""
+    """Returns the bytes that `write_head` writes."""
     out = BytesWriter()
     write_head(out, major_type, value)
     return out.getvalue()
@@ -126,7 +126,7 @@ WITHOUT_TAGS: Final[dict[str, Any]] = {
     "tag_hook": refuse_tag,
     "strict_hashable_types": True,
 }
-"""Options of cbor2's decoders."""
+"""The options that make cbor2's decoders reject tags."""
 
 
 def load(raw: bytes, max_depth: int) -> object:
@@ -136,7 +136,7 @@ def load(raw: bytes, max_depth: int) -> object:
 
 
 def load_in_pieces(raw: bytes, max_depth: int) -> object:
-    """Like `load`, for large data. Other threads can run in between."""
+    """Like `load`, but reads large data in pieces, so that other threads can run in between."""
     file = cast("IO[bytes]", _InPieces(raw))
     decoded: object = cbor2.load(
         file, read_size=_PIECE_BYTES, max_depth=max_depth, allow_indefinite=False, **WITHOUT_TAGS
@@ -145,7 +145,7 @@ def load_in_pieces(raw: bytes, max_depth: int) -> object:
 
 
 class _InPieces:
-    """A file that is read in pieces. cbor2 decodes in one long call of C. Other threads can run only while it reads."""
+    """A file object over bytes that lets other threads run at each read. cbor2 holds the GIL between reads."""
 
     def __init__(self, raw: bytes) -> None:
         self._raw = raw
@@ -165,13 +165,16 @@ class _InPieces:
         return True
 
     def seek(self, offset: int, whence: int = 0) -> int:
-        """cbor2 goes back over what it has read ahead and did not need."""
+        """cbor2 seeks back over the bytes that it read ahead but did not need."""
         self._position = offset + (0, self._position, len(self._raw))[whence]
         return self._position
 
 
 def head_at(raw: bytes, at: i64, major_type: i64) -> i64:
-    """The number in the head that begins there. Raises ValueError if it has another type, or could be shorter."""
+    """Returns the value or length in the CBOR item header at offset `at`.
+
+    Raises ValueError if the item is not of `major_type`, or its header is not in the shortest form.
+    """
     value: i64 = raw[at] - major_type
     if value < 24:
         if value >= 0:
@@ -199,15 +202,15 @@ def head_at(raw: bytes, at: i64, major_type: i64) -> i64:
 def size_of_string(raw: bytes, at: i64, major_type: i64) -> i64:
     """The size of the text or bytes at `at`, with the head. Raises as `head_at`, or IndexError."""
     size = head_at(raw, at, major_type)
-    if size > len(raw):  # Compiled, a sum could overflow.
+    if size > len(raw):  # Check first: in compiled code, the sum below could overflow.
         raise IndexError("it is cut short")
     return HEAD_SIZES[raw[at]] + size
 
 
 class CborReader:
-    """Reads canonical CBOR item by item, without making objects of what is not needed.
+    """Reads canonical CBOR item by item, and builds objects only for the items that the caller asks for.
 
-    Raises ValueError or IndexError if an item has another type, or is not in its shortest form.
+    Raises ValueError or IndexError if an item has an unexpected type, or is not in its shortest form.
     """
 
     __slots__ = ("at", "raw")
@@ -222,14 +225,14 @@ class CborReader:
         return first >> 5
 
     def head(self, major_type: i64) -> i64:
-        """The number in the head of an item of this type: an integer itself, or the length of what follows."""
+        """Reads the head of an item of this type. Returns an integer's value, or the length of a string or array."""
         at = self.at
         value = head_at(self.raw, at, major_type)
         self.at = at + HEAD_SIZES[self.raw[at]]
         return value
 
     def integer(self) -> i64:
-        """An integer. Raises ValueError if it does not fit a signed 64-bit field."""
+        """Reads an integer. Raises ValueError if it does not fit a signed 64-bit field."""
         first: i64 = self.raw[self.at]
         return -1 - self.head(NEGATIVE) if NEGATIVE <= first < BYTES else self.head(UNSIGNED)
 
@@ -237,7 +240,7 @@ class CborReader:
         return self.take(self.head(TEXT))
 
     def take(self, size: i64) -> bytes:
-        """The next bytes, such as those after the head of a string."""
+        """Reads the next `size` bytes, such as the content of a string."""
         start = self.at
         if size > len(self.raw) - start:
             raise IndexError("it is cut short")
@@ -245,7 +248,7 @@ class CborReader:
         return self.raw[start : self.at]
 
     def simple(self) -> i64:
-        """The byte of a simple value: NULL, FALSE or TRUE."""
+        """Reads a simple value, and returns its byte: NULL, FALSE or TRUE."""
         value: i64 = self.raw[self.at]
         if not 0xF4 <= value <= 0xF6:
             raise ValueError("not true, false or null")
@@ -254,9 +257,9 @@ class CborReader:
 
 
 def decode_item(raw: bytes) -> object:
-    """The value of which `raw` is the encoding, with lists for tuples. O(size). Raises ValueError for anything else.
+    """Decodes one canonical CBOR item. Arrays become lists. Raises ValueError for invalid input. O(size).
 
-    For what stands on the wire between nodes: it also refuses maps, floats, tags and negative numbers.
+    It is meant for messages between nodes, so it also rejects maps, floats, tags and negative numbers.
     """
     reader = CborReader(raw, 0)
     try:

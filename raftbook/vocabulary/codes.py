@@ -1,8 +1,8 @@
 # Compiled with mypyc.
-"""The numbers that stand for words in the log, in snapshots and in events. They are part of what is stored: a number
-never changes its meaning.
+"""The numeric codes of enum values in the log, in snapshots and in events.
 
-The engine compares these numbers. Everybody else uses the enums that types.py makes of them.
+They are stored on disk, so a code never changes its meaning. The engine compares these numbers. All other code uses the
+enums that types.py builds from them.
 """
 
 from __future__ import annotations
@@ -138,7 +138,7 @@ TRADE_BROKEN: Final = 54
 QUESTION_EDITED: Final = 55
 
 ORDER_FILLED: Final = 0
-"""An events.OrderFilled begins with it. It is no event."""
+"""The kind of an events.OrderFilled record, which is not an event."""
 
 # The records of the tape.
 TAPE_ADDED: Final = 1
@@ -146,7 +146,7 @@ TAPE_LOWERED: Final = 2
 TAPE_TRADED: Final = 3
 TAPE_EVENT: Final = 4
 TAPE_SEQUENCE: Final = 5
-# These commands are read without making an object of them. commands.COMMAND_CLASSES has the numbers of all commands.
+# The engine parses these commands in place, without building objects. commands.COMMAND_CLASSES numbers all commands.
 NEW_ORDER: Final = 1
 CANCEL_ORDER: Final = 2
 REPLACE_ORDER: Final = 4

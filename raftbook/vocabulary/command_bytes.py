@@ -1,7 +1,7 @@
 # Compiled with mypyc.
-"""Encodes and decodes a command: canonical CBOR of `[1, type, field, …]`. The types of the fields say how (fields.py).
+"""Encodes and decodes a command: canonical CBOR of `[1, type, field, …]`. fields.py defines each field's form.
 
-Fields that were added later stand after `not_after`. They are left out if none of them is set (FIELD_COUNTS), so
+Fields that were added later come after `not_after`. They are left out if none of them is set (FIELD_COUNTS), so
 commands of older releases are still valid. A form that is longer than needed is refused.
 """
 
@@ -79,18 +79,21 @@ from raftbook.vocabulary.types import (
 COMMAND_VERSION: Final = 1
 
 MAX_COMMAND_BYTES: Final = 1024
-"""A longer command is refused. No list whose fields go together is longer."""
+"""The size limit of an encoded command. Every valid order list fits."""
 _MAX_BYTES_WITHOUT_LISTS: Final = 512
 MAX_QUESTION_BYTES: Final = 5_000
-"""The limit of a command that adds or edits a question, from WORDING_LEVEL on. Escaped as JSON, it fits a request."""
+"""The size limit of a command that adds or edits a question, from WORDING_LEVEL on.
+
+As JSON, it still fits a request.
+"""
 _LONG_TYPES: Final = [encode_item(COMMAND_CLASSES.index(kind)) for kind in [AddQuestion, EditQuestion]]
 WITH_ANSWERS: Final[list[Any]] = [AddQuestion, SettleQuestion, CorrectQuestion]
-"""Below WORDING_LEVEL, these commands take only names as answers."""
+"""The commands that contain answers. Below WORDING_LEVEL, an answer must be a name, not free text."""
 
 _MAX_COMMAND_DEPTH: Final = 4
 _NO_QUANTITY: Final = [0, 0]
 COMMAND_FIELDS: Final = [() if kind is Malformed else fields_of(kind) for kind in COMMAND_CLASSES]
-"""By the number of the command."""
+"""The fields of each command type, indexed by its number."""
 _ORDER_FIELDS: Final = fields_of(NewOrder)
 _AMOUNTS_AT: Final = [NewOrder._fields.index(name) for name in ("spend", "proceeds")]
 _NEW_LIST: Final[i64] = COMMAND_CLASSES.index(NewList)
@@ -98,7 +101,7 @@ _NEW_LIST: Final[i64] = COMMAND_CLASSES.index(NewList)
 
 @final
 class _Form:
-    """Of one type of command: its number, and how many fields it may have, the fewest first."""
+    """A command type's number, and the field counts that its encoding may have, in ascending order."""
 
     __slots__ = ("counts", "number")
 
@@ -121,12 +124,12 @@ _FORMS: Final = {kind: _Form(number, [*field_counts(kind)]) for number, kind in 
 
 
 def field_count(command: Command) -> int:
-    """How many fields the log has of this command: those that came later only if one of them is set."""
+    """Returns the number of fields in the command's encoding. Fields added later count only if one is set."""
     return _FORMS[type(command)].count_of(command)
 
 
 def with_short_orders(command: NewList) -> tuple[Any, ...]:
-    """The fields of a list as the log has them: each of its orders has as many fields as it would have alone."""
+    """Returns a list's fields for encoding. Each order is cut to the field count that it would have alone."""
     orders: list[tuple[Any, ...]] = [*command.orders]
     short = [order[: _FORMS[NewOrder].count_of(order)] for order in orders]
     return command.symbol, command.account, command.client_list_id, command.list_type, short, command.not_after
@@ -135,7 +138,7 @@ def with_short_orders(command: NewList) -> tuple[Any, ...]:
 def encode_command(command: Command, default_not_after: int | None = None) -> bytes:
     """Canonical CBOR of a command whose fields have the right types and ranges. O(size).
 
-    `default_not_after` is used if the command has no `not_after`. To encode a Malformed is a programmer's mistake.
+    `default_not_after` is used if the command has no `not_after`. A Malformed must not be passed.
     """
     form = _FORMS[type(command)]
     assert form.number > 0, "a Malformed has no encoding"
@@ -155,10 +158,10 @@ def encode_command(command: Command, default_not_after: int | None = None) -> by
 
 
 def decode_command(raw: bytes, feature_level: int = NEWEST_LEVEL) -> Command:
-    """The command that these bytes are, or a Malformed that says in fixed words what is wrong. Never raises. O(size).
+    """Decodes a command, or returns a Malformed with a fixed text that says what is wrong. Never raises. O(size).
 
-    `encode_command(decode_command(raw)) == raw` for every result that is not Malformed. At a lower `feature_level`, the
-    result is what releases of that level make of the bytes.
+    `encode_command(decode_command(raw)) == raw` for every result that is not Malformed. At a lower `feature_level`, it
+    decodes the bytes as releases of that level did.
     """
     most_bytes = MAX_COMMAND_BYTES if feature_level >= LONG_COMMANDS_LEVEL else _MAX_BYTES_WITHOUT_LISTS
     if len(raw) > most_bytes and feature_level >= WORDING_LEVEL and raw[2:4] in _LONG_TYPES:
@@ -197,13 +200,13 @@ _SESSION_CLASSES: Final[list[Any]] = [*SESSION_COMMANDS.values()]
 _SESSION_TYPES: Final = {kind: number for number, kind in enumerate(_SESSION_CLASSES, FIRST_SESSION_TYPE)}
 _SESSION_FIELDS: Final = [fields_of(kind) for kind in _SESSION_CLASSES]
 REQUEST_HEAD: Final = encode_item([COMMAND_VERSION, _SESSION_TYPES[SessionRequest], *SessionRequest._fields])[:4]
-"""How a SessionRequest begins."""
+"""The first bytes of every encoded SessionRequest."""
 _ONE_BYTE_FOLLOWS: Final = 0x18
 """The first byte of an integer from 24 to 255."""
 
 
 def encode_logged(command: LoggedCommand) -> bytes:
-    """As `encode_command`, also for stamped commands, and for those of sessions, which have all their fields."""
+    """As `encode_command`, but also for stamped commands and session commands. Session commands store every field."""
     if isinstance(command, Stamped):
         return encode_stamp(*command.stamp) + command.content
     fields: Any = command
@@ -212,7 +215,10 @@ def encode_logged(command: LoggedCommand) -> bytes:
 
 
 def encode_step(step: SessionCommand, request: Command | None, not_after: int) -> bytes:
-    """`request` becomes the command of a SessionRequest. It and a logon get the time limit."""
+    """Encodes a session command. `request`, if given, becomes the inner command of a SessionRequest.
+
+    `not_after` is the time limit for that inner command, or for a logon.
+    """
     if request is None:
         return encode_logged(step._replace(not_after=not_after) if isinstance(step, SessionLogon) else step)
     fields: tuple[Any, ...] = step
@@ -221,7 +227,7 @@ def encode_step(step: SessionCommand, request: Command | None, not_after: int) -
     for at in range(3):
         write_head(out, UNSIGNED, fields[at])
     write_item(out, encode_command(request, not_after))
-    for at in range(4, len(fields)):  # A slice of a NamedTuple is slow.
+    for at in range(4, len(fields)):  # Use an index, since slicing a NamedTuple is slow.
         field: object = fields[at]
         if field is None:
             out.append(NULL)
@@ -231,14 +237,14 @@ def encode_step(step: SessionCommand, request: Command | None, not_after: int) -
 
 
 def is_of_session(raw: bytes, begin: i64, end: i64) -> bool:
-    """Whether the command that stands there has the type of a command of sessions."""
+    """Whether the encoded command in `raw[begin:end]` has the type of a session command."""
     if end - begin < 4 or raw[begin + 1] != COMMAND_VERSION or raw[begin + 2] != _ONE_BYTE_FOLLOWS:
         return False
     return ARRAY + 2 <= raw[begin] < ARRAY + 24 and 0 <= raw[begin + 3] - FIRST_SESSION_TYPE < len(_SESSION_CLASSES)
 
 
 def decode_logged(raw: bytes) -> LoggedCommand:
-    """As `decode_command`, also for stamps and sessions. Use it for the log, and never for bytes of a client."""
+    """As `decode_command`, but also for stamped and session commands. Use it for the log, never for client input."""
     return decode_stamped(raw) if is_stamped(raw, 0, len(raw)) else _decode_unstamped(raw)
 
 
@@ -277,7 +283,7 @@ def decode_of_session(raw: bytes) -> SessionCommand | Malformed:
 
 
 def fault_of_form(kind: type[Command], count: int, feature_level: int) -> Malformed | None:
-    """Why the log has no such command with so many fields at this level."""
+    """Returns a Malformed if this feature level lacks the command type or this number of fields, or else None."""
     if feature_level < FIRST_LEVELS.get(kind, 1):
         return UNKNOWN_TYPE
     if count not in field_counts(kind, feature_level):
@@ -286,7 +292,7 @@ def fault_of_form(kind: type[Command], count: int, feature_level: int) -> Malfor
 
 
 def fault_of_tail(order: Command) -> Malformed | None:
-    """Why the log cannot have the tail of this new order, whose values have the right types."""
+    """Returns a Malformed if the new order's tail has an invalid value, or else None. The types must be right."""
     fields: tuple[Any, ...] = order
     for field, value in zip(TAIL, fields[FROZEN_FIELDS:], strict=True):
         as_decoded = list(value) if isinstance(value, tuple) else getattr(value, "value", value)
@@ -298,7 +304,7 @@ def fault_of_tail(order: Command) -> Malformed | None:
 
 
 def first_level(command: Command) -> int:
-    """The feature level from which on the log can have this command."""
+    """Returns the lowest feature level that accepts this command."""
     if type(command) in WITH_ANSWERS and type(decode_command(encode_command(command), WORDING_LEVEL - 1)) is Malformed:
         return WORDING_LEVEL
     least = max(FIRST_LEVELS.get(type(command), 1), VENUE_LEVEL if _has_value_of_venue(command) else 1)
@@ -312,7 +318,7 @@ def first_level(command: Command) -> int:
 
 
 def _has_value_of_venue(command: Command) -> bool:
-    """Whether an older command has a price or a status that came with VENUE_LEVEL."""
+    """Whether the command has a price or a status that is allowed only from VENUE_LEVEL on."""
     for name in ("price", "stop_price"):
         price: Any = getattr(command, name, None)
         if price is not None and price[0] <= 0:
@@ -322,7 +328,7 @@ def _has_value_of_venue(command: Command) -> bool:
 
 
 class _InvalidFieldError(Exception):
-    """The text becomes `Malformed.detail`, which is part of the digest chain: its words never change."""
+    """An invalid field. The message becomes `Malformed.detail`, which the digest covers, so it must never change."""
 
 
 def _read(field: Field, value: object, values: list[object], feature_level: int) -> object:
@@ -383,7 +389,7 @@ def _read_value(field: Field, value: object, values: list[object], feature_level
 
 
 def _amount_in(values: list[object]) -> str:
-    """The name of the field that a new order has instead of a quantity, or ""."""
+    """Returns "spend" or "proceeds" if the new order has that field instead of a quantity, or else ""."""
     for at in _AMOUNTS_AT:
         if len(values) == at + 1 or (len(values) > at and values[at] is not None):
             return _ORDER_FIELDS[at].name
@@ -391,7 +397,7 @@ def _amount_in(values: list[object]) -> str:
 
 
 def _read_orders(items: object, of_list: list[object], feature_level: int) -> tuple[NewOrder, ...]:
-    """Each may have the quantity [0, 0]. `of_list` begins with the symbol and the account."""
+    """Reads a list's orders. Each may have the quantity [0, 0]. `of_list` begins with the symbol and the account."""
     if type(items) is not list or not 0 < len(items) <= MOST_LIST_ORDERS:
         raise _InvalidFieldError(f"orders must be an array of at most {MOST_LIST_ORDERS} orders")
     orders = []
@@ -413,7 +419,7 @@ NOT_OF_ITS_LIST: Final = "each order must have the symbol and the account of its
 
 
 def belongs_to_list(order: Any, symbol: object, account: object) -> bool:
-    """`order` is a NewOrder, or its row in a snapshot."""
+    """Whether the order has the list's symbol and account, and no `not_after`. `order` may be a snapshot row."""
     return bool(order.symbol == symbol and order.account == account and order.not_after is None)
 
 
@@ -460,7 +466,7 @@ def _read_number(name: str, lowest: int, value: object) -> Number:
 
 
 def _read_accounts(value: object) -> tuple[str, ...]:
-    """The accounts of a key. They must be in rising order, so that the same accounts have the same bytes."""
+    """Reads the accounts of a key. They must be sorted, so that the same accounts always have the same bytes."""
     if value == [ALL_ACCOUNTS]:
         return (ALL_ACCOUNTS,)
     if type(value) is not list or len(value) > MOST_ACCOUNTS_OF_KEY:

@@ -1,12 +1,12 @@
-"""Commands: what a client asks for, as the log carries it.
+"""The commands that clients can send, in the form that the log stores.
 
 Each command is a NamedTuple of plain values. command_bytes.py writes them in their order. `not_after` (log time in
 nanoseconds) is the last moment at which the command may be executed. Later it is rejected with `submission_expired`.
 None means that it never expires.
 
 Decoding checks the types and ranges of all fields (command_bytes.py for the log, formats/json for JSON). Bytes that are
-not a command become a `Malformed`. The engine checks what needs its state: whether the symbol exists, and whether the
-price is on its tick.
+not a command become a `Malformed`. The engine does the checks that need its state: whether the symbol exists, and
+whether the price is on its tick.
 """
 
 from __future__ import annotations
@@ -130,7 +130,7 @@ _GENERATION: Final = Added(4, "Use the client order id again, if its order has e
 
 
 class NewOrder(NamedTuple):
-    """Without `self_trade_prevention`, the instrument's mode applies.
+    """Enters an order. Without `self_trade_prevention`, the instrument's mode applies.
 
     A market order may have `spend` or `proceeds` instead of a quantity. In the log, its `quantity` is then [0, 0].
     """
@@ -155,7 +155,8 @@ class NewOrder(NamedTuple):
     spend: Annotated[Number, Amount("Instead of a quantity: how much to buy for, with the fee.", "100.00")] | None = (
         None
     )
-    # The tail. A new field goes at its end, and into the rows of the order types that allow it (types.ORDER_TYPES).
+    # The *tail*: the optional fields from here on. Add a new field at its end, and also to each order type in
+    # types.ORDER_TYPES that allows it.
     peg: (
         Annotated[Peg, Word(Peg), Added(4, "Take the best price of this side of the book, once. A price is a limit.")]
         | None
@@ -170,9 +171,9 @@ class NewOrder(NamedTuple):
 
 
 FROZEN_FIELDS: Final = NewOrder._fields.index("spend") + 1
-"""The number of fields of an order that are read and written by hand, for speed. Their bytes never change."""
+"""The number of leading fields of an order that hand-written code parses, for speed. Their encoding never changes."""
 TAIL: Final = fields_of(NewOrder)[FROZEN_FIELDS:]
-"""The later fields. Commands, events and snapshots have them at the end of an order, up to the last one that is set."""
+"""The optional later fields of an order. Commands, events and snapshots store them up to the last one that is set."""
 TAIL_LEVELS: Final = [field.added.level for field in TAIL if field.added is not None]
 assert len(TAIL_LEVELS) == len(TAIL), "a field of the tail names its feature level with Added"
 assert sorted(TAIL_LEVELS) == TAIL_LEVELS, "a new field goes at the end"
@@ -182,7 +183,7 @@ _Class = TypeVar("_Class", bound=type)
 
 
 def with_tail(struct: _Class) -> _Class:
-    """The msgspec struct with the fields of the tail after its own."""
+    """Returns a subclass of the msgspec struct that also has the fields of the tail."""
     tail = [(field.name, field.type | None, None) for field in TAIL]
     namespace = {"__doc__": struct.__doc__}
     longer = defstruct(struct.__name__, tail, bases=(struct,), module=struct.__module__, namespace=namespace)
@@ -190,7 +191,7 @@ def with_tail(struct: _Class) -> _Class:
 
 
 NO_QUANTITY: Final = Number(0, 0)
-"""The `quantity` of a new order that leaves it to the exchange."""
+"""The `quantity` of a new order whose quantity the exchange computes."""
 
 
 class NewList(NamedTuple):
@@ -210,7 +211,7 @@ class NewList(NamedTuple):
 
 
 class CancelOrder(NamedTuple):
-    """Names the order by exactly one of `order_id` and `client_order_id`."""
+    """Cancels an order. Give exactly one of `order_id` and `client_order_id`."""
 
     account: Account
     order_id: OrderId | None
@@ -226,7 +227,7 @@ class CancelAll(NamedTuple):
 
 
 class ReplaceOrder(NamedTuple):
-    """Names the order by exactly one of `order_id` and `client_order_id`. A field that is missing stays as it is."""
+    """Changes an order. Give exactly one of `order_id` and `client_order_id`. An omitted field keeps its value."""
 
     account: Account
     order_id: OrderId | None
@@ -242,7 +243,7 @@ class ReplaceOrder(NamedTuple):
 
 
 class AddInstrument(NamedTuple):
-    """The limits are optional. `price_band` and `market_protection` are in percent.
+    """Adds an instrument. The limits are optional. `price_band` and `market_protection` are in percent.
 
     With `base_asset` and `quote_asset`, orders are backed by money. An instrument that has no assets yet can be given
     them while it is closed and has no open orders.
@@ -292,7 +293,7 @@ class Uncross(NamedTuple):
 
 
 class Tick(NamedTuple):
-    """Only lets time pass: orders expire. A linearizable read waits for one."""
+    """Only advances log time, so that due orders expire. A linearizable read waits until a tick is executed."""
 
     not_after: Time | None = None
 
@@ -324,10 +325,10 @@ class RaiseLevel(NamedTuple):
 
 
 class AddNode(NamedTuple):
-    """Adds a node to the cluster. For a node that belongs to it already, this changes the addresses.
+    """Adds a node to the cluster. If the node is already a member, this changes its addresses.
 
-    With `is_voter`, the node gets a vote as soon as it has caught up. Without, a new node is an observer. An
-    `invitation` adds one node, which must be a new one.
+    With `is_voter`, the node gets a vote as soon as it has caught up. Otherwise a new node is an observer. An
+    `invitation` can be used only once, and only for a new node.
     """
 
     node_id: NodeId
@@ -337,7 +338,7 @@ class AddNode(NamedTuple):
     invitation: Invitation | None = None
     not_after: Time | None = None
     signing_key: PublicKey | None = None
-    """The public key of the node's signatures. Only the node itself enters it, so no door reads this field."""
+    """The public key for the node's signatures. Only the node itself sets it, so no door accepts this field."""
 
 
 class PromoteNode(NamedTuple):
@@ -355,7 +356,7 @@ class RemoveNode(NamedTuple):
 
 
 class AddAsset(NamedTuple):
-    """An asset is what accounts have: a currency, a coin, a share. Its `decimals` are fixed once it is in use."""
+    """Adds an asset, such as a currency, a coin or a share. Its `decimals` are fixed once it is in use."""
 
     asset: Asset
     decimals: Decimals
@@ -397,9 +398,9 @@ class Transfer(NamedTuple):
 
 
 class SetFees(NamedTuple):
-    """Changes the fees of an instrument, or with `account` those of one account in it.
+    """Changes the fees of an instrument. With `account`, it changes only that account's fees in the instrument.
 
-    With `account` and without fees, the account pays those of the instrument again.
+    With `account` but no fees, the account pays the instrument's normal fees again.
     """
 
     symbol: Symbol
@@ -427,7 +428,10 @@ class SetAccountStatus(NamedTuple):
 
 
 class CancelAfter(NamedTuple):
-    """Cancels all orders of the account after `timeout_s`, unless the command is repeated before. 0 switches it off."""
+    """Cancels all orders of the account after `timeout_s` seconds, unless the command is repeated in time.
+
+    A timeout of 0 switches the timer off.
+    """
 
     account: Account
     timeout_s: Timeout
@@ -437,8 +441,9 @@ class CancelAfter(NamedTuple):
 class SetSchedule(NamedTuple):
     """Replaces the whole schedule of an instrument. Without any of the optional fields, it removes the schedule.
 
-    The `phases` apply on the `days` that are no `holidays`, in the `time_zone`. A volatility auction ends after
-    `volatility_auction_s`, and the instrument at `end_time`. The node that takes the command adds the `offsets`.
+    The `phases` apply on the `days`, except on `holidays`, in the `time_zone`. A volatility auction ends after
+    `volatility_auction_s`. The instrument ends at `end_time`. The node that receives the command adds the time zone's
+    UTC `offsets`.
     """
 
     symbol: Symbol
@@ -456,7 +461,7 @@ _RESULT: Final = Amount("The result: a price from the floor to the cap.", "1", l
 
 
 class Settle(NamedTuple):
-    """Ends a contract that is not open, for good, and pays its holders."""
+    """Ends a contract permanently, and pays its holders. The contract must not be open for trading."""
 
     symbol: Symbol
     price: Annotated[Number, _RESULT]
@@ -464,7 +469,7 @@ class Settle(NamedTuple):
 
 
 class SetLimits(NamedTuple):
-    """Changes the limits of an instrument. A limit that is missing stays, and 0 removes one. Open orders stay."""
+    """Changes the limits of an instrument. An omitted limit is unchanged, and 0 removes a limit. Open orders stay."""
 
     symbol: Symbol
     min_quantity: Annotated[Number, _MIN_QUANTITY._replace(lowest=0)] | None = None
@@ -486,10 +491,11 @@ class ClearBook(NamedTuple):
 
 
 class SetAccountLimits(NamedTuple):
-    """Sets the limits of all accounts, or with `account` those of one. A limit that is missing stays, and 0 means none.
+    """Sets the default limits of all accounts, or the limits of one `account`.
 
-    `max_open_orders` counts in all instruments. The `allowance` is for the tips of icebergs and for searches of the
-    book. With `account` and without limits, the account has those of the venue again. Open orders stay.
+    An omitted limit is unchanged, and 0 means no limit. `max_open_orders` counts the orders in all instruments.
+    `allowance` is a budget for iceberg refreshes and for searches of the book. With `account` but no limits, the
+    account has the default limits again. Open orders stay.
     """
 
     account: Account | None = None
@@ -622,7 +628,10 @@ class PayDividend(NamedTuple):
 
 
 class CorrectPayment(NamedTuple):
-    """Moves money between two accounts, as profit and loss. The same `reference` counts once."""
+    """Moves money between two accounts, and counts it as their profit and loss.
+
+    A repeated command with the same `reference` counts once.
+    """
 
     asset: Asset
     amount: Annotated[Number, Amount("In units of the asset.", "25.00")]
@@ -697,22 +706,22 @@ class Route(Enum):
 
 
 class Row(NamedTuple):
-    """What raftbook must know about a command, besides its fields."""
+    """The metadata of one command type."""
 
     number: int
-    """Its type in the log and in events. It never changes."""
+    """The command's type number in the log and in events. It never changes."""
     op: str
-    """Its name in JSON."""
+    """The command's name in JSON."""
     kind: type[Command]
     level: int
-    """The first feature level that has it."""
+    """The first feature level that has the command."""
     role: Role
-    """What a key needs to submit it. A command of the role `trade` belongs to its `account`."""
+    """The role that a key needs to submit the command. A `trade` command acts for its `account`."""
     may_repeat: bool
-    """Whether a client may send a copy while the first one may still be executed."""
+    """Whether a client may resend the command while its first attempt could still be executed."""
     route: Route
     refusal: EventKind
-    """The kind of the event that refuses it."""
+    """The kind of the event that refuses the command."""
 
 
 _OF_ADJUSTMENT: Final = EventKind.ADJUSTMENT_REJECTED
@@ -759,7 +768,7 @@ assert [row.number for row in TABLE] == list(range(1, len(TABLE) + 1)), "a new c
 assert {*get_args(Command)} == {Malformed, *(row.kind for row in TABLE)}, "Command names the class of every row"
 
 COMMAND_CLASSES: Final[tuple[type[Command], ...]] = (Malformed, *(row.kind for row in TABLE))
-"""The classes, by type number. Malformed stands only in events: it is never encoded as a command."""
+"""The classes, by type number. Malformed appears only in events, and is never encoded as a command."""
 COMMANDS: Final = {row.op: row.kind for row in TABLE}
 REFUSALS: Final = {row.kind: row.refusal for row in TABLE}
 FIRST_LEVELS: Final = {row.kind: row.level for row in TABLE if row.level > 1}
@@ -780,7 +789,7 @@ FIELD_COUNTS: Final[dict[type[Command], dict[int, int]]] = {
     PayDividend: {6: 1, 7: 7},
     AddNode: {6: 1, 7: SIGNING_LEVEL},
 }
-"""The numbers of fields that a command may have, each with the first feature level that allows it.
+"""The field counts that each command's encoding may have, each with the first feature level that allows it.
 
 In the shortest form, `not_after` is the last field.
 """
@@ -794,25 +803,26 @@ OF_NODES: Final[dict[type[Command], tuple[str, ...]]] = {
 
 
 def field_counts(kind: type[Command], feature_level: int = NEWEST_LEVEL) -> tuple[int, ...]:
-    """How many fields such a command may have in the log."""
+    """Returns the field counts that this command type may have in the log at this feature level."""
     levels = FIELD_COUNTS.get(kind, {len(kind._fields): 1})
     return tuple([count for count, level in levels.items() if level <= feature_level])
 
 
 UNKNOWN_TYPE: Final = Malformed("unknown command type")
-"""An exchange treats a command of a higher feature level as this value."""
+"""The value that a command decodes to if its type is unknown, or needs a higher feature level."""
 
 
 # --- The commands of sessions ----------------------------------------------------------------------------------------
-# Only nodes make them. They are not in Command or TABLE, so no door, document or client knows them.
+# Only nodes create these commands. They are not in Command or TABLE, so no door, document or client knows them.
 
 
 class SessionLogon(NamedTuple):
-    """Gives a session a new connection, and creates it if necessary. Account, suffix and type name the session.
+    """Gives a session a new connection, and creates the session if necessary.
 
-    `connection` is the connection number that the node has seen, or 0 if it has seen no such session. `origin` is the
-    node, and `ticket` the node's own number of the socket. If the socket has the session already, `next_outgoing` is
-    the number of its next message, and its orders stay.
+    `account`, `suffix` and `session_type` identify the session. `connection` is the session's connection number as the
+    node last saw it, or 0 if the node knows no such session. `origin` is the node, and `ticket` the node's own id for
+    the socket. If the session is already connected through this socket, `next_outgoing` is the sequence number of its
+    next outgoing message, and its orders are not canceled.
     """
 
     account: Account
@@ -830,9 +840,10 @@ class SessionLogon(NamedTuple):
 class SessionRequest(NamedTuple):
     """Executes `command` for the session: a NewOrder, NewList, CancelOrder, ReplaceOrder or CancelAll of its account.
 
-    `next_incoming` is the number after that of the client's message. `name` is the name of the request. A cancel or
-    replace gives it to the order, and is refused if the order differs in one of the terms from `symbol` on.
-    Only old logs have `canceled_before`: how many orders a node had canceled one by one before a large CancelAll.
+    `next_incoming` is the sequence number of the client's message plus 1. `name` is the client's id for the request. A
+    cancel or replace gives the order that name. It is refused if `symbol` or one of the order terms after it differs
+    from the order's value. Only old logs have `canceled_before`: how many orders a node had canceled one by one before
+    a large CancelAll.
     """
 
     session_id: Count
@@ -851,7 +862,10 @@ class SessionRequest(NamedTuple):
 
 
 class SessionRefusal(NamedTuple):
-    """Adds a refusal that the node has decided on to the outbox. The exchange only stores the `note`."""
+    """Adds a report to the session's outbox for a request that the node refused.
+
+    The exchange only stores the `note`.
+    """
 
     session_id: Count
     connection: Count
@@ -860,7 +874,10 @@ class SessionRefusal(NamedTuple):
 
 
 class SessionMark(NamedTuple):
-    """From the number `next_outgoing` on, the node sends reports, or else its own messages."""
+    """Records what the node sends from the FIX sequence number `next_outgoing` on.
+
+    That is either the session's reports, or the node's own messages, such as heartbeats.
+    """
 
     session_id: Count
     connection: Count
@@ -870,7 +887,10 @@ class SessionMark(NamedTuple):
 
 
 class SessionLogoff(NamedTuple):
-    """Ends a connection. Only its own node knows the two numbers. With `is_orderly`, the client knows of the end."""
+    """Ends a connection. With `is_orderly`, the client knows that it has ended.
+
+    The two sequence numbers are set only by the node that had the connection.
+    """
 
     session_id: Count
     connection: Count
@@ -922,7 +942,7 @@ The node gives the client's command a time limit, and then puts it into the Sess
 
 
 class Run(NamedTuple):
-    """Commands of one origin with consecutive sequence numbers, the first of them `first_sequence`."""
+    """Commands of one origin with consecutive sequence numbers, starting at `first_sequence`."""
 
     origin: str
     first_sequence: int
@@ -930,13 +950,13 @@ class Run(NamedTuple):
 
 
 class Entry(NamedTuple):
-    """One entry of the ordered log: the leader's time (nanoseconds since the epoch) and what it packed."""
+    """One entry of the ordered log: a timestamp (nanoseconds since the epoch) and runs of commands."""
 
     timestamp: int
     runs: tuple[Run, ...]
 
 
 class DivisibleEntry(Entry):
-    """An entry that leaves out its other commands once it has done its share of work. The leader logs them again."""
+    """An entry that skips its remaining commands once it reaches its work limit. The leader logs them again."""
 
     __slots__ = ()

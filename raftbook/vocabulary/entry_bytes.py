@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""Entries of the ordered log: a timestamp and runs of encoded commands, whose bytes stay as they are.
+"""Entries of the ordered log: a timestamp and runs of commands, which stay encoded.
 
 entry   [1, timestamp, [[origin, first_sequence, [h'command', …]], …]]
 
@@ -27,7 +27,7 @@ _ORIGINS: Final = TextCheck(ORIGIN_PATTERN)
 
 
 class RawRun(NamedTuple):
-    """Encoded commands of one origin with consecutive sequence numbers, the first of them `first_sequence`."""
+    """Encoded commands of one origin with consecutive sequence numbers, starting at `first_sequence`."""
 
     origin: str
     first_sequence: int
@@ -44,7 +44,10 @@ def encode_entry(timestamp: int, runs: Sequence[RawRun], *, is_divisible: bool =
 
 @final
 class RunPlaces:
-    """A run in an entry. Its first command begins at `begin`, and each next one where the one before ends."""
+    """The byte offsets of a run's commands in an entry.
+
+    `begin` is the start of the first command, and `ends` has the end of each command.
+    """
 
     __slots__ = ("begin", "ends", "first_sequence", "origin")
 
@@ -66,7 +69,7 @@ class EntryPlaces:
 
 
 def read_entry(raw: bytes) -> EntryPlaces | None:
-    """Where the commands stand; None if the bytes are not exactly one entry. Never raises. O(commands)."""
+    """Finds the offsets of an entry's commands. None if `raw` is not exactly one entry. Never raises. O(commands)."""
     reader = CborReader(raw, 0)
     try:
         if reader.head(ARRAY) != 3:

@@ -2,8 +2,8 @@
 """Events as bytes. The digest chain covers these bytes, and reports, feeds and JSON are made from them.
 
 The engine writes each event once, while it happens, as a MessagePack array of its fields. The form is canonical:
-integers and lengths take their shortest form, fields stand in the order of their class (events.py), enums are their
-numbers and reasons are text. So equal events have equal bytes.
+integers and lengths take their shortest form, fields are in the order of their class (events.py), enums are numbers and
+reasons are text. So equal events have equal bytes.
 
 A refusal holds the refused command as `[type number, field, …]`. The engine copies it from the bytes of the command.
 """
@@ -50,7 +50,7 @@ _TEXT_8: Final = 0xD9
 _ARRAY_16: Final = 0xDC
 
 encode_plain: Final = msgspec.msgpack.Encoder().encode
-"""An event or an order, or its plain fields, as bytes."""
+"""Encodes an event, an order, or their plain fields."""
 NO_VALUE: Final[bytes] = encode_plain(None)
 """The bytes of a field that is not set."""
 
@@ -58,9 +58,9 @@ NO_VALUE: Final[bytes] = encode_plain(None)
 
 
 def write_integer(out: BytesWriter, value: i64) -> None:
-    """An integer from 0 on. Writes nil if `value` is NONE."""
-    # librt's functions take variables of type int: compiled code then calls C and not Python. The integers that they
-    # write have a sign, which is the highest bit.
+    """Writes a non-negative integer, or nil if `value` is NONE."""
+    # Pass variables of type int to librt, so that compiled code calls it directly in C. librt writes signed integers,
+    # so values with the highest bit set are passed as negative numbers.
     number: int = value
     if value < 0x80:
         if value < 0:
@@ -119,9 +119,9 @@ def write_array_head(out: BytesWriter, length: i64) -> None:
 
 
 def add_fields(out: BytesWriter, event_at: i64, place: i64, count: i64) -> None:
-    """Lengthens the event that begins at `event_at` and ends `out`. The caller then writes `count` values.
+    """Makes room for more fields in the last event of `out`, which begins at `event_at`.
 
-    The first of them becomes the field at `place`. Fields that the event lacks before that place become nil.
+    The caller then writes `count` values, starting with the field at `place`. Missing fields before it become nil.
     """
     at: int = event_at
     length: int = out[at] - SHORT_ARRAY
@@ -151,15 +151,17 @@ def without_array_head(raw: bytes) -> tuple[int, bytes]:
 
 
 _LEAST_FIELDS: Final = [field_counts(kind, 2)[-1] for kind in COMMAND_CLASSES]
-"""How many fields of a refused command an event has at least, by type number. Only the fields that a command got the
-second time or later are left out if they are not set. So the digests of older logs stay the same.
+"""The minimum number of fields of a refused command in an event, by type number.
+
+Fields that existed at feature level 2 are always written. Fields added later are left out if unset, so the digests of
+older logs stay the same.
 """
 
 
 def write_refused_command(out: BytesWriter, raw: bytes, at: i64) -> None:
-    """Write the valid command that begins there, as `[type number, field, …]`."""
+    """Write the valid command that begins at `at`, as `[type number, field, …]`."""
     length: i64 = head_at(raw, at, ARRAY) - 2
-    at += HEAD_SIZES[raw[at]] + 1  # After the version.
+    at += HEAD_SIZES[raw[at]] + 1  # Skip the version.
     missing = max(0, _LEAST_FIELDS[head_at(raw, at, UNSIGNED)] - length)
     write_array_head(out, 1 + length + missing)
     _copy_items(out, raw, at, 1 + length)
@@ -168,7 +170,7 @@ def write_refused_command(out: BytesWriter, raw: bytes, at: i64) -> None:
 
 
 def _copy_items(out: BytesWriter, raw: bytes, at: i64, count: i64) -> None:
-    """Turn `count` items of CBOR into MessagePack. Each array adds its own items to them."""
+    """Convert `count` CBOR items to MessagePack. A nested array adds its length to the count."""
     while count > 0:
         count -= 1
         first: int = raw[at]
@@ -184,7 +186,7 @@ def _copy_items(out: BytesWriter, raw: bytes, at: i64, count: i64) -> None:
         elif first >= TEXT:
             begin, after = after, at + size_of_string(raw, at, TEXT)
             write_text_bytes(out, raw[begin:after])
-        elif first == 0x1B:  # 64 bits, in the same form.
+        elif first == 0x1B:  # A 64-bit integer has the same bytes in both formats.
             out.append(0xCF)
             out.write(raw[at + 1 : after])
         elif first >= NEGATIVE:
@@ -200,18 +202,18 @@ def write_malformed(out: BytesWriter, command: Malformed) -> None:
     out.write(encode_plain((0, *command)))
 
 
-# --- Single fields, read where they stand ----------------------------------------------------------------------------
+# --- Reading single fields in place ----------------------------------------------------------------------------------
 
 FIELD_SIZES: Final = bytes(
     [1] * 0x90 + [0] * 16 + [*range(1, 33)] + [1] * 4 + [0] * 8 + [2, 3, 5, 9] * 2 + [0] * 12 + [1] * 32
 )
-"""The size of a number, a word or a short text, by its first byte. It is 0 for a longer text, bytes or an array."""
+"""The size of an integer, a flag, nil or a short text, by its first byte. 0 for a longer text, bytes or an array."""
 _LENGTH_SIZES: Final = bytes([{0xC4: 1, 0xC5: 2, 0xD9: 1, 0xDA: 2, 0xDC: 2}.get(first, 4) for first in range(256)])
-"""How many bytes after this first byte have the length of bytes, a text or an array."""
+"""The size of the length field of bytes, a text or an array, indexed by the item's first byte."""
 
 
 def after_fields(raw: bytes, at: i64, count: i64) -> i64:
-    """Where the `count` fields end that begin at `at`. Events have no maps and no floats."""
+    """Returns the offset after the `count` fields that begin at `at`. Events have no maps and no floats."""
     while count > 0:
         count -= 1
         size: i64 = FIELD_SIZES[raw[at]]
@@ -234,7 +236,7 @@ def after_fields(raw: bytes, at: i64, count: i64) -> i64:
 
 
 def borders_of(raw: bytes, count: i64) -> list[int]:
-    """Where each of `count` events begins, and where the last one ends. Raises IndexError if there are fewer."""
+    """Returns the offset of each of `count` events, and the end of the last. Raises IndexError if there are fewer."""
     borders = [0]
     at: i64 = 0
     while count > 0:
@@ -245,14 +247,14 @@ def borders_of(raw: bytes, count: i64) -> list[int]:
 
 
 def field_at(raw: bytes, place: i64, array_at: i64 = 0) -> i64:
-    """Where a field of an event or an order begins."""
+    """Returns the offset of field number `place` in the event or order that begins at `array_at`."""
     if raw[array_at] == _ARRAY_16:
         return after_fields(raw, array_at + 3, place)
     return after_fields(raw, array_at + 1, place)
 
 
 def are_orders(raw: bytes, at: i64) -> bool:
-    """Whether the array that begins there has the orders of a list, and not the fields of one order."""
+    """Whether the array at `at` has the orders of a list, and not the fields of one order."""
     return raw[at] != _ARRAY_16
 
 
@@ -261,12 +263,15 @@ _ORDER: Final[i64] = place_of(OrderEvent, "order")
 
 
 def may_be_of_list(raw: bytes, at: i64) -> bool:
-    """Whether the array that begins there has the orders of a list, or one order with `list_id` or a later field."""
+    """Whether the array at `at` may be about an order list.
+
+    This is true for an array of orders, and for a single order that is long enough to have the field `list_id`.
+    """
     return are_orders(raw, at) or raw[at + 2] > _FIELDS_BEFORE_LIST
 
 
 def begins_list(raw: bytes, at: i64) -> bool:
-    """Whether the OrderEvent that begins there is about the first order of a list."""
+    """Whether the OrderEvent at `at` is about the first order of a list."""
     at = field_at(raw, _ORDER, at)
     field_count: i64 = raw[at + 2]
     if field_count <= _FIELDS_BEFORE_LIST:
@@ -278,7 +283,7 @@ _REFUSALS: Final = bytes([kind is Rejection or kind is SessionRejection for kind
 
 
 def is_refusal(raw: bytes, at: i64) -> bool:
-    """Whether the event that begins there is a Rejection or a SessionRejection."""
+    """Whether the event at `at` is a Rejection or a SessionRejection."""
     return raw[at] != _ARRAY_16 and _REFUSALS[raw[at + 1]] == 1
 
 
@@ -286,12 +291,12 @@ _REASON: Final = place_of(Rejection, "reason")
 
 
 def reason_at(raw: bytes, at: i64) -> bytes:
-    """The reason of the Rejection that begins there."""
+    """Returns the reason of the Rejection at `at`."""
     return text_at(raw, field_at(raw, _REASON, at))
 
 
 def integer_at(raw: bytes, at: i64) -> i64:
-    """What `write_integer` has written there."""
+    """Reads the integer that `write_integer` wrote at `at`. Returns NONE for nil."""
     first: i64 = raw[at]
     if first < 0x80:
         return first
@@ -308,7 +313,7 @@ def integer_at(raw: bytes, at: i64) -> i64:
 
 
 def text_at(raw: bytes, at: i64) -> bytes:
-    """What `write_text_bytes` has written there."""
+    """Reads the text that `write_text_bytes` wrote at `at`."""
     first: i64 = raw[at]
     if first < NIL:
         return raw[at + 1 : at + 1 + first - 0xA0]
@@ -316,7 +321,7 @@ def text_at(raw: bytes, at: i64) -> bytes:
 
 
 def order_names(raw: bytes) -> tuple[int, bytes, str]:
-    """Of an OrderState: its id, client order id and account. `decode_order` takes much longer."""
+    """Returns the id, client order id and account of an encoded OrderState. Much faster than `decode_order`."""
     at = field_at(raw, 0)
     name_at = after_fields(raw, at, 1)
     return integer_at(raw, at), text_at(raw, name_at), text_at(raw, after_fields(raw, name_at, 1)).decode()
@@ -326,7 +331,7 @@ def order_names(raw: bytes) -> tuple[int, bytes, str]:
 
 _split: Final[Any] = msgspec.msgpack.Decoder(tuple[msgspec.Raw, ...]).decode
 decode_plain: Final = msgspec.msgpack.Decoder().decode
-"""The fields of an event or an order as integers, texts, booleans, None and lists."""
+"""Decodes an event or an order into integers, texts, booleans, None and lists."""
 decode_order: Final = msgspec.msgpack.Decoder(OrderState).decode
 decode_orders: Final = msgspec.msgpack.Decoder(tuple[OrderState, ...]).decode
 decode_trade: Final = msgspec.msgpack.Decoder(Trade).decode
@@ -339,17 +344,20 @@ _decoders: Final = {
 
 
 def encode_events(events: Sequence[Event]) -> bytes:
-    """The version, and the events as the engine writes them. O(size)."""
+    """Encodes the format version and the events as one array. O(size)."""
     return encode_plain([EVENTS_VERSION, *map(_plain, events)])
 
 
 def encode_event(event: Event) -> bytes:
-    """One event, as the engine writes it. O(size)."""
+    """Encodes one event exactly as the engine does. O(size)."""
     return encode_plain(_plain(event))
 
 
 def _plain(event: Event) -> object:
-    """Commands of different types can have equal fields, so the refused one is written with the number of its type."""
+    """Returns the event's stored fields.
+
+    A refused command is prefixed with its type number, since two command types can have equal fields.
+    """
     if not isinstance(event, Rejection):
         return stored(event)
     command = event.command
@@ -362,7 +370,7 @@ def _plain(event: Event) -> object:
 
 
 def without_unset(fields: Iterable[Any], least: int) -> list[Any]:
-    """The first `least` fields, and the others up to the last that is not None. It shortens the tail of an order."""
+    """Drops the trailing None values, but keeps at least `least` fields. Used for an order's optional last fields."""
     shortened = list(fields)
     while len(shortened) > least and shortened[-1] is None:
         shortened.pop()
@@ -370,17 +378,17 @@ def without_unset(fields: Iterable[Any], least: int) -> list[Any]:
 
 
 def decode_events(raw: bytes, count: int) -> tuple[Event, ...]:
-    """The events that the engine has written one after the other. O(size)."""
+    """Decodes `count` consecutive events. O(size)."""
     return tuple([decode_event(event) for event in split_events(raw, count)])
 
 
 def split_events(raw: bytes, count: int) -> list[bytes]:
-    """The bytes of each event. O(size)."""
+    """Splits `count` consecutive events into the bytes of each. O(size)."""
     return [b"" + event for event in _split(array_head(count) + raw)]  # `bytes(event)` takes three times as long.
 
 
 def kind_of(event: bytes) -> int:
-    """The number of its kind."""
+    """Returns the kind number of an encoded event."""
     return event[3] if event[0] == _ARRAY_16 else event[1]
 
 
@@ -389,7 +397,7 @@ def may_have_broken_trade(raw: bytes) -> bool:
 
 
 def broken_trades_in(raw: bytes, count: int) -> list[TradeBroken]:
-    """Those among these events. Nearly always, one search of the bytes shows that there are none."""
+    """Returns the TradeBroken events among these. Usually, one search of the bytes shows that there are none."""
     if not may_have_broken_trade(raw):
         return []
     found = [event for event in split_events(raw, count) if kind_of(event) == TRADE_BROKEN]
@@ -397,7 +405,7 @@ def broken_trades_in(raw: bytes, count: int) -> list[TradeBroken]:
 
 
 def kind_at(raw: bytes, at: i64) -> i64:
-    """The number of the kind of the event that begins there."""
+    """Returns the kind number of the event at `at`."""
     return raw[at + 3] if raw[at] == _ARRAY_16 else raw[at + 1]
 
 

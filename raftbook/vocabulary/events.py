@@ -8,7 +8,7 @@ because it holds only immutable values. So the garbage collector need not scan i
 
 `sequence` counts a symbol's events without gaps. It is None if the event belongs to no known symbol, or answers a
 repeated submission, which changes nothing. `log_index` is the place of the entry in the ordered log, `timestamp` its
-log time in nanoseconds. What a schedule causes has the time of its step, which may be earlier.
+log time in nanoseconds. An event caused by a schedule has the time of that step, which may be earlier.
 """
 
 from __future__ import annotations
@@ -68,16 +68,16 @@ from raftbook.vocabulary.types import (
 
 @with_tail
 class OrderState(Struct, frozen=True, array_like=True, gc=False):
-    """The state of an order. `quantity` is the sum of what was filled, what is left (`leaves_quantity`) and what was
-    canceled.
+    """The state of an order.
 
-    `notional` is the sum of price times quantity of its trades. Divided by `filled_quantity`, it is the average price.
-    `price` is None for a market order, and for a `stop` unless it buys with money. `visible_quantity` is what is left
-    without the hidden quantity of an iceberg order. A `day` order has an `expire_time` (ns) too.
+    `quantity` is the sum of the filled, the open (`leaves_quantity`) and the canceled quantity. `notional` is the sum
+    of price times quantity of the order's trades. Divided by `filled_quantity`, it is the average price. `price` is
+    None for a market order. It is None for a `stop` too, except for a buy in an instrument with a base and a quote
+    asset. `visible_quantity` is the open quantity without the hidden part of an iceberg order. A `day` order has an
+    `expire_time` (ns) too.
 
     In a list, `list_id` is the order id of the first order. A trailing stop has `trailing_since` (ns) once it trails.
-
-    It ends with the fields that `NewOrder` has after `spend`, such as `peg`, as they were entered.
+    The last fields are those that `NewOrder` has after `spend`, such as `peg`, as they were entered.
     """
 
     order_id: OrderId
@@ -106,7 +106,7 @@ class OrderState(Struct, frozen=True, array_like=True, gc=False):
 
 
 SET_BY_ENGINE: Final = ("list_id", "client_list_id", "list_type", "trailing_since")
-"""The fields of an OrderState between those that every order has, and the tail."""
+"""The optional fields of an OrderState that the engine sets. They come just before those of `commands.TAIL`."""
 
 
 class OrderEvent(Struct, frozen=True, array_like=True, gc=False):
@@ -128,7 +128,7 @@ class OrderEvent(Struct, frozen=True, array_like=True, gc=False):
 
 
 class OrderFilled(Struct, frozen=True, array_like=True, gc=False):
-    """An order ended with the trade `trade_id`. It is no event, since the trades tell it, and no digest covers it.
+    """An order was filled by the trade `trade_id`. This is not an event: the trades imply it. No digest covers it.
 
     `kind` is codes.ORDER_FILLED.
     """
@@ -142,15 +142,17 @@ class OrderFilled(Struct, frozen=True, array_like=True, gc=False):
 
 
 class Trade(Struct, frozen=True, array_like=True, gc=False):
-    """Two orders traded. The maker was in the book, and the price is that of the maker.
+    """Two orders traded. The maker was in the book, and the trade has the maker's price.
 
-    With `auction`, both were in the book, and the price is that of the auction. The maker has the lower id.
+    With `auction`, both orders were in the book, and the trade has the auction's price. The order with the lower id
+    then counts as the maker.
 
-    Where orders are backed by money, the trade has the fees that both paid, in the quote asset. If the maker's fee is
-    negative, the maker got it. So balances follow from the events. Where buyers pay in the asset that they receive, the
-    trade names the asset of each fee.
+    If orders are backed by money, the trade has the fees that both sides paid, in the quote asset. A negative maker's
+    fee is a rebate. So balances can be computed from the events. If buyers pay their fees in the asset that they
+    receive, the trade names the asset of each fee.
 
-    In a contract, the trade says how much of its position each side has closed. It got the width back for that.
+    In a contract, the trade says how much of its position each side has closed. For each unit that it closed, a side
+    got the contract's cap minus its floor back.
     """
 
     kind: EventKind
@@ -214,7 +216,7 @@ class MassCanceled(Struct, frozen=True, array_like=True, gc=False):
 
 
 class InstrumentEvent(Struct, frozen=True, array_like=True, gc=False):
-    """An instrument was added, or its status or its limits changed. A change that nobody asked for has a `reason`."""
+    """An instrument was added, or its status or its limits changed. An automatic change has a `reason`."""
 
     kind: EventKind
     symbol: Symbol
@@ -266,7 +268,7 @@ class Ticked(Struct, frozen=True, array_like=True, gc=False):
 
 
 class KeyEvent(Struct, frozen=True, array_like=True, gc=False):
-    """An API key was created or revoked. To revoke it again changes nothing, and gives the same answer."""
+    """An API key was created or revoked. Revoking a key again changes nothing, and gives the same event."""
 
     kind: EventKind
     log_index: Index
@@ -275,7 +277,7 @@ class KeyEvent(Struct, frozen=True, array_like=True, gc=False):
 
 
 class LevelEvent(Struct, frozen=True, array_like=True, gc=False):
-    """The feature level is `level`. To raise it to a level that it has already reached changes nothing."""
+    """The feature level is now `level`. A request for a level that is already reached changes nothing."""
 
     kind: EventKind
     log_index: Index
@@ -284,7 +286,7 @@ class LevelEvent(Struct, frozen=True, array_like=True, gc=False):
 
 
 class NodeEvent(Struct, frozen=True, array_like=True, gc=False):
-    """A node was added, promoted or removed. To do it again changes nothing, and gives the same answer."""
+    """A node was added, promoted or removed. Repeating the command changes nothing, and gives the same answer."""
 
     kind: EventKind
     log_index: Index
@@ -320,7 +322,7 @@ class TransferEvent(Struct, frozen=True, array_like=True, gc=False):
 
 
 class FeesEvent(Struct, frozen=True, array_like=True, gc=False):
-    """The fees in an instrument changed, for one `account` or for all that have none of their own."""
+    """The fees in an instrument changed: for one `account`, or for all accounts without their own fees."""
 
     kind: EventKind
     symbol: Symbol
@@ -465,11 +467,12 @@ class TradeBroken(Struct, frozen=True, array_like=True, gc=False):
 
 
 class MovementEvent(Struct, frozen=True, array_like=True, gc=False):
-    """An adjustment gave the account `amount` of the asset, or took it if that is negative. It is profit or loss.
+    """An adjustment changed the account's balance of the asset by `amount`. This counts as profit or loss.
 
-    A correction has an `explanation` and a `symbol`, and that of a trade a `trade_id`. `order_id` is the account's own
-    order, so the fee account has none. A dividend has its `reference`, and the `dividend_asset` on which it was paid.
-    A payment has an `explanation` and a `reference`. It repeats its asset as `dividend_asset`, which 0.5.0 needs.
+    A correction has an `explanation` and a `symbol`. The correction of a trade also has a `trade_id`, and the
+    `order_id` of the account's own order. The fee account had no order, so it gets no `order_id`. A dividend has its
+    `reference`, and the `dividend_asset` on which it was paid. A payment has an `explanation` and a `reference`. It
+    repeats its asset as `dividend_asset`, because release 0.5.0 needs that field.
     """
 
     kind: EventKind
@@ -530,14 +533,14 @@ class Fill(NamedTuple):
 
 
 class SessionReport(Struct, frozen=True, array_like=True, gc=False):
-    """What a session's outbox keeps of the event that is number `event_number` of its entry, counted from 1.
+    """One event, as a session's outbox keeps it. `event_number` is its position in its log entry, from 1.
 
     | `kind`                        | fields that are set                                                           |
     |-------------------------------|-------------------------------------------------------------------------------|
-    | that of an OrderEvent         | `order` and its current `name`; `reason`; `former_name` if it was renamed now |
-    | `order_accepted`, `duplicate` | `order` and its current `name`: the answer to a copy                          |
+    | any kind of OrderEvent        | `order` and its current `name`; `reason`; `former_name` if this renamed it    |
+    | `order_accepted`, `duplicate` | `order` and its current `name`, for a resent order                            |
     | `trade`                       | `order` right after the trade and its current `name`; `fill`                  |
-    | that of a Rejection           | `command` and `name` of the request; `reason`, `detail`, `order`, `duplicate` |
+    | any kind of Rejection         | `command` and `name` of the request; `reason`, `detail`, `order`, `duplicate` |
     | `mass_canceled`               | `command` and `name` of the request; `canceled_count`                         |
     | `session_changed`             | the `note` of a SessionRefusal                                                |
     | `fill_corrected`              | `fill`, `name`, the CorrectTrade as `command`; `order` if it is still known   |
@@ -650,9 +653,9 @@ EVENT_CLASSES: Final[tuple[type[Event], ...]] = (
     TradeBroken,
     QuestionEvent,  # question_edited
 )
-"""By the number of the event's kind."""
+"""The class of each event, indexed by the number of its kind."""
 
 
 def place_of(record: type[Struct], name: str) -> int:
-    """The place of a field among those of an event or an order. The first field has the place 0."""
+    """Returns the index of a field in an event or an order, counted from 0."""
     return record.__struct_fields__.index(name)

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""The results of a log entry and of its submissions. They are bytes until somebody reads them."""
+"""The results of a log entry and of its submissions. They stay encoded until they are read."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 _FIELDS: Final = ("origin", "sequence", "log_index", "timestamp", "accepted", "order", "events")
 
 APART: Final = -2
-"""An order at the place `APART - n` begins at byte n of `EntryResult.orders`."""
+"""Marks an order that is stored outside the events: position `APART - n` means byte n of `EntryResult.orders`."""
 _SYMBOL_AT: Final[int] = place_of(OrderState, "symbol")
 _MARK_BYTES: Final = 24
 _SEQUENCE: Final[i64] = place_of(OrderEvent, "sequence")
@@ -50,20 +50,20 @@ QUEUE_CHANGE: Final = Struct("<6q")
 
 1. the id of the order;
 2. the key of the queue: the price of an ask, or -1 - price of a bid, so that the sides differ at the price 0 too;
-3. what the order shows afterwards, NONE if it has left the queue;
-4. by how much that changed, which is above zero only if the order has joined the back of the queue;
-5. what all orders of the queue show afterwards;
-6. how many they are.
+3. the order's displayed quantity afterwards, or NONE if it has left the queue;
+4. the change of that quantity, which is positive only if the order has joined the back of the queue;
+5. the displayed quantity of the whole queue afterwards;
+6. the number of orders in the queue.
 """
 
 
 @final
 class Touched:
-    """What an entry did to one symbol, whose events in it are `first_sequence` to `last_sequence`.
+    """The changes that one entry made to a symbol. Its events run from `first_sequence` to `last_sequence`.
 
     `instrument`, `phase` (the number of the trading status), `indication` and `settlement_price` are those after the
-    entry. `changes` has a QUEUE_CHANGE for each change of the book. `trades` are the entry's trades, as events have
-    them. The digest covers none of this, since all of it follows from the events.
+    entry. `changes` has a QUEUE_CHANGE for each change of the book. `trades` are the entry's trades, as encoded events.
+    The digest covers none of this, since all of it follows from the events.
     """
 
     __slots__ = (
@@ -100,7 +100,10 @@ class Touched:
 
 @final
 class ExecutedRun:
-    """`count` executions of one origin with consecutive sequences. `place` executions of the entry came before them."""
+    """A run of `count` executed submissions of one origin, with consecutive sequence numbers.
+
+    `place` is the index of the run's first execution among all executions of the entry.
+    """
 
     __slots__ = ("count", "first_sequence", "origin", "place", "skips", "stamps")
 
@@ -110,21 +113,27 @@ class ExecutedRun:
         self.count = count
         self.place = place
         self.stamps = b""
-        """For each command that has used a number: NAME_BYTES of its stamp, and its position in the run (4 bytes)."""
+        """One record for each command that used up a stamp number.
+
+        A record has the stamp's sender and number (NAME_BYTES), and the command's position in the run (4 bytes).
+        """
         self.skips: dict[int, tuple[str, bytes]] | None = None
-        """By position, why a stamped command was not executed. PASSED comes with its name, a refusal with its bytes."""
+        """(reason, bytes) for each skipped stamped command, by position in the run.
+
+        The bytes are the stamp's sender and number for PASSED, and the encoded refusal for REFUSED_AT_DOOR.
+        """
 
 
 @final
 class EntryResult:
-    """What a log entry led to. It reads like a list of executions, which are made each time they are asked for.
+    """The result of a log entry. It behaves like a list of executions, which are built on each access.
 
     `events` has the bytes of all events, one after the other (event_bytes.py). `orders` has the final states of orders
     that changed after the last event about them, and `filled` an OrderFilled for each order that traded completely.
     `touched` lists symbols in the order of their first events. `tape` is the public part of the entry (raftbook/tape).
 
     `marks` has three 64-bit integers for each execution: where its events end, how many events the entry has up to
-    there, and the place of its order. That is a byte of `events`, NONE, or APART and below.
+    there, and the position of its order. That position is an offset in `events`, NONE, or a value of APART or less.
     """
 
     __slots__ = (
@@ -154,7 +163,7 @@ class EntryResult:
         self.runs: list[ExecutedRun] = []
         self.touched: list[Touched] = []
         self.is_cut = False
-        """Whether it is a DivisibleEntry that has left out commands."""
+        """Whether the entry is a DivisibleEntry that skipped commands."""
         self.tape = b""
 
     def __len__(self) -> int:
@@ -174,7 +183,7 @@ class EntryResult:
         return hash(self.events)
 
     def execution(self, run: ExecutedRun, number: i64) -> Execution:
-        """The execution of the run that has `number` others before it. O(1)."""
+        """Returns the run's execution at index `number`. O(1)."""
         marks, at = self.marks, (run.place + number) * _MARK_BYTES
         execution = Execution(run.origin, run.first_sequence + number, self.log_index, self.timestamp, True, None, None)
         execution.result = self
@@ -184,7 +193,7 @@ class EntryResult:
         if at > 0:
             execution.first = read_i64_le(marks, at - _MARK_BYTES)
             execution.event_count -= read_i64_le(marks, at - _MARK_BYTES + 8)
-        # A command is refused before it does anything.
+        # A refused command has exactly one event, its refusal.
         count = execution.event_count
         execution.accepted = count > 1 or (count == 1 and not is_refusal(self.events, execution.first))
         return execution
@@ -200,7 +209,7 @@ class Execution:
 
     A stamped command that the log has skipped is not accepted, and has no events. All others have at least one.
 
-    Compiled, the garbage collector does not look at executions. None is part of a cycle.
+    In compiled code, the garbage collector does not track executions, since they are never part of a cycle.
 
     Some events have no submission: orders that expire before the first command of an entry, and auctions whose
     indication changed after the last. They have the origin NO_ORIGIN and the sequence 0.
@@ -239,16 +248,16 @@ class Execution:
         self._order = order
         self._events = events
         self.result: EntryResult | None = None
-        """Where the events stand, from `first` to `end`; None if they came as objects."""
+        """The entry result that holds the events, from byte `first` to `end`. None if they came as objects."""
         self.first: i64 = 0
         self.end: i64 = 0
         self.event_count: i64 = 0 if events is None else len(events)
         self.order_at: i64 = NONE
-        """The place of the order in `result`."""
+        """The position of the order in `result`; see `EntryResult.marks`."""
 
     @property
     def events(self) -> tuple[Event, ...]:
-        """O(events) the first time."""
+        """The events, decoded on first access in O(events)."""
         if self._events is None:
             self._events = decode_events(self.event_bytes(), self.event_count)
         return self._events
@@ -264,7 +273,7 @@ class Execution:
             yield decode_event(raw[begin:at])
 
     def last_event(self) -> Event | None:
-        """It passes over the others without decoding them."""
+        """Returns the last event, without decoding the others."""
         if self.event_count == 0:
             return None
         if self.result is None:
@@ -279,7 +288,7 @@ class Execution:
 
     @property
     def orders(self) -> tuple[OrderState, ...] | None:
-        """Empty if the list was refused, and None for every other command."""
+        """The orders of a `new_list`. Empty if the list was refused, and None for every other command."""
         named = self._named()
         return named if isinstance(named, tuple) else None
 
@@ -290,17 +299,17 @@ class Execution:
         return self._order
 
     def order_symbol(self) -> str:
-        """The symbol of `order`, which must exist as bytes. It decodes no other field."""
+        """The symbol of `order`, read without decoding the other fields. The execution must have an encoded order."""
         raw = self.order_bytes()
         return text_at(raw, field_at(raw, _SYMBOL_AT)).decode()
 
     def event_bytes(self) -> bytes:
-        """The events, one after the other, of an execution that has them as bytes."""
+        """Returns the encoded events. The execution must have a `result`."""
         assert self.result is not None
         return self.result.events[self.first : self.end]
 
     def order_bytes(self) -> bytes:
-        """The same for the order, or for the array of a list's orders. Empty without one."""
+        """Returns the encoded order, or the array of a list's orders. Empty if there is no order."""
         assert self.result is not None
         raw, at = self.result.events, self.order_at
         if at <= APART:
@@ -309,7 +318,10 @@ class Execution:
 
     @property
     def is_about_list(self) -> bool:
-        """Whether it is that of a `new_list`, or its order belongs to a list. A plain order is not decoded for this."""
+        """Whether the command is a `new_list`, or its order belongs to a list.
+
+        Most orders need no decoding for this.
+        """
         result, at = self.result, self.order_at
         if result is not None:
             if at == NONE:
@@ -321,10 +333,10 @@ class Execution:
 
     @property
     def is_duplicate_order(self) -> bool:
-        """Of an accepted new order or list: whether it is a copy of an earlier one. O(1) for an order."""
+        """Whether an accepted new order or list is a copy of an earlier one. O(1) for an order."""
         if self.result is None or (self.order_at <= APART and are_orders(self.result.orders, APART - self.order_at)):
             return bool(getattr(self.events[0], "duplicate", False))
-        raw = self.result.events  # Only the answer to a copy has no sequence.
+        raw = self.result.events  # Only the event of a duplicate has no sequence.
         return self.event_count == 1 and raw[field_at(raw, _SEQUENCE, self.first)] == NIL
 
     def as_bytes(self) -> Execution:
@@ -355,7 +367,7 @@ class Execution:
         return f"Execution({values})"
 
     def __reduce__(self) -> tuple[type[Execution], tuple[object, ...]]:
-        """For copies."""
+        """Supports `copy`."""
         return Execution, self._values(self.events)
 
     def _values(self, events: tuple[Event, ...]) -> tuple[object, ...]:
@@ -365,7 +377,7 @@ class Execution:
 def execution_of_bytes(
     origin: str, sequence: i64, log_index: i64, timestamp: i64, accepted: bool, order: bytes, events: bytes, count: i64
 ) -> Execution:
-    """From what `order_bytes` and `event_bytes` return, and the number of events."""
+    """Builds an Execution from the results of `order_bytes` and `event_bytes`, and the number of events."""
     execution = Execution(origin, sequence, log_index, timestamp, accepted, None, None)
     result = execution.result = EntryResult(log_index, timestamp)
     result.events, result.orders = events, order
@@ -378,12 +390,13 @@ def execution_of_bytes(
 @final
 @mypyc_attr(acyclic=True)
 class Report:
-    """What became of one submission; `execution` is None while it is pending.
+    """The outcome of one submission. `execution` is None while it is pending.
 
-    A later copy of a stamped command has its own `origin` and `sequence`, and all else from the first copy.
+    A later copy of a stamped command has its own `origin` and `sequence`, and takes all other fields from the first
+    copy.
     """
 
-    # Compiled, a NamedTuple takes ten times as long to make.
+    # A plain class, because in compiled code a NamedTuple takes ten times as long to build.
     __slots__ = ("execution", "origin", "refusal", "sequence", "skipped", "whole")
 
     def __init__(self, origin: str, sequence: int, execution: Execution | None) -> None:
@@ -391,8 +404,8 @@ class Report:
         self.sequence = sequence
         self.execution = execution
         self.whole: Execution | None = None
-        """Set only if `execution` lacks events (readers/long_reports.py). This one has all."""
+        """The complete execution, if `execution` was shortened (readers/long_reports.py). Otherwise None."""
         self.skipped: str | None = None
         """The reason why a stamped command was not executed (stamp_bytes.py). Its execution has no events then."""
         self.refusal: DoorRefusal | None = None
-        """Set if that reason is REFUSED_AT_DOOR."""
+        """The door's refusal, if `skipped` is REFUSED_AT_DOOR."""

@@ -63,22 +63,22 @@ if TYPE_CHECKING:
 
 
 class Text(NamedTuple):
-    """`allowed` says in words what `pattern` matches, `noun` what such a text is."""
+    """A text field. For error messages, `allowed` describes `pattern` in words, and `noun` names such a text."""
 
     pattern: re.Pattern[str]
     allowed: str
     example: str
     noun: str = ""
     expected: str = ""
-    """What JSON must have, if "a string of" and `allowed` do not say it."""
+    """Describes a valid JSON value in error messages. If empty, they say "a string of" followed by `allowed`."""
     at_level_1: Text | None = None
-    """What the log may have at feature level 1, if that is less."""
+    """A stricter rule for the log at feature level 1, if there is one."""
     in_json: re.Pattern[str] | None = None
-    """What JSON may have, if that is less than in the log."""
+    """A stricter pattern for JSON, if there is one."""
     most_bytes: int = 0
-    """In UTF-8, if the pattern allows more than ASCII."""
+    """The size limit in UTF-8 bytes, for a pattern that allows more than ASCII."""
     at_level_6: Text | None = None
-    """What the log may have up to that feature level, if that is less."""
+    """A stricter rule for the log up to feature level 6, if there is one."""
 
     def allows(self, text: str) -> bool:
         return self.pattern.fullmatch(text) is not None and not 0 < self.most_bytes < len(text.encode())
@@ -96,22 +96,23 @@ ANY_NUMBER: Final = -MAX_INTEGER
 
 
 class Amount(NamedTuple):
-    """An exact decimal number (types.Number) above zero. With 0 or ANY_NUMBER as `lowest`, it may be less."""
+    """An exact decimal number (types.Number). It must be positive, unless `lowest` is 0 or ANY_NUMBER."""
 
     description: str
     example: str
     lowest: int = 1
     unit: str = "a decimal number"
     is_price: bool = False
-    """The price of an order can be any number in a contract. So it can in the log, from VENUE_LEVEL on."""
+    """Marks an order's price. From VENUE_LEVEL on, the log allows any number here, because contracts need that."""
 
     def lowest_at(self, feature_level: int) -> int:
         return ANY_NUMBER if self.is_price and feature_level >= VENUE_LEVEL else self.lowest
 
 
 class Word:
-    """One of these members of an enum: its number in the log, its label in JSON. `fault` is the error in the log if it
-    is another member. `at_level_3` is what the log may have up to that feature level, if that is less.
+    """An enum field that allows these members. The log stores the member's number, and JSON its label.
+
+    `fault` is the error for any other member in the log. `at_level_3` is a stricter rule up to feature level 3.
     """
 
     __slots__ = ("at_level_3", "fault", "labels", "members")
@@ -126,8 +127,8 @@ class Word:
 class Flag(NamedTuple):
     """True or false.
 
-    A flag that was added later `is_true_or_unset`: false means the same as no value, and only no value is stored. So a
-    command that does not set the flag keeps its bytes.
+    `is_true_or_unset` marks a flag that was added later. False is then stored as no value. So a command that does not
+    set the flag keeps its bytes.
     """
 
     is_true_or_unset: bool = False
@@ -142,7 +143,7 @@ class Orders(NamedTuple):
 
 
 class Encoded(NamedTuple):
-    """Another command, in the bytes of the log."""
+    """A nested command, encoded as in the log."""
 
 
 class Items(NamedTuple):
@@ -153,7 +154,7 @@ class Items(NamedTuple):
     noun: str
     example: str
     at_level_6: Items | None = None
-    """What the log must have up to that feature level, if that is less. The field is not optional there."""
+    """A stricter rule for the log up to feature level 6, if there is one. The field is required at those levels."""
 
     @property
     def checked(self) -> Any:
@@ -162,7 +163,7 @@ class Items(NamedTuple):
         return Annotated[array[self.item, ...], Meta(min_length=1, max_length=self.most)]
 
     def read(self, values: object) -> tuple[Any, ...]:
-        """From plain values, as the log has them. Raises ValueError."""
+        """Converts and checks the plain values from the log. Raises ValueError."""
         try:
             items: tuple[Any, ...] = convert(values, self.checked)
         except ValidationError as error:
@@ -174,16 +175,20 @@ Kind: TypeAlias = Text | Whole | Amount | Word | Flag | Accounts | Orders | Enco
 
 
 class Added(NamedTuple):
-    """Follows the kind of a field that came later. `level` is the first feature level that has the field.
+    """Marks a field that was added in a later release. `level` is the first feature level that has the field.
 
-    layouts.py says how records, events and rows store such a field.
+    In the field's annotation, this marker comes after the kind, such as Text. layouts.py says how records, events and
+    rows store such a field.
     """
 
     level: int
     description: str = ""
-    """For OpenAPI and the command line. An Amount has its own."""
+    """The field's description for OpenAPI and the command line. An Amount has its own."""
     is_paired: bool = False
-    """It is stored whenever the field before it is set. Only a released format needs this."""
+    """Whether the field is stored, even if None, whenever the field before it is set.
+
+    NodeRecord's format needs this.
+    """
 
 
 def schema(kind: Kind) -> Meta:
@@ -204,7 +209,7 @@ def schema(kind: Kind) -> Meta:
 
 
 def pattern_of(full_match: str) -> str:
-    """The JSON Schema pattern of what Python matches with `fullmatch`."""
+    """Converts a pattern for Python's `fullmatch` into a JSON Schema pattern."""
     return f"^{full_match}$"
 
 
@@ -319,11 +324,14 @@ StatusAfterAuction = Annotated[TradingStatus, PHASE_STATUS]
 MOST_OFFSET_S: Final = 18 * 60 * 60
 LAST_OFFSET_FROM_S: Final = 2**32 - 1
 LAST_DAY: Final = 65_378
-"""31 December 2148. With these bounds, the longest schedule fits a command."""
+"""31 December 2148, in days since 1970. This and the two bounds above keep a schedule within a command's size limit."""
 
 
 class Phase(NamedTuple):
-    """From `at` seconds after local midnight on, an instrument has this status. An auction may clear `every_s`."""
+    """From `at` seconds after local midnight on, an instrument has this status.
+
+    `every_s` repeats an auction's uncross.
+    """
 
     at: Annotated[int, Meta(ge=0, lt=DAY_S)]
     status: TradingStatus
@@ -339,7 +347,7 @@ class Offset(NamedTuple):
 
 DAYS: Final = Items(Weekday, len(Weekday), "days", '"mon"')
 HOLIDAYS: Final = Items(Annotated[int, Meta(ge=0, le=LAST_DAY)], 64, "dates from 1970 to 2148", '"2027-03-26"')
-"""The log has each as the number of days since 1 January 1970."""
+"""The log stores each holiday as the number of days since 1 January 1970."""
 PHASES: Final = Items(Phase, 16, "phases", '{"at": "09:00", "status": "trading"}')
 OFFSETS: Final = Items(Offset, 48, "offsets", '{"from_s": 1806195600, "offset_s": 7200}')
 ANSWERS: Final = Items(Annotated[str, Meta(pattern=rf"\A{SYMBOL_PATTERN.pattern}\Z")], MOST_ANSWERS, "names", '"ANN"')
@@ -356,7 +364,7 @@ Offsets = Annotated[tuple[Offset, ...], OFFSETS]
 
 
 class Field(NamedTuple):
-    """One field of a command. `type` is that of its value."""
+    """One field of a command. `type` is the type of its value."""
 
     name: str
     kind: Kind
@@ -367,7 +375,7 @@ class Field(NamedTuple):
 
 @cache
 def hints_of(record: type) -> Mapping[str, Any]:
-    """The declared type of each field, by name. Evaluating them is slow, and many modules need them at import."""
+    """Returns each field's declared type, by name. Cached, since it is slow and many modules call it at import."""
     return get_type_hints(record, include_extras=True)
 
 
@@ -407,13 +415,13 @@ def _kind_of(hint: Any) -> Kind:
 
 
 def alternatives(words: Iterable[str]) -> str:
-    """`a, b or c`."""
+    """Joins the words as `a, b or c`."""
     *first, last = words
     return f"{', '.join(first)} or {last}" if first else last
 
 
 def expected(kind: Kind) -> str:
-    """What such a field must be in JSON."""
+    """Describes a valid JSON value for such a field, for error messages."""
     if isinstance(kind, Text):
         return kind.expected or f"a string of {kind.allowed}"
     if isinstance(kind, Whole):
@@ -437,7 +445,7 @@ def expected(kind: Kind) -> str:
 
 
 class Unit(Enum):
-    """The unit of an integer that JSON has as a decimal string."""
+    """The unit of an integer field that JSON shows as a decimal string."""
 
     PRICE = auto()
     """10**-price_decimals. In a contract, it counts from the floor."""
@@ -448,7 +456,7 @@ class Unit(Enum):
     QUANTITY = auto()
     """10**-quantity_decimals."""
     TIP = auto()
-    """A quantity that JSON has only for iceberg orders, after their `display_quantity`."""
+    """A quantity that JSON shows only for iceberg orders, after their `display_quantity`."""
     NOTIONAL = auto()
     """10**-(price_decimals + quantity_decimals)."""
     PERCENT = auto()

@@ -1,11 +1,11 @@
-"""How records, events and the rows of snapshots get new fields, and keep their old bytes.
+"""Lets records, events and snapshot rows get new fields without changing their old encoding.
 
-A new field stands at the end of its class, has the default None, and names its feature level:
+A new field goes at the end of its class, has the default None, and names its feature level:
 
     nickname: Annotated[Account, Added(6)] | None = None
 
-Such fields are stored up to the last one that is set. None may be set below its level. So older logs keep their
-digests, and older snapshots their bytes.
+Such fields are stored up to the last one that is set. A field must not be set below its feature level. So older logs
+keep their digests, and older snapshots their bytes.
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ if TYPE_CHECKING:
 
 
 class Layout:
-    """The fields of a named tuple or a struct.
+    """Describes which fields of a named tuple or a struct are stored.
 
-    The first `least` are always stored. `added` has the `Added` of each later one. `nested` has the places of the
-    fields that contain records with later fields.
+    The first `least` fields are always stored. The others were added later, and `added` has the `Added` marker of each.
+    `nested` has the indexes of the fields that contain records with such added fields.
     """
 
     __slots__ = ("added", "least", "name", "names", "nested")
@@ -48,14 +48,14 @@ class Layout:
         assert defaults[::-1][: len(levels)] == (None,) * len(levels), f"{self.name}: a new field has the default None"
 
     def shortened(self, values: Iterable[Any], level: int) -> list[Any]:
-        """These values of its fields, without the later ones at the end that are not set."""
+        """Returns the field values without the trailing later fields that are unset."""
         kept = list(values)
         del kept[self._length(kept) :]
         assert (fault := self._fault_of_level(len(kept), level)) is None, fault
         return kept
 
     def stored(self, values: Iterable[Any], level: int) -> list[Any]:
-        """As `shortened`, also for the records among the values."""
+        """As `shortened`, but it also shortens nested records."""
         kept = self.shortened(values, level)
         for place in self.nested:
             if place < len(kept):
@@ -63,7 +63,7 @@ class Layout:
         return kept
 
     def fault_of(self, values: Sequence[Any], level: int) -> str | None:
-        """Why `shortened` cannot have given these values at this feature level."""
+        """Returns why these values are not a valid result of `shortened` at this feature level, or None."""
         if len(values) <= self.least:
             return None
         if self._length(values) != len(values):
@@ -96,7 +96,7 @@ def layout_of(kind: type) -> Layout:
 
 @cache
 def _growing_layout(kind: type) -> Layout | None:
-    """None unless this is a record with later fields, or contains one."""
+    """Returns the layout of a record that has later fields, or contains such a record. Otherwise None."""
     layout = layout_of(kind) if _is_record(kind) else None
     return layout if layout is not None and (layout.added or layout.nested) else None
 
@@ -119,7 +119,7 @@ def stored(value: Any, level: int = NEWEST_LEVEL) -> Any:
 
 
 def fault_of_stored(value: Any, data: Any, level: int) -> str | None:
-    """Why `stored` cannot have given `data` at this feature level. `value` is what was read from it."""
+    """Returns why `data` is not a valid result of `stored` at this level, or None. `value` was decoded from it."""
     kind: type = type(value)
     if kind is list or kind is tuple:
         places: Iterable[int] = range(len(value))

@@ -129,7 +129,7 @@ class Instrument(NamedTuple):
 
 
 class Wording(NamedTuple):
-    """The texts of a question that its instruments lack. They are stored once, and are not on the tape.
+    """The texts of a question that are not in its instruments. They are stored once, and are not on the tape.
 
     It has `answer_texts` only if they differ from the names in the symbols, and a `title` only after an edit.
     """
@@ -143,7 +143,7 @@ class Wording(NamedTuple):
 
 
 class Schedule(NamedTuple):
-    """What the clock does to an instrument: the fields of `set_schedule`."""
+    """An instrument's trading hours and other timed changes. It has the fields of `set_schedule`."""
 
     time_zone: TimeZone | None = None
     days: Days | None = None
@@ -158,19 +158,19 @@ NO_SCHEDULE: Final = Schedule()
 
 
 class Halt(NamedTuple):
-    """What a halted instrument remembers."""
+    """The state that a halted instrument keeps in order to resume."""
 
     status_before: TradingStatus
     since: Time
     was_volatile: bool
-    """The halt has interrupted a volatility auction."""
+    """Whether the halt interrupted a volatility auction."""
 
 
 class PositionRecord(NamedTuple):
-    """What an account has bought of a contract, less what it has sold.
+    """An account's position in a contract: the quantity bought minus the quantity sold.
 
-    The amounts are in the quote asset. It has `paid` its stakes and fees, less what it got back. `value` is what a
-    settlement at the last trade would pay, and `profit` is value - paid.
+    The amounts are in the quote asset. `paid` is the account's stakes and fees, minus what it got back. `value` is what
+    a settlement at the last trade price would pay, and `profit` is value - paid.
     """
 
     account: Account
@@ -219,19 +219,19 @@ class NodeRecord(NamedTuple):
     voters_version: Annotated[Count, Added(5, is_paired=True)] | None = None
 
     def row(self) -> tuple[object, ...]:
-        """The fields that events and files have of it."""
+        """Returns the fields that are stored in events and files."""
         return tuple(stored(self))
 
 
 class AssetRecord(NamedTuple):
-    """What accounts can have. All its amounts are integers in units of 10**-`decimals`."""
+    """An asset, such as a currency or a share. All its amounts are integers in units of 10**-`decimals`."""
 
     asset: Asset
     decimals: Decimals
 
 
 class AccountRecord(NamedTuple):
-    """The status of an account. At the log time `cancel_at`, its orders are canceled, unless it is set anew before."""
+    """The status of an account. Its orders are canceled at the log time `cancel_at`, unless that timer is reset."""
 
     account: Account
     status: AccountStatus = AccountStatus.ACTIVE
@@ -239,7 +239,7 @@ class AccountRecord(NamedTuple):
 
 
 class AccountLimits(NamedTuple):
-    """The limits that were set for an account, or without one for the venue. 0 means no limit, and None not set."""
+    """The limits set for an account, or for the venue if `account` is None. 0 means no limit, None means not set."""
 
     account: Account | None
     max_open_orders: Index | None
@@ -247,10 +247,10 @@ class AccountLimits(NamedTuple):
 
 
 class UsageRecord(NamedTuple):
-    """The limits that apply to an account, and how much of them it takes. A limit of 0 means none.
+    """The limits that apply to an account, and how much of them it uses. A limit of 0 means no limit.
 
-    Its live icebergs hold `allowance_held`. `allowance_used` is what its refreshed tips and its searches have used, and
-    has not come back yet. A whole allowance comes back in 10 s.
+    `allowance_held` is reserved for the account's live icebergs. `allowance_used` was spent on iceberg refreshes and
+    searches of the book, and has not refilled yet. A fully used allowance refills in 10 s.
     """
 
     account: Account
@@ -263,7 +263,7 @@ class UsageRecord(NamedTuple):
 
 
 class BalanceRecord(NamedTuple):
-    """What an account has of an asset. `held` is for its orders. `free` is balance + credit_limit - held."""
+    """An account's balance of an asset. `held` is reserved for its orders. `free` is balance + credit_limit - held."""
 
     account: Account
     asset: Asset
@@ -320,10 +320,10 @@ class AdjustmentRecord(NamedTuple):
 class SessionRecord(NamedTuple):
     """A FIX session. While it has a connection, `connected_at` is the node's origin, and `ticket` names the socket.
 
-    `connection` rises with every logon and logoff. `ended_orderly` says whether the client knew of the end of the
-    connection before. The last mark says that from the outgoing number `mark_number` on come reports
-    (`sends_reports`) or the node's own messages. The next report after it is `mark_report`. `report_count` counts all
-    reports so far. `idle_since` is the log time since when the session has no connection and no `open_orders`.
+    `connection` rises with every logon and logoff. `ended_orderly` says whether the client knew that the previous
+    connection had ended. From the outgoing number `mark_number` on, the node sends reports (`sends_reports`) or its own
+    messages. The next report is `mark_report`. `report_count` counts all reports so far. `idle_since` is the log time
+    since when the session has no connection and no `open_orders`.
     """
 
     session_id: Count

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""Snapshots: any plain data, with version and digest around it."""
+"""The envelope of a snapshot: wraps plain data with a version and a digest."""
 
 from __future__ import annotations
 
@@ -16,28 +16,32 @@ _MAX_SNAPSHOT_DEPTH: Final = 64
 
 
 def encode_snapshot(data: object) -> bytes:
-    """A snapshot with its version and digest. `data` is of integers, texts, booleans, None, lists and tuples. O(size).
+    """Encodes a snapshot with its version and digest. O(size).
 
-    Canonical: equal data gives equal bytes (a list and a tuple of the same values are equal here).
+    `data` consists of integers, texts, booleans, None, lists and tuples. Equal data gives equal bytes, and a list
+    equals a tuple of the same values.
     """
     payload = encode_item(data)
     return _before(payload) + payload
 
 
 def _before(payload: bytes) -> bytes:
-    """A snapshot is an array of magic, version, digest and payload. This is all of it up to the payload's bytes."""
+    """Returns all bytes that precede the payload. A snapshot is an array of magic, version, digest and payload."""
     fields = _SNAPSHOT_MAGIC, SNAPSHOT_VERSION, blake2b(payload, digest_size=32).digest()
     return head(ARRAY, 4) + b"".join([encode_item(field) for field in fields]) + head(BYTES, len(payload))
 
 
 def _is_snapshot_of(raw: bytes, payload: bytes) -> bool:
-    """`payload` was read from `raw`, so it need not be compared."""
+    """Whether `raw` is a valid snapshot envelope around `payload`.
+
+    Only the header and the length are compared, because `payload` was itself read from `raw`.
+    """
     before = _before(payload)
     return raw.startswith(before) and len(raw) == len(before) + len(payload)
 
 
 def decode_snapshot(raw: bytes) -> object:
-    """The data of a snapshot, with lists for lists and tuples. O(size).
+    """Decodes the data of a snapshot. Tuples come back as lists. O(size).
 
     Raises SnapshotError if it is truncated, altered, of another version, or not a snapshot.
     """

@@ -1,7 +1,7 @@
-"""What a snapshot of the exchange holds, as types. A snapshot is nested lists, and each value is checked as it is read.
+"""The types of the rows in a snapshot. A snapshot is nested lists, and each value is checked as it is read.
 
-The rows of records and orders take their fields from the declarations of those (records.py, events.py, commands.py).
-A row gets a new field as a record does (layouts.py).
+The rows of records and orders take their fields from their declarations (records.py, events.py, commands.py). A row
+gets a new field as a record does (layouts.py).
 
 `Any` and `list[Any]` stand for lists that may be long. The engine reads their items one by one, so that other threads
 can run (yielding.py).
@@ -91,7 +91,10 @@ _OF_UNITS: Final = {
     Unit.FEE: _MakerFee,
     Unit.BOUND: _AnyAmount,
 }
-"""Numbers of all other units are above zero, unless a row says otherwise."""
+"""The type, with its valid range, that msgspec checks for a number of each unit.
+
+Numbers of all other units must be positive, unless a row overrides that.
+"""
 
 
 def _matching(pattern: str) -> Meta:
@@ -99,9 +102,9 @@ def _matching(pattern: str) -> Meta:
 
 
 def _checked(declared: Any, first_level: int = 0) -> Any:
-    """The type with which msgspec checks a field that is declared in this way (fields.py).
+    """Converts a field's declared type (fields.py) into the type with which msgspec checks it.
 
-    A field that was added up to `first_level` counts as one that the row has always had.
+    A field that was added at or before `first_level` counts as one that the row has always had.
     """
     hint, is_optional = without_none(declared)
     kind = getattr(hint, "__metadata__", (None,))[0]
@@ -114,7 +117,7 @@ def _checked(declared: Any, first_level: int = 0) -> Any:
     elif isinstance(kind, Amount):
         hint = _DecimalNumber  # A refused order may have any number.
     elif isinstance(kind, Flag):
-        hint = Literal[True]  # Only a flag that was added later names its kind.
+        hint = Literal[True]  # A field declared with `Flag()` stores False as None, so only True can occur.
     elif isinstance(kind, Items):
         hint = kind.checked
     elif isinstance(kind, Accounts):
@@ -128,13 +131,13 @@ def _checked(declared: Any, first_level: int = 0) -> Any:
 
 
 def _fields(record: type, first_level: int = 0, /, **others: Any) -> dict[str, Any]:
-    """The checked type of each field, by its name. `others` replace some of them, or follow them."""
+    """Returns the checked type of each field, by name. `others` overrides fields or appends new ones."""
     hints = hints_of(record)
     return {name: _checked(hint, first_level) for name, hint in hints.items()} | others
 
 
 def _tuple_row(record: type, first_level: int = 0, /, **others: Any) -> Any:
-    """A record as a row. The `others` that are new stand before the fields that were added later."""
+    """Builds the row type for a record. New fields from `others` come before the fields that have `Added`."""
     types = sorted(_fields(record, first_level, **others).items(), key=lambda field: added_in(field[1]) is not None)
     later = [name for name, hint in types if added_in(hint) is not None]
     make: Any = NamedTuple
@@ -168,7 +171,7 @@ else:
     _Account, _Asset, _Symbol = map(_checked, (fields.Account, fields.Asset, fields.Symbol))
     _Reference, _Invitation = map(_checked, (fields.Reference, fields.Invitation))
     _ClientListId = _checked(fields.ClientListId)
-    # An order of a refused list always has the fields that orders had when lists came.
+    # A refused list's orders always store all fields that existed when lists were introduced.
     ListedRow = _tuple_row(NewOrder, FIRST_LEVELS[NewList])
     InstrumentRow = _tuple_row(Instrument, taker_fee=Annotated[_TakerFee, Added(3)] | None)
     IndicationRow = _tuple_row(Indication, quantity=Natural, imbalance_quantity=Natural)
@@ -200,7 +203,7 @@ class TermsRow(_Row):
 
 
 def _order_fields(name: str, types: dict[str, Any], *optional: str) -> Any:
-    """A row of these fields that ends with the `optional` ones and then the tail. Both may be missing."""
+    """Builds a row type with these fields. It ends with the `optional` ones and the tail, which may be missing."""
     last = [*optional, *(field.name for field in TAIL)]
     first = [(field, hint) for field, hint in types.items() if field not in last]
     return defstruct(name, [*first, *((field, types[field], None) for field in last)], bases=(_Row,))
@@ -226,7 +229,7 @@ _OrderFields: Any = _order_fields(
 class OrderRow(_OrderFields):  # type: ignore[misc]
     """An order: an OrderState with `hidden_quantity` in place of `visible_quantity`, and three more fields.
 
-    `entered` are its first terms, if they differ. While it is live, an order that is backed by money has its fees.
+    `entered` has its original terms, if they have changed. The two fees are set for a live order backed by money.
     """
 
 
@@ -252,7 +255,7 @@ def _new_order(values: Iterable[Any]) -> NewOrder:
 
 
 class RefusedListRow(_Row):
-    """A refused list, and the answer. It begins with an array, where a refused order has a text."""
+    """A refused list, and the answer. Its first field is an array, which distinguishes it from a refused order."""
 
     orders: Annotated[list[ListedRow], Meta(min_length=1, max_length=MOST_LIST_ORDERS)]
     client_list_id: _ClientListId
@@ -262,7 +265,7 @@ class RefusedListRow(_Row):
     not_after: Natural
 
     def content(self) -> NewList:
-        """Raises ValueError if the orders are not those of one list."""
+        """Returns the list without `not_after`. Raises ValueError if the orders do not belong to one list."""
         if not all(belongs_to_list(order, self.orders[0].symbol, self.orders[0].account) for order in self.orders):
             raise ValueError(f"snapshot: refused list {self.client_list_id}: {NOT_OF_ITS_LIST}")
         orders = tuple(map(_new_order, self.orders))
@@ -270,7 +273,7 @@ class RefusedListRow(_Row):
 
 
 class PositionRow(NamedTuple):
-    """What an account has bought of a contract less what it has sold, and what it has paid for that."""
+    """An account's position in a contract (bought minus sold), and the amount that it has paid."""
 
     account: _Account
     quantity: _AnyAmount
@@ -281,10 +284,10 @@ class VenueRow(NamedTuple):
     """The schedule of a book, and its contract. `volatile_since` is the log time at which its volatility auction began.
 
     `positions` has a PositionRow for each account that has traded and was not paid yet, in the order of their first
-    trades. While a settled contract has some, `turn` counts the contracts that are paid before it.
+    trades. While a settled contract has unpaid positions, `turn` is its place in the payout queue.
 
     `unfinished` is what feature level 5 has left to do (engine/trading/level5.py). While a settlement can be
-    corrected, `correctable` has the log time until when, and the positions that were not zero. An ended book is not
+    corrected, `correctable` has the deadline in log time, and the positions that were not zero. An ended book is not
     archived before the log time `kept_until`. A ruled-out answer has `profits` while its question is open.
     """
 
@@ -355,11 +358,11 @@ class ArchivedRow(_Row):
 
 
 decode_archived: Final = msgpack.Decoder(ArchivedRow).decode
-"""Raises ValueError. It checks only the types of the instrument and the schedule."""
+"""Decodes an ArchivedRow, or raises ValueError. For the instrument and the schedule, it checks types but not ranges."""
 
 
 class BalanceRow(NamedTuple):
-    """What an account has of an asset, in units of the asset. What it holds follows from its orders."""
+    """An account's balance, in units of the asset. The held amount is not stored: it follows from the orders."""
 
     account: _Account
     asset: _Asset
@@ -379,7 +382,8 @@ class OwnFeesRow(NamedTuple):
 class AnsweredTransfer(NamedTuple):
     """A deposit, withdrawal or transfer that was answered at log time `time` (ns). If it was refused, it has a reason.
 
-    Copies have the same fields up to `to_account`. The amount is in lowest terms.
+    A repeated command is a duplicate if all fields up to and including `to_account` are equal. So the amount is stored
+    without trailing decimal zeros.
     """
 
     account: _Account
@@ -397,13 +401,15 @@ class AnsweredTransfer(NamedTuple):
 
 
 class MoneyRow(_Row):
-    """What accounts have and may do. A snapshot has it only if one of the lists is not empty, or a field follows.
+    """The assets, balances, fees, account records and transfers.
 
-    `assets` are in the order in which they were added, each with what `came_in`: its deposits minus its withdrawals.
-    `balances` has a BalanceRow for what is not zero, sorted by
-    account and asset. `own_fees` are sorted by symbol and account. `accounts` lists those that are blocked or have a
-    `cancel_at`, by account. `transfers` has each AnsweredTransfer, sorted by account, then the oldest first. From
-    feature level 4 on, they are in the order in which they are forgotten.
+    A snapshot has this row only if one of the lists is not empty, or a field follows.
+
+    `assets` are in the order in which they were added, each with `came_in`: its deposits minus its withdrawals.
+    `balances` has a BalanceRow for each non-zero balance, sorted by account and asset. `own_fees` are sorted by symbol
+    and account. `accounts` lists those that are blocked or have a `cancel_at`, by account. `transfers` has each
+    AnsweredTransfer, sorted by account, then the oldest first. From feature level 4 on, they are in the order in which
+    they are forgotten.
     """
 
     assets: list[AssetRow]
@@ -432,9 +438,9 @@ class SessionRow(_Row):
 
 
 class LimitsRow(_Row):
-    """The limits that were set: those of the venue first, then those of accounts by name. It is left out without any.
+    """The limits that were set: the venue's first, then the accounts' by name. It is left out if there are none.
 
-    `used_until` has, by account, the log time at which all of its allowance has come back, if that is still ahead.
+    `used_until` has, by account, the log time at which its allowance is full again, if that is in the future.
     """
 
     limits: list[_AccountLimitsRow]
@@ -449,19 +455,26 @@ _Int31 = Annotated[int, Meta(ge=0, lt=2**31)]
 
 
 class ExchangeRow(_Row):
-    """The exchange. `watermarks` are sorted by origin, and books are in the order in which they were added.
+    """The whole exchange in a snapshot. The fields from `old_invitations` on are left out while they are empty.
 
-    `closed_orders` has [account, orders in the order in which they closed], sorted by account. From feature level 5
-    on, such an order is the bytes of its OrderState, unless it has first terms. `refused_orders` are
-    sorted by account, then the oldest first. `api_keys` is the highest number of keys, and the keys by creation.
-    `nodes` are in the order in which their ids were first added. `old_invitations` has those whose nodes are no longer
-    known, each with the log time since when, the oldest first. It is left out if there are none, and no field follows.
-    `sessions` is the last session id, and a SessionRow for each session by id. It is left out if there never was one.
-    `adjustments` has an AdjustmentRow for each, by id. It is left out if there are none.
-    `archive` has the bytes of each ArchivedRow, by place, and is left out without any. `books` fill the other places.
-    `previous_trades` has the ids of trades that were taken back, each with the id and price of the trade before it.
-    `wordings` has a WordingRow for each question that has a Wording, and is left out without any.
-    `senders` has [sender, last number, until in minutes], sorted by sender, and is left out without any.
+    | field             | holds                                                                                      |
+    |-------------------|--------------------------------------------------------------------------------------------|
+    | `watermarks`      | [origin, its last executed sequence], sorted by origin                                     |
+    | `books`           | the books that are not in `archive`, in the order in which they were added                 |
+    | `closed_orders`   | [account, its orders in the order in which they closed], sorted by account                 |
+    | `refused_orders`  | the refused orders, sorted by account, and then oldest first                               |
+    | `api_keys`        | the limit on the number of keys, and the keys in the order of their creation               |
+    | `nodes`           | the nodes, in the order in which their ids were first added                                |
+    | `old_invitations` | [invitation of a forgotten node, the log time when that node was dropped], oldest first    |
+    | `sessions`        | the last session id, and a SessionRow for each session, sorted by id                       |
+    | `adjustments`     | an AdjustmentRow for each adjustment, sorted by id                                         |
+    | `archive`         | the bytes of an ArchivedRow for each archived book, in the order of listing                |
+    | `previous_trades` | [id of a busted trade, id and price of the trade before it]                                |
+    | `wordings`        | a WordingRow for each question that has a Wording                                          |
+    | `senders`         | [sender, its last stamp number, the stamps' `until` in minutes], sorted by sender          |
+
+    From feature level 5 on, a closed order is stored as the bytes of its OrderState, unless its original terms are
+    kept. Once there has been a session, `sessions` and `old_invitations` stay even if they are empty.
     """
 
     version: int
@@ -511,12 +524,12 @@ def read_row(kind: type[_T], data: object, level: int) -> _T:
 
 
 def write_row(kind: type, values: list[PlainValue], level: int) -> list[PlainValue]:
-    """The row that a snapshot of this feature level has for these values."""
+    """Returns these values as a row, shortened for a snapshot of this feature level."""
     layout = layout_of(kind)
     assert len(values) == len(layout.names), f"give a value for each field of {layout.name}"
     return layout.shortened(values, level)
 
 
 def plain(value: object, level: int) -> Any:
-    """A record or a row, or a list of them, as a snapshot of this feature level has it."""
+    """Converts a record or a row, or a list of them, to plain values for a snapshot of this feature level."""
     return decode_plain(encode_plain(stored(value, level)))

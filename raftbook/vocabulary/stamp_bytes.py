@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""Stamps in the log. A stamp stands before the unchanged bytes of its command, or before a door's refusal of it.
+"""Stamps in the log. A stamp comes before the unchanged bytes of its command, or before a door's refusal of it.
 
 stamp     STAMPED, sender (8 bytes), number (4), after (4), until (4, in minutes); all little-endian
 refusal   REFUSED, the fields of a DoorRefusal in MessagePack
@@ -21,14 +21,14 @@ REFUSED: Final = 0xC7
 """The first bytes of a stamp and of a refusal. Both are tags in CBOR, so no command begins with them."""
 STAMP_BYTES: Final = 21
 NAME_BYTES: Final = 12
-"""The sender and the number, which name a command in all of its copies."""
+"""The size of the sender and the number, which together identify all copies of a command."""
 _LOGGED: Final = Struct("<Bqiii")
 
 # The reasons why the log does not execute a stamped command.
 TOO_LATE: Final = "too_late"
 TOO_EARLY: Final = "too_early"
 PASSED: Final = "not_held"
-"""Its number has passed. A client sees this reason only if the node does not hold the first report."""
+"""The stamp's number is already used up. A client sees this reason only if the node no longer has the first report."""
 REFUSED_AT_DOOR: Final = "refused"
 
 
@@ -36,7 +36,7 @@ REFUSED_AT_DOOR: Final = "refused"
 class DoorRefusal(NamedTuple):
     """Enters the log in place of a stamped command that is invalid or forbidden, and uses up its number.
 
-    `key_id` is the key that may read it, and `charged_account` the account whose share of the intake it takes.
+    `key_id` is the API key that may read this refusal. Its space in the intake is charged to `charged_account`.
     """
 
     key_id: str

@@ -15,7 +15,10 @@ STAMP_FORM: Final = "SENDER.NUMBER.AFTER.UNTIL in decimal, with SENDER and UNTIL
 
 
 class Stamp(NamedTuple):
-    """Command `number` of `sender`. It runs only once number `after` has passed, and up to log time `until` (ns)."""
+    """Identifies a command by its `sender` and `number`.
+
+    The command runs only once the sender has used the number `after`, and not later than `until` (log time in ns).
+    """
 
     sender: int
     number: int
@@ -27,7 +30,7 @@ class Stamp(NamedTuple):
 
 
 class Stamped(NamedTuple):
-    """A stamped command of the log. `content` has the bytes of the command, or those of a door's refusal."""
+    """A stamped command in the log. `content` is the encoded command, or a door's refusal of it."""
 
     stamp: Stamp
     content: bytes
@@ -42,7 +45,7 @@ def parse_stamp(text: object) -> Stamp:
 
 
 def checked_stamp(sender: int, number: int, after: int, until: int) -> Stamp:
-    """Raises ValueError if a value is out of range."""
+    """Returns a Stamp with these values. Raises ValueError if one is out of range."""
     if not (0 <= sender <= MAX_SENDER and 0 <= after < number <= MAX_NUMBER and 0 <= until <= MAX_SENDER):
         raise ValueError("a stamp needs a sender and an until below 2^63, and after < number < 2^31")
     return Stamp(sender, number, after, until)

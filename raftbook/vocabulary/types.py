@@ -24,7 +24,7 @@ MAX_DECIMALS: Final = 18
 """An instrument, or a number in a command, has at most this many decimals. One wei is 10**-18 ether."""
 
 POWERS_OF_TEN: Final[tuple[int, ...]] = tuple(10**exponent for exponent in range(2 * MAX_DECIMALS + 1))
-"""Enough for a notional, which has as many decimals as the price and the quantity together."""
+"""The powers of ten up to the decimals of a notional, which has those of the price and the quantity together."""
 
 IDENTIFIER_PATTERN: Final = re.compile(r"[A-Za-z0-9._:\-]{1,36}", re.ASCII)
 """Shape of an account, and of a client order id at feature level 1; match it with `fullmatch`."""
@@ -33,7 +33,7 @@ CLIENT_ORDER_ID_PATTERN: Final = re.compile(r"[!-~]{1,64}", re.ASCII)
 """Shape of a client order id from feature level 2 on: printable ASCII without spaces; match it with `fullmatch`."""
 
 CLIENT_LIST_ID_PATTERN: Final = re.compile(r"[!-~]{1,62}", re.ASCII)
-"""Shape of the name of a list. With `-1` at its end, it is a client order id."""
+"""Shape of a client list id. It is short enough to become a client order id when `-1` is appended."""
 
 SYMBOL_PATTERN: Final = re.compile(r"[A-Za-z0-9._\-]{1,24}", re.ASCII)
 """Shape of an instrument's symbol; match it with `fullmatch`."""
@@ -45,7 +45,7 @@ KEY_NAME_PATTERN: Final = re.compile(r"[A-Za-z0-9._:@\-]{1,64}", re.ASCII)
 """Shape of the name of an API key, which says whose it is; match it with `fullmatch`."""
 
 PUBLIC_KEY_PATTERN: Final = re.compile(r"[A-Za-z0-9_\-]{42}[AEIMQUYcgkosw048]", re.ASCII)
-"""Shape of a public key: 32 bytes as base64url without padding, in the one form that they have; use `fullmatch`."""
+"""Shape of a public key: 32 bytes as canonical base64url without padding; match it with `fullmatch`."""
 
 NODE_ID_PATTERN: Final = re.compile(r"[a-z0-9][a-z0-9\-]{0,31}", re.ASCII)
 """Shape of the id of a node; match it with `fullmatch`."""
@@ -57,7 +57,7 @@ REACHABLE_ADDRESS_PATTERN: Final = re.compile(
     r"(?!.*:(?:0+|6553[6-9]|655[4-9][0-9]|65[6-9][0-9]{2}|6[6-9][0-9]{3}|[7-9][0-9]{4})$)" + ADDRESS_PATTERN.pattern,
     re.ASCII,
 )
-"""The same with a port from 1 to 65535. Earlier releases let other ports into the log."""
+"""ADDRESS_PATTERN with a port from 1 to 65535. Earlier releases allowed other ports in the log."""
 
 INVITATION_PATTERN: Final = re.compile(r"[0-9a-f]{16}", re.ASCII)
 """Shape of an invitation to join the cluster; match it with `fullmatch`."""
@@ -75,12 +75,12 @@ TIME_ZONE_PATTERN: Final = re.compile(r"[A-Za-z0-9_+/\-]{1,64}", re.ASCII)
 """Shape of the IANA name of a time zone; match it with `fullmatch`."""
 
 MAX_ENDED: Final = 1_000
-"""The largest value of the filter `ended` of a list."""
+"""The most ended instruments that a client can ask for with the `ended` parameter of an instrument listing."""
 ALL_ACCOUNTS: Final = "*"
 """The only item in the `accounts` of a key that may use every account."""
 
 MOST_ACCOUNTS_OF_KEY: Final = 8
-"""So that the longest command is shorter than command_bytes.MAX_COMMAND_BYTES."""
+"""The most accounts that a key may name. This keeps the command within command_bytes.MAX_COMMAND_BYTES."""
 
 MOST_KEYS: Final = 10_000
 """The exchange keeps at most this many API keys, including revoked ones."""
@@ -89,7 +89,7 @@ MOST_NODES: Final = 100
 """The exchange keeps at most this many nodes, including removed ones."""
 
 MOST_VOTERS: Final = 9
-"""Each voter more is one more disk and link to wait for; nine survive the loss of any four."""
+"""The most voters in a cluster. Each one adds a disk and a link to wait for; nine survive the loss of any four."""
 
 NEWEST_LEVEL: Final = 8
 """The newest feature level that this release knows. engine/SEMANTICS.md says what each level adds."""
@@ -104,16 +104,16 @@ ARCHIVE_LEVEL: Final = 7
 """From this feature level on, ended instruments are archived."""
 
 BROKEN_TRADES_LEVEL: Final = 7
-"""From this feature level on, a trade that was taken back is public, and sets no price."""
+"""From this feature level on, taking back a trade is a public event, and that trade no longer sets the last price."""
 
 WORDING_LEVEL: Final = 7
 """From this level on, a question can be yes/no, and can have free texts, rules and a deadline."""
 
 DEBTS_LEVEL: Final = 7
-"""From this feature level on, an adjustment can leave a debt, and its check of funds counts all that it pays."""
+"""From this feature level on, an adjustment can leave a debt, and its funds check includes the payouts it causes."""
 
 TRANSFER_LIMIT_LEVEL: Final = 4
-"""From this feature level on, all accounts share one limit on the references of transfers that are remembered."""
+"""From this feature level on, one limit for all accounts caps how many transfer references are remembered."""
 
 SPENT_INVITATIONS_LEVEL: Final = 4
 """From this feature level on, an invitation stays used after its node was removed."""
@@ -125,7 +125,7 @@ BUYING_STOPS_LEVEL: Final = 4
 """From this feature level on, a `stop` that buys gets a price in an instrument with assets, and is not refused."""
 
 UNSPENT_AMOUNT_LEVEL: Final = 4
-"""From this feature level on, an order for an amount that runs out of book ends as canceled, not as filled."""
+"""From this feature level on, an order for an amount ends as canceled, not filled, if the book offers too little."""
 
 LONG_COMMANDS_LEVEL: Final = 4
 """From this feature level on, a command may be as long as a list needs."""
@@ -134,13 +134,16 @@ SESSIONS_LEVEL: Final = 4
 """From this feature level on, the exchange has sessions."""
 
 DROP_COPY_SUFFIX: Final = "-DC"
-"""What the TargetCompID of a drop copy has after the cluster's `comp_id`."""
+"""A drop copy's TargetCompID is the cluster's `comp_id` followed by this suffix."""
 
 VENUE_LEVEL: Final = 4
 """From this feature level on, the exchange has schedules and contracts."""
 
 CLEARING_LEVEL: Final = 5
-"""From this feature level on, an auction's price clears the market, and may be the floor or the cap of a contract."""
+"""From this feature level on, an auction's price leaves no order with a better limit unfilled.
+
+It may also be the floor or the cap of a contract.
+"""
 
 TAPE_LEVEL: Final = 5
 """From this feature level on, the exchange writes the tape: the public part of each entry."""
@@ -152,19 +155,22 @@ RESUME_LEVEL: Final = 5
 """From this feature level on, a halted instrument remembers its status before the halt."""
 
 REPORT_POOLS_LEVEL: Final = 5
-"""From this feature level on, unsent reports have a pool of their own, and idle sessions give way to new ones."""
+"""From this feature level on, unsent reports have their own pool, and idle sessions can be evicted for new ones."""
 
 NOTE_ROUTE_LEVEL: Final = 5
-"""From this feature level on, all nodes can read the route of a FIX request in the note of its refusal."""
+"""From this feature level on, the logged note of a refused FIX request may hold the request's routing fields.
+
+So any node can repeat those fields in its answer.
+"""
 
 SIGNING_LEVEL: Final = 5
-"""From this feature level on, nodes enter their signing keys, and sign receipts and the list of voters."""
+"""From this feature level on, nodes register their signing keys, and sign receipts and the list of voters."""
 
 CLOSED_BYTES_LEVEL: Final = 5
-"""From this feature level on, a snapshot has closed orders as the bytes that the exchange keeps."""
+"""From this feature level on, a snapshot stores closed orders in the encoding that the exchange keeps in memory."""
 
 WORK_LEVEL: Final = 5
-"""From this feature level on, the WorkLimits apply. Only this level limits work while it is done."""
+"""From this feature level on, the WorkLimits apply. Only level 5 itself interrupts a command that exceeds them."""
 
 ACCOUNT_LIMITS_LEVEL: Final = 6
 """From this feature level on, a command always runs to its end, and accounts can have limits instead."""
@@ -176,23 +182,26 @@ CORRECTABLE_NS: Final = 30 * 24 * 60 * 60 * 1_000_000_000
 """A settlement can be corrected for this long."""
 
 WINNING_PRICE: Final = 100
-"""The result of the answer that wins a question, in units of its two decimals."""
+"""The settlement price of a winning answer: 1.00, in hundredths."""
 
 MOST_ANSWERS: Final = 64
-"""Of one question."""
+"""The most answers that one question may have."""
 
 DEFAULT_MAX_OPEN_ORDERS: Final = 10_000
 DEFAULT_ALLOWANCE: Final = 10_000
-"""The limits that a cluster gives its accounts, unless its configuration names others. The engine has no defaults."""
+"""The default limits of a cluster's accounts, unless its configuration sets others.
+
+The engine itself has no defaults.
+"""
 
 PAYOUTS_PER_ENTRY: Final = 1_000
-"""An entry pays at most so many holders of settled contracts, so that other instruments trade on meanwhile."""
+"""An entry pays at most this many holders of settled contracts, so that other instruments keep trading."""
 
 MOST_SESSIONS: Final = 1_000
 MOST_SESSIONS_OF_ACCOUNT: Final = 20
 
 MOST_OWN_MESSAGES: Final = 1_000
-"""After one mark, a node may send so many messages of its own to the client of a session."""
+"""A node may send this many session messages of its own, such as heartbeats, before it must log another mark."""
 
 SESSIONS_KEPT_NS: Final = 7 * 24 * 60 * 60 * 1_000_000_000
 """A session is forgotten after this time without a connection and without live orders."""
@@ -203,7 +212,7 @@ PERCENT_DECIMALS: Final = 2
 """Decimals of a percentage: `price_band` and `market_protection` are integers in hundredths of a percent."""
 
 HUNDRED_PERCENT: Final = 10_000
-"""In hundredths of a percent."""
+"""100 percent, in hundredths of a percent."""
 
 MOST_PERCENT: Final = 1_000_000
 """The largest percentage, in hundredths of a percent."""
@@ -221,17 +230,19 @@ TRANSFERS_KEPT_NS: Final = 30 * 24 * 60 * 60 * 1_000_000_000
 """The exchange knows each transfer for at least this long, so that it recognizes a repeated one."""
 
 INVITATIONS_KEPT_NS: Final = 24 * 60 * 60 * 1_000_000_000
-"""From feature level 4 on, the exchange knows a used invitation for at least this long. A token is valid for less."""
+"""From level 4 on, a used invitation is remembered at least this long, which is longer than a token is valid."""
 
 MOST_CANCEL_AFTER_S: Final = 86_400
 """The longest `timeout_s` of a `cancel_after`: one day."""
 
 TIPS_BEYOND_ALLOWANCE: Final = "the icebergs of the account would hold"
-"""How the detail begins that tells this refusal from the others with the reason `too_many_open_orders`."""
+"""The start of the `detail` of an iceberg refusal, to distinguish it from other `too_many_open_orders` refusals."""
 
 MOST_TIPS: Final = 100
-"""The quantity of an iceberg order is at most this many times its `display_quantity`, since each tip that is taken is a
-trade of its own. Binance has such a limit too (the filter ICEBERG_PARTS).
+"""The quantity of an iceberg order is at most this many times its `display_quantity`.
+
+Each displayed part (tip) needs a separate trade, so this limits the number of trades. Binance has such a limit too (the
+filter ICEBERG_PARTS).
 """
 
 SECOND_NS: Final = 1_000_000_000
@@ -243,7 +254,8 @@ NO_ORIGIN: Final = ""
 """The origin of an execution that no submission caused: orders that expired, or new indications of auctions."""
 
 CLOSED_ORDERS_KEPT: Final = 10_000
-"""At feature level 1, the exchange remembers so many closed orders of each account, to recognize repeated submissions.
+"""At feature level 1, the exchange remembers this many closed orders of each account, to recognize repeats.
+
 From level 2 on, it remembers KEPT_IN_ALL times as many of all accounts together (engine/state/closed_orders.py).
 """
 
@@ -252,14 +264,20 @@ class WorkLimits(NamedTuple):
     """The fixed limits of work (engine/SEMANTICS.md). Only tests use other numbers."""
 
     matches: int = 4_000
-    """At level 5: the resting orders that an arriving order may meet, or look at before it does."""
+    """At level 5: the most resting orders that an arriving order may match, or examine beforehand."""
     command_events: int = 1_000
-    """The refusals that an entry forgets. At level 5 also the events of the cancels or the stops of one command."""
+    """The most expired refusals of orders that the engine forgets in one entry.
+
+    At level 5, it also limits the events that a command writes for mass cancels or triggered stops.
+    """
     entry_events: int = 1_500
     entry_looks: int = 100_000
-    """After either of these, a divisible entry leaves the rest of its commands to the next entries."""
+    """A DivisibleEntry leaves its remaining commands to later entries once it reaches one of two limits.
+
+    `entry_events` limits the events written, and `entry_looks` the resting orders examined by searches.
+    """
     trailing_stops: int = 1_000
-    """Of one account in one instrument."""
+    """The most trailing stops of one account in one instrument."""
 
 
 NO_WORK_LIMITS: Final = WorkLimits(MAX_INTEGER, MAX_INTEGER, MAX_INTEGER, MAX_INTEGER, MAX_INTEGER)
@@ -274,7 +292,7 @@ class TextCheck:
     def __init__(self, pattern: re.Pattern[str]) -> None:
         self._longest = int(pattern.pattern.rpartition("{1,")[2].removesuffix("}"))
         self._table = bytes([byte if pattern.fullmatch(chr(byte)) else byte ^ 1 for byte in range(256)])
-        """It changes exactly the characters that the pattern does not allow."""
+        """A translation table that changes exactly the characters that the pattern does not allow."""
 
     def allows(self, text: bytes) -> bool:
         return 0 < len(text) <= self._longest and text.translate(self._table) == text
@@ -285,7 +303,7 @@ CLIENT_ORDER_IDS: Final = TextCheck(CLIENT_ORDER_ID_PATTERN)
 
 
 class _LabelledEnum(IntEnum):
-    """A number in the log, and a lower-case word outside."""
+    """An enum that is stored as a number in the log, and shown as a lower-case `label` elsewhere."""
 
     label: str
 
@@ -302,9 +320,9 @@ class OrderType(_LabelledEnum):
     LIMIT = codes.LIMIT
     MARKET = codes.MARKET
     STOP = codes.STOP
-    """Becomes a market order when it is elected."""
+    """Becomes a market order when it is triggered."""
     STOP_LIMIT = codes.STOP_LIMIT
-    """Becomes a limit order when it is elected."""
+    """Becomes a limit order when it is triggered."""
 
 
 class TimeInForce(_LabelledEnum):
@@ -317,15 +335,15 @@ class TimeInForce(_LabelledEnum):
 
 @final
 class OrderTypeRow:
-    """What an order of one type must have, and what it may have besides. Every order has a quantity.
+    """The required and the allowed fields of one order type. Every order also has a quantity.
 
-    `time_in_force` is its default in JSON. `trigger` says where the last trade must be, seen from the stop price, to
-    trigger a buy that names no direction. A sell looks the other way. It is NONE for an order that arrives at once.
+    `time_in_force` is its default in JSON. `trigger` is the default direction for a buy stop: ABOVE or BELOW the stop
+    price. A sell uses the opposite. It is NONE for an order type that is not a stop.
     """
 
     def __init__(self, required: str, allowed: str, time_in_force: TimeInForce, trigger: i64) -> None:
         self.fields = frozenset(f"{required} {allowed} expire_time self_trade_prevention generation label".split())
-        """Both the required and the allowed ones."""
+        """The names of the required and the allowed fields."""
         self.time_in_force = time_in_force
         self.trigger = trigger
         self.has_price = "price" in required.split()
@@ -358,14 +376,14 @@ class Peg(_LabelledEnum):
 
 
 class Trigger(_LabelledEnum):
-    """Where the last trade must be, seen from the stop price, to trigger a stop. The stop price itself counts too."""
+    """Whether a trade above or below the stop price triggers a stop. A trade at the stop price always does."""
 
     ABOVE = codes.ABOVE
     BELOW = codes.BELOW
 
 
 class IfReached(_LabelledEnum):
-    """What becomes of a new stop whose condition holds already."""
+    """Whether to trigger or refuse a new stop if the last trade has already reached its stop price."""
 
     TRIGGER = codes.TRIGGER
     REFUSE = codes.REFUSE
@@ -375,9 +393,9 @@ class ListType(_LabelledEnum):
     OCO = codes.OCO
     """A pair: one cancels the other."""
     OTO = codes.OTO
-    """An entry, and an exit that starts when the entry is filled."""
+    """An entry order, and an exit order that starts when the entry order is filled."""
     OTOCO = codes.OTOCO
-    """An entry, and a pair of exits."""
+    """An entry order, and a pair of exit orders of which one cancels the other."""
 
 
 class FeeAsset(_LabelledEnum):
@@ -416,7 +434,7 @@ class OrderStatus(_LabelledEnum):
 
 
 LIVE_STATUSES: Final = (OrderStatus.OPEN, OrderStatus.UNTRIGGERED, OrderStatus.INACTIVE)
-"""Those of an order that has not ended."""
+"""The statuses of an order that has not ended."""
 
 
 class TradingStatus(_LabelledEnum):
@@ -424,11 +442,11 @@ class TradingStatus(_LabelledEnum):
     HALTED = codes.HALTED
     """Only cancels are allowed."""
     CLOSED = codes.CLOSED
-    """Nothing is allowed."""
+    """Nothing is allowed, except cancels if the instrument has a schedule with phases."""
     AUCTION = codes.AUCTION
     """Orders wait, and trade at one price when the auction is uncrossed."""
     ENDED = codes.ENDED
-    """It has no orders, and will never trade again."""
+    """The instrument has no orders, and will never trade again."""
 
 
 class Weekday(_LabelledEnum):
@@ -444,7 +462,7 @@ class Weekday(_LabelledEnum):
 class AccountStatus(_LabelledEnum):
     ACTIVE = codes.ACTIVE
     BLOCKED = codes.BLOCKED
-    """It may not enter or replace orders."""
+    """The account may not enter or replace orders."""
 
 
 class TransferType(_LabelledEnum):
@@ -500,7 +518,7 @@ class SessionAction(_LabelledEnum):
 
     END = codes.END
     RESET = codes.RESET
-    """The numbers of both sides begin at 1 again."""
+    """The sequence numbers of both sides restart at 1."""
     FORGET = codes.FORGET
     """The session and its reports are dropped. Its orders stay."""
 
@@ -525,7 +543,7 @@ class EventKind(_LabelledEnum):
     """A `tick` that came too late, or bytes in the log that are not a command."""
     ORDER_TRIGGERED = codes.ORDER_TRIGGERED
     ORDER_RESTATED = codes.ORDER_RESTATED
-    """An order changed without a request of its owner: the next tip of an iceberg, a decrement, or a stop trails."""
+    """The exchange changed an order itself: an iceberg refresh, a self-trade decrement, or a stop began to trail."""
     INDICATIVE_CHANGED = codes.INDICATIVE_CHANGED
     AUCTION_UNCROSSED = codes.AUCTION_UNCROSSED
     KEY_CREATED = codes.KEY_CREATED
@@ -572,7 +590,7 @@ class EventKind(_LabelledEnum):
 class Reason(StrEnum):
     """Why a command was refused, or an order canceled. Clients test for these codes, so they never change."""
 
-    # Refusals.
+    # Reasons for refusing a command.
     MALFORMED = "malformed"
     SUBMISSION_EXPIRED = "submission_expired"
     UNKNOWN_SYMBOL = "unknown_symbol"
@@ -618,13 +636,13 @@ class Reason(StrEnum):
     TOO_MANY_MATCHES = "too_many_matches"
     """The account has searched the book too much. Only feature level 5 cancels orders with this reason."""
     ACCOUNT_BLOCKED = "account_blocked"
-    """Also cancels the orders of an account that is blocked."""
+    """The account is blocked. This is also the reason on the orders that blocking it cancels."""
     INVALID_SCHEDULE = "invalid_schedule"
     PRICE_OUTSIDE_RANGE = "price_outside_range"
     INSTRUMENT_OPEN = "instrument_open"
     ALREADY_SETTLED = "already_settled"
     INSTRUMENT_ENDED = "instrument_ended"
-    """Also cancels the orders of an instrument that ends."""
+    """The instrument has ended. This is also the reason on the orders that its end cancels."""
     POSITION_LIMIT = "position_limit"
     UNKNOWN_QUESTION = "unknown_question"
     INVALID_QUESTION = "invalid_question"
@@ -638,7 +656,7 @@ class Reason(StrEnum):
     WRONG_NUMBER = "wrong_number"
     TOO_MANY_SESSIONS = "too_many_sessions"
     REPORTS_AT_RISK = "reports_at_risk"
-    # Ends of orders.
+    # Reasons for ending an order before it is filled.
     REQUESTED = "requested"
     IOC = "ioc"
     FOK = "fok"
@@ -646,18 +664,18 @@ class Reason(StrEnum):
     REPLACED_TO_ZERO = "replaced_to_zero"
     MASS_CANCEL = "mass_cancel"
     EXPIRED = "expired"
-    """Also refuses an order whose `expire_time` has come."""
+    """The order's `expire_time` has come. A new order is refused with this reason too."""
     SELF_TRADE = "self_trade"
     MARKET_PROTECTION = "market_protection"
     CANCEL_AFTER = "cancel_after"
-    """Their account did not repeat its `cancel_after` in time."""
+    """The account did not repeat its `cancel_after` in time."""
     OCO = "oco"
-    """The other order of their pair has traded, or was triggered."""
+    """The other order of the pair has traded, or was triggered."""
     DISCONNECTED = "disconnected"
-    """The connection of their session has ended, and had asked for this."""
+    """The session's connection ended, and it had `cancel_on_disconnect`."""
     BOOK_CLEARED = "book_cleared"
-    """An operator has canceled all orders of their instrument."""
-    # Changes that nobody asked for.
+    """An operator canceled all orders of the instrument."""
+    # Changes that the exchange makes by itself.
     ICEBERG_REFRESH = "iceberg_refresh"
     VOLATILITY = "volatility"
     TRAILING = "trailing"
@@ -698,8 +716,8 @@ def with_lowest_terms(fields: Iterable[object]) -> list[object]:
 
 
 def fine_units(mantissa: int, decimals: int) -> int:
-    """Returns an amount with MAX_DECIMALS decimals, so that any two can be added.
+    """Returns the amount scaled to MAX_DECIMALS decimals, so that any two can be added.
 
-    A notional may have more decimals than that. These are zeros.
+    A notional may have more decimals, but those are zeros, so nothing is lost.
     """
     return mantissa * POWERS_OF_TEN[MAX_DECIMALS] // POWERS_OF_TEN[decimals]

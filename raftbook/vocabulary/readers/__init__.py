@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""Reads commands and events where their bytes stand, for code that has no time to make objects of them.
+"""Reads encoded commands and events in place, for code that cannot afford to build objects.
 
 cursor.py           the fields of an event or an order
 main_fields.py      the fields that the history needs of every event

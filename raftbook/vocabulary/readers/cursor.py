@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""The cursor over events. With it, code outside the vocabulary reads single fields by their names.
+"""A cursor over encoded events. It lets code outside the vocabulary read single fields by name.
 
     _PRICE: Final[i64] = place_of(Trade, "price")
 
@@ -28,8 +28,8 @@ _IS_UNSET: Final = bytes([first in (NIL, FALSE) for first in range(256)])
 class Cursor:
     """Reads `raw` from `at` on, in one of two ways.
 
-    The methods that begin with `next` take one value after the other. After `open`, the methods that have
-    a `place` take the fields of one event or order. Their places must not fall. A field that is left out is not set.
+    The `next_…` methods read consecutive values. After `open`, the methods with a `place` read the fields of one event
+    or order, in ascending order of place. A field that is left out counts as not set.
     """
 
     __slots__ = ("_field_place", "at", "field_count", "raw")
@@ -42,23 +42,23 @@ class Cursor:
         self._field_place: i64 = 0
         """The place of the field that begins at `at`."""
 
-    # Fields by their places.
+    # Reading the fields of an open event or order by their index (`place`).
 
     def open(self, raw: bytes, at: i64) -> None:
-        """Opens the event or the order that begins there."""
+        """Opens the event or the order that begins at `at`."""
         self.raw = raw
         self.at = at
         self.field_count = self.next_length()
         self._field_place = 0
 
     def open_field(self, place: i64) -> None:
-        """Opens the order in this field, in place of its event."""
+        """Opens the order in this field of the open event. The event can no longer be read."""
         is_set = self.has(place)
         assert is_set, "the event has an order"
         self.open(self.raw, self.at)
 
     def has(self, place: i64) -> bool:
-        """Whether the field is set. The cursor goes to it. O(fields that it passes)."""
+        """Moves the cursor to the field, and returns whether it is set. O(fields skipped)."""
         if place >= self.field_count:
             return False
         assert place >= self._field_place, "a cursor only goes forward"
@@ -67,7 +67,7 @@ class Cursor:
         return self.raw[self.at] != NIL
 
     def integer(self, place: i64) -> i64:
-        """An integer from 0 on, or the number of a word. NONE if the field is not set."""
+        """Reads a non-negative integer or an enum's number. Returns NONE if the field is not set."""
         if self.has(place):
             return integer_at(self.raw, self.at)
         return NONE
@@ -79,7 +79,7 @@ class Cursor:
     def flag(self, place: i64) -> bool:
         return self.has(place) and self.raw[self.at] == TRUE
 
-    # One value after the other.
+    # Reading values one after the other.
 
     def next_length(self) -> i64:
         """Enters an array, and returns its length."""
@@ -93,7 +93,7 @@ class Cursor:
         return length
 
     def next_integer(self) -> i64:
-        """An integer from 0 to 2**63 - 1, or the number of a word. NONE if it is not set."""
+        """Reads an integer from 0 to 2**63 - 1, or an enum's number. Returns NONE if it is not set."""
         at = self.at
         value: i64 = self.raw[at]
         self.at = at + 1
@@ -120,7 +120,7 @@ class Cursor:
         return value
 
     def next_any_integer(self) -> int:
-        """An integer that may also be below zero, or from 2**63 on."""
+        """Reads an integer that may also be negative, or 2**63 and above."""
         raw, at = self.raw, self.at
         first: int = raw[at]
         if first < 0xCF:
@@ -143,7 +143,7 @@ class Cursor:
         return self.raw[begin : begin + size]
 
     def copy_next_text(self, out: BytesWriter) -> None:
-        """Writes what `next_text` would return. Compiled, a short text needs no object in this way."""
+        """Copies the next text to `out`. In compiled code, this creates no object for a short text."""
         size = self._text_size()
         raw, begin = self.raw, self.at
         self.at = begin + size
@@ -155,7 +155,7 @@ class Cursor:
             out.write(raw[begin : begin + size])
 
     def _text_size(self) -> i64:
-        """Reads the head of a text."""
+        """Reads the head of a text, and returns its size."""
         raw, at = self.raw, self.at
         size: i64 = raw[at] - 0xA0
         self.at = at + 1
@@ -168,20 +168,20 @@ class Cursor:
         return size
 
     def next_values(self, count: i64) -> bytes:
-        """The bytes of the next values."""
+        """Reads the next `count` values, and returns their bytes."""
         begin = self.at
         self.at = after_fields(self.raw, begin, count)
         return self.raw[begin : self.at]
 
     def next_is_set(self) -> bool:
-        """Whether the next value is set. If not, the cursor passes over it."""
+        """Whether the next value is set. If not, the cursor skips it."""
         if self.raw[self.at] != NIL:
             return True
         self.at += 1
         return False
 
     def skip_unset(self, most: i64) -> i64:
-        """Passes over the next values that are not set or false, but at most `most`. Returns their number."""
+        """Skips up to `most` values that are unset or false. Returns how many it skipped."""
         count: i64 = 0
         while count < most and _IS_UNSET[self.raw[self.at]]:
             self.at += 1
@@ -189,9 +189,9 @@ class Cursor:
         return count
 
     def end_of_values(self, words: i64, others: i64) -> i64:
-        """Where the next values end: first so many words and flags, then so many of any kind. The cursor stays."""
+        """Returns the offset after `words` one-byte values and then `others` of any kind. The cursor does not move."""
         return after_fields(self.raw, self.at + words, others)
 
     def peek_word(self) -> i64:
-        """The number of the next word. The cursor stays."""
+        """Returns the number of the next enum value. The cursor does not move."""
         return self.raw[self.at]

@@ -1,7 +1,7 @@
 # Compiled with mypyc.
-"""Checks an order in the bytes of the log, so that it can enter the log without becoming an object.
+"""Validates an encoded order, so that it can enter the log without being decoded.
 
-The checks follow from the declared fields (commands.py). They pass only what `decode_command` passes.
+The checks follow from the declared fields (commands.py). They accept nothing that `decode_command` rejects.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, TextCheck
 ORDER_COMMANDS: Final = (NewOrder, CancelOrder, ReplaceOrder)
 _NUMBER: Final = ARRAY + 2
 _FIELDS_AT: Final = 3
-"""After the head of the array, the version and the type."""
+"""The offset of the first field, after the array head, the version and the type."""
 _CANCEL: Final = COMMAND_CLASSES.index(CancelOrder)
 _REPLACE: Final = COMMAND_CLASSES.index(ReplaceOrder)
 
@@ -48,7 +48,7 @@ _REPLACE: Final = COMMAND_CLASSES.index(ReplaceOrder)
 @final
 @mypyc_attr(acyclic=True)
 class EncodedOrder:
-    """A valid new order, cancel or replace of `account`."""
+    """A validated new order, cancel or replace that is kept as bytes. `account` is the command's account."""
 
     __slots__ = ("_not_after_at", "_raw", "account")
 
@@ -65,18 +65,21 @@ class EncodedOrder:
         return decode_command(self._raw)
 
     def encoded(self, default_not_after: bytes) -> bytes:
-        """Like `encode_command`. The default is CBOR already."""
+        """Like `encode_command`, but `default_not_after` is already encoded as CBOR."""
         raw, at = self._raw, self._not_after_at
         return raw if raw[at] != NULL else raw[:at] + default_not_after + raw[at + 1 :]
 
 
 Submission = Command | EncodedOrder | DoorRefusal
-"""What a node takes."""
+"""Everything that can be submitted to a node."""
 
 
 @final
 class _FieldCheck:
-    """`alone` says for each byte whether it is a valid value by itself: null, true, false, or the number of a word."""
+    """Validates one encoded field.
+
+    `alone` is a table indexed by byte. It is true if that single byte is a valid value: null, a flag or an enum.
+    """
 
     __slots__ = ("alone", "highest", "is_amount", "is_whole", "lowest", "text")
 
@@ -95,7 +98,7 @@ class _FieldCheck:
         self.highest: i64 = kind.highest if isinstance(kind, Whole) else MAX_INTEGER
 
     def end(self, raw: bytes, at: i64) -> i64:
-        """Where the value ends that begins at `at`. Raises ValueError or IndexError if it is not valid."""
+        """Returns the offset after the value at `at`. Raises ValueError or IndexError if it is not valid."""
         first: i64 = raw[at]
         if self.alone[first]:
             return at + 1
@@ -115,7 +118,10 @@ class _FieldCheck:
 
 @final
 class _Form:
-    """A command with `count` fields. The next shorter form has `shorter`. Sets of fields have one bit for each."""
+    """The checks for a command form with `count` fields. The next shorter form has `shorter` fields.
+
+    `later` and `names` are bit masks, with one bit for each field.
+    """
 
     __slots__ = ("account", "checks", "later", "names", "not_after")
 
@@ -125,9 +131,9 @@ class _Form:
         self.account = self.checks[names.index("account")]
         self.not_after = self.checks[names.index("not_after")]
         self.later: i64 = (1 << count) - (1 << shorter)
-        """One of these fields must be set, or the command has a shorter form."""
+        """At least one of these fields must be set. Otherwise the shorter form should have been used."""
         self.names: i64 = 3 << names.index("order_id") if "order_id" in names else 0
-        """The order id and the client order id, if exactly one of them must be set."""
+        """The bits of `order_id` and `client_order_id`, of which exactly one must be set. 0 for a new order."""
 
 
 _FORMS: Final = {
@@ -136,7 +142,7 @@ _FORMS: Final = {
     for shorter, count in pairwise([0, *field_counts(COMMAND_CLASSES[number])])
     if count < FROZEN_FIELDS
 }
-"""By their first three bytes. Orders with `spend` or a tail have rules between their fields, and are left out."""
+"""The forms, by their first three bytes. Orders with `spend` or later fields are omitted: they need more checks."""
 
 
 def read_submission(raw: bytes) -> Command | EncodedOrder:
@@ -170,7 +176,7 @@ def _read_order(raw: bytes, form: _Form) -> EncodedOrder:
 
 
 def changed_order(raw: bytes) -> tuple[bool, str | None] | None:
-    """Whether the command is a cancel, and the client order id that it names. None unless it is a cancel or a replace.
+    """For a cancel or replace, returns (whether it is a cancel, its client order id). Otherwise None.
 
     It is faster than `decode_command`, and also reads a command whose later fields are not valid.
     """

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from mypy_extensions import i64
 
 MOST_EVENTS: Final = 50_000
-"""A report with so many events is whole. At feature level 5, only an uncross had more."""
+"""A report with more events than this is shortened. At feature level 5, only an uncross had more."""
 
 _OF_ORDERS: Final = (TRADE, ORDER_ACCEPTED, ORDER_REPLACED, ORDER_TRIGGERED, ORDER_RESTATED, ORDER_ACTIVATED)
 _ORDER: Final[i64] = place_of(OrderEvent, "order")
@@ -30,10 +30,10 @@ _ORDER: Final[i64] = place_of(OrderEvent, "order")
 
 @final
 class LongReport:
-    """Keeps the first `most` events of an execution, and those later ones that say how the command ended.
+    """Keeps the first `most` events of an execution, and the later ones that say how the command ended.
 
-    These are the cancel of the command's own order, and all events that are not about one order or trade, such as
-    `mass_canceled`. Making it is O(events), and takes a hundredth of the time that the engine needed.
+    The latter are the cancel of the command's own order, and all events that are not about one order or trade, such as
+    `mass_canceled`. Building it is O(events), and takes a hundredth of the time that the engine needed.
     """
 
     __slots__ = ("_count", "_events")
@@ -56,7 +56,10 @@ class LongReport:
         self._count: i64 = most + len(kept) - 1
 
     def report(self, whole: Execution) -> Report:
-        """`whole` is the same execution. Each report has objects of its own, so that decoded events go with it."""
+        """Returns a new shortened report of the execution `whole`.
+
+        Each call builds new objects, so that decoded events are freed together with their report.
+        """
         origin, sequence = whole.origin, whole.sequence
         if self._count == whole.event_count:
             return Report(origin, sequence, whole)

@@ -1,8 +1,8 @@
 # Compiled with mypyc.
-"""Reads the main fields of trades and of events about orders, each event in one walk.
+"""Reads the main fields of trades and of events about orders, in one pass over each event.
 
-The history reads every event in this way. With a Cursor, it would take about 5 % longer. New fields stand at the end of
-an event, so the distances here never change.
+The history reads every event in this way. With a Cursor, it would take about 5 % longer. New fields go at the end of an
+event, so the offsets here never change.
 """
 
 from __future__ import annotations
@@ -24,13 +24,13 @@ _FROM_SIDE_TO_STATUS: Final[i64] = place_of(OrderState, "status") - place_of(Ord
 _MAKER_FEE: Final[i64] = place_of(Trade, "maker_fee")
 _MAKER_CLOSED: Final[i64] = place_of(Trade, "maker_closed_quantity")
 _LENGTH_AT: Final = 2
-"""This byte has the number of fields of a trade."""
+"""The offset of the byte that holds a trade's number of fields."""
 _SIGNED_8: Final = 0xD0
 _SHORT_NEGATIVE: Final = 0xE0
 
 
 def _mantissa_at(raw: bytes, at: i64) -> int:
-    """The mantissa of the Number that begins there. It may be below zero."""
+    """Returns the mantissa of the Number at `at`. It may be negative."""
     first: int = raw[at + 1]
     if first < _SIGNED_8:
         return integer_at(raw, at + 1)
@@ -40,7 +40,7 @@ def _mantissa_at(raw: bytes, at: i64) -> int:
 
 
 class MainFields:
-    """The fields that were read last. Each method sets the fields that it names."""
+    """Holds the fields that were read last. Each method's docstring lists the fields that it sets."""
 
     __slots__ = (
         "account",
@@ -85,7 +85,7 @@ class MainFields:
         """How much of their positions the two sides have closed. NONE outside contracts."""
 
     def walk_head(self, raw: bytes, begin: i64) -> None:
-        """Reads `number` and `log_index` of an event about an order. `number` is its third field."""
+        """Reads `log_index` and `number` (the sequence, or an OrderFilled's trade id) of an event about an order."""
         at = field_at(raw, _NUMBER, begin)
         self.number, self.log_index = integer_at(raw, at), integer_at(raw, after_fields(raw, at, 1))
 
@@ -103,7 +103,7 @@ class MainFields:
         self.side, self.status = item[at], item[after_fields(item, at, _FROM_SIDE_TO_STATUS)]
 
     def walk_trade(self, item: bytes) -> None:
-        """Reads all but `number`, `log_index` and `status`. The fields whose names have no `maker` are the taker's."""
+        """Reads all fields except `number`, `log_index` and `status`. Names without `maker` refer to the taker."""
         at = field_at(item, _SYMBOL)
         self.symbol = text_at(item, at).decode()
         at = after_fields(item, at, _TIMESTAMP - _SYMBOL)
