@@ -3,16 +3,16 @@
 
 Each trade is replayed as an `ioc` order for just that trade. The mirror's engine writes a tape too, which must equal
 the one received. This exposes a trade that skips a better or an earlier order, and an order that rests although it
-could trade. In an uncross, each displayed order must be first in line, and accept the price.
-
+could trade. In an uncross, each displayed order that trades must be first in line, and its limit must allow the price.
 The mirror cannot check what depends on hidden orders or on money: cancels, and the price of an auction.
 
-A busted (broken) trade, and the last price after the bust, must fit the trades that the mirror has. But busts were
-private below feature level 7, and the tape does not state the level. The first bust that the mirror sees proves that
-busts are public. Only for trades after that point can it be sure that they were not busted unseen.
+A busted (broken) trade, and the last price after the bust, must be consistent with the trades that the mirror has. But
+below feature level 7, busts did not appear on the tape, and the tape does not state the level. The first bust on the
+tape proves that busts are public from then on. Any earlier trade may have been busted without the mirror's knowledge.
 
-An ended book can get only sequence numbers, settlements and busts, so a mirror need not keep it. The mirror then checks
-that such records fit each other. It cannot check that they continue the book, or that its symbol is never listed again.
+After a book has ended, the tape has only sequence numbers, settlements and busts for it. So a mirror may drop the book.
+It then checks only that such records are consistent with each other. It cannot check that they continue the dropped
+book, or that its symbol is never listed again.
 """
 
 from __future__ import annotations
@@ -110,7 +110,7 @@ def _require(holds: bool, breach: str) -> None:
 
 @final
 class _ShownOrders(OrderRegistry):
-    """A registry that forgets an order when it leaves the book. The id comes again when an iceberg is refreshed."""
+    """An order registry that forgets an order when it leaves the book. A refreshed iceberg reuses its id."""
 
     def close(self, order: Order, status: i64) -> None:
         order.status = status
@@ -152,7 +152,7 @@ class Mirror:
         self._ended: dict[str, OrderBook] = {}
         """The books that ended before the current entry, by symbol, in the order in which they ended."""
         self._sure_after = MAX_INTEGER
-        """The trade id above which every bust is known to appear on the tape."""
+        """Every bust of a trade with a higher id than this is known to appear on the tape."""
         self._shown = _ShownOrders(1)
         self._account = Account(_NOBODY, SteadyDict())
         self._request = OrderRequest()
@@ -185,8 +185,8 @@ class Mirror:
     def signed_forms(self) -> list[bytes]:
         """The possible encodings of these books. A voter with the same books signs the digest of one of them.
 
-        Whether ended books include their trades depends on the voter's feature level, and on what it remembers. The
-        tape shows neither, so there may be several forms.
+        A voter may encode ended books with or without their trades. That depends on its feature level, and on which
+        trades it still has. The tape shows neither, so there may be several encodings.
         """
         if self.began_live or self.lacks_books:
             return [encode_live_books(self.exchange, self._count)]
@@ -266,11 +266,14 @@ class Mirror:
         return result
 
     def _lacks_book_of(self, record: Record) -> bool:
-        """Whether the record is the sequence of an ended book that the mirror does not have."""
+        """Whether the record is a `Sequence` record for an ended book that the mirror does not have."""
         return isinstance(record, Sequence) and record.book < self._count and record.book not in self._books
 
     def _of_held_books(self, records: list[Record]) -> list[Record]:
-        """Check the sequences, settlements and busts of the books that the mirror lacks. Returns the other records."""
+        """Check the records about books that the mirror does not have: sequence numbers, settlements and busts.
+
+        Returns the remaining records.
+        """
         ends = [record for record in records if isinstance(record, Sequence)]
         is_sorted = records[-len(ends) :] == ends and _ascend([end.book for end in ends])
         _require(is_sorted, "the sequences of the books are not in order")
@@ -339,8 +342,8 @@ class Mirror:
             order.level.reduce(order, order.leaves_quantity - quantity)
 
     def _go_to(self, book: OrderBook, sequence: int, time: int) -> None:
-        """Let the next event of the book have this sequence and time."""
-        before: int = book.sequence  # Use `int`: compiled, the attribute's own type holds only 64 bits.
+        """Set the book's counters, so that its next event gets this sequence and time."""
+        before: int = book.sequence  # Use `int`: when compiled, the attribute's type has only 64 bits.
         _require(before < sequence <= MAX_INTEGER, "the sequence of a book goes back")
         _require(0 <= time <= MAX_INTEGER, "a time is out of range")
         self._writer.pass_over(book, sequence - 1)
@@ -369,7 +372,8 @@ class Mirror:
     def _in_uncross(self, book: OrderBook, trade: Traded, order_id: int, side: int) -> Order:
         """Return the order on one side of an auction trade, after checking its priority, price and quantity.
 
-        An order that the book does not display is taken as a market order, and those come first.
+        An order that the book does not display is assumed to be a market order. Market orders have the highest
+        priority, so nothing is checked for it.
         """
         order = self._shown.orders.get(order_id)
         if not isinstance(order, Order):
@@ -423,7 +427,7 @@ class Mirror:
     def _break(self, book: OrderBook, event: TradeBroken) -> None:
         adjustments, trade_id, last_id = self.exchange.adjustments, event.trade_id, event.last_trade_id
         newest_id: int = self._writer.last_trade_id
-        # Use the standing trades: unlike `book.trades`, they include the current entry.
+        # Look at the trades that are not busted. Unlike `book.trades`, `book.standing` includes the current entry.
         prices = book.standing.prices(book.phase)
         stands = 0 < trade_id <= newest_id and adjustments.of_trade(trade_id) is None
         _require(stands, f"trade {trade_id} is taken back twice, or has not happened")
@@ -465,9 +469,10 @@ class Mirror:
 
 
 def _may_have(book: OrderBook, trade_id: int, price: int, quantity: int | None) -> bool:
-    """Whether the book may have had this trade: it matches a kept one, or its id is outside their range.
+    """Whether this trade may have happened in the book. O(log trades).
 
-    O(log trades).
+    The book keeps only its recent trades. The trade must match one of them, unless its id lies outside their range of
+    ids.
     """
     place = bisect_left(book.trades, trade_id, key=lambda item: decode_trade(item).trade_id)
     if place < len(book.trades) and (trade := decode_trade(book.trades[place])).trade_id == trade_id:

@@ -143,10 +143,11 @@ def is_live(book: OrderBook) -> bool:
 
 
 def encode_books(exchange: Exchange, level: int | None = None, just_ended: Container[str] = ()) -> bytes:
-    """Encode all books as PublicBooks, by the rules of `level` or the exchange's own. O(instruments + shown orders).
+    """Encode all books as PublicBooks. O(instruments + shown orders).
 
-    From ARCHIVE_LEVEL on, ended books omit their trades. So archiving a book, which the tape does not show, changes no
-    byte. The books in `just_ended` keep their trades, as they do in a mirror that started before their end.
+    The encoding follows the feature level `level`, by default the exchange's own. From ARCHIVE_LEVEL on, ended books
+    omit their trades. So the encoding stays the same when a node archives a book, which the tape does not show. The
+    books in `just_ended` keep their trades, as they do in a mirror that started before they ended.
     """
     has_all_trades = (level or exchange.feature_level) < ARCHIVE_LEVEL
     exchange.catalog.count_walk()
