@@ -40,7 +40,7 @@ def checkpoint_text(cluster_id: str, size: int, root: bytes, **extensions: objec
 
 
 def digest_text(data: bytes) -> str:
-    """A SHA-256, as an extension line has it."""
+    """Returns the SHA-256 of `data` in base64, as extension lines hold it."""
     return b64encode(sha256(data).digest()).decode()
 
 
@@ -50,7 +50,7 @@ def dated_lines(second: int, voters: Voters) -> dict[str, str]:
 
 
 class Checkpoint(NamedTuple):
-    """A signed checkpoint. Believe it only after `Voters.check` of its `note`."""
+    """A signed checkpoint. Trust it only after `Voters.check` has accepted its `note`."""
 
     cluster_id: str
     size: int
@@ -60,7 +60,7 @@ class Checkpoint(NamedTuple):
 
     @classmethod
     def parse(cls, data: str | bytes) -> Checkpoint:
-        """Raises InvalidNoteError."""
+        """Parses a checkpoint without checking its signatures. Raises InvalidNoteError."""
         note = Note.parse(data)
         match = _TEXT.fullmatch(note.text)
         if match is None:

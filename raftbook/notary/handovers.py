@@ -9,14 +9,14 @@
     raftbook-voters-v1        the new list
     …
 
-The numbers are those of the log entry that changed the list, and of the last trade until then. The old list is valid
-for nothing later.
+`timestamp` and `log_index` are those of the log entry that changed the list, and `trade_id` is the last trade until
+then. The old voters' signatures are not valid for anything after that point.
 
-A handover counts when a majority of each list has signed it. The old voters lead a reader forward, from a list that it
-trusts. The new voters lead it back, to the keys that they had before.
+A handover is valid when a majority of each list has signed it. The old voters' signatures let a reader who trusts the
+old list trust the new one. The new voters' signatures let a reader who trusts the new list learn their earlier keys.
 
 A signed list carries its handovers as signature lines: `— raftbook/handover` and the handover's note in base64. Readers
-of signed notes skip lines of keys that they do not know, so the list remains an ordinary note.
+of signed notes skip the lines of unknown keys, so the list remains an ordinary note.
 """
 
 from __future__ import annotations
@@ -32,10 +32,13 @@ from raftbook.notary.notes import MOST_NOTE_BYTES, Note, Signature, decoded
 from raftbook.notary.voters import TITLE, Voters
 
 MOST_HANDOVERS: Final = 64
-"""A list carries at most so many, and only as many as fit into a note. Go's reader takes 100 signature lines."""
+"""The most handovers that a signed list of voters carries, if they fit into a note.
+
+Each takes a signature line, and Go's library for signed notes accepts 100 of those.
+"""
 
 _NAME: Final = "raftbook/handover"
-"""No node can have this id."""
+"""The signer's name in the lines that carry handovers. No node can have this id."""
 _NUMBER: Final = "(0|[1-9][0-9]{0,18})"
 _TEXT: Final = re.compile(
     f"raftbook-handover-v1\ntimestamp {_NUMBER}\nlog_index {_NUMBER}\ntrade_id {_NUMBER}\n"
@@ -45,7 +48,7 @@ _TEXT: Final = re.compile(
 
 
 class End(NamedTuple):
-    """Where a list of voters has ended. The fields have the names of a fill's."""
+    """The point in the log at which a list of voters was replaced. The fields are named as in a fill's receipt."""
 
     timestamp: int
     log_index: int
@@ -58,7 +61,10 @@ def handover_text(old: Voters, new: Voters, end: End) -> str:
 
 
 class Handover(NamedTuple):
-    """`note` has only valid signatures of the two lists. `is_complete` says that they are a majority of each."""
+    """A signed change from the `old` list of voters to the `new` one.
+
+    `note` has only the valid signatures of the two lists. `is_complete` says whether they are a majority of each.
+    """
 
     old: Voters
     new: Voters
@@ -68,7 +74,7 @@ class Handover(NamedTuple):
 
     @classmethod
     def of(cls, note: Note) -> Handover:
-        """Checks the signatures. Raises InvalidNoteError."""
+        """Parses a handover, and checks its signatures. Raises InvalidNoteError."""
         match = _TEXT.fullmatch(note.text)
         if match is None:
             raise InvalidNoteError("this is not a handover between two lists of voters")
@@ -82,7 +88,7 @@ class Handover(NamedTuple):
 
 @lru_cache(maxsize=2 * MOST_HANDOVERS)
 def _parsed(data: bytes) -> Handover:
-    """All nodes send the same handovers with each list, so their signatures are checked once."""
+    """Parses and checks a handover. The result is cached, since all nodes send the same handovers with each list."""
     return Handover.of(Note.parse(data))
 
 
@@ -133,7 +139,10 @@ def chain_to(voters: Voters, handovers: Iterable[Handover]) -> list[Handover]:
 
 
 def with_chain(signed_list: Note, handovers: Iterable[Handover]) -> Note:
-    """Returns the list with the handovers that lead to it, in place of those that it has. The oldest may not fit."""
+    """Returns the signed list of voters, carrying only the `handovers` that lead to it.
+
+    The oldest are dropped if there are too many for one note.
+    """
     lines = [line for line in signed_list.signatures if line.name != _NAME]
     size_bytes = len(Note(signed_list.text, tuple(lines)).format().encode())
     for handover in chain_to(Voters.of_text(signed_list.text), handovers)[:MOST_HANDOVERS]:

@@ -22,7 +22,7 @@ from raftbook.errors import InvalidNoteError
 
 MOST_NOTE_BYTES: Final = 64 * 1024
 KEY_BYTES: Final = 32
-"""Of a private key, and of a public key."""
+"""The size of a private key, and of a public key."""
 
 _ED25519: Final = b"\x01"
 _KEY_ID_BYTES: Final = 4
@@ -33,7 +33,7 @@ _CONTROL_CHARACTER: Final = re.compile(r"[\x00-\x09\x0b-\x1f]")
 
 
 class Signature(NamedTuple):
-    """One signature of a note. `name` and `key_id` say whose it claims to be."""
+    """One signature of a note. `name` and `key_id` name the claimed signer."""
 
     name: str
     key_id: bytes
@@ -44,7 +44,7 @@ class Signature(NamedTuple):
 
 
 class Note(NamedTuple):
-    """A text with signatures. Believe the text only after `Voters.check`."""
+    """A text with signatures. Trust the text only after `Voters.check`."""
 
     text: str
     signatures: tuple[Signature, ...]
@@ -168,7 +168,7 @@ def _signature(number: int, line: str) -> Signature:
 
 
 def _from_base64(text: str) -> bytes:
-    """Returns the bytes of standard base64 in its only canonical form, and no bytes for any other text."""
+    """Decodes standard base64 in its canonical form. Returns b"" for any other text."""
     try:
         value = b64decode(text, validate=True)
     except ValueError:

@@ -28,7 +28,11 @@ _FILL_FIELDS: Final = (
     *("trade_id", "log_index", "timestamp", "symbol", "account", "order_id", "client_order_id", "side", "price"),
     *("quantity", "liquidity", "fee", "fee_asset", "auction", "closes_order", "closed_quantity", "corrected"),
 )
-"""All voters must write the same text. So a new field is signed only if no fill has it below a new feature level."""
+"""The fields of a fill that a receipt contains.
+
+All voters must sign the same text, whatever release they run. So a new field may appear in fills only from a new
+feature level on.
+"""
 
 
 def _text(cluster_id: str, lines: Iterable[tuple[str, object]]) -> str:
@@ -66,10 +70,11 @@ def check_receipt(receipt: str | bytes, voters: str | bytes) -> Receipt:
 
 
 def list_that_signed(receipt: Note, voters: str | bytes) -> Voters:
-    """Returns the newest list by which the receipt is valid. Raises as `check_receipt`.
+    """Returns the newest list of voters under which the receipt is valid. Raises as `check_receipt`.
 
-    Honest nodes vouch for each key that is replaced. They cannot vouch for who was a voter: any node can remove the
-    others, or add its own, and undo that at once. So only the handovers after the last such change prove anything.
+    It follows the handovers back from `voters` to earlier lists. A handover that only replaces a key can be trusted,
+    since honest nodes sign it. A handover that adds or removes voters cannot be trusted: any node can make such a
+    change, and undo it at once. So a list from before such a change proves nothing.
     """
     trusted = Voters.parse(voters)
     head = _HEAD.match(receipt.text)
@@ -89,7 +94,8 @@ def list_that_signed(receipt: Note, voters: str | bytes) -> Voters:
         old, signers = handover.old, handover.old.signers(receipt)
         if len(signers) < old.majority:
             continue
-        # The later ends count too: voters that were removed could sign a false one.
+        # The receipt must date from before its own list was replaced, and before every later replacement too. The
+        # replaced voters could have signed a false end time for their own list.
         if not all(_is_before(receipt.text, one.end) for one in passed):
             raise InvalidNoteError(
                 f"the voters of version {old.version} have signed it, but they were replaced at log index "
@@ -107,7 +113,7 @@ def list_that_signed(receipt: Note, voters: str | bytes) -> Voters:
 
 
 def _is_before(text: str, end: End) -> bool:
-    """Whether the receipt has a time, and tells of nothing after `end`."""
+    """Whether the receipt has a time, and none of its times, indexes and trade ids is after `end`."""
     most = {**end._asdict(), "before": end.timestamp}
     told = [(name, value) for name, _, value in (line.partition(" ") for line in text.split("\n")) if name in most]
     has_time = any(name in ("timestamp", "before") for name, _ in told)

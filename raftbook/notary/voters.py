@@ -1,4 +1,4 @@
-"""The list of a cluster's voters and their keys. A text binds the cluster when a majority of them has signed it.
+"""The list of a cluster's voters and their keys. A text counts as the cluster's once a majority of them has signed it.
 
     raftbook-voters-v1
     cluster 9fe7b0530ab9e44b873a0ac3f88be8c5
@@ -9,8 +9,8 @@
 
 The voters are sorted by id. n3 has not entered a key yet. It cannot sign, but it counts when the majority is computed.
 
-Nodes sign only their current list. Whoever trusts an older list follows the handovers from it (handovers.py). Where
-these end, it still takes the current list if a majority of the last one that it trusts has signed.
+Nodes sign only their current list. A reader that trusts an older list follows the handovers from it (handovers.py). If
+these do not reach the current list, it still accepts that list if a majority of the last trusted one has signed it.
 """
 
 from __future__ import annotations
@@ -66,7 +66,7 @@ class Voters:
 
     @classmethod
     def of_keys(cls, cluster_id: str, version: int, keys: Mapping[str, str | None]) -> Voters:
-        """`keys` has the signing key of each voter as the log has it, or None."""
+        """Builds a list from `keys`, which maps each voter to its signing key as the log has it, or to None."""
         verifiers = tuple(Verifier.of_node(name, key) for name, key in keys.items() if key is not None)
         return cls(cluster_id, version, verifiers, tuple(name for name, key in keys.items() if key is None))
 
@@ -130,12 +130,12 @@ class Voters:
             )
 
     def followed_by(self, note: Note) -> Voters:
-        """Returns the list to trust after seeing the signed list `note`: that one if it is newer, else this one.
+        """Returns the list to trust after seeing the signed list `note`: the newer of the two.
 
         Raises:
             WrongClusterError: the note is the list of another cluster.
-            VotersChangedError: a majority of this list has not signed the newer one, or both have the same version.
-            InvalidNoteError: the note is no list, or has a wrong signature.
+            VotersChangedError: no majority of this list has signed the newer one, or the lists differ at one version.
+            InvalidNoteError: the note is not a list, or has a wrong signature.
         """
         other = Voters.of_text(note.text)
         self.check_cluster(other.cluster_id, "the venue's list of voters")
