@@ -10,7 +10,7 @@ from raftbook.vocabulary.types import Side
 
 
 class Aggregate(NamedTuple):
-    """It has all trades from `first_trade_id` to `last_trade_id`. An auction has no taker, so its id is None there."""
+    """The trades from `first_trade_id` to `last_trade_id`, joined into one. `taker_order_id` is None in an auction."""
 
     first_trade_id: int
     last_trade_id: int
@@ -23,7 +23,7 @@ class Aggregate(NamedTuple):
 
 
 def joined_aggregates(first: Aggregate, second: Aggregate) -> Aggregate | None:
-    """None if the second one does not continue the first."""
+    """Joins two aggregates. Returns None if the second does not continue the first."""
     if (
         first.taker_order_id is None
         or first.last_trade_id + 1 != second.first_trade_id
@@ -35,7 +35,7 @@ def joined_aggregates(first: Aggregate, second: Aggregate) -> Aggregate | None:
 
 
 def aggregates_of(trades: Iterable[Trade]) -> list[Aggregate]:
-    """Both are sorted by id."""
+    """Joins trades into aggregates. The input and the result are sorted by trade id."""
     found: list[Aggregate] = []
     for trade in trades:
         trade_id, taker = trade.trade_id, None if trade.auction else trade.taker_order_id

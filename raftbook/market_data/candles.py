@@ -1,7 +1,7 @@
-"""Candles: the trades of an interval of log time in one line. Pure.
+"""Candles: the open, high, low, close and volume of the trades in an interval of log time. Pure.
 
-Candles of a minute, an hour and a day are kept. Longer ones are made of them, and those of a second of the trades.
-An interval without a trade has no candle.
+Candles of a minute, an hour and a day are stored. Longer candles are built from these, and one-second candles from the
+trades. An interval without a trade has no candle.
 """
 
 from __future__ import annotations
@@ -21,7 +21,10 @@ KEPT: Final = (MINUTE_NS, HOUR_NS, DAY_NS)
 
 
 class Interval(NamedTuple):
-    """An interval begins at a multiple of its length after `offset`. Its candles are made of those of `part`."""
+    """A candle length. Intervals begin at multiples of `length` after `offset`.
+
+    Their candles are built from candles of the length `part`.
+    """
 
     length: int
     part: int
@@ -31,12 +34,12 @@ class Interval(NamedTuple):
         return time - (time - self.offset) % self.length
 
     def end_of(self, time: int) -> int:
-        """When the interval ends that `time` is in."""
+        """Returns the end of the interval that contains `time`."""
         return self.start_of(self.start_of(time) + self.length)
 
 
 class _Months(Interval):
-    """Calendar months. `length` is that of the longest."""
+    """An interval of one calendar month. `length` is 31 days."""
 
     def start_of(self, time: int) -> int:
         day = date.fromordinal(_EPOCH + (time - self.offset) // DAY_NS)
@@ -59,21 +62,24 @@ CANDLE_INTERVALS: Final = {
     "12h": Interval(12 * HOUR_NS, HOUR_NS),
     "1d": Interval(DAY_NS, DAY_NS),
     "3d": Interval(3 * DAY_NS, DAY_NS),
-    "1w": Interval(7 * DAY_NS, DAY_NS, 4 * DAY_NS),  # From Monday on. The epoch began on a Thursday.
+    "1w": Interval(7 * DAY_NS, DAY_NS, 4 * DAY_NS),  # Weeks begin on Monday. The epoch was a Thursday.
     "1M": _Months(31 * DAY_NS, DAY_NS),
 }
-"""By name, the shortest first."""
+"""The intervals by name, shortest first."""
 ALL_INTERVALS: Final = {"1s": Interval(SECOND_NS, SECOND_NS), **CANDLE_INTERVALS}
 
 
 def interval_in(name: str, zone_ns: int) -> Interval:
-    """One of ALL_INTERVALS in a time zone, which is a whole number of minutes ahead of UTC."""
+    """Returns one of ALL_INTERVALS for a time zone that is `zone_ns` ahead of UTC, in whole minutes."""
     interval = ALL_INTERVALS[name]
     return interval._replace(offset=interval.offset - zone_ns)
 
 
 def kept_parts(first: int, before: int, lengths: tuple[int, ...] = KEPT) -> Iterator[tuple[int, int, int]]:
-    """Covers these whole minutes with the fewest kept candles. Gives the length, start and end of each run of them."""
+    """Covers the whole minutes from `first` until `before` with the fewest stored candles.
+
+    Yields (candle length, start, end) for each run of candles.
+    """
     length, shorter = lengths[-1], lengths[:-1]
     begin, end = first + -first % length, before - before % length
     if begin < end:
@@ -85,12 +91,14 @@ def kept_parts(first: int, before: int, lengths: tuple[int, ...] = KEPT) -> Iter
 
 
 class Candle(NamedTuple):
-    """`notional` is the sum of price times quantity, so notional / volume is the volume-weighted average price.
+    """The trades of one interval, summed up.
 
+    `notional` is the sum of price times quantity, so notional / volume is the volume-weighted average price.
     `taker_buy_volume` is the part of the volume that takers bought. In an auction there is no taker.
 
-    Earlier releases did not keep the details, which are the fields from `taker_buy_notional` on. So that sum covers
-    only `detailed_count` of the trades. The ids and `last_quantity` are 0 if they are not known.
+    The *details* are the fields from `taker_buy_notional` on. Earlier releases did not store them, so
+    `taker_buy_notional` covers only `detailed_count` of the trades. The ids and `last_quantity` are 0 if they are not
+    known.
     """
 
     start: int
@@ -109,11 +117,12 @@ class Candle(NamedTuple):
     detailed_count: int = 0
 
     def bought_notional(self) -> int | None:
-        """What takers paid for all that they bought. None if that is not known."""
+        """Returns the notional of the trades in which a taker bought, or None if it is not known."""
         if self.detailed_count == self.trade_count:
             return self.taker_buy_notional
         if self.taker_buy_volume in (0, self.volume) or self.high == self.low:
-            return self.notional * self.taker_buy_volume // self.volume  # This is exact here.
+            # This share is exact if takers only bought or only sold, or if all trades had one price.
+            return self.notional * self.taker_buy_volume // self.volume
         return None
 
 
@@ -125,7 +134,10 @@ def without_details(candle: Candle) -> Candle:
 
 
 def with_details(candle: Candle, part: Candle) -> Candle:
-    """`part` has the latest of the trades whose details `candle` lacks."""
+    """Fills in the fields of `candle` that earlier releases did not store (DETAILS), using the candle `part`.
+
+    Some trades of `candle` are not yet covered by those fields. `part` must sum up the latest of these trades.
+    """
     count = candle.detailed_count + part.trade_count
     return candle._replace(
         taker_buy_notional=candle.taker_buy_notional + part.taker_buy_notional,
@@ -137,7 +149,7 @@ def with_details(candle: Candle, part: Candle) -> Candle:
 
 
 def joined(first: Candle, second: Candle) -> Candle:
-    """One candle, from the start of the first. The trades of the second came later."""
+    """Joins two candles into one that starts with the first. The second must hold the later trades."""
     return Candle(
         first.start,
         first.open,
@@ -157,7 +169,7 @@ def joined(first: Candle, second: Candle) -> Candle:
 
 
 def in_intervals(candles: Iterable[Candle], interval: Interval, *, newest_first: bool = False) -> Iterator[Candle]:
-    """The candles of `interval`, made of shorter ones. Both are sorted by time."""
+    """Joins shorter candles into those of `interval`. The input and the result are sorted by time."""
     for start, found in groupby(candles, lambda candle: interval.start_of(candle.start)):
         parts = [*found]
         whole = reduce(joined, reversed(parts) if newest_first else parts)
@@ -165,5 +177,8 @@ def in_intervals(candles: Iterable[Candle], interval: Interval, *, newest_first:
 
 
 def of_length(minutes: Iterable[Candle], length: int) -> Iterator[Candle]:
-    """The candles of one of the lengths KEPT. Those of a shorter such length may stand in for `minutes`."""
+    """Joins candles into longer ones of `length`.
+
+    The input candles and the result must each cover a minute, an hour or a day.
+    """
     return iter(minutes) if length == MINUTE_NS else in_intervals(minutes, Interval(length, MINUTE_NS))

@@ -25,7 +25,7 @@ _BUY: Final = Side.BUY
 
 
 class SortedLevels(Protocol):
-    """What a side uses of sortedcontainers.SortedDict, which ships no type information."""
+    """The methods of sortedcontainers.SortedDict that Level2Side uses. That library has no type information."""
 
     def __setitem__(self, rank: int, level: PriceLevel, /) -> None: ...
     def get(self, rank: int, /) -> PriceLevel | None: ...
@@ -36,7 +36,10 @@ class SortedLevels(Protocol):
 
 
 class Level2Side:
-    """The levels of one side by rank, lowest first: the price on the ask side, minus the price on the bid side."""
+    """The price levels of one side, best first.
+
+    They are sorted by rank: the price for asks, minus the price for bids.
+    """
 
     __slots__ = ("_levels", "_sign", "best")
 
@@ -49,7 +52,7 @@ class Level2Side:
         return len(self._levels)
 
     def __iter__(self) -> Iterator[PriceLevel]:
-        """Best first."""
+        """Iterates over the levels, best first."""
         return iter(self._levels.values())
 
     def at(self, price: int) -> PriceLevel | None:
@@ -81,15 +84,15 @@ class Level2Book:
         return self.bids if side is _BUY else self.asks
 
     def apply(self, changes: Iterable[LevelChange]) -> None:
-        """O(1) per change, O(log levels) where a level comes or goes."""
+        """Applies the changes. O(1) per change, O(log levels) if a level is added or removed."""
         for side, price, quantity, order_count in changes:
             (self.bids if side is _BUY else self.asks).set(PriceLevel(price, quantity, order_count))
 
     @property
     def top(self) -> TopOfBook:
-        """O(1)."""
+        """The best bid and the best ask. O(1)."""
         return TopOfBook(self.bids.best, self.asks.best)
 
     def depth(self, limit: int | None = None) -> tuple[list[PriceLevel], list[PriceLevel]]:
-        """(bids, asks), the best `limit` levels or all, best first. O(levels returned)."""
+        """Returns (bids, asks), best first: the best `limit` levels, or all. O(levels returned)."""
         return list(islice(self.bids, limit)), list(islice(self.asks, limit))

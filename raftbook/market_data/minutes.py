@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""Adds trades up to candles of a minute, or of a second. Pure."""
+"""Sums up trades into candles of a minute, or of a second. Pure."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ class _Minute:
 
 @final
 class Minutes:
-    """Takes trades in the order in which they happened."""
+    """Builds candles of one `length` for each symbol. Add the trades in the order in which they happened."""
 
     __slots__ = ("_length", "_of_symbols")
 
@@ -58,7 +58,7 @@ class Minutes:
         self._of_symbols: dict[str, list[_Minute]] = {}
 
     def add(self, symbol: str, time: i64, trade_id: int, price: int, quantity: int, *, is_bought: bool) -> None:
-        """`is_bought`: a taker bought."""
+        """Adds a trade to its candle. `is_bought` says that the taker was the buyer."""
         minutes = self._of_symbols.get(symbol)
         if minutes is None:
             minutes = self._of_symbols[symbol] = []
@@ -86,7 +86,7 @@ class Minutes:
 
 
 def minutes_of(trades: Iterable[Trade], length: int = MINUTE_NS) -> dict[str, list[Candle]]:
-    """The candles of each symbol."""
+    """Returns the candles of these trades, by symbol."""
     minutes = Minutes(length)
     for trade in trades:
         is_bought = trade.taker_side == Side.BUY and not trade.auction

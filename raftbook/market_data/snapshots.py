@@ -12,7 +12,10 @@ VERSION: Final = 1
 Whole = Annotated[int, msgspec.Meta(ge=0)]
 Positive = Annotated[int, msgspec.Meta(ge=1)]
 Unsigned = list[Whole | str | bool | None]
-"""The engine's records declare no ranges, so their rows are also read as this."""
+"""A row without negative numbers.
+
+The engine's records declare no ranges, so their rows are also checked as this type.
+"""
 
 
 def plain(*values: object) -> list[Any]:

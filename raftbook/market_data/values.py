@@ -1,4 +1,4 @@
-"""What market data is made of: values as the market may see them, without hidden quantity."""
+"""The value types of market data. They hold only what the market may see, so no hidden quantity."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from raftbook.vocabulary.types import Side, TradingStatus
 
 
 class RestingOrder(NamedTuple):
-    """An order in the book, and what the book shows of it: an iceberg's tip, or all that is left of it."""
+    """An order in the book, with its displayed quantity: an iceberg's peak, or else the whole remainder."""
 
     order_id: int
     price: int
@@ -20,10 +20,10 @@ class RestingOrder(NamedTuple):
 
 
 class OrderChange(NamedTuple):
-    """One order that came, changed or went. `quantity` is what the book shows of it now, 0 if it is gone.
+    """An order that was added, changed or removed. `quantity` is its displayed quantity now, or 0 if it was removed.
 
     With `to_back`, it joins the back of the queue at `price`, and leaves its old place if it had one. Otherwise it
-    keeps its place at `price`, or leaves it if it is gone.
+    keeps its place at `price`, unless it was removed.
     """
 
     order_id: int
@@ -34,7 +34,7 @@ class OrderChange(NamedTuple):
 
 
 class PriceLevel(NamedTuple):
-    """All orders at one price: the sum of what they show, and how many they are."""
+    """The orders at one price: their total displayed quantity, and their number."""
 
     price: int
     quantity: int
@@ -42,7 +42,7 @@ class PriceLevel(NamedTuple):
 
 
 class LevelChange(NamedTuple):
-    """A price level as it is now, whatever it was before; quantity and order count 0 when it is gone."""
+    """The new state of a price level. Its quantity and order count are 0 if it was removed."""
 
     side: Side
     price: int
@@ -61,7 +61,7 @@ EMPTY_TOP = TopOfBook(None, None)
 
 
 class UnpricedInterest(NamedTuple):
-    """Orders without a price that gather in an auction, ahead of every price: how many, and how much they would trade.
+    """The number and the quantity of the orders without a price in an auction. They rank before all priced orders.
 
     They are in no price level, and the market does not see them one by one.
     """
@@ -76,11 +76,11 @@ NO_UNPRICED_INTEREST = UnpricedInterest(0, 0, 0, 0)
 
 
 class MarketUpdate(NamedTuple):
-    """All that a batch of events changed about one symbol: the events `first_sequence` to `sequence`, without gaps.
+    """The changes of one symbol's market in the events `first_sequence` to `sequence`.
 
-    `orders` and `levels` are net changes, without orders that came and were filled at once, and without levels that are
-    as they were before. Applied in this order, they turn the old book into the new one. The fields from `levels` on are
-    empty or None if nothing changed. `log_index` and `timestamp` are the last entry's.
+    `orders` and `levels` are net changes. They leave out orders that were filled on arrival, and levels that ended as
+    they began. Applied in this order, they turn the old book into the new one. The fields from `levels` on are empty or
+    None if nothing changed. `log_index` and `timestamp` are the last entry's.
 
     A node leaves `top`, `unpriced` and `uncrossed` empty, since no channel has them.
     """
@@ -95,7 +95,7 @@ class MarketUpdate(NamedTuple):
     trades: tuple[Trade, ...] = ()
     top: TopOfBook | None = None
     instrument: Instrument | None = None
-    """Where the symbol is new, or its assets, fees or limits changed."""
+    """The instrument, if the symbol is new, or if its assets, fees or limits changed."""
     status: TradingStatus | None = None
     indication: Indication | None = None
     unpriced: UnpricedInterest | None = None
@@ -109,12 +109,12 @@ class MarketUpdate(NamedTuple):
 
     @property
     def last_price(self) -> int | None:
-        """The last price after an update that `sets_last_price`. None if no trade stands."""
+        """The last price after an update that `sets_last_price`. None if all trades were busted."""
         if self.broken_trades and (not self.trades or self.broken_trades[-1].sequence > self.trades[-1].sequence):
             return self.broken_trades[-1].last_price
         return self.trades[-1].price
 
 
 def in_sequence(trades: Sequence[Trade], broken: Sequence[TradeBroken]) -> Sequence[Trade | TradeBroken]:
-    """These events of one symbol, as they happened."""
+    """Merges one symbol's trades and busts, sorted by sequence."""
     return sorted([*trades, *broken], key=attrgetter("sequence")) if broken else trades
