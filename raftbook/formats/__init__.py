@@ -1,1 +1,1 @@
-"""The formats in which commands, events and prices come and go, besides the bytes of the log."""
+"""The external formats of commands, events and prices: all formats except the bytes of the log."""

@@ -12,10 +12,13 @@ from typing import Final
 SUBPROTOCOL: Final = "raftbook.binary.1"
 """The name and the version of the format, in `Sec-WebSocket-Protocol`."""
 LEVEL_HEADER: Final = "Raftbook-Newest-Level"
-"""The newest feature level that the node knows. Only a new level brings new kinds of events, or new fields."""
+"""The header with the newest feature level that the node knows.
+
+New event kinds and fields come only with a new feature level.
+"""
 
 MAX_COMMANDS: Final = 1_000
-"""In one message."""
+"""The maximum number of commands in one message."""
 MAX_WAIT_MS: Final = 60_000
 
 # The kinds of answers.

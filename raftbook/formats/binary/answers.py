@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""The messages of a node: `[[kind, …], …]` in MessagePack, since events are MessagePack already."""
+"""Encodes a node's binary answers as `[[kind, …], …]` in MessagePack, since events are MessagePack already."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from raftbook.vocabulary.event_bytes import NO_VALUE, array_head, encode_plain, 
 from raftbook.vocabulary.execution import Execution
 
 _FULL_BYTES: Final = 64 << 10
-"""A message ends with the answer that makes it this large."""
+"""A message is closed as soon as an answer brings it to this size."""
 _REPORT_FIELDS: Final = 9
 
 
@@ -31,7 +31,10 @@ class AnswerWriter:
         self._origin_bytes = b""
 
     def report(self, request_id: i64, execution: Execution, warning: str | None, omitted: object = None) -> None:
-        """O(size of the events) for a copy, if they are bytes. Only a shortened report has the field `omitted`."""
+        """Adds the report of an executed command. Events that are already encoded are copied as they are.
+
+        If the report was shortened, `omitted` says where to find the events that it leaves out.
+        """
         execution = execution.as_bytes()
         order, events = execution.order_bytes(), execution.event_bytes()
         if execution.origin != self._origin:
@@ -53,12 +56,12 @@ class AnswerWriter:
         self._added()
 
     def other(self, *fields: object) -> None:
-        """An answer of any other kind, from its plain values."""
+        """Adds an answer of any other kind, given as plain values."""
         self._out.write(encode_plain(fields))
         self._added()
 
     def take(self) -> list[bytes]:
-        """The messages with all answers since the last call."""
+        """Returns the messages with all answers that were added since the last call."""
         self._end_message()
         messages, self._messages = self._messages, []
         return messages
@@ -71,5 +74,6 @@ class AnswerWriter:
     def _end_message(self) -> None:
         if self._count > 0:
             self._messages.append(array_head(self._count) + self._out.getvalue())
-            self._out = BytesWriter()  # A writer never shrinks, and each connection has one.
+            # Start a new writer to free memory: a buffer never shrinks, and every connection has one.
+            self._out = BytesWriter()
             self._count = 0

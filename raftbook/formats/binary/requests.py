@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""The messages of a client: `[[id, wait_ms, h'command'], …]` in CBOR. A stamp is a fourth item."""
+"""Encodes and decodes a client's messages: `[[id, wait_ms, h'command'], …]` in CBOR. A stamp is a fourth item."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.stamps import Stamp, checked_stamp
 
 _MAX_BYTES: Final = (64 << 10) - 3
-"""Of the requests in one message. Nodes take messages of 64 KiB."""
+"""The maximum size of the requests in one message. Nodes accept 64 KiB, and the array's header needs up to 3 bytes."""
 _STAMP: Final = Struct(">QIIQ")
 
 
 @final
 @mypyc_attr(acyclic=True)
 class RawRequest:
-    """A request whose command is not checked yet. If the client has sent no `wait_ms`, it has the value NONE."""
+    """A request whose command is not validated yet. `wait_ms` is NONE if the client did not send it."""
 
     __slots__ = ("command", "request_id", "stamp", "wait_ms")
 
@@ -41,7 +41,7 @@ def encode_request(request_id: int, wait_ms: int | None, command: bytes, stamp: 
 
 
 def messages_of(requests: Sequence[bytes]) -> list[bytes]:
-    """The encoded requests in as few messages as their limits allow."""
+    """Packs the encoded requests into as few messages as the limits allow."""
     messages: list[bytes] = []
     first = size_bytes = 0
     for place, request in enumerate(requests):
@@ -59,7 +59,7 @@ def _message(requests: Sequence[bytes]) -> bytes:
 
 
 def read_requests(message: bytes) -> list[RawRequest]:
-    """Raises InvalidCommandError if the message does not have this form. O(size)."""
+    """Parses a message into its requests. Raises InvalidCommandError if it is malformed. O(size)."""
     reader = CborReader(message, 0)
     requests: list[RawRequest] = []
     try:

@@ -1,4 +1,4 @@
-"""What the decimals of an asset mean for its amounts and for fees, in words for the operator."""
+"""Warns an operator if the decimals of an asset limit its totals, or round fees to zero."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from raftbook.vocabulary.records import AssetRecord, Instrument
 from raftbook.vocabulary.types import MAX_INTEGER, MOST_FEE, FeeAsset
 
 SMALL_TOTAL: Final = 1_000_000
-"""An asset gets a warning if all accounts together cannot have this much of it."""
+"""The operator is warned if an asset has so many decimals that all accounts together must hold less than this."""
 _MOST_ROOMY_DECIMALS: Final = len(str(MAX_INTEGER // SMALL_TOTAL)) - 1
 
 
 def largest_total(decimals: int) -> str:
-    """How much of an asset all accounts together can have, rounded down: `92,233,720,368` or `9.22`."""
+    """Returns the largest total of an asset across all accounts, rounded down: `92,233,720,368` or `9.22`."""
     whole, hundredths = divmod(MAX_INTEGER * 100 // 10**decimals, 100)
     return f"{whole:,}" if whole >= SMALL_TOTAL else f"{whole}.{hundredths:02}"
 
@@ -32,12 +32,13 @@ def warning_of_asset(asset: str, decimals: int) -> str | None:
 def warning_of_fees(
     instrument: Instrument, base: AssetRecord, quote: AssetRecord, maker_fee: int, taker_fee: int
 ) -> str | None:
-    """Says so if the smallest order, at the lowest price, pays nothing of a fee that is above zero."""
+    """Warns if a positive fee rounds to zero for the smallest order at the lowest price."""
     fee = min((fee for fee in (maker_fee, taker_fee) if fee > 0), default=None)
     if fee is None:
         return None
     quantity = max(instrument.lot_size, instrument.min_quantity or 0)
-    # The fee of a contract is on the smaller stake, which min_notional does not limit.
+    # A contract's fee is charged on the smaller of the buyer's and the seller's stakes. min_notional does not limit
+    # that stake, so ignore it for contracts.
     notional = max(instrument.tick_size * quantity, 0 if instrument.is_contract else instrument.min_notional or 0)
     amounts = {quote: notional * 10**quote.decimals // 10 ** (instrument.price_decimals + instrument.quantity_decimals)}
     if instrument.fee_asset == FeeAsset.RECEIVED:

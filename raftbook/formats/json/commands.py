@@ -1,12 +1,14 @@
 # Compiled with mypyc.
-"""Reads commands from JSON: one object, the fields of one, or an instrument in one line of text.
+"""Parses commands from a JSON object or from its fields, and instruments from one line of text.
 
-This checks names, types and ranges of fields (fields.py). The engine checks everything else.
+This checks the names, types and ranges of fields (fields.py). The engine checks everything else.
 
-This module uses no randomness, clock or state. The caller passes functions that do: `generate_client_order_id` makes
-an id for a new order that has none, and `admit` checks the conditions of a command (`Conditions`). Without the
-function, such a command is refused. So is a number with two readings, such as `1,500`, unless `decimals` decide it,
-and a price of zero or less, unless `decimals` know that it may be for a contract.
+This module uses no randomness, clock or state. The caller passes functions that do: `generate_client_order_id` makes an
+id for a new order that has none, and `admit` checks a command's `Conditions`. A command that needs a missing function
+is refused.
+
+An ambiguous number such as `1,500` is refused unless `decimals` can resolve it. A price of zero or less is refused
+unless `decimals` says that the instrument may be a contract.
 """
 
 from __future__ import annotations
@@ -35,12 +37,12 @@ MAX_COMMAND_JSON_BYTES: Final = 16_384
 """Longer input is refused before it is parsed. Every valid command is much shorter."""
 
 Source: TypeAlias = Any
-"""JSON as bytes, as a string or as `msgspec.Raw`. Compiled code would refuse Raw if this were their union."""
+"""JSON as bytes, a string or `msgspec.Raw`. The type is Any, since compiled code would reject Raw in a union."""
 
 _PLAIN_TYPES: Final = (str, int, float, Decimal, msgspec.Raw, type(None))
 _UNREADABLE: Final = ("unreadable",)
 _COUNTS: Final = ("price_decimals", "quantity_decimals", "max_open_orders")
-"""The fields of an instrument that JSON has as integers."""
+"""The fields of an instrument that are integers in JSON."""
 
 
 _FIELD_NAMES: Final[Mapping[str, tuple[str, ...]]] = {
@@ -68,7 +70,7 @@ def command_from_json(
     admit: Admit | None = None,
     decimals: Decimals | None = None,
 ) -> Command:
-    """The command of one JSON object. O(size).
+    """Parses one JSON object into a command. O(size).
 
     `op` is the kind of command if the caller knows it, for example from the path of an HTTP request. If the object has
     an `op` too, it must be the same. Raises InvalidCommandError, which names the field and what is expected.
@@ -93,7 +95,7 @@ def _allows_any_price(data: Source, decimals: Decimals) -> bool:
 
 
 def _in_own_words(data: Source, op: str | None, decimals: Decimals | None) -> bytes | None:
-    """The same object with raftbook's names and values; None if that changes nothing."""
+    """Rewrites the object with raftbook's canonical field names and values. Returns None if nothing changes."""
     try:
         fields = _fields_decoder.decode(data)
     except (msgspec.DecodeError, UnicodeError, RecursionError):
@@ -118,7 +120,10 @@ def _orders_in_own_words(orders: Source, symbol: Source, decimals: Decimals) -> 
 
 
 def decided_fields(fields: Mapping[str, Source], decimals: Decimals) -> dict[str, Source]:
-    """`Decimals.decided`, for fields that are `Raw` JSON. It covers the orders of a list too."""
+    """Resolves units and ambiguous commas in `Raw` JSON fields, also in the orders of an order list.
+
+    See `Decimals.decided`.
+    """
     decided = _decided_numbers(fields, decimals)
     if "orders" in fields:
         decided["orders"] = _orders_in_own_words(fields["orders"], fields.get("symbol"), decimals)
@@ -180,7 +185,7 @@ def command_from_fields(
 
 
 def json_from_fields(fields: Mapping[Any, object]) -> bytes:
-    """Such a mapping as a JSON object. Raises InvalidCommandError for values that no command has."""
+    """Encodes a mapping of fields as a JSON object. Raises InvalidCommandError for values that no command can have."""
     for name, value in fields.items():
         if not (_is_plain(value) or (name in ("orders", "phases", "offsets") and _are_objects(value))):
             raise InvalidCommandError(
@@ -207,10 +212,10 @@ def _is_plain(value: object) -> bool:
 
 
 def fields_from_json(data: Source, *, may_add_op: bool = True) -> dict[str, Source]:
-    """The fields of one JSON object, each still in its own JSON, so that numbers stay exact.
+    """Splits a JSON object into its fields. Each value stays `Raw` JSON, so that numbers stay exact.
 
-    Callers that have additional fields take them out, and pass the rest to `command_from_fields`. Those that
-    know the kind of command turn off `may_add_op`: a side does not make it a new order. Raises InvalidCommandError.
+    A caller with extra fields removes them, and passes the rest to `command_from_fields`. `may_add_op` treats an object
+    with a side as a new order; turn it off if the kind of command is known. Raises InvalidCommandError.
     """
     try:
         return respelled(_fields_decoder.decode(_checked(data)), may_add_op=may_add_op)
@@ -219,9 +224,9 @@ def fields_from_json(data: Source, *, may_add_op: bool = True) -> dict[str, Sour
 
 
 def value_of_field(field: object) -> object:
-    """The Python value of such a field. Values that are not `Raw` JSON, such as those from CBOR, stay unchanged.
+    """Decodes a field from `fields_from_json`. A value that is not `Raw` JSON, such as one from CBOR, stays unchanged.
 
-    For what cannot be read, such as the number 1e999 or invalid UTF-8, it returns a value that no field accepts.
+    An undecodable value, such as the number 1e999 or invalid UTF-8, becomes a placeholder that no field accepts.
     """
     if not isinstance(field, msgspec.Raw):
         return field
@@ -232,9 +237,9 @@ def value_of_field(field: object) -> object:
 
 
 def parse_instrument_spec(text: str) -> AddInstrument:
-    """An instrument as the command line names it: `SYMBOL,price_decimals=2,quantity_decimals=0,tick_size=0.01,…`.
+    """Parses the command line's form of an instrument: `SYMBOL,price_decimals=2,tick_size=0.01,…`.
 
-    It takes the fields of `add_instrument`. Raises InvalidCommandError.
+    The names are the fields of `add_instrument`. Raises InvalidCommandError.
     """
     symbol, *assignments = text.split(",")
     fields: dict[str, object] = {"symbol": symbol.strip()}
@@ -256,7 +261,7 @@ def parse_instrument_spec(text: str) -> AddInstrument:
 
 
 def _checked(data: Source) -> Source:
-    """`data` in UTF-8, if it is not too long."""
+    """Returns `data` as UTF-8. Raises InvalidCommandError if it is too long, or is not valid Unicode."""
     try:
         encoded = data.encode() if isinstance(data, str) else data
     except UnicodeEncodeError as error:
@@ -276,7 +281,7 @@ def _decoder_for(op: str) -> msgspec.json.Decoder[Form]:
     return decoder
 
 
-# --- What is wrong, in words -----------------------------------------------------------------------------------------
+# Turning the decoder's errors into readable messages.
 
 _MISSING_PATTERN: Final = re.compile(r"Object missing required field `(\w+)`")
 _UNKNOWN_PATTERN: Final = re.compile(r"Object contains unknown field `(.*?)`(?: - at .*)?", re.DOTALL)
@@ -287,7 +292,7 @@ _VALUE_PATTERN: Final = re.compile(r"Invalid value '(.*)'", re.DOTALL)
 
 
 def _explained(error: Exception, op: str | None, known: Iterable[str]) -> InvalidCommandError:
-    """The decoder's error in words that name the field, what is wrong with it and what is expected in that `op`."""
+    """Rewrites a decoder error so that it names the field, the problem, and what `op` expects there."""
     text = str(error)
     if isinstance(error, RecursionError):
         return InvalidCommandError("the JSON is nested too deeply; a command is one flat JSON object")
@@ -310,7 +315,7 @@ def _explained(error: Exception, op: str | None, known: Iterable[str]) -> Invali
                 problem = f"got {wrong_type[2]}"
             elif wrong_value := _VALUE_PATTERN.fullmatch(problem):
                 problem = f"invalid value {shown(wrong_value[1])}"
-            else:  # For `op`, the decoder does not say what it got.
+            else:  # For the field `op`, the decoder's message does not include the type that it got.
                 problem = "not a string" if problem == "Expected `str`" else problem[:1].lower() + problem[1:]
             return invalid(field, problem, expectation)
     if match := _TYPE_PATTERN.fullmatch(text):

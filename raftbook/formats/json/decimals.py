@@ -1,6 +1,6 @@
-"""The decimals of instruments and assets decide what a number such as `1,500` means in a command.
+"""Resolves ambiguous numbers in commands, such as `1,500`, from the decimals of instruments and assets.
 
-Their assets decide whether a currency sign or a unit fits.
+It also checks that a currency sign or a unit matches the instrument's assets.
 """
 
 from __future__ import annotations
@@ -22,15 +22,15 @@ Pair: TypeAlias = tuple[int, int]
 """The decimals of prices and of quantities."""
 
 _MONEY: Final = ("price", "tick_size", "spend", "proceeds", "notional", "amount", "credit_limit")
-"""How the names of the fields end that may have a currency sign."""
+"""The suffixes of the fields that may have a currency sign."""
 _AMOUNTS: Final = (*_MONEY, "quantity", "size")
-"""How the names of the fields end whose decimals an instrument or an asset fixes."""
+"""The suffixes of the fields whose decimals depend on an instrument or an asset."""
 
 
 class Decimals:
-    """What an exchange knows. It is asked only about numbers with two readings or a unit, and about refused commands.
+    """Looks up decimals and assets. It is used only for ambiguous numbers, numbers with a unit, and refused commands.
 
-    None means that it does not know. This base class knows no exchange.
+    A lookup returns None if the answer is unknown. This base class has no exchange, so it knows nothing.
     """
 
     def _symbols(self) -> Iterable[str]:
@@ -52,13 +52,13 @@ class Decimals:
         return None
 
     def _symbol_of_order(self, _account: str, _name: int | str, /) -> str | None:
-        """The name is the order id or the client order id."""
+        """Returns the symbol of an order. `_name` is its order id or its client order id."""
         return None
 
     def decided(self, command: Mapping[str, object], /) -> dict[str, str]:
-        """The fields of a command that have a unit or a comma with two readings, as plain as they can be.
+        """Returns plain numbers, by field name, for those fields of a command that have a unit or an ambiguous comma.
 
-        Raises InvalidCommandError if a unit or a currency sign does not fit.
+        Raises InvalidCommandError if a unit or a currency sign does not match the asset.
         """
         found = {}
         for field, value in command.items():
@@ -80,7 +80,10 @@ class Decimals:
         return found
 
     def may_be_for_contract(self, command: Mapping[str, object], /) -> bool:
-        """Whether its prices may be zero or less. An instrument or an order that is unknown may still be on its way."""
+        """Whether the command may be for a contract, whose prices may be zero or less.
+
+        An unknown instrument or order may just not have reached this node yet.
+        """
         symbol = self._symbol_of(command)
         known = None if symbol is None else self._is_contract(symbol)
         return any(map(self._is_contract, self._symbols())) if known is None else known
@@ -91,7 +94,7 @@ class Decimals:
         return (None, None) if symbol is None else (self._goods(symbol).base_asset, self._quote_asset(symbol))
 
     def _asset_of(self, command: Mapping[str, object]) -> str | None:
-        """What the money in this command counts."""
+        """Returns the asset in which the command's amounts of money are given."""
         asset = command.get("paid_asset") or command.get("asset") or command.get("quote_asset")
         if isinstance(asset, str):
             return asset
@@ -105,7 +108,9 @@ class Decimals:
         return None if symbol is None else str(symbol)
 
     def _of_field(self, field: str, command: Mapping[str, object]) -> int | None:
-        if "paid_asset" in command:  # A dividend for one unit can have any decimals.
+        # A dividend per unit may have any number of decimals, so the asset's decimals cannot resolve an ambiguous
+        # comma.
+        if "paid_asset" in command:
             return None
         if field in ("amount", "credit_limit"):
             return self._of_asset(str(command.get("asset")))
@@ -127,13 +132,16 @@ class Decimals:
 
     @cached_property
     def _widest(self) -> Pair | None:
-        """For an order that is still on its way: it may be in any live instrument."""
+        """The most price decimals and quantity decimals of any live instrument.
+
+        They are used for a command about an order that has not reached this node yet.
+        """
         pairs = list(filter(None, map(self._of_instrument, self._symbols())))
         return (max(price for price, _ in pairs), max(quantity for _, quantity in pairs)) if pairs else None
 
 
 class ExchangeDecimals(Decimals):
-    """`may_see` says of which accounts the sender may know the orders. By default, of all."""
+    """Looks up decimals in an exchange. `may_see` says which accounts' orders the sender may know; by default, all."""
 
     def __init__(self, exchange: Exchange, may_see: Callable[[str], bool] = lambda _: True) -> None:
         self._exchange = exchange
@@ -161,7 +169,7 @@ class ExchangeDecimals(Decimals):
 
     def _is_contract(self, symbol: str) -> bool | None:
         found = self._exchange.instruments.get(symbol)
-        if found is None:  # It may be on its way, even in the same request.
+        if found is None:  # An unknown symbol may be a contract that is about to be added, even by the same request.
             return self._exchange.feature_level >= VENUE_LEVEL
         return found.is_contract
 

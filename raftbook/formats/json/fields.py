@@ -1,8 +1,8 @@
 # Compiled with mypyc.
-"""Checks the values of commands in JSON, by the kinds of their fields (vocabulary/fields.py).
+"""Validates the JSON values of a command's fields, according to each field's kind (vocabulary/fields.py).
 
-The engine checks what needs its state, such as whether the symbol exists, and the rules of matching, such as that a
-limit order needs a price.
+The engine does the checks that need its state, such as whether the symbol exists. It also checks the rules of matching,
+such as that a limit order needs a price.
 """
 
 from __future__ import annotations
@@ -37,9 +37,9 @@ def _matcher(kind: Text) -> Callable[[str], object]:
 
 @final
 class FieldReader:
-    """Reads the values that one field of a command has in JSON.
+    """Validates and converts the JSON values of one field of a command.
 
-    Names, words, prices and quantities come again and again, so it remembers those that were valid.
+    Symbols, accounts, enum values, prices and quantities repeat often, so valid ones are cached.
     """
 
     __slots__ = ("_is_amount", "_is_order_name", "_kind", "_known", "_match", "_may_be_null", "_name", "_repeats")
@@ -55,7 +55,7 @@ class FieldReader:
         self._match: Callable[[str], object] | None = _matcher(kind) if isinstance(kind, Text) else None
 
     def read(self, value: Any) -> object:
-        """The value in the command. Raises InvalidCommandError, which names the field."""
+        """Converts a JSON value into the command's value. Raises InvalidCommandError, which names the field."""
         if self._is_order_name:
             text: str = value
             if CLIENT_ORDER_IDS.allows(text.encode()):
@@ -110,7 +110,7 @@ class FieldReader:
         return parsed
 
     def _read_accounts(self, values: list[str]) -> tuple[str, ...]:
-        """In rising order."""
+        """Validates a list of accounts, and returns it sorted."""
         if values == [ALL_ACCOUNTS]:
             return (ALL_ACCOUNTS,)
         if len(values) > MOST_ACCOUNTS_OF_KEY:
@@ -129,7 +129,7 @@ class FieldReader:
 
 
 def expected_of(field: str, op: type | None = None) -> str | None:
-    """What a field must be in a command of that class, or of any; None if there is no such field."""
+    """Describes the valid values of a field in the command class `op`, or in any. None if there is no such field."""
     for kind in COMMAND_CLASSES if op is None else (op,):
         for declared in () if kind is Malformed else fields_of(kind):
             if declared.name == field:

@@ -51,7 +51,7 @@ def _with_any_price(kind: Kind) -> Kind:
 
 @final
 class _FormReader:
-    """How to read the forms of one class."""
+    """The field readers and the layout of one form class."""
 
     __slots__ = ("command", "fields", "first", "is_order", "names_order")
 
@@ -69,7 +69,7 @@ class _FormReader:
             for field in declared
         ]
         self.first: i64 = form.__struct_fields__.index(declared[0].name)
-        """Where the fields of the command begin among those of the form. They stand together and in the same order."""
+        """The index of the command's first field in the form. The other fields follow it, in the command's order."""
 
 
 _READERS: Final[dict[type[Form], _FormReader]] = {}
@@ -77,7 +77,7 @@ _READERS_OF_ANY_PRICE: Final[dict[type[Form], _FormReader]] = {}
 _UNSET: Final[object] = UNSET
 _LIMIT: Final = OrderType.LIMIT
 _MARKET: Final = OrderType.MARKET
-# The places of frozen fields in a NewOrder. Compiled, numbers that stand here cost nothing.
+# The indexes of fields in a NewOrder, which never change. They are literals, since the compiler inlines those.
 _ACCOUNT: Final = 1
 _CLIENT_ORDER_ID: Final = 2
 _ORDER_TYPE: Final = 4
@@ -107,10 +107,10 @@ def command_from_values(
     admit: Admit | None = None,
     any_price: bool = False,
 ) -> Command:
-    """The command of a form whose fields have these values.
+    """Builds the command from the `given` field values of a form. Raises InvalidCommandError.
 
-    Raises InvalidCommandError. Without `admit`, it refuses every condition. Without `any_price`, which is for
-    contracts, it refuses an order whose price is not above zero.
+    Without `admit`, a command with a condition is refused. Without `any_price`, which is for contracts, an order is
+    refused if its price is not above zero.
     """
     reader = _reader(form, any_price)
     values: list[Any] = [None] * len(reader.fields)
@@ -128,19 +128,20 @@ def command_from_values(
         _complete_list(values, generate_client_order_id, _reader(FORMS["new"], any_price))
     else:
         _complete(reader.command, values)
-    # What `command(*values)` does, in half the time.
+    # This equals `command(*values)`, but takes half the time.
     made: Command = _new_tuple(reader.command, values)
     symbol = given[index] if index < len(given) else None
-    valid_for_s = given[0]  # Every form begins with it.
+    valid_for_s = given[0]  # `valid_for_s` is the first field of every form.
     if valid_for_s is None and symbol is None:
         return made
     return _admitted(made, Conditions(valid_for_s, symbol), admit)
 
 
 def _complete_order(values: list[Any], generate_client_order_id: Callable[[], str] | None) -> None:
-    """Fills in defaults. `values` are in the order of the fields of NewOrder.
+    """Fills in the defaults of a new order. `values` are in the order of the fields of NewOrder.
 
-    An order for an amount is a market order. An order with an `expire_time` is `gtd`, and others as their type says.
+    An order for an amount of money defaults to a market order. The time in force defaults to `gtd` if there is an
+    `expire_time`, and otherwise depends on the order type.
     """
     if values[_ACCOUNT] is None:
         values[_ACCOUNT] = DEFAULT_ACCOUNT
@@ -185,7 +186,7 @@ def _complete_list(values: list[Any], generate_client_order_id: Callable[[], str
 
 
 def id_in_list(client_list_id: str, place: int) -> str:
-    """The client order id of the order at this place in a list, if it has none of its own."""
+    """Returns the default client order id of the order at this position in a list."""
     return f"{client_list_id}-{place + 1}"
 
 
@@ -201,7 +202,7 @@ def _order_of_list(reader: _FormReader, item: object, defaults: dict[str, Any], 
 
 
 def of_list_order(place: int, error: InvalidCommandError) -> InvalidCommandError:
-    """The error of a new order, for the order at this place in a list."""
+    """Prefixes an order's error with its position in a list, as in `orders[1].price`."""
     text = str(error)
     if error.field is None or not text.startswith(error.field):
         return InvalidCommandError(f"orders[{place}]: {text}", f"orders[{place}]")
@@ -209,7 +210,7 @@ def of_list_order(place: int, error: InvalidCommandError) -> InvalidCommandError
 
 
 def _complete_change(values: list[Any]) -> None:
-    """Of a cancel or replace. `values` begin with account, order id and client order id."""
+    """Completes and checks a cancel or replace. `values` begin with account, order id and client order id."""
     if values[0] is None:
         values[0] = DEFAULT_ACCOUNT
     if (values[1] is None) == (values[2] is None):
@@ -222,7 +223,7 @@ def _complete(command: type[Command], values: list[Any]) -> None:
     if command._fields[0] == "account" and values[0] is None and command is not SetAccountLimits:
         values[0] = DEFAULT_ACCOUNT
     if command is AddInstrument:
-        for place in (3, 4):  # tick_size and lot_size are the smallest step.
+        for place in (3, 4):  # tick_size and lot_size default to the smallest step that the decimals allow.
             values[place] = values[place] or Number(1, values[place - 2])
     elif command is Uncross:
         values[1] = values[1] or TradingStatus.TRADING

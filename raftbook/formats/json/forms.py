@@ -1,7 +1,7 @@
-"""The JSON object of each command, as msgspec decodes it.
+"""The *form* of each command: its JSON object, as msgspec decodes it.
 
-These forms follow from the commands (vocabulary/commands.py). In JSON, some fields have defaults, and a command may
-have conditions for the node that takes it. A field that is `null` counts as missing.
+The forms are generated from the commands (vocabulary/commands.py). In JSON, some fields have defaults, and a command
+may have conditions that the receiving node checks. A field that is `null` counts as missing.
 """
 
 from __future__ import annotations
@@ -34,16 +34,16 @@ from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, MOST_LIST_ORDER
 
 
 class Conditions(NamedTuple):
-    """What the node that takes a command checks. It does not enter the log."""
+    """The conditions of a command that the receiving node checks. They are not written to the log."""
 
     valid_for_s: float | None = None
-    """The node adds it to its log time, and so sets `not_after`."""
+    """The command's time limit in seconds. The node adds it to its log time to get `not_after`."""
     symbol: str | None = None
     """The symbol that the order of a `cancel` or `replace` must have."""
 
 
 Admit: TypeAlias = Callable[[Command, Conditions], Command]
-"""Returns what enters the log for a command with conditions. Raises InvalidCommandError if they do not hold."""
+"""Checks a command's conditions, and returns the command for the log. Raises InvalidCommandError if they fail."""
 
 OPERATIONS: Final = tuple(COMMANDS)
 """The values of `op`."""
@@ -57,7 +57,7 @@ HAVE_DEFAULTS: Final = (
     (CreateKey, "accounts"),
     (AddNode, "is_voter"),
 )
-"""The fields that JSON may leave out, though the command needs them."""
+"""The fields that a command requires, but that have a default in JSON."""
 
 
 _ABOVE_ZERO: Final = r"(?=[0.]*[1-9])"
@@ -72,7 +72,7 @@ def _number_schema(kind: Amount, *, is_optional: bool) -> dict[str, Any]:
     text = {
         "type": "string",
         "pattern": pattern_of(sign + NUMBER_SYNTAX),
-        "maxLength": MAX_NUMBER_CHARACTERS - 2,  # Without the quotes.
+        "maxLength": MAX_NUMBER_CHARACTERS - 2,  # Subtract the two quotes.
     }
     number = {"type": "number", "minimum": _LEAST_NUMBER if kind.lowest > 0 else kind.lowest, "maximum": MAX_INTEGER}
     return {
@@ -83,7 +83,7 @@ def _number_schema(kind: Amount, *, is_optional: bool) -> dict[str, Any]:
 
 
 def _form_field(field: Field, *, is_optional: bool) -> tuple[str, Any, Any] | tuple[str, Any]:
-    """Name, type and default of a form's field. A number stays in its JSON, so that it is exact."""
+    """Returns the name, type and default of a form's field. A number stays Raw JSON, so that it is exact."""
     name, kind, hint = field.name, field.kind, field.type
     if isinstance(kind, Amount):
         number = Annotated[Raw, Meta(extra_json_schema=_number_schema(kind, is_optional=is_optional))]
@@ -110,7 +110,7 @@ def _form_fields(command: type[Command], fields: Iterable[Field]) -> list[Any]:
 
 
 OF_THE_LIST: Final = ("symbol", "account", "not_after")
-"""The fields of a new order that JSON gives to its list."""
+"""The fields of a new order that, in JSON, are given on its list instead."""
 LIST_ORDER: Final[Any] = msgspec.defstruct(
     "ListOrderForm",
     _form_fields(NewOrder, [field for field in fields_of(NewOrder) if field.name not in OF_THE_LIST]),
@@ -122,7 +122,7 @@ LIST_ORDER: Final[Any] = msgspec.defstruct(
 
 
 class Form(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
-    """The field that every command may have in JSON only."""
+    """The base of all forms. Any command may have `valid_for_s`, which exists only in JSON."""
 
     valid_for_s: Annotated[
         float | None,
@@ -148,11 +148,12 @@ def fields_in_json(command: type[Command]) -> tuple[Field, ...]:
 
 
 def form_of(op: str, base: type[_FormT]) -> type[_FormT]:
-    """The form of this kind of command, with the fields of `base` besides its own."""
+    """Builds the form of the command `op`, as a subclass of `base`."""
     command = COMMANDS[op]
     fields = fields_in_json(command)
     if command in (CancelOrder, ReplaceOrder):
-        # JSON may have the symbol too. If the order has another one, the node refuses the command.
+        # A cancel or replace may also name the order's symbol. If the order has a different symbol, the node refuses
+        # the command.
         fields = (*fields, SYMBOL._replace(is_optional=True))
     form: Any = msgspec.defstruct(
         f"{command.__name__}{base.__name__}",
@@ -169,4 +170,4 @@ def form_of(op: str, base: type[_FormT]) -> type[_FormT]:
 
 
 FORMS: Final[Mapping[str, type[Form]]] = {op: form_of(op, Form) for op in COMMANDS}
-"""`op` -> its form."""
+"""Maps each `op` to its form."""

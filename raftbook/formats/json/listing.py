@@ -17,9 +17,10 @@ from raftbook.vocabulary.types import WINNING_PRICE, TradingStatus
 
 
 def listing_writer(exchange: Exchange, symbol: str, now: int) -> Callable[[], Json]:
-    """An instrument as it is now: with its schedule, its next step after `now`, and the figures of a contract.
+    """Captures an instrument's current state: its schedule, its next step after `now`, and a contract's figures.
 
-    It reads the state at once, which is quick. The function that it returns makes the JSON, at any later time.
+    Reading the state is quick, and happens now. The returned function builds the JSON, and may be called at any later
+    time.
     """
     book = exchange.books[symbol]
     instrument, settlement, contract = book.instrument, book.listing.settlement, book.listing.contract

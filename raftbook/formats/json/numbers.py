@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""Exact numbers: from the digits of JSON, never through a binary float, and back to decimal text.
+"""Parses JSON numbers exactly, without binary floats, and formats numbers as decimal text.
 
 Exponents are allowed, since some programs write 0.00001 as 1e-05. NaN, infinities, a leading `+` or zero, and blanks
 are refused.
@@ -20,22 +20,21 @@ if TYPE_CHECKING:
 MAX_NUMBER_CHARACTERS: Final = 64
 
 NUMBER_SYNTAX: Final = r"(0|[1-9][0-9]*)(?:\.([0-9]+))?(?:[eE]([+-]?[0-9]{1,3}))?"
-"""Whole part, fraction and exponent of a number that is not negative."""
+"""The pattern of a non-negative number. Its groups are the whole part, the fraction and the exponent."""
 
 _NUMBER_PATTERN: Final = re.compile(rf'("?)(-?){NUMBER_SYNTAX}\1'.encode())
 
 
 def shown(text: str) -> str:
-    """What a client sent, short enough for a message."""
+    """Quotes a client's text for an error message, and shortens it if it is long."""
     return repr(text) if len(text) <= 40 else f"{text[:40]!r}… ({len(text)} characters)"
 
 
 def parse_number(text: bytes, lowest: int) -> Number | str:
-    """An exact number from the digits of a JSON number or string, or what is wrong with it.
+    """Parses a JSON number or string exactly. Returns an error message if it is invalid.
 
-    `lowest` is 1, 0, or negative if the number may be.
-
-    `text` must not be longer than MAX_NUMBER_CHARACTERS.
+    `lowest` is 1 for positive numbers only, 0 to allow zero, and negative to allow any sign. `text` must not be longer
+    than MAX_NUMBER_CHARACTERS.
     """
     match = _NUMBER_PATTERN.fullmatch(text)
     if match is None:
@@ -60,13 +59,13 @@ def parse_number(text: bytes, lowest: int) -> Number | str:
 
 
 def number_text(number: Number) -> str:
-    """A number with as many decimals as it was written with."""
+    """Formats a number with as many decimals as it was written with."""
     return decimal_text(number.mantissa, number.decimals)
 
 
 @lru_cache(maxsize=65_536)
 def decimal_text(units: int, decimals: int) -> str:
-    """`units` of 10**-`decimals` as a decimal string with exactly that many decimals. Cached, as they repeat."""
+    """Formats `units` * 10**-`decimals` with exactly that many decimals. It is cached, since values repeat often."""
     if decimals == 0:
         return str(units)
     if units < 0:
@@ -78,7 +77,7 @@ def decimal_text(units: int, decimals: int) -> str:
 
 
 def price_text(price: int, instrument: Instrument) -> str:
-    """The real price of one that the engine has. Those of a contract count from its floor."""
+    """Formats an engine price. The engine stores a contract's prices relative to its floor, so the floor is added."""
     return decimal_text(price + (instrument.floor_price or 0), instrument.price_decimals)
 
 
@@ -88,7 +87,7 @@ def average_price(notional: int, quantity: int, decimals: int) -> str:
 
 
 def average_units(notional: int, quantity: int, decimals: int) -> tuple[int, int]:
-    """The average price and its decimals: up to four more than prices have. It is rounded there."""
+    """Returns the average price in units, and its decimals. It is rounded to at most four more decimals than prices."""
     units = (notional * 10_000 + quantity // 2) // quantity
     more = 4
     while more > 0 and units % 10 == 0:

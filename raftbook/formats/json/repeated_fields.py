@@ -1,4 +1,4 @@
-"""JSON allows an object to have a name twice, and the decoder keeps only the last value."""
+"""Detects repeated names in a JSON object. JSON allows them, and the decoder silently keeps only the last value."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ _fields_decoder: Final = msgspec.json.Decoder(dict[str, msgspec.Raw])
 
 
 def repeated_field(text: bytes) -> str:
-    """A sentence about a field with two different values, in this object or in one within it. Else empty. O(size).
+    """Returns an error message if a field has two different values, even in a nested object, and else "". O(size).
 
-    Text that is not a JSON object has none. The reader of commands refuses it.
+    Text that is not a JSON object gives "", since the command parser refuses it anyway.
     """
     try:
         if text.count(b":") <= len(_fields_decoder.decode(text)):

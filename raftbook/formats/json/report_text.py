@@ -1,8 +1,8 @@
 # Compiled with mypyc.
-"""Events, orders and reports as JSON text, made from their bytes in one pass.
+"""Converts the bytes of events, orders and reports to JSON text in one pass.
 
 The engine has written the bytes (vocabulary/event_bytes.py). shapes.py says how each field looks in JSON. Symbols,
-accounts and origins need no escapes, since their patterns allow no such character.
+accounts and origins need no escaping, since their patterns allow no special characters.
 """
 
 from __future__ import annotations
@@ -73,7 +73,10 @@ _LABELS: Final = [b""] + [f'{{"event":"{kind.label}"'.encode() for kind in Event
 
 _encode_json: Final = msgspec.json.encode
 _SLOTS: Final = 4_093
-"""For pieces of orders with the same decimals. A prime."""
+"""The number of slots, a prime, in a hash table that caches JSON fragments of orders.
+
+Instruments with the same decimals and price floor share one table.
+"""
 
 
 def _write_average(out: BytesWriter, notional: int, quantity: int, decimals: int) -> None:
@@ -88,10 +91,10 @@ def _write_average(out: BytesWriter, notional: int, quantity: int, decimals: int
 
 @final
 class EventText(Cursor):
-    """Reads `raw` from `at` on, and writes it to `out` as JSON.
+    """Converts encoded events and orders to JSON. It reads `raw` from offset `at`, and writes to `out`.
 
-    It remembers what the next text probably needs again: the symbol, the place in the log, and the order. A report
-    tells its order twice.
+    It caches the JSON that is likely to be needed again: the symbol, the log index and time, and the last order, which
+    a report contains twice.
     """
 
     __slots__ = (
@@ -129,33 +132,33 @@ class EventText(Cursor):
         self._origin: str | None = None
         """The origin of the last report."""
         self._accepted_head = self._rejected_head = b""
-        """How the reports of this origin begin."""
+        """The cached JSON with which an accepted or a rejected report of `_origin` begins."""
         self._reason = b""
         """The reason and the detail of the last refusal, as JSON."""
         self.is_duplicate = False
         """Whether the last event answers a repeated submission."""
         self._not_after: int = 0
-        """That of the refused command, 0 without one."""
+        """The `not_after` of the refused command, or 0 if it has none."""
         self._instruments: Mapping[str, Instrument] = {}
         self._instrument_count = 0
         self._symbol = NO_PIECE
         self._names_symbol = True
-        """Whether the next symbol is written. A record in an event leaves it out if the event has it."""
+        """Whether to write the next symbol. A record inside an event omits its symbol if the event already has it."""
         self._decimals = bytes(AVERAGED + 1)
-        """How many decimals a number has, by its kind."""
+        """The number of decimals for each kind of number."""
         self._floor: i64 = 0
         self._pieces = _pieces_for(self._decimals, 0)
         self._log_index: i64 = NONE
         self._time: i64 = NONE
         self._place = NO_PIECE
-        """Log index and time. All events of an entry have the same."""
-        # The last order: its place in `raw`, and its JSON.
+        """The cached log index and time, which are the same for all events of an entry."""
+        # The order that was read last: its offsets in `raw`, and its JSON.
         self._order_at: i64 = NONE
         self._order_end: i64 = 0
         self._order_name = self._order_symbol = self._order_terms = self._order_amounts = b""
 
     def begin(self, out: BytesWriter, instruments: Mapping[str, Instrument]) -> None:
-        """Starts a new text at the end of `out`."""
+        """Starts a new JSON text, which is appended to `out`."""
         self.out = out
         self._reason = b""
         self.is_duplicate = False
@@ -166,7 +169,7 @@ class EventText(Cursor):
             self._symbol = NO_PIECE
 
     def read(self, raw: bytes, at: i64) -> None:
-        """Goes on with other bytes."""
+        """Switches the input to `raw`, starting at `at`."""
         self.raw = raw
         self.at = at
         self._order_at = NONE
@@ -179,7 +182,8 @@ class EventText(Cursor):
         symbol = self.next_text()
         self._symbol = Piece(self.raw[at : self.at], 1, b',"symbol":"' + symbol + b'"')
         instrument = self._instruments.get(symbol.decode())
-        if instrument is not None:  # The refusal of an unknown symbol has no amounts of its own.
+        # An unknown symbol occurs only in a refusal, which needs no decimals from an instrument.
+        if instrument is not None:
             prices, quantities = instrument.price_decimals, instrument.quantity_decimals
             notionals = prices + quantities
             self._decimals = bytes(
@@ -188,17 +192,17 @@ class EventText(Cursor):
             self._floor = instrument.floor
             self._pieces = _pieces_for(self._decimals, self._floor)
 
-    # The text.
+    # Methods that write JSON.
 
     def event(self) -> None:
-        """The next event."""
+        """Writes the next event."""
         out = self.out
         length = self.next_length()
         number = self.next_integer()
         out.write(_LABELS[number])
         shape = EVENT_SHAPES[number]
         self._names_symbol = True
-        if shape.place_index > 1:  # Before log index and time, it may have a symbol and a sequence.
+        if shape.place_index > 1:  # This kind of event may have a symbol and a sequence before its log index and time.
             if self.next_is_set():
                 self._read_symbol()
                 out.write(self._symbol.text)
@@ -228,7 +232,7 @@ class EventText(Cursor):
         self._place = Piece(raw, 2, b',"log_index":%d,"timestamp":%d' % (log_index, time))
 
     def report(self, origin: str, origin_sequence: i64, execution: Execution) -> None:
-        """`execution` has its events as bytes."""
+        """Writes a report. The events of `execution` must be bytes."""
         out, result = self.out, execution.result
         assert result is not None
         if origin != self._origin:
@@ -267,7 +271,7 @@ class EventText(Cursor):
         out.append(125)
 
     def order(self, opening: bytes) -> None:
-        """The next order, in an object of its own. `opening` ends with its brace."""
+        """Writes the next order as a JSON object. `opening` is written first, and must end with the opening brace."""
         self._read_order()
         out = self.out
         out.write(opening)
@@ -278,14 +282,14 @@ class EventText(Cursor):
         out.append(125)
 
     def _orders(self) -> None:
-        """Those of a list."""
+        """Writes the orders of a list."""
         self.out.write(b',"orders":[')
         for place in range(self.next_length()):
             self.order(b",{" if place else b"{")
         self.out.append(93)
 
     def _read_order(self) -> None:
-        """Makes the JSON of the next order, unless it is that of the last one."""
+        """Reads the next order, and builds its JSON unless it is the order that was read last."""
         if self.at != self._order_at:
             out, raw = self._scratch, self.raw
             self._order_at = self.at
@@ -301,7 +305,9 @@ class EventText(Cursor):
             self._order_name = out.getvalue()
             self._read_symbol()
             self._order_symbol = self._symbol.text
-            # Eight bytes choose the slot of a piece: those that end with the price, and those that begin after it.
+            # The JSON is cached in two parts: the terms (side up to price) and the amounts (the fields after the
+            # price). Eight raw bytes serve as each part's hash: the eight that end with the price, and the eight after
+            # it.
             end = self.end_of_values(_PRICE_AT - _SIDE_AT, 1)
             slot = read_i64_le(raw, end - 8) % _SLOTS + self.peek_word()
             self._order_terms = self._piece(_SIDE_AT, _PRICE_AT + 1, slot)
@@ -310,7 +316,10 @@ class EventText(Cursor):
         self.at = self._order_end
 
     def _piece(self, first: i64, end: i64, slot: i64) -> bytes:
-        """The fields of an order from `first` to before `end`: numbers and words, which often come again."""
+        """Returns the JSON of an order's fields in `range(first, end)`.
+
+        It is cached, since these values repeat often.
+        """
         begin, piece = self.at, self._pieces[slot]
         if piece.count == end - first and piece.stands_at(self.raw, begin):
             self.at = begin + piece.size
@@ -322,11 +331,11 @@ class EventText(Cursor):
         return text
 
     def record(self, shape: Shape) -> None:
-        """The fields of the next record, each with a comma in front."""
+        """Writes the fields of the next record, each with a leading comma."""
         self._fields(self.out, shape, 0, self.next_length())
 
     def _fields(self, out: BytesWriter, shape: Shape, first: i64, end: i64) -> None:
-        """The fields from `first` to before `end`, each with a comma in front."""
+        """Writes the fields in `range(first, end)`, each with a leading comma."""
         names, kinds = shape.names, shape.kinds
         index, follows_value = first, False
         filled: i64 = 0
@@ -372,7 +381,10 @@ class EventText(Cursor):
             follows_value = True
 
     def _from_floor(self, out: BytesWriter, name: bytes, kind: i64, value: int, filled: int) -> None:
-        """A price of a contract, or the notional of an order that has `filled` so much. Both count from the floor."""
+        """Writes a contract's price, or the notional of the quantity `filled`.
+
+        The engine stores both relative to the contract's floor price, so the floor is added back.
+        """
         floor: int = self._floor
         real = value + (floor if kind == PRICE else floor * filled)
         out.write(name + decimal_text(real, self._decimals[kind]).encode() + b'"')
@@ -380,7 +392,7 @@ class EventText(Cursor):
             _write_average(out, real, filled, self._decimals[PRICE])
 
     def _field(self, out: BytesWriter, shape: Shape, name: bytes, kind: i64) -> None:  # noqa: PLR0915
-        """A field of one of the other kinds."""
+        """Writes a field of a kind that `_fields` does not handle itself."""
         if kind == SYMBOL:
             self._read_symbol()
             if self._names_symbol:
@@ -426,7 +438,8 @@ class EventText(Cursor):
         elif kind == NOT_AFTER:
             self._not_after = self.next_any_integer()
         elif kind == DETAIL:
-            self.next_text()  # The refusal of malformed bytes has the same detail.
+            # Skip the detail of a Malformed command, since the refusal has the same text as its own detail.
+            self.next_text()
         elif kind == ORDERS:
             out.write(name)
             self._refused_orders(out)
@@ -453,7 +466,7 @@ class EventText(Cursor):
         out.append(93)
 
     def _new_order(self, out: BytesWriter, first: i64, end: i64) -> None:
-        """As `_fields`, for a new order that may have no quantity."""
+        """Like `_fields`, for a new order. It omits the quantity if the order has none."""
         self._fields(out, COMMAND_SHAPES[NEW_ORDER], first, _QUANTITY_AT)
         first = _QUANTITY_AT
         if _NO_QUANTITY.stands_at(self.raw, self.at):
@@ -462,7 +475,7 @@ class EventText(Cursor):
         self._fields(out, COMMAND_SHAPES[NEW_ORDER], first, end)
 
     def _refused_orders(self, out: BytesWriter) -> None:
-        """Those of a list, without its symbol and account."""
+        """Writes the orders of a refused list, without the list's symbol and account."""
         for place in range(self.next_length()):
             length = self.next_length()
             self.next_values(_NAME_AT)
@@ -472,7 +485,7 @@ class EventText(Cursor):
         out.append(93)
 
     def _refusal(self) -> None:
-        """The fields of the refused command, and why it was refused."""
+        """Writes the fields of a refused command, and the reason for the refusal."""
         out = self.out
         length = self.next_length()
         number = self.next_integer()
@@ -492,7 +505,7 @@ class EventText(Cursor):
             out.write(b"true")
 
     def _read_reason(self, *, is_command: bool) -> None:
-        """The reason of a refusal, and its detail."""
+        """Reads the reason and the detail of a refusal, and stores their JSON in `_reason`."""
         end = self.end_of_values(0, 2)
         raw = self.raw[self.at : end]
         text = _REASONS.get(raw)
@@ -514,10 +527,10 @@ _SIDE_AT: Final = place_of(OrderState, "side")
 _PRICE_AT: Final = place_of(OrderState, "price")
 _ORDER_MEMBER: Final = b',"order":{'
 _PIECES: Final[dict[tuple[bytes, int], list[Piece]]] = {}
-"""By the decimals of their numbers, and the floor of their prices."""
+"""The hash tables of cached JSON fragments of orders, keyed by an instrument's decimals and its floor price."""
 _MOST_KINDS_OF_PIECES: Final = 1_000
 _REASONS: Final[dict[bytes, bytes]] = {}
-"""The JSON of reasons with their details, by their bytes."""
+"""Caches the JSON of a reason and its detail, keyed by their bytes."""
 _MOST_REASONS: Final = 1_000
 _REFUSAL: Final = SHAPES[Rejection]
 _OF_SESSION: Final = SHAPES[SessionRejection]
@@ -526,7 +539,10 @@ _NAME_AT: Final = NewOrder._fields.index("client_order_id")
 _QUANTITY_AT: Final = NewOrder._fields.index("quantity")
 _NO_QUANTITY: Final = Piece(encode_plain(NO_QUANTITY), 1, b"")
 _WITH_SPEND: Final = 2 + NewOrder._fields.index("spend")
-"""The length of a refused order with `spend`, with its type."""
+"""An encoded new order can have the field `spend` only if its array is at least this long.
+
+The length includes the command's type, which is the first element.
+"""
 _TIMES_PASSED: Final = (Reason.EXPIRED.value.encode(), Reason.SUBMISSION_EXPIRED.value.encode())
 
 
@@ -540,7 +556,10 @@ def _pieces_for(decimals: bytes, floor: int) -> list[Piece]:
 
 
 def words_of_lateness(reason: str, detail: str, log_time: int, not_after: int) -> str:
-    """The detail of a refusal because time has passed. It includes log time, since the client's clock may differ."""
+    """Returns the `detail` for a command that was refused because its time limit or its expiry time had passed.
+
+    The text includes the log time, since the client's clock may differ from it.
+    """
     if reason == Reason.EXPIRED:
         return f"{detail} (log time was {log_time})"
     late_s = (log_time - not_after) / 1e9
@@ -555,9 +574,10 @@ def words_of_lateness(reason: str, detail: str, log_time: int, not_after: int) -
 # --- Whole documents -------------------------------------------------------------------------------------------------
 
 _SPARE: Final = [EventText() for _ in range(4)]
-"""Those that nobody uses now. Their buffers have grown, and they know the latest symbol.
+"""A pool of idle writers. A reused writer still has its allocated buffers and its cached symbol.
 
-One is enough as long as no two threads write at the same time. The others keep the list from freeing its memory.
+One writer would be enough unless two threads write at once. The pool has four so that `pop` does not empty the list,
+since Python would then free and reallocate the list's memory on every use.
 """
 
 
@@ -583,7 +603,7 @@ def _end(text: EventText) -> bytes:
 
 
 def event_text(raw: bytes, instruments: Mapping[str, Instrument]) -> bytes:
-    """An event as JSON. `raw` is what the engine wrote, or `encode_event` gives. O(size)."""
+    """Converts an event to JSON. `raw` comes from the engine or from `encode_event`. O(size)."""
     text = _begin(instruments, raw)
     text.event()
     return _end(text)
@@ -628,7 +648,7 @@ def report_bytes(
 
 
 def write_report(out: BytesWriter, execution: Execution, instruments: Mapping[str, Instrument]) -> None:
-    """Like `report_bytes`, at the end of `out`."""
+    """Like `report_bytes`, but appends to `out`."""
     text = _spare()
     text.begin(out, instruments)
     text.report(execution.origin, execution.sequence, execution.as_bytes())

@@ -1,7 +1,8 @@
 # Compiled with mypyc.
-"""How the fields of events, records and commands look in JSON. It follows from their types.
+"""The JSON form of each field of events, records and commands, derived from the field's type.
 
-For example, a `Price` is a decimal string and a `Side` is a word. Fields that are None or false are left out.
+For example, a `Price` is a decimal string, and a `Side` is a *word*: the name of an enum value. Fields that are None or
+false are left out. The constants below are the kinds of fields.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ PERCENT: Final = 6
 FILLED: Final = 7
 """The filled quantity of an order."""
 AVERAGED: Final = 8
-"""The notional of an order. Its average price follows in JSON, if it has traded."""
+"""The notional of an order. If the order has traded, its JSON is followed by the average price."""
 TEXT: Final = 9
 ESCAPED: Final = 10
 """Text without control characters. `"` and `\\` need an escape."""
@@ -38,38 +39,38 @@ SYMBOL: Final = 11
 FLAG: Final = 12
 TEXTS: Final = 13
 INLINE: Final = 14
-"""A record in an event. Its fields become fields of the event, except for its symbol if the event has one."""
+"""A record inside an event. Its fields are flattened into the event, except a symbol that the event already has."""
 ORDER: Final = 15
-"""An order, in an object of its own."""
+"""An order, as a nested object."""
 COMMAND: Final = 16
 """The refused command."""
 NUMBER: Final = 17
-"""A mantissa and its decimals. It may be below zero."""
+"""A decimal number, stored as a mantissa and a count of decimals. It may be negative."""
 FEE: Final = 18
-"""In percent. It may be below zero."""
+"""A fee rate in percent. It may be negative."""
 
-# These are in commands only.
+# The next four kinds are used only for the fields of commands.
 ANY_INTEGER: Final = 19
-"""It may be below zero or have more than 63 bits."""
+"""An integer that may be negative, or have more than 63 bits."""
 NOT_AFTER: Final = 20
 DETAIL: Final = 21
 """Text that may need any escape."""
 
 ORDERS: Final = 22
-"""Those of a list."""
+"""The orders of an order list."""
 
 JOINED: Final = 23
-"""A word whose text is part of that of the word before it."""
+"""An enum field whose JSON is part of the preceding enum field's precomputed text."""
 
 BOUND: Final = 24
-"""A tick size, floor or cap. It counts from zero, and may be below it."""
+"""A tick size, floor price or cap price. Unlike other prices, it is not relative to a floor. It may be negative."""
 ITEMS: Final = 25
-"""An array of a schedule."""
+"""An array, such as the phases of a schedule or the answers of a question."""
 LINES: Final = 26
 """A text that may have line feeds and tabs."""
 
 WORD: Final = 32
-"""The first of the fields that are words: WORD + n is the n-th of WORDS."""
+"""The base of the kinds for words: a field of kind WORD + n takes its texts from `WORDS[n]`."""
 
 QUOTED: Final = (PRICE, QUANTITY, TIP, NOTIONAL, PERCENT, FILLED, AVERAGED, TEXT, ESCAPED, SYMBOL, NUMBER, FEE, BOUND)
 
@@ -88,9 +89,10 @@ _OF_TRADES: Final = {"filled_quantity": FILLED, "notional": AVERAGED}
 _LOG_INDEX: Final = b',"log_index":'
 
 WORDS: Final[list[list[bytes]]] = []
-"""For each field that is a word: the name and the word as JSON, by the number of the word.
+"""For each enum field: the JSON of the field's name and value, indexed by the value's number.
 
-Words that always stand next to each other have one text. Its number has three bits for each of them.
+Adjacent enum fields that are always present share one list of combined texts. An index into that list has three bits
+for each field's value.
 """
 
 
@@ -104,13 +106,13 @@ class Shape:
         self.names = names
         self.kinds = kinds
         self.second = second
-        """The shape of the record in the event, if there is one."""
+        """The shape of the record that is nested in this event, such as an order. None if there is no such record."""
         self.place_index: i64 = names.index(_LOG_INDEX) if _LOG_INDEX in names else 0
         """The index of the field `log_index`. The timestamp follows it."""
 
 
 def _kind(name: str, hint: object, integer: int) -> int:
-    """`integer` is the kind of a field that is a plain integer."""
+    """Returns the kind of a field from its type hint. `integer` is the kind to use for a plain integer."""
     optional = False
     if get_origin(hint) in (Union, UnionType):
         parts = [part for part in get_args(hint) if part is not NoneType]
@@ -148,7 +150,11 @@ def _kind(name: str, hint: object, integer: int) -> int:
 
 
 def _words(name: str, enum: type[IntEnum], *, hides_none: bool) -> int:
-    """Records leave out the mode `none` of self-trade prevention. Commands do not."""
+    """Adds an enum field's JSON texts to WORDS, and returns the field's kind.
+
+    With `hides_none`, the self-trade prevention mode `none` is left out of the JSON. Records leave it out, but commands
+    show it.
+    """
     words = {int(member): member.name.lower() for member in enum}
     if hides_none:
         del words[int(SelfTradePrevention.NONE)]
@@ -158,7 +164,7 @@ def _words(name: str, enum: type[IntEnum], *, hides_none: bool) -> int:
 
 
 def _join_words(kinds: list[int], hints: list[object]) -> None:
-    """Give words that always stand next to each other one text."""
+    """Merges adjacent enum fields that are always present, so that one precomputed text covers them."""
     for at in range(len(kinds) - 2, 0, -1):
         if all(kinds[place] >= WORD and isinstance(hints[place], type) for place in (at, at + 1)):
             first, second = WORDS[kinds[at] - WORD], WORDS[kinds[at + 1] - WORD]
@@ -187,7 +193,7 @@ for _record in (OrderState, *RECORDS, *dict.fromkeys(EVENT_CLASSES)):
     SHAPES[_record] = _shape_of(_record, {"kind": "event"}, INTEGER)
 
 EVENT_SHAPES: Final = [SHAPES[kind] for kind in EVENT_CLASSES]
-"""By the number of the event's kind."""
+"""The shapes of events, indexed by the number of their kind."""
 
 COMMAND_SHAPES: Final = [_shape_of(kind, {"status": "requested_status"}, ANY_INTEGER) for kind in COMMAND_CLASSES]
-"""By the type number of the command. `status` gets another name, since a refusal has a `status` of its own."""
+"""The shapes of commands, indexed by type number. `status` is renamed, since a refusal has its own `status`."""

@@ -1,4 +1,4 @@
-"""Reports, fills and money of accounts, and their ranking."""
+"""The document types of reports, fills, account balances and the ranking."""
 
 from __future__ import annotations
 
@@ -18,7 +18,10 @@ from raftbook.vocabulary.fields import ClientOrderId, Index, OrderId, Reference,
 
 
 class Omitted(TypedDict):
-    """Where to `GET` what a long report leaves out: the trades and the ended orders of its moment, from the history."""
+    """The paths at which to `GET` what a long report leaves out.
+
+    They list the history's trades and ended orders that have the report's timestamp.
+    """
 
     trades: str
     ended_orders: str

@@ -1,4 +1,4 @@
-"""Books, candles, tickers and timetables."""
+"""The document types of books, candles, tickers and timetables."""
 
 from __future__ import annotations
 

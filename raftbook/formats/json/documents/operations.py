@@ -1,4 +1,4 @@
-"""The cluster, its FIX sessions and its alerts."""
+"""The document types of the cluster, its FIX sessions and its alerts."""
 
 from __future__ import annotations
 
@@ -123,9 +123,10 @@ class Cluster(TypedDict):
 
 
 class Need(TypedDict):
-    """Something that an instrument waits for an operator to do. `detail` says what to do.
+    """An action that an instrument needs from an operator. `detail` says what to do.
 
-    An answer has its `question`. If several answers are halted, or wait for their result, the first stands for all.
+    If the instrument is an answer to a question, `question` names that question. If several of its answers are halted
+    or wait for their result, only the first is listed.
     """
 
     symbol: Symbol

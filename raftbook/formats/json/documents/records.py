@@ -1,4 +1,4 @@
-"""Orders, events and other types that are generated, and their parts."""
+"""The generated document types, such as orders and events, and the hand-written types that they contain."""
 
 from __future__ import annotations
 
@@ -205,7 +205,7 @@ class Trade(TypedDict):
 
 
 class Schedule(TypedDict):
-    """What the clock does to an instrument: the fields of `set_schedule`."""
+    """An instrument's trading hours and other timed changes. It has the fields of `set_schedule`."""
 
     time_zone: NotRequired[str]
     days: NotRequired[list[Any]]
@@ -265,10 +265,10 @@ class Instrument(TypedDict):
 
 
 class Position(TypedDict):
-    """What an account has bought of a contract, less what it has sold.
+    """An account's position in a contract: the quantity bought minus the quantity sold.
 
-    The amounts are in the quote asset. It has `paid` its stakes and fees, less what it got back. `value` is what a
-    settlement at the last trade would pay, and `profit` is value - paid.
+    The amounts are in the quote asset. `paid` is the account's stakes and fees, minus what it got back. `value` is what
+    a settlement at the last trade price would pay, and `profit` is value - paid.
     """
 
     account: str

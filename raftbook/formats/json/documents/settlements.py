@@ -1,4 +1,4 @@
-"""Questions, payouts and dry runs."""
+"""The document types of questions, payouts and dry runs."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ class ContractResult(TypedDict):
 
 
 class DryRunReport(TypedDict):
-    """These fields of the report that a command would get. New ids, sequences and times may differ in the real run."""
+    """A part of the report that the command would get. New ids, sequences and times may differ in the real run."""
 
     status: Literal["accepted", "rejected"]
     reason: NotRequired[str]

@@ -8,7 +8,10 @@ from typing import Final
 from raftbook.vocabulary.types import MAX_INTEGER
 
 LEAST_TIME: Final = 10**17
-"""In March 1973. A smaller number is in another unit: microseconds reach it only after the year 5000."""
+"""The smallest plausible time in ns, in March 1973.
+
+A smaller number must be in another unit: microseconds reach this value only after the year 5000.
+"""
 
 _NS_PER_S: Final = 1_000_000_000
 _OTHER_UNITS: Final = {"seconds": _NS_PER_S, "milliseconds": 1_000_000, "microseconds": 1_000}
@@ -49,16 +52,18 @@ def parse_time(text: str) -> int:
         raise ValueError(f"'{text}' is not a time; {_EXAMPLE}") from error
     if time.tzinfo is None:
         raise ValueError(f"'{text}' has no time zone; {_EXAMPLE}")
-    if time.microsecond:  # Python would take the fraction of an hour or a minute for that of a second.
+    # The fraction of a second was removed above. So any fraction left belongs to the hours or minutes, and Python has
+    # misread it as a fraction of a second.
+    if time.microsecond:
         raise ValueError(f"'{text}' is not a time; {_EXAMPLE}")
     return (time - datetime(1970, 1, 1, tzinfo=UTC)) // timedelta(seconds=1) * _NS_PER_S + int(digits.ljust(9, "0"))
 
 
 def parse_bound(text: str) -> int:
-    """The start or the end of a period of the history, in nanoseconds since the epoch.
+    """Parses the start or the end of a period of the history, and returns nanoseconds since the epoch.
 
-    As `parse_time`, but a date alone is its start in UTC, and a number must be plausible as nanoseconds. A year
-    before 1970 or after 2262 counts as the earliest or the latest time, since nothing has happened there.
+    Unlike in `parse_time`, a date alone means its start in UTC, and a number must be plausible as nanoseconds. A year
+    before 1970 or after 2262 is clamped to the earliest or the latest time, since no data can lie beyond.
     """
     if _WHOLE.fullmatch(text):
         if mistake := mistaken_unit(int(text)):
@@ -69,9 +74,10 @@ def parse_bound(text: str) -> int:
 
 
 def mistaken_unit(number: int) -> str:
-    """Says why a number cannot be a time in nanoseconds, and what to write. Empty if it can be one.
+    """Returns an error message if a number is too small to be a time in nanoseconds, and otherwise "".
 
-    0 and 1 mean the beginning. A program that polls from the time of its last row plus one begins with 1.
+    0 and 1 are allowed, and mean the beginning of the history. A polling program may ask for its last row's time plus
+    one, which is 1 while it has no rows.
     """
     if number in (0, 1) or number >= LEAST_TIME:
         return ""

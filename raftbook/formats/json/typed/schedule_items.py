@@ -117,7 +117,11 @@ def _object(required: list[str], **properties: object) -> dict[str, object]:
 
 
 class ItemFormat(NamedTuple):
-    """`read` raises ValueError, which says what is wrong. `write` also takes the plain values of the log."""
+    """The functions that parse and write one kind of array item, and the item's JSON Schema.
+
+    `read` raises a ValueError that says what is wrong. `write` also accepts an item as the log stores it, such as a
+    weekday as a plain integer.
+    """
 
     read: Callable[[object], object]
     write: Callable[[Any], object]
@@ -169,7 +173,10 @@ ITEM_FIELDS: Final = tuple(_BY_NAME)
 
 
 def read_items(kind: Items, values: list[object]) -> tuple[object, ...] | None:
-    """None for an empty array. That is refused for days and answers, where None has a meaning. Raises ValueError."""
+    """Parses the items of an array, and returns None if it is empty. Raises ValueError.
+
+    An empty array of days or answers is refused, since None would mean every day, or a yes/no question.
+    """
     if len(values) > kind.most or (kind is DAYS and not values):
         raise ValueError(f"{len(values)} are given")
     if kind is ANSWER_TEXTS and not values:

@@ -26,23 +26,27 @@ _NOTATIONS: Final = {
 }
 _NO_GAPS: Final = str.maketrans("", "", f".,{_GAPS}")
 _TYPOGRAPHY: Final = str.maketrans("\u2212\u2010\u2011\u2012\u2013\uff0d\uffe5", "------¥", "\u200e\u200f")
-"""Typeset minus signs, the wide yen sign, and invisible marks of the writing direction."""
+"""Normalizes typographic minus signs and the wide yen sign, and removes invisible marks of the writing direction."""
 _PARTS: Final = re.compile(rf"([^0-9.,]*)([.,]?[0-9][0-9.,{_GAPS}]*(?:[eE][+-]?[0-9]+)?)([^0-9]*)")
 _EXPONENT: Final = re.compile(r"[0-9]+(?:[.,][0-9]+)?[eE][+-]?[0-9]+")
 _UNIT: Final = re.compile(rf"(?:[^\W\d_]|[{CURRENCY_SIGNS}])+(?:/[^\W\d_]+)?")
 _TOUCHING_WORD: Final = re.compile(r"[a-z][0-9]|[0-9](?![A-Z]{3}|[kMG]W|E[+-]?[0-9])[A-Za-z]")
-"""Only a code may touch the digits, as in 20EUR. So 10k is not a number."""
+"""Matches letters that touch the digits, as in 10k, which is not a number. Codes as in 20EUR are allowed."""
 _MINUS: Final = {"0": "", "+0": "", "-0": "-", "(0)": "-"}
-"""The signs and brackets around a number. Accountants put a negative number in brackets."""
+"""Maps each way to write a sign to "" or "-". In the keys, 0 stands for the number.
+
+Accountants put negative numbers in brackets.
+"""
 _MINUS_LAST: Final = re.compile(r"(.*[.,][0-9]+)-")
 _LONGEST: Final = 200
 
 
 @lru_cache(4096)
 def split_units(text: str) -> tuple[tuple[str, ...], str]:
-    """The currency signs and units around a number, and the number with a plain minus. It keeps its other marks.
+    """Splits text into its currency signs and units, and the number. The number keeps its separators.
 
-    Text that is not a number has no units. Whoever takes the number must check its units: see units.py.
+    Its sign becomes a plain minus. Text that is not a number has no units. The caller must check the units: see
+    units.py.
     """
     text = text.strip()
     if len(text) > _LONGEST or text.replace(".", "").isdecimal():
@@ -62,11 +66,12 @@ def split_units(text: str) -> tuple[tuple[str, ...], str]:
 
 @lru_cache(4096)
 def _readings(text: str) -> Mapping[str, str]:
-    """What the text means with each decimal mark. Cached, since prices and sizes repeat."""
+    """Maps each possible decimal mark to the number that the text then means. Cached, since prices and sizes repeat."""
     _, number = split_units(text)
     digits = number.removeprefix("-")
     minus = "-" * (digits != number)
-    if _EXPONENT.fullmatch(digits):  # It has no thousands. Programs write it with a point in every country.
+    # A number with an exponent has no thousands separators. Programs write it with a point in every country.
+    if _EXPONENT.fullmatch(digits):
         return dict.fromkeys("," if "," in digits else ".,", number.replace(",", "."))
     readings = {}
     for mark, notation in _NOTATIONS.items():
@@ -77,36 +82,37 @@ def _readings(text: str) -> Mapping[str, str]:
 
 
 def shown_mark(text: str) -> str:
-    """The decimal mark of this number, "." or ",". Empty if the number does not show it."""
+    """Returns the number's decimal mark, "." or ",", or "" if the text does not determine it."""
     readings = _readings(text)
     return next(iter(readings)) if len(readings) == 1 else ""
 
 
 def is_number(text: str) -> bool:
-    """Whether the text has at least one reading."""
+    """Whether the text is a number, if either a point or a comma is taken as the decimal mark."""
     return bool(_readings(text))
 
 
 def doubt_about(text: str) -> str:
-    """A sentence with both readings of the number, and how to write each. Empty unless it has two."""
+    """Returns a message that gives both readings of an ambiguous number and how to write each, or else ""."""
     readings = sorted(set(_readings(text).values()), key=len)
     if len(readings) < len(_NOTATIONS):
         return ""
     whole, fraction = readings
     short = fraction.rstrip("0").rstrip(".")
-    # With a fourth decimal, the point cannot be taken for a mark of thousands.
+    # A fraction with exactly three decimals looks like a group of thousands. So suggest it with a fourth decimal, or
+    # without its trailing zeros.
     clear = f"{fraction}0" if short == fraction else short
     return f"{text!r} can mean {whole} or {short}; write {whole} or {clear}"
 
 
 def read_number(text: str, *, mark: str = "", decimals: int | None = None) -> str:
-    """The number with a point before its decimals, and without other marks and units. It keeps its exponent.
+    """Normalizes a number to a decimal point, without separators and units. An exponent is kept.
 
-    Of two readings, it takes the one with `mark`, the decimal mark that the rest of a file shows. Without one, a point
-    is a decimal point, as everywhere in raftbook. A comma then marks thousands if the value can have only `decimals`
-    decimals, and these are fewer than three.
+    An ambiguous number is read with `mark`, the decimal mark that the rest of a file uses. Without `mark`, a point is a
+    decimal point, as everywhere in raftbook. A comma is then a thousands separator if `decimals`, the most that the
+    value can have, is below three.
 
-    Text that is no number, or that stays in doubt, keeps its marks. The reader of commands refuses it.
+    Text that is not a number, or that stays ambiguous, keeps its separators. The command parser then refuses it.
     """
     readings = _readings(text)
     if not mark and ("," not in text or (decimals is not None and decimals < _GROUP_DIGITS)):

@@ -1,6 +1,6 @@
-"""A currency sign or a unit says what a number counts. `$100` must not become 100 BTC.
+"""Checks the currency signs and units of typed numbers, so that `$100` does not become 100 BTC.
 
-raftbook converts nothing. So a unit must fit the instrument or the asset, and an unknown unit fits nothing.
+raftbook converts nothing. So a unit must match the instrument or the asset, and an unknown unit matches nothing.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _SIGNS: Final = {
     "₿": re.compile("BTC|XBT"),
     "¢": re.compile("CENT"),
 }
-"""The names of assets that fit each sign."""
+"""For each currency sign, a pattern of the asset names that it matches."""
 _CODES: Final = {"US$": "USD", "R$": "BRL", "EURO": "EUR", "EUROS": "EUR"}
 _CURRENCY: Final = re.compile(
     "USD[TC]?|EUR|GBP|JPY|CNY|CHF|AUD|CAD|HKD|NZD|SGD|BRL|MXN|INR|KRW|RUB|TRY|ZAR|SEK|NOK|DKK|PLN|CZK|HUF|BTC|ETH"
@@ -35,20 +35,27 @@ _CENT: Final = "¢"
 _COUNT: Final = re.compile("(share|unit|contract|piece|pc)s?", re.IGNORECASE)
 _MEASURE: Final = re.compile("[kMGT]Wh?|MMBtu|therms?|t|tons?|tonnes?|kg|oz|bbl|barrels?|bushels?", re.IGNORECASE)
 _RARE_MEASURE: Final = re.compile("[kGT]Wh?", re.IGNORECASE)
-"""Exchanges trade power in MWh. A wrong guess about these would be off by a factor of 1,000."""
+"""Energy units that are accepted only if the instrument's title names them.
+
+Exchanges usually trade in MWh, so accepting kWh or GWh on a guess could make a quantity 1,000 times off.
+"""
 _IN_BRACKETS: Final = re.compile(r"(.[^(\[]*)[(\[](?:in )?(.+)[)\]]")
 _BETWEEN_WORDS: Final = re.compile(r"(?:[\s_,/]+(?:in|per)(?=[\s_]))?[\s_,/]+")
 
 
 class Goods(NamedTuple):
-    """What the quantity of an instrument counts, as far as the instrument says it."""
+    """The fields of an instrument that say in which unit its quantity is given."""
 
     symbol: str = ""
     base_asset: str | None = None
     title: str | None = None
 
     def counts_in(self, unit: str) -> bool:
-        """Without a base asset, a measure such as MWh fits unless the title names another one."""
+        """Whether the instrument's quantity is counted in `unit`.
+
+        If the instrument has no base asset, a physical measure such as MWh must match a measure in its title. If the
+        title names none, any measure is accepted except those of _RARE_MEASURE.
+        """
         if _COUNT.fullmatch(unit) or unit.upper() in (self.symbol.upper(), (self.base_asset or "").upper()):
             return True
         if self.base_asset is not None:
@@ -57,7 +64,8 @@ class Goods(NamedTuple):
             return any(are_alike(unit, measure) for measure in self.measures)
         if is_measure(unit):
             return _RARE_MEASURE.fullmatch(unit) is None
-        rest = self.symbol.upper().removeprefix(unit.upper())  # BTC in BTC-USD
+        # Accept a unit that starts the symbol, such as BTC in BTC-USD.
+        rest = self.symbol.upper().removeprefix(unit.upper())
         return rest != self.symbol.upper() and is_currency(rest.lstrip("-_/."))
 
     @property
@@ -70,7 +78,7 @@ def is_measure(unit: str) -> bool:
 
 
 def are_alike(one: str, other: str) -> bool:
-    """Whether two units give the same numbers. Bids for an hour of power are written in MW or in MWh."""
+    """Whether two units are equivalent. MW and MWh are, since bids for an hour of power are written in either."""
     return len({re.sub("(?<=w)h$|s$", "", unit.lower()) for unit in (one, other)}) == 1
 
 
@@ -83,14 +91,17 @@ def is_currency(unit: str) -> bool:
 
 
 def sign_of(unit: str) -> str:
-    """`$` for `$`, `USD` and `USDT`. A currency without a sign keeps its code. Empty if the unit is not a currency."""
+    """Returns a currency's sign, such as `$` for `USD` and `USDT`, or its code if it has none. Other units give ""."""
     if not is_currency(unit):
         return ""
     return next((sign for sign, names in _SIGNS.items() if names.search(_code(unit))), _code(unit))
 
 
 def fits(unit: str, asset: str | None) -> bool:
-    """Whether an amount in `unit` is one in `asset`. USD, USDT and `$` fit each other. All but cents fit None."""
+    """Whether `unit` is a valid unit for `asset`.
+
+    USD, USDT and `$` match each other. If `asset` is None, any currency except ¢ is valid.
+    """
     if unit != _CENT and (asset is None or (_ANY_MONEY.search(asset.upper()) and is_currency(unit))):
         return is_currency(unit)
     name = (asset or "").upper()
@@ -101,7 +112,7 @@ def fits(unit: str, asset: str | None) -> bool:
 
 
 def check_money(field: str, units: Iterable[str], asset: str | None, goods: Goods | None = None) -> None:
-    """Raises InvalidCommandError unless each unit fits `asset`. A price has `goods`, and may be in EUR/MWh."""
+    """Raises InvalidCommandError unless each unit matches `asset`. With `goods`, a price may be per unit (EUR/MWh)."""
     for unit in units:
         currency, _, per = unit.partition("/")
         if not fits(currency, asset):
@@ -116,7 +127,7 @@ def check_money(field: str, units: Iterable[str], asset: str | None, goods: Good
 
 
 def check_goods(field: str, units: Iterable[str], goods: Goods) -> None:
-    """Raises InvalidCommandError unless each unit is what the instrument counts."""
+    """Raises InvalidCommandError unless each unit is that of the instrument's quantity."""
     for unit in units:
         if not goods.counts_in(unit):
             name, own = goods.symbol[:36] or "the instrument", goods.base_asset or next(iter(goods.measures), None)
@@ -129,10 +140,10 @@ def check_goods(field: str, units: Iterable[str], goods: Goods) -> None:
 
 
 def split_name(name: str) -> tuple[str, str]:
-    """The name of a column, and its unit if it has one.
+    """Splits a column's heading into its name and its unit, which may be "".
 
     `Price (EUR/MWh)`, `Price in EUR per MWh` and `price_eur_mwh` all have a unit. Without brackets, only a known unit
-    counts.
+    is recognized.
     """
     if match := _IN_BRACKETS.fullmatch(name.strip()):
         return match[1].strip(" _"), _BETWEEN_WORDS.sub("/", match[2].strip())
