@@ -1,4 +1,4 @@
-"""Questions about accounts and their money. An account needs no registration, so every name has an answer."""
+"""Queries about accounts and their money. An account needs no registration, so any name is valid."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from raftbook.vocabulary.records import AccountRecord, BalanceRecord, UsageRecor
 from raftbook.vocabulary.types import ALL_ACCOUNTS
 
 FeeRates = tuple[int, int]
-"""What a maker and a taker pay, in ten-thousandths of a percent."""
+"""The maker and taker fee rates, in ten-thousandths of a percent."""
 
 
 def account_of(state: State, account: str) -> AccountRecord:
-    """The status of an account, and when its orders will be canceled."""
+    """Returns the status of an account, and the deadline of its `cancel_after` timer, if it has one."""
     return state.exchange.account_record(account)
 
 
@@ -33,7 +33,7 @@ def amounts_of(state: State, account: str) -> list[tuple[str, int]]:
 
 
 def fees_of(state: State, account: str, symbol: str) -> FeeRates | None:
-    """The rates of a new order of the account. None if the instrument has no assets."""
+    """Returns the fee rates that a new order of the account would get, or None if the instrument has no assets."""
     settlement = state.exchange.books[symbol].listing.settlement
     if settlement is None:
         return None
@@ -47,7 +47,7 @@ def active_accounts(state: State) -> Collection[str]:
 
 
 def mentioned_accounts(state: State) -> list[str]:
-    """All accounts with money, a remembered order or transfer, or a status. A name may come several times."""
+    """Returns all accounts with money, a remembered order or transfer, or a status. Names may repeat."""
     exchange = state.exchange
     registry = exchange.registry
     return [*registry.accounts, *registry.closed.by_account, *exchange.funds.transfers, *exchange.accounts]
@@ -65,7 +65,7 @@ def own_limits_of(state: State, account: str) -> list[str]:
 
 
 def using_accounts(state: State) -> list[str]:
-    """All accounts that use some of a limit or have their own, and some idle ones. A name may come several times."""
+    """Returns all accounts that use part of a limit or have their own limits, and some idle ones. Names may repeat."""
     registry = state.exchange.registry
     return [*registry.accounts, *registry.limits.own, *registry.limits.used_until]
 
@@ -81,12 +81,12 @@ def key_ids_by_account(state: State) -> dict[str, list[str]]:
 
 
 def debts_in(state: State, asset: str) -> Counter[str]:
-    """What each debtor owes, in units. They are sorted by name. O(debtors log debtors)."""
+    """Returns each debtor's debt in units, sorted by name. O(debtors log debtors)."""
     return Counter(dict(sorted(state.exchange.funds.debts(asset).items())))
 
 
 def debt_needs(state: State) -> Iterator[dict[str, str]]:
-    """Yields a need for each asset that is owed. It names the largest debtors."""
+    """Yields an operator alert (a need) for each asset in which accounts have debts. It names the largest debtors."""
     for asset, decimals in state.exchange.assets.values():
         if debts := debts_in(state, asset):
             named = [f"{name} owes {decimal_text(units, decimals)}" for name, units in debts.most_common(10)]
@@ -109,7 +109,10 @@ class MoneyTotals(NamedTuple):
 
 
 def money_totals(state: State) -> MoneyTotals:
-    """O(live books). `balances` is empty: that is a large read, so the caller adds the `amounts_of` each account."""
+    """Returns the totals of each asset. O(live books).
+
+    `balances` is left empty, since summing it visits every account. The caller adds `amounts_of` for each account.
+    """
     exchange = state.exchange
     totals = MoneyTotals(
         Counter(exchange.funds.came_in), Counter(), Counter(), Counter(exchange.funds.credit), Counter()

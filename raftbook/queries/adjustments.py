@@ -1,4 +1,4 @@
-"""Corrections, dividends and questions: those that exist, and what another one would do."""
+"""Queries about corrections, dividends and questions, and dry runs of their commands."""
 
 from __future__ import annotations
 
@@ -42,7 +42,10 @@ def adjustments_of(state: State) -> Sequence[AdjustmentRecord]:
 
 
 def lacks_terms(state: State, command: CorrectTrade) -> bool:
-    """Whether the engine needs the terms of the trade. It does not for a trade that was taken back."""
+    """Whether the command still lacks its trade's details, such as the price.
+
+    A trade that is busted already needs none.
+    """
     return command.trade_log_index is None and state.exchange.adjustments.of_trade(command.trade_id) is None
 
 
@@ -53,12 +56,12 @@ def with_terms(state: State, command: CorrectTrade, trade: Trade) -> CorrectTrad
 
 
 def symbol_of_trade(state: State, command: CorrectTrade) -> str | None:
-    """For a command that no longer `lacks_terms`."""
+    """Returns the symbol of the corrected trade. Call it only once `lacks_terms` is False."""
     return (state.exchange.adjustments.of_trade(command.trade_id) or command).symbol
 
 
 def warning_of_dividends(state: State, subject: Command | AdjustmentRecord) -> str | None:
-    """Names the dividends on the assets of a trade, from its log entry until it is taken back. O(log dividends)."""
+    """Warns of dividends that were paid on a trade's assets between the trade and its bust. O(log dividends)."""
     if not isinstance(subject, CorrectTrade | AdjustmentRecord):
         return None
     exchange = state.exchange
@@ -87,7 +90,10 @@ def warning_of_dividends(state: State, subject: Command | AdjustmentRecord) -> s
 
 
 def kept_trade(state: State, trade_id: int, *, is_ended: bool = False) -> Trade | None:
-    """The trade, if a live book still keeps it, or one that `is_ended` and not archived. O(these books)."""
+    """Returns the trade if it is among the recent trades of a live book, or else None. O(books searched).
+
+    With `is_ended`, it searches other books instead: those that have ended, but are not archived yet.
+    """
     catalog = state.exchange.catalog
     for book in (catalog.book(symbol) for _, _, symbol in catalog.waiting) if is_ended else catalog.live.values():
         if not book.trades or decode_trade(book.trades[-1]).trade_id < trade_id:
@@ -99,10 +105,10 @@ def kept_trade(state: State, trade_id: int, *, is_ended: bool = False) -> Trade 
 
 
 class Outcome(NamedTuple):
-    """What a command would do. `amounts` and `shortfalls` have an account, an asset and an amount, and are sorted.
+    """The result of a dry run. `amounts` and `shortfalls` are sorted rows of account, asset and amount.
 
-    If it is possible, the `shortfalls` become debts.
-    `prices` are the new results of contracts by symbol, counted from the floor.
+    `shortfalls` are the amounts that accounts could not pay. If the outcome is `possible`, they would become debts.
+    `prices` are the new results of contracts by symbol, each relative to the contract's floor price.
     """
 
     outcome: Literal["possible", "duplicate", "refused"]
@@ -128,9 +134,9 @@ def _allows_debt(command: Adjustment | SettleQuestion) -> bool:
 
 
 def dry_run(state: State, command: Adjustment | SettleQuestion) -> Outcome:
-    """What the command would do if it were the next one of the log. It changes nothing."""
+    """Returns the outcome that the command would have as the next entry of the log. It changes nothing."""
     writer = state.exchange.writer
-    # A forked child may run this, and must send no heartbeats in the name of its node.
+    # Disable the heartbeat hook: this may run in a forked child, which must not send heartbeats for its node.
     on_long_work, writer.on_long_work = writer.on_long_work, None
     try:
         return _outcome_of(state, command)
@@ -166,7 +172,10 @@ def orders_of_debtors(state: State, outcome: Outcome) -> list[OrderState]:
 
 
 class QuestionFacts(NamedTuple):
-    """`names` are those of its answers. `end_time` is the last of theirs, if all that were not ruled out have one."""
+    """The facts of a question. `names` are the names of its answers.
+
+    `end_time` is the latest end time of the answers that are not ruled out, or None if any of them has none.
+    """
 
     wording: Wording
     names: list[str]

@@ -1,4 +1,4 @@
-"""Which other trades a `correct_trade` must name, so that the engine finds the last price."""
+"""Decides which other trades a `correct_trade` must include, so that the engine can recompute the last price."""
 
 from __future__ import annotations
 
@@ -14,12 +14,18 @@ def needs_other_trades(state: State) -> bool:
 
 
 def needs_latest_trade(state: State, symbol: str) -> bool:
-    """Whether the book knows no standing trade, for example since it has not traded at feature level 7."""
+    """Whether a correction must include the symbol's latest trade, because the book knows no trade that is not busted.
+
+    That happens, for example, if the book has not traded since the cluster reached feature level 7.
+    """
     return state.exchange.books[symbol].standing.last_id == 0
 
 
 def leads_to_price(state: State, trade_id: int) -> bool:
-    """Whether the trade stands, or the exchange knows the one before it."""
+    """Whether the engine can derive a book's last price from this trade.
+
+    It can if the trade is not busted, or if the engine has stored the trade that came before the busted one.
+    """
     adjustments = state.exchange.adjustments
     return adjustments.of_trade(trade_id) is None or trade_id in adjustments.previous_trades
 

@@ -1,4 +1,4 @@
-"""The caps of the exchange, and the needs that warn of them."""
+"""Warns when the exchange nears one of its fixed capacity limits (caps)."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from raftbook.vocabulary.types import MOST_NODES, MOST_SESSIONS, TRANSFERS_KEPT_
 
 
 def cap_needs(state: State, now_ns: int) -> Iterator[dict[str, str]]:
-    """Yields a need for each cap of which 80 % are used. O(keys)."""
+    """Yields an operator alert (a need) for each cap that is at least 80 % used. O(keys)."""
     exchange = state.exchange
     most_kept, transfers = KEPT_IN_ALL * exchange.registry.closed.kept, exchange.funds.queue or ()
     caps = (

@@ -1,4 +1,4 @@
-"""Questions about contracts: who holds positions, and what a settlement would pay."""
+"""Queries about contracts: who holds positions, and what a settlement would pay."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ from raftbook.vocabulary.types import Number, Reason
 
 
 def name_of_position(account: str, symbol: str) -> str:
-    """The name by which positions are sorted. A comma sorts before all characters of an account."""
+    """Returns the sort key of a position. A comma sorts before every character of an account name."""
     return f"{account},{symbol}"
 
 
 class Positions:
-    """The positions in one contract or in all, for a read that yields while the exchange goes on.
+    """The positions in one contract or in all. A read may yield to the loop while it uses this object.
 
-    `symbols` are the contracts that have holders when this is made, sorted.
+    `symbols` are the contracts that had holders when the object was created, sorted.
     """
 
     def __init__(self, state: State, symbol: str | None) -> None:
@@ -40,7 +40,7 @@ class Positions:
         self._holders: dict[str, list[Position]] = {}
 
     def size(self, accounts: Sequence[str] | None) -> int:
-        """The size of a read of the positions of these accounts, or of all."""
+        """Returns how many positions a read of these accounts may visit. None means all accounts."""
         return sum(len(one.holders if accounts is None else accounts) for one in self._contracts.values())
 
     def of(self, account: str) -> list[PositionRecord]:
@@ -55,7 +55,7 @@ class Positions:
         ]
 
     def all_names(self) -> Iterator[str]:
-        """The names of the present positions. Entries may be applied while the caller takes them."""
+        """Returns the names of the current positions. It is safe to apply entries while iterating over them."""
         self._holders = {symbol: list(contract.holders) for symbol, contract in self._contracts.items()}
         return (name_of_position(one.account, symbol) for symbol, listed in self._holders.items() for one in listed)
 
@@ -68,25 +68,35 @@ class Positions:
                 yield name_of_position(holder.account, symbol)
 
     def copy(self, names: Iterable[str]) -> tuple[list[Any], Callable[[Any], PositionRecord]]:
-        """Copies the figures of these positions, which is quick. The function makes the record of each, at any time."""
+        """Copies the numbers of the positions in `names`, which is quicker than building their records.
+
+        Returns the copies, and a function that later turns each copy into a PositionRecord.
+        """
         prices = {symbol: price_of_positions(self._books[symbol]) for symbol in self._contracts}
         figures = []
         for name in names:
             account, _, symbol = name.partition(",")
-            if (position := self._contracts[symbol].positions.get(account)) is not None:  # It may have been paid.
+            # The position may have been paid out meanwhile.
+            if (position := self._contracts[symbol].positions.get(account)) is not None:
                 figures.append((self._books[symbol], account, position.quantity, position.paid, prices[symbol]))
         return figures, lambda one: position_record(*one)
 
 
 def ruled_out_position(state: State, account: str, symbol: str) -> PositionRecord | None:
-    """The closed position in a ruled-out answer, with its final profit. None if the state does not know it."""
+    """Returns the account's closed position, with its final profit, in an answer that was ruled out for its question.
+
+    Returns None if the state does not have the profits of this answer.
+    """
     book = state.exchange.books[symbol]
     profits = profits_of_ruled_out(book)
     return None if profits is None else position_record(book, account, 0, -profits.get(account, 0), 0)
 
 
 class Payout(NamedTuple):
-    """What the holders of a contract get at a price. `price` counts from the floor, as all prices do."""
+    """The amounts that a contract's holders get if it is settled at `price`.
+
+    Like all prices in the engine, `price` is relative to the contract's floor price.
+    """
 
     price: int
     asset: str
@@ -99,7 +109,7 @@ class Payout(NamedTuple):
 
 
 def payout_of(state: State, symbol: str, entered: Number) -> Payout | tuple[Reason, str | None]:
-    """What is still to be paid at this price, or the reason and the detail why it cannot be settled there."""
+    """Returns the remaining payout at this price, or the reason and detail why the contract cannot settle at it."""
     book = state.exchange.books[symbol]
     price = settlement_price(state.exchange, book, entered)
     if isinstance(price, Refusal):

@@ -1,4 +1,4 @@
-"""The settings of an instrument or an asset that no command changes, and what an operator can do instead."""
+"""The settings of an instrument or an asset that cannot change, and the messages that suggest alternatives."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ FIXED_DECIMALS: Final = (
 
 
 def cannot_change(settings: Sequence[str]) -> str:
-    """Says that these settings of an instrument are fixed, and names the way."""
+    """Returns the message that these settings of an instrument cannot change, with advice on what to do instead."""
     text = (
         f"an instrument's {', '.join(settings)} cannot change; use `raftbook instrument add` with a new symbol, to "
         "which orders and positions do not move"

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""What the connection of a FIX session reads of the state. It is compiled, since each request and report asks it."""
+"""The state as a FIX session's connection reads it. It is compiled, since every request and report uses it."""
 
 from __future__ import annotations
 
@@ -12,14 +12,15 @@ from raftbook.vocabulary.events import OrderState
 from raftbook.vocabulary.types import MAX_INTEGER, SessionType
 
 _SEARCHED_AT_ONCE: Final = 32
-"""So many reports are joined for a search. To begin a search takes longer than to search one report."""
+"""The number of reports that are joined and searched in one call. A call costs more than scanning one report."""
 
 
 @final
 class KeptSession:
-    """A session as the log keeps it. engine/SEMANTICS.md has the rules of its numbers, names and reports.
+    """A read-only view of a FIX session in the state. engine/SEMANTICS.md has the rules of its numbers and reports.
 
-    It follows the entries that are applied, but not a snapshot. So find the session again before each use.
+    The view stays current as entries are applied, but not after a snapshot is loaded. So look the session up again
+    before each use.
     """
 
     __slots__ = ("_adjustments", "_session", "account", "is_drop_copy", "session_id")
@@ -31,11 +32,11 @@ class KeptSession:
         self.account = session.account
         self.is_drop_copy = session.is_drop_copy
 
-    # Its connection.
+    # The session's connection.
 
     @property
     def connection(self) -> int:
-        """The connection number. Each logon and each logoff raises it."""
+        """The connection number. Each logon and each logoff increments it."""
         return self._session.connection
 
     @property
@@ -43,20 +44,20 @@ class KeptSession:
         return self._session.connected_at is not None
 
     def is_held_by(self, origin: str, ticket: int) -> bool:
-        """Whether this socket of this node has the connection."""
+        """Whether the session is connected through the socket `ticket` of the node `origin`."""
         return self._session.is_held_by(origin, ticket)
 
     @property
     def ended_orderly(self) -> bool:
-        """Whether its last connection ended with a Logout."""
+        """Whether the client knows that its last connection has ended, as it does after a Logout."""
         return self._session.ended_orderly
 
     @property
     def awaits_reset(self) -> bool:
-        """Whether an administrator has reset it, and its client has not begun at 1 yet."""
+        """Whether an administrator has reset the session, and its client has not restarted at number 1 yet."""
         return self._session.awaits_reset
 
-    # The numbers of its messages.
+    # The sequence numbers of the session's messages.
 
     @property
     def next_incoming(self) -> int:
@@ -64,13 +65,13 @@ class KeptSession:
 
     @property
     def last_mark(self) -> tuple[int, int]:
-        """The outgoing number and the report that were next at the last mark."""
+        """The next outgoing message number and the next report number, as the session's last mark recorded them."""
         outbox = self._session.outbox
         return outbox.mark_number, outbox.mark_report
 
     @property
     def outgoing_limit(self) -> int:
-        """The first outgoing number that the last mark does not allow."""
+        """The lowest outgoing message number that the node may not use until it has logged another mark."""
         return self._session.outbox.limit
 
     @property
@@ -79,27 +80,33 @@ class KeptSession:
         return self._session.outbox.first_resendable
 
     def numbered_from(self, number: int) -> tuple[int, int] | None:
-        """The first outgoing number from `number` on that a report has had, and that report."""
+        """Finds the first outgoing message from `number` on that carried a report.
+
+        Returns its message number and the number of that report.
+        """
         return self._session.outbox.numbered_from(number)
 
-    # Its reports, which count from 1.
+    # The session's reports, which are numbered from 1.
 
     @property
     def first_report(self) -> int:
-        """The oldest report that is still kept."""
+        """The number of the oldest report that is still kept."""
         return self._session.outbox.first
 
     @property
     def end_of_reports(self) -> int:
-        """The number that its next report will get."""
+        """The number that the session's next report will get."""
         return self._session.outbox.end
 
     def report(self, number: int) -> bytes:
-        """The encoded SessionReport. It must be kept."""
+        """Returns the encoded SessionReport with this number. The report must still be kept."""
         return self._session.outbox.raw(number)
 
     def last_report_with(self, marks: list[bytes], first: int, end: int) -> int | None:
-        """The last kept report from `first` to before `end` whose bytes have one of the marks."""
+        """Searches the kept reports in `range(first, end)` for any of the byte strings in `marks`.
+
+        Returns the number of the last report that matches, or None.
+        """
         outbox = self._session.outbox
         first = max(first, outbox.first)
         while end > first:
@@ -111,19 +118,19 @@ class KeptSession:
             end = begin
         return None
 
-    # Its orders.
+    # The session's orders.
 
     def taken_back(self, order_id: int, log_index: int = MAX_INTEGER, event_number: int = 0) -> tuple[int, int]:
-        """See `Adjustments.taken_back`."""
+        """The (quantity, notional) of the order's busted trades. See `Adjustments.taken_back`."""
         return self._adjustments.taken_back(order_id, log_index, event_number)
 
     def order_id_of(self, name: str) -> int | None:
-        """The order that has or had this ClOrdID in the session."""
+        """Returns the id of the order that has or had this ClOrdID in the session."""
         return self._session.names.get(name)
 
 
 def _has_any(raw: bytes, marks: list[bytes]) -> bool:
-    """In Python 3.11, `mark in raw` is slow: it first makes and drops a TypeError."""
+    """Whether `raw` contains one of `marks`. It avoids `in`, which in Python 3.11 creates and drops a TypeError."""
     return any(raw.find(mark) >= 0 for mark in marks)
 
 
@@ -145,30 +152,30 @@ def may_create_session(state: State, account: str, session_type: SessionType) ->
 
 
 def reports_of_a_mark(state: State) -> int:
-    """How many reports one mark allows a node to send."""
+    """The maximum number of execution reports that one mark covers. To send more, a node must log another mark."""
     return state.exchange.sessions.pools.most_numbered
 
 
 def most_unsent_reports(state: State) -> int:
-    """How far a client may be behind before its node must stop taking its requests."""
+    """Returns how many unsent reports a client may have before its node must stop accepting its requests."""
     sessions = state.exchange.sessions
     return max(1, min(sessions.pools.most_numbered, sessions.share // 2))
 
 
 def last_executed_of(state: State, origin: str) -> int:
-    """The sequence of the last command of this origin that is executed, or 0."""
+    """Returns the sequence number of this origin's last executed command, or 0."""
     return state.exchange.watermarks.get(origin, 0)
 
 
 def order_named(state: State, kept: KeptSession, name: str) -> OrderState | None:
-    """The order with this ClOrdID in the session, or else in another one of its account, or as its client order id."""
+    """Finds an order by ClOrdID: in this session, then in the account's other sessions, then as a client order id."""
     exchange = state.exchange
     order_id = kept.order_id_of(name) or exchange.sessions.order_id_of(kept.account, name)
     return exchange.order_by_client_id(kept.account, name) if order_id is None else exchange.order(order_id)
 
 
 def taken_back_of(state: State, order: OrderState) -> tuple[int, int]:
-    """The quantity and the notional of its trades that were taken back."""
+    """Returns the quantity and the notional of the order's busted trades."""
     return state.exchange.adjustments.taken_back(order.order_id)
 
 

@@ -1,6 +1,6 @@
-"""Chooses the instruments and questions of a list, without a look at those that have ended.
+"""Selects the instruments and questions of a listing, without scanning those that have ended.
 
-An instrument is current until it has ended and has no positions. A question is current while one of its answers is.
+An instrument is *current* until it has ended and has no positions. A question is current while one of its answers is.
 """
 
 from __future__ import annotations
@@ -14,7 +14,10 @@ from raftbook.vocabulary.codes import ENDED
 
 
 class Chosen(NamedTuple):
-    """The `names` of a list, oldest first. The `current` ones may change with any entry, so read them at once."""
+    """The instruments or questions that a listing shows. `names` has all of them, oldest first.
+
+    `current` has those whose data may change with the next log entry, so read their data right away.
+    """
 
     names: list[str]
     current: list[str]
@@ -34,14 +37,17 @@ def current_symbols(state: State) -> list[str]:
 
 
 def chosen_symbols(state: State, symbol: str | None, ended: int | None) -> Chosen:
-    """One known `symbol`. Without it, the current instruments and the last `ended` others. None means all others."""
+    """Selects just `symbol`, which must exist. Without it, selects the current instruments and the last `ended` others.
+
+    An `ended` of None selects all instruments.
+    """
     if symbol is not None:
         return Chosen([symbol], [symbol])
     return _with_ended(state, state.exchange.catalog.stored, current_symbols(state), ended)
 
 
 def chosen_questions(state: State, question: str | None, ended: int | None) -> Chosen:
-    """As `chosen_symbols`. An unknown question gives an empty list."""
+    """Like `chosen_symbols`, for questions. An unknown question gives an empty list."""
     questions, books = state.exchange.catalog.questions, state.exchange.live_books
     if question is not None:
         found = [question] if question in questions else []
@@ -80,12 +86,12 @@ def pair_symbols(state: State) -> list[str]:
 
 
 def pairs_by_decimals(state: State) -> dict[int, list[str]]:
-    """The same, by the most decimals that a price or a quantity has. This is not a copy."""
+    """The `pair_symbols`, grouped by the larger of their price and quantity decimals. This is not a copy."""
     return state.exchange.catalog.pairs_by_decimals
 
 
 def other_spellings(state: State, symbol: str) -> Iterator[str]:
-    """The instruments, ended or not, that have this symbol in upper case, in lower case or capitalized."""
+    """Yields the upper-case, lower-case and capitalized variants of `symbol` that exist as instruments, even ended."""
     usual = dict.fromkeys((symbol.upper(), symbol.lower(), symbol.capitalize()))
     return (other for other in usual if other != symbol and other in state.exchange.instruments)
 

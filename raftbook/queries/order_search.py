@@ -12,11 +12,11 @@ from raftbook.vocabulary.events import OrderState
 from raftbook.vocabulary.types import LIVE_STATUSES, OrderStatus, Side
 
 GLANCES_A_COPY: Final = 10
-"""So many orders can be passed over in the time in which one is copied, unless they have to be decoded."""
+"""The number of orders that can be skipped in the time it takes to copy one, unless they must be decoded."""
 
 
 class Conditions(NamedTuple):
-    """What an order must be to be found. A condition that is None allows every order."""
+    """The filters of a search for orders. A filter that is None matches every order."""
 
     accounts: Collection[str] | None
     symbol: str | None = None
@@ -26,7 +26,7 @@ class Conditions(NamedTuple):
 
 
 def search_size(state: State, conditions: Conditions, most: int) -> int:
-    """The size of a read that takes the first `most` of `found_orders`. O(accounts named)."""
+    """Estimates the work of taking the first `most` of `found_orders`, in orders copied. O(accounts named)."""
     registry, names = state.exchange.registry, conditions.accounts
     wants_closed = not {*conditions.statuses} <= {*LIVE_STATUSES}
     if names is None:
@@ -39,14 +39,14 @@ def search_size(state: State, conditions: Conditions, most: int) -> int:
 
 
 def found_orders(state: State, conditions: Conditions) -> Iterator[OrderState]:
-    """The orders that meet the conditions, by order id. It does nothing until the first one is asked for."""
+    """Yields the orders that meet the conditions, by order id. It reads nothing until iteration starts."""
     exchange, accounts = state.exchange, conditions.accounts
     names: Collection[str | None] = (None,) if accounts is None else accounts
     yield from merge(*(exchange.iterate_orders(name, *conditions[1:]) for name in names), key=attrgetter("order_id"))
 
 
 def latest_list_id(state: State, account: str, client_list_id: str | None, symbol: str | None) -> int:
-    """The id of the account's latest live list with this name, or 0. It glances at each live order of the account."""
+    """Returns the id of the account's latest live list with this client list id, or 0. O(the account's live orders)."""
     known = state.exchange.registry.accounts.get(account)
     for order in known.open_orders.latest_values() if known else ():
         if (

@@ -1,7 +1,7 @@
 # Compiled with mypyc.
-"""Questions about single orders and lists. It is compiled, since each cancel of a Binance client asks some of them.
+"""Queries about single orders and lists. This file is compiled, since every cancel of a Binance client uses it.
 
-The exchange remembers all live orders, and those that ended last.
+The exchange remembers all live orders, and the most recently ended ones.
 """
 
 from __future__ import annotations
@@ -17,11 +17,14 @@ from raftbook.vocabulary.events import OrderState
 from raftbook.vocabulary.types import MOST_LIST_ORDERS, Reason
 
 _LOOKS_OF_A_TRY: Final = 200
-"""An order that is only tried is in no log, so no allowance pays for its search."""
+"""The maximum number of resting orders that are examined to check a test order, which is never placed.
+
+A test order does not go through the log, so the account's `allowance` for searches does not limit this work.
+"""
 
 
 def remembered_order(state: State, name: int | str, account: str | None = None) -> OrderState | None:
-    """The order with this order id, or with this client order id. With an `account`, it must be that account's."""
+    """Returns the order with this order id or client order id, or None. With `account`, it must be that account's."""
     if isinstance(name, str):
         return state.exchange.order_by_client_id(account or "", name)
     order = state.exchange.order(name)
@@ -29,7 +32,7 @@ def remembered_order(state: State, name: int | str, account: str | None = None) 
 
 
 def symbol_of_order(state: State, client_order_id: str, account: str) -> str | None:
-    """The symbol of the `remembered_order`. This is faster, since it does not copy a live order."""
+    """Returns the symbol of the `remembered_order`. It is faster than that function, since it copies no live order."""
     exchange = state.exchange
     live = exchange.registry.find(account, client_order_id)
     if live is not None:
@@ -46,14 +49,14 @@ def is_forgotten(state: State, order_id: int) -> bool:
 
 
 class EnteredTerms(NamedTuple):
-    """The price and the quantity with which an order was entered. An exit may leave its quantity to the exchange."""
+    """The original price and quantity of an order. `quantity` is None for an exit order that the exchange sizes."""
 
     price: int | None
     quantity: int | None
 
 
 def entered_terms(state: State, order_id: int) -> EnteredTerms | None:
-    """The first terms of an order. None if they have never changed, or if the exchange has forgotten the order."""
+    """Returns an order's original terms, or None if they never changed or the exchange has forgotten the order."""
     registry = state.exchange.registry
     order = registry.orders.get(order_id)
     terms = order.entered if isinstance(order, Order) else registry.closed.entered_terms.get(order_id)
@@ -68,7 +71,10 @@ def trigger_price_of(state: State, order_id: int) -> int | None:
 
 
 def earlier_fees_of(state: State, order_id: int) -> tuple[int, int] | None:
-    """The maker's and the taker's rate that a live order has kept. None if a new order would get the same."""
+    """Returns the maker and taker fee rates of a live order, if they differ from the account's current rates.
+
+    An order keeps its rates when the fees change later. Returns None if there is no difference.
+    """
     order = state.exchange.registry.orders.get(order_id)
     if not isinstance(order, Order) or not order.is_live:
         return None
@@ -82,7 +88,10 @@ def earlier_fees_of(state: State, order_id: int) -> tuple[int, int] | None:
 
 
 def refusal_of(state: State, command: NewOrder) -> tuple[Reason, str | None] | None:
-    """The reason and the detail with which the order would be refused now, if its client order id were new."""
+    """Returns the reason and the detail with which the order would be refused now, or None if it passes the checks.
+
+    The checks ignore whether its client order id has been used before.
+    """
     refusal = state.exchange.refusal_of(command, _LOOKS_OF_A_TRY)
     return None if refusal is None else (refusal.reason, refusal.detail)
 

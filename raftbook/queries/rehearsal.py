@@ -22,11 +22,12 @@ class _Copy:
 
 
 def rehearse(state: State, commands: Sequence[Command], now: int, *, is_copy: bool) -> Iterator[Json]:
-    """The outcome of each command, if they were the next entry of the log. O(state) unless the state `is_copy`."""
+    """Yields the outcome of each command, as if they were the log's next entry. Copies the state unless `is_copy`."""
     if not commands:
         return
     exchange = state.exchange if is_copy else Exchange.from_snapshot(state.exchange.to_snapshot(), trust_closed=True)
-    exchange.writer.on_long_work = None  # A forked child must send no heartbeats in the name of its node.
+    # Disable the heartbeat hook: a forked child must not send heartbeats for its node.
+    exchange.writer.on_long_work = None
     run = Run(_ORIGIN, exchange.watermarks.get(_ORIGIN, 0) + 1, tuple(commands))
     executions = [one for one in exchange.apply(exchange.log_index + 1, Entry(now, (run,))) if one.origin == _ORIGIN]
     for command, execution in zip(commands, executions, strict=True):
@@ -40,7 +41,7 @@ def rehearse(state: State, commands: Sequence[Command], now: int, *, is_copy: bo
 
 
 def _of_debts(exchange: Exchange, events: list[Json]) -> str | None:
-    """Names those who pay in these events, and have a debt in the end."""
+    """Returns a warning that names the accounts that pay in these events and end up in debt, or None."""
     paid = [one for one in events if one["event"] == "money_moved" and str(one["amount"]).startswith("-")]
     debts = [
         f"{balance.account} would owe {decimal_text(-balance.free.mantissa, balance.free.decimals)} {balance.asset}"

@@ -1,4 +1,4 @@
-"""Questions about FIX sessions, as an operator sees them."""
+"""Queries about FIX sessions, as an operator sees them."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from raftbook.vocabulary.types import SessionAction, SessionType
 
 
 class SessionStatus(NamedTuple):
-    """`sender` is the client's SenderCompID. `node` is the node to which it is connected."""
+    """The status of a FIX session. `sender` is the client's SenderCompID, and `node` the node it is connected to."""
 
     session_id: int
     sender: str
@@ -38,7 +38,7 @@ def sessions_of(state: State, accounts: Collection[str] | None = None) -> list[S
 
 
 class SessionCounts(NamedTuple):
-    """How many sessions there are, how many are connected to each node, and how many have lost reports."""
+    """The number of sessions: in total, connected to each node, and with lost reports."""
 
     total: int
     connected: dict[str, int]
@@ -46,7 +46,7 @@ class SessionCounts(NamedTuple):
 
 
 def session_counts(state: State) -> SessionCounts:
-    """O(sessions)."""
+    """Counts the FIX sessions. O(sessions)."""
     sessions = state.exchange.sessions.by_id.values()
     if not sessions:
         return SessionCounts(0, {}, 0)
@@ -56,7 +56,11 @@ def session_counts(state: State) -> SessionCounts:
 
 
 def fullness_of_pools(state: State) -> float:
-    """How full the pool of unsent reports is, from 0 to 1. It is 1 while a session has lost some. O(sessions)."""
+    """Returns how full the storage for undelivered FIX reports is, from 0 to 1. O(sessions).
+
+    There are two pools: one for connected sessions, and one for disconnected sessions. The fuller pool counts. The
+    result is 1 if a session has lost reports.
+    """
     sessions = state.exchange.sessions
     found = sessions.by_id.values()
     if any(session.outbox.has_lost_waiting for session in found):
@@ -69,7 +73,11 @@ def fullness_of_pools(state: State) -> float:
 
 
 def risks_of(state: State, session_id: int, action: SessionAction) -> tuple[bool, int, int, int]:
-    """Why the action may cost the client reports: its connection, sent reports, waiting reports and open orders."""
+    """Returns what a FIX session's client could lose through an administrator's `action`.
+
+    The four values are: whether the session is connected, the number of sent reports that could no longer be resent,
+    the number of waiting reports that would be lost, and the number of open orders that would lose their session.
+    """
     return state.exchange.sessions.by_id[session_id].risks_of(action)
 
 

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""Questions about the venue as a whole. It is compiled, since each order of a Binance client asks some of them."""
+"""Queries about the venue as a whole. This file is compiled, since every order of a Binance client uses it."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from raftbook.vocabulary.records import AccountLimits, AssetRecord, Instrument, 
 
 
 class Progress(NamedTuple):
-    """How far the exchange has come. `time` is the log time of its last entry. Ids count from 1, without gaps."""
+    """The exchange's running totals. `time` is the log time of its last entry. Ids count from 1, without gaps."""
 
     time: int
     submissions: int
@@ -35,7 +35,7 @@ def feature_level_of(state: State) -> int:
 
 
 def instruments_of(state: State) -> Mapping[str, Instrument]:
-    """All instruments by symbol, also ended ones, oldest first. This is not a copy, nor are the assets and keys."""
+    """All instruments by symbol, including ended ones, oldest first. As with assets and keys, this is not a copy."""
     return state.exchange.instruments
 
 
@@ -50,7 +50,7 @@ def quote_assets_of(state: State) -> Collection[str]:
 
 
 def last_move_of(state: State) -> object:
-    """A marker that stays the same object until the next deposit, withdrawal or transfer, or a snapshot's restore."""
+    """Returns an object that is replaced by each deposit, withdrawal or transfer, and when a snapshot is loaded."""
     return state.exchange.funds.last_move
 
 
@@ -65,6 +65,6 @@ def api_keys_of(state: State) -> dict[str, KeyRecord]:
 
 
 def voters_of(state: State) -> tuple[int, dict[str, str | None]]:
-    """The version of the list of voters, and the signing key of each voter that has entered one."""
+    """The version of the list of voters, and each voter's signing key, which is None until it has registered one."""
     nodes = state.exchange.nodes.values()
     return voters_version(nodes), keys_of_voters(nodes)

@@ -1,6 +1,6 @@
-"""What an account is worth in one asset. The trading page and the ranking both show these figures.
+"""Computes the value of an account in one asset. The trading page and the ranking both show these figures.
 
-Amounts are in fine units. Sums are exact, and are rounded once, for the reader.
+Amounts have 18 decimals (`fine_units`). Sums are exact, and are rounded only once, for display.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ from raftbook.vocabulary.types import POWERS_OF_TEN, fine_units
 
 
 class Worth(NamedTuple):
-    """`value` is in units of the asset, rounded to the nearest. It leaves out what is in `unpriced`."""
+    """A `value` in units of the asset, rounded to the nearest. It excludes the assets in `unpriced`."""
 
     value: int
     unpriced: list[str]
 
 
 class Held(NamedTuple):
-    """What an account has: by asset, and by the symbol of a contract."""
+    """An account's holdings: balances by asset, and positions by contract symbol."""
 
     balances: dict[str, int]
     positions: dict[str, int]
@@ -36,7 +36,7 @@ class Held(NamedTuple):
 def held_by(state: State, account: str, contracts: Iterable[str], *, at_cost: bool = False) -> Held:
     """Returns the balances of an account, and its open positions in these contracts.
 
-    With `at_cost`, it is as if the account had never traded the contracts that are not settled.
+    With `at_cost`, an unsettled contract counts at what the account paid, as if it had never been traded.
     """
     positions, books = {}, state.exchange.live_books
     balances = {one.asset: fine_units(*one.balance) for one in state.exchange.balances(account)}
@@ -53,11 +53,11 @@ def held_by(state: State, account: str, contracts: Iterable[str], *, at_cost: bo
 
 
 def median_price(state: State, symbol: str) -> int | None:
-    """The median price of the latest trades, weighted by their quantities. None if there is no trade.
+    """Returns the median price of the latest trades, weighted by their quantities, or None if there is no trade.
 
-    Trades that were taken back do not count, nor do those of an account with itself. If half of the quantity is on
-    either side, the earlier price counts. So a trade sets a price outside those of the others only if it is larger than
-    all of them together.
+    Busted trades and self-trades do not count. If two prices both qualify as the median, the one that traded first is
+    used. So a single trade can move the result outside the price range of the other trades only if its quantity exceeds
+    their total.
     """
     quantities: Counter[int] = Counter()
     for _, price, quantity in priced_trades(state.exchange, state.exchange.books[symbol]):
@@ -76,7 +76,10 @@ def _moment_of(state: State, symbol: str) -> object:
 
 
 def priced_symbols(state: State) -> list[str]:
-    """The symbols whose medians Prices usually needs: the live ones, and the first ended market of each pair."""
+    """The symbols whose median prices `Prices` usually needs.
+
+    These are the live instruments, and for each pair of assets the first of its markets that have ended.
+    """
     ended = state.exchange.catalog.ended_markets.values()
     return [*state.exchange.live_books, *(markets[0][1] for markets in ended)]
 
@@ -94,7 +97,7 @@ def _markets(state: State, median_of: Callable[[State, str], int | None]) -> lis
 
 
 class Medians:
-    """Remembers the `median_price` of each symbol until it trades again, or until the next adjustment."""
+    """Caches the `median_price` of each symbol until it trades again, or until the next adjustment."""
 
     def __init__(self) -> None:
         self._known: dict[str, tuple[object, int | None]] = {}
@@ -112,10 +115,10 @@ class Medians:
 
 
 class Prices:
-    """The prices of all assets and contracts in one asset, as they are when this is made.
+    """A snapshot of the prices of all assets and contracts in one asset.
 
-    An asset gets its price through as few markets as possible. Among equals, the first market that has not ended
-    counts. `markets` has that market for each asset.
+    An asset is priced through as few markets as possible. In a tie, the oldest market that has not ended is used.
+    `markets` maps each asset to the market that was used.
     """
 
     def __init__(self, state: State, asset: str, median_of: Callable[[State, str], int | None]) -> None:
@@ -135,7 +138,7 @@ class Prices:
             if base is not None and quote is not None and (median := median_of(state, symbol)) is not None:
                 rate = Fraction(median, POWERS_OF_TEN[instrument.price_decimals])
                 rates[quote].append((base, rate, symbol))
-                if rate:  # A named price may be zero.
+                if rate:  # A price that the caller has supplied may be zero.
                     rates[base].append((quote, 1 / rate, symbol))
         prices, reached = {asset: Fraction(1)}, [asset]
         for known in reached:  # The loop also visits the assets that it appends.
@@ -150,12 +153,13 @@ class Prices:
     def amounts(self, held: Held) -> Counter[str]:
         """Returns the balances plus what a settlement of the positions would pay, by asset.
 
-        A contract that has no price counts as an asset without a price.
+        A position in a contract that has no price is listed under `contract SYMBOL`, like an asset that has no price.
         """
         amounts = Counter(held.balances)
         for symbol, quantity in held.positions.items():
             book = self._books[symbol]
-            price = self._contracts.get(symbol, book.settlement_price)  # It may have been paid since `held` was read.
+            # The contract may have been paid out since `held` was read.
+            price = self._contracts.get(symbol, book.settlement_price)
             if price is None:
                 amounts[f"contract {symbol}"] = quantity
             else:
@@ -169,7 +173,10 @@ class Prices:
         return Worth((2 * total + self._unit) // (2 * self._unit), unpriced)
 
     def profit(self, held: Held, came_in: Mapping[str, int]) -> Worth:
-        """The gain over keeping `came_in`, the net deposits and transfers. It is unknown if anything is `unpriced`."""
+        """Returns the profit compared with just keeping `came_in`, the net deposits.
+
+        The figure is not reliable if the result lists anything as `unpriced`.
+        """
         amounts = self.amounts(held)
         amounts.subtract(came_in)
         return self.worth(amounts)
