@@ -1,6 +1,6 @@
-"""A folder of certificates: ca.pem and ca.key, and NAME.pem and NAME.key of every node and client.
+"""A folder of certificates: ca.pem and ca.key, and NAME.pem and NAME.key for every node and client.
 
-Only the owner of a private key can read its file, and no command overwrites one. A certificate is replaced in one step.
+A private key's file is readable only by its owner, and is never overwritten. A certificate is replaced atomically.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _OTHERS: Final = 0o007
 
 
 class Written(NamedTuple):
-    """The files that a command has made."""
+    """A new certificate, with the paths of its file and of its key."""
 
     certificate: x509.Certificate
     certificate_file: Path
@@ -38,7 +38,7 @@ class Written(NamedTuple):
 
 
 class CertificateFolder:
-    """`path` need not exist before `init`."""
+    """Creates, reads and renews the certificates in `path`. The folder need not exist before `init`."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -50,11 +50,14 @@ class CertificateFolder:
         return self.path / f"{name}.key"
 
     def command(self, *words: str) -> str:
-        """Returns a `raftbook certs` command for this folder, as a message shows it."""
+        """Returns a `raftbook certs` command for this folder, formatted for an error message."""
         return f"`raftbook certs {shlex.join([*words, '--folder', str(self.path)])}`"
 
     def signing_command(self, verb: str, name: str, hosts: Sequence[str] = ()) -> str:
-        """As `command`, for one that needs the CA's key. That key is often on another machine."""
+        """Like `command`, for a command that needs the CA's key.
+
+        If this folder lacks that key, the text tells the user to run the command in the folder that has it.
+        """
         words = [verb, name, *(word for host in dict.fromkeys(hosts) for word in ("--host", host))]
         if os.path.exists(self.key_file(AUTHORITY_NAME)):  # noqa: PTH110 (it never raises)
             return self.command(*words)
@@ -87,7 +90,7 @@ class CertificateFolder:
         self._write_new(name, issued)
 
     def renew(self, name: str, *, hosts: Sequence[str] | None, now: datetime, days: int | None) -> Written:
-        """Writes a new certificate for the same key. It is valid from now on, for the usual time if `days` is None."""
+        """Writes a new certificate for the same key. It is valid from now for `days`, or for the default period."""
         authority, file = self.authority(is_known=True), self.certificate_file(name)
         (old, *_) = read_certificates(file, remedy=f"create it with {self.signing_command('node', name, hosts or ())}")
         if name != AUTHORITY_NAME:
@@ -99,7 +102,10 @@ class CertificateFolder:
         return Written(renewed, file, self.key_file(name))
 
     def _check_hosts(self, node_id: str, hosts: Sequence[str]) -> None:
-        """No node may pretend to be another one. Peers know a node by the names in its certificate."""
+        """Refuses names with which one node could impersonate another.
+
+        Peers identify a node by its certificate's names.
+        """
         for host in hosts:
             if host != node_id and self.certificate_file(host).exists():
                 raise CertificateError(
@@ -115,7 +121,10 @@ class CertificateFolder:
                 )
 
     def authority(self, *, is_known: bool = False) -> Issued:
-        """The CA with its key. If a CA `is_known` to exist, an error does not advise creating another one."""
+        """Reads the CA's certificate and key.
+
+        `is_known` means that the cluster is known to have a CA. An error message then does not suggest creating one.
+        """
         remedy = f"create a CA with {self.command('init')}, or give the folder of an existing one"
         if is_known or os.path.exists(self.certificate_file(AUTHORITY_NAME)):  # noqa: PTH110 (it never raises)
             remedy = "run this on the machine that has the cluster's ca.key, and give its folder with --folder"
@@ -157,9 +166,9 @@ class CertificateFolder:
 
 
 def read_authority(certificate_file: Path, key_file: Path, *, remedy: str) -> Issued:
-    """A CA with its key.
+    """Reads a CA's certificate and key.
 
-    Raises CertificateError, with `remedy`, if a file cannot be read, or if they do not belong together.
+    Raises CertificateError, with `remedy`, if a file cannot be read, or if the two do not belong together.
     """
     (certificate, *_) = read_certificates(certificate_file, remedy=remedy)
     key = read_key(key_file, remedy=remedy)
@@ -181,7 +190,7 @@ def read_certificates(file: Path, *, remedy: str) -> list[x509.Certificate]:
 
 
 def read_key(file: Path, *, remedy: str) -> CertificateIssuerPrivateKeyTypes:
-    """The private key in a PEM file. Only its owner and group may be able to read the file."""
+    """Reads the private key in a PEM file. Refuses a file that users other than its owner and group can access."""
     try:
         if file.stat().st_mode & _OTHERS:
             raise CertificateError(
@@ -211,7 +220,10 @@ def _read(file: Path) -> bytes:
 
 
 def _write(file: Path, content: bytes, mode: int) -> None:
-    """Writes a new key, with this mode from the start. Writing its certificate then syncs the folder."""
+    """Creates a key file that has `mode` from the start.
+
+    The folder is synced later, when the certificate is written.
+    """
     descriptor = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
     with os.fdopen(descriptor, "wb") as stream:
         stream.write(content)

@@ -40,7 +40,7 @@ NAME_PATTERN: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}", re.ASCII)
 NODE_ID_PATTERN: Final = re.compile(r"[a-z0-9][a-z0-9-]{0,31}", re.ASCII)
 
 _CLOCK_SKEW: Final = timedelta(hours=1)
-"""A certificate is already valid for this time when it is made, because some machines have slow clocks."""
+"""Certificates are backdated by this much, because the clocks of some machines are slow."""
 
 
 class Kind(StrEnum):
@@ -58,7 +58,7 @@ class Issued(NamedTuple):
     key: CertificateIssuerPrivateKeyTypes
 
 
-# New certificates.
+# Creating certificates.
 
 
 def new_key() -> ec.EllipticCurvePrivateKey:
@@ -83,7 +83,7 @@ def new_node_certificate(
 
 
 def new_request(key: ec.EllipticCurvePrivateKey) -> bytes:
-    """A request to a CA for a certificate for this key, as PEM. The CA decides what the certificate says."""
+    """Returns a certificate signing request for this key, as PEM. It has no names, since the CA chooses them."""
     request = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([])).sign(key, hashes.SHA256())
     return request.public_bytes(serialization.Encoding.PEM)
 
@@ -119,9 +119,9 @@ def renewed_certificate(
     now: datetime,
     days: int | None = None,
 ) -> x509.Certificate:
-    """A certificate with the same key, name and use for longer. `hosts` replaces the hosts of a node.
+    """Returns a renewed certificate with the same key, name and usage. `hosts` replaces the hosts of a node.
 
-    If it is the CA's own, the certificates that the CA signed stay valid.
+    If the CA's own certificate is renewed, the certificates that it signed stay valid.
     """
     kind, name = kind_of(certificate), common_name(certificate)
     if hosts is not None and kind is not Kind.NODE:
@@ -135,7 +135,7 @@ def renewed_certificate(
     return _certificate(kind, subject, key, issuer, authority.key, now=now, days=days, names=names)
 
 
-# The contents of a certificate.
+# Reading and checking certificates.
 
 
 def kind_of(certificate: x509.Certificate) -> Kind:
@@ -146,7 +146,7 @@ def kind_of(certificate: x509.Certificate) -> Kind:
 
 
 def common_name(certificate: x509.Certificate) -> str:
-    """The name of the subject, or an empty text."""
+    """Returns the subject's common name, or ""."""
     found = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
     return str(found[0].value) if found else ""
 
@@ -184,7 +184,7 @@ def is_signed_by(certificate: x509.Certificate, authorities: Collection[x509.Cer
 
 
 def leads_to(chain: Sequence[x509.Certificate], authorities: Collection[x509.Certificate]) -> bool:
-    """Whether one of `authorities` signed the first certificate of `chain`. The others in `chain` may be in between."""
+    """Whether the first certificate of `chain` is signed by one of `authorities`, directly or through the others."""
     for certificate, issuer in zip(chain, [*chain[1:], None], strict=True):
         if is_signed_by(certificate, authorities):
             return True
@@ -236,14 +236,15 @@ def _certificate(
     days: int,
     names: Sequence[x509.GeneralName] = (),
 ) -> x509.Certificate:
-    """Without `authority`, the certificate is a CA."""
+    """Builds and signs a certificate. Without `authority`, it is a self-signed CA."""
     most = MAX_LEAF_DAYS if authority else MAX_AUTHORITY_DAYS
     if not 1 <= days <= most:
         raise CertificateError(
             f"a certificate of this kind can be valid for 1 to {most} days, not {days}; change --days"
         )
     begins = now.replace(microsecond=0) - _CLOCK_SKEW
-    # The first and the last second both count (RFC 5280, 4.1.2.5), so this is `days` in all, clock skew included.
+    # The validity includes its first and last second (RFC 5280, 4.1.2.5). So it is exactly `days`, counted from the
+    # backdated start.
     ends = begins + timedelta(days=days, seconds=-1)
     builder = (
         x509.CertificateBuilder()

@@ -1,10 +1,10 @@
-"""The address of a client, also behind a reverse proxy, and which addresses count as one client.
+"""Finds a client's address, even behind a reverse proxy, and decides which addresses count as one client.
 
 A reverse proxy connects in place of its clients, and appends each client's address to the header X-Forwarded-For:
 
     client 203.0.113.9 ──▶ proxy 10.0.0.1 ──▶ proxy 10.0.0.2 ──▶ node        X-Forwarded-For: 203.0.113.9, 10.0.0.1
 
-Anybody can send such a header, so an entry counts only if a proxy that the configuration trusts has written it.
+Anybody can send such a header, so an entry counts only if a trusted proxy from the configuration has written it.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from typing import Final, TypeAlias
 _Ip: TypeAlias = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 IPV6_SITE_BITS: Final = 56
-"""The part of an address that a provider gives to one site (RIPE-690). The site can use all addresses with it."""
+"""The length of the prefix that a provider assigns to one site (RIPE-690). The site can use every address in it."""
 
 
 def is_loopback(host: str) -> bool:
@@ -43,7 +43,7 @@ def source_of(address: str) -> str:
 
 
 class TrustedProxies:
-    """`networks` are IP addresses and networks."""
+    """The set of trusted reverse proxies. `networks` are IP addresses and networks."""
 
     def __init__(self, networks: Iterable[str]) -> None:
         self._networks = tuple(ipaddress.ip_network(network) for network in networks)
@@ -56,13 +56,13 @@ class TrustedProxies:
         return ip is not None and any(ip in network for network in self._networks)
 
     def may_check(self, address: str) -> bool:
-        """Whether a proxy's health check may come from this address. Any may, unless proxies are named."""
+        """Whether a proxy's health check is accepted from this address. With no proxies configured, any address is."""
         return not self or address in self
 
     def client_of(self, peer: str, forwarded_for: str) -> str:
-        """The address of the client. `peer` has connected, and `forwarded_for` has all its X-Forwarded-For.
+        """Returns the client's address. `peer` is the connected address, and `forwarded_for` is X-Forwarded-For.
 
-        It reads the header from right to left, past trusted proxies. It stops at an entry that is not an address.
+        It reads the header from right to left, skipping trusted proxies. It stops at an entry that is not an address.
         """
         client = _ip_of(peer)
         for entry in reversed(forwarded_for.split(",")):
@@ -76,7 +76,7 @@ class TrustedProxies:
 
 
 def _ip_of(address: str) -> _Ip | None:
-    """An IPv4 address that is written as an IPv6 one (::ffff:10.0.0.7) becomes the IPv4 address."""
+    """Parses an IP address, or returns None. An IPv4-mapped IPv6 address (::ffff:10.0.0.7) becomes IPv4."""
     try:
         ip = ipaddress.ip_address(address.partition("%")[0])
     except ValueError:
@@ -85,7 +85,7 @@ def _ip_of(address: str) -> _Ip | None:
 
 
 def _without_port(entry: str) -> str:
-    """Some proxies add the port: 203.0.113.9:5000, [2001:db8::7]:5000."""
+    """Strips the port that some proxies add, as in 203.0.113.9:5000 or [2001:db8::7]:5000."""
     if entry.startswith("["):
         return entry[1:].partition("]")[0]
     return entry.partition(":")[0] if entry.count(":") == 1 else entry

@@ -1,7 +1,7 @@
 """Secrets for clients that sign with HMAC-SHA256, as many trading programs do.
 
-Such a secret is known to both sides, so it must not be in the log. Nodes derive it from the key and from a master
-secret, which is in a file on all nodes. Whoever can read this file can sign for all accounts.
+Such a secret is shared by both sides, so it must not be in the log. Nodes derive it from the API key and a master
+secret, which is in a file on every node. Anyone who can read this file can sign for all accounts.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _OTHERS: Final = 0o007
 
 
 def read_master(file: Path) -> bytes:
-    """The master secret. ConfigError if the file cannot be used."""
+    """Reads the master secret. Raises ConfigError if the file cannot be used."""
     try:
         if file.stat().st_mode & _OTHERS:
             raise ConfigError(
@@ -42,7 +42,7 @@ def read_master(file: Path) -> bytes:
 
 
 def secret_of(master: bytes, record: KeyRecord) -> str:
-    """The secret of the user of this key: 64 characters."""
+    """Derives the HMAC secret for this API key: 64 hexadecimal digits."""
     return hmac.digest(master, f"{record.key_id}:{record.public_key}".encode(), sha256).hex()
 
 

@@ -2,10 +2,12 @@
 
     rb_join_<key id>_<valid until, seconds since the epoch>_<invitation>_<signature>.<certificate of the CA>
 
-Nodes need not know a token before it is used. The exchange keeps the invitation of each node that it adds, so a token
-adds only one node, and is void when that node is removed. A token is a secret, and is sent whole, so it may go only
-over TLS or loopback. The certificate is not sent: with it, the new machine can check the first node that it connects
-to. Without TLS, a token has none.
+Nodes need not know a token before it is used. The *invitation* is a random id, which the exchange stores with the node
+that the token adds. So a token adds only one node, and becomes invalid when that node is removed.
+
+A token is a secret that is sent as it is, so it may be sent only over TLS or loopback. The CA's certificate at its end
+is not sent: the new machine uses it to verify the first node that it connects to. Without TLS, a token has no
+certificate.
 """
 
 from __future__ import annotations
@@ -27,7 +29,10 @@ _TOKEN: Final = re.compile(
 
 
 class JoinToken(NamedTuple):
-    """`bearer` is sent to nodes. `key_id` is the admin key that signed it. `authority` is the CA as DER."""
+    """A parsed join token. `bearer` is the part that is sent to nodes, and `key_id` the admin key that signed it.
+
+    `authority` is the CA's certificate as DER.
+    """
 
     bearer: str
     key_id: str
@@ -43,14 +48,14 @@ class JoinToken(NamedTuple):
 def create_token(
     key: ApiKey, cluster: str, *, valid_until_s: int, invitation: str, authority: bytes | None = None
 ) -> str:
-    """`invitation` is 16 random hexadecimal digits."""
+    """Returns a join token that is signed with `key`. `invitation` is 16 random hexadecimal digits."""
     signature = sign(key.secret, _text_to_sign(cluster, valid_until_s, invitation))
     text = f"{PREFIX}{key.key_id}_{valid_until_s}_{invitation}_{signature}"
     return text if authority is None else f"{text}.{urlsafe_b64encode(authority).decode().rstrip('=')}"
 
 
 def parse_token(text: str) -> JoinToken:
-    """The token in this text. Raises InvalidKeyError, which never shows the secret."""
+    """Parses a join token. Raises InvalidKeyError, whose message never contains the secret."""
     match = _TOKEN.fullmatch(text.strip())
     if match is None:
         raise InvalidKeyError(INCOMPLETE)
@@ -63,7 +68,7 @@ def parse_token(text: str) -> JoinToken:
 
 
 def is_signed(token: JoinToken, cluster: str, public_key: str) -> bool:
-    """Whether the owner of `public_key` created it for this cluster. Takes about 100 µs."""
+    """Whether the owner of `public_key` signed the token for this cluster. Takes about 100 µs."""
     return verify(public_key, token.signature, _text_to_sign(cluster, token.valid_until_s, token.invitation))
 
 

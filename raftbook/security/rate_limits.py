@@ -1,8 +1,8 @@
 # Compiled with mypyc.
-"""Limits how often each client may send requests: token buckets, one for each name, in a bounded table.
+"""Limits each client's request rate with token buckets: one per name, in a bounded table.
 
-A bucket is one number, the moment at which it will be full again (the virtual time of the generic cell rate algorithm,
-ITU-T I.371).
+A bucket is stored as one number, the time at which it will be full again. That is the virtual time of the generic cell
+rate algorithm (ITU-T I.371).
 """
 
 from __future__ import annotations
@@ -19,10 +19,11 @@ _ROUNDING_S: Final = 1e-6
 
 
 class RateLimiter:
-    """Each name may use `rate_per_s` requests a second, also all at once. 0 means no limit.
+    """Allows each name `rate_per_s` requests per second, even in one burst. 0 means no limit.
 
-    A name whose bucket is not empty may use more than is left, and then has to wait longer. So no batch is refused for
-    its size, and the average is still limited. If `most_buckets` names are in use, the oldest ones get new buckets.
+    Each name has a token bucket. While its bucket is not empty, a name may use more tokens than are left, and then has
+    to wait longer. So no batch is refused for its size, and the average rate is still limited. If `most_buckets` names
+    are in use, the oldest buckets are reset.
     """
 
     __slots__ = ("_full_at_s", "_most_buckets", "rate_per_s")
@@ -36,7 +37,7 @@ class RateLimiter:
         return len(self._full_at_s)
 
     def take(self, name: Hashable, now_s: float) -> float:
-        """Takes one request and returns 0.0, or returns the seconds until one is left. Amortized O(1)."""
+        """Counts one request and returns 0.0, or returns the seconds until one is allowed. Amortized O(1)."""
         if self.rate_per_s == 0:
             return 0.0
         wait_s = self._full_at_s.get(name, now_s) - now_s + 1 / self.rate_per_s - 1.0
@@ -46,7 +47,7 @@ class RateLimiter:
         return 0.0
 
     def charge(self, name: Hashable, now_s: float, count: int) -> None:
-        """Takes `count` requests, even if fewer are left. Amortized O(1)."""
+        """Counts `count` requests, even if the bucket has fewer left. Amortized O(1)."""
         if self.rate_per_s == 0:
             return
         if name not in self._full_at_s and len(self._full_at_s) >= self._most_buckets:
@@ -54,20 +55,21 @@ class RateLimiter:
         self._full_at_s[name] = max(self._full_at_s.get(name, now_s), now_s) + count / self.rate_per_s
 
     def used(self, name: Hashable, now_s: float) -> int:
-        """How many requests the bucket lacks."""
+        """Returns how many requests of `name` still count against its limit. It is 0 if its bucket is full."""
         return max(0, math.ceil((self._full_at_s.get(name, now_s) - now_s - _ROUNDING_S) * self.rate_per_s))
 
     def _make_room(self, now_s: float) -> None:
-        """Forgets full buckets, because a new bucket is full as well. If few are full, also forgets the oldest.
+        """Frees at least a tenth of the table, so that this scan of all buckets is rarely needed.
 
-        It makes room for a tenth of all buckets at once, because it looks at every bucket.
+        It drops the buckets that are full of tokens, since a new bucket is full anyway. If that is not enough, it also
+        drops the oldest buckets.
         """
         used = [bucket for bucket in self._full_at_s.items() if bucket[1] > now_s]
         self._full_at_s = dict(deque(used, maxlen=self._most_buckets * 9 // 10))
 
 
 class RequestLimit:
-    """How many requests a second each client of this `kind` (address, key) may send. 0 means no limit."""
+    """The rate limit for each client of one `kind`: address or key. A rate of 0 means no limit."""
 
     def __init__(self, kind: str, requests_per_s: int, clock: Callable[[], float]) -> None:
         self._kind = kind
@@ -83,7 +85,7 @@ class RequestLimit:
         return self._limiter.rate_per_s
 
     def used(self, name: str) -> int:
-        """How much of its limit `name` has used up. From `requests_per_s` on, its requests are refused."""
+        """Returns how much of its limit `name` has used. Requests are refused once this reaches `requests_per_s`."""
         return self._limiter.used(name, self._clock())
 
     def take(self, name: str) -> None:

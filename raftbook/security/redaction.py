@@ -16,19 +16,19 @@ from urllib.parse import unquote
 HIDDEN: Final = "…"
 
 _API_KEY: Final = re.compile(r"(rb_(?:read|trade|admin|join)_[a-z0-9]+_)[A-Za-z0-9_.\-]+", re.ASCII)
-# A word has at most one URL. In JSON, a backslash ends it (\" and \n), unless it escapes a letter that is not ASCII.
-# On a terminal, the code of a colour ends it.
+# A word contains at most one URL. In JSON, a backslash ends the word (\" and \n), unless it starts a \u escape. On a
+# terminal, a colour code ends it.
 _WORD: Final = re.compile(r'(?:[^\s"\\,\x1b]|\\u|,(?!https?://))+')
 _CLOSING: Final = "'`,;:.!)]}>"
 """Characters at the end of a word that are more likely part of the sentence than of the URL."""
 _QUERY: Final = re.compile(r"[?#]|%3f|%23", re.IGNORECASE)
 _CELL_ERROR: Final = re.compile(r"#(N/A|N/D|DIV/0)[!;]*")
-"""Errors of spreadsheets that look like the fragment of a URL."""
+"""Spreadsheet error values, which would be mistaken for the fragment of a URL."""
 _PORT: Final = re.compile(r"[0-9]{0,5}", re.ASCII)
 
 
 def redacted(text: str) -> str:
-    """The text without secrets. O(length), since clients choose how long their URLs are."""
+    """Returns the text without secrets. It must stay O(length), since clients choose how long their URLs are."""
     if "rb_" in text:
         text = _API_KEY.sub(rf"\1{HIDDEN}", text)
     if "//" in text or _QUERY.search(text):
@@ -53,20 +53,23 @@ def _redacted_word(match: Match[str]) -> str:
 
 
 def _without_login(rest: str) -> str:
-    """`rest` is the part of a URL after the two slashes."""
+    """Hides the user name and password in `rest`, the part of a URL after the two slashes."""
     login, at, address = rest.rpartition("@")
     if at:
-        # This may be a login with a `?` or `#`, or an `@` in the query. So all of it is hidden.
+        # With a `?` or `#` before the `@`, the `@` may end a login or be part of the query. Then hide everything.
         return HIDDEN if _QUERY.search(login) else f"{HIDDEN}@{address}"
     host, colon, port = re.split(r"[/?#]", rest, maxsplit=1)[0].rpartition(":")
     if colon and not host.endswith(":") and "]" not in port and not _PORT.fullmatch(port):
-        # Half a login, as in http://me:word
+        # This is a login without its `@host`, as in http://me:word
         return f"{host}:{HIDDEN}{rest[len(host) + 1 + len(port) :]}"
     return rest
 
 
 def _names_alone(mark: str, query: str) -> str:
-    """The names of the query's parameters. Parameters without a name are hidden, and so is the fragment."""
+    """Returns the query with only the names of its parameters.
+
+    Values, nameless parameters and the fragment are hidden.
+    """
     if unquote(mark) == "#" or not query:
         return HIDDEN if query else ""
     query, fragment, _ = query.partition("#")

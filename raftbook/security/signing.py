@@ -48,13 +48,13 @@ CLUSTER_HEADER: Final = "Raftbook-Cluster"
 CLUSTER_ID_HEADER: Final = "Raftbook-Cluster-Id"
 """The id of the cluster, if the node knows one. A client repeats it, so that any other cluster refuses the request."""
 NODE_HEADER: Final = "Raftbook-Node"
-"""Every answer has this header: `id.suffix` of the node, which the signature of the next request names."""
+"""The header, in every answer, that identifies the node as `id.suffix`. The client signs it in its next request."""
 STAMPS_HEADER: Final = "Raftbook-Stamps"
 """Every answer of a server that takes stamped commands has this header, with the value 1."""
 CROWDED_HEADER: Final = "Raftbook-Crowded"
 """A node with many WebSockets adds this header to its answers, with the value 1."""
 LOG_TIME_HEADER: Final = "Raftbook-Log-Time"
-"""Every answer has this header too: the log time in nanoseconds, for clients whose own clock may be wrong."""
+"""The header with the log time in nanoseconds, for clients whose own clock may be wrong."""
 
 STREAM_TARGET: Final = "/v1/stream"
 """The target of an `authenticate` message on a WebSocket, which is signed like a GET without a body."""
@@ -73,7 +73,7 @@ _WHAT_A_KEY_IS: Final = (
 
 
 class ApiKey(NamedTuple):
-    """A key with its secret; `repr`, and so what is printed or logged, does not show the secret."""
+    """An API key with its secret. `repr` hides the secret, so that it is not printed or logged."""
 
     role: Role
     key_id: str
@@ -91,9 +91,9 @@ def format_key(key: ApiKey) -> str:
 
 
 def key_in(text: str) -> str:
-    """Returns the key in the JSON that `raftbook account create` prints, in a card's link, or the key alone.
+    """Extracts the key from the JSON of `raftbook account create`, or from a card's link. A bare key is kept as it is.
 
-    Raises InvalidKeyError if a link has no key. Nodes do not use this: they take only keys.
+    Raises InvalidKeyError if a link has no key. Nodes do not use this: they accept only bare keys.
     """
     text = text.removeprefix("\N{BYTE ORDER MARK}").strip()
     if text.startswith("{"):
@@ -107,7 +107,7 @@ def key_in(text: str) -> str:
 
 
 def parse_key(text: str) -> ApiKey:
-    """The key in this string. White space around it is allowed. Raises InvalidKeyError without the secret."""
+    """Parses a key, ignoring white space around it. Raises InvalidKeyError, whose message never has the secret."""
     parts = text.strip().split("_", 3)
     if len(parts) != 4 or parts[0] != _PREFIX:
         raise InvalidKeyError(f"this is not an API key: {_WHAT_A_KEY_IS}")
@@ -140,7 +140,7 @@ def text_to_sign(node_id: str, method: str, target: str, timestamp: int, nonce: 
 
 
 def fix_text_to_sign(sender: str, target: str) -> bytes:
-    """The signature of this text is the password of the FIX session with these CompIDs."""
+    """Returns the text whose signature is the password of the FIX session with these CompIDs."""
     return f"raftbook-fix-v1\n{sender}\n{target}".encode()
 
 
@@ -170,10 +170,10 @@ def verify_bytes(public_key: str, signature: bytes, text: bytes) -> bool:
 def signed_headers(
     key: ApiKey, node_id: str, method: str, target: str, *, body: bytes = b"", timestamp: int, nonce: str
 ) -> dict[str, str]:
-    """The headers that show `node_id` that the key's owner sent this request. Valid for one request.
+    """Returns the headers that prove to `node_id` that the key's owner sent this request. They are valid only once.
 
-    `timestamp` is now (nanoseconds since the epoch), `nonce` 16 to 64 random characters that were never used before,
-    such as `secrets.token_urlsafe(16)`.
+    `timestamp` is the current time in nanoseconds since the epoch. `nonce` is 16 to 64 random characters that were
+    never used before, such as `secrets.token_urlsafe(16)`.
     """
     assert NONCE_PATTERN.fullmatch(nonce), nonce
     assert "\n" not in target, target
@@ -188,7 +188,7 @@ def signed_headers(
 def request_headers(
     key: ApiKey, node_id: str, method: str, target: str, *, body: bytes = b"", timestamp: int, nonce: str
 ) -> dict[str, str]:
-    """The headers of a request with this key, for any role. Only a `read` key is ever sent."""
+    """Returns the authentication headers for a key of any role. A `read` key is sent itself; other keys sign."""
     if key.role is Role.READ:
         return {"Authorization": f"Bearer {format_key(key)}"}
     return signed_headers(key, node_id, method, target, body=body, timestamp=timestamp, nonce=nonce)
@@ -199,7 +199,7 @@ def _to_base64url(raw: bytes) -> str:
 
 
 def _from_base64url(text: str, size_bytes: int) -> bytes | None:
-    """The bytes, or None if their number is wrong or the text has another form than its only valid one."""
+    """Decodes `text`. Returns None unless it is the canonical encoding of exactly `size_bytes` bytes."""
     if len(text) != -(-size_bytes * 4 // 3) or _BASE64URL.fullmatch(text) is None:
         return None
     raw = b64decode(text + "=" * (-len(text) % 4), altchars=b"-_")

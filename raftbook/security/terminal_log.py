@@ -1,6 +1,6 @@
 """The short form of the log, for a person at a terminal: `09:11:25 n1 is the leader (term 1)`.
 
-The terminal may be the only log. So an event keeps its words and values, unless a table here names it.
+The terminal may be the only log. So an event keeps its text and all its values, unless a table below says otherwise.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ narrator: Final = logging.getLogger("raftbook.terminal")
 narrator.propagate = False
 
 FOLD_S: Final = 30.0
-"""The count of a repeated event is shown after this time at the latest."""
+"""The maximum delay before the count of a repeated event is shown."""
 
 ROUTINE: Final = ("websocket asked for", "connection open", "connection closed", "snapshot written")
 """The events that are hidden at level info."""
@@ -38,7 +38,7 @@ _SENTENCES: Final = {
     "books taken": ("books taken from {url}", ""),
     "request": ("{method} {path} got {status} in {took_ms} ms, request {request_id}", ""),
 }
-"""By event: its sentence, and the values that it leaves out. All other values follow the sentence."""
+"""Maps an event to its sentence and the names of the values to omit. All other values follow the sentence."""
 _BLOCKS: Final = ("node started", "instance ready")
 _LABELS: Final = {"page": "page, API", "peer_address": "for peers", "fix_address": "FIX"}
 _NOT_VALUES: Final = ("event", "level", "logger", "timestamp", "node", "exception")
@@ -49,12 +49,15 @@ _COLOURS: Final = {"WARNING": "33", "ERROR": "31", "CRITICAL": "1;31"}
 
 
 def is_narrating() -> bool:
-    """Whether this process shows events of level info in the short form, such as the block at its start."""
+    """Whether this process shows info events in the short form, such as the summary at startup."""
     return bool(narrator.handlers) and narrator.isEnabledFor(logging.INFO)
 
 
 def short_text(_logger: object, _method: str, fields: Mapping[str, Any]) -> str:
-    """Renders an event without its time. A fix, a traceback and the rows of a block get lines of their own."""
+    """Renders a log event as short text, without its time.
+
+    The `fix` field and a traceback get lines of their own. So does each value of an event in _BLOCKS.
+    """
     event = text = str(fields["event"])
     values = {name: value for name, value in fields.items() if name not in _NOT_VALUES}
     if values.get("node_id") == fields["node"]:
@@ -88,14 +91,15 @@ def _quoted(text: str) -> str:
 
 
 def _escaped(text: str) -> str:
-    """Escapes control characters, so that a client's text cannot steer the terminal or begin a line."""
+    """Escapes control characters, so that a client's text cannot control the terminal or forge a log line."""
     return text if text.isprintable() else "".join(one if one.isprintable() else repr(one)[1:-1] for one in text)
 
 
 class TerminalHandler(logging.StreamHandler[TextIO]):
-    """Hides routine events, folds repeats into the first and a count, and fits lines to the terminal.
+    """Hides routine events, collapses repeats into one line and a count, and wraps lines to the terminal's width.
 
-    Only requests are folded across other events. So "connected, disconnected, connected" stays three lines.
+    Repeats are collapsed only if they are consecutive, so "connected, disconnected, connected" stays three lines.
+    Repeats of an HTTP request are collapsed even if other events come between them.
     """
 
     def __init__(self, stream: TextIO, *, has_colour: bool) -> None:
@@ -159,7 +163,7 @@ class TerminalHandler(logging.StreamHandler[TextIO]):
         with suppress(OSError):
             columns = os.get_terminal_size(self.stream.fileno()).columns or columns
         wrapper = textwrap.TextWrapper(max(columns - len(_INDENT), 20), break_long_words=False, break_on_hyphens=False)
-        # A line with a command stays whole, so that it can be copied.
+        # Do not wrap a line that contains a command, so that it can be copied.
         lines = (part for line in text.split("\n") for part in ([line] if "`" in line else wrapper.wrap(line)))
         clock, text = time.strftime("%H:%M:%S", time.gmtime(at_s)), f"\n{_INDENT}".join(lines)
         if self._has_colour:
@@ -168,7 +172,10 @@ class TerminalHandler(logging.StreamHandler[TextIO]):
 
 
 def _kind_of_request(fields: Mapping[str, Any]) -> str | None:
-    """Returns the text that repeats of a request share. A client that chose its request's id may look for that id."""
+    """Returns the text under which repeats of a request are collapsed, or None if they must not be.
+
+    A request whose id the client chose is never collapsed, since the client may search for that id.
+    """
     if fields.get("event") != "request" or not _GENERATED_ID.fullmatch(fields.get("request_id", "")):
         return None
     key = f"; key_id={fields['key_id']}" if fields["key_id"] else ""
@@ -177,7 +184,7 @@ def _kind_of_request(fields: Mapping[str, Any]) -> str | None:
 
 
 def _remote_host(fields: Mapping[str, Any]) -> str:
-    """Returns the client's address without the port of IPv4, or "" if the client is on this machine."""
+    """Returns the client's address, without the port if it is IPv4. Returns "" for a client on this machine."""
     client = str(fields.get("client", ""))
     host = client.rpartition(":")[0]
     return "" if is_loopback(host) else host if "." in host else client

@@ -33,37 +33,38 @@ class TlsFiles(NamedTuple):
 
 
 class Expiry(NamedTuple):
-    """When the certificate of a node expires, and when that of its CA does."""
+    """The expiry times of a node's certificate and of its CA."""
 
     certificate: datetime
     authority: datetime
 
 
 class ClientFiles(NamedTuple):
-    """The files of a client's context. None stands for the system's CAs, and for no certificate."""
+    """The files of a client's TLS context. A `ca_file` of None means the system's CAs. The certificate is optional."""
 
     ca_file: Path | str | None = None
     certificate_file: Path | str | None = None
 
 
 _files_of_clients: Final[WeakKeyDictionary[ssl.SSLContext, ClientFiles]] = WeakKeyDictionary()
-"""The message about a failed handshake needs these. An SSLContext does not tell them."""
+"""The files of each client context, for the message about a failed handshake. An SSLContext does not expose them."""
 
 
 class NodeTls:
-    """The contexts of one node. The files are checked each time they are read."""
+    """The TLS contexts of one node. The files are checked each time they are read."""
 
     def __init__(self, files: TlsFiles, node_id: str, hosts: Sequence[str], expiry: Expiry) -> None:
         self.files = files
         self._node_id = node_id
         self._hosts = hosts
         self._certificate = files.certificate_file.read_bytes()
-        self.expires_at, self.ca_expires_at = expiry  # A reload does not read the CA again.
+        # `reload` updates only `expires_at`, since the contexts keep the CA that they loaded at startup.
+        self.expires_at, self.ca_expires_at = expiry
         self.for_clients = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self.for_clients.set_alpn_protocols([_HTTP])
         self.accepting_peers = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self.accepting_peers.verify_mode = ssl.CERT_REQUIRED
-        # A resumed session would count as its old certificate. Peers connect too seldom to need one.
+        # Disable session resumption, which would keep an old certificate. Peers connect too rarely to need it.
         self.accepting_peers.num_tickets = 0
         self.dialling_peers = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         self.for_clients.minimum_version = ssl.TLSVersion.TLSv1_2
@@ -83,7 +84,7 @@ class NodeTls:
         require_client_certificates: bool = False,
         now: datetime,
     ) -> NodeTls:
-        """The certificate must name `hosts` and the node's id. Raises CertificateError for a faulty file."""
+        """Checks and loads a node's files. The certificate must name `hosts` and `node_id`. Raises CertificateError."""
         tls = cls(files, node_id, hosts, check_node_files(files, node_id, hosts, now=now))
         if require_client_certificates:
             tls.for_clients.verify_mode = ssl.CERT_REQUIRED
@@ -141,12 +142,12 @@ def certified_names(certificate: Mapping[str, Any] | None) -> list[str]:
 
 
 def files_of_client(context: ssl.SSLContext) -> ClientFiles:
-    """The files from which `client_context` made it."""
+    """Returns the files from which `client_context` built this context."""
     return _files_of_clients.get(context, ClientFiles())
 
 
 def cure_of_refusal(files: ClientFiles) -> str:
-    """What to do if a node demands a client certificate and refused this client."""
+    """Returns advice for a client that was refused by a node that requires a client certificate."""
     from raftbook.security import certificates  # noqa: PLC0415 (as in check_node_files)
     from raftbook.security.certificate_files import CertificateFolder, read_certificates  # noqa: PLC0415 (likewise)
 
@@ -177,7 +178,7 @@ def check_node_files(files: TlsFiles, node_id: str, hosts: Sequence[str], *, now
     authorities = read_certificates(
         files.ca_file, remedy=f"copy the ca.pem of the cluster there, or create a CA with {ca_folder.command('init')}"
     )
-    # Without --host, a certificate is for all names of loopback.
+    # Omit --host if all hosts are loopback names, since a certificate covers those by default.
     create = folder.signing_command("node", node_id, () if {*hosts} <= {*certificates.LOOPBACK_HOSTS} else hosts)
     make = f"move any old {node_id}.pem and {node_id}.key away, then run {create}"
     chain = read_certificates(files.certificate_file, remedy=make)
