@@ -1,1 +1,1 @@
-"""What a node keeps for its readers: recent changes in the feed, and the past in the history."""
+"""A node's data for readers: the feed has recent changes, and the history has the past."""

@@ -1,6 +1,6 @@
-"""Whose an event is, and what others may see of it. Feeds and reports both ask here.
+"""Decides which accounts an event belongs to, and what others may see of it. Feeds and reports both use it.
 
-An event that this file does not know belongs to nobody and is not public. Only a key for all accounts sees it.
+An event type that is not listed here belongs to no account and is not public. Only a key for all accounts sees it.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ _OfOneAccount = (
     MassCanceled | TransferEvent | FeesEvent | PositionEvent | AccountLimitsEvent | FillCorrection | MovementEvent
 )
 OF_ADJUSTMENTS: Final = (FillCorrection, MovementEvent)
-"""What a correction or a dividend tells an account."""
+"""The event types that inform an account of a correction or a dividend."""
 _ABOUT_ORDERS: Final = (OrderEvent, Trade, MassCanceled, *OF_ADJUSTMENTS)
 
 
@@ -87,16 +87,16 @@ def accounts_of(event: Event) -> tuple[str, ...]:
 
 
 def is_public(event: Event) -> bool:
-    """Whether everybody may see the event. Of a trade, that is only what `without_others` leaves."""
+    """Whether everybody may see the event. For a trade, only the fields that `without_others` keeps are public."""
     if isinstance(event, FeesEvent | AccountLimitsEvent | Rejection):
         return not accounts_of(event) and event.kind is not EventKind.ADJUSTMENT_REJECTED
     return isinstance(event, _PUBLIC)
 
 
 def without_others(event: _Event, is_own: Callable[[str], bool]) -> _Event:
-    """The event. In a trade, the private fields of each side that is another's become None.
+    """Returns the event without other accounts' private data.
 
-    JSON leaves such fields out.
+    In a trade, the private fields of a side become None unless `is_own` accepts its account. JSON omits such fields.
     """
     if isinstance(event, Trade):
         hidden = {**({} if is_own(event.maker_account) else _MAKER), **({} if is_own(event.taker_account) else _TAKER)}
@@ -105,7 +105,7 @@ def without_others(event: _Event, is_own: Callable[[str], bool]) -> _Event:
 
 
 def events_by_account(events: Iterable[Event]) -> dict[str, list[Event]]:
-    """The events of orders and adjustments, in their order, under each account that they concern. O(events)."""
+    """Groups the events of orders and adjustments by each account that they concern, keeping the order. O(events)."""
     found: dict[str, list[Event]] = defaultdict(list)
     for event in filter(_is_about_orders, events):
         for account in accounts_of(event):
@@ -139,7 +139,10 @@ def accounts_with_money(events: Iterable[Event], instruments: Mapping[str, Instr
 
 
 def concerns_symbol(event: Event, symbol: str) -> bool:
-    """An event without a symbol concerns every symbol, such as a cancel of everything. A dividend concerns none."""
+    """Whether the event concerns `symbol`.
+
+    An event without a symbol, such as a cancel of all orders, concerns every symbol. A dividend concerns none.
+    """
     if isinstance(event, MovementEvent):
         return event.symbol == symbol
     return getattr(event, "symbol", None) in (symbol, None)

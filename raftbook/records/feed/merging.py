@@ -9,7 +9,7 @@ from raftbook.market_data import MarketUpdate, OrderChange
 
 
 def merged(updates: Sequence[MarketUpdate]) -> MarketUpdate:
-    """One update with the same result as these, applied one after the other. O(changes)."""
+    """Returns one update that has the same effect as applying all `updates` in order. O(changes)."""
     if len(updates) == 1:
         return updates[0]
     first, last = updates[0], updates[-1]
@@ -30,10 +30,11 @@ def merged(updates: Sequence[MarketUpdate]) -> MarketUpdate:
 
 
 def _merged_orders(changes: Iterable[OrderChange]) -> tuple[OrderChange, ...]:
-    """The same changes in the same order, without those that a later change of the same order replaces.
+    """Returns the changes in their original order, without those that a later change of the same order replaces.
 
-    A change that joins the back of a price replaces all earlier ones, since the order leaves its old place. If an order
-    joined and then went, both changes stay: only the book before them shows whether the order was there.
+    A change that moves an order to the back of a price level replaces all earlier changes of that order, since the
+    order leaves its old place in the queue. If an order joined a level and was then removed, both changes stay. They
+    cannot both be dropped, since the order may have been in the book before it joined that level.
     """
     latest: dict[int, int] = {}
     net: list[OrderChange | None] = []
@@ -44,7 +45,8 @@ def _merged_orders(changes: Iterable[OrderChange]) -> tuple[OrderChange, ...]:
             if change.to_back or not before.to_back:
                 net[position] = None
             elif change.quantity:
-                # It keeps the place that it joined. So it joined with this quantity.
+                # The order keeps its place in the queue. So keep the earlier change that put it there, with the new
+                # quantity.
                 net[position] = change._replace(to_back=True)
                 continue
         latest[change.order_id] = len(net)

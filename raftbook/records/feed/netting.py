@@ -1,4 +1,4 @@
-"""Makes an update from what the engine recorded of a symbol in one entry."""
+"""Builds a symbol's update from the changes that the engine recorded in one entry."""
 
 from __future__ import annotations
 
@@ -17,13 +17,14 @@ _SELL: Final = Side.SELL
 
 
 def update_of(touched: Touched, before: Touched | None, log_index: int, timestamp: int) -> MarketUpdate:
-    """`before` is the symbol as it was before the entry, None if it is new. O(changes and trades)."""
+    """Builds the update for one entry. `before` is the symbol's earlier state, or None if new. O(changes + trades)."""
     orders, levels = net_changes(touched.changes)
     if before is None:
         has_instrument, has_status, indication = True, touched.phase != TRADING, NO_INDICATION
     else:
-        # An instrument that is set again is another object. It is told with its status, even if nothing differs.
-        # An ended one is never set again, but is another object each time it is unpacked.
+        # Compare by identity. Changing an instrument always creates a new object, and the update then carries the
+        # instrument and its status, even if no field differs. Skip ended instruments: they never change, but unpacking
+        # an archived book also creates a new object.
         has_instrument = touched.instrument is not before.instrument and before.phase != ENDED
         has_status, indication = has_instrument or touched.phase != before.phase, before.indication
     has_same_result = before is not None and before.settlement_price == touched.settlement_price
@@ -44,12 +45,12 @@ def update_of(touched: Touched, before: Touched | None, log_index: int, timestam
 
 
 def side_and_price(key: int) -> tuple[Side, int]:
-    """What the key of a QUEUE_CHANGE stands for."""
+    """Decodes the key of a QUEUE_CHANGE into its side and price."""
     return (_BUY, -1 - key) if key < 0 else (_SELL, key)
 
 
 def quantities_before(entries: Iterable[bytes]) -> dict[int, int]:
-    """By key, what each level showed before the changes of these entries. It has only levels that they touch."""
+    """Maps the key of each price level that `entries` change to the level's displayed quantity before those changes."""
     before: dict[int, int] = {}
     for changes in entries:
         for _, key, _, change, quantity, _ in QUEUE_CHANGE.iter_unpack(changes):
@@ -58,16 +59,18 @@ def quantities_before(entries: Iterable[bytes]) -> dict[int, int]:
 
 
 def quantities_after(entries: Iterable[bytes]) -> dict[int, int]:
-    """As `quantities_before`, after the changes."""
+    """Like `quantities_before`, but returns the quantities after the changes."""
     return {key: quantity for changes in entries for _, key, _, _, quantity, _ in QUEUE_CHANGE.iter_unpack(changes)}
 
 
 def net_changes(changes: bytes) -> tuple[tuple[OrderChange, ...], tuple[LevelChange, ...]]:
-    """The orders and levels that differ after these changes, each once.
+    """Returns the net changes of orders and price levels, with each order and level at most once.
 
-    First come the orders that keep their place or go, then those that join the back of a price, as they joined.
+    Orders that keep their place or are removed come first. Orders that join the back of a price level follow, in the
+    order in which they joined.
     """
-    # By order id: key and shown quantity. By key: quantity and order count.
+    # `stayed` and `joined` map an order id to (key, shown quantity). `before` and `after` map a level's key to
+    # (quantity, order count).
     stayed: dict[int, tuple[int, int]] = {}
     joined: dict[int, tuple[int, int]] = {}
     before: dict[int, tuple[int, int]] = {}

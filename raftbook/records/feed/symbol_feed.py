@@ -1,7 +1,7 @@
-"""One symbol's part of the feed: what the latest entries did to it.
+"""One symbol's part of the feed: its changes in the latest entries.
 
-Most nodes have no subscriber for most symbols. So the engine's records are kept as they are, and an update is made when
-somebody first reads it. It depends on its own entry alone, so all nodes make the same updates.
+Most nodes have no subscriber for most symbols. So the engine's records are kept raw, and an update is built only when
+it is first read. An update depends only on its own entry, so all nodes build the same updates.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ from raftbook.vocabulary.events import Trade, TradeBroken
 from raftbook.vocabulary.execution import Touched
 
 EVENTS_A_STEP: Final = 4_096
-"""`make_updates_after` stops when it has made the updates of this many events."""
+"""One call of `make_updates_after` stops once the updates that it has built cover this many events."""
 
 
 class SymbolStart(NamedTuple):
-    """The arguments of a SymbolFeed."""
+    """The starting state of a SymbolFeed: the arguments of its constructor."""
 
     before: Touched | None
     log_time: tuple[int, int]
@@ -36,9 +36,9 @@ class Entry(Protocol):
 
 
 class FeedUpdate:
-    """What one entry changed for one symbol.
+    """The changes of one symbol in one entry.
 
-    `encoded` is for the sender, which keeps the encoded messages of this update there.
+    `encoded` is a cache in which the sender keeps the encoded messages of this update.
     """
 
     __slots__ = ("_before", "_entry", "_log_time", "_trade_before", "_update", "encoded", "touched")
@@ -61,7 +61,7 @@ class FeedUpdate:
 
     @property
     def update(self) -> MarketUpdate:
-        """O(changes and trades) the first time."""
+        """The MarketUpdate, built on first use in O(changes + trades)."""
         return self._update or self.make()
 
     @property
@@ -74,7 +74,7 @@ class FeedUpdate:
 
     @property
     def start(self) -> SymbolStart:
-        """Where a feed stands that takes this update next."""
+        """The state of the symbol's feed just before this update."""
         return SymbolStart(self._before, self._log_time, self._trade_before)
 
     def make(self) -> MarketUpdate:
@@ -101,19 +101,20 @@ class FeedUpdate:
 
 
 class SymbolFeed:
-    """`sequence` is that of the symbol's latest event. `log_time` is its log index and timestamp.
+    """The recent updates of one symbol.
 
-    Before the first event after a snapshot, `log_time` is that of the snapshot.
+    `sequence` is the sequence of the symbol's latest event, and `log_time` is that event's (log index, timestamp).
+    Until the first event after a snapshot, `log_time` is that of the snapshot.
     """
 
     __slots__ = ("_huge_until", "_last_trade", "_latest", "_updates", "ended_index", "log_time", "sequence")
 
     def __init__(self, latest: Touched | None, log_time: tuple[int, int], last_trade: bytes | None) -> None:
-        """`latest` is the symbol as it is now, None before its first event."""
+        """`latest` is the symbol's current state, or None if the symbol has had no event yet."""
         self.sequence = 0 if latest is None else latest.last_sequence
         self.log_time = log_time
         self.ended_index = 0
-        """The log index at which it saw the instrument end, or 0."""
+        """The log index at which this feed saw the instrument end, or 0."""
         self._latest = latest
         self._huge_until = 0
         """The last sequence of the latest update that is too large to be sent."""
@@ -122,7 +123,7 @@ class SymbolFeed:
 
     @property
     def start(self) -> SymbolStart:
-        """Where it stood before the updates that it holds."""
+        """The state of this feed before its oldest kept update."""
         return self._updates[0].start if self._updates else SymbolStart(self._latest, self.log_time, self._last_trade)
 
     @property
@@ -131,7 +132,7 @@ class SymbolFeed:
         return not self._updates and self._latest is not None and self._latest.phase == ENDED
 
     def take(self, touched: Touched, entry: Entry, log_time: tuple[int, int], most_events: int) -> None:
-        """Add the next entry. O(1). Raises SequenceGapError if it is not the next; nothing has changed then."""
+        """Add the symbol's next entry. O(1). Raises SequenceGapError, and changes nothing, if events are missing."""
         if touched.first_sequence != self.sequence + 1:
             raise SequenceGapError(
                 f"{touched.symbol}: expected event {self.sequence + 1}, got {touched.first_sequence}; start "
@@ -149,13 +150,13 @@ class SymbolFeed:
         self.log_time = log_time
 
     def forget_oldest(self) -> None:
-        """O(1)."""
+        """Drop the oldest update. O(1)."""
         self._updates.popleft()
 
     def updates_after(self, sequence: int) -> list[FeedUpdate] | None:
         """The updates with the events after `sequence`. The first update may have earlier events too.
 
-        None if some of them are forgotten, or huge (feed.py). O(updates returned).
+        None if some of them were dropped, or are too large to be sent (see feed.py). O(updates returned).
         """
         found: list[FeedUpdate] = []
         if sequence >= self.sequence:
@@ -170,9 +171,10 @@ class SymbolFeed:
         return found
 
     def make_updates_after(self, sequence: int) -> bool:
-        """Make some of the updates after `sequence`. Returns whether all of them are made.
+        """Build a limited number of the updates after `sequence`. Returns whether all of them are now built.
 
-        A subscriber may resume far behind where nobody listened. To make all at once would hold up the event loop.
+        A subscriber may resume far back in a symbol that nobody was reading. Building all its updates at once would
+        block the event loop.
         """
         left = EVENTS_A_STEP
         for held in self.updates_after(sequence) or ():

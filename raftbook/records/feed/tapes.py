@@ -34,13 +34,13 @@ class Tapes:
         self._newer_bytes += len(tape) + _OVERHEAD_BYTES
 
     def held(self) -> tuple[int, list[EntryTape]]:
-        """A log index, and all tapes after it."""
+        """Returns the log index after which all tapes are held, and those tapes."""
         return self._held_from, self._older + self._newer
 
     def after(self, index: int, enough_bytes: float) -> tuple[list[EntryTape], bool] | None:
-        """The next tapes after `index`, until they have `enough_bytes`, and whether more follow.
+        """Returns the tapes after `index`, up to about `enough_bytes`, and whether more follow.
 
-        Returns None if some are forgotten. O(log entries + entries returned).
+        Returns None if some of them were dropped. O(log entries + entries returned).
         """
         if index < self._held_from:
             return None

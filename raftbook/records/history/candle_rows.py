@@ -1,4 +1,4 @@
-"""A candle as a row of the database. SQLite has no integers beyond 64 bits, so larger sums are text. Pure."""
+"""Converts candles to and from database rows. SQLite's integers have 64 bits, so larger sums are text. Pure."""
 
 from __future__ import annotations
 

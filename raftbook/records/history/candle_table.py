@@ -52,7 +52,10 @@ class CandleTable:
         CANDLES.put(self._connection, rows)
 
     def add_details(self, symbol: str, minutes: list[Candle]) -> None:
-        """Backfills the columns that earlier releases lacked (DETAILS) in existing candles, from `minutes`."""
+        """Fills in the columns that earlier releases lacked (DETAILS) in the symbol's stored candles.
+
+        `minutes` are one-minute candles that have these columns.
+        """
         for minute in minutes:
             kept = self._candle(symbol, MINUTE_NS, minute.start)
             if kept is not None and kept.detailed_count < kept.trade_count:
@@ -60,14 +63,16 @@ class CandleTable:
         for part, length in pairwise(KEPT):
             for start in {minute.start - minute.start % length for minute in minutes}:
                 kept, whole = self._candle(symbol, length, start), self._roll_up(symbol, part, start, length)
-                # If `whole` counts fewer trades than `kept`, retention has deleted some of the shorter candles.
+                # `whole` is summed from shorter candles. If retention has deleted some of those, it counts too few
+                # trades and must not replace the stored candle.
                 if kept is not None and whole is not None and whole.trade_count == kept.trade_count:
                     self._set_candle(symbol, length, whole)
 
     def count_again(self, since: int, symbols: set[str], blocks: Iterable[list[Trade]]) -> None:
-        """Recomputes the candles that contain the time `since`, after the newest trades were deleted.
+        """Recomputes the candles of `symbols` after the blocks from the time `since` on were deleted.
 
-        Deletes the later candles of `symbols`. `blocks` must have all trades of that minute, and all later trades.
+        The candles that contain `since` are rebuilt, and later candles are deleted. `blocks` must have the trades of
+        all remaining blocks, from the start of the minute that contains `since`.
         """
         connection, minute = self._connection, since - since % MINUTE_NS
         later = [(symbol, length, since - since % length) for symbol in symbols for length in KEPT]
@@ -84,7 +89,7 @@ class CandleTable:
                     self._set_candle(symbol, length, whole)
 
     def delete_ended(self, time: int) -> None:
-        """Delete the candles that ended by `time`. All trades before it have been removed."""
+        """Deletes the candles that ended by `time`. Call it after all trades before that time have been removed."""
         symbols = self.symbols() if self._trimmed_symbols is None else self._trimmed_symbols
         self._last_candles.clear()
         begun = "FROM candles WHERE symbol = ? AND length = ? AND start <= ?"
@@ -95,7 +100,10 @@ class CandleTable:
                 self._connection.executemany(f"DELETE {begun}", [(symbol, length, time - length) for length in KEPT])
 
     def _merged_rows(self, symbol: str, length: int, candles: list[Candle]) -> list[Row]:
-        """Returns the rows for these new candles. Only the first can overlap a stored candle, and is merged with it."""
+        """Returns the rows for these new candles.
+
+        If the first candle's period is already stored, the two are merged.
+        """
         before = self._last_candles.get((symbol, length))
         if before is None or before.start != candles[0].start:
             before = self._candle(symbol, length, candles[0].start)

@@ -31,7 +31,7 @@ from raftbook.vocabulary.event_bytes import decode_trade, of_kind
 LAST_LARGE_BLOCK: Final = 1 << 31
 """The highest number of a block in the old file layout (4,096 items each). Current blocks have higher numbers."""
 FIRST_NEW_BLOCK: Final = 1 << 32
-"""New blocks are numbered upwards from here. Blocks rewritten from the old file layout are numbered downwards."""
+"""The number of the first new block. Blocks rewritten from the old file layout count downwards from here."""
 ITEMS_PER_LARGE_BLOCK: Final = 4_096
 ADDED_PAGES: Final = 18
 """The empty tables that this release adds to the file take at most this many pages."""

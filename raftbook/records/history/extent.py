@@ -46,7 +46,7 @@ class Extent(Struct, frozen=True, array_like=True):
 
     def next_part(self, after: int) -> Span:
         """Returns the first gap-free range that ends after log index `after`."""
-        # If there is none, fall back on the newest stored range, which may be empty.
+        # If there is no gap-free range after `after`, return the newest stored range, which may be empty.
         begin = self.removed_up_to
         for gap in self.gaps:
             if gap.after > max(begin, after):
@@ -63,7 +63,7 @@ class Extent(Struct, frozen=True, array_like=True):
         return Extent(index, self.removed_up_to, (*self.gaps, Span(self.index, index)))
 
     def with_gap(self, lost: Span) -> Extent:
-        """Returns the extent with one more gap. Gaps that touch become one."""
+        """Returns the extent with the gap `lost` added. Adjacent or overlapping gaps are merged."""
         gaps: list[Span] = []
         for gap in sorted((*self.gaps, *without([lost], Span(-1, self.removed_up_to)))):
             before = gaps.pop() if gaps and gaps[-1].up_to >= gap.after else gap

@@ -105,7 +105,8 @@ class PreventedMatch(Struct, frozen=True, array_like=True, gc=False):
     """The quantities that self-trade prevention canceled from two orders. The leading fields match Head.
 
     At least one of the orders is canceled entirely. `ended_order_id` is the first such order, and identifies the match.
-    `price` is the maker's price, or None if the maker was left unchanged and so has no event to read it from.
+    `price` is the maker order's price. It is None if the maker order was left unchanged, since no event then shows that
+    price.
     """
 
     kind: int

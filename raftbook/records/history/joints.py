@@ -26,7 +26,10 @@ class Joints:
             self._advance_to(trade_id_of(trade), log_index_of(trade))
 
     def end(self, last_trade_id: int | None, index: int) -> None:
-        """Checks for missing trades at the end. `last_trade_id` is the last id up to `index`, or None if unknown."""
+        """Checks whether trades are missing after the last item that was read.
+
+        `last_trade_id` is the id of the last trade up to log index `index`, or None if it is unknown.
+        """
         if last_trade_id is not None and last_trade_id > self._trade_id:
             self._advance_to(last_trade_id + 1, index)
 
@@ -36,7 +39,10 @@ class Joints:
         self._trade_id, self._log_index = trade_id, log_index
 
     def hidden_gaps(self, extent: Extent) -> list[Span]:
-        """Returns the log ranges in which trade ids are skipped. Omits ranges that overlap a known gap or deletion."""
+        """Returns the log ranges in which trade ids are skipped.
+
+        Omits the ranges that overlap a gap of `extent`, or the entries that retention has removed.
+        """
         known = (Span(0, extent.removed_up_to), *extent.gaps)
         return [
             jump for jump in self._jumps if not any(jump.after < one.up_to and one.after < jump.up_to for one in known)

@@ -1,9 +1,9 @@
 """A *proof* shows which Raft log a history file belongs to, even after that log is compacted.
 
 A proof names the command executed at a log index, by origin and sequence number. An origin is one run of one node. The
-replicated state keeps each origin's last sequence number forever (`watermarks`). If a log has executed the command, it
-matches the file up to that index. No other log can have executed it: another cluster has other origins, and restoring a
-backup restarts all nodes, which gives them new origins too.
+replicated state keeps each origin's last sequence number forever (`watermarks`), so a node can tell whether its log has
+executed that command. If so, the log matches the file up to that index. A different log cannot have executed the
+command: another cluster has other origins, and restoring a backup restarts all nodes, which gives them new origins too.
 
 A cluster id would prove less: two restores of one backup share their id, and so do copies of a data folder.
 """

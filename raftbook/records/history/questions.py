@@ -21,7 +21,10 @@ Cursor = tuple[int, int]
 
 TAKER: Final = 1
 CLOSES: Final = 2
-"""Flags in a fill's `FoundItem.note`. TAKER: it is the taker's side. CLOSES: it filled the order completely."""
+"""Bit flags in a fill's `FoundItem.note`.
+
+TAKER marks the taker's side of the trade. CLOSES marks a fill that completed its order.
+"""
 LAST_MIDNIGHT: Final = MAX_INTEGER - MAX_INTEGER % DAY_NS
 
 
@@ -172,8 +175,8 @@ class FindItems(Struct, frozen=True, array_like=True, tag="items"):
 class FindStretch(Struct, frozen=True, array_like=True, tag="stretch"):
     """A query for the next batch of trades, orders and balance changes of `accounts`, up to log index `up_to`.
 
-    `cursor` is a log index and the number of that entry's items to skip, counted before filtering by account. `last`
-    comes from the previous result, and is used to detect that the log has diverged since.
+    `cursor` says where to start: a log index, and how many of that entry's items to skip. The count includes the items
+    of other accounts. `last` is copied from the previous result, and reveals whether the log has diverged since then.
     """
 
     cursor: Cursor
@@ -188,7 +191,10 @@ class FindExtent(Struct, frozen=True, array_like=True, tag="extent"):
 
 
 class FindChecksum(Struct, frozen=True, array_like=True, tag="checksum"):
-    """A query for the checksum of the items after log index `after` and up to `up_to`. It may cover only a prefix."""
+    """A query for the checksum of the items after log index `after` and up to `up_to`.
+
+    The result may cover only the first part of that range.
+    """
 
     after: int
     up_to: int
@@ -242,11 +248,13 @@ class Lines(Struct, frozen=True, array_like=True):
 class Stretch(Struct, frozen=True, array_like=True):
     """The result of FindStretch: records by type ("trades", "fills", ...), and ledger lines without balances.
 
+    Pass `cursor` and `last` to the next query. `last` is the log index and time of the newest entry with items that was
+    read so far. Its time is 0 at the start and after a gap. `last` is None if the log has diverged since the previous
+    query.
+
     If more items follow, `timestamp` is the time of this batch's last item. If the history lacks the start of the
-    batch, the batch is empty, and `resumes_at` is the next log index that the history has. Pass `cursor` and `last` to
-    the next query. `last` is the log index and time of the last entry read that had items; the time is 0 at the start
-    and after a gap. `last` is None if the log has diverged since the previous query.
-    `corrected_trades` are the ids of the trades busted in this batch.
+    batch, the batch is empty, and `resumes_at` is the next log index that the history has. `corrected_trades` are the
+    ids of the trades busted in this batch.
     """
 
     cursor: Cursor
@@ -265,7 +273,7 @@ class Balances(Struct, frozen=True, array_like=True):
 
 
 class Room(Struct, frozen=True, array_like=True):
-    """The history takes `size_bytes` of `max_bytes`, and reaches back `kept_ns`.
+    """The result of FindRoom: the history uses `size_bytes` of `max_bytes`, and covers the last `kept_ns`.
 
     It has grown by `grown_bytes` in the last `measured_ns`.
     """
@@ -316,10 +324,10 @@ class Acceptances(Struct, frozen=True, array_like=True):
 
 
 class Items(Struct, frozen=True, array_like=True):
-    """A compressed page for a peer: all items up to log index `through`, and perhaps some of the next entry's.
+    """A compressed page for a peer: all items up to log index `through`, and perhaps the start of the next entry.
 
-    The sender's history is complete from `complete_from` to `through`. If it lacks the first requested log index, the
-    page is empty, and `complete_from` says where its data resumes.
+    The sender's history is complete from `complete_from` to `through`. If the sender lacks the first requested log
+    index, the page is empty, and `complete_from` is the log index at which the sender's history resumes.
     """
 
     complete_from: int

@@ -34,8 +34,9 @@ _CHECKSUM_WIDTH: Final = 5
 def is_recovered(connection: Connection, *, is_damaged: bool = False) -> bool:
     """Whether SQLite's `.recover` made this file, judging by `lost_and_found` and the order of `sqlite_master`.
 
-    The last schema entry is a table in a node's own file, an index after `.recover`, and the view `state` after VACUUM.
-    A vacuumed file keeps its order when it is recovered, so it is assumed to be recovered if it `is_damaged`.
+    In a file that a node wrote, the last schema entry is a table. After `.recover` it is an index, and after VACUUM it
+    is the view `state`. Recovering a vacuumed file does not change that order. So a vacuumed file counts as recovered
+    if the caller has found damage in it (`is_damaged`).
     """
     names = [name for (name,) in connection.execute("SELECT name FROM sqlite_master ORDER BY rowid")]
     is_rewritten = "candles" not in dropwhile("blocks_by_index".__ne__, names)
@@ -49,8 +50,10 @@ def _original_row(found: Row) -> Row:
 
 
 def _rows(connection: Connection, *tables: str) -> Iterator[tuple[int, Row]]:
-    """Yields (key, row) for each row of `tables` and of `lost_and_found`."""
-    # The key is the row's first column. For a row of `lost_and_found`, it is the negated rowid.
+    """Yields (key, row) for each row of `tables` and of `lost_and_found`.
+
+    For a row of `tables`, the key is its first column. For a row of `lost_and_found`, the key is the negated rowid.
+    """
     present = {name for (name,) in connection.execute("SELECT name FROM sqlite_master")}
     for table in present.intersection(tables):
         yield from ((row[0], row) for row in connection.execute(f"SELECT * FROM {table}"))  # noqa: S608
@@ -112,8 +115,8 @@ class Recovered:
     def _extent_of_runs(self, connection: Connection, extent: Extent) -> Extent:
         """Collects the intact blocks in `_keys`, in log order. Returns `extent` with gaps where blocks are missing."""
         sql = "SELECT min(first_order_id) FROM sound WHERE number >= ?"
-        # Check whether the blocks from FIRST_NEW_BLOCK on have the venue's first order. If not, retention has deleted
-        # that order, or an earlier release wrote it into a block with a lower number.
+        # Check whether the blocks from FIRST_NEW_BLOCK on start with the exchange's first order. If not, retention has
+        # deleted that order, or an earlier release wrote it into a block with a lower number.
         has_beginning = connection.execute(sql, (FIRST_NEW_BLOCK,)).fetchone() == (1,)
         expected, last, latest = FIRST_NEW_BLOCK if has_beginning else 0, 0, 0
         sql = "SELECT * FROM sound WHERE last_index > ? AND last_index <= ? ORDER BY number, last_time DESC"

@@ -1,8 +1,8 @@
 # Compiled with mypyc.
 """Selects the events that the history stores, and reads the fields that it indexes. Pure.
 
-Each reader has two implementations, which tests compare. Walking the bytes field by field takes a fifth of msgspec's
-time when compiled, but five times as long when interpreted.
+Each function that reads fields has two implementations, which tests compare: one uses msgspec, and one walks the bytes.
+Walking takes a fifth of msgspec's time when compiled, but five times as long when interpreted.
 """
 
 from __future__ import annotations
@@ -167,7 +167,8 @@ def items_of(
             items.append(events[begin:end])
             if not trade_id:
                 fields.read_trade(items[-1])
-            trade_id = trade_id + 1 if trade_id else fields.trade_id  # Trade ids are consecutive.
+            # Trade ids are consecutive, so only the first trade is decoded.
+            trade_id = trade_id + 1 if trade_id else fields.trade_id
             while filled_by[place] == trade_id:
                 items.append(filled_orders[filled[place] : filled[place + 1]])
                 place += 1

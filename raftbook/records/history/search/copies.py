@@ -116,7 +116,7 @@ def find_checksum(reader: Reader, question: FindChecksum) -> Steps[Checksum]:
         return Checksum(question.after, 0, 0)
     count = value = 0
     through = min(question.up_to, part.up_to)
-    begins_at = question.after  # No item of the next block has a lower log index.
+    begins_at = question.after  # A lower bound on the log indexes in the next block.
     blocks = ((row[1], row[-2], raw) for row in rows_after(connection, question.after) if (raw := unpacked(row)))
     fresh = ((MAX_INTEGER, item_count, raw) for raw, item_count in FRESH.all(connection))
     for last_index, item_count, raw in chain(blocks, fresh):

@@ -1,4 +1,4 @@
-"""Finds what happened to given orders: when they were accepted, changed, traded last and ended."""
+"""Finds when given orders were accepted, changed, last traded and ended."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ class _AcceptanceTimes:
         if gap is not None and order_id != mark.number:
             following = marks[place:] or self._marks_after(order_id)
             if not following or following[0].log_index > gap.up_to:
-                return 0  # The order may have been accepted within the gap.
+                return 0  # The order may have been accepted during log entries that the history lacks.
         return mark.timestamp
 
     def _marks_for(self, order_id: int) -> list[Head]:

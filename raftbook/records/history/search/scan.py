@@ -101,7 +101,8 @@ def _names(question: Find) -> Sequence[str] | None:
 
 def needles_of(question: Find) -> list[bytes] | None:
     """Returns byte strings to search for before decoding: an item that contains none of them cannot match."""
-    # The OrderFilled after a matching fill passes this filter too, since it has the same order id, account and symbol.
+    # An OrderFilled item also passes this filter if the fill before it matches, since it has that fill's order id,
+    # account and symbol.
     values = _names(question) if question.order_id is None else (question.order_id,)
     return None if values is None else [*map(encode_plain, values)]
 

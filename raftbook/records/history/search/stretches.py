@@ -30,7 +30,8 @@ def find_stretch(reader: Reader, question: FindStretch) -> Steps[Stretch]:
     through, items = yield from page_of_items(reader, first - 1, up_to, passed, question.most_items)
     cursor = through + 1, 0
     if through < up_to:
-        # The page is full. A trade is followed by at most two OrderFilled items, which must be on the same page.
+        # The page is full. A trade must be on the same page as the up to two OrderFilled items that follow it. So if
+        # one of the last two items is a trade, move it to the next page.
         trades = [place for place in range(-_MAX_ENDS_PER_TRADE, 0) if kind_of(items[place]) == TRADE]
         if trades:
             through, items = place_of(items[trades[-1]]).log_index - 1, items[: trades[-1]]

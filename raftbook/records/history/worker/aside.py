@@ -23,7 +23,11 @@ from raftbook.vocabulary.types import MAX_INTEGER
 UNKNOWN: Final = "unknown.sqlite"
 _NAME: Final = re.compile(r"(damaged-\d+)-(\d+)-(\d+)\.(?:sqlite|block|wal)")
 _REPAIRED: Final = "repaired-"
-"""Marks a finished repair. The copy `repaired-X` replaces the database, after that is renamed to `X`."""
+"""The name prefix of a repaired copy that is about to replace the damaged database.
+
+The copy is first renamed to `repaired-X`. Then the damaged database is renamed to `X`, and the copy gets the database's
+name.
+"""
 _RELIED_NAME: Final = "relied-on"
 """The name of a file that stores one log index. Entries up to it may exist only in SQLite's write-ahead file."""
 
@@ -69,7 +73,10 @@ def keep_block(folder: Path, raw: bytes, gap: Span) -> None:
 
 
 def rely_on_write_ahead(path: Path, index: int) -> None:
-    """Records that the node may compact its log up to `index`, although the entries are not checkpointed yet."""
+    """Records that the node may compact its log up to `index`, although these entries are not checkpointed yet.
+
+    Their only copy may then be in SQLite's write-ahead file.
+    """
     write_whole(path.with_name(_RELIED_NAME), str(index).encode())
 
 
@@ -98,7 +105,7 @@ def keep_write_ahead(path: Path) -> None:
 
 def leave_to_operator(folder: Path, span: Span) -> None:
     """Exempts damaged files from automatic deletion if they lost log entries within `span`."""
-    # Those entries may never be restored.
+    # The lost entries may never be restored, so only the operator may decide to delete these files.
     for path in sorted(folder.glob("damaged-*.sqlite")):
         if (named := _NAME.fullmatch(path.name)) and max(span.after, int(named[2])) < min(span.up_to, int(named[3])):
             move(path, f"{named[1]}-{UNKNOWN}")
