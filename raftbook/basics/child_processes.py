@@ -1,6 +1,7 @@
-"""Starts Python processes that import what this one does, and nothing from the working folder. Tells how one ended.
+"""Starts Python child processes with this process's import path, and describes how a child has ended.
 
-Python looks for modules in the working folder first. A user's `signal.py` there would run in place of Python's own.
+The working folder is left out of that path. Python would search it first, so a user's `signal.py` there would run in
+place of Python's own.
 """
 
 from __future__ import annotations
@@ -56,13 +57,13 @@ def import_path() -> list[str]:
 def _is_working_folder(folder: Path) -> bool:
     try:
         return folder.samefile(".")
-    except OSError:  # The user of a service may not enter the folder in which it was started.
+    except OSError:  # A service's user may lack permission for the folder in which the service was started.
         return False
 
 
 @contextmanager
 def spawning() -> Iterator[SpawnContext]:
-    """A context of `multiprocessing`. Start its processes inside the block, since they read the environment."""
+    """Yields a `multiprocessing` context. Start its processes inside the block, which sets their environment."""
     is_set = bool(os.environ.get(_SAFE_PATH))
     os.environ[_SAFE_PATH] = "1"
     try:
@@ -73,18 +74,18 @@ def spawning() -> Iterator[SpawnContext]:
 
 
 def yield_to_parent() -> None:
-    """Call this in a child of a node. The node then gets processors first, and Linux kills the child first."""
+    """Lowers the priority of a node's child. The node then gets the CPU first, and the OOM killer picks the child."""
     lower_priority(_NICENESS)
 
 
 def leave_signals_to_parent() -> None:
-    """Call this in a child. Its parent obeys a signal to all its processes, and ends the child."""
+    """Makes a child ignore signals to stop. If the whole group gets one, the parent handles it and ends the child."""
     for number in (signal.SIGINT, *END_SIGNALS):
         signal.signal(number, signal.SIG_IGN)
 
 
 def how_it_ended(code: int) -> str:
-    """Continues "the process …" for a child that its parent has not killed. A negative `code` is a signal."""
+    """Describes a child's unexpected exit, as text to follow "the process". A negative `code` is a signal."""
     if code >= 0:
         return f"failed with exit code {code}"
     kills = _kills_for_memory() if -code == KILL else 0
@@ -97,7 +98,7 @@ def how_it_ended(code: int) -> str:
 
 
 def _kills_for_memory() -> int | None:
-    """How many processes of this control group Linux has killed for memory. None if the system does not tell."""
+    """Returns the number of out-of-memory kills in this control group, or None if the system does not report it."""
     with suppress(OSError, IndexError):
         group = re.findall(rb"(?m)^0::(.*)$", Path("/proc/self/cgroup").read_bytes())[0]
         events = Path(f"/sys/fs/cgroup{os.fsdecode(group)}/memory.events").read_bytes()

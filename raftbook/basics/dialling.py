@@ -1,7 +1,8 @@
-"""Opens TCP connections by name, for nodes and clients.
+"""Opens TCP connections to host names, for nodes and clients.
 
-The lookup has a time limit of its own, since each silent name server costs 5 s. Then the addresses race (RFC 8305).
-Each connection looks its name up again. If that is slow or fails, it uses the addresses that were found last.
+The DNS lookup has its own time limit, since each unresponsive name server costs 5 s. The addresses are then tried in
+parallel (RFC 8305). Each connection looks its name up again. If that is slow or fails, it uses the addresses that were
+found last.
 """
 
 from __future__ import annotations
@@ -19,19 +20,19 @@ from typing import Any, Final, TypeVar
 from aiohappyeyeballs import AddrInfoType, start_connection
 
 LOOKUP_TIMEOUT_S: Final = 30.0
-"""By default, the system asks up to three name servers twice."""
+"""The time limit of a DNS lookup. By default, the system tries up to three name servers twice, for 5 s each."""
 HEAD_START_S: Final = 0.25
-"""The lead of an address over the next one, and of a new lookup over the known addresses."""
+"""The delay before the next address is tried. It is also the wait for a new lookup before cached addresses are used."""
 
 _Result = TypeVar("_Result")
 
 
 class DialError(OSError):
-    """A connection was not made. The text names the step that failed."""
+    """A connection attempt failed. The message names the step that failed."""
 
 
 class Dialler:
-    """Remembers the addresses of the names that it has dialled."""
+    """Opens connections, and caches the addresses of each name."""
 
     def __init__(self, lookup_timeout_s: float = LOOKUP_TIMEOUT_S) -> None:
         self._lookup_timeout_s = lookup_timeout_s
@@ -46,7 +47,8 @@ class Dialler:
         where = ""
         if not addresses:
             name = self._names.setdefault((host, port), _Name(host, port))
-            # A name that has failed must not keep a client from its other nodes again and again.
+            # If the lookup of this name has failed before, wait only `timeout_s` instead of the longer DNS timeout.
+            # Otherwise the name would keep delaying the client's attempts at other nodes.
             addresses = await name.addresses(timeout_s if name.failure else self._lookup_timeout_s)
             where = f" at {', '.join(address[4][0] for address in addresses)}"
             if name.failure:
@@ -60,23 +62,23 @@ class Dialler:
             raise DialError(f"no TCP connection within {timeout_s:g} s{where}") from error
         except ConnectionRefusedError as error:
             raise DialError(f"refused{where}") from error
-        except (OSError, RuntimeError) as error:  # uvloop raises both.
+        except (OSError, RuntimeError) as error:  # uvloop raises both types.
             reason = os.strerror(error.errno).lower() if isinstance(error, OSError) and error.errno else error
             raise DialError(f"no TCP connection ({reason}){where}") from error
 
 
 class _Socket(socket.socket):
-    """Leaves its descriptor to uvloop, once uvloop has taken it.
+    """A socket that does not close its descriptor once uvloop has taken it over.
 
     If a transport is dropped, or ends before `create_connection` returns, uvloop closes the descriptor without telling
-    the socket. A plain socket would close it again, when it may belong to a file.
+    the socket. A plain socket would close it again, and by then the number may belong to a file.
     """
 
     _io_refs: int
-    """uvloop counts its transport here, which also makes `close` wait."""
+    """uvloop increments this count for its transport. While it is above zero, `close` is deferred."""
 
     def __del__(self) -> None:
-        if getattr(self, "_io_refs", 0):  # It is missing if the system refused to make the socket.
+        if getattr(self, "_io_refs", 0):  # The attribute is missing if creating the socket failed.
             self.detach()
         elif self.fileno() != -1:
             self.close()
@@ -84,7 +86,7 @@ class _Socket(socket.socket):
 
 @contextlib.contextmanager
 def closed_on_error(connection: socket.socket) -> Iterator[socket.socket]:
-    """Guards a socket while it is handed to a transport."""
+    """Closes the socket if the block raises. Use it while handing a socket to a transport."""
     try:
         yield connection
     except BaseException:
@@ -93,7 +95,7 @@ def closed_on_error(connection: socket.socket) -> Iterator[socket.socket]:
 
 
 def _literal(host: str, port: int) -> Sequence[AddrInfoType]:
-    """The address that `host` spells out. Empty if it needs a lookup, as the interface in fe80::1%eth0 does."""
+    """Returns the address if `host` is an IP literal, and () if it needs a lookup. fe80::1%eth0 needs one too."""
     try:
         family = socket.AF_INET if ipaddress.ip_address(host).version == 4 else socket.AF_INET6
     except ValueError:
@@ -102,7 +104,10 @@ def _literal(host: str, port: int) -> Sequence[AddrInfoType]:
 
 
 class _Name:
-    """A name has one lookup at a time. It goes on if its callers give up, so that later ones have its result."""
+    """The cached addresses of one host name, with at most one lookup at a time.
+
+    A lookup continues if its callers time out, so that later callers get its result.
+    """
 
     def __init__(self, host: str, port: int) -> None:
         self._host, self._port = host, port
@@ -112,7 +117,7 @@ class _Name:
 
     async def addresses(self, timeout_s: float) -> Sequence[AddrInfoType]:
         loop = asyncio.get_running_loop()
-        lookup = self._lookup  # The loop of another thread may replace it.
+        lookup = self._lookup  # Keep a local reference, since another thread's loop may replace the attribute.
         if lookup is None or lookup.get_loop() is not loop:
             lookup = self._lookup = loop.run_in_executor(
                 _DaemonThreads(), socket.getaddrinfo, self._host, self._port, 0, socket.SOCK_STREAM, socket.IPPROTO_TCP
@@ -134,7 +139,10 @@ class _Name:
 
 
 class _DaemonThreads(Executor):
-    """A lookup cannot be interrupted. In the loop's own pool, it would delay other work and the end of the process."""
+    """Runs each DNS lookup in its own daemon thread.
+
+    A lookup cannot be interrupted. In the loop's default pool, it would delay other work and the exit of the process.
+    """
 
     def submit(self, function: Callable[..., _Result], /, *arguments: Any, **named: Any) -> Future[_Result]:
         result: Future[_Result] = Future()
@@ -151,5 +159,6 @@ class _DaemonThreads(Executor):
         except RuntimeError as error:
             if "interpreter shutdown" not in str(error):
                 raise
-            run()  # Python 3.12.1 starts no thread for a function of `atexit`, which may have orders to cancel.
+            # Run it inline: Python 3.12.1 starts no thread during `atexit`, where a handler may need to cancel orders.
+            run()
         return result

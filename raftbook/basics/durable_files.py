@@ -1,7 +1,7 @@
-"""Writes files so that they survive a loss of power. All functions raise OSError.
+"""Writes files so that they survive a power loss. All functions may raise OSError.
 
-Every file that is replaced whole goes through `replacing`. A node's storage takes the same steps on its `Disk`, which
-has a reserve and can be simulated.
+Every atomic replacement of a file uses `replacing`. The exception is a node's storage, which takes the same steps on
+its `Disk`, because that has reserved space and can be simulated.
 """
 
 from __future__ import annotations
@@ -17,17 +17,19 @@ from typing import Final
 from raftbook.basics.systems import NOT_SUPPORTED, ignored, rename_over, sync_bytes, sync_names
 
 DRAFTS: Final = f"*.{'[0-9a-f]' * 8}.new"
-"""Matches the drafts that a crash leaves behind."""
+"""The glob pattern of the temporary files (drafts) that a crash can leave behind."""
 
 
 @contextmanager
 def replacing(path: Path, *, mode: int | None = None) -> Iterator[Path]:
     """Yields an empty draft, which replaces `path` when the block ends. A crash leaves the old file or the new one.
 
-    The draft has its permissions before its content: `mode` less the umask, or else the old file's, with its group.
+    The draft gets its permissions before any content is written: `mode` minus the umask, or else the old file's mode
+    and group.
     """
     old = path.stat() if mode is None and path.exists() else None
-    draft = path.with_name(f"{path.name[:60]}.{os.urandom(4).hex()}.new")  # A name has at most 255 bytes.
+    # Truncate, since a file name has at most 255 bytes.
+    draft = path.with_name(f"{path.name[:60]}.{os.urandom(4).hex()}.new")
     draft.touch(mode or (0o666 if old is None else 0o600), exist_ok=False)
     try:
         if old is not None:
@@ -48,7 +50,9 @@ def _take_permissions(draft: Path, old: os.stat_result) -> None:
     if draft.stat().st_gid != old.st_gid:
         try:
             os.chown(draft, -1, old.st_gid)
-        except OSError:  # The user is not in that group. The new group gets no more rights than everybody has.
+        except OSError:
+            # The new file cannot get the old file's group, since the user is not a member. So give the file's group no
+            # more rights than other users have.
             mode &= ~stat.S_IRWXG | (mode & stat.S_IRWXO) << 3
     with ignored((*NOT_SUPPORTED, errno.EPERM)):  # FAT has no permissions.
         draft.chmod(mode)
@@ -69,6 +73,6 @@ def make_folder(path: Path, *, mode: int = 0o777) -> None:
 
 
 def _sync_name_of(path: Path) -> None:
-    """Syncs the folder of `path`. That is impossible on some shares, and without the right to list it."""
+    """Syncs the folder of `path`. Does nothing if a network share or a missing read permission prevents that."""
     with ignored((*NOT_SUPPORTED, errno.EACCES)):
         sync_names(path.parent)

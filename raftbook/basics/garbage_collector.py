@@ -1,4 +1,4 @@
-"""The garbage collector of nodes and instances. It scans young objects often, and the book never or rarely."""
+"""Tunes the garbage collector of nodes and instances to scan young objects often, and the book rarely or never."""
 
 from __future__ import annotations
 
@@ -11,11 +11,14 @@ from pathlib import Path
 from typing import Final, NoReturn
 
 YOUNG_OBJECTS: Final = 1_000
-"""Python scans the young objects when there are this many more. That takes half a millisecond, since they refer to cold
-memory. With 10,000 a scan took 5 to 29 ms, and all scans together as much processor time."""
+"""Python scans the young objects once this many more objects were allocated than freed.
+
+Such a scan takes half a millisecond, since the objects refer to memory that is not in the CPU's cache. With 10,000, a
+scan took 5 to 29 ms, and the total CPU time was the same.
+"""
 
 MIDDLE_AGED: Final = 1
-"""After this many scans of the young objects, Python also scans those that survived one. More would cause stalls."""
+"""After this many scans of the young objects, Python also scans the middle generation. A higher value causes stalls."""
 
 NEVER: Final = 1 << 30
 
@@ -24,16 +27,21 @@ RARE_LOOK_INTERVAL_S: Final = 0.25
 FULL_SCAN_INTERVAL_S: Final = 3600.0
 FULL_SCAN_GROWTH: Final = 1.5
 GROWTH_PAUSE_S: Final = 5.0
-"""Growth causes no scan this soon after the last one. Otherwise each large read could cause one."""
+"""The minimum time after a full scan before memory growth triggers another.
+
+Without it, every large read could trigger a full scan.
+"""
 
 
 def tune_garbage_collector() -> None:
-    """Never scan the objects that exist already, nor later ones that have survived two scans.
+    """Stops the garbage collector from scanning existing objects, and new objects once they have survived two scans.
 
-    Most of them are the book. A scan of a million resting orders holds up the node for 0.5 to 0.9 s; without them, no
-    scan takes 5 ms (`raftbook bench engine --pauses` shows both). Cycles of old objects are not found. So nothing that
-    a node drops may be part of a cycle: reference counts free what connections, requests and entries leave behind.
-    (Without uvloop, asyncio's own transports are cycles: each connection that was open for long loses two kilobytes.)
+    Most of these objects belong to the order books. A scan of a million resting orders stalls the node for 0.5 to 0.9
+    s. Without these objects, every scan takes less than 5 ms (`raftbook bench engine --pauses` shows both).
+
+    The drawback is that reference cycles of old objects are never freed. So nothing that a node drops may be part of a
+    cycle: reference counting must free what connections, requests and entries leave behind. (Without uvloop, asyncio's
+    own transports are cycles, so each long-lived connection leaks two kilobytes.)
     """
     gc.collect()
     gc.freeze()
@@ -42,7 +50,10 @@ def tune_garbage_collector() -> None:
 
 @contextlib.contextmanager
 def without_looks() -> Iterator[None]:
-    """Never scan what is made in this block. A large state then takes a tenth less time to restore."""
+    """Pauses the garbage collector, and at the end excludes all objects from later scans (`gc.freeze`).
+
+    Restoring a large state is then about 10 % faster.
+    """
     gc.disable()
     try:
         yield
@@ -52,27 +63,27 @@ def without_looks() -> Iterator[None]:
 
 
 class RegularLooks:
-    """Scans in addition to Python's own. Call `look` every `LOOK_INTERVAL_S` while the node works.
+    """Runs extra scans of the young objects. Call `look` every `LOOK_INTERVAL_S` while the node is working.
 
-    Python scans when a thousand more objects were made than freed. In a full book, old orders go as new ones come. Then
-    Python hardly ever scans, and the young objects pile up: a scan of 45,000 of them took 42 ms. In ten milliseconds
-    only a few are made.
+    Python scans only after a thousand more objects were allocated than freed. In a full book, old orders are freed as
+    fast as new ones arrive. Then Python hardly ever scans, and young objects pile up: a scan of 45,000 took 42 ms. In
+    ten milliseconds, only a few accumulate.
     """
 
     def __init__(self) -> None:
         self._generation = 0
 
     def look(self) -> None:
-        """Scan the young objects; every second time also those that survived a scan."""
+        """Scans the young generation, and on every second call the middle generation too."""
         gc.collect(self._generation)
         self._generation = 1 - self._generation
 
 
 async def scan_rarely(loads: Callable[[], int]) -> NoReturn:
-    """Keeps the memory of an instance level. Its dropped books, and the libraries of its client, leave old cycles.
+    """Runs rare full scans, so that an instance's memory stays flat. Dropped books and client libraries leave cycles.
 
-    It scans all objects once an hour, when memory has grown by half, and whenever books are loaded again, which `loads`
-    counts. Books that are live stand still meanwhile, for about 1.5 ms for each 1,000 orders.
+    A scan runs once an hour, when memory has grown by half, and whenever the books are reloaded (`loads` counts that).
+    It pauses the live books for about 1.5 ms per 1,000 orders.
     """
     clock, looks = asyncio.get_running_loop().time, RegularLooks()
     scanned_loads, scanned_at, scanned_size = 1, clock(), _memory_size()
@@ -96,7 +107,11 @@ def _memory_size() -> int:
 
 
 def _return_free_memory() -> None:
-    """Glibc keeps freed memory. It would count as used, and each scan would raise the limit for the next by half."""
+    """Makes glibc return freed memory to the system.
+
+    The next full scan runs when memory has grown by half. If freed memory still counted as used, that threshold would
+    rise with every scan.
+    """
     with contextlib.suppress(ImportError, OSError, AttributeError):
         import ctypes  # noqa: PLC0415 (a node does not need it)
 

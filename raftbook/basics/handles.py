@@ -1,6 +1,7 @@
-"""Both ends of a child process that serves a user's program, as those of `Sandbox` and `Instance` do.
+"""The parent's and the child's side of a helper process for a user's program, as in `Sandbox` and `Instance`.
 
-The child prints a line of JSON when it is ready, and one with `error` when it fails. A byte on its input ends it.
+The child prints a line of JSON when it is ready, and a line with `error` when it fails. It exits when a byte arrives on
+its standard input.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ class Child:
 
     @property
     def is_own(self) -> bool:
-        """False in a fork of the program, which must not end the child."""
+        """Whether this process started the child. It is False in a fork, which must not end the child."""
         return os.getpid() == self._parent_id
 
     def ask(self, question: bytes = b"") -> dict[str, Any]:
@@ -52,27 +53,30 @@ class Child:
         return dict(json.loads(self.process.stdout.readline() or "{}"))
 
     def end(self, timeout_s: float) -> dict[str, Any]:
-        """Ends the child, and kills it after the timeout. Each call returns its last unread line, or {}."""
+        """Asks the child to exit, and kills it after the timeout.
+
+        Returns the child's last unread line, or {}. A repeated call returns the same.
+        """
         with self._ending:
             if self._rest is None:
-                try:  # A fork may hold the input open, so write to it.
+                try:  # Send a byte instead of just closing the pipe, which a fork may hold open.
                     self._rest, _ = self.process.communicate(b"\n", timeout_s)
                 except subprocess.TimeoutExpired:
                     self.process.kill()
                     self._rest, _ = self.process.communicate()
-        with suppress(IndexError, ValueError):  # An interrupted `ask` may have taken half of the line.
+        with suppress(IndexError, ValueError):  # An interrupted `ask` may have consumed half of the line.
             return dict(json.loads(self._rest.splitlines()[-1]))
         return {}
 
 
 def error_in(line: dict[str, Any]) -> errors.RaftbookError:
-    """Returns the error that the child has passed to `tell_error`."""
+    """Rebuilds the error that the child has passed to `tell_error`."""
     error = errors.without_init(getattr(errors, line["kind"]), line["error"])
     vars(error).update(line["fields"])
     return error
 
 
-# In the child.
+# The functions that run in the child.
 
 
 def tell_parent(line: dict[str, Any]) -> None:
@@ -86,7 +90,7 @@ def tell_error(error: Exception) -> None:
 
 
 def read_question() -> bytes:
-    """Returns the line of `Child.ask`. It reads no further, so that `until_parent_ends` gets the next byte."""
+    """Reads the line from `Child.ask`. It reads no further, so that `until_parent_ends` gets the next byte."""
     with open(sys.stdin.fileno(), "rb", 0, closefd=False) as questions:
         return questions.readline()
 
@@ -95,13 +99,14 @@ async def until_parent_ends() -> None:
     """Returns when the parent calls `Child.end`, or is gone."""
     import asyncio  # noqa: PLC0415 (the parent needs none)
 
-    if IS_WINDOWS:  # It has no forks, so the input ends with the parent.
+    if IS_WINDOWS:  # Windows has no fork, so standard input closes when the parent exits.
         await read_when_ready(sys.stdin.fileno(), 1)
         return
-    first_id = os.getppid()  # It may be that of a launcher.
+    # The direct parent may be only a launcher. So the loop also checks the process that the environment names.
+    first_id = os.getppid()
     reading = asyncio.create_task(read_when_ready(sys.stdin.fileno(), 1))
     try:
-        # A fork of a killed parent keeps the input open.
+        # Also poll the parent: if it is killed, one of its forks may keep the input open.
         while not reading.done() and os.getppid() == first_id and _exists(int(os.environ[_PARENT])):
             await asyncio.wait((reading,), timeout=_POLL_S)
     finally:

@@ -1,4 +1,4 @@
-"""The form of a host name, in a configuration and in a certificate."""
+"""The pattern of a valid host name, for configurations and certificates."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""The background jobs of a process, and which of them are failing. GET /v1/needs lists these as `job_fails`.
+"""Tracks which background jobs of a process are failing. GET /v1/needs lists them as `job_fails`.
 
-A job that survives its own failure must report it here. Nobody waits for its result, so nobody else would notice.
+A job that catches its own errors must report them here. Nothing awaits its result, so they would otherwise go
+unnoticed.
 """
 
 from __future__ import annotations
@@ -13,9 +14,10 @@ from typing import NamedTuple
 
 
 class Job(Enum):
-    """A job is listed when it has failed more than `tolerated` times in a row, and until it succeeds.
+    """A kind of background job. `task` says what it does, in words that follow "could not".
 
-    Some jobs may never run again. Their failures are forgotten `kept_s` after the last one.
+    `Jobs.failing` lists a job once it has failed more than `tolerated` times in a row, until it succeeds. Some jobs may
+    never run again, so failures are forgotten `kept_s` seconds after the last one.
     """
 
     SNAPSHOT = "write a snapshot", 0, inf
@@ -58,7 +60,7 @@ class Jobs:
         self._failures: dict[Job, _Failure] = {}
 
     def failed(self, job: Job, cause: str) -> None:
-        """Every key may read the `cause`, so it must name no account."""
+        """Records a failure. Every API key may read `cause`, so it must not name an account."""
         now, last = self._clock(), self._failures.get(job)
         earlier = last.times if last is not None and now < last.kept_until else 0
         self._failures[job] = _Failure(cause, earlier + 1, now + job.kept_s)
@@ -67,7 +69,7 @@ class Jobs:
         self._failures.pop(job, None)
 
     def failing(self) -> list[str]:
-        """A sentence without its subject for each job that is listed."""
+        """Returns a phrase like "could not write a snapshot: …" for each job that is failing."""
         return [
             f"could not {job.task}: {failure.cause}"
             for job, failure in self._failures.items()

@@ -1,4 +1,4 @@
-"""Tells systemd's journal the priority of a line, so that `journalctl -p warning` finds it."""
+"""Marks log lines with their priority for systemd's journal, so that `journalctl -p warning` finds them."""
 
 from __future__ import annotations
 
@@ -7,11 +7,15 @@ from collections.abc import Mapping
 from typing import Final, TextIO
 
 PRIORITIES: Final = {"critical": 2, "error": 3, "warning": 4, "info": 6, "debug": 7}
-"""The numbers of syslog, by log level."""
+"""The syslog priority of each log level."""
 
 
 def is_journal(stream: TextIO, environ: Mapping[str, str]) -> bool:
-    """Whether `stream` leads to the journal. A process inherits the variable even if its output goes elsewhere."""
+    """Whether `stream` goes to systemd's journal.
+
+    It is not enough that JOURNAL_STREAM is set: a child process inherits that variable even if its output is
+    redirected.
+    """
     if "JOURNAL_STREAM" not in environ:
         return False
     try:
@@ -22,5 +26,5 @@ def is_journal(stream: TextIO, environ: Mapping[str, str]) -> bool:
 
 
 def with_priority(text: str, level: str) -> str:
-    """`text` with a prefix before each line. The journal removes it."""
+    """Prefixes each line of `text` with its priority. The journal removes the prefix."""
     return "\n".join(f"<{PRIORITIES.get(level, PRIORITIES['info'])}>{line}" for line in text.split("\n"))

@@ -10,7 +10,7 @@ from typing import Final
 from raftbook.errors import ProblemError
 
 MOST_COMPARED: Final = 64
-"""How many names are compared at most, since each may take 50 µs of the loop, and any client can cause this."""
+"""The maximum number of names compared. Each may block the loop for 50 µs, and any client can trigger a search."""
 
 
 def nearest(name: str, known: Iterable[str]) -> list[str]:
@@ -27,7 +27,10 @@ def nearest(name: str, known: Iterable[str]) -> list[str]:
 
 
 def check_symbol(symbol: str, known: Iterable[str]) -> None:
-    """Raises a 404 problem with similar symbols if `known` does not have it. A look-up in `known` must be O(1)."""
+    """Raises a 404 problem that suggests similar symbols, unless `symbol` is in `known`.
+
+    `known` must support `in` in O(1), as a set or a dict does.
+    """
     check_known("instrument", symbol, known, "unknown_symbol")
 
 

@@ -17,14 +17,14 @@ from raftbook.basics.systems import ATOMIC_PIPE_BYTES, raw_encoding, wait_for_ro
 
 MAX_QUEUED_BYTES: Final = 1 << 20
 LAST_LINES_S: Final = 2.0
-"""A process that ends waits this long for the reader."""
+"""How long an exiting process waits for the reader to take the last lines."""
 
 
 class QueuedOutput(io.RawIOBase):
     """Passes lines to a thread, which writes them to a descriptor.
 
-    Beyond MAX_QUEUED_BYTES, the oldest lines are dropped, since the last one may say why the process ends.
-    `notice` gets their count, and returns the line that takes their place.
+    Beyond MAX_QUEUED_BYTES, the oldest lines are dropped, since the newest may say why the process exits. `notice` gets
+    the number of dropped lines, and returns the line that replaces them.
     """
 
     def __init__(self, descriptor: int, notice: Callable[[int], str]) -> None:
@@ -48,7 +48,8 @@ class QueuedOutput(io.RawIOBase):
         return True
 
     def write(self, data: Any) -> int:
-        if os.getpid() != self._process_id or sys.is_finalizing():  # The thread is gone, and may have left the lock.
+        # After a fork or during exit, the writer thread is gone and may still hold the lock. So write directly.
+        if os.getpid() != self._process_id or sys.is_finalizing():
             write_or_give_up(self._descriptor, bytes(data))
             return len(data)
         with self._changed:
@@ -63,7 +64,7 @@ class QueuedOutput(io.RawIOBase):
 
     def drain(self, timeout_s: float) -> bool:
         """Waits until all lines are written. Returns False after the timeout."""
-        if os.getpid() != self._process_id:  # A forked child queues nothing. These lines are its parent's.
+        if os.getpid() != self._process_id:  # A forked child queues nothing. Any queued lines belong to its parent.
             return True
         with self._changed:
             return self._changed.wait_for(lambda: not (self._queue or self._is_writing), timeout_s)
@@ -86,7 +87,7 @@ class QueuedOutput(io.RawIOBase):
                     self._write_all(f"{self.notice(lost)}\n".encode())
                     lost = 0
                 self._write_all(lines)
-            except OSError:  # The reader has gone. A named pipe may get another one.
+            except OSError:  # The reader has gone. Keep running, since a named pipe may get a new reader.
                 lost += lines.count(b"\n")
 
     def _write_all(self, data: bytes) -> None:
@@ -98,7 +99,11 @@ class QueuedOutput(io.RawIOBase):
 
 
 def queue_standard_error(notice: Callable[[int], str]) -> None:
-    """Puts a QueuedOutput under `sys.stderr`. A file needs no reader, so it stays direct, and a kill loses no line."""
+    """Routes `sys.stderr` through a QueuedOutput, unless standard error is a regular file.
+
+    A write to a file never waits for a reader. So a file is written directly, and no queued line is lost if the process
+    is killed.
+    """
     if (output := _installed()) is not None:
         output.notice = notice
         return

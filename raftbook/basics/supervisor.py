@@ -15,20 +15,26 @@ _PINGS_A_TIMEOUT: Final = 10
 
 
 class Supervisor:
-    """It removes systemd's variables from `environ`, so that no child process speaks in this one's name."""
+    """Sends notifications to systemd.
+
+    It removes systemd's variables from `environ`, so that children cannot send any.
+    """
 
     def __init__(self, environ: MutableMapping[str, str], clock: Callable[[], float] = time.monotonic) -> None:
         address, timeout_us = environ.pop("NOTIFY_SOCKET", ""), environ.pop("WATCHDOG_USEC", "")
         is_watched = environ.pop("WATCHDOG_PID", None) in (None, str(os.getpid())) and timeout_us.isdecimal()
         self._interval_s = int(timeout_us) / 1e6 / _PINGS_A_TIMEOUT if is_watched else 0.0
         self._address = f"\0{address[1:]}" if address.startswith("@") else address
-        # It stays open, since a process that has run out of descriptors is still alive.
+        # Keep the socket open, so that pings still work after the process has run out of descriptors.
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) if address else None
         self._clock = clock
         self._pinged_at = float("-inf")
 
     def started(self) -> None:
-        """From here on, the watchdog ends the process if its event loop stands still, and nothing calls `ping`."""
+        """Reports readiness, and starts pinging.
+
+        The watchdog then kills the process if its loop stalls without `ping`.
+        """
         self._send(b"READY=1", 0)
         if self._interval_s:
             faulthandler.enable(2)  # The watchdog's SIGABRT then logs where each thread hangs.
@@ -39,14 +45,17 @@ class Supervisor:
         asyncio.get_running_loop().call_later(self._interval_s, self._keep_pinging)
 
     def ping(self) -> None:
-        """Call this as often as you like during work that holds up the loop."""
+        """Pings the watchdog.
+
+        Call it during work that blocks the loop; it is rate-limited, so frequent calls are fine.
+        """
         if self._interval_s and self._clock() >= self._pinged_at + self._interval_s / 2:
             self._pinged_at = self._clock()
             self._send(b"WATCHDOG=1", socket.MSG_DONTWAIT)
 
     def _send(self, message: bytes, flags: int) -> None:
         if self._socket is not None:
-            with contextlib.suppress(OSError):  # A busy systemd gets the next ping.
+            with contextlib.suppress(OSError):  # If systemd is busy, drop this message. The next ping will reach it.
                 self._socket.sendto(message, flags, self._address)
 
     def close(self) -> None:
