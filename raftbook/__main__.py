@@ -3,13 +3,14 @@
 import os
 import sys
 
-# `python -m` looks in the working folder first, where a user may have a `cli.py` or a `signal.py`. Import nothing
-# before that folder is gone. Python has loaded `os` already, but not `pathlib`.
+# `python -m` puts the working folder first in `sys.path`, and a user may have a `cli.py` or a `signal.py` there. So
+# import nothing until that folder is removed from the path. `os` is safe since Python has loaded it already, but
+# `pathlib` is not.
 _OWN = os.path.dirname(os.path.dirname(__file__))  # noqa: PTH120
 if __name__ == "__main__" and not sys.flags.safe_path and sys.path[0] != _OWN:
     del sys.path[0]
 
-# With `PYTHONPATH=src`, a user's `cli` would come before that of raftbook.
+# With `PYTHONPATH=src`, a user's module `cli` could hide raftbook's own. If so, put raftbook's folder before it.
 for _place, _folder in enumerate(sys.path):
     if _folder == _OWN:
         break

@@ -1,4 +1,4 @@
-"""What can go wrong for an operator or a client. Pure.
+"""The exceptions for all operating failures. Pure.
 
     RaftbookError
     ├── ConfigError             a configuration file, key or variable; the message names file, key and fix
@@ -25,9 +25,9 @@
     ├── BusyError               a bounded queue is full; nothing was taken, try again later
     ├── NotEnabledError         a command needs a feature level that the cluster does not have
     ├── MajorityNeededError     a change of the cluster would cost its majority, or override one that works
-    ├── InvalidCommandError     JSON that is no command; the message names the field and what is expected
+    ├── InvalidCommandError     JSON that is not a valid command; the message names the field and what is expected
     │   └── WrongSymbolError    a cancel or replace of an order that has another symbol than it says
-    ├── InvalidKeyError         text that is no API key; the message never shows a secret
+    ├── InvalidKeyError         text that is not an API key; the message never shows a secret
     ├── InvalidNoteError        a receipt, checkpoint or list of voters that is malformed, changed or not signed enough
     │   ├── WrongClusterError   it belongs to another cluster than the trusted list of voters
     │   └── VotersChangedError  a list of voters that a majority of the trusted list has not signed
@@ -36,11 +36,11 @@
     ├── NotHeldError            the node no longer holds (or never held) what was asked for
     ├── UnreachableError        a client found no node that answers
     ├── OutcomeUnknownError     a request was sent and its answer lost; resubmit with the same client order ids
-    └── ProblemError            an answer of the HTTP interface that is no success (RFC 9457)
+    └── ProblemError            an HTTP error response (RFC 9457)
         ├── NoNodeError         a proxy reaches no node, and no command was taken; it is an UnreachableError too
         └── InstanceStoppedError  the answer of an instance that has stopped; it is a VenueFaultError too
 
-A business rejection is none of these: it is an event with a reason (vocabulary/events.py). A programmer's mistake
+A business rejection is not an exception: it is an event with a reason (vocabulary/events.py). A programmer's mistake
 is an assertion, and halts the node.
 """
 
@@ -59,7 +59,10 @@ class RaftbookError(Exception):
     code = "error"
 
     def __reduce__(self) -> tuple[Any, ...]:
-        """Lets a worker process pass the error on. Python would call `__init__` with the message alone."""
+        """Makes the error picklable, so that a worker process can pass it on.
+
+        By default, unpickling would call `__init__` with only the message.
+        """
         return without_init, (type(self), *self.args), self.__dict__
 
 
@@ -92,7 +95,7 @@ class StorageError(RaftbookError):
 
 
 class StorageFullError(StorageError):
-    """The disk is full, or nearly so. From a disk: nothing was written. From a node: nothing was taken, reads go on.
+    """The disk is full, or nearly so. Nothing was written, and no command was accepted. A node still answers reads.
 
     `retry_after_s` is a hint for the client: someone has to make room first.
     """
@@ -125,13 +128,13 @@ class StateDivergedError(RaftbookError):
 
 
 class LogConflictError(RaftbookError):
-    """A peer has another log than this node, as only a mistake in operation can bring about. Either may be right."""
+    """A peer's log contradicts this node's. Only an operator's mistake can cause this, and either log may be right."""
 
     code = "log_conflict"
 
 
 class NodeRemovedError(RaftbookError):
-    """The node was removed from its cluster, and has read so in the log."""
+    """The node has learnt from the log that it was removed from its cluster."""
 
     code = "node_removed"
 
@@ -147,7 +150,7 @@ class SnapshotError(RaftbookError):
 
 
 class SequenceGapError(RaftbookError):
-    """What came is not what follows what is there: events or updates are missing, or are of another book."""
+    """Market data does not continue the current state: events or updates are missing, or belong to another book."""
 
     code = "sequence_gap"
 
@@ -180,7 +183,10 @@ class ProtocolError(RaftbookError):
 
 
 class BusyError(RaftbookError):
-    """`retry_after_s` is a hint for the client."""
+    """A bounded queue is full, so the request was refused and had no effect.
+
+    `retry_after_s` is a hint for the client.
+    """
 
     code = "busy"
 
@@ -190,19 +196,22 @@ class BusyError(RaftbookError):
 
 
 class NotEnabledError(RaftbookError):
-    """A command needs a feature level that the cluster does not have yet. Nothing was taken."""
+    """A command needs a feature level that the cluster does not have yet. No command was accepted."""
 
     code = "feature_not_enabled"
 
 
 class MajorityNeededError(RaftbookError):
-    """A change would leave the cluster without a working majority, or would override one. Nothing was done."""
+    """A change would leave the cluster without a working majority, or would override a majority that still works.
+
+    Nothing was changed.
+    """
 
     code = "majority_needed"
 
 
 class InvalidCommandError(RaftbookError):
-    """`field` is the JSON field at fault, or None where the whole is."""
+    """A command is not valid. `field` is the JSON field at fault, or None if the whole command is."""
 
     code = "malformed"
 
@@ -212,13 +221,13 @@ class InvalidCommandError(RaftbookError):
 
 
 class WrongSymbolError(InvalidCommandError):
-    """To the client it is what the exchange says of an order that is not there."""
+    """A cancel or replace names the wrong symbol for its order. The client sees the code `unknown_order`."""
 
     code = "unknown_order"
 
 
 class InvalidKeyError(RaftbookError):
-    """Text that is no API key."""
+    """A text is not a valid API key."""
 
     code = "invalid_key"
 
@@ -230,7 +239,7 @@ class InvalidNoteError(RaftbookError):
 
 
 class FormerVotersError(InvalidNoteError):
-    """A receipt has a majority only by a list from before voters were added or removed. It may be true or forged."""
+    """A receipt is valid only under a list from before voters were added or removed. It may be true or forged."""
 
     code = "former_voters"
 
@@ -252,7 +261,7 @@ class NotHeldError(RaftbookError):
 
     @classmethod
     def of_report(cls, origin: str, sequence: int) -> NotHeldError:
-        """Of a submission that has been executed, too long ago or behind a snapshot."""
+        """Returns the error for an executed submission whose report is gone: it is too old, or a snapshot covers it."""
         return cls(
             f"submission {origin}/{sequence} was executed, but this node no longer has its report; look the "
             "order up by its client order id"
@@ -260,7 +269,7 @@ class NotHeldError(RaftbookError):
 
 
 class WrongHistoryError(RaftbookError):
-    """The cluster does not have the history that a copy in a database needs next."""
+    """The cluster lacks the part of the history that is needed to continue the copy in a database."""
 
     code = "wrong_history"
 
@@ -272,7 +281,7 @@ class DatabaseError(RaftbookError):
 
 
 class DatabaseRefusalError(DatabaseError):
-    """The database refuses a login or a write. That passes if the cause is a failover, and otherwise it lasts."""
+    """The database refuses a login or a write. The refusal is temporary only if a failover has caused it."""
 
 
 class DatabaseAwayError(RaftbookError):
@@ -282,7 +291,7 @@ class DatabaseAwayError(RaftbookError):
 
 
 class UnreachableError(RaftbookError):
-    """`reasons` says of each URL that was tried why nobody answered there."""
+    """No node answers. `reasons` maps each URL that was tried to the reason for its failure."""
 
     code = "unreachable"
 
@@ -292,11 +301,11 @@ class UnreachableError(RaftbookError):
 
 
 class OutcomeUnknownError(RaftbookError):
-    """Some submissions may have been taken, or not; to submit orders again under the same client order ids is safe.
+    """Some commands may or may not be executed. It is safe to submit orders again with the same client order ids.
 
-    `positions` are their places in what the caller handed in, `client_order_ids` the ids to submit again. `reports`,
-    where it is not empty, holds what is known of each of the commands: its report, which may be pending, or None.
-    From a pipeline, they begin at the first of the `positions`.
+    `positions` are the positions of these commands in the caller's input, and `client_order_ids` the ids to submit
+    again. `reports`, unless it is empty, has an item for each command: its report, which may be pending, or None. From
+    a pipeline, the reports begin at the first of the `positions`.
     """
 
     code = "outcome_unknown"
@@ -321,7 +330,7 @@ class NotReadyError(RaftbookError):
 
 
 class NoQuorumError(RaftbookError):
-    """No majority of the cluster answers, so nothing can be ordered now."""
+    """No majority of the cluster answers, so no command can be added to the log now."""
 
     code = "no_quorum"
 
@@ -333,11 +342,11 @@ class TransferRefusedError(RaftbookError):
 
 
 class ProblemError(RaftbookError):
-    """An answer of the HTTP interface that is no success: the server raises it, the client raises it again.
+    """An HTTP error response. The server raises it to send the response, and the client raises it on receiving one.
 
-    `status` is the HTTP status, `code` the stable name to test for, `title` the same in words, `detail` what
-    happened and what to do. `members` are the further members of the problem document, such as `field`, `near`
-    or `report`; `retry_after_s` is the server's hint when to come again, where it gave one.
+    `status` is the HTTP status, and `code` the stable name to test for. `title` is that name in words, and `detail`
+    says what happened and what to do. `members` are the other fields of the problem document, such as `field`, `near`
+    or `report`. `retry_after_s` is the server's hint when to retry, if it gave one.
     """
 
     def __init__(
@@ -360,7 +369,7 @@ class ProblemError(RaftbookError):
 
 
 class NoNodeError(ProblemError, UnreachableError):
-    """A proxy has answered, but reaches no node. No command was taken. `status` and `code` are those of its answer."""
+    """A proxy has answered, but reaches no node. No command was accepted. `status` and `code` are the proxy's."""
 
     def __init__(self, answer: ProblemError) -> None:
         RaftbookError.__init__(self, answer.detail)
@@ -368,6 +377,6 @@ class NoNodeError(ProblemError, UnreachableError):
 
 
 class InstanceStoppedError(ProblemError, VenueFaultError):
-    """The answer of an `Instance` that has stopped, since its venue is at fault. Nothing was taken."""
+    """The answer of an `Instance` that has stopped, since its venue is at fault. No command was accepted."""
 
     STATUS = 410

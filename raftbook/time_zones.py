@@ -21,11 +21,11 @@ from raftbook.vocabulary.records import Schedule
 from raftbook.vocabulary.types import DAY_NS, DAY_S, MAX_INTEGER, SECOND_NS
 
 _DAYS_AHEAD: Final = 3_654
-"""Ten years."""
+"""The number of days for which offsets are looked up: ten years."""
 
 
 def with_offsets(command: Command, now_ns: int) -> Command:
-    """A SetSchedule gets the offsets of its zone for the next ten years, unless it has some. Other commands stay.
+    """Adds its zone's UTC offsets for the next ten years to a SetSchedule that has none. Other commands are unchanged.
 
     Raises InvalidCommandError if the zone is unknown.
     """
@@ -34,7 +34,7 @@ def with_offsets(command: Command, now_ns: int) -> Command:
     name = str(command.time_zone)
     if name not in _zones():
         same_city = [zone for zone in sorted(_zones()) if zone.lower().endswith(f"/{name.lower()}")]
-        # Only places: a similar abbreviation is another zone, such as EST for CEST.
+        # Suggest only place names. A similar abbreviation would be another zone, such as EST for CEST.
         similar = same_city[:1] or get_close_matches(name, [zone for zone in _zones() if "/" in zone], n=1)
         hint = "".join(f"; did you mean {near}?" for near in similar)
         raise InvalidCommandError(
@@ -44,13 +44,13 @@ def with_offsets(command: Command, now_ns: int) -> Command:
 
 
 def offset_at(offsets: Sequence[Offset], second: int) -> int:
-    """How many seconds local time is ahead of UTC at this second since the epoch."""
+    """Returns the seconds by which local time is ahead of UTC, at this second since the epoch."""
     begun = [offset for offset in offsets if offset.from_s <= second] or offsets[:1]
     return begun[-1].offset_s if begun else 0
 
 
 def has_other_offsets(schedule: SetSchedule | Schedule, now_ns: int) -> bool:
-    """Whether its offsets differ from those of its zone at some time in the next year, before its end."""
+    """Whether a schedule's stored offsets differ from its zone's current rules, within a year and before its end."""
     name, given, now_s = schedule.time_zone, schedule.offsets or (), now_ns // SECOND_NS
     if name is None or not given or name not in _zones():
         return False
@@ -61,7 +61,7 @@ def has_other_offsets(schedule: SetSchedule | Schedule, now_ns: int) -> bool:
 
 
 def warning_of_days(command: SetSchedule) -> str | None:
-    """Days and holidays say when the phases apply. Without phases, they close nothing."""
+    """Returns a warning if a schedule has days or holidays but no phases. They then have no effect."""
     given = [name for name in ("days", "holidays") if getattr(command, name) is not None]
     if not given or command.phases is not None:
         return None
@@ -77,7 +77,10 @@ def _zones() -> frozenset[str]:
 
 
 def _newest_rules(name: str) -> zoneinfo.ZoneInfo:
-    """From the system or the package tzdata, whichever is newer. Python would prefer the system, however old it is."""
+    """Loads a zone from the system or from the package tzdata, whichever is newer.
+
+    Python would always prefer the system.
+    """
     folders = [*map(Path, zoneinfo.TZPATH), Path(str(files("tzdata.zoneinfo")))]
     newest = max((folder for folder in folders if (folder / name).is_file()), key=_version_of)
     with (newest / name).open("rb") as file:
@@ -85,7 +88,7 @@ def _newest_rules(name: str) -> zoneinfo.ZoneInfo:
 
 
 def _version_of(folder: Path) -> str:
-    """Such as 2026a, or empty if the folder does not say. macOS has it in +VERSION."""
+    """Returns the version of a time zone database, such as 2026a, or "" if unknown. macOS has it in +VERSION."""
     for name in ("tzdata.zi", "+VERSION"):
         with suppress(OSError), (folder / name).open(encoding="latin-1") as file:
             if found := re.search(r"\d{4}[a-z]+", file.readline()):
@@ -95,7 +98,10 @@ def _version_of(folder: Path) -> str:
 
 @lru_cache(maxsize=64)
 def _offsets(name: str, today: int) -> tuple[Offset, ...]:
-    """From yesterday on. It looks once a week, since no offset lasts for a shorter time."""
+    """Returns the zone's UTC offsets from yesterday on.
+
+    It samples once a week, since no offset lasts a shorter time.
+    """
     zone = _newest_rules(name)
 
     def of_zone(second: int) -> int:
