@@ -9,7 +9,7 @@ import typer
 
 from cli.root_group import RootGroup
 
-# Keep httpx from loading its command line, with rich and pygments. That takes longer than to submit an order.
+# Keep httpx from loading its command line, with rich and pygments. That takes longer than submitting an order.
 sys.modules.setdefault("httpx._main", None)  # type: ignore[arg-type]  # None: there is no such module.
 
 app = typer.Typer(
@@ -18,7 +18,7 @@ app = typer.Typer(
     help="A highly available exchange for small venues: one order book with a live copy on every node.",
     no_args_is_help=True,
     pretty_exceptions_enable=False,
-    # Frames and colours only on a terminal: the library for them takes longer to load than all the rest.
+    # Use rich only on a terminal: it takes longer to load than all the rest.
     rich_markup_mode="markdown" if sys.stdout.isatty() else None,
     epilog="Start with `raftbook demo`, or run your own node: `raftbook node start --config single`.",
 )

@@ -23,7 +23,10 @@ app = typer.Typer()
 DEFAULT_SECONDS: Final = 20.0
 DEFAULT_KILL_EVERY_S: Final = 6.0
 DEFAULT_RATE: Final = 3_000
-"""Leaves a laptop with two cores some room to start a killed node again; `raftbook bench` shows what is possible."""
+"""The default order rate. It is low enough that a laptop with two cores can restart a killed node meanwhile.
+
+`raftbook bench` measures the highest possible rate.
+"""
 DEFAULT_MARKET_RATE: Final = 100
 CLOSED_OUTPUT: Final = (errno.EPIPE, errno.EIO)
 """Errors of writing to a closed pipe, and to a closed terminal."""
@@ -94,7 +97,10 @@ def demo(
 
 
 def next_command() -> str:
-    """Names the program as it was started, since `make demo` does not put it on the PATH."""
+    """Returns the command line for `raftbook demo --keep`, to suggest to the user.
+
+    It names the program the way it was started, since `make demo` does not put `raftbook` on the PATH.
+    """
     from raftbook.basics.child_processes import module_command
 
     program = ["raftbook" if shutil.which("raftbook") == sys.argv[0] else sys.argv[0]]

@@ -33,7 +33,7 @@ app = typer.Typer(
 
 LINES_AT_ONCE: Final = 256
 OF_FOLDER: Final = ("cluster", "node", "rebuildable", "last_index", "known_committed_index")
-"""What `replay` says of the folder besides the state."""
+"""The facts about the data folder that `replay` prints along with the state."""
 
 DataDir = Annotated[
     Path, options.text("--data-dir", "DIR", "The data folder of a node, such as data/n1, or a copy of it.", default=...)
@@ -57,7 +57,7 @@ def dump(
         raise WrongUsageError(f"--from {first} is greater than --to {last}; swap them")
     with _opened(data_dir) as node:
         if node.damage is not None and last is not None:
-            last = min(last, node.last_index)  # Print what is readable.
+            last = min(last, node.last_index)  # Stop at the last entry before the damage.
         begin = first if first is not None else node.first_index
         end = last if last is not None else node.last_index
         if wants_table(output):
@@ -123,7 +123,7 @@ def replay(
 
 
 def _earliest_state(node: StoredNode, to: int | None) -> int | None:
-    """The lowest index from which the folder has all entries up to `to`, or to its end."""
+    """Returns the lowest log index from which the folder can replay up to `to` (default: the log's end), or None."""
     end = to if to is not None else node.end_index
     return next((low for low, high in node.rebuildable_indexes() if low <= end <= high), None)
 
@@ -208,7 +208,7 @@ def _opened(data_dir: Path) -> Iterator[StoredNode]:
 
 
 def _tell_end(node: StoredNode, index: int | None = None) -> None:
-    """Says so if the folder does not show whether the last entries are committed."""
+    """Warns if the folder does not show whether the last entries are committed."""
     known = node.known_committed_index
     end = index if index is not None else node.last_index
     if end <= known:
@@ -235,7 +235,7 @@ def _print_all(
 
 
 def _bar(what: str, steps: Iterable[Found], total: int, *, while_printing: bool = True) -> Iterator[Found]:
-    """Yields the same steps and shows a progress bar, unless the bar would mix with printed lines."""
+    """Passes `steps` through while showing a progress bar. Shows no bar if the steps are printed to the terminal."""
     if while_printing and sys.stdout.isatty():
         yield from steps
         return
@@ -251,7 +251,7 @@ ENTRY_HEADER: Final = _ENTRY_LINE.format("log index", "term", "time (UTC)", "kin
 
 
 def entry_line(entry: LogEntry) -> str:
-    """`12  3  2026-…  commands  4  512  3 new, 1 cancel; n1.18c0/5-8`, in columns of fixed width."""
+    """Formats an entry in fixed columns: `12  3  2026-…  commands  4  512  3 new, 1 cancel; n1.18c0/5-8`."""
     decoded = entry.decode()
     time = "" if decoded.timestamp is None else utc_time(decoded.timestamp)
     figures = (f"{decoded.command_count:,}", f"{len(entry.raw):,}")
@@ -293,7 +293,7 @@ def state_table(state: Json) -> Table:
 
 
 def movement_line(movement: Json) -> str:
-    """`2026-…  alice  -200.00 USD  798.50  trade 1 of ACME`."""
+    """Formats a movement of money: `2026-…  alice  -200.00 USD  798.50  trade 1 of ACME`."""
     of_trade = f"{movement['cause']} {movement.get('trade_id')} of {movement.get('symbol')}"
     name = movement.get("reference") or f"of {movement['symbol']}"
     cause = of_trade if "trade_id" in movement else f"{movement['cause']} {name}"

@@ -60,7 +60,7 @@ def match(
     stream = cast("BufferedReader", file or sys.stdin.buffer)
     matcher = Matcher(instrument or ())
     symbols = list(matcher.exchange.instruments)
-    # Recorded order flow names no symbol.
+    # Recorded order flow names no symbol, so default to the only instrument.
     reader = OrderFileReader(
         {"symbol": symbols[0]} if len(symbols) == 1 else {},
         is_live=not _is_file(stream),

@@ -29,7 +29,7 @@ app = typer.Typer()
 
 _NOT_EXECUTABLE: Final = 126
 _NOT_FOUND: Final = 127
-"""The exit codes of a shell."""
+"""These two exit codes are the ones that a shell uses."""
 _FIRST_LINE_ERRORS: Final = {
     errno.ENOEXEC: "it has no #! line",
     errno.ENOENT: "its #! line names a program that does not exist",
@@ -38,7 +38,7 @@ _speed: Final = partial(options.seconds, expected="a factor")
 
 
 class Market(NamedTuple):
-    """The options of both commands."""
+    """The options that `sandbox` and `sandbox run` share."""
 
     seed: int | None = options.number("--seed", "The same seed gives the same prices. Default: a new one.", least=0)
     still: bool = options.flag("--still", "Nothing moves and nobody trades, unless you ask for it.")
@@ -162,7 +162,10 @@ def _with_interpreter(program: str) -> str:
 
 
 def _summarize(opened: Sandbox) -> None:
-    """Prints the unknown requests and the unused faults. A failure here must not change the exit code."""
+    """Prints the requests that the sandbox did not know, and the configured faults that affected no request.
+
+    A failure here must not change the exit code.
+    """
     try:
         unknown, unused = opened.unknown_requests(), opened.unused_faults()
     except RaftbookError as error:
@@ -218,7 +221,7 @@ Ctrl-C closes it."""
 
 
 def fitted(text: str, columns: int) -> str:
-    """Breaks long lines after commas. The code has its commas inside brackets, so it stays valid."""
+    """Wraps long lines after commas. The sample code stays valid, since its commas are inside brackets."""
     lines = []
     for line in text.splitlines():
         first, *parts = re.split(r"(?<=,) ", line)

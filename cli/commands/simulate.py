@@ -40,7 +40,7 @@ COUNTS: Final = (
     "commands",
     "events",
 )
-"""What a summary counts by name."""
+"""The fields of a summary that hold counts by name."""
 TABLE_BEGINS: Final = "<!-- remedies -->\n"
 TABLE_ENDS: Final = "<!-- end of remedies -->\n"
 
@@ -103,12 +103,12 @@ def simulate(
         first = seed if seed is not None else 1
         default_count = 1 if seed is not None else DEFAULT_SEEDS
         count = seeds if seeds is not None else default_count
-        # A remedy is switched off in this process only, so no others may run.
+        # --without patches the code only in this process, so worker processes must not be used with it.
         raise typer.Exit(_run(first, count, nodes, steps, jobs if remedy is None else 1, accidents, remedy, output))
 
 
 def _become_plain_python(context: typer.Context) -> NoReturn:
-    """Runs the same command again. A remedy is switched off by replacing a function, which compiled code ignores."""
+    """Reruns the command as plain Python. Remedies are switched off by patching, which compiled code ignores."""
     from raftbook.basics.child_processes import module_command, with_import_path
 
     given = {name: value for name, value in context.params.items() if value is not None and value is not False}
@@ -120,7 +120,7 @@ def _become_plain_python(context: typer.Context) -> NoReturn:
 def _remedy_named(name: str) -> Remedy:
     from raftbook.trials.simulation.remedies import REMEDIES
 
-    name = {"origins take turns": "origins alternate"}.get(name, name)  # Its name in 0.10.0.
+    name = {"origins take turns": "origins alternate"}.get(name, name)  # The remedy's old name, from 0.10.0.
     remedy = next((remedy for remedy in REMEDIES if remedy.name == name), None)
     if remedy is None:
         names = "; ".join(remedy.name for remedy in REMEDIES)
@@ -129,7 +129,10 @@ def _remedy_named(name: str) -> Remedy:
 
 
 def _focus(nodes: int | None, accidents: bool, remedy: Remedy | None) -> Focus:
-    """With --without, the lives are those of --remedies. So the seeds that it names can be repeated."""
+    """Returns the Focus, which narrows the simulation's random choices.
+
+    `--without REMEDY` gets the Focus that `--remedies` uses for that remedy, so a seed gives the same run in both.
+    """
     from raftbook.trials.simulation.mix import NO_FOCUS
 
     focus = remedy.focus if remedy is not None and remedy.life is _life(accidents) else NO_FOCUS
@@ -197,7 +200,8 @@ def _document(summary: Summary, first: int, steps: int, accidents: bool) -> Json
         "longest_recovery_s": round(max(summary.recoveries_s, default=0.0), 3),
         "longest_convergence_s": round(max(summary.convergences_s, default=0.0), 3),
         "longest_honest_wait": summary.longest_honest_wait,
-        "never_seen": {} if accidents else never_seen(summary),  # These lives count no commands and events.
+        # Runs with --accidents do not count commands and events, so they cannot say which never occurred.
+        "never_seen": {} if accidents else never_seen(summary),
         "refused_shares": {reason: round(share, 4) for reason, share in refused_shares(summary).items()},
         **{name: dict(sorted(getattr(summary, name).items())) for name in COUNTS},
         "violations": [violation._asdict() for violation in summary.violations],
@@ -229,7 +233,8 @@ def _view(document: Json) -> Group:
     table.add_row("violations", f"{len(document['violations']):,}")
     first, lives = document["first_seed"], document["lives"]
     note = f"Seeds {first} to {first + lives - 1}, {document['steps']} steps each."
-    if document["longest_convergence_s"]:  # After accidents, a cluster need not work.
+    # With --accidents (operator mistakes), the nodes may never reach the same state.
+    if document["longest_convergence_s"]:
         note += (
             f" When all had healed, orders were executed again within {document['longest_recovery_s']:.1f} s, and all "
             f"nodes stood at the same within {document['longest_convergence_s']:.1f} s."

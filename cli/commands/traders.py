@@ -1,4 +1,4 @@
-"""The commands that quote: `raftbook maker` and `raftbook traders`."""
+"""The commands that make markets: `raftbook maker` and `raftbook traders`."""
 
 from __future__ import annotations
 
@@ -126,7 +126,11 @@ def traders(
 
 
 async def _until_signal(work: Coroutine[object, object, None]) -> None:
-    """The first signal cancels the work. Later ones do not disturb its cleanup: `timeout` sends two at once."""
+    """Runs `work` until a signal cancels it.
+
+    Further signals are ignored, so that they cannot interrupt the cleanup. For example, the `timeout` command sends two
+    signals at once.
+    """
     import asyncio
     import signal
 
@@ -139,7 +143,7 @@ async def _until_signal(work: Coroutine[object, object, None]) -> None:
         signals.append(number)
 
     for number in (signal.SIGINT, *END_SIGNALS):
-        if signal.getsignal(number) is not signal.SIG_IGN:  # As under `nohup`.
+        if signal.getsignal(number) is not signal.SIG_IGN:  # An ignored signal stays ignored, as under `nohup`.
             on_signal(number, end, number)
     await asyncio.wait([task])
     if task.cancelled():

@@ -1,1 +1,1 @@
-"""What commands share: their options, the connection to a cluster, and the causes of failures."""
+"""Code that commands share: options, the connection to a cluster, and the diagnosis of failures."""

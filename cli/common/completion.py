@@ -75,5 +75,5 @@ def node_ids(context: typer.Context) -> list[tuple[str, str]]:
     try:
         config = load_config(str(context.params.get("config") or DEFAULT_CONFIG), os.environ)
     except RaftbookError:
-        return []  # As above.
+        return []  # Suggest nothing: a message would disturb the command line.
     return [(node.id, node.api_address) for node in config.nodes]

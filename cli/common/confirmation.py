@@ -1,6 +1,6 @@
-"""The question before a step that cannot be undone and does more than its name says.
+"""Asks for confirmation before an irreversible command that has side effects.
 
-Only a person at a terminal is asked. Without one, a command does not even look up what it would say.
+Only a person at a terminal is asked. Without a terminal, the side effects are not even looked up.
 """
 
 from __future__ import annotations
@@ -33,14 +33,17 @@ def _is_at_terminal() -> bool:
 def ask_first(
     consequence_of: Callable[[RaftbookClient], Awaitable[str | None]], access: Access, *, yes: bool, word: str = "yes"
 ) -> None:
-    """Shows what the step will do, and exits with 1 unless the user types `word`. None means that it does no harm."""
+    """Shows the command's side effects, and exits with 1 unless the user confirms by typing `word`.
+
+    It does not ask if `consequence_of` returns None.
+    """
     if not will_ask(yes):
         return
     try:
         consequence = talk(access, consequence_of)
     except ProblemError as problem:
         if problem.status == HTTPStatus.NOT_FOUND:
-            return  # What does not exist takes no harm. The command gets a refusal of its own.
+            return  # The target does not exist, so nothing is at risk. The command itself reports that.
         raise
     if consequence is None:
         return

@@ -1,6 +1,6 @@
 """Asks a node for the decimals of instruments and assets. They decide what a number such as `1,500` means.
 
-The instruments also decide whether a price may be zero or less. The key decides whose a command without an account is.
+The instruments also decide whether a price may be zero or less. The API key supplies a missing account.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _NOT_ABOVE_ZERO: Final = re.compile(r"-[0-9].*|0[0.]*([eE].*)?")
 
 
 def _low_price(command: Mapping[str, object]) -> tuple[str, object] | None:
-    """The field and the value of its first price of zero or less, also in the orders of a list."""
+    """Returns (field, value) of the command's first price of zero or less. It also searches a list's orders."""
     orders = command.get("orders")
     for order in (command, *(orders if isinstance(orders, list) else ())):
         for field in ("price", "stop_price") if isinstance(order, Mapping) else ():
@@ -38,7 +38,7 @@ def _low_price(command: Mapping[str, object]) -> tuple[str, object] | None:
 
 
 async def instrument_named(client: RaftbookClient, symbol: str) -> Instrument | None:
-    """The instrument, even if it has ended. None if there is none."""
+    """Returns the instrument with this symbol, even if it has ended, or None."""
     try:
         return (await client.instruments(symbol=symbol))[0] if SYMBOL_PATTERN.fullmatch(symbol) else None
     except ProblemError as problem:
@@ -48,7 +48,7 @@ async def instrument_named(client: RaftbookClient, symbol: str) -> Instrument | 
 
 
 class NodeDecimals(Decimals):
-    """Most commands never make it ask."""
+    """Looks up decimals at a node, but only on demand. Most commands never need a lookup."""
 
     def __init__(self, access: Access) -> None:
         self._access = access
@@ -59,18 +59,27 @@ class NodeDecimals(Decimals):
         """The account of the key, if keys are required and this one is for exactly one account."""
         from raftbook.client.own_account import OwnAccount
 
-        if self._access.api_key is None or self._access.api_key.startswith("rb_admin_"):  # That is for all accounts.
+        # An admin key is for all accounts, so there is no need to ask.
+        if self._access.api_key is None or self._access.api_key.startswith("rb_admin_"):
             return None
         return self._ask(lambda client: OwnAccount(has_key=True).name(client.get))
 
     def missing_account(self, op: object, fields: Mapping[str, object], *, is_empty: bool = False) -> dict[str, str]:
-        """Returns the field to add to a trader's command that names no account. An empty cell is never the key's."""
+        """Returns the `account` field to add to a trader's command that names no account.
+
+        The value is the API key's account if the key has exactly one, and otherwise the default account. An empty
+        account cell in an order file (`is_empty`) always means the default account.
+        """
         if value_of_field(fields.get("account")) is not None or COMMANDS.get(str(op)) not in OF_TRADERS:
             return {}
         return {"account": DEFAULT_ACCOUNT if is_empty else self.own_account or DEFAULT_ACCOUNT}
 
     def may_be_for_contract(self, command: Mapping[str, object], /) -> bool:
-        """Only a price of zero or less makes it ask. For a replace without a symbol, the node has the last word."""
+        """Whether the command has a price of zero or less and may be for a contract. Only contracts allow such prices.
+
+        The node is asked only if the command has such a price. For a replace without a symbol, the result is True if
+        any listed instrument is a contract, and the node makes the final check.
+        """
         if (low := _low_price(command)) is None:
             return False
         if self._silence is not None:
@@ -83,7 +92,10 @@ class NodeDecimals(Decimals):
 
     @cached_property
     def _silence(self) -> str | None:
-        """Why no node tells the instruments. A file of many lines asks only once."""
+        """The error message if no node can be reached to list the instruments, or else None.
+
+        It is cached, so that a long order file causes only one attempt.
+        """
         try:
             self._symbols()
         except UnreachableError as error:
@@ -118,13 +130,15 @@ class NodeDecimals(Decimals):
                 if isinstance(name, int):
                     return (await client.order(account=account, order_id=name))["symbol"]
                 return (await client.order(account=account, client_order_id=name))["symbol"]
-            except (ProblemError, ValueError):  # The order may be in the same file, or its name may be wrong.
+            # The node does not know the order. An earlier line of the same file may be about to create it.
+            except (ProblemError, ValueError):
                 return None
 
         kinds = {(self._of_instrument(one), self._quote_asset(one), self._goods(one)[1:]) for one in self._instruments}
         if len(kinds) <= 1:
             return next(iter(self._instruments), None)
-        if account == DEFAULT_ACCOUNT:  # A key for one account can read no other.
+        # Use the key's own account if it has one, since such a key cannot read the default account's orders.
+        if account == DEFAULT_ACCOUNT:
             account = self.own_account or account
         return self._ask(ask)
 
@@ -147,5 +161,6 @@ class NodeDecimals(Decimals):
     def _ask(self, question: Callable[[RaftbookClient], Coroutine[Any, Any, _AnswerT]]) -> _AnswerT:
         from concurrent.futures import ThreadPoolExecutor
 
-        with ThreadPoolExecutor(1) as thread:  # The reader of a pipe asks from a running event loop.
+        # Use a thread: the reader of a pipe calls this from a running event loop.
+        with ThreadPoolExecutor(1) as thread:
             return thread.submit(talk, self._access, question).result()

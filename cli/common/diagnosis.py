@@ -39,7 +39,7 @@ _REMEDIES: Final[Mapping[tuple[object, object], str]] = {
     ),
     ("correct_settlement", "invalid_question"): "name the question, and give --winner or --void",
 }
-"""By the `op` of the command, or None for all, and the reason."""
+"""Advice by (`op`, reason). An `op` of None matches every command."""
 
 
 async def why_no_quorum(client: RaftbookClient) -> str | None:
@@ -54,9 +54,12 @@ async def why_no_quorum(client: RaftbookClient) -> str | None:
 async def needs_at(
     client: RaftbookClient, cluster: Mapping[str, Any], reasons: Mapping[str, str], **read: Any
 ) -> list[dict[str, Any]]:
-    """The node's list of all that needs an operator. An older release has none, and the list says so.
+    """Returns the problems that need an operator, as the node lists them.
 
-    `cluster` and `reasons` may know more than the node, such as why a peer is unreachable. Then their words are used.
+    A node of an older release has no such list. The result then includes an item that says which checks were skipped.
+
+    Problems are also derived from the status `cluster`, and from `reasons`, which says why peers are unreachable. If
+    the node lists the same problem, the derived description is used instead of the node's.
     """
     listed: list[dict[str, Any]]
     try:
@@ -76,12 +79,12 @@ async def needs_at(
 
 
 def sentence_about(one: Mapping[str, str]) -> str:
-    """A need, after its shard and its symbol. Pure."""
+    """Formats a problem that needs an operator as one line, prefixed with its shard and its symbol. Pure."""
     return ": ".join(one[name] for name in ("shard", "symbol", "detail") if name in one)
 
 
 def advice(cluster: Mapping[str, Any], reasons: Mapping[str, str]) -> list[str]:
-    """The needs that the answer to GET /v1/cluster shows by itself, as sentences. Pure."""
+    """Returns a sentence for each problem that needs an operator and shows in the answer to GET /v1/cluster. Pure."""
     return [sentence_about(one) for one in cluster_needs(cluster, reasons)]
 
 
@@ -90,7 +93,8 @@ async def reasons_of_absence(cluster: Mapping[str, Any]) -> dict[str, str]:
     import asyncio
 
     if cluster.get("is_instance"):
-        return {}  # Peer addresses are not for participants.
+        # The status came from a participant's instance, and participants should not connect to the nodes' peer ports.
+        return {}
     missing = [node for node in cluster["nodes"] if not node["reachable"]]
     words = await asyncio.gather(*(_probe(node["peer_address"]) for node in missing))
     return {node["id"]: word for node, word in zip(missing, words, strict=True)}
@@ -108,7 +112,7 @@ async def _probe(address: str) -> str:
 
 
 async def remedy_of(client: RaftbookClient, command: Mapping[str, Any], report: Mapping[str, Any]) -> str | None:
-    """Says what helps after a refused command. None if the reason in its report says enough."""
+    """Returns advice for a refused command, or None if the reason in its report is enough."""
     reason = report.get("reason")
     symbol, account = command.get("symbol"), command.get("account", DEFAULT_ACCOUNT)
     if reason in (Reason.UNKNOWN_SYMBOL.value, Reason.UNKNOWN_ORDER.value) and symbol is not None:
@@ -128,12 +132,13 @@ async def remedy_of(client: RaftbookClient, command: Mapping[str, Any], report: 
     if reason == Reason.ACCOUNT_BLOCKED.value:
         return f"an administrator can unblock the account with `raftbook account unblock {account}`"
     if reason == Reason.INSTRUMENT_OPEN.value:
-        # An answer that cannot be settled alone must not be halted in vain.
+        # The contract may be one answer of a question, which can only be settled as a whole. Then say so, instead of
+        # advising a halt.
         alone = await _unknown(client.payout(str(symbol), command["price"]), Reason.INVALID_QUESTION)
         return alone or how_to_stop(str(symbol))
     if reason == Reason.INVALID_ORDER.value:
         return _missing_option(command["orders"][0] if "orders" in command else command)
-    # The report shows an order that is closed already, which says enough.
+    # If the report has the order, it shows that the order is closed. That needs no advice.
     if reason == Reason.UNKNOWN_ORDER.value and not report.get("order"):
         name = command.get("client_order_id") or command.get("order_id")
         if ids := await _orders_of_list(client, account, command.get("client_order_id")):
@@ -151,13 +156,13 @@ async def remedy_of(client: RaftbookClient, command: Mapping[str, Any], report: 
 
 
 def _is_for_account(command: Mapping[str, Any]) -> bool:
-    """Whether it has `--account`, with the default account if that is left out."""
+    """Whether the command has an `--account` option that defaults to the default account."""
     kind = COMMANDS.get(str(command.get("op")))
     return kind is not None and kind is not SetAccountLimits and {"account", "orders"} & {*kind._fields} != set()
 
 
 def how_to_stop(symbol: str) -> str:
-    """For a contract that is open, and so cannot be settled. Pure."""
+    """Returns advice on how to stop an open contract, so that it can be settled. Pure."""
     return (
         f"if it is in auction, let its orders trade first: `raftbook instrument uncross {symbol} --then closed`; "
         f"otherwise stop its trading with `raftbook instrument halt {symbol}`"
@@ -165,16 +170,20 @@ def how_to_stop(symbol: str) -> str:
 
 
 async def _orders_of_list(client: RaftbookClient, account: str, client_list_id: str | None) -> list[str]:
-    """The client order ids of its open orders."""
+    """Returns the client order ids of the list's open orders."""
     if client_list_id is not None:
-        with suppress(RaftbookError):  # The user sees the refusal in any case.
+        # If this lookup fails, the user still sees the command's refusal, only with less advice.
+        with suppress(RaftbookError):
             orders = await client.orders(account=account)
             return [order["client_order_id"] for order in orders if order.get("client_list_id") == client_list_id]
     return []
 
 
 def _missing_option(order: Mapping[str, object]) -> str | None:
-    """Of an invalid order that is a limit order, perhaps only by default."""
+    """Suggests the option that an invalid order lacks, or returns None.
+
+    The type `limit` is the default, so it may mean that the user forgot --type.
+    """
     given = {name for name, value in order.items() if value is not None}
     if "spend" in given and order.get("side") == "sell":
         return "to sell for an amount, use --proceeds instead of --spend"
@@ -192,8 +201,12 @@ def _missing_option(order: Mapping[str, object]) -> str | None:
 
 
 async def _other_decimals(client: RaftbookClient, command: Mapping[str, object]) -> str | None:
-    """Below feature level 4, the refusal does not say that an asset has other decimals than those of the command."""
-    with suppress(RaftbookError):  # The user sees the refusal in any case.
+    """Returns advice if the asset to add already exists with a different number of decimals, or else None.
+
+    Below feature level 4, the node's refusal does not mention the difference.
+    """
+    # If this lookup fails, the user still sees the command's refusal, only without advice.
+    with suppress(RaftbookError):
         for asset in await client.assets():
             if asset["asset"] == command["asset"] and asset["decimals"] != command["decimals"]:
                 return f"it has {asset['decimals']} decimals; to correct them, first run `raftbook cluster upgrade`"
@@ -209,9 +222,10 @@ async def of_account(client: RaftbookClient, account: str | None, read: Awaitabl
 
 
 async def warn_of_account(client: RaftbookClient, account: str | None) -> bool:
-    """Returns whether it has warned that the account is not known."""
+    """Prints a warning if the account is unknown. Returns whether it did."""
     if account is not None:
-        with suppress(RaftbookError):  # A gateway to shards cannot tell. The empty answer is still true.
+        # A shard gateway cannot look up an account. The warning is optional, so ignore the error.
+        with suppress(RaftbookError):
             found = await client.account(account, ended=0)
             tell_warning(found)
             return "warning" in found
@@ -224,11 +238,11 @@ async def unknown_symbol(client: RaftbookClient, symbol: str) -> str | None:
 
 
 async def _unknown(read: Awaitable[object], reason: Reason) -> str | None:
-    """The node's message if it refuses `read` for this reason."""
+    """Returns the node's message if it refuses `read` for this reason, or else None."""
     try:
         await read
     except ProblemError as error:
         return sentence_of(error) if error.code == reason.value else None
     except RaftbookError:
-        return None  # The user sees the refusal in any case.
+        return None  # The user still sees the command's refusal, only without this advice.
     return None

@@ -34,7 +34,7 @@ GUESSES: Final = {
     ("version", "-V", "-v"): "use `raftbook --version`",
     ("* --json",): "most commands print JSON in a pipe, or with -o json",
 }
-"""What follows `raftbook` -> advice. A star stands for any command, or for any argument."""
+"""Maps the words after `raftbook` to advice. A star stands for any command, or for any argument."""
 
 
 def advice_for(command: str, word: str) -> str | None:

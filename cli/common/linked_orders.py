@@ -1,4 +1,4 @@
-"""The options of `raftbook submit` that make a list of one order: a bracket, or a pair."""
+"""The options of `raftbook submit` that turn one order into a list: a bracket, or a pair."""
 
 from __future__ import annotations
 
@@ -47,7 +47,8 @@ def list_of(order: Json, links: Links, decimals: Decimals) -> Json | None:
     _check_options(order, given)
     first = {name: value for name, value in order.items() if name not in (*_OF_THE_LIST, "client_order_id")}
     if "or_stop" in given and order["stop_price"] is None:
-        first["if_reached"] = None  # It is meant for the stop of --or-stop alone.
+        # --if-reached is meant for the stop order that --or-stop adds, so remove it from the first order.
+        first["if_reached"] = None
     fields = {
         **{name: order[name] for name in _OF_THE_LIST},
         "client_list_id": order["client_order_id"],
@@ -101,7 +102,7 @@ def _linked_order(order: Json, name: str, price: str) -> dict[str, object]:
 
 
 def _about_options(error: str, given: list[str]) -> str:
-    """An error of the list, as one of the option that is at fault."""
+    """Rewrites an error about the list so that it names the option at fault."""
     place = _PLACE.match(error)
     if place is None:
         return re.sub("^client_list_id", "client_order_id", error)
@@ -110,7 +111,7 @@ def _about_options(error: str, given: list[str]) -> str:
 
 
 def _check_pair(limit: Json, stop: Json, names: list[str]) -> None:
-    """With their prices swapped, one of the two would run at once."""
+    """Rejects a pair whose prices are swapped, since one of the two orders would run at once."""
     if limit["order_type"] != "limit" or "price" not in limit or "peg" in limit:
         return
     gain = Decimal(limit["price"]) - Decimal(stop["stop_price"])
@@ -123,7 +124,11 @@ def _check_pair(limit: Json, stop: Json, names: list[str]) -> None:
 
 
 def _check_exits(entry: Json, exits: dict[str, Json]) -> None:
-    """An exit on the wrong side of the entry would run at once. If only the node knows the entry's price, it warns."""
+    """Rejects a take-profit or stop-loss price on the wrong side of the entry order's price.
+
+    Such an order would run as soon as the entry order is filled. If only the node knows the entry price, the check is
+    skipped, and the node warns instead.
+    """
     field = "stop_price" if entry["order_type"] in _STOPS else "price"
     if field not in entry or "peg" in entry or "trailing_percent" in entry:
         return

@@ -1,7 +1,8 @@
 """Finds the other nodes of the local cluster, if no URL was given and the node at the default URL is down.
 
-The local cluster is the one that last answered there; a file keeps its id. Before any has answered, it is the only
-cluster on the next ports that has a member at that address. No key is sent during the search.
+The local cluster is the cluster that last answered at the default URL; a file stores its id. If no cluster has answered
+there yet, the neighbouring ports must have exactly one cluster that lists the default URL as a member. No API key is
+sent during the search.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from raftbook.errors import UnreachableError
 from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER
 
 NEIGHBORS: Final = tuple(f"http://127.0.0.1:{port}" for port in range(8102, 8106))
-"""The other nodes of the largest shipped configuration."""
+"""The URLs of the other nodes of the largest shipped configuration."""
 _TIMEOUT_S: Final = 3.0
 """Windows takes about two seconds to refuse a connection."""
 _MAX_ANSWER_BYTES: Final = 1 << 20
@@ -30,13 +31,16 @@ _MAX_ANSWER_BYTES: Final = 1 << 20
 class Survivor(NamedTuple):
     url: str
     cluster: dict[str, str]
-    """The headers with the name and the id of its cluster."""
+    """The response headers with the name and the id of the node's cluster."""
     members: list[str]
-    """The URLs of its cluster. Empty if it tells them only to a key."""
+    """The URLs of the cluster's nodes. Empty if the node requires a key to list them."""
 
 
 def survivors(default_url: str, memory: Path) -> list[Survivor]:
-    """The nodes to use instead of `default_url`. Raises UnreachableError if those that run may be another cluster's."""
+    """Returns the nodes to use instead of `default_url`.
+
+    Raises UnreachableError if the running nodes may belong to another cluster.
+    """
     last = None
     with contextlib.suppress(OSError, ValueError):
         last = memory.read_text(encoding="utf-8")
@@ -45,7 +49,8 @@ def survivors(default_url: str, memory: Path) -> list[Survivor]:
     except ConnectionRefusedError:
         pass
     except (OSError, HTTPException):
-        return []  # Something runs there. If it is only slow, it may be a node of a new cluster.
+        # Something listens at the default URL. It may be a slow node of a new cluster, so do not use other nodes.
+        return []
     else:
         if _identity(cluster) != last:
             if last and (left := [node.url for node in _running() if _identity(node.cluster) == last]):

@@ -1,4 +1,4 @@
-"""Commands that print or read what a majority of the voters has signed."""
+"""Helpers to fetch, read and print notes: statements that a majority of the voters has signed."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _ReadT = TypeVar("_ReadT")
 
 
 def read_note(path: Path, read: Callable[[bytes], _ReadT]) -> _ReadT:
-    """Returns what `read` makes of the file. Raises InvalidNoteError, which names the file."""
+    """Parses the file with `read`. Raises InvalidNoteError, which names the file."""
     from raftbook.notary.notes import MOST_NOTE_BYTES
 
     try:
@@ -44,7 +44,7 @@ def collect(access: Access, conversation: Callable[[RaftbookClient], Awaitable[s
 
 
 def print_note(note: str, output: OutputFormat | None) -> None:
-    """Prints the note in UTF-8 in every locale, since other bytes would not be valid."""
+    """Prints the note as UTF-8 in every locale, since the signatures cover exactly these bytes."""
     if output is OutputFormat.JSON:
         print_json({"note": note})
     else:

@@ -1,4 +1,4 @@
-"""What would stop a command before the exchange sees it. A dry run sends nothing, so it looks for this itself."""
+"""Finds obstacles that would stop a command before it reaches the exchange. A dry run would otherwise miss them."""
 
 from __future__ import annotations
 
@@ -28,18 +28,19 @@ async def check_cluster(client: RaftbookClient) -> None:
 
 
 async def refusal_of_key(client: RaftbookClient, access: Access, account: str | None) -> str | None:
-    """Why the key may not trade for this account, or with None, administer. None if it may.
+    """Returns why the key may not trade for `account`, or None if it may. Without an account, it checks admin rights.
 
-    Only a node knows whether keys are required, and whose a key is. So this tries reads that need the same rights.
+    Only a node knows whether keys are required, and which accounts a key has. So this function sends a read request
+    that needs the same rights as the command, and sees whether the node refuses it.
     """
     from raftbook.security.signing import parse_key
 
     if access.api_key is None:
-        return None  # If keys are required, every read fails too.
+        return None  # No check is needed without a key: if keys are required, the caller's own reads fail as well.
     key, needed = parse_key(access.api_key), Role.ADMIN if account is None else Role.TRADE
     try:
         if key.role < needed:
-            await client.keys()  # Only an admin key may, unless no keys are required.
+            await client.keys()  # This read needs an admin key, if keys are required.
         elif key.role is not Role.ADMIN:
             await client.balances(account=account)
     except ProblemError as problem:

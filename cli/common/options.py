@@ -44,7 +44,7 @@ _NEEDED: Final = inspect.Parameter.empty
 
 
 class Group(NamedTuple):
-    """Options that a command gets as one value. `make` makes it of theirs."""
+    """Options that a command receives as one value. `make` builds that value from the options' values."""
 
     make: Callable[..., Any]
     options: list[inspect.Parameter]
@@ -72,7 +72,7 @@ def _option(name: str, hint: Any, default: Any) -> inspect.Parameter:
 
 
 def group_of(hint: Any) -> Group | None:
-    """The options that this type of an argument stands for."""
+    """Returns the group of options that this parameter type stands for, or None."""
     if isinstance(hint, type) and issubclass(hint, tuple):
         defaults: dict[str, Any] = hint._field_defaults  # type: ignore[attr-defined]
         hints = get_type_hints(hint, include_extras=True)
@@ -82,7 +82,7 @@ def group_of(hint: Any) -> Group | None:
 
 
 def group_with(hint: type, name: str, option: Any, default: Any) -> Group:
-    """The options of a NamedTuple, of which one is declared differently."""
+    """Returns the options of a NamedTuple, with the declaration of the option `name` replaced."""
     group = group_of(hint)
     assert group is not None, "it is a NamedTuple"
     return Group(hint, [_option(name, option, default) if one.name == name else one for one in group.options])
@@ -112,14 +112,15 @@ _OF_ONE_ORDER: Final = (NewOrder, CancelOrder, ReplaceOrder)
 def fields_of_command(
     command: type[Command], *arguments: str, without: Iterable[str] = (), **explanations: str
 ) -> Group:
-    """An option for each field of a command, after the `arguments`, which have no name. Their value is a dict.
+    """Returns a group with an option for each field of a command. The fields in `arguments` are positional instead.
 
-    What they take follows from the declarations of the fields (vocabulary/commands.py), and so does what the help says
-    of those that have no explanation here.
+    The command receives their values as one dict. The field declarations (vocabulary/commands.py) supply the parsers,
+    and the help of fields that are not in `explanations`.
     """
     left_out = ("not_after", *without, *OF_NODES.get(command, ()))
     fields = {field.name: field for field in fields_of(command) if field.name not in left_out}
-    if command in (CancelOrder, ReplaceOrder):  # They may have the symbol too, outside of the log.
+    # Cancel and replace also accept a symbol. The node checks it, but does not write it to the log.
+    if command in (CancelOrder, ReplaceOrder):
         fields["symbol"] = fields_of(NewOrder)[0]
     options = []
     for name in dict.fromkeys((*arguments, *fields)):
@@ -141,21 +142,21 @@ def fields_of_command(
 def _default(command: type[Command], field: Field) -> object:
     if isinstance(field.kind, Flag):
         return False
-    # A file may stand in for a new order, and the key may give the account.
+    # These options are optional: --file may supply the order, and the API key may supply the account.
     if command in _OF_ONE_ORDER or (command in OF_TRADERS and field.name == "account"):
         return None
-    # If there is no reference, submission.py makes one.
+    # `reference` is never required, since submission.py generates one if the user gives none.
     is_needed = not field.is_optional and field.name not in ("reference", *command._field_defaults)
     return _NEEDED if is_needed else None
 
 
 def _given(**fields: object) -> dict[str, object]:
-    """A flag that is not given says nothing."""
+    """Returns the fields as a dict. A flag that is not given becomes None."""
     return {name: None if value is False else value for name, value in fields.items()}
 
 
 def _settings(field: Field) -> dict[str, Any]:
-    """What Typer needs to know of an option or argument for this field."""
+    """Returns the Typer settings of the option or argument for this field."""
     name, kind, *_ = field
     words = name.removesuffix("_s").split("_")
     told = f"The {' '.join(words)}"
@@ -179,7 +180,7 @@ def _settings(field: Field) -> dict[str, Any]:
 
 
 def text(name: str, metavar: str, explanation: str, *, default: Any = None, **settings: Any) -> Any:
-    """An option with a value. It is needed if its default is `...`. `settings` are those of typer.Option."""
+    """An option with a value. It is required if its default is `...`. `settings` go to typer.Option."""
     return typer.Option(default, name, metavar=metavar, help=explanation, **settings)
 
 
@@ -192,7 +193,7 @@ def number(name: str, explanation: str, *, least: int = 1, metavar: str = "N", d
 
 
 def number_or_all(name: str, explanation: str) -> Any:
-    """Its value is a number, "all" or None."""
+    """An option whose value is a number, "all" or None."""
 
     def parse(value: str) -> int | str:
         try:
@@ -212,7 +213,7 @@ def duration(name: str, explanation: str, *, metavar: str = "S", default: Any = 
 
 
 def choice(name: str, words: list[str], explanation: str | None = None, *, field: str = "", default: Any = None) -> Any:
-    """An option that takes one of these words, which a shell completes. `field`: see `one_of`."""
+    """An option that takes one of `words`, with shell completion. An order's `field` also accepts other spellings."""
     return typer.Option(default, name, help=explanation, **_one_of_words(words, one_of(words, field)))
 
 
@@ -253,9 +254,10 @@ def one_of(allowed: list[str], field: str = "") -> Callable[[str], str]:
 
 
 def amount(field: str) -> Callable[[str], str]:
-    """A parser of amounts: `1,500.25` becomes `1500.25`. Whether it is a number is checked later.
+    """A parser of amounts: `1,500.25` becomes `1500.25`. Whether the text is a number is checked later.
 
-    `1,500`, a currency sign and a unit stay, until the instrument or asset is known (submission.py).
+    An ambiguous number such as `1,500`, a currency sign and a unit are left as they are. submission.py resolves them
+    once it knows the instrument or the asset.
     """
 
     def parse(value: str) -> str:
@@ -267,13 +269,13 @@ def amount(field: str) -> Callable[[str], str]:
 
 
 def _plain_number(value: str | float, decimals: int | None = None) -> str | float:
-    """The number without marks of thousands, and with a point before its decimals."""
+    """Returns the number without thousands separators, and with a decimal point."""
     if not isinstance(value, str) or value.isdecimal():
         return value
     from raftbook.formats.json.typed.typed_numbers import doubt_about, read_number, split_units
 
     if split_units(value)[0]:
-        return value  # A count is not money, and 5 min is not 5 s.
+        return value  # Keep a unit or currency sign, so that parsing fails: 5 min is not 5 s.
     plain = read_number(value, decimals=decimals)
     if "," in plain and (doubt := doubt_about(value)):
         raise typer.BadParameter(doubt)
@@ -335,7 +337,7 @@ def instrument_spec(value: str) -> AddInstrument:
 
 
 def seconds(value: str | float, expected: str = "a number of seconds") -> float:
-    """A parser of times, in seconds, above zero."""
+    """A parser of positive durations in seconds."""
     try:
         time_s = float(_plain_number(value))
     except ValueError:

@@ -17,7 +17,7 @@ _NUMBER: Final = re.compile(r"[\d.,]+")
 
 
 def with_words(order: Mapping[str, object], words: Sequence[str]) -> dict[str, object]:
-    """Returns the fields of the options in `order`, and those of `words`. Raises WrongUsageError instead of a guess."""
+    """Merges the short form in `words` into the options in `order`. Raises WrongUsageError rather than guess."""
     text = " ".join(" ".join(words).split())
     if (found := _ORDER.fullmatch(text)) is None:
         raise WrongUsageError(f"'{text}' is not SIDE QUANTITY SYMBOL @ PRICE, so nothing was sent; {BOTH_FORMS}")

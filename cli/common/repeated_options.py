@@ -1,4 +1,4 @@
-"""What happens if an option that takes one value is given with several. Typer would keep the last in silence."""
+"""Handles a single-value option that is given several times. Typer would silently keep the last value."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ SETTINGS: Final = frozenset(
     | {"--seconds", "--kill-leader-every", "--rate", "--repetitions", "--backlog", "--subscribers"}
     | {"--orders-per-second", "--trades", "--observers"}
 )
-"""They say how a command works. The last value counts, so that a script can override its own defaults."""
+"""Options that only tune how a command runs. The last value wins, so that a script can override its own defaults."""
 PLACES: Final = frozenset(
     {"--config", "--shards", "--id", "--data-dir", "--data", "--folder", "--seed", "--write", "--plot"}
 )
-"""A second value may override a default, or may be meant as well. The last counts, with a warning."""
+"""Options where a repeat may be an override or a mistake. The last value wins, with a warning."""
 
 
 class Command(TyperCommand):
-    """Refuses different values for all other options, since they say what a command acts on or sends."""
+    """A command that refuses conflicting values for an option, unless that option is in SETTINGS or PLACES."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         rest = super().parse_args(ctx, list(args))

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 WAIT_S: Final = 10.0
 """How long to wait for a definite answer: twice as long as a command is valid by default."""
 ANSWER_S: Final = 1.0
-"""How much longer the node's answer may take."""
+"""The extra time allowed for the node's answer to arrive."""
 _ANSWER_LOST: Final = "the first answer was lost, so this report shows the result without any trades; it counts once"
 
 
@@ -46,9 +46,10 @@ def submits(
     /,
     **help_of: str,
 ) -> None:
-    """Adds a command that submits a command of this kind, with an option for each field that is not `given`.
+    """Adds a CLI command that submits an exchange command of type `kind`.
 
-    `usage` has its name, and then the fields that are arguments. With `consequence_of` the fields, it asks first.
+    Each field gets an option, except the fields whose values `given` fixes. `usage` is the CLI command's name, followed
+    by its positional fields. With `consequence_of`, the CLI command asks for confirmation first.
     """
     name, *arguments = usage.split()
     group = options.fields_of_command(kind, *arguments, without=given or (), **help_of)
@@ -78,8 +79,8 @@ def submit_and_report(
 ) -> None:
     """Submits a command with these `fields`, prints its report, and exits with the code for its outcome.
 
-    With `wait_s` 0, a pending report is enough. `has_new_id` says that the user has not chosen the id.
-    Raises InvalidCommandError before anything is sent.
+    If `wait_s` is 0, a pending report counts as success. `has_new_id` says that the command's id was generated, not
+    chosen by the user. If the fields are invalid, it raises InvalidCommandError and submits nothing.
     """
     from cli.common.decimals import NodeDecimals
     from raftbook.formats.json import KeptConditions, command_from_fields
@@ -103,11 +104,13 @@ def submit_and_report(
         report = await _report(client, document, wait_s)
         if has_new_id:
             report = _as_first_try(report)
-        print_result(report, output, view, print_report)  # Before the next request, which may fail or hang.
+        print_result(report, output, view, print_report)  # Print first: the next request may fail or hang.
         return report, await _remedy(client, document, report, wait_s)
 
     report, remedy = talk(access, submit)
-    if remedy is None or report.get("reason") != Reason.INVALID_ORDER.value:  # Else the remedy says it with options.
+    # For an invalid order, show our advice instead of the node's warning, since the advice names the command-line
+    # options.
+    if remedy is None or report.get("reason") != Reason.INVALID_ORDER.value:
         tell_warning(report)
     if report["status"] == "rejected":
         if remedy is not None:
@@ -127,7 +130,10 @@ def op_of(kind: type[Command]) -> str:
 
 
 def _as_first_try(report: Json) -> Json:
-    """Nobody else can have sent an id that was just drawn. So a duplicate is the client's own copy."""
+    """Removes the `duplicate` marks from the report of a command whose id was just generated.
+
+    Nobody else knows that id, so the duplicate can only be the client's own retry after a lost answer.
+    """
     if not any(event.get("duplicate") for event in report["events"]):
         return report
 
@@ -163,7 +169,10 @@ def submit_each(commands: Sequence[Json], access: Access, output: OutputFormat |
 
 
 def with_plain_numbers(fields: Json, access: Access) -> dict[str, Any]:
-    """Asks a node what a number such as `1,500` means, and whether a currency sign fits, if the fields have one."""
+    """Returns `fields` with ambiguous numbers such as `1,500` resolved, and with currency signs checked and removed.
+
+    A node is asked only if a field has such a value.
+    """
     from cli.common.decimals import NodeDecimals
 
     return {**fields, **NodeDecimals(access).decided(fields)}
@@ -174,8 +183,8 @@ def new_client_order_id() -> str:
 
 
 async def _remedy(client: RaftbookClient, command: Json, report: Json, wait_s: float) -> str | None:
-    """Says what helps if the command was refused, and what the cluster lacks if it is still pending."""
-    with suppress(Exception):  # The exit code must be that of the report.
+    """Returns advice if the command was refused, or the cluster's problem if it is still pending."""
+    with suppress(Exception):  # A failure here must not change the exit code.
         if report["status"] == "rejected":
             return await remedy_of(client, command, report)
         if report["status"] == "pending" and wait_s > 0:
@@ -210,7 +219,7 @@ async def _report(client: RaftbookClient, command: Json, wait_s: float) -> Json:
 
 
 def _submit_again(command: Json) -> str:
-    """What to do if the outcome is unknown. Names the id of the command, since the user may not have chosen it."""
+    """Returns advice for an unknown outcome. It names the command's id, since that may have been generated."""
     from raftbook.client.outgoing import may_be_repeated
 
     if command["op"] == "add_question":

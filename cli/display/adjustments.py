@@ -35,7 +35,7 @@ def _won_by(result: Json) -> str | None:
 
 
 def settled_at(contract: Json) -> str:
-    """The price of a contract's result, `refunded`, or `void` with the price."""
+    """Formats a contract's result: its price, `refunded`, or the price with `(void)`."""
     word, price = contract.get("settled_as"), str(contract.get("settlement_price", ""))
     return f"{price} (void)" if word == "void" else word or price
 
@@ -71,7 +71,7 @@ def money_words(event: Json) -> str:
 
 
 def event_words(event: Json) -> str | None:
-    """None for an event that is not part of a correction or a dividend."""
+    """Describes an event of a correction or a dividend. Returns None for any other event."""
     kind = event.get("event")
     if kind == "adjustment_made":
         words = adjustment_words(event)
@@ -91,7 +91,7 @@ def event_words(event: Json) -> str | None:
 
 
 def subject_lines(tried: Json) -> list[str]:
-    """What a dry run is about."""
+    """Returns the lines that describe what a dry run would do."""
     lines = [f"{one['symbol']} would be settled at {one['price']}." for one in tried["results"]]
     if "refund" in tried and tried["outcome"] == "possible":
         lines.append(f"{tried['refund']} would be refunded: its trading ends, and all stakes, gains and fees go back.")

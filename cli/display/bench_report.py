@@ -1,4 +1,4 @@
-"""What is shown of a benchmark: its progress, tables, and a picture."""
+"""Displays a benchmark: its progress, tables, and a picture."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ COLUMNS: Final = 6
 
 @contextlib.contextmanager
 def progress(steps: int) -> Iterator[Callable[[str], None]]:
-    """Yields what hears of each step: a bar on a terminal, otherwise a line for each."""
+    """Yields a callback to announce each step. It shows a bar on a terminal, and otherwise prints a line."""
     screen = error_console()
     bar = (TextColumn("{task.description}"), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn())
     with Progress(*bar, console=screen, transient=True, disable=not screen.is_terminal) as shown:
@@ -39,7 +39,10 @@ def progress(steps: int) -> Iterator[Callable[[str], None]]:
 
 
 def tables(machine: dict[str, Any], measured: Sequence[Measurement]) -> Group:
-    """Measurements that begin with the same figure share their tables. The rows are what there is more of."""
+    """Builds the result tables. Measurements with the same first figure share a table.
+
+    The rows are the measurements or the figures, whichever are more.
+    """
     shown: list[Table | Text] = []
     for _, alike in groupby(measured, key=lambda one: next(iter(one.figures))):
         found = {one.name: one for one in alike}
@@ -64,7 +67,7 @@ def _spoken(name: str) -> str:
 
 
 def _cell(measurement: Measurement, figure: str) -> str:
-    """After several runs, the lowest and the highest value are under the median."""
+    """Formats one figure. After several runs, it shows the median with the range below it."""
     if figure not in measurement.figures:
         return ""
     low, high = measurement.spread.get(figure, (0, 0))
@@ -79,7 +82,7 @@ def _number(value: float) -> str:
 
 
 def check_picture(path: Path) -> None:
-    """Raises WrongUsageError, or BenchmarkFailedError if matplotlib is missing."""
+    """Checks the --plot path. Raises WrongUsageError, or BenchmarkFailedError if matplotlib is missing."""
     if path.suffix.lower() not in (".png", ".svg"):
         raise WrongUsageError(f"--plot {path} must end in .png or .svg")
     if not path.parent.is_dir():
@@ -91,7 +94,7 @@ def check_picture(path: Path) -> None:
 
 
 def draw(path: Path, machine: dict[str, Any], measured: Sequence[Measurement]) -> None:
-    """A row for each group: latencies by percentile, and orders or commands a second."""
+    """Draws a row of charts for each group: latencies by percentile, and orders or commands a second."""
     from matplotlib.figure import Figure
 
     drawn = [one for one in measured if one.group]

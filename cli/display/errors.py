@@ -18,11 +18,11 @@ from raftbook.basics.journal import is_journal, with_priority
 from raftbook.errors import InvalidCommandError, ProblemError, RaftbookError, UnreachableError
 
 BROKEN_PIPE_EXIT_CODE: Final = 141
-"""The reader of our output is gone. A shell reports the same code for a program that SIGPIPE has ended."""
+"""The exit code if the output pipe was closed. A shell reports the same for a program killed by SIGPIPE."""
 
 
 class ExitCode(IntEnum):
-    """Scripts rely on these."""
+    """The exit codes of `raftbook`. Scripts rely on these values."""
 
     DONE = 0
     FAILED = 1
@@ -41,7 +41,8 @@ class WrongUsageError(RaftbookError):
 def sentence_of(error: RaftbookError) -> str:
     """What happened and what to do next, in the terms of the command line. Pure."""
     if isinstance(error, UnreachableError) and any(";" in reason for reason in error.reasons.values()):
-        # A server answered, and its reason says what to do. Starting another node would not help.
+        # A reason with a semicolon comes from a server that answered, and includes advice. So do not suggest starting a
+        # node.
         reasons = {url: _DID_NOT_ANSWER.sub(r"\1", reason) for url, reason in error.reasons.items()}
         return "cannot talk to " + ", ".join(f"{url} ({reason})" for url, reason in reasons.items())
     if isinstance(error, ProblemError) and error.code in _NEXT_COMMANDS:
@@ -70,9 +71,9 @@ _OTHER_NAMES: Final = {
     **{field: field.upper() for field in ("trade_id", "paid_asset", "question")},
 }
 _DID_NOT_ANSWER: Final = re.compile(r"^.* did not answer \((.*)\)$", re.DOTALL)
-"""A reason that names the node again."""
+"""Matches the error text "NODE did not answer (CAUSE)", and captures the cause."""
 _FIELDS_AT_FAULT: Final = re.compile(r"^[a-z_]+(, [a-z_]+)*(?=: )")
-"""The fields at the beginning of an InvalidCommandError's message."""
+"""Matches the field names at the start of an InvalidCommandError's message."""
 _NEXT_COMMANDS: Final[Mapping[str, str]] = {
     "invalid_question": "use `raftbook question settle`",
     "no_quorum": "`raftbook cluster status` shows which nodes are missing and how to start them",
@@ -83,7 +84,10 @@ _NEXT_COMMANDS: Final[Mapping[str, str]] = {
 
 
 def tell(sentence: str, level: str = "info") -> None:
-    """Writes one line to standard error, without the secrets that a URL in it may carry. `level` is for the journal."""
+    """Writes one line to standard error, and hides any secrets in its URLs.
+
+    `level` sets the line's priority if standard error goes to systemd's journal.
+    """
     from raftbook.security.redaction import redacted
 
     # Escape control characters. They may come from a file that the message quotes.
@@ -93,7 +97,7 @@ def tell(sentence: str, level: str = "info") -> None:
 
 
 def tell_warning(document: Mapping[str, object], line: int | None = None) -> None:
-    """Writes the `warning` of a node's answer to standard error, if it has one. `line` is that of an order file."""
+    """Writes the `warning` of a node's answer to standard error, if any. `line` is a line number in an order file."""
     place = "" if line is None else f"line {line}: "
     for sentence in str(document.get("warning", "")).splitlines():
         tell(f"warning: {place}{sentence}")

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from raftbook.formats.json import Json
 
 FRAME_INTERVAL_S: Final = 0.1
-"""As often as eyes can follow."""
+"""The time between two frames. The eye cannot follow faster updates."""
 TRADES_KEPT: Final = 100
 
 
@@ -74,7 +74,7 @@ async def watch_book(client: RaftbookClient, symbol: str, depth: int) -> None:
                         drawn = (frame, size)
                         live.update(live_ladder(frame, depth, size.width, size.height), refresh=True)
                     await asyncio.sleep(FRAME_INTERVAL_S)
-                await following  # Raises the reason.
+                await following  # Raises the error that ended the feed.
         finally:
             following.cancel()
             await asyncio.wait((following,))
@@ -82,7 +82,7 @@ async def watch_book(client: RaftbookClient, symbol: str, depth: int) -> None:
 
 
 async def node_names(client: RaftbookClient) -> dict[str, str]:
-    """Address of the HTTP interface -> id of the node."""
+    """Returns each node's id, by the address of its HTTP interface."""
     return {node["api_address"]: node["id"] for node in (await client.cluster())["nodes"]}
 
 
@@ -96,7 +96,7 @@ class LiveLadder:
         self._rate = Rate()
         self._node: str | None = None
         self._last_node: str | None = None
-        """The node in use, or the last one while there is none."""
+        """The connected node or, while there is no connection, the node that was connected last."""
         self._notice: str | None = None
 
     async def follow_trades(self, feed: Feed) -> None:
@@ -135,7 +135,7 @@ class LiveLadder:
         )
 
     def _note_connection(self) -> None:
-        """If the node has changed, notes when, why, and where the book continued."""
+        """Updates the notice about the connection if the feed has lost its node, or has reconnected."""
         address = urlsplit(self._book.url or "").netloc
         node = " ".join(filter(None, (self._names.get(address), address))) or None
         clock = time.strftime("%H:%M:%S")
@@ -162,10 +162,11 @@ LARGEST_BAR: Final = 40
 
 
 class LadderFrame(NamedTuple):
-    """What a frame shows. `trades` are the latest ones, oldest first, as in the feed.
+    """The data for one redraw of the live book. `trades` are the latest trades, oldest first.
 
-    `node` sends the data. It is None while there is no connection. `notice` says what last happened to the
-    connection. `updates_per_s` counts the symbol's events. From `stale_since` (ns) on, prices may be out of date.
+    `node` is the node that sends the data, or None while there is no connection. `notice` says what last happened to
+    the connection. `updates_per_s` is the rate of the symbol's events. From `stale_since` (ns) on, prices may be out of
+    date.
     """
 
     symbol: str
@@ -184,14 +185,14 @@ class LadderFrame(NamedTuple):
 
 
 def levels_that_fit(depth: int, height: int) -> int:
-    """Price levels of each side, at most `depth`, for a terminal of `height` rows."""
+    """Returns how many price levels per side fit a terminal of `height` rows, up to `depth`."""
     return max(1, min(depth, (height - FRAME_ROWS) // 2))
 
 
 def live_ladder(frame: LadderFrame, depth: int, width: int, height: int, hint: str = "Ctrl-C ends") -> RenderableType:
     """The frame for a terminal of `width` by `height`; `hint` says how to leave it.
 
-    It always has the same number of rows, and the best prices are always on the same two. So only the market moves.
+    The number of rows is fixed, and the best bid and ask always keep their rows. So the layout never jumps.
     """
     count = levels_that_fit(depth, height)
     price_width, quantity_width = _figure_widths(frame)
@@ -212,7 +213,7 @@ def live_ladder(frame: LadderFrame, depth: int, width: int, height: int, hint: s
 
 
 def _figure_widths(frame: LadderFrame) -> tuple[int, int]:
-    """Characters of the longest price and of the longest quantity."""
+    """Returns the column widths for prices and for quantities."""
     levels = (*frame.bids, *frame.asks, *((trade["price"], trade["quantity"]) for trade in frame.trades))
     return max([9, *(len(price) for price, _ in levels)]), max([6, *(len(quantity) for _, quantity in levels)])
 
@@ -302,7 +303,7 @@ def _bar(quantity: str, largest: Decimal, width: int) -> Text:
 
 
 def _bar_from_the_right(quantity: str, largest: Decimal, width: int) -> Text:
-    """The same from right to left, with a precision of half a character."""
+    """As `_bar`, but from right to left, with a precision of half a character."""
     whole, half = divmod(max(1, int(Decimal(quantity) * width * 2 / largest)) if largest else 1, 2)
     return Text("▐" * half + "█" * whole, style=BID_BAR_STYLE)
 

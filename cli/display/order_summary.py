@@ -1,4 +1,4 @@
-"""What `submit`, `cancel` and `replace` say on a terminal: a report in a few sentences. Pure."""
+"""The output of `submit`, `cancel` and `replace` on a terminal: a report in a few sentences. Pure."""
 
 from __future__ import annotations
 
@@ -29,14 +29,14 @@ _TERMS: Final = {
     "expire_time": "expires at {:.19} UTC",
 }
 _TOLD_BY_STATE: Final = ("order_accepted", "order_replaced", "order_canceled", "order_activated", "order_triggered")
-"""These events need no line of their own if they are about the report's orders."""
+"""Events that get no line if they concern the report's own orders, since the summary of each order covers them."""
 
 
 def order_summary(report: Json) -> RenderableType:
     from rich.text import Text
 
     if report["status"] not in ("accepted", "rejected") or "omitted" in report:
-        return report_view(report)  # It says where to find the rest.
+        return report_view(report)  # The full view also says where to find a pending report, or omitted events.
     text = Text("\n".join(_lines(report)))
     for word, meaning in (("bought", "buy"), ("sold", "sell"), ("canceled", "canceled"), ("refused", "rejected")):
         text.highlight_regex(rf"\b{word}\b", STYLES[meaning])
@@ -69,7 +69,8 @@ def _lines(report: Json) -> Iterator[str]:
             yield f"also {kind.removeprefix('order_')}: {part}{_name(event)} (order {event['order_id']})"
             yield from _reasons([event])
         elif kind == "order_restated":
-            if event["reason"] not in ("iceberg_refresh", "trailing"):  # These leave the quantity as it is.
+            # An iceberg refresh or a move of a trailing stop does not change the quantity.
+            if event["reason"] not in ("iceberg_refresh", "trailing"):
                 yield f"order {event['order_id']} was changed to a quantity of {event['quantity']}"
                 yield from _reasons([event])
         else:
@@ -97,7 +98,8 @@ def _order_lines(order: Json, events: Sequence[Json]) -> Iterator[str]:
     if filled and (rest := Decimal(order["quantity"]) - filled) > 0:
         limit = f" at {order['price']}" if status == "open" and "price" in order else ""
         yield f"  the remainder of {rest:f} {_STATES[status]}{limit}"
-    elif filled and status == "canceled":  # It was for an amount of money, and the book ran out.
+    # The order was sized by an amount of money, and the book ran out before that amount was traded.
+    elif filled and status == "canceled":
         yield "  the remainder of its amount was canceled"
     yield from _reasons([event for event in own if event["event"] == "order_canceled"])
     if Decimal(order["leaves_quantity"]):
@@ -117,7 +119,7 @@ def _reasons(events: Sequence[Json]) -> list[str]:
 
 
 def _fees(fills: Sequence[tuple[Json, str]]) -> list[str]:
-    """Adds up the fees by asset. A fill is a trade, and the order's role in it."""
+    """Returns one line per asset with the order's total fees. `fills` has (trade, "maker" or "taker") pairs."""
     fees: defaultdict[str, Decimal] = defaultdict(Decimal)
     for trade, role in fills:
         fees[trade.get(f"{role}_fee_asset", "")] += Decimal(trade.get(f"{role}_fee", 0))

@@ -24,7 +24,7 @@ class OutputFormat(StrEnum):
 
 
 _LOOK_ALIKES: Final = dict(zip("…·µ“”\u2212█▉▊▋▌▍▎▏▐▲▼●○★✕", '~.u""-#####|||#^v*o*x', strict=True))
-"""One character for one, so that tables keep their columns."""
+"""ASCII replacements. Each is one character, so that table columns stay aligned."""
 
 
 def write_in_any_locale() -> None:
@@ -35,7 +35,7 @@ def write_in_any_locale() -> None:
 
 
 def output_for_data() -> TextIO:
-    """Returns standard output, set to UTF-8 unless it is a terminal. A file must lose no letter, in any locale."""
+    """Returns standard output, set to UTF-8 unless it is a terminal, so that a file loses no characters."""
     if isinstance(sys.stdout, TextIOWrapper) and not sys.stdout.isatty():
         sys.stdout.reconfigure(encoding="utf-8", errors=sys.stdout.errors)
     return sys.stdout
@@ -44,13 +44,13 @@ def output_for_data() -> TextIO:
 def _look_alike(error: UnicodeError) -> tuple[str | bytes, int]:
     assert isinstance(error, UnicodeEncodeError)
     character = error.object[error.start]
-    if "\udc80" <= character <= "\udcff":  # A byte of a file's name that the locale could not read.
+    if "\udc80" <= character <= "\udcff":  # An undecodable byte of a file name.
         return character.encode(errors="surrogateescape"), error.start + 1
     return _LOOK_ALIKES.get(character, "?"), error.start + 1
 
 
 def wants_table(output: OutputFormat | None) -> bool:
-    """Without `--output`, a table on a terminal and JSON otherwise."""
+    """Whether to print a table. Without `--output`, a terminal gets a table and anything else JSON."""
     if output is None:
         return sys.stdout.isatty()
     return output is OutputFormat.TABLE
@@ -61,7 +61,7 @@ def print_json(value: object) -> None:
 
     try:
         line = dumps(value)
-    except UnicodeEncodeError:  # It holds the name of a file that the locale could not read.
+    except UnicodeEncodeError:  # The value has a file name with undecodable bytes.
         import json
 
         from msgspec import to_builtins
@@ -75,7 +75,7 @@ def write_lines(lines: Iterable[bytes]) -> None:
     """Writes the lines at once, each with its line feed."""
     rest = memoryview(b"".join(line + b"\n" for line in lines))
     while rest:
-        # An unbuffered standard output (PYTHONUNBUFFERED) may take less than all.
+        # An unbuffered standard output (PYTHONUNBUFFERED) may write only a part.
         rest = rest[sys.stdout.buffer.write(rest) :]
     sys.stdout.flush()
 
@@ -92,7 +92,7 @@ def print_result(
     elif wants_table(output):
         shown = table(found)
         if isinstance(shown, str):
-            print(shown, flush=True)  # As it is: a console would wrap commands, and take [[nodes]] for markup.
+            print(shown, flush=True)  # Print it raw: a console would wrap commands, and parse [[nodes]] as markup.
         else:
             console().print(shown)
     else:

@@ -1,4 +1,4 @@
-"""How fast a counter grows."""
+"""Measures how fast a counter grows."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class Rate:
 
     @property
     def per_s(self) -> float:
-        """0 until there are two readings."""
+        """The current rate per second. It is 0 until there are two readings."""
         if len(self._readings) < 2:
             return 0.0
         (first_s, first), (last_s, last) = self._readings[0], self._readings[-1]

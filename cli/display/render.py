@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from raftbook.client import NodeHistory, Verification
 
 DIGEST_SHOWN: Final = 12
-"""Characters of a digest in a table; the JSON form has all of them."""
+"""How many characters of a digest a table shows. JSON has all of them."""
 DIGESTS_HIDDEN: Final = "Digests are shown only to keys for all accounts."
 LONGEST_BAR: Final = 20
 
@@ -63,7 +63,8 @@ def report_view(report: Json) -> Group:
     if report.get("origin") is not None:
         outcome.append(f" (submission {report['origin']} / {report['origin_sequence']})", style="dim")
     elif report.get("reason") is not None:
-        outcome.append(f": {reason_words(report)}")  # It has no place in the log, so no event says why.
+        # The command never reached the log and so has no events. Show the reason for the refusal here.
+        outcome.append(f": {reason_words(report)}")
     orders = [report["order"]] if report.get("order") else report.get("orders")
     table = [FittingTable(None, ORDERS, orders)] if orders else []
     lines = [event_line(event) for event in _shown(report.get("events") or ())]
@@ -86,10 +87,11 @@ def _omitted_line(paths: Json) -> str:
 
 
 def report_line(report: Json) -> str:
-    """A report on one line, for a table of thousands."""
+    """Formats a report as one line, for lists with thousands of reports."""
     if report.get("status") == "pending":
         return f"pending  {report['origin']} / {report['origin_sequence']}"
-    events = _shown(report.get("events") or [{**report, "event": "command_rejected"}])  # It may not be in the log.
+    # A command that never reached the log has no events.
+    events = _shown(report.get("events") or [{**report, "event": "command_rejected"}])
     warning = f"; warning: {report['warning']}".replace("\n", "; ") if "warning" in report else ""
     omitted = f"; {_omitted_line(report['omitted'])}" if "omitted" in report else ""
     return f"{report.get('status', '')}  " + "; ".join(event_line(event) for event in events) + omitted + warning
@@ -126,7 +128,7 @@ _WORDS: Final = {
 }
 """How the fields of an event are written, in this order."""
 _OF_ACCOUNTS: Final = ("transfer", "fees", "account")
-"""How the names of the events begin that are about accounts."""
+"""The prefixes of the names of events about accounts."""
 
 
 def event_line(event: Json) -> str:
@@ -162,7 +164,8 @@ def event_line(event: Json) -> str:
         told["account"] = None
     if told["client_order_id"] is not None:
         told["client_list_id"] = told["list_type"] = None
-    if kind == "adjustment rejected":  # Its fees are amounts, not rates.
+    # This event's fees are amounts of money. Leave them out, since _WORDS would format them as rates.
+    if kind == "adjustment rejected":
         told["maker_fee"] = told["taker_fee"] = None
     if told["stop_price"] is None:
         told["trigger"] = None
@@ -183,7 +186,7 @@ def event_line(event: Json) -> str:
 
 
 def _venue_words(event: Json) -> str | None:
-    """Of the events that _WORDS cannot tell."""
+    """Describes the schedule and limit events, which _WORDS cannot format. Returns None for other events."""
     if event.get("event") == "schedule_changed":
         return schedule_words(event) or "no schedule"
     if event.get("event") == "limits_changed":
@@ -210,7 +213,7 @@ def _party(trade: Json, side: str) -> str:
 
 
 def auction_words(event: Json) -> str:
-    """`5 @ 100.25, imbalance 2 buy`, or `no price`: what would trade, or did."""
+    """Formats an auction's result or indication: `5 @ 100.25, imbalance 2 buy`, or `no price`."""
     told = "no price" if event.get("price") is None else f"{event['quantity']} @ {event['price']}"
     side = event.get("imbalance_side")
     return told if side is None else f"{told}, imbalance {event['imbalance_quantity']} {side}"
@@ -276,7 +279,8 @@ def feed_line(message: Json) -> str:
         for order in message.get("orders", ())
     ]
     trades = [message] if message.get("trade_id") is not None else message.get("trades", ())
-    if message["type"] == "update" or "broken_trades" not in message:  # Such a snapshot has no new trades.
+    # A snapshot with `broken_trades` announces a bust. Its trades are old, so do not print them.
+    if message["type"] == "update" or "broken_trades" not in message:
         parts += [
             f"trade {one['quantity']} @ {one['price']} ({'busted' if one.get('corrected') else one['taker_side']})"
             for one in trades
@@ -433,7 +437,7 @@ COMPARED_NODES: Final = (
 
 
 def history_text(history: NodeHistory) -> str:
-    """How complete it is."""
+    """Describes how complete a node's history is."""
     if history.complete_from is None:
         return history.state.replace("_", " ")
     return f"from {history.complete_from:,}" if history.complete_from else "complete"
@@ -447,7 +451,7 @@ def cluster_table(cluster: Json) -> FittingTable:
 
 
 def clusters_view(cluster: Json) -> Group:
-    """A cluster, or all those behind a gateway."""
+    """Shows a cluster, or all clusters behind a gateway."""
     from rich.console import Group
 
     clusters = [shard["cluster"] for shard in cluster["shards"]] if "shards" in cluster else [cluster]
@@ -482,7 +486,8 @@ def verification_table(verification: Verification) -> FittingTable:
         elif node.node_id in verification.odd_histories:
             verdict = ("its history differs", "bold red")
         elif node.node_id in verification.missing:
-            problem, _, _advice = (node.problem or "not compared").partition(";")  # The whole would be too wide here.
+            # The advice would make the cell too wide.
+            problem, _, _advice = (node.problem or "not compared").partition(";")
             verdict = (problem, "yellow")
         elif node.node_id in verification.unfinished_histories:
             verdict = ("its history is not ready", "yellow")

@@ -52,11 +52,11 @@ _FRAME_OF_COLUMN: Final = 3
 
 
 class Column(NamedTuple):
-    """`content` is the field of a row that the column shows, or a function that makes the cell from the row.
+    """A table column. `content` is the name of the row's field, or a function that makes the cell from the row.
 
-    Columns of rank 0 are always shown, the others where there is room, the lowest ranks first. One that is `rare` is
-    left out if no row has a value. One that is `wrapped` holds sentences, which may take several lines. `width` is
-    the least, for what changes on the screen.
+    Columns of rank 0 are always shown. Other columns are shown if they fit, lowest rank first. A `rare` column is left
+    out if no row has a value for it. A `wrapped` column holds sentences, which may take several lines. `width` is a
+    minimum width for live screens.
     """
 
     header: str
@@ -69,7 +69,7 @@ class Column(NamedTuple):
 
 
 class FittingTable:
-    """Shows `rows` in the columns that fit, and names the others below. `row_style` gives whole rows a style."""
+    """A table of `rows` that shows the columns that fit, and lists the hidden ones below. `row_style` styles rows."""
 
     def __init__(
         self,
@@ -111,10 +111,11 @@ class FittingTable:
 def _with_rows(
     table: Table, rows: Iterable[Sequence[_Content]], console: Console, options: ConsoleOptions
 ) -> RenderResult:
-    """Draws an empty table of fixed widths with these rows. rich draws only the frame, since it is slow for cells."""
+    """Draws the empty, fixed-width `table` with these rows. rich draws only the frame, since it draws cells slowly."""
     from rich.segment import Segments
 
-    table.add_row()  # This blank row shows the place of the rows, the widths, and the terminal's vertical line.
+    # Render one blank row, to find the rows' position in the frame, the column widths and the border character.
+    table.add_row()
     frame = console.render_lines(table, options.update(height=None), pad=False, new_lines=True)
     lines = ["".join(part.text for part in line).strip() for line in frame]
     at = max((at for at, line in enumerate(lines) if line and not line.strip("│| ")), default=None)
@@ -133,7 +134,7 @@ def _with_rows(
 def _drawn_rows(
     rows: Iterable[Sequence[_Content]], layout: Sequence[ConsoleOptions], bar: str, console: Console
 ) -> Iterator[Segment]:
-    """Yields the rows in few segments: text without a style is joined."""
+    """Yields the rows as segments. Unstyled text is joined, to keep their number low."""
     from rich.cells import cell_len
     from rich.segment import Segment
     from rich.text import Text
@@ -187,7 +188,7 @@ def _shown(field: str, value: Any) -> Cell:
 
 
 def places_that_fit(columns: Sequence[Column], widths: Sequence[int], room: int) -> list[int]:
-    """The places of the columns to show. Those of one rank are shown or left out together."""
+    """Returns the indexes of the columns to show. Columns of the same rank are shown or hidden together."""
     shown = []
     for rank in sorted({column.rank for column in columns}):
         places = [place for place, column in enumerate(columns) if column.rank == rank]
@@ -199,7 +200,7 @@ def places_that_fit(columns: Sequence[Column], widths: Sequence[int], room: int)
 
 
 def _least_width(column: Column, texts: list[str]) -> int:
-    """Headers and sentences wrap between words; a value stays on one line."""
+    """Returns a column's minimum width. Headers and sentences wrap between words; a value stays on one line."""
     return _longest([*column.header.split(), *(" ".join(texts).split() if column.wrapped else texts)])
 
 
@@ -210,7 +211,7 @@ def _longest(texts: Iterable[str]) -> int:
 
 
 def facts(title: str, rows: Mapping[str, Cell]) -> Table:
-    """A name and a value on each line."""
+    """Returns a table with a name and a value on each line."""
     from rich.table import Table
     from rich.text import Text
 
@@ -229,5 +230,5 @@ def utc_time(timestamp: int) -> str:
 
 
 def clock_time(timestamp: int) -> str:
-    """The same as `13:30:00`."""
+    """Nanoseconds since the epoch as `13:30:00`, in UTC."""
     return utc_time(timestamp)[11:19]

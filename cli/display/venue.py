@@ -23,7 +23,7 @@ def _local_time(step: Json) -> str:
 
 
 def _listed(rows: Iterable[Json], number: str, name: str) -> str:
-    """`5.00 USD, 2 ACME`, without what is zero."""
+    """Formats amounts as `5.00 USD, 2 ACME`, and leaves out zeros."""
     return ", ".join(f"{row[number]} {row[name]}" for row in rows if row[number].strip("0."))
 
 
@@ -95,7 +95,7 @@ _STEPS: Final = (
 
 
 def limits_words(limits: Json) -> str:
-    """`alice: max_open_orders 50,000, allowance unlimited`, with those of the two limits that are there."""
+    """Formats the limits that are present: `alice: max_open_orders 50,000, allowance unlimited`."""
     named = [name for name in ("max_open_orders", "allowance") if name in limits]
     words = ", ".join(f"{name} {format(limits[name], ',') if limits[name] else 'unlimited'}" for name in named)
     return f"{limits.get('account') or 'the venue'}: {words}"
@@ -139,7 +139,10 @@ def payout_words(payout: Json) -> str:
 
 
 def skipped_trades(book: Json) -> str | None:
-    """What an uncross would trade, if anything. A book that was halted or closed crosses without an indication."""
+    """Describes what would trade if the book were uncrossed now, or returns None if nothing would.
+
+    A halted or closed book has no indicative auction price, so its best bid and best ask are compared instead.
+    """
     symbol, indication, bids, asks = book["book"], book.get("indication", {}), book["bids"], book["asks"]
     if "price" in indication:
         return f"orders of {symbol} would trade {indication['quantity']} at {indication['price']} in its auction"

@@ -72,7 +72,8 @@ def init(
         configuration = venue.configuration([command for command, _ in keys])
         parse_config(configuration, file="these options give no valid configuration", environ={})
         files = {f"{command.name}.key": f"{format_key(key)}\n" for command, key in keys} | venue.service_files()
-        files["raftbook.toml"] = configuration  # It comes last, so no node starts from what a killed `init` left.
+        # Write the configuration last, so that no node can start from the incomplete files of a killed `init`.
+        files["raftbook.toml"] = configuration
         _write(venue, files)
     except ConfigError as error:
         raise WrongUsageError(str(error)) from error
@@ -100,7 +101,7 @@ def _warn_of_taken_ports(venue: Venue) -> None:
 
     (node,) = venue.nodes
     for option, address in (("--port", node.api), ("--peer-port", node.peer)):
-        with suppress(ConfigError):  # The machine may get its address later.
+        with suppress(ConfigError):  # Ignore an address that this machine does not have: it may be assigned later.
             try:
                 ListenAddress.for_clients(node.id, address, node.listen_host).bind().close()
             except AddressInUseError:
@@ -189,5 +190,5 @@ def _write(venue: Venue, files: Mapping[str, str]) -> None:
             undo.callback(path.unlink)
             write_whole(path, text.encode())
             if path.suffix != ".key":
-                path.chmod(0o644)  # Whatever the umask is: on a host, another user reads the configuration.
+                path.chmod(0o644)  # Ignore the umask: on a host, another user must read the configuration.
         undo.pop_all()

@@ -31,7 +31,7 @@ from raftbook.vocabulary.commands import CreateKey
 STAKE: Final = 1_000
 SUBSIDY: Final = 3 * STAKE
 MAKER_MONEY: Final = 1_000_000
-"""Enough for ten open questions with 16 answers each."""
+"""The market maker's initial deposit in USD. It is enough for ten open questions with 16 answers each."""
 
 START: Final = "node start --config raftbook.toml"
 INSTALL: Final = (
@@ -98,7 +98,10 @@ UNIT_SETTINGS: Final = {
 
 
 class Venue(NamedTuple):
-    """`folder` is absolute. `source` names a shipped configuration, and `origin` is the public URL."""
+    """The settings of a new venue.
+
+    `folder` is absolute, `source` is a shipped configuration, `origin` the public URL.
+    """
 
     folder: Path
     source: str
@@ -160,7 +163,9 @@ class Venue(NamedTuple):
             keys=tuple(keys),
             security=replace(cluster.SecurityConfig(require_keys=True), **(TLS_FILES if self.hosts else {})),
         )
-        if self.hosts and self.runs_here:  # The key is in the node's folder anyway. With it, others can join.
+        # Let the node sign certificates, so that other nodes can join. The CA's private key is in the venue's folder
+        # anyway.
+        if self.hosts and self.runs_here:
             config = replace(config, security=replace(config.security, ca_key_file="certs/ca.key"))
         if self.origin is not None:
             security = replace(config.security, trusted_proxies=("127.0.0.1",), allowed_origins=(self.origin,))
@@ -225,7 +230,10 @@ class Venue(NamedTuple):
             yield "To survive a reboot, stop raftbook with Ctrl-C, and let systemd run it with the same data", commands
 
     def _deliveries(self) -> list[str]:
-        """`mkdir` fails on a host that has a venue already, so nothing is overwritten."""
+        """Returns a command for each host that installs its files.
+
+        Its `mkdir` fails if the host has a venue already.
+        """
         return [
             f"tar -cf - raftbook.toml certs/ca.pem certs/{node.id}.pem certs/{node.id}.key | ssh root@{node.api.host} "
             f"'mkdir -m755 /etc/raftbook && tar -xof - -C /etc/raftbook && systemctl enable --now raftbook@{node.id}'"

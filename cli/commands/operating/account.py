@@ -1,4 +1,4 @@
-"""`raftbook account …`: API keys, for clusters that require them, and what accounts may do."""
+"""`raftbook account …`: manages API keys, and the status, credit and limits of accounts."""
 
 from __future__ import annotations
 
@@ -139,7 +139,7 @@ def new_key(name: str, role: str, accounts: str | None) -> tuple[CreateKey, ApiK
 
 
 async def _create(client: RaftbookClient, command: CreateKey) -> dict[str, object]:
-    """Returns the HMAC secret of the new key, if the nodes have one."""
+    """Creates the key on the cluster. Returns its HMAC secret, if the nodes have one."""
     try:
         report = await client.submit(command)
     except OutcomeUnknownError as error:
@@ -148,7 +148,8 @@ async def _create(client: RaftbookClient, command: CreateKey) -> dict[str, objec
             f"and create another one ({error})"
         ) from error
     if report["status"] == "rejected":
-        # An earlier copy of the command may have created the key, and its answer was lost.
+        # The client may have resent the command after a lost answer. Then the key exists because the first attempt
+        # created it.
         is_known = report.get("reason") == Reason.KEY_EXISTS.value
         keys = await client.keys(consistency="linearizable") if is_known else []
         if (command.key_id, command.public_key) not in ((key["key_id"], key["public_key"]) for key in keys):
@@ -157,7 +158,7 @@ async def _create(client: RaftbookClient, command: CreateKey) -> dict[str, objec
     try:
         answer = await client.get(f"/v1/keys/{command.key_id}/hmac-secret", {"at_least": str(report["log_index"])})
     except RaftbookError:
-        return {}  # The key works without it.
+        return {}  # The key also works without an HMAC secret.
     return cast("dict[str, object]", answer.document)
 
 
@@ -177,7 +178,7 @@ def _moment(timestamp: int | None) -> str:
 
 
 async def _keys_with_requests(client: RaftbookClient, read: options.Read) -> list[Json]:
-    """The keys, with the sum of their requests at the nodes that answer. Warns about the other nodes."""
+    """Returns the keys with their request counts, summed over the nodes that answer. Warns about the others."""
     import asyncio
 
     from raftbook.client.verification import clients_of
@@ -185,12 +186,12 @@ async def _keys_with_requests(client: RaftbookClient, read: options.Read) -> lis
     async def counts_at(node: RaftbookClient) -> dict[str, int] | None:
         try:
             return {key["key_id"]: key[REQUESTS] for key in await asyncio.wait_for(node.keys(), COUNTS_WAIT_S)}
-        except (RaftbookError, TimeoutError, KeyError):  # An older node does not count.
+        except (RaftbookError, TimeoutError, KeyError):  # A node of an older release does not count requests.
             return None
 
     keys = await client.keys(**read._asdict())
     if not keys or len(members := (await client.cluster())["nodes"]) == 1:
-        return list(keys)  # A lone node has answered already, also through a proxy.
+        return list(keys)  # With one node, `keys` already has all the counts, even if it came through a proxy.
     nodes = clients_of(client, members)
     found = dict(zip(nodes, await asyncio.gather(*map(counts_at, nodes.values())), strict=True))
     if missing := [node_id for node_id, counts in found.items() if counts is None]:
@@ -314,7 +315,7 @@ def limits(
 
 
 def _venue_rows(cluster: Json) -> list[Json]:
-    """The limits of the venue, or behind a gateway those of each shard."""
+    """Returns the venue's limits as table rows: one row, or one per shard behind a gateway."""
     if "shards" in cluster:
         reached = [one for one in cluster["shards"] if one["cluster"]]
         return [{**row, "shard": one["shard"]} for one in reached for row in _venue_rows(one["cluster"])]

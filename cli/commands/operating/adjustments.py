@@ -91,7 +91,10 @@ Payment = Annotated[
 
 
 def _won_by(winners: list[str] | None) -> Json:
-    """A single one is sent as `winner`, which feature level 6 knows too."""
+    """Returns the fields that name a question's winning answers.
+
+    A single winner is sent as `winner` instead of `winners`, so that a cluster at feature level 6 accepts it too.
+    """
     if not winners:
         return {}
     if len({*winners}) < len(winners):
@@ -105,7 +108,7 @@ def _check_reason(fields: Json) -> None:
 
 
 def _with_line_feeds(fields: Json) -> Json:
-    """Converts Windows line ends in the rules. A shell's `$(cat FILE)` leaves half of the last one."""
+    """Converts Windows line ends in the rules, and drops the trailing CR that a shell's `$(cat FILE)` leaves."""
     rules = fields["rules"]
     return {**fields, "rules": rules and rules.replace("\r\n", "\n").removesuffix("\r")}
 
@@ -113,13 +116,18 @@ def _with_line_feeds(fields: Json) -> Json:
 def _carry_out(
     kind: type[Command], fields: Json, access: Access, output: OutputFormat | None, *, dry_run: bool, yes: bool
 ) -> bool:
-    """Returns whether a dry run found something left to do. It exits with 1 if the command would be refused."""
+    """Submits a correction, a dividend or a question's result, or with `dry_run` only previews it.
+
+    Exits with 1 if the command would be refused. Returns True only after a dry run that shows that the command would
+    change something.
+    """
     _check_reason(fields)
     if dry_run or will_ask(yes):
         from raftbook.formats.json import KeptConditions, command_from_fields
 
         fields = with_plain_numbers(fields, access)
-        command_from_fields(op_of(kind), fields, admit=KeptConditions())  # Its errors name the options.
+        # Validate locally first: unlike the node's errors, local ones name the command-line options.
+        command_from_fields(op_of(kind), fields, admit=KeptConditions())
         tried: Json = talk(
             access, lambda client: client.dry_run({**fields, "op": op_of(kind)}, consistency="linearizable")
         )

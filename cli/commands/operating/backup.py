@@ -193,7 +193,10 @@ def _advice(restored: Restored, node_id: str) -> str:
 
 
 def _practice_config(source: Backup, live: Config | None, node_id: str, data_dir: Path) -> Config:
-    """One node on free loopback ports, without TLS. The limits and the need for keys are those of `live`."""
+    """Returns the configuration of a practice cluster: one node on free loopback ports, without TLS.
+
+    It copies the limits and `require_keys` from `live`.
+    """
     from msgspec.structs import replace
 
     from raftbook.basics.listening import free_ports
@@ -222,7 +225,8 @@ def _restore_for_practice(source: Backup, config: Config, config_file: Path) -> 
 
     if os.path.lexists(config_file):
         raise DataFolderError(f"{config_file} exists already, so nothing was changed; give another --data-dir")
-    parse_config(dumps(config), file="the configuration for practice", environ={})  # Checks the id of the node.
+    # Parse the configuration only to validate the node id.
+    parse_config(dumps(config), file="the configuration for practice", environ={})
     restored = restore_for_practice(source, config, config.nodes[0].id)
     try:
         text = dumps(replace(config, cluster=replace(config.cluster, id=restored.cluster_id)))

@@ -1,6 +1,6 @@
-"""What the operator's steps do beyond their names, in words. `ask_first` shows them; None means that there is nothing.
+"""Describes the side effects of an operator's commands, for `ask_first` to show. None means that there are none.
 
-Each function only reads.
+These functions only read from the cluster.
 """
 
 from __future__ import annotations
@@ -38,7 +38,8 @@ def _orders(count: int) -> str:
 async def _trades_of_uncross(symbol: str, client: RaftbookClient) -> str | None:
     book = await client.book(symbol, depth=1, consistency="linearizable")
     trades = skipped_trades(book)
-    if trades is None and book.get("status") in ("halted", "closed"):  # Its book does not show market orders.
+    # A halted or closed book does not show its market orders, so look for them in the list of open orders.
+    if trades is None and book.get("status") in ("halted", "closed"):
         orders = await client.orders(symbol=symbol, status="open")
         if waiting := sum(order["status"] == "open" and "price" not in order for order in orders):
             return f"{_orders(waiting)} of {symbol} without a limit would trade in an auction, or be canceled"
@@ -46,7 +47,10 @@ async def _trades_of_uncross(symbol: str, client: RaftbookClient) -> str | None:
 
 
 async def canceling(symbol: str, client: RaftbookClient) -> str:
-    """The end of a sentence about a step that empties the book."""
+    """Describes the orders that are canceled when a command empties the book.
+
+    The text starts with "cancels"; the caller adds the subject.
+    """
     trades = skipped_trades(await client.book(symbol, depth=1, consistency="linearizable"))
     tickers = (await client.tickers(symbol=symbol))["tickers"]
     count = sum(ticker["resting_orders"] for ticker in tickers)
@@ -69,7 +73,7 @@ async def of_settling(payout: Json, status: str, client: RaftbookClient) -> str:
 
 
 async def of_adjusting(tried: Json, client: RaftbookClient) -> str:
-    """`tried` is the dry run of a correction, a dividend or a question's result."""
+    """Describes a correction, a dividend or a question's result. `tried` is its dry run."""
     lines = [*subject_lines(tried), *(f"{money_words(row)}." for row in tried["amounts"][:_AMOUNTS_SHOWN])]
     if (more := tried["amount_count"] - _AMOUNTS_SHOWN) > 0:
         lines.append(f"--dry-run lists {more:,} more.")
@@ -90,7 +94,10 @@ async def of_opening(symbol: str, client: RaftbookClient) -> str | None:
 
 
 async def of_uncross(fields: Json, client: RaftbookClient) -> str | None:
-    """Without a status, continuous trading follows. That is a surprise only if the schedule says otherwise."""
+    """Returns a warning if continuous trading would follow the uncross although the schedule has another phase now.
+
+    Returns None if the user has chosen the next status with --then.
+    """
     symbol = fields["symbol"]
     timetable = await client.schedule(symbol, consistency="linearizable")
     phase = timetable.get("phase", "trading")
@@ -115,7 +122,7 @@ async def of_schedules(commands: Sequence[Json], client: RaftbookClient) -> str 
 
 
 def _uncrosses_at_once(fields: Json, instrument: Json, now_ns: int) -> bool:
-    """Whether this `set_schedule` begins with an uncross. See rules 43, 44 and 46 of the engine."""
+    """Whether setting this schedule would uncross the book at once. See rules 43, 44 and 46 in engine/SEMANTICS.md."""
     from raftbook.engine.instrument.calendar import Calendar
     from raftbook.formats.json import command_from_fields
     from raftbook.time_zones import with_offsets
@@ -185,14 +192,17 @@ async def of_adding_node(fields: Json, client: RaftbookClient) -> str | None:
 async def of_joining_as(node_id: str, client: RaftbookClient) -> str | None:
     cluster: Json = dict(await client.cluster())
     old = next((node for node in cluster["nodes"] if node["id"] == node_id), None)
-    if old is None or old["reachable"]:  # A node that runs is never replaced.
+    # Nothing is replaced: the id is new, or its node is running and the join will be refused.
+    if old is None or old["reachable"]:
         return None
     replacing = (
         f"{node_id} belongs to the cluster already, at {old['peer_address']}. This machine takes its place, with an "
         f"empty log. The old {node_id} must never start again. To add a node instead, leave out --id."
     )
     voters, older = _voters(cluster), _older_voters(cluster, _voters(cluster))
-    # The old key signs nothing any more. If its node ran an older release, no other node can vouch for it.
+    # Replacing a voter changes the list of voters, and a majority of the old voters must sign this handover. The
+    # replaced node cannot sign, and neither can voters with an older release. If the replaced node itself ran an older
+    # release, no other node can vouch for it.
     is_signed = node_id not in older and 2 * len(voters - older - {node_id}) > len(voters)
     return replacing if is_signed or not older or node_id not in voters else f"{replacing}\n{_without_handover(older)}"
 
@@ -211,7 +221,7 @@ def _voters(cluster: Json) -> set[str]:
 
 
 def _older_voters(cluster: Json, voters: set[str]) -> set[str]:
-    """Those that sign receipts, but run a release that signs no handover to the next list of voters."""
+    """Returns the `voters` whose release can sign receipts, but is too old to sign a change of the list of voters."""
     nodes = cluster.get("nodes", ()) if cluster.get("feature_level", 0) >= SIGNING_LEVEL else ()
     return {node["id"] for node in nodes if node.get("newest_level") == SIGNING_LEVEL} & voters
 

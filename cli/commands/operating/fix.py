@@ -51,7 +51,7 @@ def password(
     signature = sign(key.secret, fix_text_to_sign(sender, target))
     if output is OutputFormat.JSON:
         print_json({"sender": sender, "target": target, "username": key.key_id, "password": signature})
-    else:  # Also in a pipe, so that a script can put it into a configuration.
+    else:  # Print only the password, also in a pipe, so that a script can put it into a configuration.
         print(signature)
         tell(f"use it with the Username (553) {key.key_id}")
 

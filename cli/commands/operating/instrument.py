@@ -168,7 +168,7 @@ def _refuse_to_end_auction(symbol: str, access: Access) -> None:
         book = talk(access, lambda client: client.book(symbol, depth=1, consistency="linearizable"))
     except ProblemError as problem:
         if problem.code == Reason.UNKNOWN_SYMBOL.value:
-            return  # The command gets a refusal of its own.
+            return  # The caller submits the command next, and its refusal reports the unknown symbol.
         raise
     if skipped := skipped_trades(book):
         remedy = f"first run {_how_to_uncross(symbol)}, or cancel its orders with --skip-auction"
@@ -177,7 +177,10 @@ def _refuse_to_end_auction(symbol: str, access: Access) -> None:
 
 
 def _warn_of_skipped_trades(symbols: Sequence[str], access: Access) -> None:
-    """Call it after the command, so that a read that fails or hangs cannot keep a halt back."""
+    """Warns if a book has crossing orders that have not traded.
+
+    Call this after submitting the status change, so that reading the books cannot delay a halt.
+    """
 
     async def warn(client: RaftbookClient) -> None:
         for symbol in symbols:
@@ -219,7 +222,10 @@ def halt(
 
 
 def _can_trade(instrument: Json) -> bool:
-    """One that was closed by hand stays closed. Otherwise `resume --all` would open it."""
+    """Whether `halt --all` applies to the instrument.
+
+    It skips an instrument that was closed by hand, because `resume --all` could otherwise open it.
+    """
     if instrument["status"] == "closed":
         return "phases" in instrument.get("schedule", {})
     return instrument["status"] in _OPEN
@@ -241,7 +247,7 @@ def resume(
         if one["status"] != "halted":
             tell(f"{one['symbol']} is not halted, its status is {one['status']}; nothing was changed")
             raise typer.Exit(ExitCode.FAILED)
-    # A node of an earlier release tells no resume_status.
+    # A node of an earlier release does not send resume_status.
     statuses = {one["symbol"]: one.get("resume_status") or one.get("phase", "trading") for one in found}
     for symbol, after in statuses.items():
         if after == TradingStatus.TRADING.label:
@@ -251,7 +257,7 @@ def resume(
 
 
 def _named(symbols: list[str] | None, everything: bool, access: Access, fits: Callable[[Json], bool]) -> list[str]:
-    """The symbols, or with --all those of the instruments that fit."""
+    """Returns the symbols that the user gave. With --all, returns the symbols of all instruments that pass `fits`."""
     if bool(symbols) == everything:
         raise WrongUsageError("give either symbols or --all")
     if symbols:
@@ -313,7 +319,10 @@ def schedule(
 
 
 def _tell_of_midnight(schedule: Json) -> None:
-    """Phases in a wrong order look like a day that passes midnight."""
+    """Prints a note if the schedule's trading day runs past midnight.
+
+    The user may not intend that, and may just have listed the phases in the wrong order.
+    """
     times = [phase["at"] for phase in schedule.get("phases", ())]
     if times != sorted(times):
         tell(
@@ -323,7 +332,7 @@ def _tell_of_midnight(schedule: Json) -> None:
 
 
 def _timetables(symbols: Sequence[str], access: Access, *, is_latest: bool = True) -> list[Json]:
-    """Fails if a symbol is unknown, before anything has changed."""
+    """Reads the schedules. It raises for an unknown symbol, so the caller fails before it changes anything."""
     fresh = options.Read("linearizable" if is_latest else None)._asdict()
 
     async def read(client: RaftbookClient) -> list[Json]:
@@ -370,7 +379,7 @@ def settle(
         obstacle = talk(access, lambda client: refusal_of_key(client, access, None))
         if obstacle is None and status in _OPEN:
             obstacle = f"{symbol} is still open; {how_to_stop(symbol)}"
-        if dry_run:  # Programs use it to look at a payout ahead of time, so an obstacle is no failure.
+        if dry_run:  # Programs use a dry run to preview a payout. So if settling is impossible now, only warn.
             if obstacle is not None:
                 tell(f"warning: it would not be settled now: {obstacle}")
             elif status != TradingStatus.ENDED.label:

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 def bust_order(
     order_id: int, fields: Json, access: Access, output: OutputFormat | None, *, dry_run: bool, yes: bool
 ) -> None:
-    """Exits with 1 if a bust is refused. It sends none if the dry run refuses one."""
+    """Busts all trades of an order. Exits with 1 if a bust is refused, and sends none if the dry run fails."""
     from rich.text import Text
 
     given = {name: value for name, value in fields.items() if value is not None}
@@ -45,7 +45,10 @@ def bust_order(
 
 
 async def _trades_of(client: RaftbookClient, order_id: int) -> list[int]:
-    """Returns their ids, newest first, so that each bust restores an earlier position."""
+    """Returns the order's trade ids, newest first.
+
+    Busting in that order takes positions back through earlier states.
+    """
     order = await client.order(order_id=order_id, consistency="linearizable")
     fills = await client.fills(account=order["account"], order_id=order_id, limit="all", at_least=client.log_index)
     if sum(Decimal(fill["quantity"]) for fill in fills) < Decimal(order["filled_quantity"]):
@@ -56,7 +59,7 @@ async def _trades_of(client: RaftbookClient, order_id: int) -> list[int]:
 
 
 def _summary(reports: Sequence[Json]) -> str:
-    """The trades, what each account gets in all, and the warnings."""
+    """Describes the busted trades, each account's net amount, and the warnings."""
     lines: list[str | None] = []
     totals: dict[tuple[str, str], Decimal] = {}
     for event in (event for report in reports for event in report["events"]):

@@ -19,13 +19,16 @@ if TYPE_CHECKING:
     from raftbook.client import RaftbookClient
 
 ROOM_FACTOR: Final = 4
-"""If an account uses half of a limit or more, its own limit is its use times this factor."""
+"""An account that uses at least half of a venue limit gets a limit of its own: its current use times this factor."""
 
 _LIMITS: Final = ("max_open_orders", "allowance")
 
 
 class Change(NamedTuple):
-    """The limits to set for an account, or for the venue. `remark` says why, or what follows from them."""
+    """The limits to set for an account, or for the venue if `account` is None.
+
+    `remark` tells the operator why these limits are set, or what their effect will be.
+    """
 
     account: str | None
     limits: dict[str, int]
@@ -41,12 +44,15 @@ class Change(NamedTuple):
 
 
 def level_after_upgrade(cluster: Json) -> int:
-    """The newest level that any node knows. If another node does not know it, the refusal names that node."""
+    """Returns the newest feature level that any node supports.
+
+    If some node does not support that level, the upgrade is refused with a message that names that node.
+    """
     return max(node.get("newest_level") or 1 for node in cluster["nodes"])
 
 
 async def read_cluster(client: RaftbookClient, *, at_least: int | None = None) -> Json:
-    """Raises WrongUsageError if the node cannot be upgraded from here."""
+    """Returns the cluster's status. Raises WrongUsageError for a gateway, or a release without feature levels."""
     if at_least is not None:
         return cast("Json", (await client.get("/v1/cluster", {"at_least": str(at_least)}, wait_s=5.0)).document)
     cluster: Json = dict(await client.cluster())
@@ -58,7 +64,10 @@ async def read_cluster(client: RaftbookClient, *, at_least: int | None = None) -
 
 
 async def changes_of(client: RaftbookClient, cluster: Json, *, at_least: int | None = None) -> list[Change]:
-    """The limits that the upgrade sets, those of the venue last. Empty if it has them already."""
+    """Returns the limit changes that the upgrade makes: those of single accounts first, then the venue's defaults.
+
+    The list is empty if the venue already has limits.
+    """
     missing = missing_limits(cluster, level_after_upgrade(cluster))
     if not missing:
         return []
@@ -67,7 +76,11 @@ async def changes_of(client: RaftbookClient, cluster: Json, *, at_least: int | N
 
 
 def planned(missing: list[str], configured: list[Json], usages: Iterable[Json]) -> list[Change]:
-    """`missing` names the limits that the venue lacks. `configured` ends with the venue's."""
+    """Returns the limit changes for single accounts, followed by the change for the venue.
+
+    `missing` names the venue limits that were never set. `configured` has the limits from the configuration: one item
+    per account, and a last item for the venue.
+    """
     *of_accounts, venue = configured
     wanted: dict[str, dict[str, Any]] = {
         one["account"]: {name: one[name] for name in _LIMITS if name in one} for one in of_accounts
@@ -90,12 +103,16 @@ def planned(missing: list[str], configured: list[Json], usages: Iterable[Json]) 
 
 
 def _use(usage: Json, limit: str) -> int:
-    """What is used of the allowance does not count. It is not measured before there is one, and soon comes back."""
+    """Returns how much of a limit the account uses.
+
+    For the limit `allowance`, it counts only the points that open iceberg orders hold. Points already spent are
+    ignored: they come back quickly, and are not measured while no limit is set.
+    """
     return int(usage["open_orders" if limit == "max_open_orders" else "allowance_held"])
 
 
 def about_archive(old: int, new: int) -> list[str]:
-    """What the step between these two levels does to ended instruments, and to instances of earlier releases."""
+    """Returns warnings if going from level `old` to `new` starts the archiving of ended instruments."""
     warning = (
         "Participants' instances of releases before 0.6.0 skip some checks after a bust, and get no trades of "
         "ended instruments. They load every instrument that was ever listed, so in time they fail to start. Ask "
@@ -106,7 +123,7 @@ def about_archive(old: int, new: int) -> list[str]:
 
 
 async def consequence(client: RaftbookClient) -> str | None:
-    """What the upgrade will do, for `ask_first`."""
+    """Describes what the upgrade will do, for the confirmation prompt (`ask_first`)."""
     cluster = await read_cluster(client)
     sentences: list[str] = []
     if (old := cluster["feature_level"]) < (new := level_after_upgrade(cluster)):

@@ -162,7 +162,9 @@ def export(
         raise WrongUsageError("trades are of two accounts; use --what fills with --account")
 
     chosen = format_of(file, Format(file_format) if file_format else None)
-    with suppress(OSError):  # /dev/stdout may lead to a file that the shell appends to, which must not be replaced.
+    # Write to /dev/stdout as a stream. It may point to a file that the shell appends to, and the export must not
+    # replace that file.
+    with suppress(OSError):
         if chosen is not Format.PARQUET and file.samefile("/dev/stdout"):
             file = STANDARD_OUTPUT
     is_unknown_account, without_balance = False, 0
@@ -177,7 +179,7 @@ def export(
             pages = _pages(client, what, account, symbol=symbol, asset=asset, from_time=from_time, to_time=to_time)
             async for page in pages:
                 rows += len(page)
-                # Pages may come from different nodes, and each node may miss something else.
+                # Pages may come from different nodes, whose histories may have different gaps.
                 complete_from = max(complete_from, page.complete_from or 0)
                 for row in page:
                     without_balance += what == "ledger" and row["balance"] is None
@@ -253,7 +255,10 @@ def follow(
 
 
 async def _pages(client: Any, what: str, account: str | None, **conditions: object) -> AsyncIterator[Any]:
-    """The transfers of a fee account include the fees that it collects. So fills and transfers add up for it too."""
+    """Yields the pages to export.
+
+    A fee account's transfers include the fees that it collected, so that its fills and transfers add up to its balance.
+    """
     is_of_fees = what == "transfers" and account is not None and account in await client.fee_accounts()
     async for page in client.history("ledger" if is_of_fees else what, account=account, **conditions):
         if is_of_fees:
@@ -262,10 +267,14 @@ async def _pages(client: Any, what: str, account: str | None, **conditions: obje
 
 
 def _as_transfers(lines: Iterable[Json]) -> Iterator[Json]:
-    """The transfers and the collected fees of a ledger. A fee has only one account: the other is in its trade."""
+    """Converts ledger lines into rows of transfers and of collected fees.
+
+    The row of a fee names the account that collected it, but not the payer. The payer can be found by the trade id.
+    """
     for line in lines:
         account, other, is_paid = line["account"], line.get("other_account"), line["amount"].startswith("-")
-        is_second = other == account and not is_paid  # A transfer to itself has two lines.
+        # A transfer from an account to itself has two ledger lines. Skip the second, which is the credit.
+        is_second = other == account and not is_paid
         if (
             "order_id" in line
             or line["cause"] in ("settlement", "settlement_correction", "dividend", "payment", "refund")

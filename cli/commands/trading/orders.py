@@ -133,7 +133,7 @@ def submit(
 
 
 def _check_options_with_file(context: typer.Context) -> None:
-    """Refuses options that would have no effect, since the file says everything about its orders."""
+    """Refuses options that have no effect with --file, since the file supplies all fields of its orders."""
     for parameter in context.command.params:
         source = context.get_parameter_source(parameter.name or "")
         is_given = source is not None and source.name == "COMMANDLINE"

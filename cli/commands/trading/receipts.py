@@ -1,4 +1,4 @@
-"""`raftbook receipt …`: what a majority of the voters signs, and anybody can check."""
+"""`raftbook receipt …`: statements that a majority of the voters signs, and that anybody can check."""
 
 from __future__ import annotations
 

@@ -124,7 +124,7 @@ async def print_feed(
     limit: int | None,
     follow: bool,
 ) -> None:
-    """Prints up to `limit` messages. Without `follow`, stops after the latest one so far."""
+    """Prints up to `limit` messages. Without `follow`, it stops at the message that was the newest when it began."""
     newest = None
     if not follow:
         async with subscribe(client, None) as feed:
@@ -158,7 +158,10 @@ def _tell_staleness(since: int | None) -> None:
 
 
 def newest_sequence(snapshot: FeedMessage) -> int:
-    """The sequence of the latest message so far. The channel `trades` has a message only for each trade."""
+    """Returns the sequence of the feed's newest message, as `snapshot` shows it.
+
+    In the channel `trades`, this is the sequence of the last trade.
+    """
     if snapshot["channel"] == TRADES:
         return max((trade["sequence"] for trade in snapshot["trades"]), default=0)
     return snapshot["sequence"]
@@ -166,12 +169,13 @@ def newest_sequence(snapshot: FeedMessage) -> int:
 
 async def _print(client: RaftbookClient, output: OutputFormat | None, message: FeedMessage) -> None:
     if output is not OutputFormat.TABLE:
-        print_json(message)  # Also the default on a terminal: a feed is for programs.
+        print_json(message)  # JSON is the default on a terminal too, since a feed is meant for programs.
         return
     from cli.display.render import feed_line
 
     shown = dict(message)
-    if "settlement_price" in message:  # Only the listing says whether the question was refunded.
+    # The message does not say whether the settlement was a refund, so look the instrument up.
+    if "settlement_price" in message:
         for listed in await client.instruments(symbol=message["symbol"], at_least=message["log_index"]):
             if listed.get("settlement_price") == message["settlement_price"]:
                 shown["settled_as"] = listed.get("settled_as")
