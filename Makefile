@@ -54,7 +54,7 @@ test-slow: $(VENV)/collected
 
 # These run alone, since their three nodes and their many clients need both cores.
 ALONE := tests/system/test_storm.py tests/system/crowd \
-	tests/system/chaos/test_chaos.py::test_our_client_succeeds_wherever_that_of_the_last_release_does
+	tests/system/chaos/test_chaos.py::test_the_current_client_succeeds_wherever_the_last_release_does
 test-long: $(VENV)/collected
 	$(PYTEST) --numprocesses 2 -m long $(addprefix --deselect ,$(ALONE))
 	$(BIN)/python -m pytest -m long $(ALONE)

@@ -22,7 +22,7 @@ async def submit(cluster, node_id, name):
         assert (await client.submit(order(name)))["status"] == "accepted"
 
 
-async def test_a_node_of_an_earlier_cluster_is_kept_out_and_status_and_verify_say_so(make_cluster):
+async def test_a_node_of_an_earlier_cluster_is_rejected_and_status_and_verify_report_it(make_cluster):
     cluster = make_cluster()
     await cluster.start_and_elect()
     await submit(cluster, "n3", "old")
@@ -44,7 +44,7 @@ async def test_a_node_of_an_earlier_cluster_is_kept_out_and_status_and_verify_sa
     assert await open_orders(cluster.url("n1")) == ["new"]
 
 
-async def test_the_first_node_of_a_grown_cluster_loses_its_disk_and_catches_up(make_cluster):
+async def test_the_founding_node_catches_up_after_losing_its_disk_in_a_grown_cluster(make_cluster):
     cluster = make_cluster(node_count=1)
     await cluster.start_and_elect()
     alone = str(cluster.config_path("n1"))
@@ -67,7 +67,7 @@ async def test_the_first_node_of_a_grown_cluster_loses_its_disk_and_catches_up(m
     assert rebuilt["rejoined"]
 
 
-async def test_recover_is_refused_while_an_observer_has_more(make_cluster):
+async def test_recover_is_refused_while_an_observer_has_more_log_entries(make_cluster):
     cluster = make_cluster(node_count=1)
     await cluster.start_and_elect()
     observer = await cluster.join()
@@ -85,7 +85,7 @@ async def test_recover_is_refused_while_an_observer_has_more(make_cluster):
     assert f"Stop {observer}, and run `raftbook node recover` there" in " ".join(refused.stderr.split())
 
 
-async def test_all_machines_come_back_at_new_addresses(make_cluster):
+async def test_the_cluster_restarts_with_new_addresses_for_all_nodes(make_cluster):
     cluster = make_cluster()
     await cluster.start_and_elect()
     await submit(cluster, "n1", "kept")

@@ -85,7 +85,7 @@ async def wait_for_log(cluster: SystemCluster, at_least: int = 0) -> int:
     return await cluster.wait_until(at_rest, deadline_s=DEADLINE_S, awaited="all nodes at one index")
 
 
-async def test_a_key_trades_everywhere_until_it_is_revoked_and_nowhere_ever_after(make_cluster):
+async def test_a_key_works_at_all_nodes_until_revoked_and_stays_revoked_after_restarts(make_cluster):
     cluster = make_cluster(limits=COMPACTING, security=SecurityConfig(require_keys=True))
     cluster.config = msgspec.structs.replace(cluster.config, keys=FOUNDING_KEYS)
     cluster.read_key = format_key(MONITOR)
@@ -151,14 +151,14 @@ async def test_a_key_trades_everywhere_until_it_is_revoked_and_nowhere_ever_afte
     assert "revoked_at" not in listed[other["key_id"]]
 
 
-def test_a_cluster_that_requires_keys_and_founds_none_does_not_start(make_cluster):
+def test_a_cluster_that_requires_keys_but_configures_no_key_does_not_start(make_cluster):
     cluster = make_cluster(node_count=1, security=SecurityConfig(require_keys=True))
     cluster.start()
     assert cluster._wait("n1", DEADLINE_S) == 1
     assert "raftbook account create NAME --role admin --offline" in cluster.log_path("n1").read_text()
 
 
-async def test_a_node_without_keys_is_kept_out_and_a_node_with_another_ranking_is_named(make_cluster):
+async def test_a_node_is_excluded_if_require_keys_differs_but_only_reported_if_ranking_differs(make_cluster):
     cluster = make_cluster(security=SecurityConfig(require_keys=True))
     cluster.config = msgspec.structs.replace(cluster.config, keys=FOUNDING_KEYS)
     cluster.read_key = format_key(MONITOR)

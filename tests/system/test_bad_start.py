@@ -135,14 +135,14 @@ def start_options(node: UsedNode, node_id: str = "n1") -> list[str]:
     return ["--config", str(node.config), "--id", node_id]
 
 
-def test_the_port_for_clients_is_in_use(used_node):
+def test_start_fails_if_the_client_port_is_in_use(used_node):
     with socket.create_server(("127.0.0.1", used_node.api_port)):
         sentence = refused_start(used_node.folder, *start_options(used_node))
     assert f"cannot listen for clients on 127.0.0.1:{used_node.api_port}: another process uses this port" in sentence
     assert "change api_address of node n1" in sentence
 
 
-def test_the_port_for_peers_is_in_use(used_node):
+def test_start_fails_if_the_peer_port_is_in_use(used_node):
     with socket.create_server(("127.0.0.1", used_node.peer_port)):
         sentence = refused_start(used_node.folder, *start_options(used_node))
     assert f"cannot listen for peers on 127.0.0.1:{used_node.peer_port}: another process uses this port" in sentence
@@ -156,7 +156,7 @@ def test_a_new_node_whose_port_is_in_use_leaves_no_folder(used_node, which):
         refused_start(used_node.folder, *start_options(used_node))
 
 
-def test_the_folder_of_another_node(used_node):
+def test_start_fails_on_the_data_folder_of_another_node(used_node):
     used_node.data.rename(used_node.folder / "data" / "n2")
     sentence = refused_start(used_node.folder, *start_options(used_node, "n2"))
     assert "data/n2" in sentence
@@ -164,7 +164,7 @@ def test_the_folder_of_another_node(used_node):
     assert "--data-dir" in sentence
 
 
-def test_the_folder_of_another_cluster(used_node):
+def test_start_fails_on_the_data_folder_of_another_cluster(used_node):
     used_node.config.write_text(used_node.config.read_text().replace('name = "system"', 'name = "another"'))
     sentence = refused_start(used_node.folder, *start_options(used_node))
     assert "cluster system" in sentence
@@ -172,7 +172,7 @@ def test_the_folder_of_another_cluster(used_node):
     assert "--data-dir" in sentence
 
 
-async def test_the_folder_is_in_use_by_a_running_node(make_cluster, tmp_path):
+async def test_start_fails_if_a_running_node_holds_the_data_folder(make_cluster, tmp_path):
     cluster = make_cluster(node_count=1)
     await cluster.start_and_elect()
     config, _ = write_config(tmp_path)
@@ -195,7 +195,7 @@ async def test_the_folder_is_in_use_by_a_running_node(make_cluster, tmp_path):
         ("[raft]\nheart_beat_s = 0.05\n[cluster]", ["heart_beat_s", "heartbeat_s"]),
     ],
 )
-def test_an_unknown_key_of_the_configuration(used_node, wrong, named):
+def test_start_fails_on_an_unknown_config_key_and_suggests_the_right_key(used_node, wrong, named):
     used_node.config.write_text(used_node.config.read_text().replace("[cluster]", wrong, 1))
     sentence = refused_start(used_node.folder, *start_options(used_node))
     assert str(used_node.config) in sentence
@@ -203,25 +203,25 @@ def test_an_unknown_key_of_the_configuration(used_node, wrong, named):
         assert word in sentence
 
 
-def test_an_id_that_the_configuration_does_not_have(used_node):
+def test_start_fails_if_the_node_id_is_not_in_the_configuration(used_node):
     sentence = refused_start(used_node.folder, *start_options(used_node, "n7"))
     assert "n7" in sentence
     assert "n1, n2" in sentence
 
 
 @pytest.mark.parametrize("command", ["start", "rebuild"])
-def test_a_python_that_leaves_assertions_out(used_node, command):
+def test_start_fails_if_python_assertions_are_disabled(used_node, command):
     sentence = refused_start(used_node.folder, *start_options(used_node), command=command, PYTHONOPTIMIZE="1")
     assert "without assertions" in sentence
     assert "PYTHONOPTIMIZE unset" in sentence
 
 
-def test_a_configuration_that_is_not_there(used_node):
+def test_start_fails_if_the_configuration_file_is_missing(used_node):
     sentence = refused_start(used_node.folder, "--config", "nowhere.toml", "--id", "n1")
     assert "nowhere.toml" in sentence
 
 
-def test_a_log_with_a_flipped_byte_before_its_end(used_node):
+def test_start_fails_on_a_corrupt_log_and_suggests_a_rebuild(used_node):
     (segment,) = used_node.data.glob("log-*")
     raw = bytearray(segment.read_bytes())
     raw[len(raw.rstrip(b"\0")) // 2] ^= 0x01
@@ -237,7 +237,7 @@ def without_the_power_to_pass_over_permissions() -> None:
         raise OSError(ctypes.get_errno(), "CAP_DAC_OVERRIDE cannot be dropped")
 
 
-def test_a_data_dir_in_which_no_folder_can_be_made(used_node):
+def test_start_fails_if_the_data_folder_cannot_be_created(used_node):
     shutil.rmtree(used_node.data)
     used_node.data.parent.chmod(0o500)
     sentence = refused_start(
@@ -248,7 +248,7 @@ def test_a_data_dir_in_which_no_folder_can_be_made(used_node):
     assert "give the user who runs the node read and write access to this folder" in sentence
 
 
-def test_files_that_cannot_be_written(used_node):
+def test_start_fails_if_the_data_files_are_read_only(used_node):
     for file in used_node.data.iterdir():
         file.chmod(0o400)
     used_node.data.chmod(0o500)
@@ -259,7 +259,7 @@ def test_files_that_cannot_be_written(used_node):
     assert "give the user who runs the node read and write access to this folder" in sentence
 
 
-def test_a_data_dir_that_is_a_file(used_node):
+def test_start_fails_if_the_data_dir_is_a_file(used_node):
     shutil.rmtree(used_node.folder / "data")
     (used_node.folder / "data").write_text("not a folder")
     sentence = refused_start(used_node.folder, *start_options(used_node))
@@ -267,7 +267,7 @@ def test_a_data_dir_that_is_a_file(used_node):
     assert "choose a data_dir that is a folder" in sentence
 
 
-def test_a_folder_that_cannot_be_looked_into(used_node):
+def test_start_fails_if_a_file_in_the_data_folder_cannot_be_read(used_node):
     (used_node.data / "reserve").unlink(missing_ok=True)
     (used_node.data / "reserve").symlink_to("reserve")
     process = raftbook("node", "start", *start_options(used_node), folder=used_node.folder)
@@ -276,7 +276,7 @@ def test_a_folder_that_cannot_be_looked_into(used_node):
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root, who alone can give files away")
-def test_root_leaves_no_files_that_the_user_of_the_node_cannot_open(used_node, tmp_path):
+def test_a_restore_run_as_root_gives_the_files_to_the_owner_of_the_data_folder(used_node, tmp_path):
     data_dir, user = used_node.data.parent, 62268
     assert raftbook("backup", "monday", *start_options(used_node), folder=used_node.folder).returncode == 0
     shutil.rmtree(used_node.data)

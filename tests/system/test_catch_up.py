@@ -40,7 +40,7 @@ async def test_a_node_restarted_with_an_empty_disk_catches_up_by_snapshot_and_vo
     assert [log.node_id for log in logs if log.is_whole] == [WITNESS]
 
 
-async def test_all_nodes_are_killed_while_they_compact_and_restarted_from_their_snapshots(make_cluster):
+async def test_all_nodes_recover_from_a_kill_during_compaction(make_cluster):
     cluster = make_cluster(node_limits={"n2": COMPACTING, "n3": COMPACTING})
     await cluster.start_and_elect()
     async with Clients(cluster) as clients:
@@ -57,7 +57,7 @@ async def test_all_nodes_are_killed_while_they_compact_and_restarted_from_their_
     assert WITNESS in [log.node_id for log in logs if log.is_whole]
 
 
-async def test_all_nodes_stop_under_load_and_start_from_the_snapshots_that_they_left(make_cluster):
+async def test_all_nodes_stop_under_load_and_restart_from_their_shutdown_snapshots(make_cluster):
     cluster = make_cluster()
     for node_id in cluster.node_ids:
         cluster.node_environments[node_id] = {EVERY_LOG_IS_LARGE: "1"}

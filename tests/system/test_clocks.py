@@ -21,7 +21,7 @@ LIFETIME_NS: Final = 300_000_000_000
 
 
 @pytest.mark.skipif(compiler() is None, reason="no C compiler to build the library that sets a node's clock")
-async def test_a_node_whose_clock_is_an_hour_ahead_takes_nobody_along(make_cluster, tmp_path):
+async def test_a_clock_that_is_an_hour_ahead_on_one_node_does_not_shift_log_time(make_cluster, tmp_path):
     cluster = make_cluster()
     cluster.data_folder("n1").mkdir(parents=True)
     clock = InjectedFaults(build_library(tmp_path), tmp_path / "clock", cluster.data_folder("n1"))

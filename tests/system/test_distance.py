@@ -9,7 +9,7 @@ from tests.system.distance import Network, measure
 pytestmark = pytest.mark.system
 
 
-async def test_no_order_is_faster_than_the_network(tmp_path):
+async def test_measured_order_latency_includes_the_simulated_network_delay(tmp_path):
     network = Network(round_trip_s=0.04, jitter=0.25, loss=0.01)
 
     figures = await measure(tmp_path, network, seconds=0.25, failovers=1)

@@ -66,7 +66,7 @@ async def exit_code(cluster, node_id) -> int:
     return cluster._processes[node_id].returncode
 
 
-async def test_a_node_with_another_state_is_found_out_halts_and_is_rebuilt(make_cluster):
+async def test_a_diverged_node_halts_and_can_be_rebuilt(make_cluster):
     cluster = make_cluster()
     leader = await cluster.start_and_elect()
     odd, other = cluster.others(leader)

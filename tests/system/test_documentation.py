@@ -57,7 +57,7 @@ RUN_ELSEWHERE = {
 
 
 @pytest.mark.quick
-def test_a_test_runs_every_marked_block():
+def test_every_marked_block_of_the_docs_is_run_by_a_test():
     marked = set()
     for pattern in ("*.md", "docs/**/*.md", "deploy/*.md", "raftbook/**/*.md"):
         for page in PROJECT_FOLDER.glob(pattern):
@@ -76,7 +76,7 @@ def test_a_test_runs_every_marked_block():
         for pages, ready in PAGES.items()
     ],
 )
-def test_pages_do_what_they_say(pages, ready, tmp_path):
+def test_the_documented_commands_run_and_print_the_documented_output(pages, ready, tmp_path):
     if shutil.which("curl") is None:
         pytest.skip("the pages' examples use curl; install it (on Debian: apt-get install curl)")
     steps = {page: steps_of(PROJECT_FOLDER / page) for page in pages}

@@ -38,7 +38,7 @@ def ended(symbol):
     )
 
 
-async def test_instances_of_both_releases_start_and_go_on_at_each_step_of_an_upgrade(tmp_path):
+async def test_old_and_new_instances_keep_working_at_each_step_of_an_upgrade(tmp_path):
     release = await asyncio.to_thread(install_earlier_release, tmp_path / "release", WITH_LEVEL_6)
     urls = {}
 
@@ -101,7 +101,7 @@ for url in sys.argv[1:]:
 
 
 @pytest.mark.long
-async def test_clients_instances_and_nodes_with_and_without_a_relay_trade_in_every_mix(tmp_path):
+async def test_every_mix_of_old_and_new_clients_instances_and_nodes_can_trade(tmp_path):
     release = await asyncio.to_thread(install_earlier_release, tmp_path / "release", WITH_PROTOCOL_11)
 
     async def check_clients():

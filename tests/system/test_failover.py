@@ -18,7 +18,7 @@ pytestmark = pytest.mark.system
 
 
 @pytest.mark.quick
-async def test_a_follower_the_leader_and_all_nodes_are_killed_or_paused_and_come_back(make_cluster):
+async def test_trading_survives_killing_or_pausing_a_follower_the_leader_or_all_nodes(make_cluster):
     cluster = make_cluster()
     leader = await cluster.start_and_elect()
     async with Clients(cluster) as clients:
@@ -61,7 +61,7 @@ class PatientDoor(HttpDoor):
         return await super().send(node_id, records, wait_s)
 
 
-async def test_every_node_in_turn_is_told_to_stop_and_restarted(make_cluster):
+async def test_a_rolling_restart_leaves_no_order_with_an_unknown_outcome(make_cluster):
     """No client is left in doubt by it: each attempt is answered for good, or was refused before anything was taken.
 
     tests/cluster/replication/test_hand_over.py shows in virtual time that nobody waits long for an answer.

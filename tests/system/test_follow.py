@@ -125,7 +125,7 @@ def assert_the_queries_of_the_manual(database, url):
     assert len(database.execute(PROOF).fetchall()) == 1
 
 
-async def test_a_wrong_password_and_tables_of_others_stop_it(make_cluster, tmp_path):
+async def test_the_follower_exits_on_a_wrong_password_or_a_table_that_it_did_not_create(make_cluster, tmp_path):
     cluster = make_cluster(node_count=1)
     await cluster.start_and_elect()
 
@@ -182,7 +182,7 @@ LEFT_BY_OTHERS = (
 
 
 @NEEDS_PGBOUNCER
-def test_behind_a_pooler_it_leaves_nothing_in_a_session_and_depends_on_nothing(monkeypatch):
+def test_behind_a_connection_pooler_the_follower_neither_sets_nor_needs_session_state(monkeypatch):
     """The database is in SQL_ASCII, as initdb makes it without a locale."""
     monkeypatch.setattr(history, "STRETCH_ITEMS", 3)
     with postgres() as server, server.pooler() as pooler, served_node(*in_process.PAST) as url:
@@ -202,7 +202,7 @@ def test_behind_a_pooler_it_leaves_nothing_in_a_session_and_depends_on_nothing(m
                     other.execute(LEFT_BY_OTHERS)
 
 
-def test_each_error_of_postgresql_is_waited_for_or_told_with_its_cause():
+def test_each_postgresql_error_is_classified_as_temporary_or_fatal_with_its_cause():
     def attempt(sql):
         with driver.transaction():
             driver.columns_of("trades")

@@ -29,7 +29,7 @@ def cluster():
         yield cluster
 
 
-async def test_the_cluster_goes_on_without_a_follower_or_a_leader_whose_loop_hangs_in_a_sync(cluster, tmp_path):
+async def test_the_cluster_keeps_trading_while_a_follower_or_the_leader_hangs_in_fsync(cluster, tmp_path):
     if (reason := probe().lacking_compiler) is not None:
         pytest.skip(f"a disk cannot be made to hang: {reason}")
     library, faults = build_library(tmp_path), {}

@@ -117,11 +117,11 @@ def run_isolated(scenario, *arguments):
 
 
 @pytest.mark.parametrize("failure", ["NXDOMAIN", "silence", "SERVFAIL", "REFUSED"])
-def test_the_proxy_keeps_an_address_while_lookups_fail_and_then_follows_the_node(tmp_path, failure):
+def test_the_proxy_keeps_the_last_address_while_dns_fails_and_then_uses_the_new_address(tmp_path, failure):
     run_isolated(outlasts, tmp_path, failure)
 
 
-def test_the_proxy_starts_before_the_names_exist(tmp_path):
+def test_the_proxy_starts_even_if_the_node_names_do_not_resolve_yet(tmp_path):
     run_isolated(starts_early, tmp_path)
 
 

@@ -25,7 +25,7 @@ pytestmark = pytest.mark.system
 COMPACTING = LimitsConfig(snapshot_entries=30, log_retain_entries=0)
 
 
-async def test_killed_emptied_and_lagging_nodes_get_what_they_missed(make_cluster):
+async def test_killed_wiped_and_lagging_nodes_recover_the_full_history(make_cluster):
     cluster = make_cluster(limits=COMPACTING)
     leader = await cluster.start_and_elect()
     lagging, robbed = cluster.others(leader)
@@ -69,7 +69,7 @@ async def trade_beyond_a_snapshot(cluster):
         await cluster.wait_until(have_snapshots, deadline_s=DEADLINE_S, awaited="snapshots")
 
 
-async def test_a_node_that_has_gone_on_without_its_history_gets_it_when_the_others_are_back(make_cluster):
+async def test_a_node_that_lost_its_history_fetches_it_when_its_peers_return(make_cluster):
     cluster = make_cluster(limits=COMPACTING)
     await cluster.start_and_elect()
     await trade_beyond_a_snapshot(cluster)
@@ -90,7 +90,7 @@ async def test_a_node_that_has_gone_on_without_its_history_gets_it_when_the_othe
     assert [(node["history"], node["history_complete_from"]) for node in status["nodes"]] == [("complete", 0)] * 3
 
 
-async def test_the_history_process_ends_with_a_killed_node_in_the_middle_of_its_work(make_cluster):
+async def test_the_history_process_dies_when_its_node_is_killed(make_cluster):
     """Otherwise it would write into a folder that the operator has emptied for `node join`."""
     needs_linux("PR_SET_PDEATHSIG")
     cluster = make_cluster(node_count=1)
@@ -109,7 +109,7 @@ async def test_the_history_process_ends_with_a_killed_node_in_the_middle_of_its_
         os.close(history)
 
 
-async def test_the_node_with_the_only_complete_history_is_not_removed(make_cluster):
+async def test_removing_the_only_node_with_a_complete_history_is_refused(make_cluster):
     cluster = make_cluster(node_count=1, limits=COMPACTING)
     await cluster.start_and_elect()
     await trade_beyond_a_snapshot(cluster)

@@ -30,9 +30,7 @@ async def started(cluster, *names):
     return urls
 
 
-async def test_two_participants_replay_a_recorded_day_through_their_instances_while_the_leader_is_killed(
-    make_cluster, order_flow_data
-):
+async def test_instance_books_match_the_node_after_a_recorded_day_with_a_leader_failure(make_cluster, order_flow_data):
     flow = [one.command for one in read_recorded_flow(order_flow_data / "AMZN_flow_5.csv.gz", "amzn", 2_000)]
     cluster = make_cluster(instruments=[INSTRUMENT])
     leader = await cluster.start_and_elect()
@@ -59,7 +57,7 @@ async def test_two_participants_replay_a_recorded_day_through_their_instances_wh
     assert await cluster.terminate("alice", "bob") == {"alice": 0, "bob": 0}
 
 
-async def test_an_instance_catches_a_venue_that_is_restarted_from_old_copies(make_cluster, tmp_path):
+async def test_an_instance_halts_if_the_venue_is_rolled_back_to_old_data(make_cluster, tmp_path):
     cluster = make_cluster()
     await cluster.start_and_elect()
     (url,) = await started(cluster, "alice")
@@ -82,7 +80,7 @@ async def test_an_instance_catches_a_venue_that_is_restarted_from_old_copies(mak
     assert (again.returncode, "does not start while" in again.stderr) == (70, True)
 
 
-async def test_a_frozen_link_delays_no_order_beyond_its_limit(make_cluster):
+async def test_an_order_delayed_past_its_time_limit_by_a_paused_node_is_not_executed(make_cluster):
     cluster = make_cluster(node_count=1)
     await cluster.start_and_elect()
     (url,) = await started(cluster, "alice")

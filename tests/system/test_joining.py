@@ -24,7 +24,7 @@ from tests.system.test_api_keys import FOUNDING_KEYS, MONITOR, OPERATOR
 pytestmark = pytest.mark.system
 
 
-async def test_a_node_joins_under_load_and_takes_orders_whoever_fails(make_cluster):
+async def test_a_node_joins_under_load_and_trading_survives_node_failures(make_cluster):
     cluster = make_cluster()
     await cluster.start_and_elect()
     async with Clients(cluster) as clients:
@@ -48,7 +48,7 @@ async def test_a_node_joins_under_load_and_takes_orders_whoever_fails(make_clust
         await check_against_logs(cluster, clients)
 
 
-async def test_one_node_grows_to_three_and_loses_a_disk(make_cluster):
+async def test_a_single_node_grows_to_three_and_survives_the_loss_of_a_disk(make_cluster):
     """Nothing is installed anew, and no order is lost."""
     cluster = make_cluster(node_count=1)
     await cluster.start_and_elect()
@@ -80,7 +80,7 @@ async def test_one_node_grows_to_three_and_loses_a_disk(make_cluster):
         await check_against_logs(cluster, clients)
 
 
-async def test_a_cluster_that_has_grown_survives_the_loss_of_a_majority(make_cluster):
+async def test_a_grown_cluster_can_be_recovered_after_losing_its_majority(make_cluster):
     """The node that is left has joined later, so its configuration and its log name the lost ones."""
     cluster = make_cluster(node_count=1)
     await cluster.start_and_elect()
@@ -116,7 +116,7 @@ async def test_a_cluster_that_has_grown_survives_the_loss_of_a_majority(make_clu
         await check_against_logs(cluster, clients)
 
 
-async def test_after_a_loss_of_power_nodes_find_those_that_their_configurations_do_not_name(make_cluster):
+async def test_after_a_crash_nodes_find_peers_that_are_not_in_their_config_files(make_cluster):
     """The two that joined had no vote yet when the other one did, and the one that both know does not come back."""
     cluster = make_cluster(node_count=1)
     await cluster.start_and_elect()
@@ -129,7 +129,7 @@ async def test_after_a_loss_of_power_nodes_find_those_that_their_configurations_
     await cluster.wait_for_leader_among(*joined)
 
 
-async def test_a_removed_node_stops_and_the_others_go_on(make_cluster):
+async def test_a_removed_node_stops_and_the_others_keep_trading(make_cluster):
     cluster = make_cluster()
     leader = await cluster.start_and_elect()
     async with Clients(cluster) as clients:
@@ -154,7 +154,7 @@ async def operate(cluster, command, node_id):
     return json.loads(ended.stdout)
 
 
-async def test_with_tls_and_keys_a_machine_needs_nothing_but_a_token(make_cluster, tmp_path):
+async def test_joining_a_cluster_with_tls_and_keys_needs_only_a_token(make_cluster, tmp_path):
     folder = make_certificates(tmp_path / "certs", ["n1", "n2", "n3"])
     security = SecurityConfig(
         ca_file=str(folder.certificate_file("ca")),

@@ -21,7 +21,7 @@ from tests.system.system_cluster import DEADLINE_S
 pytestmark = pytest.mark.system
 
 
-async def test_a_submission_is_followed_through_the_logs_of_three_nodes_by_one_name(make_cluster):
+async def test_a_submission_can_be_traced_by_one_id_through_the_logs_of_all_nodes(make_cluster):
     cluster = make_cluster()
     for node_id in cluster.node_ids:
         cluster.node_environments[node_id] = {"RAFTBOOK_LOG_LEVEL": "debug"}
@@ -70,7 +70,7 @@ async def test_a_submission_is_followed_through_the_logs_of_three_nodes_by_one_n
     }
 
 
-async def test_a_restart_says_which_tables_of_the_configuration_it_does_not_apply(make_cluster):
+async def test_a_restarted_node_logs_the_configuration_changes_that_it_ignores(make_cluster):
     cluster = make_cluster(node_count=1)
     (acme,) = cluster.config.instruments
     schedule = SetSchedule("ACME", time_zone="Europe/Berlin", volatility_auction_s=60)
@@ -96,7 +96,7 @@ async def test_a_restart_says_which_tables_of_the_configuration_it_does_not_appl
     assert of_limits["limits_of"] == ["the venue"]
 
 
-async def test_a_node_names_the_folder_in_which_it_founds_a_cluster_and_the_data_that_it_does_not_use(make_cluster):
+async def test_a_node_logs_where_it_creates_a_cluster_and_any_unused_data_folder(make_cluster):
     home, elsewhere = make_cluster(node_count=1), make_cluster(node_count=1)
     home.config = elsewhere.config = replace(home.config, cluster=replace(home.config.cluster, data_dir="data"))
 
@@ -131,12 +131,12 @@ print(flush=True)
 
 
 @pytest.mark.parametrize(("end", "code"), [("halt(StorageError('broken'))", 70), ("sys.exit('refused')", 1)])
-def test_a_process_ends_although_nobody_reads_its_log(end, code):
+def test_a_process_exits_even_if_its_log_pipe_is_full(end, code):
     with subprocess.Popen([sys.executable, "-c", FLOOD + end], stderr=subprocess.PIPE) as process:
         assert process.wait(DEADLINE_S) == code
 
 
-def test_a_late_reader_gets_the_count_of_dropped_lines_and_the_last_line_of_a_halting_node():
+def test_a_slow_log_reader_gets_the_count_of_dropped_lines_and_the_nodes_halt_message():
     patient = "from raftbook.basics import standard_error; standard_error.LAST_LINES_S = 600"
     command = [sys.executable, "-c", f"{patient}{FLOOD}halt(StorageError('broken'))"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process:
@@ -146,7 +146,7 @@ def test_a_late_reader_gets_the_count_of_dropped_lines_and_the_last_line_of_a_ha
     assert (sum(line.get("dropped", 1) for line in lines), last["event"]) == (500, "node halts")
 
 
-def test_a_child_gives_up_its_last_words_if_the_pipe_is_full(monkeypatch):
+def test_a_child_process_drops_its_last_log_output_if_the_pipe_is_full(monkeypatch):
     monkeypatch.setattr(standard_error, "LAST_LINES_S", 0)
     reader, writer = os.pipe()
     standard_error.write_or_give_up(writer, bytes(1 << 22))
@@ -170,12 +170,12 @@ PRELUDE = "import os, socket; from raftbook.basics import standard_error; standa
 
 
 @pytest.mark.parametrize("script", [FLOOD + FORKED, CRASHED_HISTORY], ids=["a fork", "a crashed history"])
-def test_a_child_does_not_wait_for_the_reader_of_the_log(script):
+def test_a_child_process_does_not_block_on_a_full_log_pipe(script):
     with subprocess.Popen([sys.executable, "-c", f"{PRELUDE}0{script}"], stderr=subprocess.PIPE) as process:
         assert process.wait(DEADLINE_S) == 0
 
 
-def test_a_node_of_a_sandbox_writes_its_queued_lines_before_it_ends():
+def test_a_sandbox_node_flushes_its_queued_log_lines_before_it_exits():
     start = "from raftbook.sandbox.nodes import process"
     end = "logging.warning('last'); sys.argv[1:] = ['n1']; os.dup2(socket.socketpair()[0].detach(), 0); process.main()"
     script = f"{PRELUDE}600; {start}{FLOOD}{end}"

@@ -23,7 +23,7 @@ LOST, READER = key_of(Role.ADMIN, "admin001"), key_of(Role.READ, "reader01")
 
 
 @pytest.mark.parametrize("node_count", [1, 3])
-async def test_the_new_key_revokes_the_lost_one(make_cluster, node_count):
+async def test_a_new_admin_key_can_revoke_the_lost_key(make_cluster, node_count):
     cluster = make_cluster(node_count=node_count, security=SecurityConfig(require_keys=True))
     cluster.config = replace(cluster.config, keys=(creation_of(LOST, "*"), creation_of(READER, "*")))
     cluster.read_key = format_key(READER)
@@ -42,7 +42,7 @@ async def test_the_new_key_revokes_the_lost_one(make_cluster, node_count):
     await cluster.wait_for_rest()
 
 
-async def test_a_node_without_keys_warns_if_it_trusts_a_proxy(make_cluster):
+async def test_a_node_that_requires_no_keys_warns_if_it_trusts_a_proxy(make_cluster):
     cluster = make_cluster(node_count=1, security=SecurityConfig(trusted_proxies=("127.0.0.1",)))
     await cluster.start_and_elect()
     assert "set require_keys = true" in cluster.log_path("n1").read_text()

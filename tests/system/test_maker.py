@@ -33,7 +33,7 @@ async def next_price(maker):
     return json.loads(await asyncio.wait_for(maker.stdout.readline(), DEADLINE_S))["prices"]["Q-A"]
 
 
-async def test_it_goes_on_after_the_leader_and_the_maker_are_killed(make_cluster):
+async def test_the_maker_keeps_quoting_after_a_failover_and_after_its_own_restart(make_cluster):
     cluster = make_cluster()
     leader = await cluster.start_and_elect()
     urls = ",".join(cluster.urls.values())

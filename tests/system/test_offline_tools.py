@@ -41,7 +41,7 @@ def state_in(folder: Path, index: int) -> tuple[str, str] | None:
         return state.chain_digest.hex(), state.state_digest()
 
 
-async def test_folders_are_read_while_their_nodes_trade(make_cluster, tmp_path):
+async def test_offline_tools_read_correct_state_from_the_folders_of_running_nodes(make_cluster, tmp_path):
     """What a folder gives at an index is what its node said there, though it is appended to, rolled and compacted."""
     cluster = make_cluster(node_limits={"n2": COMPACTING, "n3": COMPACTING})
     await cluster.start_and_elect()
@@ -99,7 +99,7 @@ def rebuild(cluster: SystemCluster, node_id: str, *options: str) -> tuple[dict[s
     return json.loads(ended.stdout), [line for line in ended.stderr.splitlines() if line.startswith("raftbook: ")]
 
 
-async def test_a_damaged_node_is_rebuilt_from_its_peers_within_the_command(make_cluster):
+async def test_node_rebuild_restores_a_damaged_node_from_its_peers(make_cluster):
     """Its log is damaged, `log dump` shows what stands in front; rebuilt, it has the state and its vote again."""
     cluster = make_cluster(node_limits={"n2": COMPACTING, "n3": COMPACTING})
     leader, damaged = await start_with_a_leader_that_compacts(cluster)
@@ -140,7 +140,7 @@ async def test_a_damaged_node_is_rebuilt_from_its_peers_within_the_command(make_
     assert [log.node_id for log in logs if log.is_whole] == [WITNESS]
 
 
-async def test_a_node_whose_peers_are_down_is_set_aside_and_comes_back_when_they_run(make_cluster):
+async def test_rebuild_without_peers_moves_the_data_aside_and_the_node_catches_up_later(make_cluster):
     cluster = make_cluster()
     leader = await cluster.start_and_elect()
     damaged = cluster.others(leader)[0]

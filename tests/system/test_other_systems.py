@@ -36,7 +36,7 @@ open(os.path.join(os.path.dirname(__file__), f"ran-{os.getpid()}"), "w").close()
 
 
 @pytest.mark.long
-def test_the_demo_runs_without_what_only_linux_has(tmp_path: Path):
+def test_the_demo_runs_without_linux_only_features(tmp_path: Path):
     """Three nodes trade, the leader is killed twice, and all logs are compared."""
     (tmp_path / "sitecustomize.py").write_text(ONLY_LINUX)
     paths = os.pathsep.join([str(tmp_path), str(PROJECT_FOLDER)])
@@ -51,12 +51,12 @@ def test_the_demo_runs_without_what_only_linux_has(tmp_path: Path):
     assert len(list(tmp_path.glob("ran-*"))) >= 4, "the nodes and the demo itself"
 
 
-def test_the_history_empties_the_cache_of_the_disk(tmp_path):
+def test_the_history_database_enables_fullfsync(tmp_path):
     with closing(Store(tmp_path / HISTORY_NAME, is_durable=True)) as store:
         assert store._pragma("fullfsync") == 1
 
 
-def test_a_sandbox_opens_sqlite_in_no_fork_and_closes_it_at_a_reset(tmp_path, monkeypatch):
+def test_the_sandbox_node_opens_sqlite_in_its_own_process_and_closes_it_on_reset(tmp_path, monkeypatch):
     monkeypatch.setenv("TMPDIR", str(tmp_path))
     with Sandbox() as sandbox:
         for _ in range(3):

@@ -26,7 +26,7 @@ def owners(folder):
     return {path.stat().st_uid for path in (folder, *folder.rglob("*"))}
 
 
-def test_a_link_that_replaces_the_parent_is_not_followed(tmp_path):
+def test_chown_does_not_follow_a_symlink_that_replaces_the_parent_folder(tmp_path):
     data, other = make(tmp_path / "data", USER), make(tmp_path / "other" / "n1")
     with keeping_owner(data / "n1"):
         make(data / "n1")
@@ -35,7 +35,7 @@ def test_a_link_that_replaces_the_parent_is_not_followed(tmp_path):
     assert (owners(other), owners(tmp_path / "moved" / "n1")) == ({0}, {USER})
 
 
-def test_a_link_that_replaces_the_folder_is_not_followed(tmp_path):
+def test_chown_does_not_follow_a_symlink_that_replaces_the_data_folder(tmp_path):
     folder, other = make(tmp_path / "n1", USER), make(tmp_path / "other")
     with pytest.raises(StorageError, match="it is a link"), keeping_owner(folder):  # noqa: PT012 (it raises at its end)
         folder.rename(tmp_path / "moved")
@@ -53,7 +53,7 @@ def test_the_folder_can_be_a_link_to_another_disk(tmp_path, owner_of_parent):
 
 
 @pytest.mark.parametrize("owner_of_target", [0, USER + 1])
-def test_a_link_to_a_folder_of_another_user_is_left_to_the_operator(tmp_path, owner_of_target):
+def test_a_symlink_to_another_users_folder_is_refused_with_a_chown_hint(tmp_path, owner_of_target):
     folder, other = make(tmp_path / "data", USER) / "n1", make(tmp_path / "other", owner_of_target)
     folder.symlink_to(other)
     with pytest.raises(StorageError, match=f"chown -R {USER}:{USER} {other}`"), keeping_owner(folder):
@@ -61,7 +61,7 @@ def test_a_link_to_a_folder_of_another_user_is_left_to_the_operator(tmp_path, ow
     assert (other.stat().st_uid, (other / "file").stat().st_uid) == (owner_of_target, 0)
 
 
-def test_a_new_folder_gets_the_owner_of_the_one_that_was_set_aside(tmp_path):
+def test_a_recreated_data_folder_gets_the_owner_of_the_folder_that_it_replaces(tmp_path):
     folder = make(tmp_path / "n1", USER)
     with keeping_owner(folder):
         folder.rename(tmp_path / "aside")

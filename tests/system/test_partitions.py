@@ -19,7 +19,7 @@ def in_minutes() -> int:
 
 
 @pytest.mark.quick
-async def test_the_leader_is_cut_off_from_both_followers_and_healed(make_cluster):
+async def test_orders_pending_at_a_partitioned_leader_are_accepted_after_healing(make_cluster):
     cluster = make_cluster(proxied=True)
     leader = await cluster.start_and_elect()
     async with Clients(cluster) as clients:
@@ -40,7 +40,7 @@ async def test_the_leader_is_cut_off_from_both_followers_and_healed(make_cluster
         await check_against_logs(cluster, clients)
 
 
-async def test_orders_wait_at_a_follower_that_is_cut_off_and_are_judged_when_it_is_back(make_cluster):
+async def test_orders_pending_at_a_partitioned_follower_are_decided_when_it_reconnects(make_cluster):
     """Two are executed once. One has expired. One was refused elsewhere, though the book would take it by then."""
     cluster = make_cluster(proxied=True)
     leader = await cluster.start_and_elect()
@@ -78,7 +78,7 @@ async def test_orders_wait_at_a_follower_that_is_cut_off_and_are_judged_when_it_
     assert [log.state.exchange.depth("ACME") for log in logs] == [([(9000, 2)], [])] * 3
 
 
-async def test_reads_in_a_minority_are_local_or_refused_and_right_in_the_majority(make_cluster):
+async def test_a_minority_serves_only_local_reads_and_the_majority_serves_current_reads(make_cluster):
     cluster = make_cluster(proxied=True)
     leader = await cluster.start_and_elect()
     second, third = cluster.others(leader)

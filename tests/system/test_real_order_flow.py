@@ -60,7 +60,9 @@ def expected_book(order_flow_data: Path, flow: list[RecordedCommand]) -> dict[st
     return book
 
 
-async def test_the_leader_is_killed_half_way_and_every_book_is_nasdaqs(make_cluster, tmp_path, flow, expected_book):
+async def test_every_book_matches_nasdaqs_after_the_leader_is_killed_halfway(
+    make_cluster, tmp_path, flow, expected_book
+):
     cluster = make_cluster(instruments=[AMZN])
     leader = await cluster.start_and_elect()
     follower, _ = cluster.others(leader)

@@ -27,7 +27,7 @@ HAS_GO = shutil.which("go") is not None and Path(DEBIAN["GOPATH"], "src/golang.o
 
 
 @pytest.mark.skipif(not HAS_GO, reason="needs Go and its module x/mod (Debian: golang-go golang-golang-x-mod-dev)")
-async def test_receipts_outlive_a_killed_leader_and_gos_verifier_accepts_them(make_cluster, tmp_path):
+async def test_receipts_are_issued_after_a_failover_and_a_go_verifier_accepts_them(make_cluster, tmp_path):
     cluster = make_cluster(**funded_market(["alice", "bob"]))
     leader = await cluster.start_and_elect()
     url, last = map(cluster.url, cluster.others(leader))
@@ -66,7 +66,7 @@ async def test_receipts_outlive_a_killed_leader_and_gos_verifier_accepts_them(ma
     assert raftbook("receipt", "fill", "1", "--account", "alice", "--url", url, folder=tmp_path).returncode == 3
 
 
-async def test_the_chain_of_voters_outlives_the_removal_of_a_majority_and_a_restart(make_cluster, tmp_path):
+async def test_the_voter_chain_stays_verifiable_after_removing_a_majority_and_restarting(make_cluster, tmp_path):
     cluster = make_cluster(**funded_market(["alice"]))
     await cluster.start_and_elect()
     async with RaftbookClient(cluster.url("n1")) as client:

@@ -92,7 +92,7 @@ async def start_for_practice(cluster: SystemCluster, restored: dict) -> str:
     return restored["url"]
 
 
-async def test_a_lost_cluster_comes_back_from_one_backup_and_keeps_an_old_machine_out(make_cluster):
+async def test_a_lost_cluster_is_restored_from_one_backup_and_rejects_an_old_node(make_cluster):
     cluster = make_cluster(limits=SHORT_LOG)
     backup, made = await backed_up(cluster)
     assert made["snapshot_index"] > 0
@@ -137,7 +137,7 @@ async def test_a_lost_cluster_comes_back_from_one_backup_and_keeps_an_old_machin
     verify_backup(cluster.folder / "backup")
 
 
-async def test_a_node_that_has_missed_an_order_is_not_backed_up(make_cluster):
+async def test_backup_is_refused_for_a_node_that_is_behind_its_cluster(make_cluster):
     cluster = make_cluster()
     await backed_up(cluster)
     cluster.kill("n3")
@@ -165,7 +165,7 @@ async def test_a_cluster_is_restored_at_new_addresses(make_cluster):
     await done(new, "verify", "--url", new.url("n1"))
 
 
-async def test_a_copy_for_practice_runs_beside_the_live_cluster(make_cluster):
+async def test_a_practice_restore_runs_independently_of_the_live_cluster(make_cluster):
     cluster = make_cluster(limits=SHORT_LOG)
     backup, made = await backed_up(cluster)
     restored = await done(cluster, "restore", backup, "--practice")
@@ -183,7 +183,7 @@ async def test_a_copy_for_practice_runs_beside_the_live_cluster(make_cluster):
     assert not any(KEPT_OUT in cluster.log_path(node_id).read_text() for node_id in (*cluster.node_ids, "practice"))
 
 
-async def test_a_backup_from_the_middle_of_a_payout_is_audited_restored_and_paid_once(make_cluster, tmp_path):
+async def test_a_backup_taken_during_a_payout_restores_and_pays_each_account_once(make_cluster, tmp_path):
     holders = [f"h{number}" for number in range(1_100)]  # An entry pays 1,000 accounts.
     new_id = partial(token_hex, 8)
     money = {"op": "deposit", "asset": "USD", "amount": "1", "reference": "r"}
@@ -227,7 +227,7 @@ async def test_a_backup_from_the_middle_of_a_payout_is_audited_restored_and_paid
 
 
 @pytest.mark.parametrize("has_tls", [False, True])
-async def test_recovery_is_refused_beside_a_majority_and_then_keeps_the_old_nodes_out(make_cluster, tmp_path, has_tls):
+async def test_recover_is_refused_while_a_quorum_runs_and_later_excludes_the_old_nodes(make_cluster, tmp_path, has_tls):
     security, access = None, {}
     if has_tls:
         make_certificates(certs := tmp_path / "certs", ["n1", "n2", "n3"])

@@ -95,7 +95,7 @@ async def gets_its_history_from_the_others(cluster, node_id):
     [WITHOUT_LEVELS, *(pytest.param(commit, marks=pytest.mark.long) for commit in (WITH_LEVEL_3, WITH_LEVEL_6))],
     ids=lambda commit: commit[:7],
 )
-async def test_nodes_are_upgraded_one_by_one_one_goes_back_and_then_the_feature_level_is_raised(commit, tmp_path):
+async def test_a_rolling_upgrade_with_one_rollback_keeps_trading_and_raises_the_level(commit, tmp_path):
     release = await asyncio.to_thread(install_earlier_release, tmp_path / "release", commit)
     before, after = steps_of(PAGE)
     with reader(tmp_path / "reader") as reading, UpgradedCluster(tmp_path / "nodes", release, reading.ports) as cluster:
@@ -170,7 +170,7 @@ async def build_crash(clients, node_id):
         assert {report["status"] for report in reports} == {"accepted"}
 
 
-async def test_the_level_is_raised_in_the_middle_of_a_cascade_of_stops(tmp_path):
+async def test_raising_the_feature_level_during_a_stop_cascade_loses_no_stop_order(tmp_path):
     release = await asyncio.to_thread(install_earlier_release, tmp_path / "release", WITH_LEVEL_5)
     status, upgrade = steps_of(PAGE)
     with (

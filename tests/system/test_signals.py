@@ -22,7 +22,7 @@ PIPES = {"stdin": PIPE, "stdout": PIPE, "stderr": PIPE, "bufsize": 0}
 TICK = b'{"op":"tick"}\n'
 
 
-def test_a_command_without_a_handler_of_its_own_ends_as_process_1():
+def test_sigterm_ends_a_command_without_its_own_handler_even_as_pid_1():
     needs_linux("namespaces")
     if subprocess.run([*AS_FIRST, "true"], check=False).returncode:
         pytest.skip("this machine allows no namespaces")
@@ -33,7 +33,7 @@ def test_a_command_without_a_handler_of_its_own_ends_as_process_1():
         assert process.wait(DEADLINE_S) == 143
 
 
-async def test_submitting_a_file_says_where_to_go_on(make_cluster, tmp_path):
+async def test_sigterm_during_a_file_submission_prints_the_line_to_resume_from(make_cluster, tmp_path):
     cluster, file = make_cluster(), tmp_path / "orders.csv"
     url = cluster.url(await cluster.start_and_elect())
     file.write_text("symbol,side,quantity,price\n" + "ACME,buy,1,1\n" * 20_000)

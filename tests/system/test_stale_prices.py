@@ -22,7 +22,7 @@ def bid(name, price):
     }
 
 
-async def test_the_subscribers_of_a_node_that_is_cut_off_go_on_at_another_one_without_gap_or_repeat(make_cluster):
+async def test_subscribers_of_a_partitioned_node_fail_over_without_gaps_or_duplicates(make_cluster):
     """Of the old leader, which takes longest to see that it is alone."""
     cluster = make_cluster(proxied=True)
     leader = await cluster.start_and_elect()
@@ -61,7 +61,7 @@ async def test_the_subscribers_of_a_node_that_is_cut_off_go_on_at_another_one_wi
                 await asyncio.sleep(0.05)
 
 
-async def test_without_a_majority_the_last_book_stays_and_says_since_when_it_is_stale(make_cluster):
+async def test_without_a_quorum_the_last_book_is_still_served_and_marked_stale(make_cluster):
     cluster, started_at = make_cluster(proxied=True), time.time_ns()
     leader = await cluster.start_and_elect()
     async with (

@@ -19,7 +19,7 @@ pytestmark = pytest.mark.long
 TERMS = {"symbol": "SPOT", "valid_for_s": DEADLINE_S}
 
 
-async def test_stamps_begin_with_the_upgrade_and_disturb_no_earlier_release(tmp_path):
+async def test_stamps_work_after_the_upgrade_and_old_clients_and_instances_keep_working(tmp_path):
     release = await asyncio.to_thread(install_earlier_release, tmp_path / "release", WITH_LEVEL_7)
     batch = [{"op": "new", **order(**TERMS)}, {"op": "nwe"}, {"op": "new", **sell(**TERMS)}]
 

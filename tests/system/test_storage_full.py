@@ -123,7 +123,7 @@ async def assert_served(clients: Clients, *node_ids: str) -> None:
             assert response.status_code == 200, response.text
 
 
-async def test_a_follower_without_room_refuses_orders_also_when_it_is_killed_and_the_others_trade_on(
+async def test_a_follower_with_a_full_disk_refuses_orders_while_the_others_keep_trading(
     make_cluster_with_disks,
 ):
     cluster, disks = make_cluster_with_disks()
@@ -173,7 +173,7 @@ async def test_a_follower_without_room_refuses_orders_also_when_it_is_killed_and
         await check_against_logs(cluster, clients)
 
 
-async def test_leaders_without_room_hand_over_until_a_majority_has_none_and_nothing_is_lost(make_cluster_with_disks):
+async def test_a_leader_with_a_full_disk_steps_down_and_no_order_is_lost(make_cluster_with_disks):
     cluster, disks = make_cluster_with_disks()
     leader = await cluster.start_and_elect()
     order = new_order("alice", "once", "buy", "90.00")
@@ -214,7 +214,7 @@ async def assert_refused_while_a_majority_is_full(
         assert (await clients.post_order(node_id, order, wait_s="30")).status_code == 200
 
 
-async def test_a_single_node_without_room_says_so_and_goes_on_when_it_has_some(make_cluster_with_disks):
+async def test_a_single_node_refuses_orders_on_a_full_disk_and_resumes_when_space_is_freed(make_cluster_with_disks):
     cluster, disks = make_cluster_with_disks(node_count=1)
     await cluster.start_and_elect()
     order = new_order("alice", "once", "buy", "90.00")

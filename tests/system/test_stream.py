@@ -98,7 +98,7 @@ async def enter_last_order(cluster: SystemCluster, node_id: str) -> int:
     return response.json()["log_index"]
 
 
-async def test_a_subscriber_whose_node_is_killed_goes_on_at_another_one_without_gap_or_repeat(make_cluster):
+async def test_a_subscriber_of_a_killed_node_resumes_elsewhere_without_gaps_or_duplicates(make_cluster):
     cluster = make_cluster()
     leader = await cluster.start_and_elect()
     doomed, other = cluster.others(leader)
@@ -170,7 +170,7 @@ def open_orders(watcher: OrdersWatcher) -> dict[int, str]:
     return {order_id: quantity for order_id, quantity in leaves.items() if quantity != "0"}
 
 
-async def test_a_node_that_leaves_tells_its_subscribers_and_exits_with_0(make_cluster):
+async def test_a_node_notifies_its_subscribers_on_shutdown_and_exits_with_0(make_cluster):
     cluster = make_cluster()
     leader = await cluster.start_and_elect()
     async with open_stream(cluster.url(leader)) as stream, open_stream(cluster.url(leader)) as deaf:

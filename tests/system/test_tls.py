@@ -145,7 +145,9 @@ def client_hello(folder: Path) -> bytes:
 # ---------------------------------------------------------------- who is who
 
 
-async def test_no_stranger_is_taken_for_a_peer(cluster: SystemCluster, clients: Clients, folder: Path):
+async def test_the_peer_port_rejects_connections_without_the_right_node_certificate(
+    cluster: SystemCluster, clients: Clients, folder: Path
+):
     address = cluster.config.node("n2").peer
     async with served(clients):
         # Without TLS; without a certificate; with one of another CA, an expired one: not one byte is answered.
@@ -162,7 +164,9 @@ async def test_no_stranger_is_taken_for_a_peer(cluster: SystemCluster, clients: 
             assert "the certificate of node n1 does not contain its id" in refusal.reason
 
 
-async def test_clients_and_nodes_know_each_other(cluster: SystemCluster, clients: Clients, folder: Path):
+async def test_the_client_port_requires_tls_and_clients_verify_the_node_certificate(
+    cluster: SystemCluster, clients: Clients, folder: Path
+):
     address = cluster.config.node("n2").api
     request = b"GET /v1/node HTTP/1.1\r\nhost: n2\r\nconnection: close\r\n\r\n"
     async with served(clients):
@@ -174,7 +178,9 @@ async def test_clients_and_nodes_know_each_other(cluster: SystemCluster, clients
                 await asyncio.open_connection(*address, ssl=client_context(ca_file))
 
 
-async def test_a_renewed_certificate_is_taken_without_a_restart(cluster: SystemCluster, clients: Clients, folder: Path):
+async def test_a_renewed_certificate_is_loaded_on_sighup_without_a_restart(
+    cluster: SystemCluster, clients: Clients, folder: Path
+):
     tls = client_context(folder / "ours/ca.pem")
     address = cluster.config.node("n3").api
 
@@ -223,7 +229,7 @@ async def test_a_renewed_certificate_is_taken_without_a_restart(cluster: SystemC
         ("ca_key_file", "theirs/ca.key", "theirs/ca.key is not its key; put both files of the same CA there"),
     ],
 )
-def test_a_node_does_not_start_with_an_unfit_certificate(
+def test_a_node_does_not_start_if_a_certificate_and_its_key_do_not_match(
     cluster: SystemCluster, folder: Path, key: str, file: str, reason: str
 ):
     security = msgspec.structs.replace(cluster.config.security, **{key: str(folder / file)})
@@ -238,7 +244,9 @@ def test_a_node_does_not_start_with_an_unfit_certificate(
 # ---------------------------------------------------------------- what is no protocol
 
 
-async def test_broken_handshakes_and_rubbish_stop_nothing(cluster: SystemCluster, clients: Clients, folder: Path):
+async def test_broken_handshakes_and_random_bytes_do_not_disrupt_trading(
+    cluster: SystemCluster, clients: Clients, folder: Path
+):
     """Random bytes, handshakes of TLS that break off or are altered, on the ports of all nodes."""
     randomness = random.Random(SEED)
     real = client_hello(folder)
@@ -261,7 +269,7 @@ async def attempt(address: tuple[str, int], *chunks: bytes, tls: ssl.SSLContext 
         await heard(address, *chunks, tls=tls, patience_s=1.0)
 
 
-async def test_malformed_frames_behind_the_handshake_end_their_connection_alone(
+async def test_malformed_data_after_the_tls_handshake_closes_only_that_connection(
     cluster: SystemCluster, clients: Clients, folder: Path
 ):
     """From inside: whoever holds some certificate of the cluster gets through TLS."""
@@ -292,7 +300,9 @@ async def test_malformed_frames_behind_the_handshake_end_their_connection_alone(
             assert (await heard(node.api, requests[0], tls=alice)).startswith(b"HTTP/1.1 4")
 
 
-async def test_frames_that_no_websocket_may_send_end_it_alone(cluster: SystemCluster, clients: Clients, folder: Path):
+async def test_an_invalid_websocket_frame_closes_only_that_connection(
+    cluster: SystemCluster, clients: Clients, folder: Path
+):
     randomness = random.Random(SEED)
     tls = client_context(folder / "ours/ca.pem")
     url = cluster.url("n3").replace("https:", "wss:") + "/v1/stream"
@@ -349,7 +359,7 @@ async def connect_silently(address: tuple[str, int], sources: Sequence[str], sta
         await asyncio.gather(*map(connect, sources[first : first + 50]))
 
 
-async def test_two_thousand_idle_connections_disturb_nobody(cluster: SystemCluster, clients: Clients):
+async def test_two_thousand_idle_connections_do_not_disrupt_trading(cluster: SystemCluster, clients: Clients):
     """On the leader's port for clients; and half as many on its port for peers, which keeps few."""
     leader = await cluster.wait_for_leader(deadline_s=DEADLINE_S)
     node, process_id = cluster.config.node(leader), cluster.process_id(leader)
@@ -377,7 +387,9 @@ async def test_two_thousand_idle_connections_disturb_nobody(cluster: SystemClust
         await until(lambda: open_files(process_id) < 500, "the idle connections' end", deadline_s=DEADLINE_S)
 
 
-async def test_whoever_trickles_a_request_is_told_to_hurry(cluster: SystemCluster, clients: Clients, folder: Path):
+async def test_a_client_that_sends_its_headers_too_slowly_gets_a_408(
+    cluster: SystemCluster, clients: Clients, folder: Path
+):
     tls = client_context(folder / "ours/ca.pem")
     address = cluster.config.node("n1").api
 
@@ -402,7 +414,7 @@ async def test_whoever_trickles_a_request_is_told_to_hurry(cluster: SystemCluste
 # ---------------------------------------------------------------- and what it is all for
 
 
-async def test_orders_survive_a_leader_over_tls_and_all_nodes_agree(cluster: SystemCluster, clients: Clients):
+async def test_trading_over_tls_survives_a_leader_failure_and_all_nodes_agree(cluster: SystemCluster, clients: Clients):
     """Behind all the attacks above: trading goes on without a leader for a moment; nothing is lost or doubled."""
     ca_file = str(cluster.config.security.ca_file)
     async with clients:

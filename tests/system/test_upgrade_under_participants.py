@@ -49,7 +49,7 @@ async def end(process):
     await process.wait()
 
 
-async def test_no_trader_sees_an_error_and_each_order_rests_once(tmp_path):
+async def test_during_an_upgrade_no_trader_sees_an_error_and_no_order_is_duplicated(tmp_path):
     release = await asyncio.to_thread(install_earlier_release, tmp_path / "release", LAST_RELEASE)
     async with AsyncExitStack() as stack:
         cluster = stack.enter_context(UpgradedCluster(tmp_path / "nodes", release, None, LimitsConfig()))

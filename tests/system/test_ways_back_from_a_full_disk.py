@@ -130,7 +130,7 @@ def number_after(words, advice):
 
 
 @pytest.mark.parametrize("venue", [pytest.param(1, marks=pytest.mark.system), 3], indirect=True)
-async def test_the_named_bytes_are_enough_and_a_small_history_is_no_way_back(venue):
+async def test_freeing_the_suggested_disk_space_resumes_trading_if_the_history_is_too_small_to_trim(venue):
     await venue.open(500)
     venue.fill_disks()
     advice = {node_id: await venue.advice(node_id) for node_id in venue.node_ids}
@@ -147,7 +147,7 @@ async def test_the_named_bytes_are_enough_and_a_small_history_is_no_way_back(ven
 
 
 @pytest.mark.parametrize("venue", [3], indirect=True)
-async def test_the_named_bytes_are_enough_if_the_history_first_writes_its_backlog(venue):
+async def test_the_suggested_disk_space_is_enough_even_if_the_history_first_writes_its_backlog(venue):
     await venue.open(0)
     with ExitStack() as locks:
         for node_id in venue.node_ids:
@@ -169,7 +169,9 @@ async def test_the_named_bytes_are_enough_if_the_history_first_writes_its_backlo
     [(1, "orders_refused", False), (1, "disk_full", False), (1, "disk_full", True), (3, "disk_full", False)],
     indirect=["venue"],
 )
-async def test_the_named_max_bytes_is_enough_and_deletes_about_the_named_share(venue, reason, is_killed):
+async def test_the_suggested_max_bytes_setting_resumes_trading_and_deletes_about_as_much_as_predicted(
+    venue, reason, is_killed
+):
     await venue.open(MANY_TRADES)
     await venue.terminate(*venue.node_ids)  # This empties the write-ahead files.
     await venue.open(MANY_TRADES + 12_000 * is_killed)
@@ -186,7 +188,7 @@ async def test_the_named_max_bytes_is_enough_and_deletes_about_the_named_share(v
 
 
 @on_one_and_three
-async def test_keep_days_frees_the_space_of_old_trades(venue):
+async def test_the_keep_days_setting_frees_disk_space_by_deleting_old_trades(venue):
     (past := venue.folder / "past").mkdir()
     (past / "sitecustomize.py").write_text(THREE_DAYS_AGO)
     venue.node_environments = {one: {"PYTHONPATH": f"{past}{os.pathsep}{PROJECT_FOLDER}"} for one in venue.node_ids}
@@ -205,7 +207,7 @@ async def test_keep_days_frees_the_space_of_old_trades(venue):
 
 
 @on_one_and_three
-async def test_after_a_crash_of_all_nodes_their_histories_answer_and_the_advice_holds(venue):
+async def test_after_a_crash_on_full_disks_history_is_readable_and_the_advice_still_works(venue):
     await venue.open(500)
     venue.fill_disks()
     for node_id in venue.node_ids:
@@ -220,7 +222,7 @@ async def test_after_a_crash_of_all_nodes_their_histories_answer_and_the_advice_
 
 
 @pytest.mark.parametrize("venue", [3], indirect=True)
-async def test_a_full_node_gets_all_trades_back_into_an_empty_folder(venue):
+async def test_a_node_with_a_full_disk_recovers_all_trades_after_its_folder_is_emptied(venue):
     await venue.open(500)
     fill(folder := venue.data_folder("n3"))
     await venue.advice("n3")

@@ -80,7 +80,7 @@ assert list(folder.iterdir()) == []
         ("lacking_mount", FILLED),
     ],
 )
-def test_in_namespaces_of_our_own(capability, program, tmp_path):
+def test_packet_loss_packet_delay_and_a_full_disk_work_inside_a_namespace(capability, program, tmp_path):
     reason = getattr(probe(), capability)
     if reason is not None:
         pytest.skip(f"{capability.replace('_', ' ')}: {reason}")
@@ -99,7 +99,7 @@ def test_in_namespaces_of_our_own(capability, program, tmp_path):
     assert ended.returncode == 0, ended.stderr
 
 
-def test_processes_of_a_namespace_end_with_it(tmp_path):
+def test_killing_a_namespace_kills_its_processes(tmp_path):
     """So that whoever ends a campaign ends its nodes, whatever happens to it."""
     program = "import subprocess, sys, time; subprocess.Popen(sys.argv[1:]); print('up', flush=True); time.sleep(300)"
     left_behind = [sys.executable, "-c", "import time; time.sleep(300)", str(tmp_path)]
@@ -125,7 +125,7 @@ def processes_with(argument):
     return count
 
 
-def test_what_is_lacking_is_said_in_whole_sentences():
+def test_each_missing_capability_is_reported_with_its_reason():
     assert Capabilities(None, None, None, None).lacking == []
     lacking = Capabilities("a", "b", "c", "d").lacking
     assert [sentence.rpartition(": ")[2] for sentence in lacking] == ["a", "b", "c", "d"]

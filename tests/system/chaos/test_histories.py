@@ -22,7 +22,7 @@ LONG_SEEDS = [1, 2, 4, 5, 6, 7, 8, 10]
 
 
 @pytest.mark.quick
-def test_the_seeds_have_every_fault_and_long_locks_on_one_node_and_on_three():
+def test_the_seeds_cover_every_fault_and_long_locks_with_one_and_three_nodes():
     assert {fault for step in draw_plan(SHORT_SEED).steps for fault in step.faults} == {*FAULTS, RESTORE, COPY}
     steps = [(plan.node_count, step) for plan in map(draw_plan, LONG_SEEDS) for step in plan.steps]
     assert {(count, len(step.victims)) for count, step in steps if step.lasts_s == PATIENCE_S} == {
@@ -33,7 +33,7 @@ def test_the_seeds_have_every_fault_and_long_locks_on_one_node_and_on_three():
 
 
 @pytest.mark.parametrize("seed", [SHORT_SEED, *(pytest.param(seed, marks=pytest.mark.long) for seed in LONG_SEEDS)])
-async def test_each_acknowledged_fill_is_served_in_the_end(tmp_path, seed):
+async def test_every_acknowledged_fill_is_eventually_served(tmp_path, seed):
     await live(draw_plan(seed), tmp_path, tells=True)
 
 
@@ -49,7 +49,7 @@ async def test_each_acknowledged_fill_is_served_in_the_end(tmp_path, seed):
         ("root of the blocks", "backup"),
     ],
 )
-async def test_the_alert_names_a_way_back_from_a_file_that_sqlite_cannot_read(tmp_path, place, way):
+async def test_the_alert_for_a_corrupt_sqlite_file_names_a_recovery_method_that_works(tmp_path, place, way):
     require_sqlite()
     with PreparedCluster(tmp_path, node_count=1, limits=LIMITS, **funded_market(["ann", "bob"])) as cluster:
         await cluster.start_and_elect()

@@ -68,14 +68,14 @@ def running(faults, tmp_path):
         process.stdin.close()
 
 
-def test_without_a_fault_all_is_as_ever(afflicted, tmp_path):
+def test_io_and_clocks_work_normally_without_an_injected_fault(afflicted, tmp_path):
     assert afflicted("os.pwrite(inside, b'four', 0), os.fdatasync(inside), os.fsync(inside)") == "(4, None, None)"
     assert (tmp_path / "data" / "inside").read_bytes() == b"four"
     assert abs(float(afflicted("time.time()")) - time.time()) < SLACK_S
 
 
 @pytest.mark.parametrize("call", ["os.fsync", "os.fdatasync"])
-def test_a_sync_fails(faults, afflicted, call):
+def test_an_injected_sync_failure_affects_only_the_data_folder_until_healed(faults, afflicted, call):
     faults.fail_syncs()
     assert afflicted(f"tried(lambda: {call}(inside))") == "Input/output error"
     assert afflicted(f"tried(lambda: {call}(outside))") == "None"
@@ -84,13 +84,13 @@ def test_a_sync_fails(faults, afflicted, call):
     assert afflicted(f"tried(lambda: {call}(inside))") == "None"
 
 
-def test_a_sync_of_the_folder_fails(faults, afflicted, tmp_path):
+def test_an_injected_sync_failure_also_affects_a_directory_sync(faults, afflicted, tmp_path):
     faults.fail_syncs()
     opened = f"os.open({str(tmp_path / 'data')!r}, os.O_RDONLY)"
     assert afflicted(f"tried(lambda: os.fsync({opened}))") == "Input/output error"
 
 
-def test_a_write_is_torn_and_the_next_one_fails(faults, afflicted, tmp_path):
+def test_an_injected_write_failure_tears_one_write_and_fails_the_next(faults, afflicted, tmp_path):
     faults.fail_writes()
     assert afflicted("os.pwrite(inside, b'four', 0)") == "2"
     assert afflicted("tried(lambda: os.pwrite(inside, b'ur', 2))") == "Input/output error"
@@ -100,7 +100,7 @@ def test_a_write_is_torn_and_the_next_one_fails(faults, afflicted, tmp_path):
     assert afflicted("os.pwrite(inside, b'ur', 2)") == "2"
 
 
-def test_a_sync_hangs(faults, afflicted):
+def test_an_injected_delay_slows_down_a_sync(faults, afflicted):
     faults.delay_syncs(0.5)
     began = time.monotonic()
     assert afflicted("os.fdatasync(inside)") == "None"
@@ -108,13 +108,13 @@ def test_a_sync_hangs(faults, afflicted):
     assert afflicted("os.fdatasync(outside)") == "None"
 
 
-def test_a_disk_lies(faults, afflicted, tmp_path):
+def test_a_lying_disk_acknowledges_a_write_but_discards_it(faults, afflicted, tmp_path):
     faults.lie()
     assert afflicted("os.pwrite(inside, b'four', 0)") == "4"
     assert (tmp_path / "data" / "inside").read_bytes() == b""
 
 
-def test_the_wall_clock_jumps_and_the_monotonic_one_stays_true(faults, afflicted):
+def test_an_injected_clock_jump_moves_the_wall_clock_but_not_the_monotonic_clock(faults, afflicted):
     for offset_s in (600.0, -600.0, 0.0):
         faults.set_clock_ahead(offset_s)
         for now in ("time.time()", "time.time_ns() / 1e9"):
@@ -123,7 +123,7 @@ def test_the_wall_clock_jumps_and_the_monotonic_one_stays_true(faults, afflicted
         assert afflicted("time.sleep(0.01), threading.Event().wait(0.01)") == "(None, False)"
 
 
-def test_the_switches_outlive_the_process(faults, tmp_path):
+def test_an_injected_fault_persists_across_a_process_restart(faults, tmp_path):
     with running(faults, tmp_path):
         faults.fail_syncs()
     with running(faults, tmp_path) as afflicted:

@@ -45,7 +45,7 @@ def life(**known):
         ({"is_joining": True}, 3, NOT_JOINED, "could not join yet"),
     ],
 )
-def test_an_end_that_is_explained(known, exit_code, log, reason):
+def test_a_node_exit_with_a_known_cause_is_not_a_violation(known, exit_code, log, reason):
     verdict = judge(life(**known), exit_code, log)
     assert verdict.violation is None
     assert verdict.reason == reason
@@ -75,7 +75,7 @@ def test_an_end_that_is_explained(known, exit_code, log, reason):
         ({"had_disk_fault": True, "was_killed": True}, -9, TRACEBACK + "KeyError: 3\n", "nobody expected: KeyError"),
     ],
 )
-def test_an_end_that_is_a_find(known, exit_code, log, violation):
+def test_an_unexplained_node_exit_is_a_violation(known, exit_code, log, violation):
     verdict = judge(life(**known), exit_code, log)
     assert verdict.violation is not None
     assert violation in verdict.violation

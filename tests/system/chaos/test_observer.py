@@ -26,7 +26,7 @@ def observer():
     return Observer("n1")
 
 
-def test_what_healthy_nodes_say(observer):
+def test_statuses_of_healthy_nodes_cause_no_violation(observer):
     observer.observe("n1", 1, status("leader"))
     observer.observe("n2", 1, status(commit=9, applied=8, digest="88"))
     observer.observe("n2", 1, status())
@@ -38,25 +38,25 @@ def test_what_healthy_nodes_say(observer):
     assert observer.leader == "n2"
 
 
-def test_two_leaders_of_one_term(observer):
+def test_two_leaders_in_one_term_are_a_violation(observer):
     observer.observe("n1", 1, status("leader"))
     observer.observe("n2", 1, status("leader"))
     assert observer.violations == ["n1 and n2 both lead term 3"]
 
 
-def test_two_states_at_one_entry(observer):
+def test_different_digests_at_the_same_index_are_a_violation(observer):
     observer.observe("n1", 1, status())
     observer.observe("n2", 1, status(digest="bb"))
     assert observer.violations == ["n1 and n2 differ at entry 10: aa, bb"]
 
 
-def test_two_states_of_one_node_at_one_entry_in_two_lives(observer):
+def test_a_digest_that_changes_across_a_restart_is_a_violation(observer):
     observer.observe("n2", 1, status())
     observer.observe("n2", 2, status(digest="bb"))
     assert observer.violations == ["n2 and n2 differ at entry 10: aa, bb"]
 
 
-def test_an_entry_that_is_applied_and_not_committed(observer):
+def test_applying_an_uncommitted_entry_is_a_violation(observer):
     observer.observe("n1", 1, status(commit=9))
     assert observer.violations == ["n1 applied entry 10, which is not committed"]
 
@@ -70,13 +70,13 @@ def test_an_entry_that_is_applied_and_not_committed(observer):
         ("base_index", {"base": 4}),
     ],
 )
-def test_what_never_falls_within_a_life(observer, name, later):
+def test_a_term_or_index_that_decreases_without_a_restart_is_a_violation(observer, name, later):
     observer.observe("n1", 1, status(base=5))
     observer.observe("n1", 1, status(**{"base": 5, **later}))
     assert any(violation.startswith(f"n1's {name} fell from") for violation in observer.violations)
 
 
-def test_a_linearizable_read_that_is_not(observer):
+def test_a_stale_linearizable_read_is_a_violation(observer):
     observer.read("n2", 10, 10)
     observer.read("n2", 11, 10)
     assert observer.violations == []

@@ -24,7 +24,7 @@ def schedules(request):
     return request.param, [draw_schedule(seed, request.param, DURATION_S) for seed in range(200)]
 
 
-def test_a_seed_draws_the_same_again_in_another_process_with_other_hashes():
+def test_a_seed_gives_the_same_schedule_regardless_of_pythonhashseed():
     program = f"from tests.system.chaos.schedule import *; print(draw_schedule(7, {THREE}, {DURATION_S}))"
     command = [sys.executable, "-c", program]
     texts = {
@@ -36,13 +36,13 @@ def test_a_seed_draws_the_same_again_in_another_process_with_other_hashes():
     assert texts == {str(draw_schedule(7, THREE, DURATION_S))}
 
 
-def test_seeds_differ_in_their_kinds_and_together_have_all(schedules):
+def test_seeds_vary_in_their_fault_kinds_and_together_cover_all_kinds(schedules):
     _, drawn = schedules
     assert len({schedule.kinds for schedule in drawn}) > len(drawn) / 2
     assert {fault.kind for schedule in drawn for fault in schedule.faults} == set(DRAWN_KINDS)
 
 
-def test_faults_come_in_order_within_the_time_and_are_of_the_seed_s_kinds(schedules):
+def test_scheduled_faults_are_in_time_order_within_the_duration_and_of_the_chosen_kinds(schedules):
     _, drawn = schedules
     for schedule in drawn:
         times = [fault.at_s for fault in schedule.faults]
@@ -52,7 +52,7 @@ def test_faults_come_in_order_within_the_time_and_are_of_the_seed_s_kinds(schedu
         assert len(schedule.kinds) >= 3
 
 
-def test_targets_are_as_many_as_the_kind_wants(schedules):
+def test_each_fault_has_the_right_number_of_targets_for_its_kind(schedules):
     node_ids, drawn = schedules
     for fault in itertools.chain.from_iterable(schedule.faults for schedule in drawn):
         if fault.kind is FaultKind.SPLIT:
@@ -64,7 +64,7 @@ def test_targets_are_as_many_as_the_kind_wants(schedules):
         assert set(fault.targets) <= {LEADER, *node_ids}
 
 
-def test_a_witness_is_spared(schedules):
+def test_the_witness_node_is_never_the_target_of_a_fault(schedules):
     _, drawn = schedules
     with_witness = [schedule for schedule in drawn if schedule.witness is not None]
     assert 0 < len(with_witness) < len(drawn)
@@ -86,7 +86,7 @@ def test_a_witness_is_spared(schedules):
         ("lacking_mount", {"full disk"}),
     ],
 )
-def test_what_a_machine_lacks_takes_these_kinds_away_and_gives_the_reason(lacking, kinds):
+def test_a_missing_capability_disables_its_fault_kinds_and_gives_the_reason(lacking, kinds):
     capabilities = Capabilities(None, None, None, None)
     assert [kind for kind in FaultKind if lacking_for(kind, capabilities)] == []
     assert capabilities.lacking == []

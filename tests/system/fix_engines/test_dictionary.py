@@ -12,7 +12,7 @@ from tests.system.fix_engines.installation import DICTIONARY
 pytestmark = pytest.mark.system
 
 
-def test_each_field_of_a_request_about_orders_is_declared_once():
+def test_each_field_of_an_order_request_is_declared_exactly_once():
     root = ET.parse(DICTIONARY.path).getroot()
     numbers = {field.get("name"): field.get("number") for field in root.find("fields")}
     components = {component.get("name"): component for component in root.find("components")}

@@ -26,7 +26,7 @@ def played(*options):
     return ended
 
 
-def test_the_seeds_below_have_every_way_and_every_disturbance():
+def test_the_seeds_cover_every_way_of_calling_the_client_and_every_disturbance():
     programs = [*map(draw_program, SEEDS)]
     steps = [step for program in programs for step in program.steps]
     assert {step.way for step in steps if step.cancels} >= {*SENDING, *READING}
@@ -38,13 +38,13 @@ def test_the_seeds_below_have_every_way_and_every_disturbance():
 
 
 @pytest.mark.campaign
-def test_the_client_holds_in_ordinary_programs():
+def test_the_client_passes_all_checks_in_randomly_generated_programs():
     assert played("--seeds", ",".join(map(str, SEEDS))).returncode == 0
 
 
 @pytest.mark.long
 @pytest.mark.timeout(LONG_DEADLINE_S)
-def test_our_client_succeeds_in_each_fixed_case_in_which_an_earlier_one_does():
+def test_the_current_client_passes_each_fixed_case_that_an_earlier_release_passes():
     ended = played("--cases")
     assert ended.returncode == 0
     table = {name: results for name, *results in map(str.split, ended.stdout.splitlines()[-len(CASES) :])}
@@ -64,18 +64,18 @@ def report_of(name, order_id=1):
     return {"status": "accepted", "log_index": 5, "order": {**order(name), "order_id": order_id}}
 
 
-def test_a_report_of_another_order_is_found():
+def test_the_check_detects_a_report_for_the_wrong_order():
     assert not [*checks.foreign_reports([call_of("submit", [order("a")], [report_of("a")])])]
     assert [*checks.foreign_reports([call_of("submit", [order("a")], [report_of("b")])])]
 
 
-def test_orders_of_one_call_that_overtake_each_other_are_found():
+def test_the_check_detects_reordered_orders_within_one_call():
     call = call_of("pipeline", [order("a"), order("b")], [report_of("a", 2), report_of("b", 1)])
     assert [*checks.foreign_reports([call])]
 
 
 @pytest.mark.parametrize(("log_index", "is_found"), [(4, False), (6, True)])
-def test_an_order_of_a_canceled_call_that_runs_after_the_next_command_is_found(log_index, is_found):
+def test_the_check_detects_an_order_of_a_canceled_call_that_runs_after_a_later_command(log_index, is_found):
     fence = call_of("fence", [{"op": "cancel_all", "account": "ann"}], [{"status": "accepted", "log_index": 5}])
     calls = [call_of("submit", [order("a")], [None]), fence]
     assert bool([*checks.passed_fences(calls, {("ann", "a"): log_index})]) == is_found
@@ -91,5 +91,5 @@ def test_an_order_of_a_canceled_call_that_runs_after_the_next_command_is_found(l
         (State("ACME", 8, 123, None), True),
     ],
 )
-def test_a_live_book_that_the_venue_never_had_is_found(state, is_found):
+def test_the_check_detects_a_live_book_state_that_the_venue_never_had(state, is_found):
     assert bool([*checks.wrong_states([state], {("ACME", 7): (123, [[1, 2], []])})]) == is_found
