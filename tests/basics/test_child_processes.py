@@ -31,14 +31,14 @@ def users_folder(tmp_path, monkeypatch):
 
 
 @pytest.mark.wide
-async def test_the_history_runs_none(users_folder, monkeypatch):
+async def test_the_history_process_ignores_python_files_in_the_working_folder(users_folder, monkeypatch):
     monkeypatch.setattr("raftbook.cluster.node.history_keeper.subprocess", subprocess)  # A real start, not a fork.
     monkeypatch.syspath_prepend(users_folder)  # As in a program that was started with `python -m`.
     async with single_node(users_folder / "data") as service:
         await service.history.ask(FindExtent(), Extent, timeout_s=60)
 
 
-def test_a_process_of_multiprocessing_runs_none(users_folder):
+def test_a_multiprocessing_child_ignores_python_files_in_the_working_folder(users_folder):
     with spawning() as context:
         process = context.Process(target=int)
         process.start()
@@ -47,12 +47,12 @@ def test_a_process_of_multiprocessing_runs_none(users_folder):
     assert "PYTHONSAFEPATH" not in os.environ
 
 
-def test_python_m_raftbook_is_the_command_and_runs_none(users_folder):
+def test_python_m_raftbook_ignores_python_files_in_the_working_folder(users_folder):
     command = [sys.executable, "-m", "raftbook", "--version"]
     assert subprocess.check_output(command, text=True) == f"raftbook {__version__}\n"
 
 
-def test_a_clone_stays_where_it_is_in_the_path_also_if_it_is_the_working_folder(monkeypatch):
+def test_the_import_path_is_unchanged_if_the_working_folder_is_the_project_root(monkeypatch):
     """It must not come before Python's own modules, since a user's files may be there too."""
     path = [str(Path(os.__file__).parent), str(ROOT)]
     monkeypatch.setattr(sys, "path", path)
@@ -60,7 +60,7 @@ def test_a_clone_stays_where_it_is_in_the_path_also_if_it_is_the_working_folder(
     assert import_path() == path
 
 
-def test_only_one_module_starts_python():
+def test_only_one_module_starts_python_processes():
     sources = [path for folder in ("raftbook", "raftbook_bench", "cli") for path in (ROOT / folder).rglob("*.py")]
     starting = re.compile(r"sys\.executable|import multiprocessing")
     assert [path.name for path in sources if starting.search(path.read_text())] == ["child_processes.py"]

@@ -11,7 +11,7 @@ import uvloop
 from raftbook.basics.dialling import Dialler
 
 
-def test_a_connection_that_ends_at_once_does_not_close_the_next_file():
+def test_an_aborted_connection_does_not_close_a_file_that_reuses_its_descriptor():
     class Protocol(asyncio.Protocol):
         def connection_made(self, transport):
             transport.abort()

@@ -21,7 +21,7 @@ def failing(number):
     return fail
 
 
-def test_new_folders_and_the_data_are_synced_before_the_file_gets_its_name_and_its_folder_after(tmp_path, monkeypatch):
+def test_folders_and_data_are_synced_before_the_rename_and_the_parent_folder_after_it(tmp_path, monkeypatch):
     needs_linux("fdatasync")
     file, synced = tmp_path / "a/b/file", []
     for call in ("fsync", "fdatasync"):
@@ -33,7 +33,7 @@ def test_new_folders_and_the_data_are_synced_before_the_file_gets_its_name_and_i
 
 
 @pytest.mark.parametrize(("old", "given", "new"), [(0o600, None, 0o600), (0o664, None, 0o664), (0o644, 0o600, 0o600)])
-def test_a_draft_has_its_permissions_before_its_content(tmp_path, old, given, new):
+def test_a_temporary_file_gets_its_permissions_before_it_is_written(tmp_path, old, given, new):
     file = tmp_path / "file"
     file.touch()
     file.chmod(old)
@@ -42,7 +42,7 @@ def test_a_draft_has_its_permissions_before_its_content(tmp_path, old, given, ne
     assert stat.S_IMODE(file.stat().st_mode) == new
 
 
-def test_a_failed_sync_leaves_the_old_file_and_no_draft(tmp_path, monkeypatch):
+def test_a_failed_sync_keeps_the_old_file_and_removes_the_temporary_one(tmp_path, monkeypatch):
     needs_linux("fdatasync")
     write_whole(tmp_path / "file", b"old")
     monkeypatch.setattr(os, "fdatasync", failing(errno.EIO))
@@ -51,14 +51,14 @@ def test_a_failed_sync_leaves_the_old_file_and_no_draft(tmp_path, monkeypatch):
     assert [file.read_bytes() for file in tmp_path.iterdir()] == [b"old"]
 
 
-def test_a_share_that_cannot_sync_folders_still_gets_the_file(tmp_path, monkeypatch):
+def test_a_write_succeeds_on_a_file_system_that_cannot_sync_folders(tmp_path, monkeypatch):
     monkeypatch.setattr(os, "fsync", failing(errno.EINVAL))
     write_whole(tmp_path / "file", b"new")
     assert (tmp_path / "file").read_bytes() == b"new"
 
 
 @pytest.mark.parametrize("is_member", [True, False])
-def test_a_replaced_file_opens_to_no_other_group(tmp_path, monkeypatch, is_member):
+def test_a_replaced_file_keeps_its_group_or_loses_group_access(tmp_path, monkeypatch, is_member):
     """Only root can make a file of any group, so the test pretends one."""
     file, groups, real = tmp_path / "file", [], Path.stat
     file.touch()

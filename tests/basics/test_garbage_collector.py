@@ -83,7 +83,7 @@ async def text(reader) -> bytes:
             return payload
 
 
-def test_what_has_outlived_two_looks_is_not_looked_at_again():
+def test_the_oldest_generation_is_never_collected():
     tune_garbage_collector()
     before = gc.get_stats()[2]["collections"]
     kept = [[number] for number in range(300_000)]
@@ -92,7 +92,7 @@ def test_what_has_outlived_two_looks_is_not_looked_at_again():
     assert len(kept) == 300_000
 
 
-def test_a_look_is_short_whatever_rests_in_the_book():
+def test_each_collection_scans_few_objects_however_many_are_alive():
     """A hundred thousand orders more are told to the youngest and the middle-aged a few thousand objects at a time."""
     looked_at: list[int] = []
 
@@ -111,7 +111,7 @@ def test_a_look_is_short_whatever_rests_in_the_book():
     assert len(kept) == 100_000
 
 
-def test_the_young_stay_few_where_the_old_go_as_they_come():
+def test_regular_collections_keep_the_young_generations_small_under_steady_churn():
     """As orders in a full book: Python itself counts what has come and not gone, and would wait until they are many."""
 
     def most_young(look) -> int:
@@ -131,7 +131,7 @@ def test_the_young_stay_few_where_the_old_go_as_they_come():
     assert most_young(RegularLooks().look) < 3 * YOUNG_OBJECTS
 
 
-def test_what_is_restored_is_never_looked_at():
+def test_restored_objects_are_never_scanned_by_the_collector():
     tune_garbage_collector()
     looks = sum(stats["collections"] for stats in gc.get_stats())
     with contextlib.suppress(OSError), without_looks():

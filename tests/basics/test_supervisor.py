@@ -21,7 +21,7 @@ from tests.tiers import needs_linux
     ("variables", "pings"),
     [({"WATCHDOG_USEC": "30000000"}, 2), ({}, 0), ({"WATCHDOG_USEC": "30000000", "WATCHDOG_PID": "1"}, 0)],
 )
-async def test_it_says_that_it_is_ready_and_pings_only_its_own_watchdog(variables, pings, monkeypatch):
+async def test_a_process_reports_ready_and_pings_only_a_watchdog_that_is_set_for_its_pid(variables, pings, monkeypatch):
     needs_linux("abstract sockets")
     monkeypatch.setattr(faulthandler, "enable", lambda _: None)  # pytest has its own.
     name, now_s, heard = f"raftbook-test-{os.getpid()}", 0, []
@@ -41,7 +41,7 @@ async def test_it_says_that_it_is_ready_and_pings_only_its_own_watchdog(variable
     assert (heard, environ) == ([b"READY=1", *[b"WATCHDOG=1"] * pings], {})
 
 
-async def test_a_node_shows_life_during_a_long_command():
+async def test_a_node_pings_the_watchdog_during_a_long_command():
     node, pings = MemoryNode(), []
     node._host = replace(node._host, on_long_work=lambda: pings.append(node.state.index))
     node.execute(ACME, *[limit("alice", f"b{number}", Side.BUY, 100, 1) for number in range(1_000)])
