@@ -15,7 +15,7 @@ MARGINS_MS = {"startTime": 0, "endTime": 500}
 UNKNOWN_ORDER = (400, -2013, "Order does not exist.")
 
 
-async def test_an_order_tells_its_state_and_its_times(alice, bob):
+async def test_an_order_query_returns_its_status_and_times(alice, bob):
     placed = await alice.place("BUY", 5, "9.00", newClientOrderId="a/1", icebergQty=2)
     expected = {
         "symbol": "SPOT",
@@ -52,7 +52,7 @@ async def test_an_order_tells_its_state_and_its_times(alice, bob):
     assert await alice.get("openOrders") == []
 
 
-async def test_a_stop_that_waits_is_not_working(bob):
+async def test_an_untriggered_stop_has_is_working_false(bob):
     await bob.place("SELL", 1, type="STOP_LOSS", stopPrice="8")
     (order,) = await bob.get("openOrders")
     assert (order["status"], order["isWorking"], order["stopPrice"], order["price"]) == ("NEW", False, "8.00", "0.00")
@@ -71,7 +71,7 @@ async def test_an_account_does_not_see_orders_of_others(alice, bob):
     assert await bob.get("openOrders") == await bob.get("allOrders", symbol="SPOT") == []
 
 
-async def test_an_order_that_the_exchange_has_forgotten_is_in_the_history(alice):
+async def test_an_order_evicted_from_memory_is_still_returned_from_the_history(alice):
     await alice.place("BUY", 1, "9", newClientOrderId="old")
     await alice.cancel(orderId=1)
     before = await alice.get("order", symbol="SPOT", orderId=1)
@@ -106,7 +106,9 @@ async def placed_at(alice):
         ({"orderId": 2, "endTime": 2}, [2, 3]),
     ],
 )
-async def test_all_orders_are_the_latest_or_those_from_an_id_or_a_time_on(alice, placed_at, asked, expected):
+async def test_the_all_orders_endpoint_lists_the_latest_orders_or_starts_at_an_id_or_time(
+    alice, placed_at, asked, expected
+):
     parameters = {
         name: placed_at[value] + MARGINS_MS[name] if name in MARGINS_MS else value for name, value in asked.items()
     }
@@ -116,7 +118,7 @@ async def test_all_orders_are_the_latest_or_those_from_an_id_or_a_time_on(alice,
     assert {order["orderId"] for order in orders if order["status"] == "NEW"} == {3} & {*expected}
 
 
-async def test_trades_of_the_account_have_its_own_commission(alice, bob):
+async def test_each_side_of_a_trade_sees_only_the_commission_that_it_paid(alice, bob):
     await alice.place("BUY", 3, "10.00")
     sold = await bob.place("SELL", 2, "10.00")
     trade = {
@@ -139,7 +141,7 @@ async def test_trades_of_the_account_have_its_own_commission(alice, bob):
     assert await bob.get("myTrades", symbol="SPOT") == [trade | other_side]
 
 
-async def test_trades_are_the_latest_or_those_from_an_id_or_a_time_on(alice, bob):
+async def test_the_my_trades_endpoint_lists_the_latest_trades_or_starts_at_an_id_or_time(alice, bob):
     await alice.place("BUY", 3, "10")
     await alice.place("BUY", 2, "10")
     times = []
@@ -158,7 +160,7 @@ async def test_trades_are_the_latest_or_those_from_an_id_or_a_time_on(alice, bob
     assert await found(endTime=times[3], limit=2) == [3, 4]
 
 
-async def test_an_account_has_balances_of_which_orders_hold_a_part(alice):
+async def test_balances_show_the_amount_locked_by_open_orders(alice):
     await alice.place("BUY", 10, "10")
     account = await alice.get("account")
     account.pop("updateTime")
@@ -194,11 +196,11 @@ async def test_each_account_sees_its_own_fees(alice, bob, node):
     assert commission["standardCommission"]["taker"] == "0.000200"
 
 
-async def test_there_are_no_lists_of_orders(alice):
+async def test_a_new_account_has_no_order_lists(alice):
     assert await alice.get("openOrderList") == await alice.get("allOrderList") == []
 
 
-async def test_all_orders_go_by_their_last_change(alice, bob):
+async def test_all_orders_filters_by_the_time_of_the_last_change(alice, bob):
     for quantity in (1, 2, 3):
         await alice.place("BUY", quantity, "9")
     since = (await bob.place("SELL", 2, "9"))["transactTime"]
@@ -210,7 +212,7 @@ async def test_all_orders_go_by_their_last_change(alice, bob):
     assert await found(startTime=0, limit=1) == [3]
 
 
-async def test_the_time_of_an_account_is_that_of_its_own_last_change(alice, bob, node):
+async def test_the_update_time_of_an_account_is_that_of_its_own_last_change(alice, bob, node):
     async def is_at(answer):
         await bob.place("SELL", 1, "20")
         return (await alice.get("account"))["updateTime"] == answer["transactTime"]
@@ -224,7 +226,7 @@ async def test_the_time_of_an_account_is_that_of_its_own_last_change(alice, bob,
 
 
 @pytest.mark.parametrize("fault", [None, "the disk is full"])
-async def test_orders_and_balances_are_answered_while_the_history_is_not(alice, service, fault):
+async def test_orders_and_balances_are_served_while_the_history_is_unavailable(alice, service, fault):
     async def no_answer(*_, timeout_s):
         assert fault is None, "a history with a fault is not waited for"
         await asyncio.sleep(timeout_s)
@@ -241,7 +243,7 @@ async def test_orders_and_balances_are_answered_while_the_history_is_not(alice, 
     assert (await alice.get("account"))["updateTime"] == canceled["transactTime"]
 
 
-async def test_an_account_has_the_filters_of_the_instrument_and_no_allocations(alice, node):
+async def test_my_filters_returns_the_instruments_filters_and_my_allocations_is_empty(alice, node):
     (instrument,) = (await node.get("/api/v3/exchangeInfo")).json()["symbols"]
     filters = {"exchangeFilters": [], "symbolFilters": instrument["filters"], "assetFilters": []}
     assert await alice.get("myFilters", symbol="SPOT") == filters

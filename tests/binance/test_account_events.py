@@ -32,7 +32,7 @@ ACCOUNTS = ("alice", "bob", "carol")
 
 
 @pytest.mark.parametrize("seed", seeds(4, quick=1))
-async def test_reports_lead_to_the_orders_as_they_are(seed):
+async def test_execution_reports_agree_with_the_final_state_of_each_order(seed):
     """Whatever happens, and however many entries are told at once."""
     service, dice = MemoryNode(), random.Random(seed)
     flow = OrderFlow(seed, ("ACME", "BETA"), ACCOUNTS, exotic_share=0.4, clock=lambda: START_TIME)
@@ -108,7 +108,7 @@ async def listener(url, service):
         yield client
 
 
-async def test_an_order_that_trades_is_told_as_new_then_its_trade_then_the_balances(listener, bob, service):
+async def test_an_order_that_trades_at_once_sends_new_trade_and_balance_events_in_that_order(listener, bob, service):
     await bob.place("SELL", 2, "9.50")
     order = await listener.done(
         "order.place", **listener.signed(**LIMIT, side="BUY", quantity=3, price="10.00", newClientOrderId="b1")
@@ -159,7 +159,7 @@ async def test_an_order_that_trades_is_told_as_new_then_its_trade_then_the_balan
     assert balances == {"e": "outboundAccountPosition", "E": time, "u": time, "B": held}
 
 
-async def test_the_maker_hears_of_the_same_trade(listener, bob):
+async def test_the_maker_gets_an_execution_report_for_the_trade(listener, bob):
     resting = await listener.done("order.place", **listener.signed(**LIMIT, side="BUY", quantity="1", price="10"))
     await listener.events(2)
     await bob.place("SELL", 1, "10.00")
@@ -175,7 +175,7 @@ async def test_the_maker_hears_of_the_same_trade(listener, bob):
     assert balances["B"][0] == {"a": "COIN", "f": "1", "l": "0"}
 
 
-async def test_all_balances_that_an_entry_changed_are_told(listener, bob, node):
+async def test_the_balance_event_lists_every_balance_that_a_log_entry_changed(listener, bob, node):
     order = {"op": "new", "symbol": "SPOT", "account": "alice", "side": "buy", "price": "90", "quantity": "10"}
     deposit = {"op": "deposit", "account": "alice", "asset": "EUR", "amount": "5", "reference": "w2"}
     await node.post("/v1/commands", json=[{"op": "add_asset", "asset": "EUR", "decimals": 0}, order, deposit])
@@ -192,7 +192,7 @@ async def test_all_balances_that_an_entry_changed_are_told(listener, bob, node):
     assert fees == [{"a": "USD", "f": "1.35", "l": "0.00"}]
 
 
-async def test_a_dividend_is_told_as_a_change_of_the_balance(listener, node):
+async def test_a_dividend_is_sent_as_a_balance_update(listener, node):
     dividend = {"asset": "USD", "amount": "0.01", "paid_asset": "COIN", "from_account": "bob", "reference": "q1"}
     assert (await node.post("/v1/dividends", json=dividend)).status_code == 200
     paid, balances = await listener.events(2)
@@ -200,14 +200,14 @@ async def test_a_dividend_is_told_as_a_change_of_the_balance(listener, node):
     assert balances["B"] == [{"a": "COIN", "f": "10", "l": "0"}]
 
 
-async def test_a_debt_is_told_as_less_than_nothing_free(listener, node):
+async def test_a_debt_is_sent_as_a_negative_free_balance(listener, node):
     payment = {"asset": "COIN", "amount": "3", "from_account": "alice", "to_account": "bob", "reference": "p"}
     assert (await node.post("/v1/payments", json={**payment, "explanation": "typo", "allow_debt": True})).is_success
     paid, balances = await listener.events(2)
     assert (paid["d"], balances["B"]) == ("-3", [{"a": "COIN", "f": "-3", "l": "0"}])
 
 
-async def test_an_order_from_before_the_subscription_keeps_its_time(alice, url, service):
+async def test_the_cancel_event_of_an_order_older_than_the_subscription_has_its_creation_time(alice, url, service):
     resting = await alice.place("BUY", 1, "5.00")
     async with open_ws(url, service, "alice") as client:
         await client.done("userDataStream.subscribe.signature", **client.signed())
@@ -219,7 +219,7 @@ async def test_an_order_from_before_the_subscription_keeps_its_time(alice, url, 
     assert balances["B"][1] == {"a": "USD", "f": "1000.00", "l": "0.00"}
 
 
-async def test_what_is_left_of_an_order_that_may_not_wait_has_expired(listener):
+async def test_the_unfilled_rest_of_an_ioc_order_is_reported_as_expired(listener):
     terms = {**LIMIT, "timeInForce": "IOC", "side": "BUY", "quantity": "1", "price": "5"}
     await listener.done("order.place", **listener.signed(**terms))
     new, expired = await listener.events(2)
@@ -227,7 +227,7 @@ async def test_what_is_left_of_an_order_that_may_not_wait_has_expired(listener):
     assert (expired["x"], expired["X"], expired["C"]) == ("EXPIRED", "EXPIRED", "")
 
 
-async def test_an_order_stopped_by_an_own_one_tells_what_was_prevented(listener):
+async def test_a_self_trade_prevention_report_has_the_prevented_match(listener):
     await listener.done("order.place", **listener.signed(**LIMIT, side="BUY", quantity="3", price="5"))
     await listener.events(2)
     terms = {**LIMIT, "side": "SELL", "quantity": "1", "price": "5", "selfTradePreventionMode": "EXPIRE_MAKER"}
@@ -241,7 +241,7 @@ async def test_an_order_stopped_by_an_own_one_tells_what_was_prevented(listener)
     assert match.items() <= expired.items()
 
 
-async def test_money_that_leaves_or_moves_is_told_once(listener, service):
+async def test_a_withdrawal_or_transfer_sends_one_balance_update(listener, service):
     withdrawal = Withdraw("alice", "USD", Number(5, 0), "out")
     service.execute(withdrawal, withdrawal, Transfer("bob", "COIN", Number(2, 0), "gift", "alice"))
     left, came, balances = await listener.events(3)
@@ -249,7 +249,7 @@ async def test_money_that_leaves_or_moves_is_told_once(listener, service):
     assert balances["e"] == "outboundAccountPosition"
 
 
-async def test_a_triggered_stop_and_the_next_tip_of_an_iceberg_are_not_told(listener, bob):
+async def test_triggering_a_stop_or_refilling_an_iceberg_sends_no_report(listener, bob):
     iceberg = {**LIMIT, "side": "BUY", "quantity": "3", "price": "9", "icebergQty": "1"}
     await listener.done("order.place", **listener.signed(**iceberg))
     stop = {**LIMIT, "type": "STOP_LOSS_LIMIT", "side": "BUY", "quantity": "1", "price": "10", "stopPrice": "9"}
@@ -279,7 +279,7 @@ async def test_the_answer_to_a_subscription_comes_before_any_event(alice, url, s
     assert kinds.index(subscription) < kinds.index("executionReport") < kinds.index("outboundAccountPosition")
 
 
-async def test_an_account_is_told_once_however_often_the_client_subscribes(listener, service):
+async def test_subscribing_twice_to_an_account_does_not_duplicate_events(listener, service):
     assert await listener.done("userDataStream.subscribe.signature", **listener.signed()) == {"subscriptionId": 0}
     listener.key = "bob"
     assert await listener.done("userDataStream.subscribe.signature", **listener.signed()) == {"subscriptionId": 1}
@@ -293,7 +293,7 @@ async def test_an_account_is_told_once_however_often_the_client_subscribes(liste
     assert [event["B"][0]["f"] for event in (await listener.events(4))[1::2]] == ["1002.00", "1002.00"]
 
 
-async def test_a_client_that_has_missed_events_must_connect_again(listener, service):
+async def test_a_client_that_has_missed_events_is_disconnected(listener, service):
     """It then asks for its orders."""
     with service.by_snapshot():
         service.execute(Deposit("alice", "USD", Number(1, 0), "w2"))
@@ -320,14 +320,14 @@ async def test_a_client_that_reads_too_slowly_must_connect_again():
         assert code == 4008
 
 
-async def test_a_node_that_is_cut_off_sends_its_listeners_to_another_one(listener, service):
+async def test_a_node_cut_off_from_the_majority_disconnects_its_subscribers(listener, service):
     service.stale_since = START_TIME
     with pytest.raises(ConnectionClosed):
         await listener.hear()
     assert listener.connection.close_code == 4009
 
 
-async def test_when_its_key_is_revoked_a_client_hears_that_and_nothing_more(keyed_service):
+async def test_revoking_a_key_ends_the_event_stream_with_a_termination_event(keyed_service):
     async with (
         serve(with_binance(keyed_service)) as url,
         open_ws(url, keyed_service, ALICES_READER) as client,
@@ -343,7 +343,7 @@ async def test_when_its_key_is_revoked_a_client_hears_that_and_nothing_more(keye
         assert not client.heard
 
 
-async def test_a_connection_that_has_ended_leaves_nothing_behind(url, service):
+async def test_a_closed_connection_leaks_no_objects(url, service):
     """Nor any cycle, which a node's garbage collector would not find."""
 
     def left() -> int:

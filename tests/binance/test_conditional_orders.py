@@ -8,7 +8,7 @@ from tests.binance.signing import done, refused
 RESULT = {"newOrderRespType": "RESULT"}
 
 
-async def test_stops_look_in_their_direction_trail_and_buy(alice, bob, service):
+async def test_take_profit_trailing_and_buy_stops_follow_their_trigger_rules(alice, bob, service):
     trade_at(service, "10")
     events = await listen(service, "bob")
     profit = await bob.place("SELL", 1, "12", type="TAKE_PROFIT_LIMIT", timeInForce="GTC", stopPrice="11", **RESULT)
@@ -35,7 +35,7 @@ async def test_stops_look_in_their_direction_trail_and_buy(alice, bob, service):
     assert fields([canceled], "status trailingDelta trailingTime") == [("CANCELED", 1000, waiting[2]["trailingTime"])]
 
 
-async def test_a_market_order_can_say_how_much_to_sell_for(alice, bob, service):
+async def test_a_market_sell_can_specify_a_quote_amount(alice, bob, service):
     await alice.place("BUY", 5, "10")
     events = await listen(service, "bob")
     sold = [await bob.place("SELL", None, type="MARKET", quoteOrderQty=amount) for amount in ("35", "100")]
@@ -67,7 +67,7 @@ async def test_a_peg_takes_its_price_from_the_book(alice, service):
     assert {order["origQuoteOrderQty"] for order in told} == {"0.00"}
 
 
-async def test_what_does_not_go_together_is_refused_by_order_and_by_its_test(alice):
+async def test_invalid_parameter_combinations_are_refused_by_both_order_and_test_order(alice):
     limit = {"type": "LIMIT", "timeInForce": "GTC", "pegPriceType": "PRIMARY_PEG"}
     stop, offset = {"type": "STOP_LOSS", "stopPrice": "9"}, {"pegOffsetType": "PRICE_LEVEL", "pegOffsetValue": 1}
     selling = {"type": "MARKET", "side": "SELL", "quantity": None}
@@ -94,7 +94,7 @@ async def test_what_does_not_go_together_is_refused_by_order_and_by_its_test(ali
             assert (answer[1], words in answer[2]) == (code, True), (terms, answer)
 
 
-async def test_a_commission_names_its_asset_and_an_opo_sells_what_is_left(alice, bob, node, service):
+async def test_a_commission_names_its_asset_and_an_opo_sells_the_quantity_net_of_fees(alice, bob, node, service):
     await node.post("/v1/assets", json={"asset": "GOLD", "decimals": 4})
     gold = {"symbol": "GOLD", "price_decimals": 0, "quantity_decimals": 2, "base_asset": "GOLD", "quote_asset": "USD"}
     fees = {"maker_fee": "0.1", "taker_fee": "0.1", "fee_asset": "received", "fee_account": "venue"}

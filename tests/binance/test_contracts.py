@@ -10,7 +10,7 @@ from tests.engine.script_commands import parse_command
 UNITS = "price_decimals=2 quantity_decimals=0 tick_size=0.01 lot_size=1"
 
 
-async def test_a_contract_shows_only_in_balances_and_an_ended_instrument_has_a_break(node, service):
+async def test_a_contract_is_visible_only_through_balances_and_an_ended_symbol_is_listed_as_break(node, service):
     def enter(*lines: str) -> None:
         service.execute(*map(parse_command, lines))
 

@@ -11,7 +11,7 @@ LARGEST = 10**19 - 1
 MOST_CENTS = "92233720368547758.07"
 
 
-async def test_the_ends_of_ids_and_times_find_all_or_nothing(alice, bob, node, service):
+async def test_extreme_ids_and_times_match_everything_or_nothing(alice, bob, node, service):
     trade_at(service, "10")
     await bob.place("SELL", 1, "10")
     working = {"workingType": "LIMIT", "workingSide": "BUY", "workingPrice": "10", "workingTimeInForce": "GTC"}
@@ -36,7 +36,7 @@ async def test_the_ends_of_ids_and_times_find_all_or_nothing(alice, bob, node, s
             assert has_found == [name != "endTime", name == "endTime"], (path, name)
 
 
-async def test_an_order_repeats_the_largest_numbers_exactly(alice, bob):
+async def test_an_order_echoes_the_largest_numbers_exactly(alice, bob):
     await alice.place("BUY", 1, "9")
     numbers = {"strategyId": LARGEST, "strategyType": LARGEST}
     sold = await bob.place("SELL", None, type="MARKET", quoteOrderQty=MOST_CENTS, **numbers)
@@ -54,7 +54,7 @@ async def test_an_order_repeats_the_largest_numbers_exactly(alice, bob):
         assert refused(await alice.ask("POST", "order", **buy | changes))[:2] == (400, code)
 
 
-async def test_the_shortest_window_holds_also_without_a_timestamp(node, service):
+async def test_the_shortest_recv_window_is_enforced_even_without_a_timestamp(node, service):
     order = {"symbol": "SPOT", "side": "BUY", "type": "LIMIT_MAKER", "quantity": 1, "price": "9"}
     async with serve(with_binance(service)) as url, open_ws(url, service, "alice") as client:
         await client.done("session.logon", **client.signed())

@@ -47,13 +47,13 @@ def both(code, msg):
         ("../../fapi/v1/exchangeInfo", 404, both(-1020, "This operation is not supported.")),
     ],
 )
-async def test_what_is_wrong_is_said_as_binance_says_it(node, path, status, answer):
+async def test_invalid_requests_get_the_error_codes_and_messages_of_binance(node, path, status, answer):
     response = await node.get(f"/api/v3/{path}")
     assert (response.status_code, response.json()) == (status, answer)
     assert response.headers["content-type"] == "application/json"
 
 
-async def test_a_body_is_a_form_whatever_it_is_called_and_the_query_wins(node):
+async def test_any_body_is_parsed_as_a_form_and_query_parameters_override_its_fields(node):
     await enter(node, order(symbol="SPOT", price="0.01", quantity="1"))
     body = {"content": "symbol=SPOT&limit=NONE", "headers": {"Content-Type": "application/json"}}
     response = await node.request("GET", "/api/v3/depth?limit=5", **body)
@@ -62,7 +62,7 @@ async def test_a_body_is_a_form_whatever_it_is_called_and_the_query_wins(node):
     assert nothing.status_code == 200
 
 
-async def test_requests_are_counted_and_limited_as_everywhere():
+async def test_binance_requests_share_the_address_rate_limit_with_other_requests():
     service = MemoryNode(make_config(address_requests_per_s=3, key_requests_per_s=1))  # It has no keys.
     app = with_binance(service)
     async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://localhost") as client:
@@ -94,14 +94,14 @@ async def test_a_key_sees_its_limit_and_how_much_of_it_is_used():
         assert (await alice.ask("GET", "rateLimit/order")).status_code == 429
 
 
-async def test_web_pages_of_others_and_their_host_names_are_refused(node):
+async def test_foreign_origins_and_hosts_are_refused(node):
     for headers in ({"Host": "evil.example"}, {"Origin": "http://evil.example"}):
         response = await node.post("/api/v3/order", headers=headers)
         assert response.status_code == 403
         assert response.json()["code"] == -1000
 
 
-async def test_requests_are_in_the_metrics_by_their_route(node):
+async def test_request_metrics_are_labeled_by_route(node):
     await node.get("/api/v3/ping")
     await node.get("/api/v3/nothing")
     metrics = (await node.get("/metrics")).text
@@ -110,7 +110,7 @@ async def test_requests_are_in_the_metrics_by_their_route(node):
 
 
 @pytest.mark.parametrize("is_enabled", [True, False])
-async def test_a_node_serves_it_where_the_configuration_says_so(is_enabled):
+async def test_the_binance_api_is_served_only_if_it_is_enabled(is_enabled):
     config = make_config()
     config = type(config)(cluster=config.cluster, nodes=config.nodes, binance=BinanceConfig(enabled=is_enabled))
     listener = free_listener()
@@ -125,7 +125,7 @@ async def test_a_node_serves_it_where_the_configuration_says_so(is_enabled):
         listener.close()
 
 
-def test_it_is_on_in_the_markets_with_play_money():
+def test_the_binance_api_is_enabled_in_the_shipped_spot_configurations():
     assert {name: load_config(name, {}).binance.enabled for name in ("spot", "spot-3", "local-3", "tls-3")} == {
         "spot": True,
         "spot-3": True,

@@ -55,7 +55,7 @@ async def carol():
 
 @pytest.mark.parametrize("place", ["query", "body"])
 @pytest.mark.parametrize("split", [0, 3, 8])
-async def test_signed_is_what_was_sent_in_query_and_body_with_nothing_between(alice, place, split):
+async def test_the_signature_covers_the_query_followed_directly_by_the_body(alice, place, split):
     pairs = [f"{name}={value}" for name, value in LIMIT.items()]
     pairs += [f"timestamp={alice.service.log_time_now // 10**6}", "newClientOrderId=a%2f1"]
     sent = {"query": "&".join(pairs[:split]), "body": "&".join(pairs[split:])}
@@ -67,7 +67,7 @@ async def test_signed_is_what_was_sent_in_query_and_body_with_nothing_between(al
     assert known.order_id == order["orderId"]
 
 
-async def test_a_signature_may_stand_in_the_query_as_it_is(alice):
+async def test_a_signature_in_the_query_need_not_be_url_encoded(alice):
     for number in range(20):  # Some of them contain a `+`.
         text = urlencode({**LIMIT, "timestamp": alice.service.log_time_now // 10**6, "newClientOrderId": number})
         done(await alice.send("POST", "order", f"{text}&signature={ed25519(ALICE, text)}"))
@@ -86,14 +86,14 @@ async def test_a_wrong_signature_is_refused(alice):
     assert alice.service.state.exchange.orders() == []
 
 
-async def test_a_node_that_may_be_behind_does_not_refuse_an_unknown_key_for_good(client, service):
+async def test_a_stale_node_answers_an_unknown_key_with_a_retryable_error(client, service):
     newcomer = Trader(client, service, key_of(Role.TRADE, "newkey01"))
     assert refused(await newcomer.ask("GET", "account")) == REFUSED_KEY
     service.stale_since = 1
     assert refused(await newcomer.ask("GET", "account"))[:2] == (503, -1001)
 
 
-async def test_an_hmac_secret_signs_as_well(alice, service, client):
+async def test_a_request_can_be_signed_with_an_hmac_secret(alice, service, client):
     new = key_of(Role.TRADE, "newkey01")
     service.execute(creation_of(new, "alice"))
     path = f"/v1/keys/{new.key_id}/hmac-secret"
@@ -132,7 +132,7 @@ async def test_without_a_master_secret_hmac_is_refused(service):
             assert (None if response.status_code == 200 else refused(response)) == expected
 
 
-async def test_a_key_is_for_one_account_and_its_role_counts(client, service):
+async def test_an_order_needs_a_valid_trade_key_for_exactly_one_account(client, service):
     for key in (READER, ALICES_READER, BOTH, ADMIN):
         assert refused(await Trader(client, service, key).ask("POST", "order", **LIMIT)) == REFUSED_KEY
     unknown = ALICE._replace(key_id="unknown1")
@@ -157,7 +157,7 @@ async def test_a_key_is_for_one_account_and_its_role_counts(client, service):
         (0, "x", (400, -1102, MALFORMED.format("recvWindow"))),
     ],
 )
-async def test_a_request_is_valid_for_its_window(alice, late_ms, window, expected):
+async def test_a_request_is_accepted_only_within_its_recv_window(alice, late_ms, window, expected):
     sent_at = alice.service.log_time_now // 10**6 - late_ms
     response = await alice.ask("POST", "order/test", **LIMIT, timestamp=sent_at, recvWindow=window)
     if expected is None:
@@ -166,13 +166,13 @@ async def test_a_request_is_valid_for_its_window(alice, late_ms, window, expecte
         assert refused(response) == expected
 
 
-async def test_the_log_keeps_the_promise_of_the_window_too(alice):
+async def test_an_order_that_reaches_the_log_after_its_recv_window_is_rejected(alice):
     text = alice.signed(**LIMIT, recvWindow=3000)
     alice.service.entry_takes_ns = 4 * 10**9  # The order waits so long for its place there.
     assert refused(await alice.send("POST", "order", text)) == LATE
 
 
-async def test_a_copy_of_a_request_does_not_trade_twice(alice):
+async def test_a_resent_request_returns_the_first_order_instead_of_placing_another(alice):
     text = alice.signed(**LIMIT)
     first = done(await alice.send("POST", "order", text))
     assert len(first["clientOrderId"]) == 22
@@ -182,7 +182,7 @@ async def test_a_copy_of_a_request_does_not_trade_twice(alice):
     assert another["orderId"] != first["orderId"]
 
 
-async def test_where_no_keys_are_required_the_key_is_the_account(carol):
+async def test_the_api_key_is_the_account_name_when_keys_are_not_required(carol):
     limit = {**LIMIT, "side": "SELL"}
     answer = refused(await carol.ask("POST", "order", **limit))
     assert answer == (400, -2010, "Account has insufficient balance for requested action.")

@@ -41,7 +41,7 @@ async def test_every_minute_since_the_first_trade_has_a_candle(node, service):
     assert await get(node, "uiKlines", symbol="SPOT", interval="1m") == found
 
 
-async def test_a_client_can_page_from_any_time_on(node, service):
+async def test_candles_can_be_paged_from_any_start_time(node, service):
     start = await play(node, service)
     found = await get(node, "klines", symbol="SPOT", interval="1m")
 
@@ -61,7 +61,7 @@ async def test_a_client_can_page_from_any_time_on(node, service):
     assert await ask(endTime=start - 1) == []
 
 
-async def test_all_intervals_of_binance_are_there(node, service):
+async def test_all_binance_intervals_are_supported(node, service):
     start = await play(node, service)
     for interval in ALL_INTERVALS:
         found = await get(node, "klines", symbol="SPOT", interval=interval)
@@ -72,7 +72,7 @@ async def test_all_intervals_of_binance_are_there(node, service):
     assert (answer.status_code, answer.json()) == (400, {"code": -1120, "msg": "Invalid interval."})
 
 
-async def test_what_takers_paid_is_exact_or_null(node, service):
+async def test_the_taker_buy_quote_volume_is_exact_or_null(node, service):
     await trade(node, 1, "11.00")
     at = {"symbol": "SPOT", "price": "9.00", "quantity": "1"}
     await enter(node, order("b2", **at), sell("s2", **at))
@@ -86,7 +86,7 @@ async def test_what_takers_paid_is_exact_or_null(node, service):
         )
 
 
-async def test_the_average_price_is_that_of_five_minutes_or_the_last(node, service):
+async def test_the_average_price_covers_five_minutes_or_falls_back_to_the_last_price(node, service):
     assert await get(node, "avgPrice", symbol="SPOT") == {"mins": 5, "price": "0.00", "closeTime": 0}
     await trade(node, 1, "10.00", "2")
     await trade(node, 2, "11.00")

@@ -54,7 +54,7 @@ def story(listener):
     return [" ".join(map(str, filter(None, row[1:3] if row[0] == "listStatus" else row[3:]))) for row in rows]
 
 
-async def test_a_bracket_is_told_from_its_start_to_its_end(alice, bob, service):
+async def test_a_bracket_order_is_reported_correctly_from_placement_to_completion(alice, bob, service):
     events = await listen(service, "alice")
     placed = await place(alice, "otoco", listClientOrderId="b", pendingAboveClientOrderId="t", workingStrategyId=7)
     reports, time = placed.pop("orderReports"), placed["transactionTime"]
@@ -118,7 +118,7 @@ async def test_a_bracket_is_told_from_its_start_to_its_end(alice, bob, service):
         assert refused(await trader.ask("GET", "orderList", **names))[1] == -2013
 
 
-async def test_each_request_makes_its_orders_and_every_cancel_shows_the_list(alice, bob, service):
+async def test_each_list_type_creates_its_orders_and_every_kind_of_cancel_returns_the_list(alice, bob, service):
     deposit(service, "bob", "USD", 1000)
     old = {"price": "11", "stopPrice": "9", "stopLimitPrice": "8", "stopLimitTimeInForce": "IOC", "limitIcebergQty": 1}
     buying = {"side": "BUY", "aboveType": "STOP_LOSS", "abovePrice": None, "aboveStopPrice": "12"}
@@ -162,7 +162,7 @@ async def test_each_request_makes_its_orders_and_every_cancel_shows_the_list(ali
     assert refused(await bob.ask("DELETE", "orderList", symbol="SPOT", orderListId=1)) == UNKNOWN
 
 
-async def test_a_list_that_binance_does_not_allow_is_refused_with_its_own_names(alice):
+async def test_an_invalid_list_gets_the_error_codes_and_parameter_names_of_binance(alice):
     stop_above = {"aboveType": "STOP_LOSS", "abovePrice": None, "aboveStopPrice": "11"}
     limit_below = {"belowType": "LIMIT_MAKER", "belowPrice": "9", "belowStopPrice": None}
     for kind, changes, code, words in (
@@ -194,7 +194,7 @@ async def test_a_list_that_binance_does_not_allow_is_refused_with_its_own_names(
     assert await alice.get("allOrderList") == []
 
 
-async def test_orders_that_end_with_their_list_have_expired_and_have_met_nothing(alice, bob, service):
+async def test_orders_ended_by_their_list_are_expired_and_have_no_prevented_match(alice, bob, service):
     events = await listen(service, "alice")
     placed = await place(alice, "oto", workingTimeInForce="IOC")
     assert placed["listStatusType"] == "ALL_DONE"
@@ -223,7 +223,7 @@ async def test_orders_that_end_with_their_list_have_expired_and_have_met_nothing
     assert (len(rest["orders"]), fields(rest["orderReports"], "origQty preventedQuantity")) == (2, [("2", "1")])
 
 
-async def test_a_pair_is_amended_together_and_an_opo_only_after_its_entry(alice, bob):
+async def test_amending_an_oco_order_changes_both_and_an_opo_is_amendable_only_after_its_entry_fills(alice, bob):
     async def amend(order_id, quantity):
         return await alice.ask("PUT", "order/amend/keepPriority", symbol="SPOT", orderId=order_id, newQty=quantity)
 
@@ -240,7 +240,7 @@ async def test_a_pair_is_amended_together_and_an_opo_only_after_its_entry(alice,
     assert fields([done(await amend(pending["orderId"], 1))["amendedOrder"]], "qty status") == [("1", "PENDING_NEW")]
 
 
-async def test_a_list_that_is_sent_again_is_one_list(alice, bob):
+async def test_a_resent_list_is_placed_only_once(alice, bob):
     signed = alice.signed(**OTO)
     first = done(await alice.send("POST", "orderList/oto", signed))
     assert done(await alice.send("POST", "orderList/oto", signed)) == first
@@ -259,7 +259,7 @@ async def test_a_list_that_is_sent_again_is_one_list(alice, bob):
     assert refused(await ask(alice, "oto"))[:2] == (503, -1007)
 
 
-async def test_a_copy_that_the_history_cannot_describe_is_not_said_to_have_failed(alice, service):
+async def test_a_duplicate_gets_outcome_unknown_if_the_history_is_unavailable(alice, service):
     single = {"symbol": "SPOT", "side": "BUY", "type": "LIMIT", "timeInForce": "GTC", "quantity": 1, "price": "9"}
     requests = [("order", alice.signed(**single)), ("orderList/oto", alice.signed(**OTO))]
     service.history.ask = no_answer
@@ -268,7 +268,7 @@ async def test_a_copy_that_the_history_cannot_describe_is_not_said_to_have_faile
         assert refused(await alice.send("POST", path, signed))[:2] == (503, -1007)
 
 
-async def test_a_strict_api_takes_no_list_for_an_earlier_one_and_checks_its_prices(bob, service):
+async def test_strict_mode_refuses_duplicate_lists_and_inconsistent_prices(bob, service):
     service.config = replace(service.config, binance=replace(service.config.binance, strict=True))
     deposit(service, "bob", "USD", 100)
     trade_at(service, "10")
@@ -292,7 +292,7 @@ async def test_a_strict_api_takes_no_list_for_an_earlier_one_and_checks_its_pric
     assert len({done(await bob.send("POST", "orderList/oco", unnamed))["orderListId"] for _ in range(2)}) == 2
 
 
-async def test_lists_are_found_by_id_and_by_the_time_of_their_status(alice, service):
+async def test_order_lists_can_be_queried_by_id_and_by_the_time_of_their_last_status_change(alice, service):
     async def found(**conditions):
         return [one["orderListId"] for one in await alice.get("allOrderList", **conditions)]
 
@@ -311,7 +311,7 @@ async def test_lists_are_found_by_id_and_by_the_time_of_their_status(alice, serv
     assert len(done(await alice.ask("DELETE", "orderList", symbol="SPOT", orderListId=3))["orderReports"]) == 2
 
 
-async def test_a_list_whose_orders_the_exchange_has_forgotten_is_in_the_history(alice, bob, service):
+async def test_an_order_list_evicted_from_memory_is_still_returned_from_the_history(alice, bob, service):
     async def answers():
         asked = [("orderList", {"orderListId": 1}), ("openOrderList", {}), ("allOrderList", {})]
         asked += [("allOrderList", {"startTime": 0}), ("myTrades", {"symbol": "SPOT"})]
@@ -340,7 +340,7 @@ async def test_a_list_whose_orders_the_exchange_has_forgotten_is_in_the_history(
     assert refused(await alice.ask("GET", "orderList", orderListId=1))[:2] == (503, -1001)
 
 
-async def test_a_list_is_canceled_although_one_of_its_orders_ends_first(alice, bob, service):
+async def test_canceling_a_list_succeeds_even_if_one_of_its_orders_ends_just_before(alice, bob, service):
     await place(bob, "oco", aboveType="TAKE_PROFIT", abovePrice=None, aboveStopPrice="11", **STOP_LIMIT_BELOW)
     service.stall()
     taken, both = service.taken, {"symbol": "SPOT", "type": "LIMIT", "timeInForce": "GTC", "quantity": 1, "price": "9"}
@@ -358,7 +358,7 @@ async def test_a_list_is_canceled_although_one_of_its_orders_ends_first(alice, b
 
 
 @pytest.mark.parametrize("seed", seeds(8, quick=1))
-async def test_events_lead_to_the_lists_and_their_orders_as_they_are(service, seed):
+async def test_events_agree_with_the_final_state_of_lists_and_their_orders(service, seed):
     flow = OrderFlow(seed, (), ("alice", "bob"), exotic_share=0.6, clock=lambda: START_TIME, backed=("COIN", "GOLD"))
 
     def play(count):

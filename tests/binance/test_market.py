@@ -36,7 +36,7 @@ async def get(client, path, **parameters):
     return response.json()
 
 
-async def test_the_exchange_tells_its_instruments(node):
+async def test_exchange_info_lists_the_instruments(node):
     assert await get(node, "ping") == {}
     assert await get(node, "../../sapi/v1/system/status") == {"status": 0, "msg": "normal"}
     before = (await get(node, "time"))["serverTime"]
@@ -96,7 +96,7 @@ async def test_the_exchange_tells_its_instruments(node):
     }
 
 
-async def test_limits_are_filters_and_only_instruments_with_assets_are_listed(node):
+async def test_exchange_info_shows_limits_as_filters_and_only_instruments_with_assets(node):
     limited = {"symbol": "COIN-2", "price_decimals": 2, "tick_size": "0.05", "lot_size": "2", "min_quantity": "4"}
     limited |= {"max_quantity": "100", "min_notional": "10", "max_notional": "5000", "price_band": "5"}
     limited |= {
@@ -143,7 +143,7 @@ async def test_limits_are_filters_and_only_instruments_with_assets_are_listed(no
     ]
 
 
-async def test_instruments_are_chosen_by_name_status_and_permission(node):
+async def test_exchange_info_filters_by_symbol_status_and_permission(node):
     second = {"symbol": "B", "price_decimals": 0, "quantity_decimals": 0, "tick_size": "1", "lot_size": "1"}
     await node.post("/v1/instruments", json=second | ASSETS)
 
@@ -163,7 +163,7 @@ async def test_instruments_are_chosen_by_name_status_and_permission(node):
     assert spot["permissionSets"] == []
 
 
-async def test_the_book_has_the_sequence_that_all_nodes_have(node):
+async def test_the_last_update_id_of_the_book_is_the_instruments_sequence(node):
     at = {"symbol": "SPOT"}
     await enter(
         node,
@@ -181,7 +181,7 @@ async def test_the_book_has_the_sequence_that_all_nodes_have(node):
     assert await get(node, "ticker/price", symbols='["SPOT"]') == [{"symbol": "SPOT", "price": "0.00"}]
 
 
-async def test_trades_are_the_latest_or_those_from_an_id_or_a_time_on(node):
+async def test_trade_queries_return_the_latest_or_start_at_an_id_or_time(node):
     reports = [await trade(node, number, f"{10 + number}.00") for number in range(4)]
     expected = [
         {
@@ -224,7 +224,7 @@ async def sweep(client, number=0):
     await enter(client, *makers, order(f"t{number}", symbol="SPOT", price="11", quantity="3"))
 
 
-async def test_aggregates_and_tickers_are_whole_beyond_the_trades_that_a_book_keeps(node, monkeypatch):
+async def test_aggregates_and_tickers_include_trades_that_the_book_no_longer_keeps(node, monkeypatch):
     monkeypatch.setattr("raftbook.queries.markets.TRADES_KEPT", 5)
     for number in range(3):
         await sweep(node, number)
@@ -245,7 +245,7 @@ async def test_aggregates_and_tickers_are_whole_beyond_the_trades_that_a_book_ke
     assert (ticker["firstId"], ticker["lastId"], ticker["count"]) == (1, 9, 9)
 
 
-async def test_the_ticker_is_about_the_last_24_hours(node, service):
+async def test_the_ticker_covers_the_last_24_hours(node, service):
     hour_ns = 3600 * 10**9
     await trade(node, 1, "8.00")
     service.pass_time(25 * hour_ns)
@@ -282,7 +282,7 @@ async def test_the_ticker_is_about_the_last_24_hours(node, service):
     assert "priceChange" not in mini
 
 
-async def test_an_instrument_can_be_added_while_tickers_are_made(node, service, monkeypatch):
+async def test_a_ticker_request_succeeds_even_if_an_instrument_is_added_meanwhile(node, service, monkeypatch):
     ask, added = service.history.ask, command_from_json(dumps({"op": "add_instrument", **ACME, **ASSETS}))
 
     async def ask_while_one_is_added(*question, **options):

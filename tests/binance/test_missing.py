@@ -44,7 +44,7 @@ STREAMS = {
 }
 
 
-async def test_the_table_of_what_is_missing_is_complete_and_has_nothing_that_is_served(service, node):
+async def test_the_manual_lists_exactly_the_unsupported_requests_and_streams(service, node):
     paths = {f"{method} /api/v3/{path}" for method, paths in OVER_HTTP.items() for path in paths.split()}
     names = {*OVER_WEBSOCKET.split()}
     assert (len(paths), len(names)) == (48, 55)

@@ -70,7 +70,7 @@ async def test_an_order_can_be_canceled_and_replaced_in_one_request(alice):
     assert [one["origQty"] for one in await alice.get("openOrders")] == ["2"], "what is malformed cancels nothing"
 
 
-async def test_an_order_can_be_made_smaller_and_keeps_its_place(alice, bob):
+async def test_reducing_an_order_keeps_its_queue_priority(alice, bob):
     first = await alice.place("BUY", 5, "9", newClientOrderId="first")
     await alice.place("BUY", 5, "9")
     amended = done(await alice.ask("PUT", "order/amend/keepPriority", symbol="SPOT", orderId=1, newQty=3))
@@ -87,7 +87,7 @@ async def test_an_order_can_be_made_smaller_and_keeps_its_place(alice, bob):
     assert (await alice.get("order", symbol="SPOT", orderId=1))["status"] == "FILLED"
 
 
-async def test_a_new_order_that_cannot_be_entered_cancels_nothing(alice):
+async def test_cancel_replace_with_an_invalid_new_order_cancels_nothing(alice):
     for name in "ab":
         await alice.place("BUY", 1, "9", newClientOrderId=name)
     for changes, code in (({"price": "9.001"}, -1013), ({"icebergQty": 2}, -1014), ({"newClientOrderId": "b"}, -2010)):
@@ -96,7 +96,7 @@ async def test_a_new_order_that_cannot_be_entered_cancels_nothing(alice):
     assert await open_names(alice) == ["a", "b"]
 
 
-async def test_the_new_order_can_have_the_id_of_one_that_has_ended(alice, bob):
+async def test_cancel_replace_can_reuse_the_client_id_of_an_ended_order(alice, bob):
     await alice.place("BUY", 2, "9", newClientOrderId="a")
     for order_id, (old, new) in enumerate(("aa", "aa", "ab", "ba"), 2):
         status, document = await replace(alice, cancelOrigClientOrderId=old, newClientOrderId=new)
@@ -109,7 +109,7 @@ async def test_the_new_order_can_have_the_id_of_one_that_has_ended(alice, bob):
     assert (status, document["data"]["newOrderResponse"]) == (400, DUPLICATE), "the filled order is not a new one"
 
 
-async def test_only_a_part_whose_outcome_is_known_is_called_a_failure(alice, service):
+async def test_cancel_replace_reports_a_failure_only_if_the_outcome_is_known(alice, service):
     for _ in range(3):
         await alice.place("BUY", 1, "9")
     service.busy_answers = 1
@@ -127,7 +127,7 @@ async def test_only_a_part_whose_outcome_is_known_is_called_a_failure(alice, ser
     assert (status, document["code"], service.taken) == (503, -1007, taken + 1)
 
 
-async def test_a_cancel_can_depend_on_the_status(alice, bob, service):
+async def test_a_cancel_can_be_restricted_to_an_order_status(alice, bob, service):
     async def cancel(order_id, restriction):
         return await alice.ask("DELETE", "order", symbol="SPOT", orderId=order_id, cancelRestrictions=restriction)
 
@@ -149,7 +149,7 @@ async def test_a_cancel_can_depend_on_the_status(alice, bob, service):
     assert (status, told["cancelResponse"]["executedQty"], told["newOrderResult"]) == (409, "1", "NOT_ATTEMPTED")
 
 
-async def test_a_cancel_with_restrictions_sees_the_orders_before_it_on_its_connection(bob, service):
+async def test_a_restricted_cancel_waits_for_earlier_orders_on_its_connection(bob, service):
     await bob.place("SELL", 1, "9")
     async with serve(with_binance(service)) as url, open_ws(url, service, "alice") as client:
         await client.say("order.place", **client.signed(**NEW, newClientOrderId="a"))
@@ -158,7 +158,7 @@ async def test_a_cancel_with_restrictions_sees_the_orders_before_it_on_its_conne
     assert answer["error"]["msg"] == RESTRICTED[2]
 
 
-async def test_an_order_remembers_its_amendments(alice, bob):
+async def test_the_amendments_of_an_order_can_be_queried(alice, bob):
     async def amend(quantity, name):
         request = {"symbol": "SPOT", "orderId": 1, "newQty": quantity, "newClientOrderId": name}
         return await alice.ask("PUT", "order/amend/keepPriority", **request)
@@ -184,7 +184,7 @@ async def test_an_order_remembers_its_amendments(alice, bob):
     assert refused(await bob.ask("GET", "order/amendments", symbol="SPOT", orderId=1))[1] == -2013
 
 
-async def test_an_order_keeps_its_quantity_when_self_trade_prevention_takes_a_part(bob, alice, node):
+async def test_orig_qty_is_unchanged_when_self_trade_prevention_decrements_an_order(bob, alice, node):
     await bob.place("SELL", 9, "10")
     await node.post(
         "/v1/commands", json=[{"op": "set_credit", "account": "bob", "asset": "USD", "credit_limit": "500"}]
@@ -216,7 +216,7 @@ async def test_an_order_keeps_its_quantity_when_self_trade_prevention_takes_a_pa
     assert refused(await bob.ask("GET", "myPreventedMatches", symbol="SPOT"))[1] == -1128
 
 
-async def test_an_order_that_ends_with_its_list_is_no_prevented_match(bob, node):
+async def test_an_order_canceled_by_its_oco_partner_is_not_reported_as_a_prevented_match(bob, node):
     pair = [
         {"side": "sell", "price": "10", "quantity": "2"},
         {"side": "sell", "order_type": "stop", "stop_price": "5", "quantity": "2"},
@@ -230,7 +230,7 @@ async def test_an_order_that_ends_with_its_list_is_no_prevented_match(bob, node)
     assert (match["makerOrderId"], match["makerPreventedQuantity"], match["takerPreventedQuantity"]) == (1, "2", "3")
 
 
-async def test_a_cancel_that_names_the_wrong_symbol_for_an_order_under_way_shows_the_right_one(alice, node, service):
+async def test_a_cancel_with_the_wrong_symbol_for_an_in_flight_order_returns_the_real_symbol(alice, node, service):
     await node.post("/v1/commands", json=[{"op": "add_instrument", **SPOT, "symbol": "OTHER", "price_decimals": 0}])
     order = NewOrder("SPOT", "alice", "a", Side.BUY, OrderType.LIMIT, TimeInForce.GTC, Number(9, 0), Number(1, 0))
     before_each(service, CancelOrder, lambda: service.execute(order))
@@ -238,7 +238,7 @@ async def test_a_cancel_that_names_the_wrong_symbol_for_an_order_under_way_shows
     assert (canceled["symbol"], canceled["price"], canceled["status"]) == ("SPOT", "9.00", "CANCELED")
 
 
-async def test_an_amendment_sees_the_orders_before_it_on_its_connection(node, service):
+async def test_an_amendment_waits_for_earlier_orders_on_its_connection(node, service):
     async with serve(with_binance(service)) as url, open_ws(url, service, "alice") as client:
         service.stall()
         taken = service.taken
@@ -250,7 +250,7 @@ async def test_an_amendment_sees_the_orders_before_it_on_its_connection(node, se
     assert answers[2]["result"]["amendedOrder"]["qty"] == "1"
 
 
-async def test_an_amendment_that_leaves_nothing_after_self_trade_prevention_cancels_the_order(bob, service):
+async def test_amending_an_order_to_at_most_its_prevented_quantity_cancels_it(bob, service):
     deposit(service, "bob", "USD", 100)
     for quantity in (2, 1):
         order_id = (await bob.place("SELL", 5, "10"))["orderId"]

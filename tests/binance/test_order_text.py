@@ -39,7 +39,7 @@ orders = st.builds(
 
 
 @given(orders, st.integers(0, 18), st.integers(0, 18))
-def test_the_text_is_that_of_the_document(order, price_decimals, quantity_decimals):
+def test_directly_written_answers_equal_the_encoded_documents(order, price_decimals, quantity_decimals):
     instrument = ACME._replace(price_decimals=price_decimals, quantity_decimals=quantity_decimals)
     raw, known = encode_plain(without_unset(astuple(order), ALWAYS_WRITTEN)), KnownOrder(order, TIME_NS)
     document = placed_to_json(known, None, instrument)

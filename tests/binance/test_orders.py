@@ -49,7 +49,7 @@ async def test_an_order_that_trades_has_its_fills_with_the_commission(alice, bob
     }
 
 
-async def test_the_answer_is_as_long_as_asked_for(alice, bob):
+async def test_the_response_type_selects_the_fields_of_the_answer(alice, bob):
     short = ["symbol", "orderId", "orderListId", "clientOrderId", "transactTime"]
     assert [*await alice.place("BUY", 1, "9", newOrderRespType="ACK")] == short
     assert [*await alice.place("BUY", 1, "9", type="LIMIT_MAKER")] == short
@@ -61,7 +61,7 @@ async def test_the_answer_is_as_long_as_asked_for(alice, bob):
     assert result.keys() == full.keys() - {"fills"}
 
 
-async def test_a_market_order_can_say_how_much_to_spend(alice, bob):
+async def test_a_market_buy_can_specify_a_quote_amount(alice, bob):
     await bob.place("SELL", 5, "10.00")
     order = await alice.place("BUY", None, type="MARKET", quoteOrderQty="35")
     assert (order["status"], order["executedQty"], order["cummulativeQuoteQty"]) == ("FILLED", "3", "30.00")
@@ -72,7 +72,7 @@ async def test_a_market_order_can_say_how_much_to_spend(alice, bob):
         assert (told["origQuoteOrderQty"], told["cummulativeQuoteQty"]) == ("500.50", "20.00")
 
 
-async def test_all_answers_about_an_order_repeat_what_it_was_entered_with(alice, bob):
+async def test_all_answers_about_an_order_echo_its_original_parameters(alice, bob):
     terms = {"stopPrice": "11.00", "icebergQty": "1", "strategyId": 2**63 - 1, "strategyType": 1000000}
     placed = await alice.place("BUY", 3, "11", type="STOP_LOSS_LIMIT", newOrderRespType="RESULT", **terms)
     waiting = await alice.get("order", symbol="SPOT", orderId=1)
@@ -85,7 +85,7 @@ async def test_all_answers_about_an_order_repeat_what_it_was_entered_with(alice,
         assert terms.items() <= told.items()
 
 
-async def test_a_strict_api_takes_no_order_for_an_earlier_one(alice, bob):
+async def test_strict_mode_refuses_a_duplicate_order_instead_of_returning_the_original(alice, bob):
     config = alice.service.config
     alice.service.config = replace(config, binance=replace(config.binance, strict=True))
     terms = {"symbol": "SPOT", "side": "BUY", "type": "LIMIT", "timeInForce": "GTC", "quantity": 1, "price": "9"}
@@ -106,7 +106,7 @@ async def test_a_strict_api_takes_no_order_for_an_earlier_one(alice, bob):
     await bob.place("SELL", 1, type="STOP_LOSS", stopPrice="8.50")
 
 
-async def test_below_level_4_orders_work_as_before_and_the_rest_is_refused_before_anything_changes():
+async def test_below_level_4_basic_orders_work_and_newer_features_are_refused_without_effect():
     service = MemoryNode(is_upgraded=False)
     async with open_market(service, level=3) as client:
         alice = Trader(client, service, "alice")
@@ -139,7 +139,7 @@ async def test_below_level_4_orders_work_as_before_and_the_rest_is_refused_befor
         assert [order["price"] for order in await alice.get("openOrders")] == ["9.00"]
 
 
-async def test_every_kind_of_order_arrives_as_it_was_meant(alice, bob):
+async def test_each_binance_order_type_maps_to_the_right_engine_order(alice, bob):
     await bob.place("SELL", 1, "10.00")
     await alice.place("BUY", 1, "10.00")
     sent = {
@@ -163,7 +163,7 @@ async def test_every_kind_of_order_arrives_as_it_was_meant(alice, bob):
     assert known("sell-stop", "bob") == ("stop", "gtc", "none", False, None, 950, None)
 
 
-async def test_own_orders_are_kept_apart_as_asked_for(alice):
+async def test_each_self_trade_prevention_mode_maps_to_the_engines_mode(alice):
     for mode, label in (
         ("NONE", "none"),
         ("EXPIRE_TAKER", "cancel_newest"),
@@ -176,14 +176,14 @@ async def test_own_orders_are_kept_apart_as_asked_for(alice):
         assert (placed["selfTradePreventionMode"], known.self_trade_prevention.label) == (mode, label)
 
 
-async def test_a_stop_whose_condition_holds_already_trades_at_once(alice, bob):
+async def test_a_stop_whose_condition_is_already_met_trades_at_once(alice, bob):
     await alice.place("BUY", 2, "10.00")
     await bob.place("SELL", 1, "10.00")
     stop = await bob.place("SELL", 1, type="STOP_LOSS", stopPrice="11.00", newOrderRespType="FULL")
     assert (stop["status"], len(stop["fills"])) == ("FILLED", 1)
 
 
-async def test_orders_that_binance_does_not_have_are_shown_as_good_till_canceled(alice, node):
+async def test_day_and_gtd_orders_are_shown_as_gtc(alice, node):
     terms = {"symbol": "SPOT", "account": "alice", "side": "buy", "quantity": "1", "price": "9"}
     for number, terms_of_time in enumerate(({"time_in_force": "day"}, {"time_in_force": "gtd", "expire_time": 2**62})):
         entered = await node.post("/v1/orders", json=terms | terms_of_time | {"client_order_id": f"n{number}"})
@@ -191,7 +191,7 @@ async def test_orders_that_binance_does_not_have_are_shown_as_good_till_canceled
     assert [order["timeInForce"] for order in await alice.get("openOrders")] == ["GTC", "GTC"]
 
 
-async def test_orders_that_their_owner_canceled_are_canceled_and_others_have_expired(alice, bob, node):
+async def test_an_order_ended_by_its_owner_has_status_canceled_and_otherwise_status_expired(alice, bob, node):
     async def status_after(method, path, **request):
         order_id = (await alice.place("BUY", 3, "9"))["orderId"]
         await bob.place("SELL", 1, "9")
@@ -205,7 +205,7 @@ async def test_orders_that_their_owner_canceled_are_canceled_and_others_have_exp
     assert await status_after("PATCH", "accounts/alice", json={"status": "blocked"}) == "EXPIRED"
 
 
-async def test_why_an_order_ended_is_in_its_status(alice, bob):
+async def test_the_status_shows_why_an_order_ended(alice, bob):
     await bob.place("SELL", 1, "10.00")
     partly = await alice.place("BUY", 3, "10.00", timeInForce="IOC")
     assert (partly["status"], partly["executedQty"], len(partly["fills"])) == ("EXPIRED", "1", 1)
@@ -250,7 +250,7 @@ async def test_why_an_order_ended_is_in_its_status(alice, bob):
         ({"newClientOrderId": "taken"}, 400, -2010, "Duplicate order sent."),
     ],
 )
-async def test_what_is_refused_is_said_as_binance_says_it(alice, bob, changes, status, code, msg):
+async def test_rejected_orders_get_the_error_codes_and_messages_of_binance(alice, bob, changes, status, code, msg):
     await bob.place("SELL", 1, "10.00")
     await alice.place("BUY", 1, "9.50", newClientOrderId="taken")
     terms = {"symbol": "SPOT", "side": "BUY", "type": "LIMIT", "timeInForce": "GTC", "quantity": 1, "price": "9"}
@@ -261,7 +261,7 @@ async def test_what_is_refused_is_said_as_binance_says_it(alice, bob, changes, s
     assert alice.service.taken == taken
 
 
-async def test_a_node_that_may_be_behind_does_not_refuse_a_symbol_for_good(alice):
+async def test_a_stale_node_answers_an_unknown_symbol_with_a_retryable_error(alice):
     alice.service.stale_since = 1
     answer = await alice.ask("POST", "order", symbol="NEW", side="BUY", type="MARKET", quantity=1)
     assert refused(answer)[:2] == (503, -1001)
@@ -279,7 +279,7 @@ async def test_a_node_that_may_be_behind_does_not_refuse_a_symbol_for_good(alice
         ({}, "MAX_NUM_ORDERS"),
     ],
 )
-async def test_the_limits_of_an_instrument_are_binances_filters(alice, bob, node, changes, rule):
+async def test_exceeding_an_instrument_limit_gives_the_matching_filter_failure(alice, bob, node, changes, rule):
     limits = {"min_quantity": "4", "max_quantity": "500", "min_notional": "40", "max_notional": "4500"}
     limits |= {"price_band": "5", "max_open_orders": 1, "base_asset": "COIN", "quote_asset": "USD"}
     name = {"symbol": "LIMITED", "price_decimals": 2, "quantity_decimals": 0}
@@ -293,7 +293,7 @@ async def test_the_limits_of_an_instrument_are_binances_filters(alice, bob, node
         assert refused(await alice.ask("POST", path, **terms | changes)) == (400, -1013, f"Filter failure: {rule}")
 
 
-async def test_each_limit_of_an_account_has_an_error_of_binance(alice, bob, node):
+async def test_exceeding_an_account_limit_gives_the_matching_binance_error(alice, bob, node):
     await node.post("/v1/commands", json=[{"op": "set_account_limits", "max_open_orders": 2, "allowance": 2}])
     terms = {"symbol": "SPOT", "side": "SELL", "type": "LIMIT", "timeInForce": "GTC", "quantity": 4, "price": "10"}
     tips = await bob.ask("POST", "order", **terms, icebergQty=1)
@@ -309,14 +309,14 @@ async def test_each_limit_of_an_account_has_an_error_of_binance(alice, bob, node
     assert (refused(search)[:2], search.headers["Retry-After"]) == ((429, -1015), "1")
 
 
-async def test_a_closed_market_takes_nothing(alice, node):
+async def test_a_closed_market_rejects_orders(alice, node):
     for status in ("halted", "auction", "closed"):
         await node.patch("/v1/instruments/SPOT", json={"status": status})
         response = await alice.ask("POST", "order", symbol="SPOT", side="BUY", type="MARKET", quantity=1)
         assert refused(response) == (400, -2010, "Market is closed.")
 
 
-async def test_an_order_whose_outcome_is_unknown_is_said_to_be_so(alice):
+async def test_an_unknown_outcome_is_reported_as_error_1007(alice):
     alice.service.stall()
     response = await alice.ask("POST", "order", symbol="SPOT", side="BUY", type="MARKET", quantity=1)
     status, code, msg = refused(response)
@@ -326,7 +326,7 @@ async def test_an_order_whose_outcome_is_unknown_is_said_to_be_so(alice):
     assert fault_of(covered_by_a_snapshot)[:3] == (status, code, msg)
 
 
-async def test_a_node_that_takes_nothing_says_that_nothing_was_done(alice):
+async def test_a_busy_or_unavailable_node_answers_with_a_retryable_error(alice):
     market = {"symbol": "SPOT", "side": "BUY", "type": "MARKET", "quantity": 1}
     alice.service.busy_answers = 1
     assert refused(await alice.ask("POST", "order", **market)) == (429, -1003, "Too many requests queued.")
@@ -337,7 +337,7 @@ async def test_a_node_that_takes_nothing_says_that_nothing_was_done(alice):
         assert fault_of(error)[:3] == unavailable
 
 
-async def test_an_order_is_canceled_by_either_id_or_by_both_if_they_fit(alice):
+async def test_an_order_is_canceled_by_either_id_or_by_both_if_they_match(alice):
     first = await alice.place("BUY", 2, "9", newClientOrderId="first")
     canceled = await alice.cancel(orderId=first["orderId"])
     assert canceled == {
@@ -369,7 +369,7 @@ async def test_an_order_is_canceled_by_either_id_or_by_both_if_they_fit(alice):
     assert done(await alice.send("DELETE", "order", body=in_body))["status"] == "CANCELED"
 
 
-async def test_an_order_that_is_closed_unknown_or_of_another_is_not_canceled(alice, bob, node):
+async def test_canceling_a_closed_unknown_or_foreign_order_is_refused(alice, bob, node):
     bobs = await bob.place("SELL", 1, "10.00")
     filled = await alice.place("BUY", 1, "10.00")
     resting = await bob.place("SELL", 1, "10.00")
@@ -381,7 +381,7 @@ async def test_an_order_that_is_closed_unknown_or_of_another_is_not_canceled(ali
         assert refused(response) == (400, -1102, MISSING.format(missing))
 
 
-async def test_a_copy_is_answered_with_the_order_as_it_stands(alice, bob):
+async def test_a_duplicate_is_answered_with_the_current_state_of_the_order(alice, bob):
     terms = {"symbol": "SPOT", "side": "BUY", "type": "LIMIT", "timeInForce": "GTC", "quantity": 2, "price": "10"}
     terms["newClientOrderId"] = "once"
     first = done(await alice.ask("POST", "order", **terms))
@@ -406,21 +406,21 @@ async def test_all_orders_of_an_instrument_are_canceled_at_once(alice, bob):
     assert len(await bob.get("openOrders")) == 1
 
 
-async def test_orders_are_counted_for_ten_seconds(alice):
+async def test_order_answers_have_the_ten_second_order_count_header(alice):
     for count in ("1", "2"):
         response = await alice.ask("POST", "order", symbol="SPOT", side="BUY", type="MARKET", quantity=1)
         assert response.headers["X-MBX-ORDER-COUNT-10S"] == count
     assert "X-MBX-ORDER-COUNT-10S" not in (await alice.ask("GET", "openOrders")).headers
 
 
-async def test_a_test_order_can_tell_what_it_would_pay(alice):
+async def test_a_test_order_can_return_its_commission_rates(alice):
     terms = {"symbol": "SPOT", "side": "BUY", "type": "MARKET", "quantity": 1}
     commission = done(await alice.ask("POST", "order/test", **terms, computeCommissionRates="true"))
     assert commission["standardCommissionForOrder"]["taker"] == "0.001000"
     assert alice.service.state.exchange.orders("alice") == []
 
 
-async def test_a_strict_api_has_a_smallest_notional_for_orders_without_a_price(alice, bob, node):
+async def test_strict_mode_applies_the_minimum_notional_to_orders_without_a_price(alice, bob, node):
     name = {"symbol": "LIMITED", "price_decimals": 2, "quantity_decimals": 0, "min_notional": "40"}
     await node.post("/v1/instruments", json=name | {"base_asset": "COIN", "quote_asset": "USD"})
     await bob.place("SELL", 9, "10.00", symbol="LIMITED")
@@ -434,7 +434,7 @@ async def test_a_strict_api_has_a_smallest_notional_for_orders_without_a_price(a
     assert '"applyMinToMarket":true' in (await node.get("/api/v3/exchangeInfo")).text
 
 
-async def test_a_node_that_is_no_sandbox_cannot_be_steered_and_gives_no_play_money(alice, node):
+async def test_an_ordinary_node_has_no_sandbox_endpoints_and_gives_no_play_money(alice, node):
     for method, path in (
         ("GET", ""),
         ("POST", "/price"),

@@ -74,7 +74,7 @@ async def end_of(client, within_s):
 
 
 @pytest.mark.parametrize("path", ["/ws", API])
-async def test_pongs_that_answer_no_ping_do_not_keep_a_connection_open(path):
+async def test_unsolicited_pongs_do_not_keep_a_connection_open(path):
     async with sandbox() as connected, connected(path) as client:
         pings = []
         answer_pings(client, pings.append)
@@ -85,7 +85,7 @@ async def test_pongs_that_answer_no_ping_do_not_keep_a_connection_open(path):
 
 
 @pytest.mark.parametrize(("delay_s", "end"), [(59, None), (61, (80, 1008, "Pong timeout"))])
-async def test_a_pong_may_take_a_minute(delay_s, end):
+async def test_a_connection_is_closed_if_a_pong_takes_longer_than_a_minute(delay_s, end):
     async with sandbox() as connected, connected("/ws") as client:
         answer_pings(client, partial(asyncio.get_running_loop().call_later, delay_s, send_pong, client))
         assert await end_of(client, 200) == end
@@ -108,7 +108,7 @@ async def test_a_connection_ends_after_24_hours():
 @pytest.mark.parametrize(
     ("path", "is_enforced", "is_closed"), [("/ws", True, True), (API, True, False), ("/ws", False, False)]
 )
-async def test_pings_and_pongs_count_as_messages_of_a_stream(path, is_enforced, is_closed):
+async def test_pings_and_pongs_count_toward_the_message_limit_of_a_stream(path, is_enforced, is_closed):
     async with sandbox(is_enforced=is_enforced) as connected, connected(path) as client:
         for _ in range(3):
             await client.ping()
@@ -116,7 +116,7 @@ async def test_pings_and_pongs_count_as_messages_of_a_stream(path, is_enforced, 
         assert await end_of(client, 5) == ((0, 1008, "Too many requests") if is_closed else None)
 
 
-async def test_a_ban_closes_the_websocket_api_after_its_answer():
+async def test_an_ip_ban_closes_websocket_api_connections_after_the_418_answer():
     async with sandbox() as connected, connected(API) as client, connected(API) as idle, connected("/ws") as stream:
         status = 200
         while status != 418:
@@ -125,7 +125,7 @@ async def test_a_ban_closes_the_websocket_api_after_its_answer():
         assert [await end_of(one, 5) for one in (client, idle, stream)] == [(0, 1008, "IP banned")] * 2 + [None]
 
 
-async def test_a_request_for_a_listen_key_gets_a_page_that_says_gone():
+async def test_a_listen_key_request_gets_410_gone():
     layer = new_layer()
     async with httpx.AsyncClient(transport=httpx.ASGITransport(layer), base_url="https://api.binance.us") as client:
         answers = [await client.request(method, "/api/v3/userDataStream") for method in ("POST", "PUT", "DELETE")]

@@ -233,12 +233,12 @@ async def outcomes(market: Market, requests) -> dict[str, str]:
     return {request: await market.outcome(request) for request in requests}
 
 
-async def test_the_usual_markets_refuse_what_binance_refuses(market_with):
+async def test_the_default_markets_refuse_what_binance_refuses(market_with):
     expected = ONLY_BINANCE_REFUSES | ALL_REFUSE | dict.fromkeys(ALL_ACCEPT, "accepted")
     assert await outcomes(await market_with(), expected) == expected
 
 
-async def test_an_ordinary_strict_node_accepts_more(market_with):
+async def test_a_strict_node_without_sandbox_rules_accepts_orders_that_binance_refuses(market_with):
     expected = dict.fromkeys((*ONLY_BINANCE_REFUSES, *ALL_ACCEPT), "accepted")
     assert await outcomes(await market_with(has_rules=False), expected) == expected
 
@@ -376,12 +376,12 @@ OF_A_FILE = [
 
 
 @pytest.mark.parametrize(("rules", "allowed", "refused", "told"), OF_A_FILE, ids=[row[-1] for row in OF_A_FILE])
-async def test_each_rule_of_a_file_is_enforced(market_with, rules, allowed, refused, told):
+async def test_each_rule_in_an_exchange_info_file_is_enforced(market_with, rules, allowed, refused, told):
     market = await market_with(rules)
     assert [await market.outcome(request) for request in (*allowed, refused)] == [*["accepted"] * len(allowed), told]
 
 
-async def test_the_rules_are_listed_as_the_file_has_them(market_with):
+async def test_exchange_info_lists_the_rules_from_the_file(market_with):
     lots = {"filterType": "MARKET_LOT_SIZE", "minQty": "0.00000000", "maxQty": "83.50000000", "stepSize": "0.00000000"}
     band = {"filterType": "PERCENT_PRICE_BY_SIDE", **BY_SIDE, "avgPriceMins": 5}
     of_all = {"filterType": "EXCHANGE_MAX_NUM_ORDERS", "maxNumOrders": 7}
@@ -432,7 +432,7 @@ async def test_a_balance_is_cut_to_eight_decimals(market_with):
     assert {one["asset"]: one["free"] for one in balances}["BTC"] == "999.99964448"  # It is 999.999644484.
 
 
-async def test_a_tick_that_binance_cannot_have_keeps_its_decimals(market_with):
+async def test_a_tick_size_finer_than_eight_decimals_is_not_truncated(market_with):
     market = await market_with(Rules((*USUAL.symbols, for_prices("TINYUSDT", "TINY", "USDT", Decimal("1e-6"), 10))))
     order = done(await market.ask(f"{BUY} symbol=TINYUSDT price=0.0000010001 quantity=1000000"))
     assert order["price"] == "0.0000010001"
@@ -466,7 +466,7 @@ async def test_events_have_eight_decimals_and_a_cancel_has_its_own_id(market_wit
         assert event["c"] == answer["clientOrderId"] != "12"
 
 
-async def test_the_cancel_of_a_list_has_one_id_unless_the_client_names_it(market_with):
+async def test_a_list_cancel_gets_one_generated_client_id_and_an_order_cancel_may_set_its_own(market_with):
     market = await market_with()
     for request in (f"{OCO} listClientOrderId=pair", MINE):
         done(await market.ask(request))
@@ -477,7 +477,7 @@ async def test_the_cancel_of_a_list_has_one_id_unless_the_client_names_it(market
 
 
 @pytest.mark.parametrize("has_rules", [True, False])
-async def test_a_subscription_to_an_account_is_as_strict_as_binances(market_with, has_rules):
+async def test_account_subscriptions_follow_binances_rules_only_in_a_sandbox(market_with, has_rules):
     market = await market_with(has_rules=has_rules)
     async with serve(market.app) as url, open_ws(url, market.service, "bot") as client:
         hmac, ed25519 = (client.signed() | {"signature": text} for text in ("ab" * 32, "A" * 86 + "=="))
@@ -494,14 +494,14 @@ async def test_a_subscription_to_an_account_is_as_strict_as_binances(market_with
             assert answer.get("error", {}).get("code") == (code if has_rules else None), method
 
 
-def test_the_rules_pass_through_a_file_of_configuration():
+def test_the_rules_survive_a_round_trip_through_a_configuration_file():
     text = dumps(replace(make_config(), binance=BinanceConfig(exchange_info=USUAL.to_text())))
     assert parse_rules(parse_config(text, file="own", environ={}).binance.exchange_info) == USUAL
     with pytest.raises(ConfigError, match="exchange_info: PRICE_FILTER has the number NaN"):
         parse_config(text.replace("0.01", "NaN"), file="own", environ={})
 
 
-async def test_orders_that_are_sent_together_count_against_each_other(market_with):
+async def test_pipelined_orders_count_together_toward_the_order_limit(market_with):
     market = await market_with()
     stop = {"symbol": "BTCUSDT", "side": "SELL", "type": "STOP_LOSS", "quantity": "0.01", "stopPrice": "58000"}
     async with serve(market.app) as url, open_ws(url, market.service, "bot") as client:

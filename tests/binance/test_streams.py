@@ -81,7 +81,7 @@ async def test_a_client_subscribes_lists_and_unsubscribes(node, url):
 
 
 @pytest.mark.parametrize("query", ["", "?timeUnit=MICROSECOND"])
-async def test_many_changes_at_once_come_in_steps_without_a_gap(node, service, url, monkeypatch, query):
+async def test_a_burst_of_changes_is_sent_as_several_updates_without_a_gap(node, service, url, monkeypatch, query):
     monkeypatch.setattr(delivery, "STEP_EVENTS", 1)
     monkeypatch.setattr(delivery, "MERGED_STEP_EVENTS", 1)
     async with read(url, f"/ws/spot@depth@100ms{query}") as depth, read(url, f"/ws/spot@trade{query}") as trades:
@@ -100,7 +100,7 @@ async def test_many_changes_at_once_come_in_steps_without_a_gap(node, service, u
         assert last == service.feed.sequence("SPOT")
 
 
-async def test_events_have_the_name_of_their_stream_at_stream_and_where_a_client_wants_it(node, url):
+async def test_events_include_their_stream_name_in_combined_mode(node, url):
     async with read(url, "/stream?streams=spot@trade/spot@aggTrade") as both, read(url, "/ws/spot@trade") as bare:
         assert await both.ask("GET_PROPERTY", "combined") == {"result": True, "id": 1}
         assert await bare.ask("GET_PROPERTY", "combined") == {"result": False, "id": 1}
@@ -113,7 +113,7 @@ async def test_events_have_the_name_of_their_stream_at_stream_and_where_a_client
         assert await bare.hear() == await both.hear()
 
 
-async def test_what_is_no_stream_is_refused_and_the_other_streams_go_on(node, url):
+async def test_an_unknown_stream_is_refused_and_the_other_streams_continue(node, url):
     names = ["none@trade", "spot@nothing", "spot@kline_2s", "SPOT@trade", "spot@depth7", "!bookTicker", "!avgPrice@arr"]
     async with read(url, "/ws/0") as reader, read(url, "/stream?streams=none@trade/spot@trade") as other:
         for name in (*names, "!ticker_2h@arr", "spot@kline_1d@+09:00", ""):
@@ -134,7 +134,7 @@ async def test_what_is_no_stream_is_refused_and_the_other_streams_go_on(node, ur
             assert closed.value.rcvd.code == 1008
 
 
-async def test_a_node_that_does_not_know_its_instruments_yet_sends_clients_away(service, url):
+async def test_a_node_that_is_catching_up_closes_streams_with_try_again_later(service, url):
     service.is_behind = True
     async with read(url, "/ws/spot@trade") as reader:
         with pytest.raises(ConnectionClosed) as closed:
@@ -142,7 +142,7 @@ async def test_a_node_that_does_not_know_its_instruments_yet_sends_clients_away(
         assert closed.value.rcvd.code == 1013
 
 
-async def test_no_key_is_needed(keyed_service):
+async def test_market_streams_need_no_key(keyed_service):
     async with (
         serve(with_binance(keyed_service)) as url,
         read(url.replace("http", "ws"), "/ws/spot@bookTicker") as reader,
@@ -173,7 +173,7 @@ async def test_bad_requests_are_refused_and_the_connection_stays_open(url):
         assert "`b2@trade` and 1021 more" in answer["msg"]
 
 
-async def test_every_stream_has_its_names(url):
+async def test_all_supported_stream_names_can_be_subscribed(url):
     speeds = ["", "@100ms", "@1000ms"]
     names = [f"spot@depth{levels}{speed}" for levels in ("", 5, 10, 20) for speed in speeds]
     names += [f"spot@{kind}" for kind in ("trade", "aggTrade", "bookTicker", "kline_1M", "ticker", "miniTicker")]
@@ -188,7 +188,7 @@ async def test_every_stream_has_its_names(url):
 # --- Trades and books -------------------------------------------------------------------------------------------------
 
 
-async def test_every_trade_is_told_once(node, url):
+async def test_every_trade_is_sent_once(node, url):
     async with read(url, "/ws/spot@trade") as trades, read(url, "/ws/spot@aggTrade") as aggregates:
         for reader in (trades, aggregates):
             await reader.ask("LIST_SUBSCRIPTIONS")
@@ -209,7 +209,7 @@ async def test_every_trade_is_told_once(node, url):
         assert [(one["a"], one["f"], one["l"], one["q"]) for one in told] == [(4, 4, 5, "2"), (6, 6, 6, "1")]
 
 
-async def test_book_updates_continue_a_book_from_any_node_without_a_gap(node, url):
+async def test_depth_updates_continue_from_the_last_update_id_of_a_snapshot_without_a_gap(node, url):
     """`U` is the `u` before plus one, and begins behind the sequence of the subscription."""
     await enter(node, order("a0", price="9.00", quantity="1", **AT))
     async with read(url, "/ws/spot@depth@100ms") as reader:
@@ -241,7 +241,7 @@ async def test_book_updates_continue_a_book_from_any_node_without_a_gap(node, ur
     assert told["u"] == last["lastUpdateId"]
 
 
-async def test_a_gap_tells_a_client_that_the_node_has_forgotten_updates():
+async def test_dropped_updates_appear_as_a_gap_in_the_update_ids():
     service = MemoryNode(make_config(feed_events_kept=4))
     app = with_binance(service)
     async with open_market(service) as client, serve(app) as url, read(url.replace("http", "ws"), "/ws") as reader:
@@ -254,7 +254,7 @@ async def test_a_gap_tells_a_client_that_the_node_has_forgotten_updates():
         assert first["u"] + 1 < second["U"] <= second["u"] == (await get(client, "depth", **AT))["lastUpdateId"]
 
 
-async def test_the_best_levels_are_told_at_once_and_when_they_change(node, url):
+async def test_the_best_levels_are_sent_on_subscription_and_on_change(node, url):
     await enter(node, *(order(f"a{number}", price=f"{number + 1}.00", quantity="1", **AT) for number in range(8)))
     async with read(url, "/ws/spot@depth5@100ms") as levels, read(url, "/ws/spot@bookTicker") as best:
         book = await get(node, "depth", limit=5, **AT)
@@ -270,7 +270,7 @@ async def test_the_best_levels_are_told_at_once_and_when_they_change(node, url):
 # --- Each second ------------------------------------------------------------------------------------------------------
 
 
-async def test_a_candle_is_told_with_its_trades_and_again_when_it_has_ended(node, service, url):
+async def test_a_candle_is_sent_on_each_trade_and_again_when_it_closes(node, service, url):
     """Also one without trades: some clients wait for `x`."""
     service.pass_time(-service.log_time_now % MINUTE_NS)
     await trade(node, 1, "10.00", "2")
@@ -295,7 +295,7 @@ async def test_a_candle_is_told_with_its_trades_and_again_when_it_has_ended(node
         assert (third["x"], third["f"], third["L"]) == (False, -1, -1)
 
 
-async def test_other_summaries_and_candles_are_those_of_the_requests(node, service, url, monkeypatch):
+async def test_ticker_and_candle_streams_match_the_http_answers(node, service, url, monkeypatch):
     monkeypatch.setattr("raftbook.serving.doors.binance.streams.TICK_S", 0.01)
     await sweep(node)
     kinds = ("ticker", "ticker_4h", "avgPrice", "referencePrice", "kline_1d@+08:00")
@@ -358,7 +358,7 @@ async def test_tickers_come_each_second(node, url):
 # --- Connections ------------------------------------------------------------------------------------------------------
 
 
-async def test_a_client_that_leaves_leaves_nothing_behind(gateway, url):
+async def test_a_disconnected_client_leaks_no_objects_or_subscriptions(gateway, url):
     figures = gateway.desk.delivery.figures
     names = ["trade", "depth", "depth5", "bookTicker", "kline_1m", "ticker"]
     gc.collect()
@@ -379,7 +379,7 @@ async def test_a_client_that_leaves_leaves_nothing_behind(gateway, url):
         gc.enable()
 
 
-async def test_the_last_event_before_a_node_leaves_says_so():
+async def test_a_node_sends_a_server_shutdown_event_before_it_closes():
     config = make_config()
     config = type(config)(cluster=config.cluster, nodes=config.nodes, binance=BinanceConfig(enabled=True))
     listener = free_listener()
@@ -417,7 +417,7 @@ async def test_a_client_that_reads_too_slowly_is_disconnected():
         assert (code, "subscriber_backlog_bytes" in reason) == (4008, True)
 
 
-async def test_a_node_that_is_cut_off_from_the_majority_sends_its_readers_away(service, url):
+async def test_a_node_cut_off_from_the_majority_disconnects_its_subscribers(service, url):
     async with read(url, "/ws/spot@bookTicker") as reader:
         await reader.hear()
         service.stale_since = 1

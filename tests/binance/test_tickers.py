@@ -33,7 +33,7 @@ def test_windows_and_time_zones_are_read_as_documented():
                 read(text)
 
 
-async def test_a_window_has_the_trades_from_its_first_minute_on(node, service):
+async def test_a_ticker_window_includes_trades_from_its_first_minute_on(node, service):
     service.pass_time(-service.log_time_now % (24 * HOUR_NS) + 23 * HOUR_NS)
     midnight = service.log_time_now // HOUR_NS * HOUR_MS + HOUR_MS
     await trade(node, 1, "8.00")
@@ -68,7 +68,7 @@ async def test_a_window_has_the_trades_from_its_first_minute_on(node, service):
         assert await code_of(node, path, symbols=json.dumps(["SPOT"] * 101)) == -1101
 
 
-async def test_a_status_selects_symbols_and_a_price_band_has_a_reference_price(node, alice):
+async def test_symbol_status_filters_results_and_a_price_band_gives_a_reference_price(node, alice):
     await node.post("/v1/instruments", json=BANDED)
     assert await code_of(node, "referencePrice", symbol="B") == -2043
     await trade(node, 2, "12", symbol="B")
@@ -100,7 +100,7 @@ async def test_a_status_selects_symbols_and_a_price_band_has_a_reference_price(n
     assert await alice.get("../../sapi/v1/asset/assetDetail", asset="USD") == {"USD": closed}
 
 
-async def test_the_last_price_is_that_of_the_last_trade_that_stands(node):
+async def test_the_last_price_ignores_corrected_trades(node):
     await trade(node, 1, "8.00", "2")
     await trade(node, 2, "13.00")
     for trade_id, expected in ((2, ["8.00", "2", "0.00", "13.00"]), (1, ["0.00", "0", "0.00", "13.00"])):

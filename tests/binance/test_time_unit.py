@@ -47,7 +47,7 @@ def test_only_times_are_converted():
         assert in_microseconds({"data": (document,)}) == {"data": [document | dict.fromkeys(times.split(), us)]}
 
 
-async def test_every_read_over_http_has_the_unit_of_the_header(node, alice):
+async def test_every_http_read_uses_the_time_unit_from_the_header(node, alice):
     await trade(node, 1, "10.00")
     await alice.place("BUY", 1, "9")
     with_times = set()
@@ -82,7 +82,7 @@ async def test_every_read_over_http_has_the_unit_of_the_header(node, alice):
         assert (await node.get("/api/v3/time", headers=headers)).json()["code"] == code
 
 
-async def test_every_message_of_a_websocket_has_the_unit_of_its_address(node, service):
+async def test_every_websocket_message_uses_the_time_unit_from_the_url(node, service):
     await trade(node, 1, "10.00")
     names = [f"spot@{kind}" for kind in ("kline_1M", "ticker", "ticker_1h", "avgPrice", "referencePrice", "trade")]
     async with serve(with_binance(service)) as url:

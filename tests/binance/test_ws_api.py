@@ -47,7 +47,7 @@ async def test_public_requests_are_answered_as_over_http(node, url):
         assert (chosen["id"], chosen["result"]) == (None, [{"symbol": "SPOT", "price": "0.00"}])
 
 
-async def test_what_is_wrong_is_said_and_the_connection_stays_open(url):
+async def test_an_invalid_request_gets_an_error_and_the_connection_stays_open(url):
     async with connect(f"{url}/ws-api/v3") as connection:
         for message, status, code in (
             ({"method": "nothing"}, 404, -1020),
@@ -65,7 +65,7 @@ async def test_what_is_wrong_is_said_and_the_connection_stays_open(url):
         assert connection.close_code == 1008
 
 
-async def test_requests_have_their_own_names_here(node, service, url):
+async def test_all_websocket_method_names_are_recognized(node, service, url):
     """Their answers are those of HTTP, which the other tests are about."""
     names = "time exchangeInfo trades.recent trades.historical trades.aggregate klines uiKlines avgPrice ticker.24hr"
     names += " ticker.book order.place order.test order.status order.cancel order.cancelReplace openOrders.status"
@@ -88,7 +88,7 @@ async def test_rate_limits_can_be_left_out(node, service, url):
         assert "rateLimits" in await client.ask("ping", returnRateLimits=True)
 
 
-async def test_messages_count_as_requests():
+async def test_each_message_counts_toward_the_rate_limit():
     service = MemoryNode(make_config(address_requests_per_s=3))
     async with serve(with_binance(service)) as url:
         async with connect(f"{url.replace('http', 'ws')}/ws-api/v3") as connection:
@@ -101,7 +101,7 @@ async def test_messages_count_as_requests():
         assert 334 <= times["retryAfter"] - times["serverTime"] <= 335
 
 
-async def test_an_order_that_waits_does_not_keep_its_message(node, service, url):
+async def test_a_waiting_order_does_not_keep_its_raw_message_in_memory(node, service, url):
     count, padding = 50, " " * 60_000
     async with open_ws(url, service, "alice") as client:
         request = {"method": "order.place", "params": client.signed(**ORDER, quantity="1")}
@@ -141,7 +141,7 @@ async def alice(keyed_service):
         yield client
 
 
-async def test_an_order_does_not_overtake_a_batch_of_its_key(alice, keyed_service):
+async def test_an_order_does_not_overtake_an_earlier_batch_sent_with_the_same_key(alice, keyed_service):
     keyed_service.stall()
     await keyed_service.submissions.submit(
         [Tick()] * 9 * MAX_ENTRY_COMMANDS + [CancelAll("alice")], wait_s=0, batch_of=ALICE.key_id
@@ -154,7 +154,7 @@ async def test_an_order_does_not_overtake_a_batch_of_its_key(alice, keyed_servic
     assert len(keyed_service.state.exchange.orders(account="alice")) == 1
 
 
-async def test_signed_are_the_sorted_parameters_as_they_were_written(alice):
+async def test_the_signature_covers_the_sorted_parameters_exactly_as_written(alice):
     """Numbers are not written anew, and `false` has small letters."""
     signed = alice.signed(**ORDER, quantity=1.0, newClientOrderId="a/b", returnRateLimits=False)
     order = await alice.done("order.place", **signed)
@@ -163,7 +163,7 @@ async def test_signed_are_the_sorted_parameters_as_they_were_written(alice):
     assert refused["error"] == {"code": -1022, "msg": "Signature for this request is not valid."}
 
 
-async def test_ids_may_be_texts(alice):
+async def test_an_order_id_may_be_a_string(alice):
     order = await alice.done("order.place", **alice.signed(**ORDER, quantity="1"))
     canceled = await alice.done("order.cancel", **alice.signed(symbol="SPOT", orderId=str(order["orderId"])))
     assert canceled["status"] == "CANCELED"
@@ -206,14 +206,14 @@ async def test_a_logon_ends_when_its_key_is_revoked(alice, keyed_service):
     assert (refused["status"], refused["error"]["code"]) == (401, -2015)
 
 
-async def test_a_key_that_may_only_read_can_listen_and_not_trade(alice):
+async def test_a_read_only_key_can_subscribe_but_not_trade(alice):
     alice.key = ALICES_READER
     await alice.done("session.logon", **alice.signed())
     await alice.done("userDataStream.subscribe")
     assert (await alice.ask("order.place", **ORDER, quantity="1"))["error"]["code"] == -2015
 
 
-async def test_requests_are_carried_out_as_they_come(alice, keyed_service):
+async def test_pipelined_requests_are_executed_in_order(alice, keyed_service):
     """A client need not wait for an answer before it cancels."""
     await alice.done("session.logon", **alice.signed())
     for number in range(20):
@@ -227,7 +227,7 @@ async def test_requests_are_carried_out_as_they_come(alice, keyed_service):
 # --- The short way of orders ------------------------------------------------------------------------------------------
 
 
-async def test_orders_and_cancels_wait_without_a_task(alice, keyed_service):
+async def test_waiting_orders_and_cancels_create_no_asyncio_tasks(alice, keyed_service):
     await alice.done("ping")
     keyed_service.stall()
     tasks, before = asyncio.all_tasks(), keyed_service.taken
@@ -240,7 +240,7 @@ async def test_orders_and_cancels_wait_without_a_task(alice, keyed_service):
     assert [(await alice.hear())["result"]["status"] for _ in range(20)] == ["NEW", "CANCELED"] * 10
 
 
-async def test_orders_keep_their_place_among_other_requests(alice, keyed_service):
+async def test_orders_and_other_requests_run_in_the_order_in_which_they_were_sent(alice, keyed_service):
     """All messages come in one iteration of the loop, so none has begun when the next is read."""
     await alice.say("order.place", **alice.signed(**ORDER, quantity="1", newClientOrderId="first"))
     await alice.say("session.logon", **alice.signed())
@@ -252,7 +252,7 @@ async def test_orders_keep_their_place_among_other_requests(alice, keyed_service
     assert [order.client_order_id for order in keyed_service.state.exchange.orders("alice")] == ["third"]
 
 
-async def test_each_order_has_its_own_key_which_may_be_revoked_in_the_iteration_in_which_it_arrives(
+async def test_revoking_a_key_in_the_same_loop_iteration_refuses_only_that_keys_order(
     alice, keyed_service, monkeypatch
 ):
     def revoke_first(_service: MemoryNode) -> bool:
@@ -269,7 +269,7 @@ async def test_each_order_has_its_own_key_which_may_be_revoked_in_the_iteration_
     assert [order.account for order in keyed_service.state.exchange.orders()] == ["bob"]
 
 
-async def test_the_answers_to_orders_are_those_of_http(node, url, service, bob):
+async def test_order_answers_match_those_over_http(node, url, service, bob):
     await bob.place("SELL", 1, "9.50")
     async with open_ws(url, service, "alice") as client:
         order = {**ORDER, "quantity": "3", "newClientOrderId": "a1"}
@@ -281,7 +281,7 @@ async def test_the_answers_to_orders_are_those_of_http(node, url, service, bob):
         assert (refused["status"], refused["error"]) == (400, {"code": -2011, "msg": "Unknown order sent."})
 
 
-async def test_orders_and_other_requests_share_the_limit_of_a_connection():
+async def test_orders_and_other_requests_share_a_connections_limit_of_outstanding_requests():
     service = MemoryNode(make_config(max_outstanding_per_connection=2))
     async with open_market(service), serve(with_binance(service)) as url, open_ws(url, service, "alice") as client:
         service.stall()
@@ -294,15 +294,13 @@ async def test_orders_and_other_requests_share_the_limit_of_a_connection():
 
 
 @pytest.mark.parametrize("written", ["7", "-7", "0", "-0", "1.50", "1e2", "true", "[1]", "9" * 30, "9" * 5000], ids=len)
-def test_a_parameter_that_is_no_text_stays_as_it_was_written(written):
+def test_a_non_string_parameter_keeps_its_original_text(written):
     assert texts_of(Raw(f'{{"a": "\\u0041", "b": {written}}}'.encode())) == {"a": "A", "b": written}
 
 
 @pytest.mark.parametrize("is_joining", [False, True])
 @pytest.mark.parametrize("iterations", range(4))
-async def test_a_cancel_never_overtakes_its_order_whichever_of_them_has_a_task(
-    alice, keyed_service, is_joining, iterations
-):
+async def test_a_cancel_never_overtakes_its_order_under_any_scheduling(alice, keyed_service, is_joining, iterations):
     if is_joining:
         keyed_service.joined.clear()
     for number in range(12):
@@ -320,7 +318,7 @@ async def test_a_cancel_never_overtakes_its_order_whichever_of_them_has_a_task(
     assert keyed_service.state.exchange.orders("alice") == []
 
 
-async def test_a_cancel_replace_enters_its_new_order_although_the_client_has_gone(url, service, node):
+async def test_cancel_replace_places_its_new_order_even_if_the_client_disconnects(url, service, node):
     async with open_ws(url, service, "alice") as client:
         await client.done("order.place", **client.signed(**ORDER, quantity="1", newClientOrderId="old"))
         service.stall()

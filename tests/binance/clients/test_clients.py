@@ -39,12 +39,12 @@ pytestmark = pytest.mark.system
         ),
     ],
 )
-def test_client_trades_unchanged(client: Client, options: tuple[str, ...]):
+def test_a_binance_client_library_trades_without_changes(client: Client, options: tuple[str, ...]):
     run(client, "tests.binance.clients", client.package, *options)
 
 
 @pytest.mark.long
-def test_a_market_maker_and_a_taker_go_on_while_leaders_are_killed():
+def test_a_market_maker_and_a_taker_keep_trading_while_leaders_are_killed():
     ccxt = next(client for client in CLIENTS if client.package == "ccxt")
     run(ccxt, "tests.binance.clients.failover", "--seconds", "18", "--kill-every", "6")
 
