@@ -41,7 +41,7 @@ def keeps(ticket, paid, payout, title):
     return paid <= stake and paid * least <= payout * stake and (title == "Bet placed") == (least <= payout <= most)
 
 
-async def test_ten_phones_bet_at_once_and_each_stays_within_its_ticket(tmp_path, browser):
+async def test_ten_phones_bet_at_once_and_each_bet_keeps_the_terms_that_were_shown(tmp_path, browser):
     key, chance = format_key(KEYS["operator"]), Random(1)
     async with venue_of_questions(tmp_path, 1) as cluster, AsyncExitStack() as stack:
         url = cluster.url("n1")

@@ -96,7 +96,7 @@ async def in_sight(page: Page, selector: str) -> None:
 
 @pytest.mark.parametrize("path", PATHS)
 @pytest.mark.parametrize("server", ["node", "instance", "sandbox"])
-async def test_the_main_action_is_in_sight(urls, page: Page, server: str, path: str):
+async def test_the_main_action_is_visible_without_scrolling(urls, page: Page, server: str, path: str):
     assert path in MAIN_ACTIONS, f"add the main action of {path} to MAIN_ACTIONS"
     await page.goto(urls[server] + path)
     await page.locator(MAIN_ACTIONS[path]).first.wait_for()
@@ -119,7 +119,9 @@ async def test_the_main_action_is_in_sight(urls, page: Page, server: str, path: 
     ("path", "missing"),
     [("/", "**/assets/**"), ("/docs", "**/basics/dom.js"), ("/questions", "**/questions.css")],
 )
-async def test_a_page_with_a_missing_file_says_so_and_loads_again(urls, browser: Browser, path: str, missing: str):
+async def test_a_page_with_a_missing_asset_shows_an_error_and_a_reload_button(
+    urls, browser: Browser, path: str, missing: str
+):
     async with await browser.new_page(is_mobile=True) as page:
         await page.route(missing, lambda route: route.abort())
         await page.goto(urls["node"] + path)
@@ -135,7 +137,7 @@ async def test_a_page_with_a_missing_file_says_so_and_loads_again(urls, browser:
         await expect(page.locator("#load-failure")).to_have_count(0)
 
 
-async def test_the_longest_ticket_scrolls_behind_its_button(urls, page: Page):
+async def test_the_submit_button_stays_visible_while_a_long_order_form_scrolls(urls, page: Page):
     await page.goto(urls["node"])
     await page.locator("#share").wait_for()
     await page.get_by_text("Stop limit").click()
@@ -149,7 +151,7 @@ async def test_the_longest_ticket_scrolls_behind_its_button(urls, page: Page):
             await in_sight(page, "#submit")
 
 
-async def test_the_chart_of_a_new_market_shows_each_trade_and_that_of_an_old_one_candles(urls, page: Page):
+async def test_the_chart_shows_single_trades_for_a_new_market_and_candles_for_an_old_market(urls, page: Page):
     await page.goto(urls["instance"])
     legend = page.locator("#chart-legend")
     await expect(legend).to_contain_text("1.000 at 20.40")

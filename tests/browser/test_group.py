@@ -39,7 +39,7 @@ async def check_names(page, data):
     await expect(page.locator("#names-error")).to_contain_text("Enter the admin key")
 
 
-async def test_from_a_roster_to_the_ranking(tmp_path, browser):
+async def test_an_imported_roster_gives_working_login_links_and_appears_in_the_ranking(tmp_path, browser):
     operator = format_key(KEYS["operator"])
     async with guarded_cluster(tmp_path, 1) as cluster, await browser.new_context() as context:
         url, sent, errors = cluster.url("n1"), [], []
@@ -99,7 +99,7 @@ async def test_from_a_roster_to_the_ranking(tmp_path, browser):
 
 
 @pytest.mark.long
-async def test_an_import_counts_no_duplicate_and_its_advice_after_a_refusal_works(tmp_path, browser):
+async def test_a_roster_import_skips_duplicates_and_the_advice_in_its_errors_works(tmp_path, browser):
     async with guarded_cluster(tmp_path, 1) as cluster, await browser.new_context() as context:
         url = cluster.url("n1")
         context.set_default_timeout(PATIENCE_MS)

@@ -70,7 +70,7 @@ async def use_key(page: Page, text: str) -> None:
     await page.get_by_role("button", name="Use this key").click()
 
 
-async def test_a_late_refusal_of_what_was_asked_without_a_key_asks_for_none_again(guarded: str, browser: Browser):
+async def test_a_late_401_from_before_the_login_does_not_reopen_the_key_dialog(guarded: str, browser: Browser):
     context = await browser.new_context()
     try:
         page = await context.new_page()
@@ -97,7 +97,7 @@ async def test_a_late_refusal_of_what_was_asked_without_a_key_asks_for_none_agai
         await context.close()
 
 
-async def test_the_page_asks_for_a_key_signs_with_it_and_says_what_it_may_not(guarded: str, browser: Browser):
+async def test_the_page_asks_for_a_key_and_disables_trading_for_a_read_only_key(guarded: str, browser: Browser):
     context = await browser.new_context()
     try:
         page = await context.new_page()
@@ -130,7 +130,7 @@ async def test_the_page_asks_for_a_key_signs_with_it_and_says_what_it_may_not(gu
         await context.close()
 
 
-async def test_a_key_for_no_account_shows_the_market_and_asks_for_no_other(guarded: str, browser: Browser):
+async def test_with_a_key_that_has_no_accounts_the_page_does_not_ask_for_a_key_again(guarded: str, browser: Browser):
     context = await browser.new_context()
     try:
         page = await context.new_page()
@@ -145,7 +145,7 @@ async def test_a_key_for_no_account_shows_the_market_and_asks_for_no_other(guard
         await context.close()
 
 
-async def test_the_clock_of_the_computer_may_be_wrong(guarded: str, browser: Browser):
+async def test_the_page_trades_even_if_the_browser_clock_is_an_hour_ahead(guarded: str, browser: Browser):
     """An hour ahead: no signature would be valid, and an order for the next half hour would have expired."""
     context = await browser.new_context(timezone_id="UTC")
     try:
@@ -162,7 +162,7 @@ async def test_the_clock_of_the_computer_may_be_wrong(guarded: str, browser: Bro
         await context.close()
 
 
-async def test_with_a_key_the_page_goes_on_when_its_node_dies_or_restarts(tmp_path: Path, browser: Browser):
+async def test_the_page_keeps_its_key_working_when_its_node_dies_or_restarts(tmp_path: Path, browser: Browser):
     """A signature is for one start of one node, so the page has to ask each time who answers."""
     async with guarded_cluster(tmp_path, 3) as cluster:
         context = await browser.new_context()

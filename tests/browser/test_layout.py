@@ -26,7 +26,7 @@ async def on_screen(*parts: Locator) -> None:
         await expect(part).to_be_in_viewport(ratio=0.99, timeout=10_000)
 
 
-async def test_the_book_and_a_receipt_are_on_the_screen_at_every_width(pages: Pages, cluster):
+async def test_the_book_and_the_receipt_button_are_visible_at_every_width(pages: Pages, cluster):
     async with RaftbookClient(cluster.url("n1")) as client:
         for side in (client.sell, client.buy):
             await side("WIDGET", "1250.125", price="1234.5678", account="measured")
@@ -46,7 +46,7 @@ async def test_the_book_and_a_receipt_are_on_the_screen_at_every_width(pages: Pa
         assert await page.evaluate("document.documentElement.scrollWidth") == width
 
 
-async def test_the_operator_sees_dead_nodes_and_reaches_halt_and_resume_at_every_width(pages: Pages, cluster):
+async def test_the_admin_page_shows_dead_nodes_and_the_halt_and_resume_buttons_at_every_width(pages: Pages, cluster):
     pages.may_lose_nodes = True
     page = await pages.open("n1", account="watchful")
     await page.goto(f"{cluster.url('n1')}/admin")

@@ -49,7 +49,9 @@ async def lose_answers(page, *, are_executed):
         (False, ["Not canceled", "Not changed", "Not entered", "Orders are still open"], ["1.00", "1.00"]),
     ],
 )
-async def test_each_kind_of_command_gets_its_outcome(pages, cluster, http, are_executed, titles, prices):
+async def test_the_page_finds_the_outcome_of_each_kind_of_command_after_a_lost_answer(
+    pages, cluster, http, are_executed, titles, prices
+):
     page = await pages.open("n1", account=(account := f"unsure-{are_executed}"))
     async with RaftbookClient(cluster.url("n1")) as client:
         for _ in range(2):
@@ -77,7 +79,7 @@ async def test_each_kind_of_command_gets_its_outcome(pages, cluster, http, are_e
     forgive_refusals(pages)
 
 
-async def test_an_order_without_a_majority_stays_unknown_until_the_venue_is_back(pages, cluster, http):
+async def test_an_order_sent_without_a_quorum_shows_outcome_unknown_until_the_quorum_returns(pages, cluster, http):
     pages.may_lose_nodes = True
     page = await pages.open("n1", account="patient")
     cluster.kill("n2", "n3")
@@ -95,7 +97,7 @@ async def test_an_order_without_a_majority_stays_unknown_until_the_venue_is_back
     forgive_refusals(pages)
 
 
-async def test_an_order_that_the_exchange_may_have_forgotten_is_looked_up_in_the_history(pages, cluster):
+async def test_an_order_that_may_have_been_evicted_from_memory_is_looked_up_in_the_history(pages, cluster):
     page = await pages.open("n1", account="sleeper")
     async with RaftbookClient(cluster.url("n1")) as client:
         await client.buy("ACME", 1, price="0.05", account="sleeper", client_order_id="old", time_in_force="ioc")
@@ -118,7 +120,7 @@ async def test_an_order_that_the_exchange_may_have_forgotten_is_looked_up_in_the
     assert await page.evaluate(script) == ["canceled", "not entered", "unknown"]
 
 
-async def test_a_proxys_error_page_is_no_refusal(pages):
+async def test_a_proxy_error_page_is_not_treated_as_a_rejection(pages):
     page = await pages.open("n1", account="proxied")
     await page.route("**/sandbox/reset", lambda route: route.fulfill(status=503, body="upstream reset"))
     steer = """async () => {

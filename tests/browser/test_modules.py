@@ -83,11 +83,11 @@ INSTRUMENT = """const { Instrument } = await import("/assets/market/instrument.j
         ("9" * 60, 2, None),
     ],
 )
-async def test_a_decimal_is_read_exactly_or_not_at_all(blank: Page, text: str, decimals: int, units: str | None):
+async def test_a_decimal_is_parsed_exactly_or_rejected(blank: Page, text: str, decimals: int, units: str | None):
     assert await run(blank, "format", "return format.parseUnits(...argument)", [text, decimals]) == units
 
 
-async def test_decimals_are_what_pythons_are_however_large(blank: Page):
+async def test_decimal_formatting_and_parsing_match_python_for_large_values(blank: Page):
     rng = random.Random(7)
     cases = [(rng.randrange(10 ** rng.randrange(1, 19)), rng.randrange(0, 19)) for _ in range(300)]
     given = [[str(units), decimals] for units, decimals in cases]
@@ -106,7 +106,7 @@ async def test_decimals_are_what_pythons_are_however_large(blank: Page):
         assert read == f"{units}n"
 
 
-async def test_numbers_for_people(blank: Page):
+async def test_numbers_percentages_times_and_json_are_formatted_correctly(blank: Page):
     told = await run(
         blank,
         "format",
@@ -138,7 +138,7 @@ async def test_a_long_quantity_is_shortened_to_its_column(blank: Page, units: in
 # --- The local book --------------------------------------------------------------------------------------------------
 
 
-async def test_a_local_book_equals_what_its_updates_say(blank: Page):
+async def test_a_local_book_matches_a_reference_model_after_random_updates(blank: Page):
     """Against a plain dictionary, over hundreds of random changes, some of them merged."""
     rng = random.Random(3)
     levels: dict[str, dict[Decimal, Decimal]] = {"bids": {}, "asks": {}}
@@ -177,7 +177,7 @@ async def test_a_local_book_equals_what_its_updates_say(blank: Page):
     assert len(expected[0]) > 10
 
 
-async def test_what_does_not_follow_is_not_applied(blank: Page):
+async def test_an_out_of_sequence_update_is_not_applied(blank: Page):
     told = await run(
         blank,
         "book",
@@ -197,7 +197,7 @@ async def test_what_does_not_follow_is_not_applied(blank: Page):
     assert told == [False, False, False, 0, True, 8, "1", None, "trading", 9]
 
 
-async def test_levels_are_gathered_away_from_the_spread(blank: Page):
+async def test_grouped_price_levels_round_away_from_the_spread(blank: Page):
     told = await run(
         blank,
         "book",
@@ -219,7 +219,7 @@ async def test_levels_are_gathered_away_from_the_spread(blank: Page):
 # --- Trades, candles, own orders -------------------------------------------------------------------------------------
 
 
-async def test_trades_come_once_each_and_a_missing_one_is_noticed(blank: Page):
+async def test_the_trade_tape_drops_duplicates_and_detects_gaps(blank: Page):
     told = await run(
         blank,
         "trade_tape",
@@ -238,7 +238,7 @@ async def test_trades_come_once_each_and_a_missing_one_is_noticed(blank: Page):
     assert told == [False, True, False, True, 15, [4, 5, 7], [4, 5, 7]]
 
 
-async def test_candles_go_on_from_the_trades_behind_those_that_were_counted(blank: Page):
+async def test_candles_add_only_trades_newer_than_the_loaded_history(blank: Page):
     minute = 60_000_000_000
     told = await run(
         blank,
@@ -260,7 +260,7 @@ async def test_candles_go_on_from_the_trades_behind_those_that_were_counted(blan
     ]  # fmt: skip
 
 
-async def test_the_page_has_every_interval_of_a_node_and_begins_its_candles_at_the_same_times(blank: Page):
+async def test_candle_intervals_and_start_times_match_those_of_the_node(blank: Page):
     rng = random.Random(5)
     times = [rng.randrange(1_700_000_000, 1_900_000_000) for _ in range(50)]
     code = """const { INTERVALS, startOf } = candle_history;
@@ -271,7 +271,7 @@ async def test_the_page_has_every_interval_of_a_node_and_begins_its_candles_at_t
     }
 
 
-async def test_the_axis_has_local_times_also_when_summer_time_ends_and_days_keep_their_date(blank: Page):
+async def test_the_time_axis_shows_local_time_across_a_dst_change_and_keeps_daily_dates(blank: Page):
     code = """const now = Date.parse("2026-11-02T12:00Z");
       const [hours, days] = [3600, 86400].map((length) => new time_axis.TimeAxis(length, now));
       const place = (axis, text) => axis.place(Date.parse(text) / 1000);
@@ -283,7 +283,7 @@ async def test_the_axis_has_local_times_also_when_summer_time_ends_and_days_keep
     ]  # fmt: skip
 
 
-async def test_own_orders_follow_their_events(blank: Page):
+async def test_own_orders_are_updated_by_trade_and_cancel_events(blank: Page):
     told = await run(
         blank,
         "own_orders format",
@@ -317,7 +317,7 @@ async def test_own_orders_follow_their_events(blank: Page):
     ]
 
 
-async def test_past_fills_and_candles_join_those_that_are_there(blank: Page):
+async def test_older_fills_and_candles_are_merged_without_duplicates(blank: Page):
     told = await run(
         blank,
         "own_orders candle_history",
@@ -342,7 +342,7 @@ SEND = """const make = (op) => new delivery.Delivery({op}, 1_000_000);
   const sent = (op) => { const one = make(op); one.transmitted(); return one; };"""
 
 
-async def test_every_copy_of_a_command_has_one_end_and_none_is_sent_after_it(blank: Page):
+async def test_a_command_gets_a_deadline_and_is_never_sent_after_it(blank: Page):
     told = await run(
         blank,
         "delivery",
@@ -355,7 +355,7 @@ async def test_every_copy_of_a_command_has_one_end_and_none_is_sent_after_it(bla
     assert "it was not sent" in told[4]
 
 
-async def test_the_cluster_s_time_counts_whatever_this_machine_s_clock_says(blank: Page):
+async def test_the_cluster_clock_overrides_the_local_clock(blank: Page):
     told = await run(
         blank,
         "cluster_clock",
@@ -371,7 +371,7 @@ async def test_the_cluster_s_time_counts_whatever_this_machine_s_clock_says(blan
 
 
 @pytest.mark.parametrize(("op", "again"), [("new", True), ("cancel", True), ("replace", False), ("cancel_all", False)])
-async def test_only_what_may_come_twice_is_sent_again_when_its_answer_is_lost(blank: Page, op: str, again: bool):
+async def test_only_idempotent_commands_are_resent_after_a_lost_answer(blank: Page, op: str, again: bool):
     told = await run(
         blank,
         "delivery",
@@ -388,7 +388,7 @@ async def test_only_what_may_come_twice_is_sent_again_when_its_answer_is_lost(bl
     assert told == [[[again, "outcome_unknown"]] * 3, [step, step, "again"], True]
 
 
-async def test_a_full_disk_sends_a_command_elsewhere_until_every_node_is_full(blank: Page):
+async def test_a_storage_full_error_is_retried_at_other_nodes_until_all_are_full(blank: Page):
     told = await run(
         blank,
         "delivery",
@@ -406,7 +406,7 @@ TICKET = {"side": "buy", "type": "limit", "price": "10.05", "stopPrice": "", "qu
           "timeInForce": "gtc", "postOnly": False, "expireTime": ""}  # fmt: skip
 
 
-async def test_the_ticket_reads_the_common_cases(blank: Page) -> None:
+async def test_the_order_form_parses_the_shared_number_test_cases(blank: Page) -> None:
     code = """const instrument = { priceDecimals: 3, quoteAsset: "EUR", floor: 0n };
       const read = (text) => {
         const errors = {};
@@ -447,7 +447,7 @@ async def test_the_ticket_reads_the_common_cases(blank: Page) -> None:
         ({"timeInForce": "gtd", "expireTime": "2020-01-01T00:00"}, {"expireTime": "Must be in the future"}),
     ],
 )
-async def test_a_ticket_is_checked_as_the_exchange_will(blank: Page, change: dict, wrong: dict):
+async def test_the_order_form_rejects_invalid_fields_with_a_message(blank: Page, change: dict, wrong: dict):
     told = await run(
         blank,
         "order_check",
@@ -458,7 +458,7 @@ async def test_a_ticket_is_checked_as_the_exchange_will(blank: Page, change: dic
     assert told["command"] is None
 
 
-async def test_a_good_ticket_becomes_a_command_with_exact_texts(blank: Page):
+async def test_a_valid_order_form_becomes_a_command_with_exact_decimal_strings(blank: Page):
     change = {"price": "010.0500", "postOnly": True, "timeInForce": "gtd", "expireTime": "2027-01-01T00:00:00.000Z"}
     told = await run(
         blank,
@@ -500,7 +500,7 @@ BOOK = """const { LocalBook } = await import("/assets/market/book.js");
          "The last price, 10.05, has already reached this stop price: the order is triggered at once."),
     ],
 )  # fmt: skip
-async def test_a_ticket_tells_what_the_order_costs_and_warns_of_a_bad_price(
+async def test_the_order_form_estimates_the_cost_and_warns_about_a_bad_price(
     blank: Page, order: str, notional: str | None, warning: str | None
 ):
     told = await run(blank, "order_estimate", f"{INSTRUMENT} {BOOK} return estimate({order})")
@@ -510,7 +510,7 @@ async def test_a_ticket_tells_what_the_order_costs_and_warns_of_a_bad_price(
 # --- Charts ----------------------------------------------------------------------------------------------------------
 
 
-async def test_a_few_far_prices_do_not_flatten_a_chart(blank: Page):
+async def test_outlier_prices_do_not_flatten_a_chart(blank: Page):
     told = await run(
         blank,
         "framing",
@@ -525,7 +525,7 @@ async def test_a_few_far_prices_do_not_flatten_a_chart(blank: Page):
     assert told == [{"low": 100, "high": 101.975}, True, 50, True, None, "10n", "6n", "0n"]
 
 
-async def test_the_wheel_and_two_fingers_zoom(blank: Page):
+async def test_the_mouse_wheel_and_a_pinch_gesture_zoom_a_chart(blank: Page):
     told = await run(
         blank,
         "zoom",
@@ -549,7 +549,7 @@ async def test_the_wheel_and_two_fingers_zoom(blank: Page):
 # --- Nodes, digests, keys --------------------------------------------------------------------------------------------
 
 
-async def test_the_page_goes_on_at_the_node_that_failed_least(blank: Page):
+async def test_failover_picks_the_node_with_the_fewest_failures(blank: Page):
     told = await run(
         blank,
         "nodes",
@@ -576,7 +576,7 @@ async def test_the_page_goes_on_at_the_node_that_failed_least(blank: Page):
         ("https://exchange.example:8101", 1),
     ],
 )
-async def test_behind_a_proxy_the_page_knows_no_other_address_than_its_own(blank: Page, origin: str, known: int):
+async def test_behind_a_proxy_the_page_uses_only_its_own_origin(blank: Page, origin: str, known: int):
     told = await run(
         blank,
         "nodes",
@@ -598,7 +598,7 @@ async def test_behind_a_proxy_the_page_knows_no_other_address_than_its_own(blank
         (("a", "b", None), "differ", ["n1", "n2"]),
     ],
 )
-async def test_digests_agree_or_the_odd_one_is_named(blank: Page, digests: tuple, state: str, odd: list):
+async def test_the_digest_comparison_names_the_nodes_that_differ(blank: Page, digests: tuple, state: str, odd: list):
     given = [{"id": f"n{number + 1}", "digest": digest} for number, digest in enumerate(digests)]
     told = await run(blank, "digests", "return digests.compareDigests(7, argument)", given)
     assert (told["state"], told["odd"]) == (state, odd)
@@ -609,7 +609,7 @@ STORAGE = """const kept = new Map();
     removeItem: (name) => kept.delete(name)};"""
 
 
-async def test_what_the_page_signs_the_nodes_recognise(blank: Page):
+async def test_signatures_made_by_the_page_pass_the_nodes_verification(blank: Page):
     # The secret's base64url has all that a careless reader of it would trip over: -, _ and no padding.
     key = signing.ApiKey(Role.TRADE, "key7key7", bytes.fromhex("fbef" * 8) + bytes(range(16)))
     public_key = signing.derive_public_key(key.secret)
@@ -634,7 +634,7 @@ async def test_what_the_page_signs_the_nodes_recognise(blank: Page):
     assert signing.verify(public_key, message["signature"], text)
 
 
-async def test_only_a_read_key_is_ever_sent(blank: Page):
+async def test_a_read_key_is_sent_to_the_node_but_trade_and_admin_secrets_stay_in_the_browser(blank: Page):
     texts = [signing.format_key(signing.ApiKey(role, "key1key1", bytes(32))) for role in Role]
     told = await run(
         blank,
@@ -661,7 +661,7 @@ async def test_only_a_read_key_is_ever_sent(blank: Page):
         f"rb_read_key1key1_{'A' * 43} rb_read_key2key2_{'A' * 43}",
     ],
 )
-async def test_what_is_no_key_is_not_taken_for_one(blank: Page, text: str):
+async def test_parse_key_rejects_malformed_keys(blank: Page, text: str):
     assert await run(blank, "signing", "return signing.parseKey(argument)", text) is None
 
 
@@ -674,7 +674,7 @@ COSTS = """const { Instrument } = await import("/assets/market/instrument.js");
     {maker_fee: "0.2500", taker_fee: "0.1000"});"""
 
 
-async def test_the_largest_quantity_that_money_pays_for(blank: Page):
+async def test_the_maximum_buy_quantity_is_the_largest_affordable_including_fees(blank: Page):
     rng = random.Random(3)
     cases = [[str(rng.randrange(10 ** rng.randrange(1, 13))), str(rng.randrange(1, 500_000))] for _ in range(300)]
     code = f"""{COSTS}
@@ -697,14 +697,14 @@ async def test_the_largest_quantity_that_money_pays_for(blank: Page):
             assert needed(lots) <= int(money) < needed(lots + 1)
 
 
-async def test_what_can_be_sold_is_whole_lots(blank: Page):
+async def test_the_maximum_sell_quantity_is_rounded_down_to_whole_lots(blank: Page):
     told = await run(
         blank, "funds", f"{COSTS} return [150_000_000n, 1_200_000n, 499_999n].map((units) => costs.sells(units))"
     )
     assert told == ["1500n", "10n", "0n"]
 
 
-async def test_balances_are_those_of_the_last_message(blank: Page):
+async def test_balances_reflect_the_latest_message(blank: Page):
     code = """const balances = new funds.Balances();
       const usd = {name: "USD", decimals: 6};
       const before = balances.free(usd);

@@ -29,7 +29,7 @@ OFFLINE_CADDY = """{
 """Caddy asks no public CA, and leaves this machine's trust store alone. `free_ports` holds the UDP port of HTTP/3."""
 
 
-async def test_a_card_leads_through_caddy_to_the_first_question_and_a_bet(tmp_path, browser):
+async def test_a_login_link_works_through_caddy_and_leads_to_a_first_bet(tmp_path, browser):
     if shutil.which("caddy") is None:
         pytest.skip("caddy is missing; install it (on Debian: apt-get install caddy)")
     with reader(tmp_path) as reading:

@@ -108,7 +108,7 @@ class Wire:
             send()
 
 
-async def test_from_a_card_to_a_bet_in_at_most_four_taps_and_back_in_one(url, page):
+async def test_a_first_bet_takes_at_most_four_taps_from_the_login_link_and_can_be_sold_again(url, page):
     enter(url, contract("TAPS", taker_fee="10"), *quotes("TAPS"))
     await page.add_init_script("addEventListener('pointerdown', () => sessionStorage.taps = ~~sessionStorage.taps + 1)")
     await page.goto(url + CARD)
@@ -140,7 +140,7 @@ async def test_from_a_card_to_a_bet_in_at_most_four_taps_and_back_in_one(url, pa
 
 
 @pytest.mark.long
-async def test_answers_rules_a_waiting_order_and_a_corrected_win(url, page):
+async def test_a_multi_answer_question_shows_its_rules_an_open_order_and_a_corrected_payout(url, page):
     symbols = ["CITY-NEW_YORK", "CITY-Rome", "CITY-Oslo"]
     asked = question("CITY", answers=["New York", "Rome", "Oslo"], rules=TITLE, max_position="30")
     enter(url, asked, *(order("house", "sell", "30", symbol, "0.40") for symbol in symbols))
@@ -198,14 +198,16 @@ async def overtaken_bet(url, page, symbol, taken):
         pytest.param(10, "Nothing was betThe odds have changed", [], marks=pytest.mark.long),
     ],
 )
-async def test_an_overtaken_bet_keeps_its_stake_and_its_least_odds(url, page, taken, text, bet):
+async def test_a_bet_keeps_its_stake_and_minimum_odds_if_another_trader_takes_the_quotes_first(
+    url, page, taken, text, bet
+):
     (await overtaken_bet(url, page, f"RACE{taken}", taken)).release()
     await told(page, text)
     assert bet_of_alice(url, f"RACE{taken}") == bet
 
 
 @pytest.mark.long
-async def test_a_bet_waits_for_new_quotes_and_counts_a_new_fee(url, page):
+async def test_a_bet_waits_for_new_quotes_and_includes_a_changed_fee(url, page):
     (await overtaken_bet(url, page, "BACK", 8)).release()
     await until(lambda: bet_of_alice(url, "BACK"))
     fee = {"op": "set_fees", "symbol": "BACK", "account": "alice", "taker_fee": "10"}
@@ -215,7 +217,7 @@ async def test_a_bet_waits_for_new_quotes_and_counts_a_new_fee(url, page):
 
 
 @pytest.mark.long
-async def test_a_closed_ticket_stops_trying_and_tells_what_was_bet(url, page):
+async def test_closing_the_bet_form_stops_retries_and_shows_the_amount_already_bet(url, page):
     wire = await overtaken_bet(url, page, "LEFT", 5)
     await press(page, "Close")
     await expect(page.locator("#sheet")).to_be_hidden()
@@ -224,7 +226,7 @@ async def test_a_closed_ticket_stops_trying_and_tells_what_was_bet(url, page):
     assert bet_of_alice(url, "LEFT") == [(5, 2)]
 
 
-async def test_a_chance_lies_between_its_bid_and_its_ask(url, page):
+async def test_a_displayed_probability_lies_between_the_bid_and_the_ask(url, page):
     await page.goto(f"{url}/assets/vendor/inter.LICENSE.txt")
     code = """const big = (each) => (each === null ? null : BigInt(each));
         const quote = ([bid, ask, last]) => ({bid: big(bid), ask: big(ask), last: big(last)});
@@ -245,7 +247,7 @@ async def test_a_chance_lies_between_its_bid_and_its_ask(url, page):
 
 @pytest.mark.long
 @pytest.mark.parametrize("arrives", [True, False])
-async def test_a_lost_report_is_neither_a_failure_nor_a_second_bet(tmp_path, page, arrives):
+async def test_after_a_lost_report_the_page_finds_the_real_outcome_and_does_not_bet_twice(tmp_path, page, arrives):
     async with venue_of_questions(tmp_path, 1) as cluster:
         url, wire = cluster.url("n1"), Wire()
         wire.holds, wire.loses_reports = not arrives, True
@@ -263,7 +265,7 @@ async def test_a_lost_report_is_neither_a_failure_nor_a_second_bet(tmp_path, pag
 
 
 @pytest.mark.long
-async def test_a_bet_goes_through_once_when_the_leader_dies_under_it(tmp_path, page):
+async def test_a_bet_executes_once_if_the_leader_dies_before_answering(tmp_path, page):
     async with venue_of_questions(tmp_path, 3) as cluster:
         leader, wire = await cluster.wait_for_leader(deadline_s=60), Wire()
         wire.holds, wire.loses_reports = False, True
@@ -285,7 +287,7 @@ async def test_a_bet_goes_through_once_when_the_leader_dies_under_it(tmp_path, p
 
 
 @pytest.mark.long
-async def test_an_instance_without_keys_a_broken_trade_a_halt_and_an_idle_page(tmp_path, page):
+async def test_on_an_instance_the_page_bets_shows_a_halt_and_a_bust_and_rarely_polls_when_idle(tmp_path, page):
     with PreparedCluster(tmp_path, node_count=1, assets=ASSETS, instruments=()) as cluster:
         await cluster.start_and_elect()
         with raftbook.connect(cluster.url("n1")) as client:
@@ -320,7 +322,7 @@ async def test_an_instance_without_keys_a_broken_trade_a_halt_and_an_idle_page(t
 
 
 @pytest.mark.long
-async def test_a_double_tap_sells_nothing_and_a_new_fee_stops_a_bet(url, page):
+async def test_a_double_tap_does_not_confirm_a_sale_and_a_fee_change_stops_a_pending_bet(url, page):
     enter(url, contract("TWICE"), *quotes("TWICE"), order("alice", "buy", "5", "TWICE", "0.40"))
     await open_with_key(page, f"{url}/questions#TWICE", "trader")
     await offer(page, "No", "1", "You have a bet on Yes")
@@ -340,7 +342,7 @@ async def test_a_double_tap_sells_nothing_and_a_new_fee_stops_a_bet(url, page):
 
 
 @pytest.mark.long
-async def test_a_void_question_leaves_a_debt_and_a_damaged_link_is_told(url, page):
+async def test_the_page_shows_the_debt_from_a_voided_question_and_reports_a_broken_link(url, page):
     enter(url, question("VOID"), question("NEXT"), *quotes("VOID"), deposit("dora", "4", "start"))
     enter(
         url,

@@ -16,7 +16,7 @@ from tests.system.system_cluster import SystemCluster
 pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="session")]
 
 
-async def test_the_page_asks_for_a_reload_and_sends_no_order(browser, tmp_path):
+async def test_after_a_cluster_recovery_the_page_asks_for_a_reload_and_sends_no_order(browser, tmp_path):
     with SystemCluster(tmp_path, node_count=1) as cluster:
         await cluster.start_and_elect()
         pages = Pages(cluster.url, browser)

@@ -8,7 +8,7 @@ from playwright.async_api import expect
 pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="session")]
 
 
-async def test_every_operation_is_listed_found_and_opened(pages, cluster, http):
+async def test_the_api_reference_lists_every_operation_and_can_search_and_expand_them(pages, cluster, http):
     paths = (await http.get(f"{cluster.url('n1')}/openapi.json")).json()["paths"]
     page = await pages.open("n1", account="reader")
     await page.goto(f"{cluster.url('n1')}/docs#new_order")

@@ -90,7 +90,7 @@ def row(page: Page, key: str) -> Locator:
     return page.locator(f'tr[data-key="{key}"]')
 
 
-async def test_a_question_from_its_listing_to_its_payout(venue: str, page: Page):
+async def test_the_operator_can_list_halt_end_and_settle_a_question(venue: str, page: Page):
     await page.goto(f"{venue}/admin")
     await use_key(page, format_key(KEYS["trader"]))
     await expect(page.locator("#key-dialog")).to_be_visible()
@@ -149,7 +149,7 @@ async def test_a_question_from_its_listing_to_its_payout(venue: str, page: Page)
         ("GATE3", "halted", "It is halted, and the prices of some orders cross.", "Uncross first", ["3"]),
     ],
 )
-async def test_the_end_of_a_crossed_book_offers_its_trades(
+async def test_ending_a_crossed_book_offers_to_uncross_it_first(
     venue: str, page: Page, symbol, status, words, choice, traded
 ):
     enter(
@@ -171,7 +171,7 @@ async def test_the_end_of_a_crossed_book_offers_its_trades(
         assert client.book(symbol)["status"] == "ended"
 
 
-async def test_a_form_shows_the_trades_that_it_would_make_or_skip(venue: str, page: Page):
+async def test_admin_forms_warn_before_they_uncross_or_cancel_crossed_orders(venue: str, page: Page):
     enter(
         venue,
         {**CONTRACT, "symbol": "NOON", "floor_price": "-10", "cap_price": "10"},
@@ -198,7 +198,7 @@ async def test_a_form_shows_the_trades_that_it_would_make_or_skip(venue: str, pa
     await expect(form).to_contain_text("cancels all its orders. It is halted, and the prices of some orders cross.")
 
 
-async def test_a_schedule_is_saved_for_several_and_each_keeps_its_end(venue: str, page: Page):
+async def test_a_schedule_can_be_saved_for_several_instruments_and_each_keeps_its_end_time(venue: str, page: Page):
     end = (int(time.time()) + 3 * 86_400) * 10**9
     enter(venue, {"op": "set_schedule", "symbol": "GADGET", "end_time": end})
     await open_with_key(page, f"{venue}/admin#schedule/WIDGET", "operator")
@@ -215,7 +215,7 @@ async def test_a_schedule_is_saved_for_several_and_each_keeps_its_end(venue: str
     await expect(page.locator(".facts")).to_contain_text("09:00 trading · 17:30 closed")
 
 
-async def test_a_deposit_with_a_lost_answer_is_unknown_and_counts_once(venue: str, page: Page):
+async def test_a_deposit_with_a_lost_answer_shows_as_unknown_and_a_retry_counts_once(venue: str, page: Page):
     async def lose_answer(route: Route) -> None:
         await route.fetch()
         await route.abort()
@@ -261,7 +261,7 @@ async def test_a_deposit_with_a_lost_answer_is_unknown_and_counts_once(venue: st
         assert [(one["account"], one["balance"]) for one in client.balances()] == [("-A1", "20.000000")]
 
 
-async def test_an_export_guards_the_same_texts_as_the_command_line(venue: str, page: Page):
+async def test_csv_export_escapes_the_same_cells_as_the_command_line(venue: str, page: Page):
     await open_with_key(page, f"{venue}/admin#money", "operator")
     code = """async (texts) => {
       const { cell } = await import("/assets/basics/csv.js");
@@ -271,7 +271,7 @@ async def test_an_export_guards_the_same_texts_as_the_command_line(venue: str, p
     assert next(csv.reader([",".join(await page.evaluate(code, texts))])) == [*map(text_cell, texts)]
 
 
-async def test_no_is_a_sell_and_prices_may_be_zero_or_negative(venue: str, page: Page):
+async def test_a_bet_on_no_is_sent_as_a_sell_and_prices_can_be_zero_or_negative(venue: str, page: Page):
     enter(
         venue,
         {**CONTRACT, "symbol": "SNOW", "floor_price": "0", "cap_price": "1", "taker_fee": "2"},
@@ -325,7 +325,7 @@ async def test_no_is_a_sell_and_prices_may_be_zero_or_negative(venue: str, page:
     await expect(page.locator("#about-step")).to_have_text("Ends in 11 d 13 h")
 
 
-async def test_the_limits_of_the_venue_and_of_an_account(venue: str, page: Page):
+async def test_the_operator_can_change_venue_and_account_limits(venue: str, page: Page):
     enter(venue, deposit("quoter", "10", "limits"))
     await open_with_key(page, f"{venue}/admin#accounts", "operator")
     of_venue, of_account = page.get_by_label("Limits of each account").first, page.get_by_label("Limits", exact=True)
@@ -345,7 +345,7 @@ async def test_the_limits_of_the_venue_and_of_an_account(venue: str, page: Page)
     await expect(of_account).to_contain_text("Open orders0 of 10,000Allowance0 of 20,000")
 
 
-async def test_a_refusal_for_a_limit_says_which_one(venue: str, page: Page):
+async def test_a_rejection_for_a_limit_shows_which_limit_was_hit(venue: str, page: Page):
     await page.goto(f"{venue}/assets/vendor/inter.LICENSE.txt")
     words = await page.evaluate("""async () => {
         const { inWords } = await import("/assets/basics/reasons.js");
@@ -362,7 +362,7 @@ async def fits_a_phone(page: Page, name: str) -> None:
     await page.set_viewport_size({"width": DESK[0], "height": DESK[1]})
 
 
-async def test_a_question_is_settled_and_put_right(venue: str, page: Page):  # noqa: PLR0915 (one story)
+async def test_the_operator_can_bust_a_trade_and_settle_and_correct_a_question(venue: str, page: Page):  # noqa: PLR0915 (one story)
     await open_with_key(page, f"{venue}/admin", "operator")
     await press(page, "Add question")
     await page.select_option("[name=quote_asset]", "USD")
@@ -460,7 +460,7 @@ async def test_a_question_is_settled_and_put_right(venue: str, page: Page):  # n
     await expect(page.get_by_text("USD from fan to foe")).to_be_visible()
 
 
-async def test_the_pages_reach_an_old_contract_by_its_name_and_read_no_full_list(venue: str, page: Page):
+async def test_the_pages_find_an_old_contract_by_name_without_loading_the_full_list(venue: str, page: Page):
     with raftbook.connect(venue, api_key=format_key(KEYS["operator"])) as client:
         client.submit_many([{"op": "add_asset", "asset": "USD", "decimals": 2}])  # An earlier test may have added it.
         steps = {**CONTRACT, "floor_price": "0", "cap_price": "1"}, {"op": "set_status", "status": "ended"}
@@ -483,7 +483,7 @@ async def test_the_pages_reach_an_old_contract_by_its_name_and_read_no_full_list
     assert [url for url in asked if re.search(r"all=true|/v1/(tickers|questions|accounts/\w+)$", url)] == []
 
 
-async def test_one_form_adds_edits_and_settles_questions_in_free_text(venue: str, page: Page):
+async def test_the_admin_page_adds_edits_and_settles_free_text_questions(venue: str, page: Page):
     await open_with_key(page, f"{venue}/admin", "operator")
     typed = {"CITY": "New York, over 1,000 km, 東京", "TOWN": f"Paris, Texas\n{TITLE}\n", "GALE": "Yes, No"}
     for name, answers in typed.items():

@@ -33,7 +33,7 @@ OPEN = """async () => {
 
 
 @pytest.mark.parametrize(("node_count", "steps_s"), [(3, [-10]), (1, [3_600, 0])], ids=["one of three", "the only one"])
-async def test_the_page_reads_and_trades(tmp_path, browser, node_count, steps_s):
+async def test_the_page_reads_and_trades_when_the_node_clock_is_wrong(tmp_path, browser, node_count, steps_s):
     async with cluster_with_clock(tmp_path, node_count) as cluster, await browser.new_context() as context:
         page = await context.new_page()
         await page.add_init_script(KEEP_SOCKETS)
