@@ -79,7 +79,7 @@ def told(finished):
     return msgspec.json.decode(finished.stdout)
 
 
-def test_a_key_is_made_listed_and_revoked(node):
+def test_a_key_can_be_created_listed_and_revoked(node):
     made = told(run("create", "desk", "--role", "trade", "--accounts", "bob, alice", node=node))
     key = parse_key(made["key"])
     assert (key.role, key.key_id, made["accounts"]) == (Role.TRADE, made["key_id"], ["alice", "bob"])
@@ -95,14 +95,14 @@ def test_a_key_is_made_listed_and_revoked(node):
     assert "alice, bob" in table
 
 
-def test_the_secret_is_told_once_and_how_to_use_it(node):
+def test_the_secret_is_shown_only_at_creation_with_instructions_for_its_use(node):
     finished = run("create", "reader", "--role", "read", node=node, output="table")
     [secret] = [word.partition("=")[2] for word in finished.stdout.split() if word.startswith("RAFTBOOK_API_KEY=")]
     assert f"raftbook account revoke {parse_key(secret).key_id}" in finished.stdout
     assert secret not in run("list", node=node).stdout
 
 
-def test_a_key_of_one_account_is_also_told_as_trading_programs_for_binance_need_it(node):
+def test_a_key_for_one_account_is_also_printed_in_the_formats_of_binance_clients(node):
     arguments = ("create", "bot", "--role", "trade", "--accounts", "alice")
     made = told(run(*arguments, node=node))
     secret = load_pem_private_key(made["secret_pem"].encode(), None)
@@ -115,7 +115,7 @@ def test_a_key_of_one_account_is_also_told_as_trading_programs_for_binance_need_
     assert "BEGIN PRIVATE KEY" not in run("create", "all", "--role", "admin", node=node, output="table").stdout
 
 
-def test_offline_the_table_is_what_a_configuration_takes():
+def test_offline_creation_prints_a_key_table_that_the_configuration_accepts():
     made = told(run("create", "ops@example.com", "--role", "admin", "--offline"))
     assert tomllib.loads(made["founding_table"])["keys"][0]["public_key"] == made["public_key"]
     cluster = '[cluster]\nname = "t"\n[[nodes]]\nid = "n1"\n'
@@ -135,13 +135,13 @@ def test_offline_the_table_is_what_a_configuration_takes():
         (("revoke", "NO KEY"), "raftbook account list"),
     ],
 )
-def test_what_makes_no_key_is_wrong_usage(arguments, words):
+def test_invalid_key_arguments_are_a_usage_error(arguments, words):
     finished = run(*arguments)
     assert finished.exit_code == 2
     assert words in finished.stderr
 
 
-def test_what_the_node_refuses_is_told(node):
+def test_a_refusal_by_the_node_is_printed_and_exits_with_1(node):
     for arguments, words in (
         (("revoke", "nosuch01"), "there is no key nosuch01"),
         (("revoke", OPERATOR.key_id), "create another admin key first"),
@@ -155,7 +155,7 @@ def test_what_the_node_refuses_is_told(node):
     assert "but this request needs a" in finished.stderr
 
 
-def test_a_key_whose_first_answer_was_lost_is_created_all_the_same(node, monkeypatch):
+def test_key_creation_succeeds_even_if_the_first_response_is_lost(node, monkeypatch):
     """The client sends the command again, and hears that the key exists: it is this one."""
     take = node.submissions.take
     lost = []
@@ -188,7 +188,7 @@ def key_file(folder, content, mode=0o600):
 
 
 @pytest.mark.parametrize("content", ["{key}", "{key}\n", "  {key}\r\n", "\ufeff{key}\r\n"])
-def test_a_key_may_be_in_a_file(node, tmp_path, content):
+def test_the_api_key_can_be_read_from_a_file(node, tmp_path, content):
     file = key_file(tmp_path, content.format(key=format_key(OPERATOR)).encode())
     for finished in (listing(node, "--api-key", f"@{file}"), listing(node, RAFTBOOK_API_KEY=f"@{file}")):
         assert told(finished)[0]["key_id"] == OPERATOR.key_id
@@ -196,14 +196,14 @@ def test_a_key_may_be_in_a_file(node, tmp_path, content):
 
 
 @pytest.mark.parametrize("around", ["{} ", "{}\n", " {}\r\n"])
-def test_white_space_around_a_key_does_not_count(node, around):
+def test_whitespace_around_a_key_is_ignored(node, around):
     key = around.format(format_key(OPERATOR))
     for finished in (listing(node, "--api-key", key), listing(node, RAFTBOOK_API_KEY=key)):
         assert told(finished)[0]["key_id"] == OPERATOR.key_id
 
 
 @pytest.mark.parametrize("mode", [0o644, 0o640, 0o604, 0o620])
-def test_whoever_keeps_a_key_in_a_file_that_others_can_read_is_told_how_to_close_it(node, tmp_path, mode):
+def test_a_key_file_that_others_can_read_or_write_gets_a_chmod_warning(node, tmp_path, mode):
     file = key_file(tmp_path, format_key(OPERATOR).encode(), mode)
     for finished in (listing(node, "--api-key", f"@{file}"), listing(node, RAFTBOOK_API_KEY=f"@{file}")):
         assert told(finished)[0]["key_id"] == OPERATOR.key_id
@@ -213,7 +213,7 @@ def test_whoever_keeps_a_key_in_a_file_that_others_can_read_is_told_how_to_close
         )
 
 
-def test_a_key_may_come_through_a_pipe(node):
+def test_the_api_key_can_be_read_from_a_pipe(node):
     """As `--api-key @<(pass show raftbook)` hands it over."""
     reading, writing = os.pipe()
     os.write(writing, format_key(OPERATOR).encode())
@@ -224,7 +224,7 @@ def test_a_key_may_come_through_a_pipe(node):
     assert finished.stderr == ""
 
 
-def test_whoever_writes_a_key_on_the_command_line_is_told_who_sees_it(node):
+def test_a_key_on_the_command_line_gets_a_warning_that_other_users_can_see_it(node):
     finished = listing(node, "--api-key", format_key(OPERATOR))
     assert told(finished)[0]["key_id"] == OPERATOR.key_id
     [warning] = finished.stderr.splitlines()
@@ -244,7 +244,7 @@ def test_whoever_writes_a_key_on_the_command_line_is_told_who_sees_it(node):
         (b"x" * 2000, "does not contain an API key"),
     ],
 )
-def test_a_file_without_a_key_is_wrong_usage(node, tmp_path, content, words):
+def test_a_file_without_a_key_is_a_usage_error(node, tmp_path, content, words):
     file = tmp_path / "key"
     if content is not None:
         file.write_bytes(content)
@@ -253,7 +253,7 @@ def test_a_file_without_a_key_is_wrong_usage(node, tmp_path, content, words):
     assert words in finished.stderr
 
 
-def test_the_link_of_a_card_is_a_key_and_its_address_is_not_used(node, tmp_path):
+def test_a_login_link_works_as_a_key_and_its_host_is_ignored(node, tmp_path):
     link = link_of("https://game.invalid", "ops", OPERATOR)
     for given in (link, f"@{key_file(tmp_path, link.encode())}"):
         finished = listing(node, RAFTBOOK_API_KEY=given)
@@ -263,7 +263,7 @@ def test_the_link_of_a_card_is_a_key_and_its_address_is_not_used(node, tmp_path)
     assert password.exit_code == 0, password.output
 
 
-def test_a_link_that_the_shell_has_cut_needs_quotes(node, tmp_path):
+def test_a_login_link_truncated_by_the_shell_gets_a_hint_to_quote_it(node, tmp_path):
     cut = link_of("https://game.invalid", "ops", OPERATOR).partition("&")[0]
     for given in (cut, f"@{key_file(tmp_path, cut.encode())}"):
         finished = listing(node, RAFTBOOK_API_KEY=given)
@@ -272,7 +272,7 @@ def test_a_link_that_the_shell_has_cut_needs_quotes(node, tmp_path):
         assert "game.invalid" not in finished.output
 
 
-def test_the_list_adds_up_the_requests_at_all_nodes_and_names_a_missing_one(monkeypatch):
+def test_the_key_list_sums_requests_over_all_nodes_and_names_an_unreachable_node(monkeypatch):
     monkeypatch.setattr("cli.commands.operating.account.COUNTS_WAIT_S", 60)
     listeners = [free_listener() for _ in range(3)]
     urls = [url_of(listener) for listener in listeners]

@@ -69,14 +69,14 @@ def test_limits_are_set_shown_and_reset() -> None:
         ("alice --allowance -1", "--allowance"),
     ],
 )
-def test_it_does_not_guess_whose_limits_are_meant(options: str, words: str) -> None:
+def test_ambiguous_or_invalid_limit_options_are_a_usage_error(options: str, words: str) -> None:
     with served_node() as url:
         result = run(url, f"account limits {options}")
         assert (result.exit_code, words in result.stderr) == (2, True), result.stderr
         assert limits_at(url) == {None: (0, 10_000)}
 
 
-def test_an_empty_name_does_not_mean_the_venue() -> None:
+def test_an_empty_account_name_is_refused_instead_of_changing_the_venue_limits() -> None:
     with served_node() as url:
         assert run(url, "account limits '' --allowance 5").exit_code != 0
         with raftbook.connect(url) as client:
@@ -84,7 +84,7 @@ def test_an_empty_name_does_not_mean_the_venue() -> None:
         assert limits_at(url) == {None: (0, 10_000)}
 
 
-def test_a_dry_run_knows_the_limits() -> None:
+def test_a_dry_run_applies_the_account_limits() -> None:
     limits = SetAccountLimits(None, 2, 10), SetAccountLimits("bob", 3)
     iceberg = orders("carol", 1, quantity="8", display_quantity="1")
     with served_node(*orders("alice", 2), *orders("bob", 2), *iceberg, limits=limits) as url:
@@ -93,13 +93,13 @@ def test_a_dry_run_knows_the_limits() -> None:
     assert [outcome.get("reason") for outcome in outcomes] == ["too_many_open_orders", None, "too_many_open_orders"]
 
 
-def test_raftbook_match_has_no_limits() -> None:
+def test_the_match_command_applies_no_account_limits() -> None:
     lines = "\n".join(map(json.dumps, orders("alice", 102, quantity="100", display_quantity="1")))
     result = CliRunner().invoke(app, "match --instrument ACME,price_decimals=2,quantity_decimals=0", input=lines)
     assert (result.exit_code, result.stdout.count("order_accepted")) == (0, 102), result.stderr
 
 
-def test_a_trader_reads_only_its_own_and_sets_none() -> None:
+def test_a_trader_can_read_only_its_own_limits_and_cannot_set_any() -> None:
     with served_node(creation_of(ALICE, "alice"), *orders("bob", 1), admin=ADMIN) as url:
         assert limits_at(url, ALICE) == {None: (10_000, 10_000), "alice": (10_000, 10_000)}
         for options in ("bob", "alice --allowance 0"):
@@ -135,7 +135,7 @@ class TestUpgrade:
             yield url
 
     @pytest.mark.wide
-    def test_it_names_the_accounts_near_a_limit_and_gives_them_room(
+    def test_upgrade_names_the_accounts_near_a_limit_and_raises_their_limits(
         self, url: str, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         monkeypatch.setattr(confirmation, "_is_at_terminal", lambda: True)
@@ -155,7 +155,7 @@ class TestUpgrade:
 
     @pytest.mark.sweep
     @pytest.mark.parametrize("commands", range(1, 6))
-    def test_an_interrupted_one_refuses_no_order_and_can_be_finished(
+    def test_an_interrupted_upgrade_rejects_no_orders_and_can_be_rerun(
         self, url: str, commands: int, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         submit, left = RaftbookClient.submit, iter(range(commands))
@@ -180,7 +180,7 @@ class TestUpgrade:
         assert json.loads(run(url, "cluster upgrade").stdout)["events"][0]["level"] == NEWEST_LEVEL
         assert limits_at(url) == self.AFTERWARDS
 
-    def test_it_keeps_each_limit_that_an_operator_has_set(self, url: str) -> None:
+    def test_upgrade_keeps_each_limit_that_an_operator_has_set(self, url: str) -> None:
         with raftbook.connect(url) as client:
             client.submit({"op": "raise_level", "level": NEWEST_LEVEL})
             client.set_account_limits(None, allowance=0)

@@ -49,7 +49,7 @@ def run(url, monkeypatch):
 
 
 @pytest.mark.parametrize("options", ["", "--dry-run", "--stop-loss 90", "--stop-loss 90 --dry-run"])
-def test_an_order_is_for_the_only_account_of_the_key(run, options):
+def test_an_order_defaults_to_the_only_account_of_the_key(run, options):
     for key, account in ((ALICE, "alice"), (DESK, "default")):
         (report,) = run(f"{BUY} {options}", key=key)
         assert {order["account"] for order in report.get("orders") or [report["order"]]} == {account}
@@ -58,20 +58,20 @@ def test_an_order_is_for_the_only_account_of_the_key(run, options):
     assert "client-order-id" in run(f"{BUY} {options} --client-order-id ''", code=2, asks=0)
 
 
-def test_replace_and_cancel_find_the_order(run):
+def test_replace_and_cancel_default_to_the_only_account_of_the_key(run):
     run(f"{BUY} --client-order-id a")
     assert run("replace --client-order-id a --quantity 1,500")[0]["order"]["quantity"] == "1500"
     assert run("cancel --client-order-id a")[0]["order"]["status"] == "canceled"
 
 
 @pytest.mark.parametrize("line", ["cancel-all", "cancel-after 0", "watch --channel orders --no-follow"])
-def test_other_keys_must_still_name_the_account(run, line):
+def test_admin_and_multi_account_keys_still_need_the_account_option(run, line):
     run(line)
     assert "--account" in run(line, key=ADMIN, code=2, asks=0)
     assert "--account" in run(line, key=DESK, code=2)
 
 
-def test_the_ids_of_a_file_do_not_depend_on_the_key(run, tmp_path):
+def test_the_order_ids_generated_for_a_file_do_not_depend_on_the_key(run, tmp_path):
     (file := tmp_path / "orders.csv").write_text("symbol,side,quantity,price\nACME,buy,2,50\nACME,buy,3,50\n")
     tried, own, again = (run(f"submit --file {file} {options}")[1] for options in ("--dry-run", "", ""))
     other = run(f"submit --file {file}", key=DESK)[1]
@@ -82,13 +82,13 @@ def test_the_ids_of_a_file_do_not_depend_on_the_key(run, tmp_path):
 
 @pytest.mark.parametrize("options", ["", "--dry-run"])
 @pytest.mark.parametrize("more", ["", "ACME,alice,buy,5,50\n"])
-def test_an_empty_cell_is_never_filled(run, tmp_path, options, more):
+def test_an_empty_account_cell_does_not_default_to_the_account_of_the_key(run, tmp_path, options, more):
     (file := tmp_path / "orders.csv").write_text(f"symbol,account,side,quantity,price\nACME,,buy,4,50\n{more}")
     assert run(f"submit --file {file} {options}", code=1, asks=0)[0]["reason"] == "forbidden"
 
 
 @pytest.mark.parametrize("failures", [0, 2])
-def test_a_line_from_a_pipe_gets_the_account_even_after_an_outage(run, monkeypatch, failures):
+def test_a_piped_order_gets_the_account_of_the_key_even_after_an_outage(run, monkeypatch, failures):
     errors, get = [UnreachableError("no answer")] * failures, RaftbookClient.get
 
     async def failing(client, path):

@@ -35,7 +35,7 @@ def run(terminal):  # noqa: F811
 
 
 @pytest.mark.wide
-def test_each_step_shows_what_it_would_do_asks_and_happens_once(run):
+def test_each_adjustment_has_a_dry_run_asks_for_confirmation_and_applies_once(run):
     for line, asked, done in STEPS:
         assert json.loads(run(f"{line} --dry-run").stdout)["outcome"] == "possible"
         assert "nothing has changed" in run(f"{line} --dry-run -o table").stdout
@@ -91,7 +91,7 @@ def test_a_dry_run_of_a_file_agrees_with_the_real_run(run, tmp_path):
                 assert event.items() <= real_event.items()
 
 
-def test_a_mistyped_payer_of_a_debt_is_named(run, tmp_path):
+def test_a_mistyped_paying_account_gets_a_did_you_mean_warning(run, tmp_path):
     payment = {"op": "correct_payment", "asset": "USD", "amount": "5", "from_account": "bobb", "to_account": "alice"}
     (tmp_path / "a.jsonl").write_text(json.dumps({**payment, "reference": "p", "explanation": "x", "allow_debt": True}))
     warning = json.loads(run("submit --file a.jsonl --dry-run").stdout)["warning"]
@@ -100,7 +100,7 @@ def test_a_mistyped_payer_of_a_debt_is_named(run, tmp_path):
 
 
 @pytest.mark.wide
-def test_mistakes_are_told_in_the_words_of_the_command_line(run):
+def test_error_messages_refer_to_command_line_options_and_commands(run):
     for line, code, words in (
         ("correct trade 9 --reason x", 1, "the latest trade has the id 2"),
         ("correct trade 9 --reason x --yes", 1, "the latest trade has the id 2"),
@@ -137,7 +137,7 @@ def test_a_limit_on_positions_is_set_and_shown(run):
 
 
 @pytest.mark.wide
-def test_questions_in_free_text_are_added_edited_and_settled_by_their_words(run):
+def test_free_text_questions_can_be_added_edited_and_settled_by_answer_text(run):
     rules = "[b]" + "é" * 1_490
     for line in (
         f"add CITY --title Wher? --quote-asset USD --answer Paris,TX --answer 東京 --answer Rome --rules {rules}",
@@ -173,7 +173,7 @@ def rows(result):
 
 
 @pytest.mark.wide
-def test_a_refund_asks_first_and_leaves_each_account_as_before(terminal, monkeypatch):  # noqa: F811
+def test_a_refund_asks_for_confirmation_and_restores_the_traders_balances(terminal, monkeypatch):  # noqa: F811
     ruled_out = (
         {"op": "set_status", "symbol": "RACE-CAT", "status": "halted"},
         {"op": "settle", "symbol": "RACE-CAT", "price": 0},
@@ -207,7 +207,7 @@ def test_a_refund_asks_first_and_leaves_each_account_as_before(terminal, monkeyp
 
 
 @pytest.mark.wide
-def test_all_trades_of_an_order_are_busted_or_none(terminal):  # noqa: F811
+def test_busting_the_trades_of_an_order_is_all_or_nothing(terminal):  # noqa: F811
     offers = [trade("RAIN", price, "10")[0] for price in ("0.50", "0.60", "0.70")]
     with terminal(*CONTRACTS, *offers, trade("RAIN", "0.70", "30")[1], offers[0]) as (run, _):
         line = "correct trade --order-id 4 --reason typo -o table"
@@ -223,14 +223,14 @@ def test_all_trades_of_an_order_are_busted_or_none(terminal):  # noqa: F811
             assert balances(run) == {"alice": "10000.00", "bob": "90000.00", "fees": "-0.01"}
 
 
-def test_rules_may_have_windows_line_ends(run):
+def test_windows_line_endings_in_question_rules_are_normalized(run):
     for line, word in (("add FOG --title Fog? --quote-asset USD", "Fog"), ("edit FOG", "Mist")):
         run(f"question {line} --rules '{word} counts.\r\nWe vote.\r'")
         assert rows(run("question list FOG"))[0]["rules"] == f"{word} counts.\nWe vote."
 
 
 @pytest.mark.wide
-def test_each_attempt_to_change_a_fixed_setting_names_the_way(run):
+def test_changing_an_immutable_setting_fails_and_explains_the_alternative(run):
     for line, told in (
         (
             "instrument limits RAIN --tick-size 0.05",

@@ -30,7 +30,7 @@ def backup(raftbook, tmp_path):
     return lambda output: raftbook("backup", str(tmp_path / "copy"), *where, "-o", output)
 
 
-def test_the_copy_replays_to_the_digest_that_was_printed(node, backup, raftbook):
+def test_a_backup_replays_to_the_digest_that_was_printed(node, backup, raftbook):
     write_history(node, 11)
     made = backup("json")
     assert (made.exit_code, made.json["is_up_to_date"]) == (0, False)
@@ -44,7 +44,7 @@ def test_the_copy_replays_to_the_digest_that_was_printed(node, backup, raftbook)
 
 
 @pytest.mark.parametrize(("index", "words"), [(None, "the node has no history"), (3, "entries 4 to 6 are missing")])
-def test_it_says_what_the_history_lacks(node, backup, index, words):
+def test_backup_warns_if_the_history_is_missing_or_incomplete(node, backup, index, words):
     if index is not None:
         write_history(node, index)
     made = backup("table")
@@ -53,14 +53,14 @@ def test_it_says_what_the_history_lacks(node, backup, index, words):
     assert "history is incomplete" in made.stderr
 
 
-def test_a_restore_needs_one_purpose(raftbook):
+def test_restore_needs_exactly_one_of_practice_and_same_cluster(raftbook):
     for flags in ((), ("--practice", "--same-cluster")):
         refused = raftbook("restore", "copy", *flags)
         assert (refused.exit_code, "give either --same-cluster" in refused.stderr) == (2, True)
     assert "needs --config and --id" in raftbook("restore", "copy", "--same-cluster").stderr
 
 
-def test_practice_writes_a_configuration_with_other_ports_and_overwrites_none(node, backup, raftbook, tmp_path):
+def test_a_practice_restore_writes_a_config_with_new_ports_and_never_overwrites_it(node, backup, raftbook, tmp_path):
     folder = tmp_path / "practice"
     restore = ("restore", backup("json").json["folder"], "--practice", "--config", "local-3", "--data-dir", str(folder))
     made = raftbook(*restore, "-o", "json")
@@ -72,7 +72,7 @@ def test_practice_writes_a_configuration_with_other_ports_and_overwrites_none(no
     assert "exists already" in raftbook(*restore).stderr
 
 
-def test_a_configuration_with_the_old_id_is_accepted(node, backup, raftbook, tmp_path):
+def test_restore_and_recover_accept_a_configuration_with_the_old_cluster_id(node, backup, raftbook, tmp_path):
     node.append(encode_cluster_id(old_id := "0" * 32))
     made, single = backup("json").json, load_config("single", {})
     assert made["cluster_id"] == old_id
@@ -90,7 +90,7 @@ def test_a_configuration_with_the_old_id_is_accepted(node, backup, raftbook, tmp
     assert (failed.exit_code, "participants" in failed.stderr) == (1, False)
 
 
-def test_only_a_single_node_needs_no_id(node, raftbook, tmp_path):
+def test_backup_needs_no_node_id_if_the_cluster_has_only_one_node(node, raftbook, tmp_path):
     file = tmp_path / "cluster.toml"
     command = ("backup", str(tmp_path / "copy"), "--config", write_config(file), "--data-dir", str(tmp_path))
     assert "--id" in raftbook(*command).stderr

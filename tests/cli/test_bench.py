@@ -125,7 +125,7 @@ def figures_of(measured):
 
 
 @pytest.mark.long
-def test_the_engine(bench, monkeypatch, recordings_folder):
+def test_the_engine_benchmark_reports_figures_for_every_scenario(bench, monkeypatch, recordings_folder):
     monkeypatch.setenv("RAFTBOOK_TEST_DATA", str(recordings_folder))
     recorded = engine.recorded_file()
     if recorded is not None:
@@ -144,13 +144,13 @@ def test_the_engine(bench, monkeypatch, recordings_folder):
     assert all(figures["commands_per_s"] > 0 for figures in measured.values())
 
 
-def test_a_missing_matching_engine_says_how_to_install_it(monkeypatch):
+def test_a_missing_matching_engine_package_gives_an_install_hint(monkeypatch):
     monkeypatch.setitem(sys.modules, "matching_engine", None)
     with pytest.raises(BenchmarkFailedError, match="pip install matching-engine"):
         engine.import_matching_engine()
 
 
-def test_the_bare_book_trades_what_the_exchange_trades():
+def test_the_bare_order_book_makes_the_same_trades_as_the_exchange():
     commands = []
     for command in islice(OrderFlow(2), 3_000):
         if isinstance(command, NewOrder):
@@ -171,7 +171,7 @@ def test_the_bare_book_trades_what_the_exchange_trades():
     assert bare.trades == [(trade.maker_client_order_id, trade.price, trade.quantity) for trade in traded]
 
 
-def test_an_attack_that_leads_to_something_else_is_not_measured():
+def test_an_attack_benchmark_fails_if_the_expected_events_do_not_occur():
     with pytest.raises(BenchmarkFailedError, match="'trade': 5"):
         Ground(one_order_takes_one_level(5)).check(Counter())
 
@@ -187,7 +187,7 @@ NEEDS_ETCD = pytest.mark.skipif(shutil.which("etcd") is None, reason="needs etcd
         pytest.param("etcd", marks=[pytest.mark.long, NEEDS_ETCD]),
     ],
 )
-async def test_orders_through_raftbook_stock_and_etcd(bench, system, monkeypatch):
+async def test_the_cluster_benchmark_measures_raftbook_stock_pysyncobj_and_etcd(bench, system, monkeypatch):
     """Each way of sending orders once; the others differ from these in their numbers."""
     against = [] if system == "raftbook" else [system]
     monkeypatch.setattr(cluster, "RESTING_ORDERS", 1_000)
@@ -219,7 +219,7 @@ async def test_orders_through_raftbook_stock_and_etcd(bench, system, monkeypatch
 
 
 @pytest.mark.long
-async def test_a_lasting_run_with_its_start_and_restarts(bench, monkeypatch):
+async def test_the_long_run_benchmark_reports_start_and_restart_times(bench, monkeypatch):
     monkeypatch.setattr(cluster, "LONG_RUN", 1)
     scenarios = cluster.choose_scenarios([], ["lasting"], [])
     [figures] = figures_of(await cluster.measure_cluster(bench, scenarios, bench.folder)).values()
@@ -230,7 +230,7 @@ async def test_a_lasting_run_with_its_start_and_restarts(bench, monkeypatch):
 
 @NEEDS_ETCD
 @pytest.mark.long
-async def test_etcd_alternates_with_raftbook(bench):
+async def test_the_etcd_comparison_reports_throughput_and_latency_ratios(bench):
     scenarios = cluster.choose_scenarios(["etcd"], ["64 outstanding at the leader, binary"], [])
     [compared] = await cluster.compare_with_etcd(bench, scenarios, bench.folder)
     assert compared.name == "64 outstanding at the leader, binary, to etcd"
@@ -240,7 +240,7 @@ async def test_etcd_alternates_with_raftbook(bench):
     assert compared.spread.keys() == figures.keys()
 
 
-def test_a_ratio_is_that_of_two_medians_and_has_the_range_of_its_rounds():
+def test_a_ratio_divides_two_medians_and_reports_its_range_over_the_rounds():
     rounds = [{"ours": ours, "theirs": theirs} for ours, theirs in ((10_049, 5_000), (30_000, 4_000), (20_049, 10_000))]
     run = over_rounds("name", "how", rounds, {"ratio": ("ours", "theirs")})
     assert run.figures == {"ours": 20_000, "theirs": 5_000, "ratio": 4}, "the median of the ratios is 2"
@@ -249,11 +249,11 @@ def test_a_ratio_is_that_of_two_medians_and_has_the_range_of_its_rounds():
     assert repeated.figures == run.figures
 
 
-def test_a_round_takes_at_least_five_seconds(tmp_path):
+def test_a_benchmark_round_lasts_at_least_five_seconds(tmp_path):
     assert [Bench(tmp_path, print, seconds=seconds).round_s for seconds in (1, 10, 50)] == [5, 5, 10]
 
 
-async def test_a_round_lasts_until_the_children_of_the_nodes_have_done_their_work(tmp_path):
+async def test_a_round_waits_until_the_child_processes_of_the_nodes_are_idle(tmp_path):
     """The child stands for a history that lags. The node itself is idle."""
     work = "echo >began; while [ $((i+=1)) -lt 500000 ]; do :; done; echo >done"
     script = f"(i=0; {work}) & exec sleep 60"
@@ -268,7 +268,7 @@ async def test_a_round_lasts_until_the_children_of_the_nodes_have_done_their_wor
 
 
 @pytest.mark.long
-async def test_participants_trade_and_all_their_books_show_each_order(bench):
+async def test_the_participants_benchmark_reports_order_rates_and_book_latency(bench):
     small = bench._replace(participants=6, seconds=0.2, rounds=1, shortest_round_s=0.2)
     *rates, shown, between, through, of_client, of_instance = await participants.measure_participants(small)
     assert [(one.figures["participants"], one.figures["orders_per_s"] > 0) for one in rates] == [(2, True)] * 2
@@ -278,14 +278,14 @@ async def test_participants_trade_and_all_their_books_show_each_order(bench):
 
 
 @pytest.mark.long
-async def test_the_client(bench):
+async def test_the_client_benchmark_reports_cpu_time_per_order_for_each_way_of_sending(bench):
     measured = figures_of(await client.measure_client(bench))
     assert list(measured) == list(client.WAYS)
     assert all(figures["client_cpu_us_per_order"] > 0 for figures in measured.values())
 
 
 @pytest.mark.long
-async def test_recovery(bench):
+async def test_the_recovery_benchmark_runs_every_step_without_failed_commands(bench):
     measured = figures_of(await recovery.measure_recovery(bench))
     assert list(measured) == list(recovery.STEPS)
     assert measured["failover under load"]["commands_failed"] == 0
@@ -297,7 +297,7 @@ async def test_recovery(bench):
 
 
 @pytest.mark.long
-async def test_subscribers_get_every_update(bench):
+async def test_feed_benchmark_subscribers_get_every_update(bench):
     [figures] = figures_of(await feed.measure_feed(bench)).values()
     assert figures["subscribers"] == figures["subscribers_without_a_gap"] == bench.subscribers
     assert figures["updates_to_each"] > 0
@@ -305,7 +305,7 @@ async def test_subscribers_get_every_update(bench):
 
 
 @pytest.mark.long
-async def test_instances_keep_up_with_the_cluster(bench, monkeypatch):
+async def test_benchmark_instances_follow_the_cluster_without_a_gap(bench, monkeypatch):
     monkeypatch.setattr(instances, "instance_steps", lambda _: {"two": (2, instances.STEADY)})
     [figures] = figures_of(await instances.measure_instances(bench)).values()
     assert figures["instances_without_a_gap"] == 2
@@ -313,7 +313,7 @@ async def test_instances_keep_up_with_the_cluster(bench, monkeypatch):
 
 
 @pytest.mark.long
-async def test_one_shard_and_two(bench):
+async def test_the_shard_benchmark_reports_cpu_time_for_each_setup(bench):
     measured = figures_of(await shards.measure_shards(bench))
     for way, figures in zip(shards.WAYS, measured.values(), strict=True):
         assert figures["all_nodes_cpu_us_per_order"] > figures["busiest_node_cpu_us_per_order_of_all"] > 0
@@ -321,7 +321,7 @@ async def test_one_shard_and_two(bench):
 
 
 @pytest.mark.long
-async def test_every_large_request_has_a_neighbour(bench, monkeypatch):
+async def test_the_neighbours_benchmark_measures_how_large_requests_delay_a_read(bench, monkeypatch):
     monkeypatch.setattr(neighbours, "REPEATS", 20)
     monkeypatch.setattr(neighbours, "ABREAST", 2)
     measured = list(figures_of(await neighbours.measure_neighbours(bench._replace(resting_orders=300))).values())
@@ -334,7 +334,7 @@ async def test_every_large_request_has_a_neighbour(bench, monkeypatch):
 
 
 @pytest.mark.long
-async def test_the_same_orders_over_v1_and_over_binances_api(bench):
+async def test_the_binance_benchmark_reports_its_cpu_cost_relative_to_v1(bench):
     measured = figures_of(await binance.measure_binance(bench))
     assert len(measured) == len(binance.LOADS) * len(binance.APIS)
     for name, figures in measured.items():
@@ -345,7 +345,7 @@ async def test_the_same_orders_over_v1_and_over_binances_api(bench):
 
 
 @pytest.mark.long
-async def test_the_same_orders_as_json_and_over_fix(bench):
+async def test_the_fix_benchmark_reports_its_cpu_cost_relative_to_v1(bench):
     measured = figures_of(await fix.measure_fix(bench))
     assert list(measured) == list(fix.LOADS)
     for figures in measured.values():
@@ -353,7 +353,7 @@ async def test_the_same_orders_as_json_and_over_fix(bench):
         assert 0 < figures["refused_percent"] < 50, "some cancels come too late, in both ways"
 
 
-async def test_in_an_open_loop_a_standstill_is_charged_to_all_orders_that_were_due(monkeypatch):
+async def test_at_a_fixed_send_rate_a_stall_adds_to_the_latency_of_every_order_due_during_it(monkeypatch):
     stall_s, rate = 0.3, 500
     received = []
     let_pass = Generator._pass
@@ -391,23 +391,23 @@ async def test_in_an_open_loop_a_standstill_is_charged_to_all_orders_that_were_d
     ],
     ids=["accepted", "refused by the exchange", "not taken by the node"],
 )
-def test_the_load_generator_tells_answers_apart(answer, refused):
+def test_the_load_generator_distinguishes_accepted_rejected_and_busy_responses(answer, refused):
     assert answers_to(answer) == [(7, refused)]
 
 
-def test_an_order_without_a_majority_ends_the_measurement():
+def test_a_pending_order_fails_the_benchmark():
     with pytest.raises(BenchmarkFailedError, match="pending"):
         answers_to({"report": report_to_json("n1.1", 5, None, {})})
 
 
-def test_orders_that_are_sent_again_have_new_names():
+def test_the_load_generator_never_repeats_a_request_when_it_reuses_orders():
     """A node would only look up an order that it knows, and so be measured as too fast."""
     commands = list(islice(OrderFlow(1, client_order_id_prefix=PREFIX.decode()), 200))
     sent = [request for _, request in islice(_requests(Load("websocket"), commands), 3 * len(commands))]
     assert len(set(sent)) == len(sent)
 
 
-def test_the_cost_of_an_order_is_that_of_all_processes_divided_by_all_orders():
+def test_cpu_per_order_is_the_cpu_time_of_all_nodes_divided_by_all_orders():
     usage = [{"cpu_s": cpu_s} for cpu_s in (0.012, 0.005, 0.007, 0.008, 0.004, 0.004, 0.03)]
     result = Result(commands=100, elapsed_s=1.0, times_s=[0.001], usage=usage)
     figures = shards._figures(shards.Way(2, has_gateway=True), result)
@@ -442,7 +442,7 @@ def measurement(rate, times_s):
     return Measurement("512 outstanding", "how", {"orders_per_s": rate, "p50_ms": 1.0}, "at the leader", "512", times_s)
 
 
-def test_several_runs_are_told_as_medians_tables_and_a_picture(tmp_path):
+def test_several_runs_are_reported_as_medians_in_json_a_table_and_a_plot(tmp_path):
     told = medians([[measurement(rate, [0.01, rate])] for rate in (30.0, 10.0, 20.0)])
     document = told[0].to_json()
     assert document["figures"]["orders_per_s"] == 20.0
@@ -459,21 +459,21 @@ def test_several_runs_are_told_as_medians_tables_and_a_picture(tmp_path):
     assert (tmp_path / "picture.png").read_bytes().startswith(b"\x89PNG")
 
 
-def test_a_percentile_is_the_smallest_value_that_enough_do_not_exceed():
+def test_percentile_uses_the_nearest_rank_and_rejects_an_empty_sample():
     assert [percentile([4, 1, 3, 2], share) for share in (0.25, 0.5, 0.51, 1.0)] == [1, 2, 3, 4]
     with pytest.raises(BenchmarkFailedError, match="more --seconds"):
         percentile([], 0.5)
 
 
 @pytest.mark.long
-async def test_an_old_venue_has_lived_through_its_days(bench):
+async def test_the_venue_age_benchmark_reports_figures_for_the_requested_number_of_days(bench):
     (measured,) = await age.measure_age(bench._replace(days=2))
     assert measured.name == "a venue on day 2"
     assert all(value > 0 for value in measured.figures.values())
 
 
 @pytest.mark.long
-async def test_the_history_has_every_trade(bench):
+async def test_the_history_benchmark_stores_every_trade(bench):
     size, *answers = await history.measure_history(bench._replace(trades=1_500))
     assert size.name == "history of 1,500 trades"
     assert len(answers) == len(history.questions(0))
@@ -483,7 +483,7 @@ async def test_the_history_has_every_trade(bench):
 
 @pytest.mark.long
 @NEEDS_POSTGRES
-async def test_a_follower_is_measured_in_a_schema_that_it_removes(bench):
+async def test_the_follow_benchmark_drops_its_postgres_schema_afterwards(bench):
     with postgres() as server:
         copying, lag, cost = await following.measure_following(bench._replace(trades=5_000, database=server.url))
         with psycopg.connect(server.url) as database:
@@ -493,7 +493,7 @@ async def test_a_follower_is_measured_in_a_schema_that_it_removes(bench):
     assert cost.figures["orders_per_s"] > 0
 
 
-def test_a_run_that_is_ended_ends_its_nodes(tmp_path):
+def test_sigterm_stops_the_benchmark_and_its_nodes_and_removes_their_files(tmp_path):
     process = start("cluster", "--seconds", "60", "--data-dir", str(tmp_path))
     deadline = time.monotonic() + 60
     while len(processes_of(tmp_path)) < 4:
@@ -522,13 +522,13 @@ def test_a_run_that_is_ended_ends_its_nodes(tmp_path):
         (["cluster", "--plot", "picture"], "must end in .png or .svg"),
     ],
 )
-def test_wrong_usage_is_refused_in_a_sentence(raftbook, arguments, words):
+def test_invalid_benchmark_options_exit_with_2_and_an_explanation(raftbook, arguments, words):
     result = raftbook("bench", *arguments)
     assert (result.exit_code, result.stdout) == (2, "")
     assert words in result.stderr
 
 
-def test_what_is_compared_with_is_the_original():
+def test_the_stock_baseline_imports_pysyncobj_without_raftbooks_patches():
     """raftbook's `replication.syncobj` changes PySyncObj for the whole process that imports it."""
     code = "import raftbook_bench.kit.processes, raftbook_bench.kit.stock_node, sys; print(*sys.modules)"
     loaded = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, timeout=60)

@@ -60,7 +60,7 @@ def command_lines(account, count, symbol="ACME"):
 
 
 class TestOneOrder:
-    def test_is_entered_seen_at_another_node_replaced_and_canceled(self, at_node):
+    def test_an_order_can_be_entered_read_replaced_and_canceled_at_different_nodes(self, at_node):
         entered = at_node("n1", *submit("one", "a1", "buy", "5", "10.25"))
         assert (entered.exit_code, entered.stderr) == (0, "")
         assert entered.json["status"] == "accepted"
@@ -76,28 +76,28 @@ class TestOneOrder:
         canceled = at_node("n2", "cancel", "--account", "one", "--order-id", str(seen["order_id"]))
         assert (canceled.exit_code, canceled.json["order"]["status"]) == (0, "canceled")
 
-    def test_a_refused_one_prints_its_report_and_exits_1(self, at_node):
+    def test_a_rejected_order_prints_its_report_and_exits_with_1(self, at_node):
         refused = at_node("n1", *submit("refused", "a1", "buy", "5", "10.251"))
         assert refused.exit_code == 1
         assert (refused.json["status"], refused.json["reason"]) == ("rejected", "price_too_precise")
         assert at_node("n1", "cancel", "--account", "refused", "--client-order-id", "a1").exit_code == 1
 
-    def test_the_same_again_at_another_node_is_answered_with_the_first(self, at_node):
+    def test_resubmitting_at_another_node_returns_the_first_order_as_a_duplicate(self, at_node):
         first = at_node("n1", *submit("again", "a1", "buy", "5", "10.25"))
         again = at_node("n3", *submit("again", "a1", "buy", "5", "10.25"))
         assert again.exit_code == 0
         assert again.json["order"] == first.json["order"]
         assert again.json["events"][0]["duplicate"] is True
 
-    def test_without_a_client_order_id_gets_one(self, at_node):
+    def test_an_order_without_a_client_order_id_gets_a_generated_id(self, at_node):
         report = at_node("n1", *submit("unnamed", "x", "buy", "5", "10.25")[:-2]).json
         assert report["order"]["client_order_id"].startswith("cli-")
 
-    def test_pending_is_content_once_the_node_has_taken_it(self, at_node):
+    def test_wait_pending_exits_with_0_once_the_node_has_received_the_order(self, at_node):
         taken = at_node("n1", *submit("pending", "a1", "buy", "5", "10.25"), "--wait", "pending")
         assert (taken.exit_code, taken.json["status"]) == (0, "pending")
 
-    def test_a_stop_limit_iceberg_with_a_time_is_entered_changed_and_listed(self, at_node):
+    def test_a_stop_limit_iceberg_with_an_expiry_can_be_entered_replaced_and_listed(self, at_node):
         entered = at_node(
             "n1",
             *submit("stops", "s1", "buy", "10", "20.00"),
@@ -127,7 +127,7 @@ class TestOneOrder:
         assert "18.50" in table
         assert "2199-11-30 16:00:00" in table
 
-    def test_an_order_expires_though_nobody_submits_anything(self, at_node, cluster):
+    def test_an_order_expires_even_if_no_further_command_is_submitted(self, at_node, cluster):
         async def submit_for_a_moment():
             async with RaftbookClient(cluster.url("n1")) as client:
                 order = {"op": "new", "symbol": "ACME", "account": "times", "client_order_id": "t1", "side": "buy"}
@@ -164,7 +164,7 @@ class TestOneOrder:
         refused = at_node("n1", *submit("dry-b", "b1", "buy", "5", "10.251", "DRY"), "--dry-run")
         assert (refused.exit_code, refused.json["reason"]) == (1, "price_too_precise")
 
-    def test_a_table_for_people(self, at_node):
+    def test_table_output_shows_the_log_index_and_the_order(self, at_node):
         table = at_node("n1", *submit("table", "a1", "buy", "5", "10.25"), "--output", "table").stdout
         assert "accepted at log index" in table
         assert "client order id" in table
@@ -182,7 +182,7 @@ class TestMarket:
             last = at_node("n1", *submit("traded", client_order_id, side, quantity, price, "TRADED")).json
         return str(last["log_index"])
 
-    def test_book_trades_instruments_and_status(self, at_node, traded):
+    def test_book_trades_and_instruments_commands_reflect_a_trade_and_a_halt(self, at_node, traded):
         book = at_node("n2", "book", "TRADED", "--at-least", traded)
         assert book.json["bids"] == [["9.50", "7"]]
         assert book.json["asks"] == [["10.00", "3"]]
@@ -200,7 +200,7 @@ class TestMarket:
         known = at_node("n2", "instruments").json
         assert {entry["symbol"]: entry["status"] for entry in known}["TRADED"] == "halted"
 
-    def test_an_instrument_with_limits_gathers_orders_and_uncrosses(self, at_node):
+    def test_an_instrument_with_limits_collects_orders_in_an_auction_and_uncrosses(self, at_node):
         limits = {
             "min_quantity": "2",
             "max_quantity": "1000",
@@ -245,7 +245,7 @@ class TestMarket:
         again = at_node("n2", "instrument", "uncross", "GATHER")
         assert (again.exit_code, again.json["reason"]) == (1, "not_in_auction")
 
-    def test_the_book_of_no_instrument_names_the_nearest(self, at_node):
+    def test_book_with_an_unknown_symbol_suggests_the_closest_symbol(self, at_node):
         missing = at_node("n1", "book", "ACMEE")
         assert (missing.exit_code, missing.stdout) == (1, "")
         assert "ACME" in missing.stderr
@@ -298,7 +298,7 @@ class TestCluster:
         assert verified.json["index"] > 0
 
 
-class TestFile:
+class TestSubmitFile:
     def test_reports_come_in_the_order_of_the_commands(self, at_node, tmp_path):
         file = tmp_path / "orders.jsonl"
         file.write_text(command_lines("file", 1_000))
@@ -309,7 +309,7 @@ class TestFile:
         assert finished.stderr.startswith("raftbook: 1,000 commands in ")
         assert finished.stderr.endswith(": 1,000 accepted\n")
 
-    def test_what_is_no_command_in_a_pipe_is_answered_in_its_place(self, cluster):
+    def test_an_invalid_line_in_a_pipe_is_rejected_in_order_and_the_rest_still_runs(self, cluster):
         lines = command_lines("mixed", 3).splitlines()
         lines = ["no JSON", lines[0], "", '{"op":"new"}', lines[1], lines[2], "{"]
         finished = subprocess.run(
@@ -328,12 +328,12 @@ class TestFile:
         assert [report["line"] for report in reports if report["status"] == "rejected"] == [1, 4, 7]
         assert "3 accepted, 3 rejected" in finished.stderr
 
-    def test_an_empty_one_is_done_at_once(self, at_node):
+    def test_empty_input_exits_with_0_and_says_that_nothing_was_submitted(self, at_node):
         finished = at_node("n1", "submit", "--file", "-", input="")
         assert (finished.exit_code, finished.stdout) == (0, "")
         assert finished.stderr == "raftbook: nothing was submitted: there are no orders in standard input\n"
 
-    def test_each_line_of_a_conversation_is_answered_before_the_next_is_written(self, cluster):
+    def test_each_line_on_stdin_is_answered_before_the_next_line_is_written(self, cluster):
         process = subprocess.Popen(
             [sys.executable, "-m", "cli", "submit", "--file", "-", "--url", cluster.url("n3")],
             cwd=PROJECT_ROOT,
@@ -353,7 +353,7 @@ class TestFile:
 
 
 class TestWithoutAQuorum:
-    def test_a_submission_s_outcome_stays_unknown(self, raftbook, lonely):
+    def test_submit_reports_pending_and_exits_with_3(self, raftbook, lonely):
         order = submit("lonely", "a1", "buy", "5", "10.25")
         finished = raftbook(*order, "--timeout", "0.5", RAFTBOOK_URL=lonely.url("n1"))
         assert finished.exit_code == 3
@@ -361,7 +361,7 @@ class TestWithoutAQuorum:
         assert "--client-order-id a1" in finished.stderr
         assert len(finished.stderr.splitlines()) == 1
 
-    def test_status_says_so_and_how_to_start_the_missing(self, raftbook, lonely):
+    def test_status_reports_no_quorum_and_how_to_start_the_missing_nodes(self, raftbook, lonely):
         status = raftbook("cluster", "status", "--output", "table", RAFTBOOK_URL=lonely.url("n1"))
         assert "NO QUORUM" in status.stdout
         assert "no quorum: 1 of 3 nodes" in status.stderr
@@ -369,7 +369,7 @@ class TestWithoutAQuorum:
             assert f"raftbook node start --config FILE --id {node_id}" in status.stderr
 
 
-def test_a_file_goes_through_whole_when_its_node_dies(raftbook, tmp_path):
+def test_every_order_of_a_file_is_executed_once_even_if_the_node_dies(raftbook, tmp_path):
     """Each row gets its first report, in order. To submit rows again elsewhere does no harm."""
     file = tmp_path / "orders.jsonl"
     file.write_text(command_lines("dying", 20_000))
@@ -400,7 +400,7 @@ def test_a_file_goes_through_whole_when_its_node_dies(raftbook, tmp_path):
         assert [report["order"]["order_id"] for report in again.json_lines] == list(range(1, 1_001))
 
 
-def test_sigterm_ends_a_node_with_0_and_a_taken_port_is_told(tmp_path, raftbook):
+def test_a_node_exits_with_1_if_its_port_is_in_use_and_with_0_on_sigterm(tmp_path, raftbook):
     with PreparedCluster(tmp_path, node_count=1, limits=SMALL_RESERVE) as cluster:
         cluster.start()
         asyncio.run(cluster.wait_for_leader(deadline_s=60))
@@ -413,19 +413,19 @@ def test_sigterm_ends_a_node_with_0_and_a_taken_port_is_told(tmp_path, raftbook)
         assert asyncio.run(cluster.terminate("n1")) == {"n1": 0}
 
 
-class TestNodesOfTheCluster:
+class TestMembership:
     ADDRESSES = ("--peer-address", "127.0.0.1:9", "--api-address", "127.0.0.1:10")
 
-    def test_status_says_who_runs_what(self, at_node):
+    def test_status_shows_the_release_and_feature_level_of_each_node(self, at_node):
         cluster = at_node("n2", "cluster", "status").json
         assert cluster["feature_level"] == NEWEST_LEVEL
         assert {(node["release"], node["newest_level"]) for node in cluster["nodes"]} == {(__version__, NEWEST_LEVEL)}
 
-    def test_a_raised_level_is_told_again(self, at_node):
+    def test_upgrading_an_upgraded_cluster_succeeds_and_reports_the_current_level(self, at_node):
         raised = at_node("n1", "cluster", "upgrade")
         assert (raised.exit_code, raised.json["events"][0]["level"]) == (0, NEWEST_LEVEL)
 
-    def test_one_is_added_promoted_and_removed(self, at_node):
+    def test_a_node_can_be_added_promoted_and_removed(self, at_node):
         added = at_node("n1", "cluster", "add-node", "n9", *self.ADDRESSES, "--output", "table")
         assert (added.exit_code, added.stderr) == (0, "")
         assert (
@@ -444,7 +444,7 @@ class TestNodesOfTheCluster:
         unknown = at_node("n1", "cluster", "promote", "n9")
         assert (unknown.exit_code, "there is no such node" in unknown.stderr) == (1, True)
 
-    def test_a_majority_is_one_of_those_that_vote(self, at_node):
+    def test_unreachable_observers_do_not_affect_the_quorum(self, at_node):
         observers = [f"o{number}" for number in range(4)]
         for number, node_id in enumerate(observers):
             addresses = ("--peer-address", f"127.0.0.1:{20 + number}", "--api-address", f"127.0.0.1:{30 + number}")

@@ -39,17 +39,17 @@ class TestWords:
         ],
         ids=" ".join,
     )
-    def test_of_an_enumeration(self, words, all_of_them):
+    def test_an_enum_option_completes_to_its_values(self, words, all_of_them):
         assert offered(*words, "") == all_of_them
         assert offered(*words, all_of_them[0][:3])[0] == all_of_them[0]
 
-    def test_of_commands(self):
+    def test_a_prefix_completes_to_the_matching_commands(self):
         assert offered("instr") == ["instruments", "instrument"]
         assert offered("instrument", "s") == ["status", "schedule", "settle"]
 
 
 class TestConfigurations:
-    def test_shipped_ones_by_name_and_files_by_path(self, tmp_path, monkeypatch):
+    def test_config_completes_to_bundled_names_and_toml_paths(self, tmp_path, monkeypatch):
         monkeypatch.chdir(tmp_path)
         (tmp_path / "mine.toml").touch()
         (tmp_path / "notes.txt").touch()
@@ -64,14 +64,14 @@ class TestConfigurations:
         assert offered("node", "start", "--config", "more/") == ["more/one.toml"]
         assert offered("node", "start", "--config", f"{tmp_path}/m") == [f"{tmp_path}/mine.toml", f"{tmp_path}/more/"]
 
-    def test_ids_of_the_nodes_that_one_has(self):
+    def test_id_completes_to_the_nodes_of_the_chosen_configuration(self):
         assert offered("node", "start", "--config", "local-5", "--id", "") == ["n1", "n2", "n3", "n4", "n5"]
         assert offered("node", "start", "--id", "n") == ["n1", "n2", "n3"]
         assert offered("node", "start", "--config", "no-such-file", "--id", "") == []
 
 
 class TestSymbols:
-    def test_are_those_of_the_node(self):
+    def test_symbols_complete_to_the_instruments_of_the_node(self):
         with served_node(
             {"op": "add_instrument", "symbol": "OMEGA", "price_decimals": 0, "quantity_decimals": 0}
         ) as url:
@@ -80,7 +80,7 @@ class TestSymbols:
             assert offered("submit", "--url", url, "--symbol", "AC") == ["ACME"]
 
     @pytest.mark.parametrize("url", ["http://127.0.0.1:1", "banana"])
-    def test_are_nothing_at_all_where_nobody_answers(self, url):
+    def test_no_symbols_are_offered_if_no_node_answers(self, url):
         assert offered("book", "", RAFTBOOK_URL=url) == []
 
 
@@ -88,14 +88,14 @@ class TestScripts:
     @pytest.mark.parametrize(
         ("shell", "sign"), [("bash", "complete -o"), ("zsh", "#compdef"), ("fish", "complete --c")]
     )
-    def test_are_printed_for_each_shell(self, shell, sign):
+    def test_a_completion_script_is_printed_for_each_shell(self, shell, sign):
         result = CliRunner().invoke(app, [], prog_name="raftbook", env={"_RAFTBOOK_COMPLETE": f"source_{shell}"})
         assert result.exit_code == 0
         assert sign in result.stdout
         assert "_RAFTBOOK_COMPLETE" in result.stdout
 
     @pytest.mark.wide
-    def test_one_is_installed_for_the_shell_in_use(self, tmp_path):
+    def test_install_completion_sets_up_working_completion_in_bash(self, tmp_path):
         """Bash is asked for completions with the very function that was installed."""
         command = f"{sys.executable} -m cli"
         program = tmp_path / "raftbook"

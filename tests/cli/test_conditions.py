@@ -31,7 +31,7 @@ def test_a_cancel_or_replace_may_name_the_symbol_of_its_order():
             assert report["status"] == "accepted"
 
 
-def test_a_command_is_valid_for_as_long_as_it_says():
+def test_a_command_is_rejected_if_its_valid_for_time_has_passed():
     order = ("--symbol", "ACME", "--side", "buy", "--quantity", "1", "--price", "1", "--client-order-id", "a1")
     with served_node(entry_takes_s=600) as url:
         for command in (("submit", *order), ("replace", "--client-order-id", "a1", "--price", "2"), ("cancel-all",)):
@@ -45,7 +45,7 @@ def test_a_command_is_valid_for_as_long_as_it_says():
 
 
 @pytest.mark.parametrize("dry_run", [(), ("--dry-run",)], ids=["submitted", "dry run"])
-def test_lines_say_the_same(dry_run, tmp_path):
+def test_lines_of_a_file_accept_the_symbol_and_valid_for_fields(dry_run, tmp_path):
     lines = [
         {**CANCEL, "symbol": "BETA"},
         new("a2", valid_for_s=60),
@@ -58,7 +58,7 @@ def test_lines_say_the_same(dry_run, tmp_path):
     assert [report.get("field") for report in reports] == ["symbol", None, None]
 
 
-def test_so_does_an_engine_of_one_s_own():
+def test_the_match_command_accepts_the_symbol_and_valid_for_fields():
     spec = "ACME,price_decimals=2,quantity_decimals=0"
     lines = [new("a1"), {**CANCEL, "symbol": "BETA"}, {**CANCEL, "symbol": "ACME", "valid_for_s": 1}]
     text = "".join(json.dumps(line) + "\n" for line in lines)

@@ -74,7 +74,7 @@ def runs(process_id):
     return True
 
 
-class TestFolder:
+class TestTemporaryFolder:
     """What a run leaves behind in the folder for temporary files."""
 
     @pytest.fixture(autouse=True)
@@ -87,7 +87,7 @@ class TestFolder:
                 (folder / "n1.log").write_bytes(bytes(size_bytes))
             raise error
 
-    def test_stays_after_a_failure_and_is_named(self, tmp_path, capsys):
+    def test_the_folder_is_kept_after_a_failure_and_its_path_is_printed(self, tmp_path, capsys):
         with pytest.raises(NodeFailedError):
             self.leave(NodeFailedError("it ended"), 3_000_000)
         (folder,) = tmp_path.iterdir()
@@ -103,7 +103,9 @@ class TestFolder:
         ],
         ids=["refused", "Ctrl-C", "closed pipe", "closed terminal"],
     )
-    def test_goes_where_there_is_nothing_to_find_out(self, tmp_path, capsys, error, size_bytes):
+    def test_the_folder_is_removed_after_an_interrupt_or_a_configuration_error(
+        self, tmp_path, capsys, error, size_bytes
+    ):
         with pytest.raises(type(error)):
             self.leave(error, size_bytes)
         assert list(tmp_path.iterdir()) == []
@@ -119,7 +121,7 @@ class TestFolder:
         ({"accepted_at_index": 40}, "not accepted after"),
     ],
 )
-def test_a_partition_that_goes_otherwise_is_a_problem(seen, problem):
+def test_an_unexpected_outcome_of_the_partition_is_reported_as_a_problem(seen, problem):
     good = Partition("n1", "n2", 3.0, "pending", trades=1, healed_at_index=40, accepted_at_index=41)
     (found,) = good._replace(**seen).problems
     assert problem in found
@@ -127,7 +129,7 @@ def test_a_partition_that_goes_otherwise_is_a_problem(seen, problem):
 
 @pytest.mark.system
 class TestWithRealNodes:
-    def test_nothing_is_lost_or_doubled_while_leaders_are_cut_off_and_killed(self, demo, tmp_path):
+    def test_no_order_is_lost_or_duplicated_while_leaders_are_cut_off_and_killed(self, demo, tmp_path):
         with demo("--seconds", "6", "--kill-leader-every", "2", "--rate", "300") as process:
             stdout, stderr = process.communicate(timeout=150)
         assert process.returncode == 0, stderr
@@ -151,7 +153,9 @@ class TestWithRealNodes:
         assert list(tmp_path.iterdir()) == [], "the temporary folder is gone"
 
     @pytest.mark.long
-    def test_a_recorded_market_is_replayed_to_the_letter(self, demo, tmp_path, order_flow_data):
+    def test_a_recorded_market_replays_with_the_expected_trades_despite_failovers(
+        self, demo, tmp_path, order_flow_data
+    ):
         head = tmp_path / "AMZN_head.csv"
         with gzip.open(order_flow_data / "AMZN_flow_5.csv.gz", "rt") as file:
             lines = list(itertools.islice(file, 8_001))
@@ -165,7 +169,7 @@ class TestWithRealNodes:
         assert outcome["trades"] == sum(line.split(",")[1] == "ioc" for line in lines)
         assert outcome["failovers"] >= 2
 
-    def test_a_market_that_is_kept_says_where_its_pages_are_and_goes_on(self, demo, tmp_path):
+    def test_with_the_keep_option_the_demo_prints_its_urls_and_runs_until_ctrl_c(self, demo, tmp_path):
         with demo("--keep", "--kill-leader-every", "1") as process:
             pages = json.loads(process.stdout.readline())["pages"]
             assert list(pages) == ["n1", "n2", "n3"]
@@ -185,7 +189,7 @@ class TestWithRealNodes:
         assert (stdout, stderr) == ("", "")
         assert list(tmp_path.iterdir()) == []
 
-    def test_the_printed_command_causes_a_partition_during_which_ctrl_c_works(self, demo, tmp_path):
+    def test_the_printed_curl_command_starts_a_partition_and_ctrl_c_still_works(self, demo, tmp_path):
         with demo("--keep", "-o", "table") as process:
             _, url, _, body = shlex.split(next(line for line in process.stdout if "curl" in line))
             with urllib.request.urlopen(url, body.encode(), timeout=60) as answer:
@@ -197,7 +201,7 @@ class TestWithRealNodes:
         assert [runs(node) for node in nodes] == [False] * 3
         assert list(tmp_path.iterdir()) == []
 
-    def test_a_terminal_that_closes_leaves_nothing_behind(self, tmp_path):
+    def test_closing_the_terminal_stops_all_nodes_and_removes_their_files(self, tmp_path):
         process_id, terminal = pty.fork()
         if process_id == 0:
             os.chdir(PROJECT_ROOT)
@@ -213,7 +217,7 @@ class TestWithRealNodes:
         assert list(tmp_path.iterdir()) == []
 
     @pytest.mark.parametrize(("ending", "exit_code"), [(signal.SIGINT, 130), (signal.SIGTERM, 143)])
-    def test_a_signal_ends_it_and_all_its_nodes(self, demo, tmp_path, ending, exit_code):
+    def test_a_signal_stops_the_demo_and_all_its_nodes(self, demo, tmp_path, ending, exit_code):
         with demo() as process:
             deadline = time.monotonic() + 60
             while "trading" not in (line := process.stderr.readline()):

@@ -20,7 +20,7 @@ from tests.support.raw_http import serving
 from tests.support.waiting import until
 
 
-async def test_a_trader_that_was_stopped_between_head_and_body_sends_its_orders_again(tmp_path):
+async def test_a_trader_suspended_in_the_middle_of_a_request_resends_its_orders(tmp_path):
     statuses = []
 
     class StoppedOnce(httpx.AsyncHTTPTransport):
@@ -48,7 +48,7 @@ async def test_a_trader_that_was_stopped_between_head_and_body_sends_its_orders_
     assert statuses[0] == 408
 
 
-async def test_a_trader_makes_up_for_a_second_and_not_for_all_that_it_missed(monkeypatch):
+async def test_after_a_suspension_a_trader_catches_up_on_at_most_one_second_of_orders(monkeypatch):
     clock = SimpleNamespace(now=0.0)
     sent_at = []
 
@@ -66,7 +66,7 @@ async def test_a_trader_makes_up_for_a_second_and_not_for_all_that_it_missed(mon
     assert sent_at == [0, 601, 601, 601, 602, 603, 604, 605, 606, 607]
 
 
-async def test_the_time_of_a_suspension_does_not_count_against_the_nodes(tmp_path, monkeypatch):
+async def test_time_spent_suspended_does_not_count_toward_the_wait_deadline(tmp_path, monkeypatch):
     times = iter([0, 600, 601, 602, 1000, 1003, 1006, 1009, 1012])
     monkeypatch.setattr(local_cluster, "time", SimpleNamespace(monotonic=lambda: next(times)))
     cluster, answers = LocalCluster(tmp_path, node_count=0), iter([None, None, None, "found"])

@@ -70,7 +70,7 @@ async def book(client):
     return client
 
 
-async def test_a_copy_of_a_pegged_order_is_known_by_what_was_entered(book):
+async def test_a_resubmitted_pegged_order_is_recognized_by_its_original_terms(book):
     pegged = new("alice", "p", "buy", "1", peg="same_side")
     await submit(book, {"op": "raise_level", "level": NEWEST_LEVEL})
     await submit(book, pegged)
@@ -78,7 +78,7 @@ async def test_a_copy_of_a_pegged_order_is_known_by_what_was_entered(book):
     assert (in_words(copy)[:20], other["reason"]) == ("was submitted before", "duplicate_client_order_id")
 
 
-async def test_it_goes_on_from_the_lists_and_trailing_stops_that_the_account_has(client):
+async def test_a_dry_run_includes_the_existing_order_lists_and_trailing_stops(client):
     def spot(*terms, **further):
         return {**new(*terms, **further), "symbol": "SPOT"}
 
@@ -108,7 +108,7 @@ async def test_it_goes_on_from_the_lists_and_trailing_stops_that_the_account_has
 
 
 @pytest.mark.parametrize("prices", [("100", "10"), ("10",)])
-async def test_stops_that_a_correction_has_paused_wait_for_the_next_trade(client, prices):
+async def test_after_a_trade_correction_a_dry_run_triggers_stops_only_on_the_next_trade(client, prices):
     def trades(*prices):
         return [new(who, f"t{price}", side, "1", price) for price in prices for who, side in TRADERS]
 
@@ -129,7 +129,7 @@ async def test_stops_that_a_correction_has_paused_wait_for_the_next_trade(client
     assert [kinds(one).count("order_triggered") for one in estimates] == [0, 1, 0, 1]
 
 
-class TestWhatItSays:
+class TestPredictions:
     @pytest.mark.parametrize(
         ("order", "words"),
         [
@@ -164,21 +164,21 @@ class TestWhatItSays:
         ],
         ids=lambda value: value if isinstance(value, str) else "",
     )
-    async def test_of_an_order(self, book, order, words):
+    async def test_the_predicted_outcome_of_an_order_is_described_in_words(self, book, order, words):
         (outcome,) = await try_out(book, order)
         assert words in in_words(outcome)
 
-    async def test_an_unknown_symbol(self, book):
+    async def test_an_order_for_an_unknown_symbol_would_be_refused(self, book):
         (outcome,) = await try_out(book, {**new("alice", "a", "buy", "1", "1"), "symbol": "ACNE"})
         assert in_words(outcome) == "would be refused, unknown_symbol"
 
     @pytest.mark.parametrize("status", ["halted", "closed"])
-    async def test_an_instrument_that_does_not_trade(self, book, status):
+    async def test_an_order_for_a_halted_or_closed_instrument_would_be_refused(self, book, status):
         await book.set_status("ACME", status)
         (outcome,) = await try_out(book, new("alice", "a", "buy", "1", "100.20"))
         assert in_words(outcome) == f"would be refused, instrument_{status}"
 
-    async def test_an_auction_gathers_what_would_trade(self, book):
+    async def test_a_crossing_order_would_wait_during_an_auction(self, book):
         await book.set_status("ACME", "auction")
         await submit(book, new("bob", "m", "sell", "1", order_type="market"))
         priced, unpriced = await try_out(
@@ -187,14 +187,14 @@ class TestWhatItSays:
         assert in_words(priced) == "2 would wait at 100.30, first in the queue"
         assert in_words(unpriced) == "1 would wait for the auction behind 1"
 
-    async def test_an_uncross_cancels_the_orders_that_waited_only_for_it(self, book):
+    async def test_an_uncross_cancels_the_ioc_orders_that_waited_for_the_auction(self, book):
         await book.set_status("ACME", "auction")
         await submit(book, new("alice", "ioc", "buy", "1", "100.10", time_in_force="ioc"))
         uncross = {"op": "uncross", "symbol": "ACME"}
         *_, later = await try_out(book, uncross, new("alice", "a", "buy", "2", "100.10"))
         assert in_words(later) == "2 would wait at 100.10, first in the queue"
 
-    async def test_its_own_orders_are_known_whole(self, book):
+    async def test_a_dry_run_applies_hidden_quantity_and_self_trade_prevention_only_to_own_orders(self, book):
         """An iceberg's hidden part, and whose orders they are."""
         await submit(book, new("alice", "ice", "sell", "9", "100.10", display_quantity="1"))
         (own,) = await try_out(book, new("alice", "a", "buy", "20", "100.10"))
@@ -208,18 +208,18 @@ class TestWhatItSays:
         )
         assert in_words(prevented) == "20 would wait at 100.10, first in the queue"
 
-    async def test_an_own_stop_is_triggered_by_what_would_trade(self, book):
+    async def test_a_predicted_trade_triggers_the_accounts_own_stop_order(self, book):
         await submit(book, new("alice", "stop", "buy", "2", order_type="stop", stop_price="100.20"))
         (outcome,) = await try_out(book, new("alice", "a", "buy", "1", "100.20"))
         assert "order_triggered" in [event["event"] for event in outcome["events"]]
 
-    async def test_commands_in_a_row_find_what_the_ones_before_left(self, book):
+    async def test_each_command_sees_the_effects_of_the_earlier_commands(self, book):
         first, second = await try_out(
             book, new("alice", "a", "buy", "3", "100.20"), new("alice", "b", "buy", "1", "100.30")
         )
         assert (first["average_price"], second["average_price"]) == ("100.20", "100.30")
 
-    async def test_nothing_is_submitted_and_no_place_in_the_log_is_made_up(self, book):
+    async def test_a_dry_run_submits_nothing_and_invents_no_ids_or_sequence_numbers(self, book):
         before = await book.cluster()
         (outcome,) = await try_out(book, new("alice", "a", "buy", "9", "100.30"))
         assert await book.cluster() == before
@@ -233,7 +233,7 @@ class TestWhatItSays:
 
 @pytest.mark.wide
 @pytest.mark.parametrize("seed", seeds(6, quick=1))
-async def test_what_it_says_is_what_then_happens(client, seed):
+async def test_the_prediction_matches_the_real_result_for_random_orders(client, seed):
     """Random flow by three accounts, without what others cannot see: each command is tried out, then submitted."""
     random_source = random.Random(seed)
     await submit(client, SPEC | {"tick_size": "0.05", "lot_size": "2", "min_quantity": "2", "max_open_orders": 9})
@@ -270,7 +270,7 @@ def kinds(told):
 
 
 @pytest.mark.parametrize("client", [False], ids=["not upgraded"], indirect=True)
-async def test_the_rules_are_those_of_the_clusters_feature_level(book):
+async def test_a_dry_run_follows_the_feature_level_of_the_cluster(book):
     order = new("alice", "desk/1", "buy", "1", "100.20")
     (outcome,) = await try_out(book, order)
     assert in_words(outcome).startswith("would be refused, feature_not_enabled: it needs feature level 2; the cluster")
@@ -305,7 +305,7 @@ class TestWithMoney:
             (new("bob", "a", "sell", "1", "200.00", symbol="SPOT"), "would be refused, insufficient_funds"),
         ],
     )
-    async def test_says_what_then_happens(self, market, order, words):
+    async def test_the_predicted_status_and_fees_match_the_real_result(self, market, order, words):
         (outcome,) = await try_out(market, order)
         assert in_words(outcome).startswith(words)
         report = await market.submit(order)

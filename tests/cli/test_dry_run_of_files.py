@@ -54,7 +54,7 @@ def outcomes(result):
     ],
     ids=["a bad cell", "before the first line to send", "a time in seconds"],
 )
-def test_a_file_with_an_error_is_refused_as_a_whole(both, text, options):
+def test_a_file_with_an_error_is_refused_as_a_whole_in_both_dry_and_real_runs(both, text, options):
     with served_node() as url:
         tried, real = both(url, text, options)
     assert (tried.exit_code, real.exit_code, real.stdout) == (2, 2, "")
@@ -63,7 +63,7 @@ def test_a_file_with_an_error_is_refused_as_a_whole(both, text, options):
     assert tried.stderr == real.stderr.replace("raftbook: ", "raftbook: the whole file would be refused: ")
 
 
-def test_orders_that_were_entered_before_do_not_count_as_accepted(both):
+def test_a_dry_run_counts_already_submitted_orders_separately_from_accepted_orders(both):
     with served_node() as url:
         both(url, GOOD)
         again, _ = both(url, f"{GOOD}ACME,Buy,4,7\n")
@@ -72,7 +72,7 @@ def test_orders_that_were_entered_before_do_not_count_as_accepted(both):
     assert "raftbook: 2 would be accepted" in anew.stderr
 
 
-def test_it_knows_blocked_accounts_and_assets_where_orders_need_no_money(both):
+def test_a_dry_run_checks_blocked_accounts_and_assets_even_if_the_market_uses_no_funds(both):
     before = ({"op": "set_account_status", "account": "eve", "status": "blocked"}, CONTRACTS[0])
     deposit = {"op": "deposit", "account": "ann", "asset": "USD", "amount": "1", "reference": "r"}
     with served_node(*before) as url:
@@ -81,7 +81,7 @@ def test_it_knows_blocked_accounts_and_assets_where_orders_need_no_money(both):
     assert "does not know which references were used before" in tried.stderr
 
 
-def test_it_knows_what_the_key_may_do(both):
+def test_a_dry_run_checks_the_permissions_of_the_key(both):
     text = lines(new("a", account="alice"), new("b", account="bob"), HALT)
     with served_node(*KEYS[1:], *CONTRACTS, admin=ADMIN) as url:
         tried, real = both(url, text, key=ALICES_READER)
@@ -93,13 +93,13 @@ def test_it_knows_what_the_key_may_do(both):
     assert (settled.exit_code, "needs the role admin" in settled.stderr) == (0, True)
 
 
-def test_a_key_does_not_matter_where_none_is_required(both):
+def test_the_role_of_a_key_is_ignored_if_the_cluster_requires_no_keys(both):
     with served_node() as url:
         assert [*map(outcomes, both(url, GOOD, key=key_of(Role.READ, "reader01")))] == [["accepted"] * 2] * 2
 
 
 @pytest.mark.parametrize(("has_quorum", "words"), [(False, "no quorum"), (True, "the disk is full at n1")])
-async def test_a_cluster_that_executes_nothing_accepts_nothing(has_quorum, words):
+async def test_a_dry_run_fails_if_the_cluster_has_no_quorum_or_a_full_disk(has_quorum, words):
     cluster = {"quorum": has_quorum, "nodes": [{"id": "n1", "reachable": True, "storage_full": True}]}
     with pytest.raises(RaftbookError, match=f"nothing would be executed now; {words}"):
         await check_cluster(SimpleNamespace(cluster=AsyncMock(return_value=cluster)))

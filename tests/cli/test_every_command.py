@@ -148,12 +148,12 @@ def commands(group=None, path=()):
 @pytest.mark.parametrize(
     ("words", "command"), list(commands()), ids=lambda value: value if isinstance(value, str) else ""
 )
-def test_takes_output(words, command):
+def test_every_command_except_sandbox_run_has_an_output_option(words, command):
     options = {option for parameter in command.params for option in parameter.opts}
     assert ({"--output", "-o"} <= options) == (words != "sandbox run")  # Its output is that of the user's program.
 
 
-def test_none_is_left_out():
+def test_the_command_lists_in_this_file_cover_every_command():
     looked_at = {words.partition(" --")[0] for words in (*AT_A_NODE, *ALONE, *ELSEWHERE)}
     assert looked_at == {words for words, _ in commands()}
 
@@ -167,7 +167,7 @@ def printed_json(words, arguments, **variables):
 
 
 @pytest.mark.system
-def test_prints_json_at_a_node(tmp_path, monkeypatch):
+def test_commands_that_need_a_node_print_valid_json(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "lines").write_text(LINE)
     with served_node(*MONEY, signs=True) as url:
@@ -176,7 +176,7 @@ def test_prints_json_at_a_node(tmp_path, monkeypatch):
 
 
 @pytest.mark.wide
-def test_prints_json_alone(tmp_path, monkeypatch):
+def test_commands_that_need_no_node_print_valid_json(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     node = WrittenNode(tmp_path / "n1")
     node.enter(ACME)
@@ -188,7 +188,7 @@ def test_prints_json_alone(tmp_path, monkeypatch):
 # ---------------------------------------------------------------- help
 
 
-def test_the_help_has_every_command_under_a_heading_with_a_whole_sentence():
+def test_help_lists_every_command_under_a_heading_with_an_untruncated_summary():
     text = CliRunner().invoke(app, ["--help"]).stdout
     for heading in (
         "Start here:",
@@ -209,7 +209,7 @@ def test_the_help_has_every_command_under_a_heading_with_a_whole_sentence():
     ("typed", "meant"),
     [("sumbit", "submit"), ("clutser", "cluster"), ("cluster statsu", "status"), ("instrument ad", "add")],
 )
-def test_a_misspelt_command_is_told_the_nearest(typed, meant):
+def test_a_misspelled_command_gets_a_did_you_mean_suggestion(typed, meant):
     result = CliRunner().invoke(app, typed.split())
     assert result.exit_code == 2
     assert f"Did you mean '{meant}'?" in result.stderr
@@ -247,7 +247,7 @@ def test_a_misspelt_command_is_told_the_nearest(typed, meant):
         ),
     ],
 )
-def test_a_failure_says_what_helps(error, sentence):
+def test_an_error_message_includes_a_hint_for_the_command_line(error, sentence):
     assert sentence_of(error) == sentence
 
 

@@ -19,7 +19,7 @@ def run(line):
     return CliRunner().invoke(app, shlex.split(line))
 
 
-def test_an_order_in_words_is_the_same_as_with_options():
+def test_an_order_written_as_words_equals_the_same_order_written_as_options():
     with served_node() as url:
         for words in ("buy 10 ACME @ 100", "BUY 10 ACME@100", "'buy 10 ACME @100'", "buy 10 ACME --price 100"):
             assert run(f"submit {words} --account alice --url {url}").exit_code == 0
@@ -41,7 +41,7 @@ def test_an_order_in_words_is_the_same_as_with_options():
         "buy 10 ACME @ 100 --price 99",
     ],
 )
-def test_words_with_two_meanings_show_both_forms(words):
+def test_an_ambiguous_order_in_words_is_refused_and_both_syntaxes_are_shown(words):
     result = run(f"submit {words} --url http://127.0.0.1:1")
     assert result.exit_code == 2
     assert "`raftbook submit buy 10 ACME @ 100` or `raftbook submit --side buy" in result.stderr
@@ -57,12 +57,12 @@ def test_words_with_two_meanings_show_both_forms(words):
         ("buy 10 ACME @ 100 --file -", "either an order or --file"),
     ],
 )
-def test_an_order_without_a_price_or_beside_a_file_is_not_sent(words, advice):
+def test_an_order_without_a_price_or_combined_with_a_file_is_a_usage_error(words, advice):
     result = run(f"submit {words} --url http://127.0.0.1:1")
     assert (result.exit_code, advice in result.stderr) == (2, True)
 
 
-def test_a_bare_node_start_founds_nothing_and_shows_commands(tmp_path, monkeypatch):
+def test_node_start_without_options_creates_nothing_and_shows_example_commands(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     result = run("node start")
     assert (result.exit_code, list(tmp_path.iterdir())) == (2, [])
@@ -71,7 +71,7 @@ def test_a_bare_node_start_founds_nothing_and_shows_commands(tmp_path, monkeypat
 
 
 @pytest.mark.parametrize(("guesses", "advice"), GUESSES.items(), ids=[guesses[0] for guesses in GUESSES])
-def test_a_wrong_guess_points_to_a_command_that_exists(guesses, advice):
+def test_a_commonly_guessed_command_points_to_a_command_that_exists(guesses, advice):
     for guess in guesses:
         result = run(guess.replace("* ", "orders ").replace("*", "7"))
         assert (result.exit_code, result.stdout) == (2, "")
@@ -80,24 +80,24 @@ def test_a_wrong_guess_points_to_a_command_that_exists(guesses, advice):
         assert run(f"{command} --help").exit_code == 0
 
 
-def test_the_help_begins_with_the_main_job():
+def test_help_lists_the_main_commands_first():
     commands = re.findall(r"^  (\w+)", run("--help").stdout.partition("Start here:")[2], re.MULTILINE)
     assert commands[:5] == ["node", "instance", "submit", "book", "demo"]
 
 
 @pytest.mark.parametrize("command", ["node", "node start", "instance", "instance start", "submit", "book", "demo"])
-def test_an_example_follows_the_first_sentence(command):
+def test_help_shows_an_example_after_the_summary(command):
     _usage, _summary, example, *_ = run(f"{command} --help").stdout.split("\n\n")
     assert re.fullmatch(f"  Example: `raftbook {command} .*`", example)
 
 
-def test_submit_shows_one_order_before_files():
+def test_submit_help_lists_order_options_before_file_options():
     options = run("submit --help").stdout.partition("Options:")[2]
     assert options.index("--price") < options.index("--file")
 
 
 @pytest.mark.parametrize("command", ["", "submit"])
-def test_on_a_terminal_no_flag_is_shown_with_a_value(command, monkeypatch):
+def test_terminal_help_shows_no_value_type_for_boolean_flags(command, monkeypatch):
     monkeypatch.setattr(app, "rich_markup_mode", "markdown")
     text = run(f"{command} --help").stdout
     assert ("╭" in text, "bool" in text) == (True, False)

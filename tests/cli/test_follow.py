@@ -108,7 +108,7 @@ def assert_refused(url, file, words):
 
 @pytest.mark.parametrize("page_items", [3, 4, 4096])
 @pytest.mark.campaign
-def test_the_tables_equal_the_exports_wherever_a_stretch_ends(file, monkeypatch, page_items):
+def test_the_copied_tables_equal_the_exports_for_any_page_size(file, monkeypatch, page_items):
     monkeypatch.setattr(history, "STRETCH_ITEMS", page_items)
     with served_node(*PAST) as url:
         assert json.loads(follow(url, file).stdout)["new_trades"] == 7
@@ -169,7 +169,7 @@ def test_a_copy_gets_corrections_and_dividends(file, monkeypatch, copied_by):
 
 
 @pytest.mark.parametrize("make_older", [None, as_version_2, as_last_release])
-def test_a_refund_marks_its_rows_and_leaves_the_fees_as_before(file, make_older):
+def test_a_refund_marks_its_rows_and_restores_the_earlier_fee_totals(file, make_older):
     def fees_after(*commands):
         client.submit_many(commands)
         assert follow(url, file).exit_code == 0
@@ -257,7 +257,7 @@ def folder_of_a_user():
         os.setresuid(*users)
 
 
-def test_a_file_that_it_cannot_write_is_named_and_nothing_is_left(folder_of_a_user):
+def test_a_read_only_database_file_is_named_in_the_error_and_no_files_are_left(folder_of_a_user):
     def start():
         with closing(Sqlite(file)) as driver:
             assert Database(driver).position() is None
@@ -275,7 +275,7 @@ def test_a_file_that_it_cannot_write_is_named_and_nothing_is_left(folder_of_a_us
         start()
 
 
-def test_an_old_sqlite_works_or_is_named(file, monkeypatch):
+def test_sqlite_without_returning_works_and_a_version_before_3_24_is_refused(file, monkeypatch):
     class WithoutReturning(sqlite3.Connection):
         """RETURNING came with 3.35."""
 
@@ -299,7 +299,7 @@ def test_an_old_sqlite_works_or_is_named(file, monkeypatch):
         ("CREATE TRIGGER mine AFTER INSERT ON trades BEGIN DELETE FROM gone; END", "no such table: main.gone$"),
     ],
 )
-def test_an_error_of_sqlite_ends_it_with_its_cause(file, sql, words):
+def test_a_sqlite_error_stops_the_follower_and_shows_the_cause(file, sql, words):
     with served_node(*PAST) as url, connect(url) as client:
         assert follow(url, file).exit_code == 0
         run(file, sql)
@@ -308,7 +308,7 @@ def test_an_error_of_sqlite_ends_it_with_its_cause(file, sql, words):
 
 
 @pytest.mark.parametrize("is_refused", [False, True])
-def test_it_backs_off_unless_its_connections_are_refused(file, monkeypatch, is_refused):
+def test_retries_use_a_random_backoff_unless_the_connection_is_refused(file, monkeypatch, is_refused):
     error = unreachable({"http://n1": "refused" if is_refused else "timed out"})
     failures, pauses, ask = [*[error] * 40, None, error], [], copier.Copier._next
 
@@ -331,7 +331,7 @@ def test_it_backs_off_unless_its_connections_are_refused(file, monkeypatch, is_r
     assert len(set(later)) == (1 if is_refused else 39)
 
 
-def test_it_outlasts_an_outage_but_gives_up_after_a_minute_of_refusals(file, monkeypatch):
+def test_the_follower_survives_a_database_outage_but_exits_after_a_minute_of_refusals(file, monkeypatch):
     """Each attempt takes 25 s. The first two refusals are those of a failover."""
     away, refusal, clock = DatabaseAwayError("away"), DatabaseRefusalError("read-only"), SimpleNamespace(now=1)
     failures, write = [*[away] * 5, refusal, refusal, None, *[refusal] * 4], Database.write
@@ -375,7 +375,7 @@ def test_no_row_is_lost_or_doubled_if_writes_fail(file, monkeypatch, is_committe
         assert compared(url, file)["trades"] == 7
 
 
-def test_of_two_followers_only_one_writes_a_stretch(file, monkeypatch):
+def test_only_one_of_two_concurrent_followers_writes_each_batch(file, monkeypatch):
     monkeypatch.setattr(history, "STRETCH_ITEMS", 4)
     write = Database.write
 
@@ -391,7 +391,7 @@ def test_of_two_followers_only_one_writes_a_stretch(file, monkeypatch):
         assert compared(url, file)["trades"] == 7
 
 
-def test_a_key_for_no_account_is_refused_before_a_table_is_made(file):
+def test_a_key_without_accounts_is_refused_before_any_table_is_created(file):
     with served_node(*PAST, admin=ADMIN, prepare=lambda node: node.execute(creation_of(READER))) as url:
         refused = follow(url, file, "--api-key", format_key(READER))
         assert refused.exit_code == 1
@@ -399,7 +399,7 @@ def test_a_key_for_no_account_is_refused_before_a_table_is_made(file):
         assert follow(url, file, "--api-key", format_key(ADMIN)).exit_code == 0
 
 
-def test_a_key_for_some_accounts_copies_only_these(file):
+def test_a_key_limited_to_some_accounts_copies_only_those_accounts(file):
     key = format_key(ALICES_READER)
     with served_node(*PAST, admin=ADMIN, prepare=lambda node: node.execute(creation_of(ALICES_READER, "alice"))) as url:
         assert json.loads(follow(url, file, "--api-key", key).stdout)["accounts"] == ["alice"]
@@ -427,14 +427,14 @@ def test_a_key_for_some_accounts_copies_only_these(file):
         ("UPDATE raftbook_position SET cluster = 'other'", "is a copy of the cluster other.* Check --url"),
     ],
 )
-def test_it_refuses_tables_that_are_not_its_own(file, sql, words):
+def test_the_follower_refuses_tables_that_were_modified_or_belong_to_another_cluster(file, sql, words):
     with served_node(*MONEY) as url:
         assert follow(url, file).exit_code == 0
         run(file, sql)
         assert_refused(url, file, words)
 
 
-def test_it_refuses_a_cluster_that_was_restored(file):
+def test_the_follower_refuses_a_cluster_that_was_restored(file):
     """Nodes in memory all get the same cluster id, as nodes that start from old copies of their folders."""
     with served_node(*PAST) as url:
         assert follow(url, file).exit_code == 0
@@ -448,7 +448,7 @@ def test_it_refuses_a_cluster_that_was_restored(file):
         assert_refused(url, file, "another one, or restored")
 
 
-def test_it_refuses_a_restored_cluster_that_has_come_just_as_far(file):
+def test_the_follower_refuses_a_restored_cluster_at_the_same_log_index(file):
     deposit = PAST[len(MONEY)]
     with served_node(*MONEY, deposit) as url:
         assert follow(url, file).exit_code == 0
@@ -457,7 +457,7 @@ def test_it_refuses_a_restored_cluster_that_has_come_just_as_far(file):
         assert_refused(url, file, "has rows that the cluster does not have")
 
 
-def test_it_does_not_count_on_from_balances_that_were_deleted(file):
+def test_the_follower_stops_if_balance_rows_were_deleted(file):
     with served_node(*PAST) as url, closing(Sqlite(file)) as running:
         assert follow(url, file).exit_code == 0
         run(file, "DELETE FROM balances WHERE account = 'alice'")
@@ -466,7 +466,7 @@ def test_it_does_not_count_on_from_balances_that_were_deleted(file):
             Database(running).balances([("alice", "USD")])
 
 
-def test_it_does_not_count_on_from_a_balance_that_was_changed(file):
+def test_the_follower_stops_if_a_balance_was_edited(file):
     with served_node(*PAST) as url, connect(url) as client:
         assert follow(url, file).exit_code == 0
         run(file, "UPDATE balances SET balance = 'five' WHERE account = 'alice' AND asset = 'USD'")
@@ -474,7 +474,7 @@ def test_it_does_not_count_on_from_a_balance_that_was_changed(file):
         assert_refused(url, file, r"alice has five USD in balances, but [\d.]+ after the last ledger line")
 
 
-def test_a_copy_learns_the_id_that_its_cluster_gets(file):
+def test_a_copy_without_a_cluster_id_stores_the_id_on_its_next_run(file):
     with served_node(*MONEY) as url:
         assert follow(url, file).exit_code == 0
         with_id = run(file, "SELECT cluster FROM raftbook_position")
@@ -501,7 +501,7 @@ def test_generated_orders_of_all_kinds_are_copied(file):
         assert all(compared(url, file).values())
 
 
-def test_it_goes_past_a_gap_only_if_it_is_told_to(file):
+def test_the_follower_skips_a_gap_in_the_history_only_with_accept_gaps(file):
     def lose_history(node):
         with node.by_snapshot():
             node.execute(creation_of(ADMIN, "*"))
@@ -532,7 +532,9 @@ def test_it_goes_past_a_gap_only_if_it_is_told_to(file):
         (["text.db"], 1, "not a database"),
     ],
 )
-def test_a_wrong_target_is_explained_without_its_password(tmp_path, monkeypatch, arguments, code, words):
+def test_an_invalid_database_target_is_explained_without_showing_the_password(
+    tmp_path, monkeypatch, arguments, code, words
+):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "text.db").write_text("a letter\n" * 100)
     with served_node() as url:
@@ -543,7 +545,7 @@ def test_a_wrong_target_is_explained_without_its_password(tmp_path, monkeypatch,
     assert (tmp_path / "text.db").read_text() == "a letter\n" * 100
 
 
-def test_prometheus_reads_the_lag():
+def test_the_metrics_endpoint_reports_the_lag_and_the_log_index():
     lag, (port,) = Lag(tells_progress=False, tells_end=False), free_ports(1)
     lag.serve(f"127.0.0.1:{port}")
     lag.copied(41, 50, behind_s=3_000)

@@ -37,7 +37,7 @@ def traded(raftbook, url):
     assert raftbook("submit", "--file", "-", "--url", url, input=text).exit_code == 0
 
 
-def test_the_history_of_an_account(raftbook, url, traded, tmp_path):
+def test_an_accounts_fills_can_be_listed_and_exported_as_csv_jsonl_and_parquet(raftbook, url, traded, tmp_path):
     import pandas as pd  # noqa: PLC0415 (it takes a second, which every worker that collects this file would need)
 
     del traded
@@ -119,7 +119,7 @@ def test_exports_add_up_to_the_balance_also_for_the_fee_account(url, tmp_path):
 
 
 @pytest.mark.parametrize("file_format", ["csv", "parquet"])
-def test_an_export_tells_of_lines_without_a_balance(file_format, monkeypatch, tmp_path):
+def test_a_ledger_export_warns_about_rows_without_a_balance(file_format, monkeypatch, tmp_path):
     async def pages(*_, **__):
         yield Table([{"amount": "1", "balance": None}, {"amount": "1", "balance": "5"}])
 
@@ -142,7 +142,7 @@ def test_an_export_tells_of_lines_without_a_balance(file_format, monkeypatch, tm
         (("--from", "yesterday"), "is not a time"),
     ],
 )
-def test_wrong_usage_says_what_to_do(raftbook, arguments, said):
+def test_invalid_export_options_exit_with_2_and_a_hint(raftbook, arguments, said):
     finished = raftbook("history", "export", *arguments, "--url", "http://127.0.0.1:1")
     assert (finished.exit_code, said in finished.stderr) == (2, True), finished.stderr
 
@@ -171,7 +171,7 @@ def one_fill(monkeypatch):
         ("fills.parquet --format csv", None),
     ],
 )
-def test_an_export_writes_what_its_name_says_or_nothing(words, beginning, tmp_path):
+def test_an_export_uses_the_format_of_its_file_extension_or_is_refused(words, beginning, tmp_path):
     name, *more = words.split()
     finished = CliRunner().invoke(app, ["history", "export", str(tmp_path / name), *more])
     if beginning is None:
@@ -181,7 +181,7 @@ def test_an_export_writes_what_its_name_says_or_nothing(words, beginning, tmp_pa
         assert (tmp_path / name).read_bytes().startswith(beginning)
 
 
-def test_an_export_tells_what_the_node_of_any_page_misses(monkeypatch, tmp_path):
+def test_an_export_warns_if_any_page_came_from_an_incomplete_history(monkeypatch, tmp_path):
     async def pages(*_, **__):
         for complete_from in (7, 0):
             page = Table()
@@ -217,7 +217,7 @@ def test_an_export_that_fails_leaves_the_old_file_as_it_was(file_format, monkeyp
     assert [(one, one.stat().st_mode & 0o777) for one in tmp_path.iterdir()] == [(file, 0o600)]
 
 
-def test_an_export_to_dev_stdout_keeps_the_file_that_the_shell_appends_to(url, tmp_path):
+def test_an_export_to_dev_stdout_appends_without_truncating_the_redirected_file(url, tmp_path):
     file = tmp_path / "all.csv"
     file.write_text("earlier\n")
     export = ["history", "export", "/dev/stdout", "--what", "trades", "--url", url]

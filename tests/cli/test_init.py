@@ -44,7 +44,7 @@ def config_in(folder):
 
 
 @pytest.mark.parametrize("source", ["single", "spot-3", "power", "prediction"])
-def test_a_venue_has_the_markets_of_its_source_but_not_its_people(tmp_path, source):
+def test_a_new_venue_copies_the_markets_of_its_template_but_not_the_traders_deposits(tmp_path, source):
     init(tmp_path, f"--from {source}")
     made, shipped = config_in(tmp_path), load_config(source, {})
     assert (made.assets, made.instruments, made.schedules) == (shipped.assets, shipped.instruments, shipped.schedules)
@@ -72,20 +72,20 @@ def test_each_host_gets_only_its_own_key(tmp_path):
         assert hosts_of(read_certificates(tmp_path / f"certs/{node.id}.pem", remedy="")[0]) == [host]
 
 
-def test_several_hosts_get_the_commands_of_the_manual_and_the_data_folder_of_its_unit(tmp_path):
+def test_a_multi_host_setup_matches_the_manual_and_the_systemd_unit(tmp_path):
     printed, manual = "\n".join(commands_of(init(tmp_path, THREE))), Manual()
     assert manual.block("install") + manual.block("start").replace("\\\n    ", "") in printed
     unit = (PROJECT_ROOT / "deploy/raftbook@.service").read_text().replace("%S", "/var/lib")
     assert f"--data-dir {config_in(tmp_path).cluster.data_dir}\n" in unit
 
 
-def test_one_node_keeps_its_data_in_the_folder_whatever_its_name_is(tmp_path, monkeypatch):
+def test_a_single_node_keeps_its_data_in_the_venue_folder_even_if_the_name_needs_quoting(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     assert shlex.split(commands_of(init(AWKWARD))[0]) == ["cd", str(tmp_path / AWKWARD)]
     assert config_in(tmp_path / AWKWARD).cluster.data_dir == str(tmp_path / AWKWARD / "data")
 
 
-def test_a_second_venue_has_its_own_ports_and_units(tmp_path):
+def test_a_second_venue_gets_its_own_ports_and_systemd_units(tmp_path):
     game = "--from prediction --public-url https://game.example.edu"
     first, second = init(tmp_path / "a/game", game), init(tmp_path / "b/game", f"{game} --port 8201")
     assert not [name for name in second.json["files"] if name.endswith(".service") and name in first.json["files"]]
@@ -94,7 +94,7 @@ def test_a_second_venue_has_its_own_ports_and_units(tmp_path):
 
 
 @pytest.mark.parametrize("option", ["--port", "--peer-port"])
-def test_it_warns_of_a_taken_port_if_the_node_runs_here(tmp_path, option):
+def test_init_warns_about_a_port_in_use_only_if_the_node_runs_on_this_machine(tmp_path, option):
     with socket.create_server(("127.0.0.1", 0)) as other:
         port = other.getsockname()[1]
         here, elsewhere = init(tmp_path / "a", f"{option} {port}"), init(tmp_path / "b", f"{option} {port} {THREE}")
@@ -102,7 +102,7 @@ def test_it_warns_of_a_taken_port_if_the_node_runs_here(tmp_path, option):
     assert (here.exit_code, elsewhere.stderr) == (0, "")
 
 
-def test_a_node_signs_for_new_nodes_only_if_it_has_the_key_of_the_ca(tmp_path):
+def test_only_a_single_host_venue_is_configured_with_the_ca_key(tmp_path):
     init(tmp_path / "one", "--host 10.0.0.1")
     init(tmp_path / "three", THREE)
     assert authority_of(config_in(tmp_path / "one").security)
@@ -125,12 +125,12 @@ def test_the_hint_for_a_wrong_or_missing_certificate_works_as_typed(tmp_path, mo
     assert load()
 
 
-def test_a_new_venue_does_not_give_up_past_trades(tmp_path):
+def test_a_new_venue_has_prefer_trading_switched_off(tmp_path):
     init(tmp_path / "venue")
     assert not config_in(tmp_path / "venue").history.prefer_trading
 
 
-def test_a_moved_venue_founds_no_empty_one_at_its_old_place(tmp_path):
+def test_starting_a_moved_venue_fails_instead_of_creating_an_empty_cluster(tmp_path):
     init(tmp_path / "old")
     shutil.move(tmp_path / "old", tmp_path / "new")
     result = CliRunner().invoke(app, ["node", "start", "--config", str(tmp_path / "new/raftbook.toml")])
@@ -139,7 +139,7 @@ def test_a_moved_venue_founds_no_empty_one_at_its_old_place(tmp_path):
 
 
 @pytest.mark.system
-def test_systemd_reads_the_folder_from_the_units(tmp_path, monkeypatch):
+def test_systemd_parses_the_working_directory_of_the_generated_units(tmp_path, monkeypatch):
     if shutil.which("systemd-analyze") is None:
         pytest.skip("systemd-analyze is missing; install it (on Debian: apt-get install systemd)")
     init(tmp_path / AWKWARD, "--from prediction --host fd00::3")
@@ -149,7 +149,7 @@ def test_systemd_reads_the_folder_from_the_units(tmp_path, monkeypatch):
     assert read.count(f"WorkingDirectory: {tmp_path / AWKWARD}\n") == 2
 
 
-def test_a_public_node_knows_its_proxy_and_limits_its_clients(tmp_path):
+def test_a_public_url_sets_the_trusted_proxy_the_origin_and_rate_limits(tmp_path):
     init(tmp_path, "--public-url https://Game.example.edu:443/")
     config = config_in(tmp_path)
     assert config.security.allowed_origins == ("https://game.example.edu",)
@@ -157,14 +157,14 @@ def test_a_public_node_knows_its_proxy_and_limits_its_clients(tmp_path):
     assert min(config.key_requests_per_s, config.address_requests_per_s) > 0
 
 
-def test_the_maker_can_afford_ten_large_questions_with_the_subsidy_of_the_guides():
+def test_the_makers_initial_funds_cover_ten_large_questions_at_the_documented_subsidy():
     assert 10 * money_needed(SUBSIDY, 16, 16) < MAKER_MONEY
     for page in ("group.md", "prediction-market.md"):
         assert f"--subsidy {SUBSIDY} " in (PROJECT_ROOT / "docs" / page).read_text(encoding="utf-8")
 
 
 @pytest.mark.parametrize("name", ["raftbook.toml", "admin.key", "certs", "data", "Caddyfile"])
-def test_nothing_is_overwritten(tmp_path, name):
+def test_init_refuses_to_overwrite_existing_files(tmp_path, name):
     (tmp_path / name).write_text("mine")
     finished = init(tmp_path, "--public-url https://game.example.edu")
     assert (finished.exit_code, f"already has {name}" in finished.stderr) == (1, True)
@@ -191,7 +191,7 @@ def test_nothing_is_overwritten(tmp_path, name):
         ("--public-url https://a.example --host a", "leave out one"),
     ],
 )
-def test_bad_options_leave_no_folder(tmp_path, options, words):
+def test_invalid_options_are_refused_without_creating_a_folder(tmp_path, options, words):
     finished = init(tmp_path / "new" / "venue", options)
     assert finished.exit_code != 0
     assert words in finished.stderr

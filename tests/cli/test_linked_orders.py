@@ -40,7 +40,7 @@ def terms(result):
 
 
 @pytest.mark.wide
-def test_options_make_a_bracket_or_a_pair(run):
+def test_submit_options_create_a_bracket_or_an_oco_pair(run):
     line = f"{BUY} --account a --client-order-id b --take-profit 1,100 --stop-loss 95"
     assert run(f"{line} --dry-run -o table").stdout.strip().split("; ")[::2] == [
         "order 1 (buy limit): 5 would wait at 100.00, first in the queue",
@@ -87,19 +87,19 @@ def test_options_make_a_bracket_or_a_pair(run):
     ],
     ids=lambda value: value[-25:],
 )
-def test_options_that_do_not_go_together_enter_nothing(run, line, words):
+def test_conflicting_options_are_refused_with_an_explanation(run, line, words):
     result = run(line)
     assert result.exit_code != 0
     assert words in result.stderr
 
 
-def test_a_pair_whose_stop_is_reached_is_refused_on_request_and_else_gets_a_warning(run):
+def test_an_oco_pair_with_a_reached_stop_price_warns_or_is_refused_on_request(run):
     line = f"{SELL} --account r --price 130 --or-stop 125"
     assert json.loads(run(f"{line} --if-reached refuse").stdout)["reason"] == "would_trigger"
     assert "warning: the last trade had reached the stop price 125.00" in run(f"{line} --dry-run").stderr
 
 
-def test_the_id_of_a_list_in_place_of_an_order_names_its_orders(run):
+def test_using_a_list_id_as_an_order_id_gives_a_hint_with_the_orders_of_the_list(run):
     assert run(f"{SELL} --account l --client-order-id p1 --price 130 --or-stop 95 --if-reached refuse").exit_code == 0
     assert "cancel one of its orders: --client-order-id p1-1" in run("cancel --account l --client-order-id p1").stderr
     assert "p1-1, p1-2" in run("replace --account l --client-order-id p1 --quantity 1").stderr
@@ -139,7 +139,7 @@ def test_conditional_orders_are_entered_shown_and_exported(run, tmp_path):
     assert "line 3 is an order of a list" in run(f"submit --file {file}").stderr
 
 
-def test_a_list_in_a_file_is_entered_once_however_it_is_laid_out(run, tmp_path):
+def test_an_order_list_in_a_file_is_entered_once_regardless_of_json_formatting(run, tmp_path):
     file, linked = tmp_path / "orders.json", {"op": "new_list", **bracket(None, account="f")}
     linked["orders"][1]["price"] = "$1,100"
     file.write_text(json.dumps(linked, indent=2))
@@ -150,7 +150,7 @@ def test_a_list_in_a_file_is_entered_once_however_it_is_laid_out(run, tmp_path):
     assert "had been entered before" in again.stderr
 
 
-def test_an_instrument_may_take_fees_from_what_is_received(run):
+def test_an_instrument_can_charge_fees_in_the_received_asset(run):
     spec = ",".join(f"{name}={value}" for name, value in list(SPOT.items())[1:])
     assert run(f"instrument add NET,{spec} --fee-asset received").exit_code == 0
     assert "received" in run("instruments -o table").stdout

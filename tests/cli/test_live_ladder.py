@@ -48,7 +48,7 @@ def row_of(lines, words):
 
 
 class TestFrame:
-    def test_says_what_and_where_from(self):
+    def test_a_frame_shows_the_symbol_the_last_trade_and_the_source_node(self):
         lines = drawn(FRAME)
         assert lines[0].startswith("ACME  trading   last 101.00 ▲")
         assert lines[0].rstrip().endswith("sequence 1,234   log index 77")
@@ -56,11 +56,11 @@ class TestFrame:
         assert "12 events/s   Ctrl-C ends" in lines[-2]
         assert any("01:01:01" in line and "101.00" in line for line in lines), "the latest trade with its time"
 
-    def test_says_since_when_it_is_stale(self):
+    def test_a_stale_frame_shows_when_it_became_stale(self):
         assert "STALE" not in drawn(FRAME)[0]
         assert "trading  STALE since 01:01:01 UTC" in drawn(FRAME._replace(stale_since=3_661 * SECOND_NS))[0]
 
-    def test_has_bids_to_the_left_asks_to_the_right_and_the_spread_between(self):
+    def test_a_frame_has_bids_on_the_left_asks_on_the_right_and_the_spread_between_them(self):
         lines = drawn(FRAME, width=70)[1:]
         assert row_of(lines, "102.25") < row_of(lines, " 101.00 ") < row_of(lines, "↕ 1.50") < row_of(lines, " 99.50 ")
         bid, ask = lines[row_of(lines, " 99.00 ")], lines[row_of(lines, "102.25")]
@@ -70,7 +70,7 @@ class TestFrame:
         assert lengths[0] // 2 == lengths[1] > 1
 
     @pytest.mark.parametrize("size", [(60, 16), (80, 24), (120, 40), (200, 60)])
-    def test_fills_the_same_rows_whatever_the_book_holds(self, size):
+    def test_the_layout_is_the_same_for_an_empty_and_a_deep_book(self, size):
         width, height = size
         deep = [(f"{99 - number}.50", "7") for number in range(60)]
         frames = [FRAME, FRAME._replace(bids=[], asks=[], trades=[], last_price=None), FRAME._replace(bids=deep)]
@@ -86,7 +86,7 @@ class TestFrame:
         assert len(middles) == 1, "the spread stays where it is"
 
     @pytest.mark.parametrize("width", [60, 80, 100, 120])
-    def test_cuts_no_number(self, width):
+    def test_numbers_are_never_truncated_at_any_width(self, width):
         price, quantity = "100000.12345678", "123456789012"
         trade = {"price": price, "quantity": quantity, "taker_side": "buy", "timestamp": 0}
         outcome = {"price": price, "quantity": quantity, "imbalance_quantity": quantity, "imbalance_side": "buy"}
@@ -100,10 +100,10 @@ class TestFrame:
             assert all(word.strip(",") == price for word in text.split() if word.startswith("100000"))
             assert ("traded at" in text) == (width >= 100), "trades stand beside the ladder where there is room"
 
-    def test_shows_as_many_levels_as_fit(self):
+    def test_the_number_of_levels_is_limited_by_the_terminal_height(self):
         assert [levels_that_fit(10, height) for height in (5, 24, 27, 200)] == [1, 8, 10, 10]
 
-    def test_an_auction_says_at_what_it_would_trade(self):
+    def test_an_auction_frame_shows_the_indicative_price_and_imbalance(self):
         outcome = {"price": "100.00", "quantity": "7", "imbalance_quantity": "2", "imbalance_side": "buy"}
         crossed = FRAME._replace(status="auction", indication=outcome, bids=[("102.00", "1")])
         lines = drawn(crossed)
@@ -111,13 +111,13 @@ class TestFrame:
         assert any("✕ 1.00" in line for line in lines)
 
     @pytest.mark.parametrize(("sides", "words"), [(("bids",), "no bids"), (("asks",), "no asks")])
-    def test_says_which_side_is_empty(self, sides, words):
+    def test_an_empty_side_of_the_book_is_labeled(self, sides, words):
         assert any(words in line for line in drawn(FRAME._replace(**{side: [] for side in sides})))
 
 
 class TestLive:
     @pytest.mark.parametrize("is_drawn_meanwhile", [True, False])
-    async def test_goes_on_when_its_node_dies_and_says_so(self, is_drawn_meanwhile):
+    async def test_the_ladder_fails_over_to_another_node_and_shows_a_notice(self, is_drawn_meanwhile):
         async with two_nodes() as nodes, RaftbookClient(nodes.first) as client:
             await client.add_instrument(ACME)
             await client.submit(new("a1"))
@@ -143,7 +143,7 @@ class TestLive:
                 following.cancel()
                 await asyncio.wait([following])
 
-    async def test_as_json_a_line_for_each_change_of_the_levels_asked_for(self, monkeypatch):
+    async def test_json_output_prints_a_line_only_when_the_requested_levels_change(self, monkeypatch):
         lines = []
         monkeypatch.setattr("cli.display.live_book.print_json", lambda document: lines.append(json.dumps(document)))
         async with two_nodes() as nodes, RaftbookClient(nodes.second) as client:
@@ -162,7 +162,7 @@ class TestLive:
         assert all(earlier["bids"] != later["bids"] for earlier, later in pairwise(told))
         assert all(set(line) == {"book", "sequence", "log_index", "bids", "asks"} for line in told)
 
-    async def test_as_json_a_line_says_when_the_book_goes_stale_and_when_it_is_the_latest_again(self, monkeypatch):
+    async def test_json_output_prints_a_line_when_the_book_goes_stale_and_when_it_recovers(self, monkeypatch):
         lines = asyncio.Queue()
         monkeypatch.setattr("cli.display.live_book.print_json", lines.put_nowait)
         async with two_nodes() as nodes, RaftbookClient(nodes.first) as client, asyncio.timeout(PATIENCE_S):
@@ -179,7 +179,7 @@ class TestLive:
             await asyncio.wait([printing])
 
 
-def test_no_quorum_names_the_missing_why_and_how_to_start_them():
+def test_the_no_quorum_message_names_the_missing_nodes_and_how_to_start_them():
     def node(node_id, port, *, reachable):
         return {"id": node_id, "peer_address": f"127.0.0.1:{port}", "reachable": reachable}
 
@@ -201,7 +201,7 @@ def test_no_quorum_names_the_missing_why_and_how_to_start_them():
     assert no_quorum(cluster, {}).startswith("no quorum: 1 of 3 nodes reachable"), "an observer counts for no majority"
 
 
-def test_nodes_without_which_one_has_recovered_are_to_be_removed_and_not_started():
+def test_after_a_recovery_status_advises_removing_the_lost_nodes_not_starting_them():
     nodes = [{"id": f"n{number}", "reachable": number == 1, "is_voter": True} for number in (1, 2, 3)]
     cluster = {"nodes": nodes, "quorum": True, "leader": "n1"}
     (sentence,) = advice(cluster, {"n2": "refused"})

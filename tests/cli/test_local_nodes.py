@@ -29,7 +29,7 @@ def buy(*arguments):
     return reports[0]["origin"].partition(".")[0]
 
 
-def test_an_order_goes_to_a_survivor_but_never_to_another_cluster(tmp_path, monkeypatch, capsys):
+def test_an_order_fails_over_to_a_surviving_local_node_but_never_to_another_cluster(tmp_path, monkeypatch, capsys):
     monkeypatch.delenv("RAFTBOOK_URL", raising=False)
     with SystemCluster(tmp_path / "three") as three:
         default, memory = three.url("n1"), access.state_folder() / "local-cluster"

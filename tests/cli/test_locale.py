@@ -15,7 +15,7 @@ from tests.cli.served_node import served_node
 
 
 @pytest.mark.parametrize("charset", ["ascii", "latin-1"])
-def test_help_and_messages_get_other_characters(charset):
+def test_help_and_messages_replace_characters_that_the_locale_cannot_encode(charset):
     runner = CliRunner(charset=charset)
     result = runner.invoke(app, ["match", "--help"])
     assert (result.exit_code, "lot_size=1," in result.stdout) == (0, True)
@@ -23,12 +23,12 @@ def test_help_and_messages_get_other_characters(charset):
     assert (result.exit_code, "'?': unknown field" in result.stdout) == (0, True), result.output
 
 
-def test_json_holds_the_name_of_a_file_that_the_locale_cannot_read(capsysbinary):
+def test_json_output_keeps_a_file_name_that_the_locale_cannot_decode(capsysbinary):
     print_json({"file": "füllen.csv".encode().decode("ascii", errors="surrogateescape")})
     assert capsysbinary.readouterr().out.decode() == '{"file":"füllen.csv"}\n'
 
 
-def test_an_argument_that_the_locale_cannot_read_is_wrong_usage():
+def test_an_argument_that_the_locale_cannot_decode_is_a_usage_error():
     with served_node() as url:
         result = CliRunner().invoke(app, ["orders", "--account", "\udcfc", "--url", url])
     assert (result.exit_code, "this locale cannot read" in result.stderr) == (2, True)
@@ -38,7 +38,7 @@ def test_an_argument_that_the_locale_cannot_read_is_wrong_usage():
     ("charset", "name", "mark"),
     [("cp1252", "Łukasz 王", "\ufeff"), ("cp1252", "Ann", ""), ("ascii", "José", ""), ("utf-8", "José", "")],
 )
-def test_a_redirected_list_keeps_all_letters_and_is_marked_only_where_excel_needs_it(monkeypatch, charset, name, mark):
+def test_redirected_csv_is_utf8_and_has_a_bom_only_if_excel_needs_it(monkeypatch, charset, name, mark):
     monkeypatch.setattr(sys, "stdout", io.TextIOWrapper(io.BytesIO(), charset, write_through=True))
     print_rows(["name"], [{"name": name}])
     assert sys.stdout.buffer.getvalue().decode() == f"{mark}name\n{name}\n"

@@ -80,7 +80,7 @@ def book_at_end(node):
     return json.loads(json.dumps(book_to_json("ACME", node.state.index, bids, asks, exchange.instruments["ACME"])))
 
 
-def test_a_log_with_stamps_is_dumped_and_its_skipped_copies_are_not_counted(tmp_path):
+def test_a_log_with_stamped_commands_is_dumped_and_replay_omits_the_duplicates(tmp_path):
     node = WrittenNode(tmp_path / "n1")
     first = Stamped(Stamp(7, 1, 0, 6 * 10**18), encode_command(ACME))
     node.enter(RaiseLevel(8), first, first, Stamped(first.stamp._replace(number=2), REFUSAL))
@@ -123,7 +123,7 @@ def test_a_log_with_sessions_is_dumped_replayed_and_audited(tmp_path):
 
 
 class TestDump:
-    def test_a_json_line_for_each_entry(self, raftbook, trading):
+    def test_dump_prints_one_json_line_per_entry(self, raftbook, trading):
         finished = raftbook("log", "dump", "--data-dir", str(trading.folder))
         assert finished.exit_code == 0
         lines = finished.json_lines
@@ -146,7 +146,7 @@ class TestDump:
         assert list(malformed["command"]) == ["detail"]
         assert lines[26]["timestamp"] == START_TIME + 27 * STEP_NS
 
-    def test_its_commands_go_through_match(self, raftbook, trading):
+    def test_dumped_commands_piped_into_match_give_the_same_book(self, raftbook, trading):
         """What was ordered, executed once more by an engine of its own, gives the same book."""
         dumped = raftbook("log", "dump", "--data-dir", str(trading.folder), "--to", "26").json_lines
         commands = [{**one["command"], "timestamp": line["timestamp"]} for line in dumped for one in line["commands"]]
@@ -156,11 +156,11 @@ class TestDump:
         assert (book["bids"], book["asks"]) == (replayed["book"]["bids"], replayed["book"]["asks"])
         assert book["bids"] or book["asks"]
 
-    def test_a_part_of_it(self, raftbook, trading):
+    def test_from_and_to_select_a_range_of_entries(self, raftbook, trading):
         finished = raftbook("log", "dump", "--data-dir", str(trading.folder), "--from", "4", "--to", "6")
         assert [line["log_index"] for line in finished.json_lines] == [4, 5, 6]
 
-    def test_a_line_of_a_table_for_each_entry(self, raftbook, trading):
+    def test_table_output_has_one_row_per_entry(self, raftbook, trading):
         finished = raftbook("log", "dump", "--data-dir", str(trading.folder), "-o", "table")
         header, *lines = finished.stdout.splitlines()
         assert header == ENTRY_HEADER
@@ -170,7 +170,7 @@ class TestDump:
         assert lines[26].endswith(f"2 new, 1 malformed; {ORIGIN}/26-28")
         assert "2023-11-14 22:13:47.000000" in lines[26]
 
-    def test_says_that_a_log_does_not_know_what_is_committed(self, raftbook, trading):
+    def test_dump_warns_that_the_last_entries_may_not_be_committed(self, raftbook, trading):
         finished = raftbook("log", "dump", "--data-dir", str(trading.folder), "--from", "30")
         assert "the log ends with entry 30; the folder does not show whether the entries after 22" in finished.stderr
         assert "`raftbook cluster status`" in finished.stderr
@@ -185,13 +185,13 @@ class TestDump:
             (("--to", "x"), 2, "expected a whole number of 1 or more"),
         ],
     )
-    def test_what_it_does_not_hold(self, raftbook, trading, options, exit_code, sentence):
+    def test_an_invalid_or_unavailable_range_is_refused(self, raftbook, trading, options, exit_code, sentence):
         finished = raftbook("log", "dump", "--data-dir", str(trading.folder), *options)
         assert (finished.exit_code, finished.stdout) == (exit_code, "")
         assert sentence in finished.stderr
 
     @pytest.mark.parametrize("limit", [(), ("--to", "30")])
-    def test_a_damaged_log_is_shown_up_to_there(self, raftbook, copied, limit):
+    def test_a_damaged_log_is_dumped_up_to_the_damage_and_exits_with_1(self, raftbook, copied, limit):
         path = sorted(copied.glob("log-*"))[1]
         data = bytearray(path.read_bytes())
         data[len(data) // 2] ^= 1
@@ -207,7 +207,7 @@ class TestDump:
         assert (beyond.exit_code, beyond.stdout) == (1, "")
         assert "is damaged at byte" in beyond.stderr
 
-    def test_a_reader_that_goes_away_ends_it(self, trading):
+    def test_dump_stops_without_a_traceback_when_its_pipe_is_closed(self, trading):
         command = [sys.executable, "-m", "cli", "log", "dump", "--data-dir", str(trading.folder)]
         shell = f"{' '.join(command)} | head -n 1"
         finished = subprocess.run(
@@ -218,7 +218,7 @@ class TestDump:
 
 
 class TestReplay:
-    def test_the_state_at_the_end(self, raftbook, trading):
+    def test_replay_prints_the_state_after_the_last_entry(self, raftbook, trading):
         finished = raftbook("log", "replay", "--data-dir", str(trading.folder), "--book", "ACME")
         assert finished.exit_code == 0
         state = finished.json
@@ -233,7 +233,7 @@ class TestReplay:
         assert "the log ends with entry 30" in finished.stderr
 
     @pytest.mark.parametrize("index", [0, 1, 12, 13, 22])
-    def test_the_state_at_an_index(self, raftbook, trading, index):
+    def test_replay_can_stop_at_a_given_index(self, raftbook, trading, index):
         finished = raftbook("log", "replay", "--data-dir", str(trading.folder), "--to", str(index))
         state = finished.json
         assert (state["log_index"], state["digest"]) == (index, trading.digests[index])
@@ -242,7 +242,7 @@ class TestReplay:
         # A snapshot is of what is committed, and nothing behind it was asked for.
         assert (finished.exit_code, finished.stderr) == (0, "")
 
-    def test_as_a_table_with_the_ladder(self, raftbook, trading):
+    def test_table_output_shows_the_digests_and_the_order_book(self, raftbook, trading):
         options = ("--book", "ACME", "--depth", "1", "-o", "table")
         finished = raftbook("log", "replay", "--data-dir", str(trading.folder.parent), *options)
         assert finished.exit_code == 0
@@ -250,7 +250,7 @@ class TestReplay:
         assert trading.state_digests[30] in finished.stdout
         assert "ACME at log index 30" in finished.stdout
 
-    def test_the_events_on_the_way(self, raftbook, trading):
+    def test_the_events_option_prints_the_replayed_events(self, raftbook, trading):
         *events, state = raftbook("log", "replay", "--data-dir", str(trading.folder), "--events").json_lines
         assert state["digest"] == trading.digests[30]
         assert events[0]["event"] == "instrument_added"
@@ -276,13 +276,13 @@ class TestReplay:
             (("--to", "-1"), 2, "expected a whole number of 0 or more"),
         ],
     )
-    def test_what_it_cannot_do(self, raftbook, trading, options, exit_code, sentence):
+    def test_invalid_replay_options_fail_with_an_explanation(self, raftbook, trading, options, exit_code, sentence):
         finished = raftbook("log", "replay", "--data-dir", str(trading.folder), *options)
         assert finished.exit_code == exit_code
         assert sentence in finished.stderr
         assert "Traceback" not in finished.stderr
 
-    def test_a_compacted_log_says_which_states_it_has(self, raftbook, tmp_path):
+    def test_replay_of_a_compacted_log_names_the_indexes_it_can_rebuild(self, raftbook, tmp_path):
         node = WrittenNode(tmp_path / "n1", segment_size_bytes=1_000)
         node.enter(ACME)
         node.enter_orders(9)
@@ -300,7 +300,7 @@ class TestReplay:
         assert {event["log_index"] for event in events} == {21, 22, 23, 24, 25}
         assert state["digest"] == node.digests[25]
 
-    def test_a_damaged_snapshot_is_told_and_not_needed(self, raftbook, copied, trading):
+    def test_replay_reports_a_damaged_snapshot_and_uses_an_older_snapshot(self, raftbook, copied, trading):
         path = max(copied.glob("snapshot-*"))
         data = bytearray(path.read_bytes())
         data[-1] ^= 1
@@ -310,7 +310,7 @@ class TestReplay:
         assert finished.exit_code == 1
         assert f"{path} is damaged" in finished.stderr
 
-    def test_a_progress_bar_on_a_terminal(self, trading):
+    def test_replay_shows_a_progress_bar_on_a_terminal(self, trading):
         main, terminal = pty.openpty()
         command = [sys.executable, "-m", "cli", "log", "replay", "--data-dir", str(trading.folder), "--to", "21"]
         process = subprocess.Popen(
@@ -331,7 +331,7 @@ class TestReplay:
 
 
 class TestAudit:
-    def test_what_came_in_and_what_every_account_has(self, raftbook, paid):
+    def test_audit_reports_the_total_deposits_and_every_balance(self, raftbook, paid):
         finished = raftbook("log", "audit", "--data-dir", str(paid.folder))
         found = finished.json
         assert (found["from"], found["to"], found["digest"]) == (0, 4, paid.digests[4])
@@ -348,7 +348,7 @@ class TestAudit:
         }
         assert (found["problems"], finished.exit_code) == ([], 0)
 
-    def test_which_trade_moved_what(self, raftbook, paid):
+    def test_the_movements_option_lists_each_balance_change_with_its_cause(self, raftbook, paid):
         options = ("--data-dir", str(paid.folder), "--movements", "--account", "alice")
         *movements, found = raftbook("log", "audit", *options).json_lines
         assert [(one["amount"], one["asset"], one["cause"], one.get("trade_id")) for one in movements] == [
@@ -362,14 +362,14 @@ class TestAudit:
         assert re.search(r"alice +-0\.60 +799\.40 USD +fee 1 of ACME", table)
         assert re.search(r"USD +│ +0\.00 +│ +1000\.00 +│ +0\.00 +│ +1000\.00", table)
 
-    def test_an_account_needs_movements(self, raftbook, paid):
+    def test_the_account_option_requires_the_movements_option(self, raftbook, paid):
         finished = raftbook("log", "audit", "--data-dir", str(paid.folder), "--account", "alice")
         assert finished.exit_code == 2
         assert "add --movements, or leave out --account" in finished.stderr
 
 
 class TestStatus:
-    def test_whose_folder_it_is_and_what_is_in_it(self, raftbook, trading):
+    def test_status_shows_the_node_its_log_segments_and_its_snapshots(self, raftbook, trading):
         finished = raftbook("log", "status", "--data-dir", str(trading.folder))
         status = finished.json
         assert (status["cluster"], status["node"], status["term"], status["voted_for"]) == ("local-3", "n1", 1, "n1")
@@ -380,13 +380,13 @@ class TestStatus:
         assert {part["name"] for part in parts} == {name for name in files if name.startswith(("log-", "snapshot-"))}
         assert (status["damage"], status["problems"], finished.exit_code) == (None, [], 0)
 
-    def test_as_tables(self, raftbook, trading):
+    def test_table_output_shows_the_node_and_its_log_files(self, raftbook, trading):
         finished = raftbook("log", "status", "--data-dir", str(trading.folder), "-o", "table")
         assert "n1 of cluster local-3" in finished.stdout
         assert "log-0000000000000001" in finished.stdout
         assert "sound" in finished.stdout
 
-    def test_everything_that_is_damaged(self, raftbook, copied):
+    def test_status_reports_every_damaged_file_and_exits_with_1(self, raftbook, copied):
         for prefix in ("log", "snapshot"):
             path = min(copied.glob(f"{prefix}-*"))
             data = bytearray(path.read_bytes())
@@ -402,14 +402,14 @@ class TestStatus:
 
 
 @pytest.mark.parametrize("command", ["dump", "replay", "audit", "status"])
-def test_a_folder_that_is_no_node_s(raftbook, tmp_path, command):
+def test_a_missing_data_folder_exits_with_1_and_is_not_created(raftbook, tmp_path, command):
     finished = raftbook("log", command, "--data-dir", str(tmp_path / "nowhere"))
     assert (finished.exit_code, finished.stdout) == (1, "")
     assert f"there is no folder {tmp_path}/nowhere; give the folder of a node" in finished.stderr
     assert not (tmp_path / "nowhere").exists()
 
 
-def test_of_several_nodes_one_must_be_named(raftbook, copied):
+def test_a_folder_with_several_nodes_gives_an_error_that_asks_to_choose_a_node(raftbook, copied):
     shutil.copytree(copied, copied.parent / "n2")
     finished = raftbook("log", "dump", "--data-dir", str(copied.parent))
     assert (finished.exit_code, finished.stdout) == (1, "")

@@ -34,14 +34,14 @@ def by_rich(table, rows, *_):
 @pytest.mark.parametrize("rows", [ROWS, []])
 @pytest.mark.parametrize("charset", ["utf-8", "ascii"])
 @pytest.mark.parametrize("width", [25, 40, 60, 120])
-def test_rows_look_as_rich_draws_them(monkeypatch, width, charset, rows):
+def test_our_table_rows_look_the_same_as_those_rendered_by_rich(monkeypatch, width, charset, rows):
     table = FittingTable("title", (*COLUMNS, Column("note", "note", rank=1, wrapped=True)), rows)
     ours = drawn(table, width, charset)
     monkeypatch.setattr(tables, "_with_rows", by_rich)
     assert ours == drawn(table, width, charset)
 
 
-def test_rich_lays_out_no_cell_that_fits(monkeypatch):
+def test_cells_that_fit_skip_the_text_wrapping_of_rich(monkeypatch):
     wrap, wrapped = Text.wrap, []
     monkeypatch.setattr(Text, "wrap", lambda text, *rest, **named: wrapped.append(text) or wrap(text, *rest, **named))
     assert drawn(FittingTable("title", COLUMNS, ROWS * 100), 80).count("1.50") == 100

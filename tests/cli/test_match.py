@@ -54,7 +54,7 @@ def kinds(events):
 
 
 class TestOrders:
-    def test_two_orders_that_cross_trade_at_the_resting_order_s_price(self):
+    def test_two_crossing_orders_trade_at_the_price_of_the_resting_order(self):
         events = match(order("a1", "sell", "100.25", "5"), order("b1", "buy", "100.30", "2", account="bob"))
         assert kinds(events) == ["instrument_added", "order_accepted", "order_accepted", "trade"]
         trade = events[-1]
@@ -66,11 +66,11 @@ class TestOrders:
         events = match(order("a1", "sell", 100.25, 5))
         assert (events[-1]["price"], events[-1]["quantity"]) == ("100.25", "5")
 
-    def test_every_command_is_an_entry_of_its_own(self):
+    def test_every_command_gets_its_own_log_index(self):
         events = match(order("a1", "sell", "1", "5"), {"op": "tick"}, {"op": "cancel_all", "account": "alice"})
         assert list(dict.fromkeys(event["log_index"] for event in events)) == [1, 2, 3, 4]
 
-    def test_a_missing_account_and_client_order_id_have_defaults_that_name_the_line(self):
+    def test_the_account_has_a_default_and_the_client_order_id_defaults_to_the_line_number(self):
         anonymous = order("unused", "buy", "1", "1")
         del anonymous["account"], anonymous["client_order_id"]
         accepted = match({"op": "tick"}, anonymous)[-1]
@@ -89,7 +89,7 @@ def told(events, *fields):
 
 
 class TestStops:
-    def test_wait_for_the_last_trade_and_then_run_as_they_were_entered(self):
+    def test_stop_orders_wait_until_a_trade_reaches_their_stop_price(self):
         events = match(
             order("s1", "buy", None, "3", order_type="stop", stop_price="101", account="carol"),
             order("s2", "buy", "102", "3", order_type="stop_limit", stop_price="100.50", account="carol"),
@@ -112,13 +112,13 @@ class TestStops:
             ("order_canceled", "s1", "3", "no_liquidity"),
         ]
 
-    def test_without_a_stop_price_there_is_none(self):
+    def test_a_stop_order_without_a_stop_price_is_rejected(self):
         refused = match(order("s1", "buy", None, "3", order_type="stop"))[-1]
         assert (refused["event"], refused["reason"]) == ("order_rejected", "invalid_order")
 
 
 class TestIcebergs:
-    def test_show_a_tip_and_refresh_it_behind_the_others_at_their_price(self):
+    def test_an_iceberg_shows_only_its_tip_and_loses_priority_on_each_refresh(self):
         events = match(
             order("a1", "sell", "100", "7", display_quantity="3"),
             order("a2", "sell", "100", "1"),
@@ -138,7 +138,7 @@ class TestIcebergs:
         ]
         assert events[-1]["asks"] == [["100.00", "2"]]
 
-    def test_of_too_many_tips_are_refused(self):
+    def test_an_iceberg_with_too_small_a_display_quantity_is_rejected(self):
         assert match(order("a1", "sell", "100", "101", display_quantity="1"))[-1]["reason"] == (
             "display_quantity_too_small"
         )
@@ -147,7 +147,7 @@ class TestIcebergs:
 class TestExpiry:
     DAY_NS = 24 * 60 * 60 * 10**9
 
-    def test_an_order_expires_before_the_command_that_carries_its_time(self):
+    def test_an_order_expires_before_a_command_with_its_expiry_timestamp_runs(self):
         events = match(
             order("a1", "sell", "100", "5", time_in_force="gtd", expire_time=1_000),
             order("a2", "sell", "100", "5", account="dave", time_in_force="day"),
@@ -178,7 +178,7 @@ class TestExpiry:
             ("ticked", 3 * self.DAY_NS),
         ]
 
-    def test_an_order_that_comes_too_late_is_refused(self):
+    def test_an_order_that_has_already_expired_on_arrival_is_rejected(self):
         late = {**order("a1", "sell", "100", "5", time_in_force="gtd", expire_time=1_000), "timestamp": 1_000}
         assert match(late)[-1]["reason"] == "expired"
 
@@ -191,7 +191,7 @@ class TestAuctions:
         order("b2", "sell", "100.50", "4", account="bob"),
     )
 
-    def test_orders_gather_and_every_change_is_indicated(self):
+    def test_an_auction_collects_orders_and_reports_each_new_indicative_price(self):
         events = match(*self.GATHERED, {"op": "book", "symbol": "ACME"})[1:]
         assert told(events[:-1], "status", "price", "quantity", "imbalance_quantity", "imbalance_side") == [
             ("status_changed", "auction"),
@@ -223,7 +223,7 @@ class TestAuctions:
             ({"op": "set_status", "symbol": "ACME", "status": "trading"}, "trading"),
         ],
     )
-    def test_an_uncross_trades_all_of_it_at_one_price(self, command, status):
+    def test_an_uncross_executes_all_crossing_orders_at_one_price(self, command, status):
         *_, first, second, uncrossed, changed = match(*self.GATHERED, command)
         trades = [(trade["price"], trade["quantity"], trade["auction"]) for trade in (first, second)]
         assert trades == [("100.50", "3", True), ("100.50", "2", True)]
@@ -233,13 +233,13 @@ class TestAuctions:
         ]
         assert told([changed], "status") == [("status_changed", status)]
 
-    def test_an_uncross_of_what_is_in_no_auction_is_refused(self):
+    def test_an_uncross_outside_an_auction_is_rejected(self):
         refused = match({"op": "uncross", "symbol": "ACME"})[-1]
         assert (refused["status"], refused["reason"]) == ("rejected", "not_in_auction")
         refused = match({"op": "uncross", "symbol": "ACME", "status": "halted"})[-1]
         assert (refused["event"], refused["field"]) == ("command_rejected", "status")
 
-    def test_a_trade_outside_the_band_starts_one(self):
+    def test_a_trade_outside_the_price_band_starts_an_auction(self):
         events = match(
             order("a1", "sell", "100", "1"),
             order("b1", "buy", "100", "1", account="bob"),
@@ -258,7 +258,7 @@ class TestAuctions:
         ]
         assert events[-1]["status"] == "auction"
 
-    def test_a_table_shows_it_as_a_ladder_of_prices(self):
+    def test_table_output_shows_the_indicative_price_and_the_crossed_book(self):
         lines = "".join(json.dumps(command) + "\n" for command in self.GATHERED)
         arguments = ["match", "--instrument", ACME, "--book", "--output", "table"]
         shown = CliRunner().invoke(app, arguments, input=lines).stdout
@@ -268,7 +268,7 @@ class TestAuctions:
 
 
 class TestLimits:
-    def test_an_instrument_s_limits_refuse_orders(self):
+    def test_orders_that_violate_the_instruments_limits_are_rejected(self):
         arguments = ("--instrument", f"{ACME},min_quantity=2,max_open_orders=1,self_trade_prevention=cancel_oldest")
         events = match(
             order("a1", "buy", "100", "1"),
@@ -287,28 +287,28 @@ class TestLimits:
             ("order_canceled", "a4", "ioc"),
         ]
 
-    def test_limits_of_a_percentage_that_is_too_fine_are_refused(self):
+    def test_a_price_band_with_too_many_decimals_is_rejected(self):
         refused = match(arguments=("--instrument", f"{ACME},price_band=0.125"))[-1]
         assert (refused["event"], refused["reason"]) == ("instrument_rejected", "invalid_instrument")
 
 
 class TestTime:
-    def test_stands_still_without_a_timestamp(self):
+    def test_time_does_not_advance_without_a_timestamp(self):
         events = match({"op": "tick", "timestamp": 500}, order("a1", "buy", "1", "1"), {"op": "tick", "timestamp": 700})
         assert [event["timestamp"] for event in events[1:]] == [500, 500, 700]
 
-    def test_never_goes_back(self):
+    def test_time_never_goes_backwards(self):
         assert match({"op": "tick", "timestamp": 500}, {"op": "tick", "timestamp": 400})[-1]["timestamp"] == 500
 
     @pytest.mark.parametrize("timestamp", [-1, 1.5, "5", True, [], 2**63, 10**400])
-    def test_that_is_no_nanoseconds_is_refused_and_stops_nothing(self, timestamp):
+    def test_an_invalid_timestamp_is_rejected_and_later_lines_still_run(self, timestamp):
         events = match({"op": "tick", "timestamp": timestamp}, {"op": "tick"})
         assert kinds(events) == ["instrument_added", "command_rejected", "ticked"]
         assert events[1]["field"] == "timestamp"
 
 
 class TestBook:
-    def test_op_book_answers_with_the_book_and_takes_no_place_in_the_log(self):
+    def test_the_book_op_prints_the_book_without_using_a_log_index(self):
         events = match(
             order("a1", "buy", "99.50", "5"),
             order("a2", "buy", "99", "7"),
@@ -321,22 +321,22 @@ class TestBook:
         assert events[-3:-1] == [full, {**full, "bids": [["99.50", "5"]]}]
         assert events[-1]["log_index"] == 5
 
-    def test_option_book_prints_the_final_book_last(self):
+    def test_the_book_option_prints_the_final_book_last(self):
         events = match(order("a1", "buy", "99.50", "5"), arguments=("--instrument", ACME, "--book"))
         assert events[-1] == {"book": "ACME", "log_index": 2, "bids": [["99.50", "5"]], "asks": []}
 
-    def test_a_book_of_no_instrument_is_refused(self):
+    def test_a_book_request_for_an_unknown_symbol_is_rejected(self):
         refused = match({"op": "book", "symbol": "ACNE"})[-1]
         assert (refused["event"], refused["reason"], refused["line"]) == ("command_rejected", "unknown_symbol", 1)
         assert "ACNE" in refused["detail"]
 
     @pytest.mark.parametrize("depth", [0, -1, 1.5, "5", True])
-    def test_a_depth_that_is_none_is_refused(self, depth):
+    def test_an_invalid_depth_is_rejected(self, depth):
         refused = match({"op": "book", "symbol": "ACME", "depth": depth})[-1]
         assert (refused["event"], refused["reason"], refused["field"]) == ("command_rejected", "malformed", "depth")
 
 
-class TestLinesThatAreNoCommand:
+class TestInvalidInput:
     @pytest.mark.parametrize(
         "line",
         [
@@ -365,7 +365,7 @@ class TestLinesThatAreNoCommand:
         ],
         ids=lambda line: repr(line)[:40],
     )
-    def test_is_answered_and_stops_nothing(self, line):
+    def test_a_malformed_line_is_rejected_and_later_lines_still_run(self, line):
         events = match(line, {"op": "tick"})
         assert kinds(events) == ["instrument_added", "command_rejected", "ticked"]
         refused = events[1]
@@ -374,13 +374,13 @@ class TestLinesThatAreNoCommand:
         assert events[2]["log_index"] == 2, "it takes no place in the log"
 
     @given(st.lists(st.binary(max_size=200).map(lambda line: line.replace(b"\n", b" ")), max_size=20))
-    def test_any_bytes_are_answered_line_by_line(self, lines):
+    def test_every_line_of_random_bytes_gets_a_response(self, lines):
         matcher = Matcher()
         for number, line in enumerate(lines, start=1):
             assert matcher.answer(Line(number, line))
         matcher.exchange.check()
 
-    def test_a_wrong_instrument_spec_is_wrong_usage(self):
+    def test_an_invalid_instrument_spec_is_a_usage_error(self):
         result = CliRunner().invoke(
             app, ["match", "--instrument", "ACME,price_decimals=2,quantity_decimals=0,tick_size=x"], input=""
         )
@@ -398,7 +398,7 @@ class TestLineReader:
             return self.chunks.pop(0) if self.chunks else b""
 
     @given(st.lists(st.binary(max_size=20).map(lambda line: line.replace(b"\n", b"")), max_size=20), st.data())
-    def test_lines_are_the_same_however_the_bytes_arrive(self, lines, data):
+    def test_lines_are_the_same_however_the_input_is_split_into_chunks(self, lines, data):
         text = b'{"op":"tick"}\n' + b"\n".join(lines)
         cuts = sorted(data.draw(st.lists(st.integers(0, len(text)), max_size=5)))
         chunks = [text[start:end] for start, end in zip([0, *cuts], [*cuts, len(text)], strict=True)]
@@ -406,7 +406,7 @@ class TestLineReader:
         read = [line for batch in read_batches(self.Stream(filter(None, chunks)), reader) for line in batch]
         assert read == [Line(n, line) for n, line in enumerate(re.split(rb"\r\n?|\n", text), start=1) if line.strip()]
 
-    def test_a_line_that_is_too_long_is_passed_over_in_bounded_memory(self):
+    def test_an_overlong_line_is_skipped_and_the_next_line_is_read(self):
         chunks = [b"{}\n", *[b"x" * CHUNK_BYTES] * (MAX_LINE_BYTES // CHUNK_BYTES + 2), b"x\n{}\n"]
         reader = OrderFileReader(is_live=True)
         read = [line for batch in read_batches(self.Stream(chunks), reader) for line in batch]
@@ -429,7 +429,7 @@ class TestAsAProcess:
             process.stdin.close()
             assert process.wait(timeout=30) == 0
 
-    def test_a_reader_that_goes_away_ends_it_quietly(self, tmp_path):
+    def test_match_exits_quietly_when_its_output_pipe_is_closed(self, tmp_path):
         commands = tmp_path / "commands.jsonl"
         commands.write_text('{"op":"tick"}\n' * 100_000)
         with (

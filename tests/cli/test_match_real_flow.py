@@ -82,15 +82,15 @@ def test_no_command_is_refused(events):
     assert [event for event in events if event["event"].endswith("_rejected")] == []
 
 
-def test_each_command_is_an_entry_of_the_log_after_the_one_that_adds_the_instrument(flow, events):
+def test_each_command_gets_the_next_log_index(flow, events):
     assert list(dict.fromkeys(event["log_index"] for event in events)) == list(range(1, len(flow) + 2))
 
 
-def test_the_symbol_s_sequence_has_no_gap(events):
+def test_event_sequence_numbers_have_no_gap(events):
     assert [event["sequence"] for event in events] == list(range(1, len(events) + 1))
 
 
-def test_every_ioc_trades_once_with_the_maker_named_for_its_whole_quantity(flow, events):
+def test_every_ioc_order_fills_in_one_trade_against_the_recorded_maker(flow, events):
     expected = [
         (order.client_order_id, maker, decimal_price(order.price.mantissa), str(order.quantity.mantissa))
         for _, order, maker in flow
@@ -105,7 +105,7 @@ def test_every_ioc_trades_once_with_the_maker_named_for_its_whole_quantity(flow,
     assert trades == expected
 
 
-def test_every_book_line_is_equal(order_flow_data, output):
+def test_the_book_matches_the_recorded_book_after_every_row(order_flow_data, output):
     books = [value for value in output if "book" in value]
     with gzip.open(order_flow_data / BOOK_FILE, "rt") as file:
         expected = [expected_book(line) for line in itertools.islice(file, BOOK_LINES)]

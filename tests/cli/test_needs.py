@@ -20,7 +20,7 @@ def run(url: str, line: str):
 
 
 @pytest.mark.wide
-def test_the_check_fails_while_a_market_needs_the_operator():
+def test_status_check_exits_with_1_while_an_instrument_is_halted():
     with served_node() as url:
         well = run(url, "cluster status --check")
         assert (well.exit_code, well.stderr, json.loads(well.stdout)["needs"]) == (0, "", [])
@@ -31,7 +31,7 @@ def test_the_check_fails_while_a_market_needs_the_operator():
         assert run(url, "cluster status").exit_code == 0
 
 
-def test_attention_warns_of_what_a_node_needs_and_keeps_its_list_of_instruments():
+def test_the_attention_command_warns_about_low_disk_space_but_omits_it_from_json_output():
     with served_node(prepare=lambda node: node.fill_disk(free_bytes=1201 << 19)) as url:  # 600.5 MiB: it still writes.
         told = run(url, "instrument attention -o table")
         assert (told.exit_code, told.stdout) == (0, "The cluster needs you.\n")
@@ -40,7 +40,7 @@ def test_attention_warns_of_what_a_node_needs_and_keeps_its_list_of_instruments(
         assert run(url, "cluster status --check").exit_code == 1
 
 
-def test_a_list_that_cannot_be_read_is_not_taken_for_empty(monkeypatch):
+def test_check_and_attention_fail_if_the_list_of_needs_cannot_be_read(monkeypatch):
     async def refuse(*_, **__):
         raise ProblemError(503, "busy", "the node is busy")
 

@@ -16,7 +16,7 @@ from cli.common.diagnosis import advice
         (("learner", "learner", "learner"), 0, "a new cluster is founded within seconds"),
     ],
 )
-def test_the_advice_depends_on_who_can_vote(roles, commit_index, words):
+def test_the_advice_without_a_leader_depends_on_which_nodes_can_vote(roles, commit_index, words):
     nodes = [
         {"id": f"n{number}", "role": role, "reachable": role is not None, "commit_index": commit_index}
         for number, role in enumerate(roles, start=1)

@@ -60,7 +60,7 @@ class TestCurrencySigns:
             ("asset add X --decimals $2", "expected a whole number"),
         ],
     )
-    def test_one_that_does_not_fit_is_refused(self, run, words, said):
+    def test_a_currency_sign_that_does_not_match_the_asset_is_refused(self, run, words, said):
         result = run(words)
         assert (result.exit_code, said in result.stderr) == (2, True), result.output
 
@@ -72,24 +72,24 @@ class TestCurrencySigns:
             ("submit --symbol ACME --side buy --quantity 1 --price 1,50€", '"price":"1.50"'),
         ],
     )
-    def test_one_that_fits_or_has_no_asset_works(self, run, words, shown):
+    def test_a_currency_sign_is_accepted_if_it_matches_or_there_is_no_asset(self, run, words, shown):
         assert shown in run(words).stdout
 
     @pytest.mark.parametrize("text", [json.dumps(IN_BTC), "symbol;side;quantity;price\nETH-BTC;buy;1;1,50 €\n"])
-    def test_in_a_file(self, run, tmp_path, text):
+    def test_a_wrong_currency_sign_in_a_file_is_refused(self, run, tmp_path, text):
         file = tmp_path / "orders"
         file.write_text(text, encoding="utf-8")
         result = run(f"submit --file {file}")
         assert (result.exit_code, MISFIT in result.stderr) == (2, True), result.output
 
-    def test_over_http_and_in_python(self, url):
+    def test_a_wrong_currency_sign_is_refused_over_http_and_in_the_python_client(self, url):
         deposit = {"op": "deposit", "account": "bob", "asset": "BTC", "amount": "$1,500", "reference": "r"}
         assert MISFIT in httpx.post(f"{url}/v1/orders", json=IN_BTC).text
         with SyncClient(url) as client:
             reports = client.submit_many([{"op": "new", **IN_BTC}, deposit])
         assert [MISFIT in report["detail"] for report in reports] == [True, True]
 
-    def test_without_a_node(self):
+    def test_a_wrong_currency_sign_is_refused_by_match_and_the_command_parser(self):
         assert MISFIT in match(*MARKET, IN_BTC)[-1]["detail"]
         deposit = {"account": "bob", "amount": "$1", "reference": "r"}
         for asset in ("usd", "FDUSD", "CAD", "CASH"):
@@ -112,17 +112,17 @@ class TestRepeats:
         result = run(words)
         assert (result.exit_code, "takes one value, but got" in result.stderr) == (2, True), result.output
 
-    def test_equal_values_and_settings_may_be_repeated(self, run):
+    def test_repeating_an_equal_value_or_an_output_or_url_option_is_allowed(self, run):
         result = run("orders --side BUY --side buy --symbol ETH-BTC --symbol ETH-BTC -o csv -o json --url unused")
         assert (json.loads(result.stdout)[0]["client_order_id"], result.stderr) == ("open", "")
 
-    def test_a_second_folder_counts_with_a_warning(self, tmp_path):
+    def test_the_last_data_dir_option_wins_with_a_warning(self, tmp_path):
         result = CliRunner().invoke(app, ["log", "status", "--data-dir", "first", "--data-dir", str(tmp_path)])
         warning, error = result.stderr.splitlines()
         assert ("only the last counts" in warning, str(tmp_path) in error) == (True, True)
 
     @pytest.mark.parametrize("form", ["{}\n", "[\n{}\n]"])
-    def test_a_field_in_a_file(self, run, tmp_path, form):
+    def test_a_field_with_two_different_values_in_a_file_is_refused(self, run, tmp_path, form):
         file = tmp_path / "orders.json"
         line = '{"op": "cancel_all", "account": "z:1", "symbol": "FX", "symbol": "ACME"}'
         file.write_text(form.format(line))
@@ -132,7 +132,7 @@ class TestRepeats:
         assert run(f"submit --file {file}").exit_code == 0
 
     @pytest.mark.parametrize(("method", "path"), [("DELETE", "/v1/orders?account=z"), ("POST", "/v1/instruments")])
-    def test_a_field_in_a_body(self, url, method, path):
+    def test_a_field_with_two_different_values_in_a_request_body_is_refused(self, url, method, path):
         body = '{"symbol": "FX", "symbol": "ACME"}'
         answer = httpx.request(method, url + path, content=body, headers={"Content-Type": "application/json"})
         assert (answer.status_code, "'symbol' is given twice" in answer.text) == (400, True)
@@ -152,19 +152,19 @@ def test_an_export_of_an_unknown_account_keeps_the_old_file(run, tmp_path, name)
     assert file.read_text() != "old rows"
 
 
-def test_the_format_option_wins_over_the_name_with_a_warning(run, tmp_path):
+def test_the_format_option_overrides_the_file_extension_with_a_warning(run, tmp_path):
     result = run(f"history export {tmp_path}/x.jsonl --format csv")
     assert (result.exit_code, "the file gets csv" in result.stderr) == (0, True)
     assert (tmp_path / "x.jsonl").read_text().startswith("trade_id,")
 
 
-def test_a_name_in_another_case_gets_a_warning(run):
+def test_a_name_that_differs_from_an_existing_name_only_by_case_gets_a_warning(run):
     assert "the asset BTC exists too" in run("asset add btc --decimals 2").stderr
     assert "the instrument ACME exists too" in run(f"instrument add Acme,{DECIMALS}").stderr
     assert run("asset add SOL --decimals 2").stderr == run(f"instrument add NEW,{DECIMALS}").stderr == ""
 
 
-def test_an_empty_pipe_says_that_nothing_was_sent(run):
+def test_submitting_an_empty_pipe_reports_that_nothing_was_submitted(run):
     source, sink = os.pipe()
     os.close(sink)
     result = run(f"submit --file /dev/fd/{source}")

@@ -46,7 +46,7 @@ def ids(text, **options):
 
 
 @pytest.mark.parametrize("error", ["#N/A", "#DIV/0!"])
-def test_the_error_of_a_cell_is_not_hidden_like_a_secret(error, tmp_path):
+def test_a_spreadsheet_error_value_is_shown_unmasked_with_its_cell(error, tmp_path):
     file = tmp_path / "orders.csv"
     file.write_text(f"symbol,side,qty,price,account\nACME,buy,1,2,{error}\n")
     result = CliRunner().invoke(app, ["submit", "--file", str(file)])
@@ -54,7 +54,7 @@ def test_the_error_of_a_cell_is_not_hidden_like_a_secret(error, tmp_path):
     assert f"cell E2 (column 'account') holds the error {error}; correct it; nothing was submitted" in result.stderr
 
 
-def test_a_file_of_prices_names_the_sandbox(tmp_path):
+def test_submitting_a_price_file_points_to_the_sandbox_command(tmp_path):
     file = tmp_path / "BTCUSDT.csv"
     file.write_text("time,symbol,price\n2021-05-19 00:00,BTCUSDT,42849.78\n")
     result = CliRunner().invoke(app, ["submit", "--file", str(file)])
@@ -62,45 +62,45 @@ def test_a_file_of_prices_names_the_sandbox(tmp_path):
     assert "`raftbook sandbox --prices FILE`; nothing was submitted" in result.stderr
 
 
-class TestIds:
-    def test_are_the_same_whenever_the_file_is_read(self):
+class TestGeneratedIds:
+    def test_ids_are_unique_and_the_same_on_every_read_of_the_file(self):
         text = text_of(ORDER, OTHER, ORDER)
         assert ids(text) == ids(text)
         assert len(set(ids(text))) == 3
         for name in ids(text):
             assert re.fullmatch(IDENTIFIER_PATTERN, name)
 
-    def test_are_the_same_in_the_rest_of_a_file(self):
+    def test_ids_stay_the_same_if_earlier_lines_are_removed(self):
         documents = [ORDER, ORDER, OTHER, ORDER, OTHER, ORDER]
         whole = ids(text_of(*documents))
         for cut in range(len(documents)):
             assert ids(text_of(*documents[cut:])) == whole[cut:]
 
-    def test_are_the_same_from_a_later_line_on(self):
+    def test_ids_stay_the_same_when_starting_from_a_later_line(self):
         text = text_of(ORDER, ORDER, OTHER, ORDER)
         later = list(order_file(text).commands(first_line=3))
         assert [command.client_id for command in later] == ids(text)[2:]
         assert [command.line for command in later] == [3, 4]
 
-    def test_do_not_depend_on_how_a_line_is_written(self):
+    def test_ids_do_not_depend_on_json_key_order_or_spacing(self):
         assert ids(json.dumps(dict(reversed(ORDER.items())), indent=None, separators=(" ,", " : "))) == ids(
             text_of(ORDER)
         )
 
-    def test_are_others_in_another_batch(self):
+    def test_ids_differ_for_another_batch_name(self):
         text = text_of(ORDER, ORDER)
         assert not set(ids(text)) & set(ids(text, batch="tuesday"))
 
-    def test_that_the_file_gives_stay(self):
+    def test_ids_given_in_the_file_are_kept(self):
         assert ids(text_of({**ORDER, "client_order_id": "mine"}, {"op": "cancel_all", "account": "a"})) == ["mine", ""]
 
 
-def test_a_number_goes_out_as_it_is_written():
+def test_a_number_is_sent_exactly_as_written():
     (command,) = order_file('{"op":"new","symbol":"ACME","side":"buy","price":0.10,"quantity":1}').commands()
     assert bytes(command.document["price"]) == b"0.10"
 
 
-def test_lines_that_are_no_commands_are_named_together():
+def test_all_invalid_lines_are_reported_in_one_error():
     text = text_of(ORDER) + "\n  \n" + "nonsense\n" * 8
     with pytest.raises(WrongUsageError) as raised:
         order_file(text)
@@ -114,7 +114,7 @@ class TestLostAnswers:
     def path(self, tmp_path):
         return tmp_path / "raftbook" / "lost.json"
 
-    def test_an_id_is_given_once_to_an_equal_order(self, path):
+    def test_the_id_saved_after_a_lost_answer_is_reused_once_for_an_identical_order(self, path):
         lost = LostAnswers(path)
         lost.lose(7, "first")
         lost.lose(7, "second")
@@ -122,7 +122,7 @@ class TestLostAnswers:
         again = LostAnswers(path)
         assert [again.take(key) for key in (7, 8, 7, 7)] == ["first", None, "second", None]
 
-    def test_what_is_answered_is_forgotten_and_what_another_process_wrote_stays(self, path):
+    def test_saving_drops_answered_ids_and_keeps_the_ids_of_other_processes(self, path):
         lost = LostAnswers(path)
         lost.lose(7, "first")
         lost.save()
@@ -137,7 +137,7 @@ class TestLostAnswers:
         last.save()
         assert not path.exists()
 
-    def test_none_is_kept_until_the_next_day(self, path, monkeypatch):
+    def test_saved_ids_expire_after_the_retention_time(self, path, monkeypatch):
         lost = LostAnswers(path)
         lost.lose(7, "first")
         lost.save()
@@ -145,13 +145,13 @@ class TestLostAnswers:
         monkeypatch.setattr(bulk_submission.time, "time", lambda: now + bulk_submission.KEPT_S + 1)
         assert LostAnswers(path).take(7) is None
 
-    def test_nothing_is_written_without_need(self, path):
+    def test_no_file_is_written_if_no_answer_was_lost(self, path):
         LostAnswers(path).save()
         assert not path.parent.exists()
 
 
 class TestSending:
-    def test_a_file_with_a_line_that_is_no_command_is_refused_whole(self, tmp_path):
+    def test_a_file_with_an_invalid_line_is_refused_as_a_whole(self, tmp_path):
         file = tmp_path / "orders.jsonl"
         file.write_text(text_of(ORDER, {**ORDER, "quantity": "many"}))
         with served_node() as url, connect(url) as node:
@@ -160,7 +160,7 @@ class TestSending:
         assert (result.exit_code, result.stdout) == (2, "")
         assert f"{file}, line 2: quantity:" in result.stderr
 
-    def test_a_file_sent_again_enters_nothing_twice_and_says_so(self, tmp_path):
+    def test_resending_a_file_creates_no_duplicates_and_prints_a_notice(self, tmp_path):
         file = tmp_path / "orders.jsonl"
         file.write_text(text_of(ORDER, ORDER, OTHER))
         with served_node() as url, connect(url) as node:
@@ -179,7 +179,7 @@ class TestSending:
             assert send("--batch", "tuesday")[1] == 6
             assert send("--batch", "tuesday")[1] == 6
 
-    def test_lines_that_were_entered_before_are_named_and_the_advice_enters_them(self, tmp_path):
+    def test_duplicate_lines_are_listed_in_a_warning_and_a_new_batch_name_submits_them_again(self, tmp_path):
         file = tmp_path / "orders.csv"
         with served_node() as url, connect(url) as node:
 
@@ -205,7 +205,7 @@ class TestSending:
         assert json.loads(result.stdout)["order"]["quantity"] == "2"
         assert "line 2: warning: '2021-05-19' is in the past" in result.stderr
 
-    def test_orders_with_ids_of_their_own_need_new_ones_to_be_entered_again(self, tmp_path):
+    def test_resending_orders_with_explicit_ids_gives_a_hint_to_use_new_ids(self, tmp_path):
         file = tmp_path / "orders.jsonl"
         file.write_text(text_of({**ORDER, "client_order_id": "a1"}))
         with served_node() as url:
@@ -220,13 +220,13 @@ class TestSending:
                 assert len(node.orders()) == count
 
     @pytest.mark.parametrize("option", ["--batch=x", "--from-line=2", "--sheet=x"])
-    def test_options_of_a_file_without_a_file(self, option):
+    def test_file_options_without_a_file_are_a_usage_error(self, option):
         result = CliRunner().invoke(app, ["submit", "--symbol", "ACME", "--side", "buy", "--quantity", "1", option])
         assert result.exit_code == 2
         assert "need --file" in result.stderr
 
 
-def test_a_line_after_the_last_order_is_told(tmp_path):
+def test_from_line_past_the_last_order_reports_that_nothing_was_submitted(tmp_path):
     file = tmp_path / "orders.jsonl"
     file.write_text(text_of(ORDER))
     with served_node() as url:
@@ -304,7 +304,7 @@ def test_after_a_lost_answer_each_line_is_entered_once_however_it_is_sent_again(
         ({"op": "cancel_all", "account": "a"}, True),
     ],
 )
-async def test_what_would_be_executed_twice_is_named(document, is_doubtful, tmp_path):
+async def test_the_hint_after_a_lost_answer_warns_if_a_command_could_run_twice(document, is_doubtful, tmp_path):
     class LostNode:
         async def pipeline(self, commands):
             async for _ in commands:
@@ -325,7 +325,7 @@ async def test_what_would_be_executed_twice_is_named(document, is_doubtful, tmp_
 
 
 @pytest.mark.parametrize(("is_pipe", "limits"), [(False, [60, 2, None]), (True, [None, 2, None])])
-async def test_only_a_regular_file_gives_its_rows_a_minute(tmp_path, is_pipe, limits):
+async def test_rows_default_to_a_one_minute_time_limit_in_a_file_but_not_in_a_pipe(tmp_path, is_pipe, limits):
     async def commands():
         owns = {"valid_for_s": None}, {"valid_for_s": 2}, {"not_after": 2**61}
         rows = [{"op": "cancel_all", "account": "a", **own} for own in owns]
@@ -340,7 +340,7 @@ async def test_only_a_regular_file_gives_its_rows_a_minute(tmp_path, is_pipe, li
     ("expire_time", "unit"),
     [(1811894400, "seconds"), (1811894400000, "milliseconds"), (1811894400000000, "microseconds")],
 )
-def test_an_expiry_in_another_unit_is_named(expire_time, unit):
+def test_an_expire_time_that_is_not_in_nanoseconds_is_refused_with_its_likely_unit(expire_time, unit):
     text = text_of({**ORDER, "time_in_force": "gtd", "expire_time": expire_time})
     with pytest.raises(
         WrongUsageError, match=f"line 1: expire_time: {expire_time} looks like {unit}; write nanoseconds"
@@ -348,7 +348,7 @@ def test_an_expiry_in_another_unit_is_named(expire_time, unit):
         order_file(text)
 
 
-def test_a_file_of_another_exchange_gives_raftbooks_own_words():
+def test_field_names_of_another_exchange_are_translated_to_raftbooks_names():
     text = '{"symbol": "ACME", "side": "BUY", "type": "LIMIT", "timeInForce": "GTC", "quantity": "1", "price": "2"}'
     (command,) = order_file(text).commands()
     assert {name: str(value) for name, value in command.document.items()}.keys() >= {
@@ -359,7 +359,7 @@ def test_a_file_of_another_exchange_gives_raftbooks_own_words():
     assert command.document["op"] == "new"
 
 
-def test_lost_answers_are_saved_by_one_process_at_a_time(tmp_path, monkeypatch):
+def test_the_file_of_lost_answers_is_locked_against_concurrent_saves(tmp_path, monkeypatch):
     monkeypatch.setattr(bulk_submission, "LOCK_WAIT_S", 0.0)
     lost = LostAnswers(tmp_path / "lost.json")
     lost.lose(7, "a")

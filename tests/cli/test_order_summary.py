@@ -85,7 +85,7 @@ def shown(capsys, monkeypatch):
 
 
 @pytest.mark.parametrize("name", SCRIPTS)
-def test_a_terminal_shows_sentences(name, shown):
+def test_on_a_terminal_trading_commands_print_a_short_summary(name, shown):
     for step in SCRIPTS[name].split("$ ")[1:]:
         command, _, expected = step.partition("\n")
         assert shown(command) == expected
@@ -119,5 +119,5 @@ def test_a_pending_order_shows_the_id_for_sending_it_again(shown):
     assert shown(f"submit buy 1 ACME @ 1 {option}").startswith("duplicate")
 
 
-def test_a_table_that_was_asked_for_has_the_whole_report(shown):
+def test_explicit_table_output_shows_the_full_report(shown):
     assert re.match(r"accepted at log index .*order accepted", shown("submit buy 1 ACME @ 1 -o table"), re.DOTALL)

@@ -29,7 +29,7 @@ TIMES = "timestamp,side,qty,price\n1700000000,B,1,50\n"
         (TIMES, [50], "1700000000000000000"),
     ],
 )
-def test_every_row_is_read(text, left, words):
+def test_csv_conventions_of_other_matching_engines_are_understood(text, left, words):
     bids, output = match(text)
     assert bids == left
     assert words in output
@@ -46,7 +46,7 @@ def test_every_row_is_read(text, left, words):
         ('# One, "two\nLIMIT,3,S,1,51\n# three"', "could not be read"),
     ],
 )
-def test_a_doubtful_row_is_refused(row, words):
+def test_an_ambiguous_row_is_refused(row, words):
     bids, output = match(TYPES + row)
     assert bids == [51, 50]
     assert words in output

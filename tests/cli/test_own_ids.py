@@ -50,20 +50,20 @@ def lines(text):
         ("new,9,buy,1,50,ann\nnew,8,buy,1,51,ann\ncancel,1,,,,ann", [51], "taken as the exchange's"),
     ],
 )
-def test_a_row_means_the_order_of_its_own_table(rows, left, words):
+def test_an_order_id_in_a_row_refers_to_the_order_with_that_id_in_the_same_table(rows, left, words):
     bids, output = match(NAMES + rows)
     assert bids == left
     assert words in output
 
 
-def test_submit_cancels_by_the_id_that_it_gave_even_in_an_earlier_run():
+def test_a_cancel_row_finds_its_order_even_if_an_earlier_run_submitted_the_order():
     text = NAMES + TWO + "cancel,1,,,,ann"
     _, order, _ = OrderFile("a", lines(text), BytesIO()).commands()
     (cancel,) = OrderFile("a", lines(text), BytesIO()).commands(4)
     assert (cancel.client_id, cancel.document.get("order_id")) == (order.client_id, None)
 
 
-async def test_a_pipe_cancels_only_an_order_that_it_has_sent(tmp_path):
+async def test_a_piped_cancel_is_refused_if_this_run_did_not_send_the_order(tmp_path):
     async def pipe():
         for line in lines(NAMES + TWO + "cancel,1,,,,ann"):
             yield line
@@ -76,7 +76,7 @@ async def test_a_pipe_cancels_only_an_order_that_it_has_sent(tmp_path):
 
 
 @pytest.mark.parametrize("time", ["1700000000", "1700000000000", "2023-11-14 22:13:20", "2023-11-14T23:13:20+01:00"])
-def test_match_reads_the_file_of_a_course(time):
+def test_match_reads_a_csv_with_timestamp_id_and_action_columns(time):
     rows = ["7,BUY,LIMIT,5,60,NEW", "7,BUY,LIMIT,5,61,MODIFY", "1,BUY,LIMIT,5,59,NEW", "1,BUY,LIMIT,5,59,CANCEL"]
     bids, output = match("timestamp,id,side,type,qty,price,action\n" + "".join(f"{time},{row}\n" for row in rows))
     assert bids == [61]
@@ -90,7 +90,7 @@ def test_match_reads_the_file_of_a_course(time):
         ("op,side,Lots,price\nnew,buy,5,60\nInsert,buy,5,60", "also failed: line 3: op"),
     ],
 )
-def test_no_option_is_advised_that_does_not_read_the_file(text, words):
+def test_a_column_option_is_not_suggested_if_it_would_not_fix_the_file(text, words):
     _, output = match(text)
     assert words in output
     assert "`--column" not in output
@@ -98,7 +98,7 @@ def test_no_option_is_advised_that_does_not_read_the_file(text, words):
 
 @pytest.mark.parametrize("form", ["{}\n{}\n{}\n", "[{},\n{},\n{}]"])
 @pytest.mark.parametrize(("number", "left"), [(1, [50]), (7, [])])
-def test_json_that_numbers_its_order_cancels_no_other(form, number, left):
+def test_a_json_cancel_does_not_cancel_the_wrong_order_if_file_and_exchange_ids_collide(form, number, left):
     order = {"op": "new", "symbol": "A", "side": "buy", "quantity": 1, "price": 50}
     commands = order, order | {"order_id": number}, {"op": "cancel", "order_id": 1}
     bids, output = match(form.format(*map(json.dumps, commands)))
@@ -106,6 +106,6 @@ def test_json_that_numbers_its_order_cancels_no_other(form, number, left):
     assert ("line 2 gives the order_id 1" in output) == bool(left)
 
 
-def test_submit_names_the_option_for_a_column_of_own_ids():
+def test_submit_suggests_the_column_option_for_an_id_column():
     with pytest.raises(InvalidCommandError, match="--column order_id=id"):
         lines(NAMES.replace("order_id", "id") + TWO + "cancel,1,,,,ann")

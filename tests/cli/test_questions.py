@@ -71,7 +71,7 @@ def terminal(tmp_path, monkeypatch):
         (CROSSED, "account block ann", "cancels 1 order of ann"),
     ],
 )
-def test_a_step_waits_for_a_yes(terminal, before, line, words):
+def test_a_step_with_irreversible_side_effects_asks_for_confirmation(terminal, before, line, words):
     with terminal(*before) as (run, look):
         venue = look()
         declined = run(line, "n\n")
@@ -82,7 +82,7 @@ def test_a_step_waits_for_a_yes(terminal, before, line, words):
 
 
 @pytest.mark.wide
-def test_a_step_that_does_what_its_name_says_does_not_ask(terminal):
+def test_a_step_without_surprising_effects_needs_no_confirmation(terminal):
     lines = (
         "instrument schedule ACME --file auction.toml",
         "instrument halt ACME",
@@ -98,7 +98,7 @@ def test_a_step_that_does_what_its_name_says_does_not_ask(terminal):
         assert "did you mean ACME" in run("instrument clear ACNE").stderr
 
 
-def test_a_script_is_not_asked(terminal, monkeypatch):
+def test_no_confirmation_is_asked_outside_a_terminal(terminal, monkeypatch):
     with terminal(*CROSSED) as (run, _):
         assert "order_canceled" in run("account block ann --yes").stdout
         monkeypatch.setattr(confirmation, "_is_at_terminal", lambda: False)
@@ -106,7 +106,7 @@ def test_a_script_is_not_asked(terminal, monkeypatch):
     assert (result.exit_code, result.stderr) == (0, "")
 
 
-def test_changes_of_the_cluster_say_what_they_replace(terminal):
+def test_upgrade_and_an_address_change_explain_their_effect_before_confirmation(terminal):
     with terminal(is_upgraded=False) as (run, _):
         assert "no node can go back" in run("cluster upgrade", "\n").stderr
         assert run("cluster upgrade", "yes\n").exit_code == 0
@@ -116,7 +116,7 @@ def test_changes_of_the_cluster_say_what_they_replace(terminal):
 
 
 @pytest.mark.wide
-def test_the_dry_run_of_a_settlement_says_what_the_real_one_does(terminal):
+def test_a_settlement_dry_run_prints_the_same_warning_as_the_real_run(terminal):
     with terminal(*CONTRACTS, *trade("RAIN", "0.70", "10"), trade("RAIN", "0.10", "1")[0]) as (run, _):
         early = run("instrument settle RAIN --price 1 --dry-run")
         assert (early.exit_code, "not be settled now: RAIN is still open" in early.stderr) == (0, True)
@@ -131,7 +131,7 @@ def answering(**documents):
 
 
 @pytest.mark.parametrize(("cancels", "open_orders", "asks"), [(True, 2, True), (True, 0, False), (False, 2, False)])
-def test_the_end_of_a_fix_connection_asks_if_it_cancels_orders(cancels, open_orders, asks):
+def test_ending_a_fix_session_asks_for_confirmation_only_if_it_cancels_orders(cancels, open_orders, asks):
     session = {"sender": "ann", "target": "RAFTBOOK", "account": "ann"}
     client = answering(
         fix_sessions=[{**session, "cancel_on_disconnect": cancels, "open_orders": open_orders}],
@@ -146,7 +146,7 @@ def test_the_end_of_a_fix_connection_asks_if_it_cancels_orders(cancels, open_ord
     assert "key that you are using" in asyncio.run(consequences.of_revoking("b2", "rb_admin_b2_secret", client))
 
 
-def test_a_machine_that_joins_as_an_absent_node_asks():
+def test_joining_with_the_id_of_an_absent_node_asks_for_confirmation():
     client = answering(cluster={"nodes": [{"id": "n2", "reachable": False, "peer_address": "127.0.0.1:7102"}]})
     assert "takes its place" in asyncio.run(consequences.of_joining_as("n2", client))
     assert asyncio.run(consequences.of_joining_as("n4", client)) is None
@@ -179,7 +179,7 @@ def test_the_operator_is_told_if_older_releases_cannot_sign_the_handover(levels,
 
 
 @pytest.mark.parametrize("line", ["cluster promote n4", "cluster remove-node n3"])
-def test_a_change_of_the_voters_without_a_handover_waits_for_a_yes(terminal, monkeypatch, line):
+def test_a_voter_change_asks_for_confirmation_if_older_nodes_cannot_sign_the_handover(terminal, monkeypatch, line):
     step = consequences.of_changing_vote
     older = answering(cluster=of_levels(5, 5, 6))
     monkeypatch.setattr(consequences, "of_changing_vote", lambda node_id, _, **how: step(node_id, older, **how))

@@ -46,13 +46,13 @@ def run():
     ],
     ids=" ".join,
 )
-def test_an_unknown_symbol_is_answered_with_the_near_one(run, arguments):
+def test_an_unknown_symbol_gets_a_did_you_mean_suggestion(run, arguments):
     result = run(*arguments)
     assert result.exit_code == 1
     assert result.stderr.splitlines()[-1] == "raftbook: there is no instrument acme; did you mean ACME?"
 
 
-def test_so_are_those_in_a_file(run, tmp_path):
+def test_an_unknown_symbol_in_a_file_gets_the_suggestion_only_once(run, tmp_path):
     file = tmp_path / "orders.jsonl"
     order = {"op": "new", "side": "buy", "quantity": "1", "price": "1"}
     file.write_text("".join(json.dumps({**order, "symbol": symbol}) + "\n" for symbol in ("acme", "ACME", "acme")))
@@ -61,7 +61,7 @@ def test_so_are_those_in_a_file(run, tmp_path):
     assert result.stderr.count("there is no instrument acme; did you mean ACME?") == 1
 
 
-def test_an_order_that_the_account_does_not_have_names_the_account(run):
+def test_canceling_an_unknown_order_names_the_account_that_was_searched(run):
     result = run("cancel", "--client-order-id", "a1")
     assert result.exit_code == 1
     assert "account default has no order a1; if another account has it, add --account" in result.stderr
@@ -70,7 +70,7 @@ def test_an_order_that_the_account_does_not_have_names_the_account(run):
     assert run("cancel", "--client-order-id", "a1", "--account", "alice").stderr == ""
 
 
-def test_the_copy_that_the_client_sends_after_a_lost_answer_is_no_duplicate(run, monkeypatch):
+def test_an_automatic_retry_after_a_lost_answer_is_not_shown_as_a_duplicate(run, monkeypatch):
     monkeypatch.setattr("raftbook.client.transport.http.HttpExchange.takes_stamps", lambda *_: False)
     post, lost = Submitting._post, set()
 
@@ -91,7 +91,7 @@ def test_the_copy_that_the_client_sends_after_a_lost_answer_is_no_duplicate(run,
     assert "duplicate" in run(*order, "--client-order-id", "mine").stdout
 
 
-def test_an_order_without_a_price_is_told_of_market_orders(run):
+def test_an_order_without_a_price_gets_a_hint_about_market_orders(run):
     order = ("submit", "--symbol", "ACME", "--side", "buy", "--quantity", "1")
     for more in ((), ("--dry-run",)):
         result = run(*order, *more)
@@ -99,7 +99,7 @@ def test_an_order_without_a_price_is_told_of_market_orders(run):
     assert "--type market" not in run(*order, "--price", "1", "--display-quantity", "2").stderr
 
 
-def test_a_refusal_about_money_says_what_helps():
+def test_an_unknown_asset_or_a_blocked_account_gets_a_hint():
     with served_node(*MONEY) as url:
 
         def last_line(typed):
@@ -115,7 +115,7 @@ def test_a_refusal_about_money_says_what_helps():
         assert (code, "`raftbook account unblock alice`" in remedy) == (1, True)
 
 
-def test_options_take_the_spellings_of_files(run):
+def test_options_accept_the_same_spellings_as_order_files(run):
     words = ("--side", "B", "--type", "LMT", "--tif", "GTC", "--price", "$100.25", "--quantity", "1,500")
     result = run("submit", "--symbol", "ACME", *words)
     assert result.exit_code == 0, result.stderr
@@ -125,13 +125,13 @@ def test_options_take_the_spellings_of_files(run):
     assert run("orders", "--side", "BUY").exit_code == 0
 
 
-def test_a_word_without_a_meaning_is_refused_with_those_that_have_one(run):
+def test_an_invalid_option_value_is_refused_and_the_valid_values_are_listed(run):
     result = run("submit", "--symbol", "ACME", "--side", "by", "--quantity", "1")
     assert result.exit_code == 2
     assert "'by' is not valid; expected buy or sell" in result.stderr
 
 
-async def test_a_certificate_for_another_name_is_answered_with_its_names(tmp_path):
+async def test_a_host_name_mismatch_error_lists_the_names_in_the_certificate(tmp_path):
     folder = make_certificates(tmp_path, ["n1"])
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     folder.renew("n1", hosts=["10.0.0.7", "exchange.example"], now=datetime.now(UTC), days=10)

@@ -31,7 +31,7 @@ async def node(raftbook, monkeypatch):
         yield service, remove
 
 
-async def test_a_node_is_not_removed_until_it_has_lost_its_vote(node, monkeypatch):
+async def test_a_node_is_reported_as_removed_only_after_it_has_lost_its_vote(node, monkeypatch):
     _, remove = node
     waiting = await remove()
     assert (waiting.exit_code, waiting.stdout) == (ExitCode.OUTCOME_UNKNOWN, "")
@@ -42,7 +42,7 @@ async def test_a_node_is_not_removed_until_it_has_lost_its_vote(node, monkeypatc
     assert "cancel_on_disconnect" in removed.stderr
 
 
-async def test_a_node_that_may_have_the_only_complete_history_is_removed_only_on_request(node, monkeypatch):
+async def test_removing_the_node_that_may_hold_the_only_full_history_needs_a_flag(node, monkeypatch):
     service, remove = node
     monkeypatch.setattr(ClusterView, "voters", ("n1",))
     service.history.store.cut(0)
@@ -56,7 +56,7 @@ async def test_a_node_that_may_have_the_only_complete_history_is_removed_only_on
     assert service.state.exchange.nodes["n2"].removed_at is not None
 
 
-async def test_an_operator_who_reaches_only_a_proxy_gets_true_answers(raftbook, monkeypatch):
+async def test_through_a_proxy_verify_and_remove_node_say_they_need_direct_access(raftbook, monkeypatch):
     monkeypatch.setattr(ClusterView, "voters", ("n1",))
     monkeypatch.setattr(ClusterView, "next_vote", NEXT_VOTE)
     service = MemoryNode(make_config("127.0.0.1:8", "127.0.0.1:9"))

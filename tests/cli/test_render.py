@@ -33,7 +33,7 @@ BOOK = {
 
 
 class TestLadder:
-    def test_has_asks_above_bids_with_the_best_prices_in_the_middle(self):
+    def test_asks_are_above_bids_with_the_best_prices_in_the_middle(self):
         lines = drawn(render.ladder(BOOK))
         prices = [price for line in lines for price in ("102.25", "101.00", "99.50", "99.00") if f" {price} " in line]
         assert prices == ["102.25", "101.00", "99.50", "99.00"]
@@ -48,7 +48,7 @@ class TestLadder:
         ("bids", "asks", "words"),
         [([], [], "empty"), (BOOK["bids"], [], "no asks"), ([], BOOK["asks"], "no bids")],
     )
-    def test_says_what_is_missing(self, bids, asks, words):
+    def test_an_empty_book_or_an_empty_side_is_labeled(self, bids, asks, words):
         assert any(words in line for line in drawn(render.ladder({**BOOK, "bids": bids, "asks": asks})))
 
     def test_a_book_that_crosses_in_an_auction_has_one_row_for_each_price(self):
@@ -72,7 +72,7 @@ class TestLadder:
             ["", "crossed by 2.50", ""],
         ]
 
-    def test_a_book_that_does_not_trade_says_so(self):
+    def test_the_title_shows_a_halt_or_an_auction(self):
         lines = drawn(render.ladder({**BOOK, "status": "halted"}))
         assert lines[0] == "ACME at log index 12, halted"
         assert any("spread 1.50" in line for line in lines)
@@ -103,7 +103,7 @@ class TestOrders:
         for header in ("stop price", "display", "expires"):
             assert header not in table
 
-    def test_a_stop_an_iceberg_and_a_time_have_their_columns(self):
+    def test_stop_price_display_quantity_and_expiry_have_their_own_columns(self):
         stop = {**ORDER, "order_type": "stop", "stop_price": "99.50", "status": "untriggered"}
         iceberg = {**ORDER, "display_quantity": "2", "visible_quantity": "1"}
         expiring = {**ORDER, "time_in_force": "gtd", "expire_time": 1_796_054_400_000_000_000}
@@ -131,7 +131,7 @@ INSTRUMENT = {
 
 
 class TestInstruments:
-    def test_limits_have_columns_where_an_instrument_has_them(self):
+    def test_limit_columns_appear_only_if_an_instrument_has_limits(self):
         assert "band" not in "\n".join(drawn(table_of(render.INSTRUMENTS, [INSTRUMENT])))
         limits = {
             "min_quantity": "2",
@@ -159,13 +159,13 @@ TRADE = {
 }
 
 
-def test_a_trade_of_an_auction_is_marked_among_the_trades():
+def test_auction_trades_are_marked_in_the_trades_table():
     lines = drawn(table_of(render.TRADES, [TRADE, {**TRADE, "trade_id": 8, "auction": True}]))
     assert ["auction" in line for line in lines if "100.25" in line] == [False, True]
 
 
 class TestEventLine:
-    def test_a_trade(self):
+    def test_a_trade_line_shows_quantity_price_maker_and_taker(self):
         trade = {"event": "trade", "symbol": "ACME", "log_index": 12, "price": "100.25", "quantity": "2"}
         maker = {"maker_client_order_id": "b1", "maker_account": "bob"}
         taker = {"taker_client_order_id": "a1", "taker_account": "alice", "taker_side": "buy"}
@@ -177,7 +177,7 @@ class TestEventLine:
         line = render.event_line(trade | taker | {"maker_order_id": 7, "taker_order_id": 8})
         assert line == "#12 trade ACME 2 @ 100.25, maker order 7, taker a1 of alice (buy)"
 
-    def test_an_api_key(self):
+    def test_a_key_event_line_shows_the_id_role_and_name(self):
         key = {"key_id": "key00001", "name": "desk", "role": "trade", "accounts": ["alice"], "log_index": 12}
         assert render.event_line({"event": "key_created", **key}) == "#12 key created key00001 trade desk"
         refused = {
@@ -242,10 +242,10 @@ class TestEventLine:
             ),
         ],
     )
-    def test_what_happens_beside_a_trade(self, event, line):
+    def test_auction_status_and_order_events_each_have_a_one_line_form(self, event, line):
         assert render.event_line({"symbol": "ACME", "log_index": 12, **event}) == line
 
-    def test_a_refusal_without_a_place_in_the_log(self):
+    def test_a_rejection_without_a_log_index_shows_its_input_line(self):
         refusal = {"event": "command_rejected", "reason": "malformed", "detail": "no JSON", "line": 7}
         assert render.event_line(refusal) == "command rejected (malformed: no JSON) on line 7"
 
@@ -274,28 +274,28 @@ class TestEventLine:
             ({"event": "replace_rejected", "price": "99.5"}, "replace rejected @ 99.5"),
         ],
     )
-    def test_says_what_there_is_to_say_and_nothing_twice(self, event, line):
+    def test_a_line_omits_missing_fields_and_repeats_no_information(self, event, line):
         assert render.event_line(event) == line
 
 
 class TestReport:
-    def test_a_refused_line_of_a_file_is_told_with_its_reason(self):
+    def test_a_rejected_line_of_a_file_is_shown_with_its_reason(self):
         report = {"status": "rejected", "reason": "malformed", "detail": "no JSON", "line": 3, "events": []}
         assert render.report_line(report) == "rejected  command rejected (malformed: no JSON) on line 3"
 
-    def test_one_that_a_key_may_not_submit_says_why(self):
+    def test_a_forbidden_report_shows_its_reason(self):
         """It has no place in the log, and so no events that would tell."""
         refused = {"status": "rejected", "reason": "forbidden", "detail": "this key is for bob", "order": None}
         nowhere = {"origin": None, "origin_sequence": None, "log_index": None, "events": []}
         (line,) = render.report_view({**refused, **nowhere}).renderables
         assert line.plain == "rejected: forbidden: this key is for bob"
 
-    def test_a_pending_one_says_where_to_ask_again(self):
+    def test_a_pending_report_shows_the_url_to_poll(self):
         report = {"status": "pending", "origin": "n1.1", "origin_sequence": 4, "next": "/v1/submissions/n1.1/4"}
         (_, where) = render.report_view({**report, "log_index": None, "order": None, "events": []}).renderables
         assert where.plain.strip() == "ask again at /v1/submissions/n1.1/4"
 
-    def test_a_shortened_one_says_where_the_rest_is(self):
+    def test_a_truncated_report_links_to_the_omitted_events(self):
         omitted = {"trades": "/v1/trades?x", "ended_orders": "/v1/orders?x"}
         report = {"status": "accepted", "events": [{"event": "ticked"}], "omitted": omitted}
         words = "more events are omitted; see the trades at /v1/trades?x, and the orders at /v1/orders?x"
@@ -303,7 +303,7 @@ class TestReport:
         assert render.report_line(report).endswith(words)
 
 
-def test_a_node_that_was_not_compared_is_told_in_a_few_words():
+def test_the_verify_table_gives_a_short_reason_for_a_node_that_was_not_compared():
     nodes = (NodeDigests("n1", "http://n1", 7, "ab"), NodeDigests("n2", "http://n2", problem="it is gone; start it"))
     lines = drawn(render.verification_table(judge(7, nodes)))
     assert lines[0] == "not compared, at log index 7"
@@ -317,7 +317,7 @@ def test_a_time_is_shown_in_utc_without_loss():
     assert utc_time(1_340_285_400_000_001_999) == "2012-06-21 13:30:00.000001"
 
 
-def test_two_releases_with_the_same_version_are_told_apart():
+def test_releases_with_the_same_version_are_distinguished_by_feature_level():
     nodes = [{"release": "0.3.0", "newest_level": 4}, {"release": "0.3.0", "newest_level": 5}, {"release": None}]
     assert [render.release_text(node) for node in nodes] == ["0.3.0 (level 4)", "0.3.0 (level 5)", ""]
     nodes = [{**node, "id": f"n{number}", "reachable": True} for number, node in enumerate(nodes, 1)]
@@ -327,7 +327,7 @@ def test_two_releases_with_the_same_version_are_told_apart():
     assert advice({**cluster, "nodes": nodes[:1]}, {}) == []
 
 
-def test_a_cluster_without_a_quorum_says_so_and_shows_what_is_not_known_as_empty():
+def test_the_cluster_table_shows_no_quorum_and_leaves_unknown_values_blank():
     unknown = dict.fromkeys(("role", "term", "commit_index", "applied_index", "digest", "lag"))
     cluster = {
         "name": "local-3",
@@ -372,22 +372,22 @@ class TestInNarrowTerminals:
         ],
         ids=["orders", "trades", "book", "instruments", "cluster"],
     )
-    def test_values_are_whole_and_columns_are_left_out(self, table, always, width):
+    def test_columns_are_dropped_instead_of_truncating_values(self, table, always, width):
         lines = drawn(table, width)
         assert max(map(len, lines)) <= width
         assert "…" not in "".join(lines)
         (row, *_) = (line for line in lines if line.startswith("│"))
         assert all(f" {value} " in row for value in always)
 
-    def test_a_small_spread_is_written_out(self):
+    def test_a_tiny_spread_is_shown_without_an_exponent(self):
         book = {**BOOK, "bids": [["1.00000001", "5"]], "asks": [["1.00000002", "5"]]}
         assert any("spread 0.00000001 " in line for line in drawn(render.ladder(book)))
 
-    def test_what_is_left_out_is_named(self):
+    def test_hidden_columns_are_listed_below_the_table(self):
         assert drawn(table_of(render.ORDERS, [ORDER]), 120)[-1].startswith("└"), "all columns fit"
         assert "hidden: account, client order id" in "\n".join(drawn(table_of(render.ORDERS, [LONG_ORDER]), 60))
 
-    def test_the_filled_quantity_comes_before_a_random_id(self):
+    def test_a_long_client_order_id_column_is_dropped_before_the_filled_column(self):
         *table, hidden = drawn(table_of(render.ORDERS, [{**ORDER, "client_order_id": "f" * 32}]), 110)
         assert "filled" in "".join(table)
         assert "client order id" in hidden

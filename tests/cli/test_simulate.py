@@ -11,7 +11,7 @@ pytestmark = pytest.mark.campaign
 BROKEN = ("--seed", "1", "--steps", "150", "--without", "promises wait for the disk")
 
 
-def test_lives_are_added_up(raftbook):
+def test_the_summary_adds_up_the_counters_of_all_seeds(raftbook):
     finished = raftbook("simulate", "--seed", "3", "--seeds", "4", "--steps", "20", "--output", "json")
     assert finished.exit_code == 0, finished.stderr
     summary = finished.json
@@ -24,12 +24,12 @@ def test_lives_are_added_up(raftbook):
 
 
 @pytest.mark.long
-def test_the_same_seed_is_the_same_life_however_many_processes_there_are(raftbook):
+def test_results_do_not_depend_on_the_number_of_processes(raftbook):
     arguments = ("simulate", "--seed", "3", "--seeds", "4", "--steps", "20", "--output", "json", "--jobs")
     assert raftbook(*arguments, "1").json == raftbook(*arguments, "2", PYTHONHASHSEED="7").json
 
 
-def test_a_table_for_people(raftbook):
+def test_table_output_summarizes_the_seeds_and_violations(raftbook):
     finished = raftbook("simulate", "--seeds", "2", "--steps", "10", "--output", "table")
     assert finished.exit_code == 0
     assert "violations" in finished.stdout
@@ -37,7 +37,7 @@ def test_a_table_for_people(raftbook):
     assert "Never seen reasons: " in finished.stdout
 
 
-def test_a_story_tells_what_happens_and_repeats_exactly(raftbook):
+def test_the_story_option_prints_a_reproducible_trace(raftbook):
     finished, again = (raftbook("simulate", "--seed", "4", "--steps", "10", "--nodes", "3", "--story") for _ in "12")
     assert finished.stdout == again.stdout
     assert finished.exit_code == 0
@@ -46,7 +46,7 @@ def test_a_story_tells_what_happens_and_repeats_exactly(raftbook):
     assert "commands executed" in finished.stderr
 
 
-def test_a_broken_promise_is_told_with_the_command_that_repeats_it(raftbook):
+def test_a_violation_is_reported_with_the_command_that_reproduces_it(raftbook):
     finished = raftbook("simulate", *BROKEN, "--output", "json")
     assert finished.exit_code == 1
     (violation,) = finished.json["violations"]
@@ -58,16 +58,16 @@ def test_a_broken_promise_is_told_with_the_command_that_repeats_it(raftbook):
     assert "only on the disks of" in story.stderr
 
 
-def test_a_remedy_against_accidents_is_tried_with_accidents(raftbook):
+def test_disabling_a_safeguard_against_operator_accidents_simulates_those_accidents(raftbook):
     finished = raftbook("simulate", "--seed", "1", "--without", "a founder listens first")
     assert "founds a cluster, though it could reach" in finished.stderr
 
 
-def test_a_remedy_is_found_by_its_name_of_an_earlier_release(raftbook):
+def test_the_without_option_accepts_a_name_from_an_earlier_release(raftbook):
     assert raftbook("simulate", "--seed", "1", "--steps", "1", "--without", "origins take turns").exit_code in (0, 1)
 
 
-def test_wrong_usage_says_what_to_write(raftbook, tmp_path):
+def test_invalid_options_exit_with_2_and_a_hint(raftbook, tmp_path):
     for arguments, advice in (
         (("--story",), "name it with --seed"),
         (("--nodes", "99"), "1 to 9"),

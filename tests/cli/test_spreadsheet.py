@@ -65,7 +65,7 @@ def test_a_list_of_orders_can_be_submitted_again(tmp_path):
         assert (third["outcome"], third["time_in_force"]) == ("accepted", "day")
 
 
-def test_an_order_that_may_trade_with_itself_still_may_when_it_is_submitted_again(tmp_path):
+def test_disabled_self_trade_prevention_survives_a_csv_round_trip(tmp_path):
     file = tmp_path / "orders.csv"
     safe = {"op": "add_instrument", "symbol": "SAFE", "price_decimals": 2, "quantity_decimals": 0}
     safe["self_trade_prevention"] = "cancel_newest"
@@ -76,7 +76,7 @@ def test_an_order_that_may_trade_with_itself_still_may_when_it_is_submitted_agai
     assert "1 accepted" in again.stderr
 
 
-def test_lists_that_hold_no_orders_are_refused_as_what_they_are(tmp_path):
+def test_submitting_a_csv_of_trades_reports_or_a_book_fails_and_says_what_the_file_contains(tmp_path):
     file = tmp_path / "list.csv"
     with served_node(new("a1")) as url:
         sold = run(
@@ -105,7 +105,7 @@ def test_a_refusal_has_its_reason_in_its_row():
     "arguments",
     [("book", "ACME", "--watch"), ("submit", "--dry-run", "--symbol", "ACME", "--side", "buy", "--quantity", "1")],
 )
-def test_what_has_no_list_says_so(arguments):
+def test_csv_output_is_refused_for_watch_and_dry_run(arguments):
     result = run("http://127.0.0.1:1", *arguments, "-o", "csv")
     assert result.exit_code == 2
     assert "has no csv output; use -o json" in result.stderr

@@ -36,7 +36,7 @@ def node_that_dies_over_an_order():
 
 @pytest.mark.parametrize("wait", ["committed", "pending"])
 @pytest.mark.parametrize("named", [(), ("--client-order-id", "mine")], ids=["generated id", "own id"])
-def test_a_lost_answer_leaves_with_3_and_the_name_under_which_to_submit_again(wait, named):
+def test_a_lost_answer_exits_with_3_and_prints_the_id_to_resubmit_with(wait, named):
     order = ("submit", "--symbol", "ACME", "--side", "buy", "--quantity", "1", "--price", "1", "--wait", wait)
     if wait == "committed":
         order += ("--timeout", "0.1")
@@ -54,7 +54,7 @@ def test_a_lost_answer_leaves_with_3_and_the_name_under_which_to_submit_again(wa
         (("cancel-all", "--account", "a"), "check what it has changed before you submit it again"),
     ],
 )
-def test_after_a_lost_answer_only_what_counts_once_is_to_be_repeated(command, advice, monkeypatch):
+def test_after_a_lost_answer_a_plain_retry_is_advised_only_for_idempotent_commands(command, advice, monkeypatch):
     monkeypatch.setitem(submit_and_report.__kwdefaults__, "wait_s", 0.1)
     with node_that_dies_over_an_order() as url:
         result = CliRunner().invoke(app, [*command, "--url", url])
@@ -62,7 +62,7 @@ def test_after_a_lost_answer_only_what_counts_once_is_to_be_repeated(command, ad
     assert advice in result.stderr
 
 
-def test_a_node_that_does_not_answer_is_not_waited_for_longer_than_asked():
+def test_submit_gives_up_on_a_silent_node_after_the_timeout():
     order = (
         "submit",
         "--symbol",

@@ -26,21 +26,21 @@ OMEGA = {"symbol": "OMEGA", "price_decimals": 0, "quantity_decimals": 0}
 
 
 class TestRates:
-    def test_are_the_growth_over_the_window(self):
+    def test_a_rate_is_the_counter_increase_per_second_over_the_window(self):
         rate = Rate(window_s=2.0)
         for second, value in enumerate([100, 110, 130, 160]):
             rate.read(value, float(second))
         assert rate.per_s == (160 - 110) / 2
         assert list(rate.history) == [10.0, 15.0, 25.0]
 
-    def test_are_nothing_before_there_are_two_readings_or_time_has_passed(self):
+    def test_a_rate_is_zero_until_there_are_two_readings_at_different_times(self):
         rate = Rate()
         assert rate.per_s == 0.0
         rate.read(5, 1.0)
         rate.read(9, 1.0)
         assert rate.per_s == 0.0
 
-    def test_begin_anew_where_the_counter_does(self):
+    def test_a_rate_restarts_when_the_counter_resets(self):
         rate = Rate()
         for second, value in enumerate([1_000, 1_010, 3, 5]):
             rate.read(value, float(second))
@@ -49,7 +49,7 @@ class TestRates:
     @pytest.mark.parametrize(
         ("per_s", "text"), [(0.0, "·"), (0.04, "·"), (0.5, "0.5"), (99.94, "99.9"), (1234.5, "1,234")]
     )
-    def test_in_words(self, per_s, text):
+    def test_a_rate_is_rounded_for_display(self, per_s, text):
         assert rate_text(per_s) == text
 
 
@@ -61,7 +61,7 @@ class TestOverview:
         assert disagreeing([node("n1", 7, "a"), node("n2", 7, "a"), node("n3", 8, "b"), node("n4", None, None)]) == []
         assert disagreeing([node("n1", 7, "a"), node("n2", 7, "b"), node("n3", 8, "b")]) == ["n1", "n2"]
 
-    def test_rates_go_on_where_another_node_tells(self):
+    def test_rates_continue_after_switching_to_another_node(self):
         nodes = [{"id": f"n{number}", "api_address": f"h:{number}", "digest_index": None} for number in (1, 2)]
         source = Source(None)
 
@@ -101,7 +101,7 @@ def text(app, widget):
 
 
 @pytest.mark.parametrize("size", [(80, 24), (150, 50)], ids=["small", "large"])
-async def test_the_screen_of_a_whole_node(size):
+async def test_the_screen_shows_nodes_and_markets_and_updates_live(size):
     async with serve(NodeApp(MemoryNode())) as url, RaftbookClient(url) as client:
         await client.add_instrument(ACME)
         await client.add_instrument(OMEGA)
@@ -122,7 +122,7 @@ async def test_the_screen_of_a_whole_node(size):
             await until(lambda: "100.30" in rows(top, "#markets")[0], pause=pilot.pause)
 
 
-async def test_it_goes_on_when_the_node_that_it_asks_dies():
+async def test_top_switches_to_another_node_when_its_node_dies():
     async with two_nodes() as nodes, RaftbookClient(nodes.first) as client:
         await client.add_instrument(ACME)
         top = TopApp(Source(client), interval_s=0.02)
@@ -134,7 +134,7 @@ async def test_it_goes_on_when_the_node_that_it_asks_dies():
             assert "n1 does not answer or cannot reach the majority; continued at n2" in text(top, "#notice")
 
 
-async def test_it_says_what_is_wrong_while_nobody_answers_and_stays():
+async def test_top_shows_a_notice_and_keeps_the_last_data_if_no_node_answers():
     async with two_nodes() as nodes, RaftbookClient(nodes.first) as client:
         await client.add_instrument(ACME)
         top = TopApp(Source(client.at(nodes.first)), interval_s=0.02)
@@ -145,7 +145,7 @@ async def test_it_says_what_is_wrong_while_nobody_answers_and_stays():
             assert rows(top, "#markets"), "what was told last is still to be seen"
 
 
-async def test_it_leaves_a_node_that_is_cut_off_and_marks_old_prices_where_every_node_is():
+async def test_top_leaves_a_stale_node_and_marks_prices_stale_if_all_nodes_are_stale():
     async with two_nodes() as nodes, RaftbookClient(nodes.first) as client:
         await client.add_instrument(ACME)
         top = TopApp(Source(client), interval_s=0.02)
@@ -160,7 +160,7 @@ async def test_it_leaves_a_node_that_is_cut_off_and_marks_old_prices_where_every
 
 
 @pytest.mark.system
-async def test_its_keys():
+async def test_keyboard_shortcuts_sort_pause_show_help_open_a_book_and_quit():
     async with two_nodes() as nodes, RaftbookClient(nodes.second) as client:
         await client.add_instrument(OMEGA)
         await client.add_instrument(ACME)
@@ -201,7 +201,7 @@ class TestTheCommand:
     def run(self, *arguments, **variables):
         return CliRunner().invoke(app, ["top", *arguments], env=variables)
 
-    def test_one_snapshot_as_json(self):
+    def test_without_a_terminal_top_prints_one_json_snapshot(self):
         with served_node(new("a1")) as url:
             result = self.run("--interval", "0.01", RAFTBOOK_URL=url)
         assert result.exit_code == 0, result.stderr
@@ -210,7 +210,7 @@ class TestTheCommand:
         assert snapshot["totals"] == {"orders": 1, "trades": 0, "submissions": 5}
         assert set(snapshot["per_s"]) == {"orders", "trades", "submissions"}
 
-    def test_without_a_node_it_ends_as_any_other_command_does(self):
+    def test_top_exits_with_1_if_no_node_answers(self):
         result = self.run("--output", "table", RAFTBOOK_URL="http://127.0.0.1:1")
         assert (result.exit_code, result.stdout) == (1, "")
         assert "no node answers at http://127.0.0.1:1" in result.stderr

@@ -41,7 +41,7 @@ ETH = {"symbol": "ETH", "price_decimals": 3, "quantity_decimals": 3}
         *((text, {"decimals": 3}, text) for text in ("1,085", "1.2.3", "12,34.5", "1,23,4", "1 5", "1$5", "1,000 000")),
     ],
 )
-def test_the_rule(text, known, number):
+def test_separators_in_a_number_are_resolved_by_grouping_decimal_mark_or_allowed_decimals(text, known, number):
     assert read_number(text, **known) == number
 
 
@@ -58,7 +58,7 @@ class TestInTables:
             ("ACME;buy;1;1,085\nACME;buy;0.5;1,1", "1", "1.085"),
         ],
     )
-    def test_other_numbers_decide(self, rows, quantity, price):
+    def test_other_numbers_in_the_table_resolve_an_ambiguous_separator(self, rows, quantity, price):
         first = read(f"symbol;side;quantity;price\n{rows}\n")[0][0]
         assert (first["quantity"], first["price"]) == (quantity, price)
 
@@ -70,7 +70,7 @@ class TestInTables:
             ("ACME;buy;1.000;99.50", "column 'quantity': '1.000' can mean 1000 or 1; write 1000 or 1"),
         ],
     )
-    def test_a_number_in_doubt_is_refused_and_the_advice_works(self, row, fault):
+    def test_an_ambiguous_number_is_refused_and_the_suggested_spellings_work(self, row, fault):
         text = f"symbol;side;quantity;price\n{row}\n"
         assert faults(text) == [(2, fault)]
         written, *advised = re.search(r"'([0-9.,]+)' .* write (.*) or (.*)", fault).groups()
@@ -78,7 +78,7 @@ class TestInTables:
             assert number in read(text.replace(written, number))[0][0].values()
 
     @pytest.mark.parametrize("delimiter", ["\t", ","])
-    def test_a_comma_before_a_currency_sign_is_not_taken_for_thousands(self, delimiter):
+    def test_a_comma_in_a_euro_amount_is_not_assumed_to_be_a_thousands_separator(self, delimiter):
         ((_, fault),) = faults('symbol;side;qty;price\nACME;buy;5;"9,500 €"\n'.replace(";", delimiter))
         assert "can mean 9500 or 9.5" in fault
 
@@ -86,22 +86,22 @@ class TestInTables:
         ("row", "is_warned"),
         [("2,5;1.085", True), ("2.5\t1,085", True), ("2.5\t$1,085", False), ('2.5,"1,085"', False)],
     )
-    def test_a_price_that_only_other_columns_make_thousands_gets_a_warning(self, row, is_warned):
+    def test_a_price_gets_a_warning_if_only_other_columns_imply_a_thousands_separator(self, row, is_warned):
         delimiter = row[3]
         (order,), notes = read(delimiter.join(["symbol", "side", "qty", "price\nFX", "buy", row]))
         assert (order["price"], any("can mean 1085 or 1.085" in note for note in notes)) == ("1085", is_warned)
 
-    def test_a_list_that_raftbook_wrote_has_points(self):
+    def test_in_a_csv_exported_by_raftbook_the_dot_is_the_decimal_mark(self):
         names = "symbol,side,price,quantity,filled_quantity,leaves_quantity,visible_quantity,notional,status"
         (order,), _ = read(f"{names}\nETH,buy,1.085,2.000,,,,,open\n")
         assert (order["price"], order["quantity"]) == ("1.085", "2.000")
 
-    def test_money_is_no_quantity(self):
+    def test_a_quantity_with_a_currency_sign_is_refused(self):
         with pytest.raises(InvalidCommandError, match=r"quantity: '\$100' is not a decimal number"):
             read("symbol,side,amount,price\nACME,buy,$100,5\n")
 
 
-def test_match_asks_its_own_instruments():
+def test_match_resolves_an_ambiguous_number_by_the_instruments_decimals():
     order = {"side": "buy", "price": "1", "qty": "1,085"}
     events = match({"op": "add_instrument", **ETH}, {**order, "symbol": "ACME"}, {**order, "symbol": "ETH"})
     assert events[-2]["quantity"] == "1085"
@@ -132,7 +132,7 @@ def run(url, words):
         ("trades ACME --limit 1,000", "[]"),
     ],
 )
-def test_decimals_decide_options_and_arguments(url, words, shown):
+def test_known_decimals_resolve_an_ambiguous_number_in_options_and_arguments(url, words, shown):
     result = run(url, words)
     assert (result.exit_code, shown in result.stdout) == (0, True), result.output
 
@@ -152,27 +152,27 @@ def test_decimals_decide_options_and_arguments(url, words, shown):
         "instrument fees ACME --maker 0 --taker 1,085",
     ],
 )
-def test_otherwise_both_readings_are_named(url, words):
+def test_a_number_that_stays_ambiguous_is_refused_with_both_readings(url, words):
     result = run(url, words)
     assert (result.exit_code, BOTH in result.stderr) == (2, True), result.output
 
 
-def test_a_replace_has_the_decimals_of_its_order(url):
+def test_replace_resolves_an_ambiguous_number_by_the_decimals_of_its_order(url):
     entered = json.loads(run(url, "submit --symbol ACME --side buy --price 1 --quantity 1 --client-order-id r").stdout)
     assert '"quantity":"1085"' in run(url, "replace --client-order-id r --quantity 1,085").stdout
     assert '"quantity":"2085"' in run(url, f"replace --order-id {entered['order']['order_id']} --quantity 2,085").stdout
 
 
-def test_decimals_do_not_make_a_quantity_of_money(url):
+def test_a_quantity_option_with_a_currency_sign_is_refused(url):
     assert run(url, "submit --symbol ACME --side buy --price 1 --quantity $1,085").exit_code == 2
 
 
-def test_a_count_or_a_time_takes_no_unit(url):
+def test_a_duration_with_a_unit_is_refused(url):
     words = "submit --symbol ACME --side buy --price 1 --quantity 1 --valid-for"
     assert CliRunner().invoke(app, [*words.split(), "5 min", "--url", url]).exit_code == 2
 
 
-def test_the_blocking_client(url):
+def test_the_blocking_client_resolves_an_ambiguous_number_or_rejects_it(url):
     order = {"op": "new", "side": "buy", "price": "1", "quantity": "1,085"}
     with SyncClient(url) as client:
         whole, fine = client.submit_many([{**order, "symbol": "ACME"}, {**order, "symbol": "ETH"}])
@@ -183,7 +183,7 @@ TABLE = 'Monday\nsymbol,side,quantity,price\nACME,buy,"1,085",1\n'
 
 
 @pytest.mark.parametrize("more", ["", " --dry-run"])
-def test_decimals_decide_a_file(url, tmp_path, more):
+def test_known_decimals_resolve_an_ambiguous_number_in_a_file(url, tmp_path, more):
     file = tmp_path / "orders.csv"
     file.write_text(TABLE)
     assert json.loads(run(url, f"submit --file {file}{more}").stdout)["order"]["quantity"] == "1085"
@@ -192,7 +192,7 @@ def test_decimals_decide_a_file(url, tmp_path, more):
     assert (result.exit_code != 0, BOTH in result.output) == (True, True)
 
 
-def test_with_semicolons_the_decimals_must_agree_with_the_other_columns(url, tmp_path):
+def test_a_number_in_a_semicolon_csv_is_refused_if_decimals_and_other_columns_disagree(url, tmp_path):
     file = tmp_path / "orders.csv"
     file.write_text("symbol;side;qty;price\nACME;buy;1,500;9.50\n")
     assert json.loads(run(url, f"submit --file {file}").stdout)["order"]["quantity"] == "1500"
@@ -201,7 +201,7 @@ def test_with_semicolons_the_decimals_must_agree_with_the_other_columns(url, tmp
     assert (result.exit_code, result.stdout, BOTH in result.stderr) == (2, "", True)
 
 
-def test_decimals_decide_a_pipe_and_its_title_is_named(url):
+def test_piped_input_resolves_an_ambiguous_number_and_reports_a_skipped_title_line(url):
     source, sink = os.pipe()
     os.write(sink, TABLE.encode())
     os.close(sink)

@@ -63,13 +63,13 @@ def run(*arguments, **options):
 
 class TestHelp:
     @pytest.mark.parametrize("command", COMMANDS, ids=" ".join)
-    def test_every_command_has_help_and_takes_output(self, command):
+    def test_every_command_has_help_and_an_output_option(self, command):
         result = run(*command, "--help")
         assert result.exit_code == 0
         assert "-o, --output table|json" in result.stdout
 
     @pytest.mark.parametrize("command", TALKING, ids=" ".join)
-    def test_a_command_that_talks_to_a_node_takes_its_url_and_key(self, command):
+    def test_commands_that_talk_to_a_node_have_url_and_api_key_options(self, command):
         help_text = run(*command, "--help").stdout
         for words in ("--url", "RAFTBOOK_URL", "http://127.0.0.1:8101", "--api-key", "RAFTBOOK_API_KEY"):
             assert words in help_text
@@ -78,14 +78,14 @@ class TestHelp:
         words = " ".join(run("certs", "--help").stdout.split())
         assert "Creates the CA of the cluster: ca.pem, which is public, and ca.key, which is secret." in words
 
-    def test_the_version(self):
+    def test_the_version_option_prints_the_version(self):
         result = run("--version")
         assert (result.exit_code, result.stdout) == (0, f"raftbook {__version__}\n")
 
     @pytest.mark.parametrize(
         ("words", "next_step"), [((), "raftbook demo"), (("node",), "rebuild")], ids=["root", "group"]
     )
-    def test_without_a_command_is_shown_as_it_is(self, words, next_step):
+    def test_a_missing_subcommand_prints_the_usage_and_exits_with_2(self, words, next_step):
         result = run(*words)
         assert result.exit_code == 2
         assert result.stderr.startswith("Usage: raftbook")
@@ -93,7 +93,7 @@ class TestHelp:
 
 
 @pytest.mark.system
-class TestModules:
+class TestImports:
     """What makes a command start at once, counted in modules: seconds depend on the machine."""
 
     def loaded_by(self, *arguments):
@@ -114,18 +114,18 @@ class TestModules:
         return modules
 
     @pytest.mark.parametrize("arguments", [("--help",), ("submit", "--help"), ("orders", "--help"), ("--version",)])
-    def test_help_needs_no_network(self, arguments):
+    def test_help_imports_no_networking_or_other_heavy_modules(self, arguments):
         heavy = {"asyncio", "httpx", "raftbook.client", *HEAVY_MODULES}
         assert heavy & {*self.loaded_by(*arguments)} == set()
 
     @pytest.mark.parametrize(("call", "is_searched"), [("app()", False), ("app(['--version'])", True)])
-    def test_only_the_end_of_another_program_searches_the_modules_for_garbage(self, call, is_searched):
+    def test_garbage_collection_at_exit_is_skipped_unless_the_cli_is_embedded(self, call, is_searched):
         count = "import atexit, gc; atexit.register(lambda: print(len(gc.get_objects())))"
         command = [sys.executable, "-c", f"{count}; from cli.main import app; {call}", "--version"]
         output = subprocess.check_output(command, cwd=PROJECT_ROOT, env=environment(), text=True)
         assert (int(output.split()[-1]) > 1_000) == is_searched
 
-    def test_a_command_loads_no_other(self):
+    def test_a_command_does_not_import_other_commands(self):
         modules = self.loaded_by("orders", "--help")
         assert "cli.commands.trading.orders" in modules
         assert not {
@@ -136,7 +136,7 @@ class TestModules:
             "cli.commands.bench",
         } & {*modules}
 
-    def test_a_submitted_order_needs_no_stream_and_nothing_that_draws(self):
+    def test_submit_imports_no_streaming_or_rendering_modules(self):
         with served_node() as url:
             modules = self.loaded_by(*BUY, "--quantity", "1", "--price", "1", "--url", url)
         assert "raftbook.client.client" in modules
@@ -231,7 +231,7 @@ class TestWrongUsage:
         ],
         ids=lambda value: " ".join(value)[:60] if isinstance(value, tuple) else "",
     )
-    def test_is_told(self, arguments, words):
+    def test_a_usage_error_exits_with_2_and_prints_one_helpful_line(self, arguments, words):
         result = run(*arguments, input="")
         assert result.exit_code == 2
         assert result.stdout == ""
@@ -250,20 +250,20 @@ class TestWrongUsage:
             ("book", "ACME", "http://127.0.0.1:1?key=hunter2"),
         ],
     )
-    def test_is_told_without_the_secrets_of_a_url(self, arguments):
+    def test_a_usage_error_hides_the_secrets_in_a_url(self, arguments):
         result = run(*arguments)
         assert result.exit_code == 2
         assert "://" in result.stderr, "the address is named"
         assert "hunter2" not in result.stderr + result.stdout
 
-    def test_the_login_of_a_url_stands_in_no_message(self):
+    def test_a_connection_error_hides_the_password_in_a_url(self):
         result = run("book", "ACME", "--url", "http://me:hunter2@127.0.0.1:1")
         assert result.exit_code == 1
         assert "http://127.0.0.1:1 (refused)" in result.stderr
         assert "hunter2" not in result.stderr
 
 
-class TestMoments:
+class TestTimeOptions:
     @pytest.mark.parametrize(
         ("text", "nanoseconds"),
         [
@@ -276,20 +276,20 @@ class TestMoments:
             ("2026-11-30 16:00:00.000001Z", 1_796_054_400_000_001_000),
         ],
     )
-    def test_are_nanoseconds_or_a_time_with_its_offset(self, text, nanoseconds):
+    def test_a_time_can_be_nanoseconds_or_iso_8601_with_an_offset(self, text, nanoseconds):
         assert options.moment(text) == nanoseconds
 
     @pytest.mark.parametrize(
         "text",
         ["", "-1", "1.5", "now", "2026-11-30T16:00:00", "2026-13-30T16:00:00Z", "2026-11-30T16:00:00.0000000001Z"],
     )
-    def test_that_are_none_or_not_exact_are_refused(self, text):
+    def test_an_invalid_or_too_precise_time_is_refused(self, text):
         with pytest.raises(typer.BadParameter, match=re.escape(f"'{text}'")):
             options.moment(text)
 
 
 class TestFailures:
-    def test_no_node_answers(self):
+    def test_a_command_exits_with_1_and_suggests_starting_a_node_if_none_is_reachable(self):
         result = run("book", "ACME", "--url", "http://127.0.0.1:1")
         assert result.exit_code == 1
         assert "no node answers at http://127.0.0.1:1" in result.stderr
@@ -300,17 +300,17 @@ class TestFailures:
         assert result.exit_code == 1
         assert "http://127.0.0.1:2" in result.stderr
 
-    def test_a_node_with_no_configuration(self, tmp_path):
+    def test_node_start_fails_if_the_configuration_file_is_missing(self, tmp_path):
         result = run("node", "start", "--config", str(tmp_path / "none.toml"), "--id", "n1")
         assert result.exit_code == 1
         assert "none.toml" in result.stderr
 
-    def test_a_node_that_the_configuration_does_not_name(self):
+    def test_node_start_with_an_unknown_id_lists_the_configured_ids(self):
         result = run("node", "start", "--config", "local-3", "--id", "n9")
         assert result.exit_code == 1
         assert "n1, n2, n3" in result.stderr
 
-    def test_a_demo_of_a_file_that_is_not_there(self):
+    def test_demo_fails_if_its_data_file_is_missing(self):
         result = run("demo", "--data", "no-such-file.csv.gz")
         assert result.exit_code == 1
         assert "no-such-file.csv.gz" in result.stderr
@@ -339,7 +339,7 @@ def test_ctrl_c_ends_quietly():
 @pytest.mark.parametrize(
     ("arguments", "expected"), [([], (None, None, None)), (["x", "--a", "y", "--b", "1"], (["x"], ["y"], [1]))]
 )
-def test_a_repeatable_value_is_a_list_or_none_with_our_reader_as_with_typers(arguments, expected):
+def test_repeatable_parameters_are_parsed_to_a_list_or_none_as_in_typer(arguments, expected):
     read_values_plainly()
     application, received = typer.Typer(), []
 

@@ -41,7 +41,7 @@ def documents(result):
 
 
 @pytest.mark.system
-def test_a_schedule_is_entered_gets_an_end_outlasts_a_halt_and_is_removed(run, tmp_path):
+def test_a_schedule_can_be_set_given_an_end_time_resumed_after_a_halt_and_removed(run, tmp_path):
     (tmp_path / "hours.toml").write_text(HOURS)
     assert "did you mean ACME" in run("instrument schedule ACME ACNE --file hours.toml", 1).stderr
     told = run("instrument schedule ACME --file hours.toml -o table").stdout
@@ -67,7 +67,7 @@ def test_a_schedule_is_entered_gets_an_end_outlasts_a_halt_and_is_removed(run, t
 
 
 @pytest.mark.system
-def test_an_end_time_keeps_the_offsets_that_were_given():
+def test_setting_an_end_time_keeps_the_time_zone_offsets_of_the_schedule():
     given = {"time_zone": "Europe/Berlin", "offsets": [{"from_s": 0, "offset_s": 7200}]}
     with served_node({"op": "set_schedule", "symbol": "ACME", **given}) as url:
         line = f"instrument schedule ACME --end-time 2030-01-01T00:00:00Z --url {url}"
@@ -76,7 +76,7 @@ def test_an_end_time_keeps_the_offsets_that_were_given():
 
 
 @pytest.mark.system
-def test_the_trades_of_an_auction_are_not_skipped_without_a_word(run):
+def test_ending_a_crossed_auction_needs_an_uncross_or_the_skip_auction_option(run):
     def cross(symbol):
         run(f"instrument status {symbol} auction")
         for side, account in (("buy", "alice"), ("sell", "bob")):
@@ -102,7 +102,7 @@ def test_the_trades_of_an_auction_are_not_skipped_without_a_word(run):
 
 
 @pytest.mark.system
-def test_only_a_contract_takes_prices_of_zero_and_less(run, tmp_path):
+def test_only_contracts_accept_zero_and_negative_prices(run, tmp_path):
     assert "not above zero" in run("submit --symbol ACME --side buy --quantity 1 --price -20", 2).stderr
     run("submit --symbol POWER --side sell --quantity 3 --price 0 --account bob --client-order-id b")
     run("replace --account bob --client-order-id b --price -20")
@@ -116,7 +116,7 @@ def test_only_a_contract_takes_prices_of_zero_and_less(run, tmp_path):
 
 
 @pytest.mark.system
-def test_a_question_is_settled_when_its_symbol_is_typed(run, monkeypatch):
+def test_ending_and_settling_a_question_are_confirmed_by_typing_its_symbol(run, monkeypatch):
     assert "alice,RAIN,10,7.06,7.00,-0.06" in run("positions --symbol RAIN -o csv").stdout
     run("withdraw 0.04 USD --account fees")
     assert "fee_balances,fees_earned" in (totals := run("money -o csv").stdout)
@@ -164,7 +164,7 @@ def test_match_runs_a_schedule_and_pays_a_contract():
 
 
 @pytest.mark.wide
-def test_commands_reach_an_ended_instrument_without_the_list_of_all(run, monkeypatch):
+def test_commands_find_an_ended_instrument_without_listing_all_instruments(run, monkeypatch):
     run("instrument add OLD,price_decimals=2,quantity_decimals=0,quote_asset=USD,floor_price=-5,cap_price=5")
     run("submit --side buy --quantity 1 --symbol OLD --price -1 --account alice --client-order-id old")
     monkeypatch.delattr(RaftbookClient, "_read_all")

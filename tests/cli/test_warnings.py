@@ -25,7 +25,7 @@ def run():
         yield run
 
 
-def test_commands_about_an_unknown_account_name_the_nearest(run):
+def test_an_unknown_account_gets_a_did_you_mean_warning(run):
     reads = ("account show", "orders --account", "balances --account", "fills --account", "history export --account")
     for command in ("account block", "cancel-all --account", *reads):
         warning = "raftbook: warning: the exchange has not seen the account bbo; did you mean bob?\n"
@@ -43,18 +43,18 @@ def test_an_asset_with_too_many_decimals_can_be_corrected(run):
 
 
 @pytest.mark.parametrize(("decimals", "needs_upgrade"), [("8", True), ("18", False)])
-def test_a_correction_at_an_older_level_names_the_upgrade(decimals, needs_upgrade):
+def test_correcting_an_asset_at_an_old_feature_level_suggests_the_upgrade(decimals, needs_upgrade):
     commands = {"op": "raise_level", "level": 3}, {"op": "add_asset", "asset": "ETH", "decimals": 18}
     with served_node(*commands, is_upgraded=False) as url:
         result = CliRunner().invoke(app, ["asset", "add", "ETH", "--decimals", decimals, "--url", url])
     assert (result.exit_code, "raftbook cluster upgrade" in result.stderr) == (1, needs_upgrade)
 
 
-def test_a_period_from_a_day_to_the_same_day_is_empty(run):
+def test_equal_from_and_to_dates_get_a_hint_to_use_the_next_day(run):
     assert "for one day, give the next as --to" in run("fills --from 2026-11-30 --to 2026-11-30").stderr
 
 
-def test_a_starting_node_says_the_largest_totals():
+def test_a_starting_node_logs_the_maximum_total_of_each_asset():
     with capture_logs() as lines:
         log_assets((AddAsset("BTC", 8), AddAsset("ETH", 18)))
     totals, warning = lines

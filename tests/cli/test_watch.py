@@ -92,7 +92,7 @@ def sequences(messages):
 
 
 class TestFollowing:
-    async def test_it_goes_on_at_another_node_without_a_gap_and_says_where(self, client, nodes, capsys):
+    async def test_watch_fails_over_without_a_gap_and_names_the_new_node(self, client, nodes, capsys):
         printing = Printing(client, book_feed, limit=9)
         await printing.reach(1)
         await client.submit_many(numbered(4))
@@ -106,7 +106,7 @@ class TestFollowing:
         assert sequences(messages) == list(range(1, 10))
         assert capsys.readouterr().err == f"raftbook: the feed continues at {nodes.second} with sequence 6\n"
 
-    async def test_it_says_when_the_feed_is_stale_and_when_it_is_not_any_more(self, client, nodes, capsys):
+    async def test_watch_reports_when_the_feed_goes_stale_and_when_it_recovers(self, client, nodes, capsys):
         printing = Printing(client, book_feed, limit=2)
         await printing.reach(1)
         for since in (3_661 * 10**9, None):
@@ -123,11 +123,11 @@ class TestFollowing:
             await printing.task
         assert sequences(printing.messages) == [1, 2]
 
-    async def test_it_begins_behind_what_was_seen(self, client):
+    async def test_watch_starts_after_the_given_sequence(self, client):
         await client.submit_many(numbered(5))
         assert sequences(await watched(client, book_feed, from_sequence=3, limit=2)) == [4, 5]
 
-    async def test_updates_are_merged(self, client):
+    async def test_a_feed_with_an_interval_merges_updates(self, client):
         printing = Printing(client, merged_book_feed)
         await printing.reach(1)
         await client.submit_many(numbered(30))
@@ -139,18 +139,18 @@ class TestFollowing:
 
 
 class TestWithoutFollowing:
-    async def test_there_is_the_snapshot_alone(self, client):
+    async def test_only_the_snapshot_is_printed(self, client):
         await client.submit_many(numbered(2))
         for subscription in (book_feed, trades_feed, own_orders):
             (message,) = await watched(client, subscription, follow=False)
             assert message["type"] == "snapshot"
 
-    async def test_behind_a_sequence_there_is_what_came_until_now(self, client):
+    async def test_from_sequence_prints_the_updates_up_to_now_and_stops(self, client):
         await client.submit_many(numbered(4))
         assert sequences(await watched(client, book_feed, from_sequence=2, follow=False)) == [3, 4, 5]
         assert await watched(client, book_feed, from_sequence=5, follow=False) == []
 
-    async def test_of_trades_until_the_last_one_though_more_has_happened_since(self, client):
+    async def test_the_trades_feed_stops_at_the_last_trade_even_if_other_events_followed(self, client):
         await client.submit_many([new("a1"), {"op": "new", **sell("b1", quantity="1")}, new("a2"), new("a3")])
         (trade,) = await watched(client, trades_feed, from_sequence=1, follow=False)
         assert (trade["type"], trade["quantity"]) == ("update", "1")
@@ -181,12 +181,12 @@ class TestTheCommand:
             (("--channel", "orders", "--account", "a", "--no-follow", "--from-sequence", "1"), "--limit"),
         ],
     )
-    def test_wrong_usage(self, arguments, words):
+    def test_invalid_options_exit_with_2_and_a_hint(self, arguments, words):
         result = self.run(*arguments)
         assert (result.exit_code, result.stdout) == (2, "")
         assert words in result.stderr
 
-    def test_prints_messages_as_they_are_or_in_words_and_ends_with_0(self):
+    def test_watch_prints_messages_as_json_or_text_and_exits_with_0(self):
         with served_node(new("a1")) as url:
             result = self.run("ACME", "--no-follow", RAFTBOOK_URL=url)
             assert result.exit_code == 0, result.stderr
@@ -196,14 +196,14 @@ class TestTheCommand:
             assert in_words.stdout.startswith("#")
             assert "bid 5 @ 100.25" in in_words.stdout
 
-    def test_an_instrument_that_there_is_not(self):
+    def test_an_unknown_symbol_exits_with_1_and_suggests_the_closest_symbol(self):
         with served_node() as url:
             result = self.run("ACNE", RAFTBOOK_URL=url)
         assert (result.exit_code, result.stdout) == (1, "")
         assert "ACME" in result.stderr
 
     @pytest.mark.parametrize("end", ["reader", "interrupt"])
-    def test_ends_quietly(self, end):
+    def test_watch_exits_quietly_on_ctrl_c_or_a_closed_pipe(self, end):
         needs_linux("env --default-signal")
         with served_node(new("a1")) as url:
             process = subprocess.Popen(
@@ -263,5 +263,5 @@ async def enter(url):
         ),
     ],
 )
-def test_a_message_in_words(message, words):
+def test_a_feed_message_is_formatted_as_one_line_of_text(message, words):
     assert feed_line(message) == words
