@@ -105,7 +105,7 @@ def test_a_snapshot_identifies_orders_that_closed_during_a_feed_gap():
     assert state.ended_in_gap == {1}
 
 
-def test_the_event_of_a_repeated_order_does_not_bring_back_its_old_state():
+def test_a_duplicate_order_accepted_event_does_not_reopen_the_order_in_the_view():
     state = AccountState("amy", 0)
     event = {"event": "order_accepted", "order_id": 1, "status": "open", "leaves_quantity": "5", "duplicate": True}
     state.update(10, [event], [])
@@ -113,7 +113,7 @@ def test_the_event_of_a_repeated_order_does_not_bring_back_its_old_state():
 
 
 @pytest.mark.parametrize("line", ["open 2 buy 1", "canceled 1 buy 0", "trade 7 maker=1 1", "snapshot", "bust 5!"])
-def test_each_change_of_the_account_counts_as_news(line):
+def test_each_account_event_increases_the_state_version(line):
     state, (kind, *words) = AccountState("amy", 0), line.split()
     play(state, 10, "open", ["1", "buy", "5"])
     for index in 11, 12:
@@ -123,7 +123,7 @@ def test_each_change_of_the_account_counts_as_news(line):
 
 
 @pytest.mark.parametrize(("canceled_id", "closes"), [("1", False), ("2", True)])
-def test_a_fill_does_not_close_an_order_that_then_ends_as_canceled(canceled_id, closes):
+def test_a_fill_is_not_marked_as_closing_its_order_if_a_cancel_of_that_order_follows(canceled_id, closes):
     state = AccountState("amy", 0)
     play(state, 10, "open", ["1", "buy", "5"])
     play(state, 10, "trade", ["7", "taker=1", "5"])

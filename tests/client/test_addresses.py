@@ -37,7 +37,7 @@ def test_url_credentials_are_moved_into_the_authorization_header():
         "//me:hunter2@a:1",
     ],
 )
-def test_a_url_that_is_refused_shows_no_secret(url):
+def test_the_error_for_an_invalid_url_does_not_reveal_a_password_in_the_url(url):
     with pytest.raises(ConfigError, match="expected one such as http://") as caught:
         RaftbookClient(url)
     assert "hunter2" not in str(caught.value)

@@ -91,7 +91,7 @@ class TestRequests:
         assert len(next_request(after(CALL, documents=documents)).commands) == size
 
     @pytest.mark.parametrize(("mode", "needed_s"), [(CALL, 3600), (PIPELINE, 16), (ONCE, 16)])
-    def test_the_first_stamp_of_a_batch_call_stays_valid_until_the_last_deadline_in_the_batch(self, mode, needed_s):
+    def test_the_stamp_of_the_first_command_stays_valid_until_the_latest_deadline_in_its_batch(self, mode, needed_s):
         world = after(mode, 10, documents=[NEW, {**NEW, "not_after": 3600 * SECOND}])
         assert next_request(world).commands[0].stamp.until == needed_s * SECOND + 2 * MARGIN_NS
 
@@ -181,7 +181,9 @@ class TestFailures:
             (PIPELINE, True, [BUSY, 100, "pending"], "ask a"),
         ],
     )
-    def test_the_responses_so_far_decide_whether_the_sender_retries_or_gives_up(self, mode, has_stamps, answers, move):
+    def test_the_sender_retries_fails_over_or_gives_up_depending_on_the_responses_so_far(
+        self, mode, has_stamps, answers, move
+    ):
         assert next_move(after(mode, *answers, has_stamps=has_stamps)) == str(move)
 
     @pytest.mark.parametrize(("mode", "move"), [(CALL, "it is down"), (PIPELINE, "post c")])

@@ -61,7 +61,7 @@ async def test_a_canceled_feed_leaves_no_socket_and_no_task(client, use, times):
 
 @pytest.mark.wide
 @pytest.mark.real_loop
-async def test_a_canceled_tls_handshake_leaves_no_closed_socket_in_the_loop(tmp_path):
+async def test_canceling_a_tls_handshake_at_any_point_leaves_no_socket_registered_in_the_event_loop(tmp_path):
     async def connect():
         await (await client._streams().connect(url)).close()
 

@@ -57,9 +57,7 @@ async def test_a_follower_forwards_a_whole_batch_to_the_leader_immediately(leade
 
 
 @pytest.mark.wide
-async def test_a_bulk_batch_executes_after_the_clients_earlier_commands_and_before_its_later_commands(
-    leader, follower, client
-):
+async def test_a_bulk_batch_executes_in_order_with_the_other_commands_of_the_same_client(leader, follower, client):
     crowd = [Tick()] * (leader.config.limits.max_in_flight_entries + 1) * MAX_ENTRY_COMMANDS
     await follower.submissions.submit(crowd, wait_s=0)
     await client.submit_once([new("old"), CANCEL_ALL])

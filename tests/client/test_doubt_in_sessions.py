@@ -309,7 +309,7 @@ class TestSessionConnectedToAnInstance:
         return venue
 
     @pytest.mark.parametrize("outcome", [pending(), problem(503), problem(504, "outcome_unknown")])
-    async def test_a_session_at_an_instance_retries_with_the_same_stamp_and_connection(self, venue, outcome):
+    async def test_a_session_retries_a_command_with_the_same_stamp_without_reconnecting(self, venue, outcome):
         async with venue.session() as session:
             answer = session.send(new("a"))
             await (socket := venue.sockets[0]).answer(1, outcome)
@@ -322,7 +322,7 @@ class TestSessionConnectedToAnInstance:
         assert (socket.names, session.reconnections, answer.result()) == (["a", "a", "b"], 0, accepted())
         assert socket.sent[0]["stamp"] == socket.sent[1]["stamp"]
 
-    async def test_a_command_refused_until_its_timeout_fails_with_that_refusal(self, venue):
+    async def test_a_command_that_times_out_after_a_503_raises_unreachable_with_the_reason_from_the_node(self, venue):
         async with venue.session() as session:
             answer = session.send(new("a"), wait_s=0.1)
             await venue.sockets[0].answer(1, problem(503))

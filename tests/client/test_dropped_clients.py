@@ -98,13 +98,13 @@ def collect_owner(url, finalize):
     return dropped
 
 
-def test_an_owner_in_a_reference_cycle_cancels_its_orders_in_its_finalizer(served):
+def test_an_object_that_owns_a_client_can_cancel_orders_in_its_finalizer_despite_a_cycle(served):
     collect_owner(served.first, lambda client: client.cancel_all()).check_end()
     with raftbook.connect(served.first, account="owen") as observer:
         assert not observer.orders()
 
 
-def test_a_client_that_a_finalizer_hands_on_works_until_it_is_dropped_again(served):
+def test_a_client_resurrected_by_a_finalizer_works_until_it_is_dropped_again(served):
     kept = []
     dropped = collect_owner(served.first, kept.append)
     assert kept.pop().cancel_all()["status"] == "accepted"
@@ -112,7 +112,7 @@ def test_a_client_that_a_finalizer_hands_on_works_until_it_is_dropped_again(serv
 
 
 @pytest.mark.filterwarnings("error::pytest.PytestUnraisableExceptionWarning")
-def test_a_client_with_an_iterator_closes_when_its_own_thread_collects_it(served):
+def test_a_dropped_client_closes_even_if_garbage_collection_runs_on_its_own_thread(served):
     dropped = Dropped(client := raftbook.connect(served.first))
     client.views = client.watch(account="alice")
     next(client.views)

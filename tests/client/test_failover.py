@@ -22,7 +22,7 @@ from tests.support.sample_orders import ACME
 from tests.support.server import free_listener, serve, url_of
 
 
-async def test_the_other_nodes_are_learned_from_the_first(client, nodes):
+async def test_the_client_discovers_the_other_nodes_from_the_first_node(client, nodes):
     assert client.urls == (nodes.first,)
     await client.book("ACME")
     assert client.urls == nodes.urls
@@ -234,7 +234,7 @@ async def test_a_replace_whose_answer_is_lost_is_not_sent_again(client, nodes):
 
 
 @pytest.mark.usefixtures("without_stamps")
-async def test_a_resent_cancel_is_rejected_with_the_current_order_state(client, nodes):
+async def test_a_resent_cancel_is_rejected_and_its_report_shows_the_order_as_already_canceled(client, nodes):
     await client.submit(new("a1"))
     nodes.service.stall()
     canceling = asyncio.create_task(client.cancel("alice", client_order_id="a1"))

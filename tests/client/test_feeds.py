@@ -230,7 +230,7 @@ async def test_a_feed_reconnects_on_a_shutdown_notice():
     assert len(subscriptions) == 2
 
 
-async def test_a_feed_resubscribes_if_the_node_is_behind_its_position():
+async def test_a_feed_resubscribes_if_the_node_has_not_reached_the_requested_sequence_number():
     behind = [{"type": "error", "code": "sequence_ahead", "detail": "this node has applied 4"}]
     async with scripted(behind, [said("update", 6)]) as (url, subscriptions), RaftbookClient(url) as client:
         assert sequences(await taken(client.at(url).feed("book", "ACME", from_sequence=5), 1)) == [6]

@@ -231,7 +231,9 @@ async def test_the_client_does_not_switch_to_the_leader_while_a_command_may_be_i
 @pytest.mark.sweep
 @pytest.mark.parametrize("count", [0, 1])
 @pytest.mark.parametrize("way", ["session", "pipeline"])
-async def test_after_a_timeout_the_client_moves_to_a_new_leader_only_when_a_command_is_answered(venue, way, count):
+async def test_after_a_timeout_the_client_switches_to_a_new_leader_only_once_another_command_succeeds(
+    venue, way, count
+):
     client = venue.client()
     await client.book("ACME")
     leader = venue.depose("n1")

@@ -20,7 +20,7 @@ async def test_a_client_uses_the_key_of_a_link(link):
 
 
 @pytest.mark.parametrize("link", [LINK.partition("&")[0], LINK.partition("#")[0], LINK.partition("rb_")[0]])
-def test_a_link_without_a_key_needs_quotes(link):
+def test_a_link_without_a_key_is_refused_with_advice_to_quote_it(link):
     with pytest.raises(InvalidKeyError, match="in quotes") as error:
         RaftbookClient("http://localhost", api_key=link)
     assert "game.invalid" not in str(error.value)

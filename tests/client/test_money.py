@@ -39,7 +39,7 @@ async def test_asset_transfer_and_account_methods_update_balances_and_status(cli
 
 
 @pytest.mark.usefixtures("without_stamps")
-async def test_a_deposit_whose_answer_was_lost_counts_once(client, nodes):
+async def test_a_deposit_resent_after_a_lost_response_is_credited_only_once(client, nodes):
     await fund(client)
     nodes.service.stall()
     deposit = asyncio.create_task(client.deposit("alice", "USD", "10", reference="w2"))

@@ -76,7 +76,7 @@ def test_private_reads_default_to_the_account_of_the_client(alice):
     assert len(alice.fills(account="carol")) == 2
 
 
-def test_setting_default_account_limits_ignores_the_account_of_the_client(alice):
+def test_limits_set_for_account_none_apply_to_all_accounts_even_if_the_client_has_an_account(alice):
     alice.set_account_limits(None, max_open_orders=1)
     assert [alice.buy("ACME", 1, price=1, account="bob")["status"] for _ in "12"] == ["accepted", "rejected"]
     with alice.session() as session:

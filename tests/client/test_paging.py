@@ -50,7 +50,7 @@ def test_a_table_reports_whether_its_limit_truncated_it(read):
             read(limit=wrong)
 
 
-def test_a_truncated_table_warns_only_if_the_limit_was_the_default(read, monkeypatch):
+def test_a_truncated_table_warns_only_if_the_caller_gave_no_limit(read, monkeypatch):
     read().to_pandas()
     for name in ("ROWS", "CANDLES"):
         monkeypatch.setattr(paging, f"DEFAULT_{name}", 5)

@@ -46,7 +46,7 @@ async def ids(judge):
 
 
 @pytest.mark.parametrize("account", ["alice", True])
-async def test_cancel_on_disconnect_guards_the_orders_of_every_connection(me, judge, reconnect, account):
+async def test_cancel_on_disconnect_still_applies_after_each_reconnect(me, judge, reconnect, account):
     async with me.session(cancel_on_disconnect=account) as session:
         for order in numbered(ROUNDS):
             await session.submit(order)
@@ -60,7 +60,7 @@ async def test_cancel_on_disconnect_guards_the_orders_of_every_connection(me, ju
 
 
 @pytest.mark.parametrize("way", ["session", "submit"])
-async def test_commands_in_flight_run_once(me, judge, nodes, reconnect, way):
+async def test_commands_in_flight_during_a_reconnect_execute_exactly_once(me, judge, nodes, reconnect, way):
     orders = numbered(3 * ROUNDS)
     async with me.session() as session:
         for first in range(0, len(orders), 3):
@@ -75,7 +75,7 @@ async def test_commands_in_flight_run_once(me, judge, nodes, reconnect, way):
     assert arrange(await ids(judge)) == [order["client_order_id"] for order in orders]
 
 
-async def test_a_live_book_and_a_watch_show_the_orders_of_the_gap_and_later_ones(me, judge, reconnect):
+async def test_a_live_book_and_a_watch_show_orders_placed_during_and_after_a_reconnect(me, judge, reconnect):
     async with me.local_book("ACME", level=3) as book, aclosing(me.watch(book)) as views:
         await current(views)
         for number in range(ROUNDS):
@@ -87,7 +87,7 @@ async def test_a_live_book_and_a_watch_show_the_orders_of_the_gap_and_later_ones
             assert [order["order_id"] for order in book.orders("buy")] == orders
 
 
-async def test_a_feed_brings_each_own_order_once(me, judge, reconnect):
+async def test_a_feed_delivers_each_own_order_once_across_reconnects(me, judge, reconnect):
     heard = []
 
     async def listen(feed):
@@ -104,7 +104,9 @@ async def test_a_feed_brings_each_own_order_once(me, judge, reconnect):
     assert heard == await ids(judge)
 
 
-async def test_the_guard_of_a_watch_is_renewed_and_still_fires(me, judge, nodes, reconnect):
+async def test_the_cancel_after_timer_is_renewed_across_reconnects_and_fires_after_the_watch_ends(
+    me, judge, nodes, reconnect
+):
     async def orders_after(seconds):
         nodes.service.pass_time(seconds * 10**9)
         await judge.cancel_all(account="nobody")  # An entry lets the guard fire.

@@ -281,7 +281,7 @@ async def test_a_polling_client_fails_over_from_a_stale_node_once_another_node_i
         assert (client.stale_since, client.url != cut_off) == (None, True)
 
 
-async def test_two_waiting_calls_find_the_one_node_that_comes_back_while_the_others_hang(outside):
+async def test_two_waiting_calls_succeed_at_the_only_node_that_recovers_while_the_others_hang(outside):
     proxy, own = outside
     async with RaftbookClient(proxy.url) as client:
         await client.cluster()

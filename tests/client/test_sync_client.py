@@ -146,7 +146,7 @@ async def test_the_blocking_client_works_inside_a_running_event_loop(served):
         assert client.submit(new("n1", account="nina"))["status"] == "accepted"
 
 
-def test_where_no_node_answers_connecting_fails_and_leaves_no_thread():
+def test_connecting_to_an_unreachable_node_fails_and_leaves_no_thread_running():
     before = set(threading.enumerate())
     with pytest.raises(UnreachableError):
         raftbook.connect("http://127.0.0.1:1")

@@ -25,7 +25,7 @@ def command(dice):
 
 @pytest.mark.wide
 @pytest.mark.parametrize("seed", seeds(8, quick=1))
-async def test_books_views_and_a_slow_feed_match_the_reads(monkeypatch, seed):
+async def test_with_tiny_buffers_local_books_account_views_and_feeds_still_match_query_results(monkeypatch, seed):
     monkeypatch.setattr("raftbook.client.transport.shared_connection.MAX_UNREAD_BYTES", 2_000)
     monkeypatch.setattr("raftbook.client.watch._ROWS_PER_PAGE", 5)
     monkeypatch.setattr("raftbook.serving.desk.feeds.delivery.SLICE_WRITES", 1)

@@ -127,7 +127,7 @@ def test_the_dead_mans_switch_cancels_orders_when_the_program_stops_iterating_ov
     assert exchange.orders() == []
 
 
-def test_the_guard_is_not_renewed_once_an_unknown_outcome_has_lasted_as_long_as_the_guard(exchange, caplog):
+def test_a_watch_stops_renewing_the_dead_mans_switch_if_an_outcome_stays_unknown_for_too_long(exchange, caplog):
     exchange.submit(BID)
     exchange._original._http.outcomes.doubt(None, 2**62)
     views = exchange.watch(cancel_after_s=8)
@@ -136,7 +136,7 @@ def test_the_guard_is_not_renewed_once_an_unknown_outcome_has_lasted_as_long_as_
     assert caplog.text.count("does not renew cancel_after") == 1
 
 
-def test_unknown_outcomes_that_follow_each_other_do_not_stop_the_renewals(exchange):
+def test_consecutive_short_unknown_outcomes_do_not_stop_cancel_after_renewals(exchange):
     exchange.submit(BID)
     views, http = exchange.watch(cancel_after_s=8), exchange._original._http
     for sender in range(6):
@@ -144,7 +144,7 @@ def test_unknown_outcomes_that_follow_each_other_do_not_stop_the_renewals(exchan
         assert {(len(view.orders), view.is_stale) for view in islice(views, 4)} == {(1, True)}
 
 
-async def test_a_renewal_fences_a_lost_order_while_an_older_unknown_outcome_has_stopped_the_renewals(me, nodes):
+async def test_a_watch_resolves_a_new_unknown_outcome_even_while_an_older_one_stays_unresolved(me, nodes):
     async with aclosing(me.watch(cancel_after_s=4)) as views:
         me._http.outcomes.doubt(None, 2**62)
         await anext(views)

@@ -73,7 +73,7 @@ async def history(node, start, seen, index, order_id=None):
 
 
 @pytest.mark.parametrize("order_id", [None, "1"])
-async def test_a_watch_gets_all_missed_fills_and_kept_busts_or_fails_at_once(order_id):
+async def test_a_watch_fetches_missed_fills_and_busts_or_fails_at_once_if_they_were_pruned(order_id):
     for (start, seen, index), kept_from in product(combinations_with_replacement(range(7), 3), range(8)):
         if start < index and kept_from > seen + 1:
             with pytest.raises(ProblemError, match=f"removed its fills before log index {kept_from},") as caught:
@@ -86,7 +86,7 @@ async def test_a_watch_gets_all_missed_fills_and_kept_busts_or_fails_at_once(ord
     assert asyncio.get_running_loop().time() < 1
 
 
-async def test_a_watch_reads_no_page_from_before_its_start(pages_read):
+async def test_a_watch_fetches_no_history_page_from_before_its_starting_point(pages_read):
     await history(Node(), 5, 5, 7)
     assert len(pages_read) == 3
 
@@ -95,14 +95,14 @@ async def test_a_watch_takes_the_fills_from_another_node_that_has_them():
     assert await history(Node(5, Node(4), Node(1)), 1, 1, 3) == [2, 3]
 
 
-async def test_a_watch_waits_for_a_silent_node_that_may_have_the_removed_fills():
+async def test_a_watch_waits_for_an_unreachable_node_that_may_still_have_the_pruned_fills():
     other = Node()
     other.is_down = True
     asyncio.get_running_loop().call_later(HISTORY_WAIT_S - 5, setattr, other, "is_down", False)
     assert await history(Node(5, other), 1, 1, 3) == [2, 3]
 
 
-async def test_an_outage_does_not_use_up_the_time_for_filling_a_gap():
+async def test_a_node_outage_does_not_count_towards_the_timeout_for_fetching_missed_fills():
     node, loop = Node(2, complete_from=5), asyncio.get_running_loop()
     loop.call_later(10, setattr, node, "is_down", True)
     loop.call_later(200, setattr, node, "is_down", False)
@@ -113,6 +113,6 @@ async def test_an_outage_does_not_use_up_the_time_for_filling_a_gap():
 
 
 @pytest.mark.parametrize(("failures", "pause_s"), [(1, 0.25), (2, 0.5), (9, 1.25)])
-async def test_a_watch_backs_off_for_little_more_than_a_second(failures, pause_s):
+async def test_the_backoff_of_a_watch_is_capped_at_1250_ms(failures, pause_s):
     await _back_off(failures)
     assert asyncio.get_running_loop().time() == pytest.approx(pause_s, abs=0.01)

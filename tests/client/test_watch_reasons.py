@@ -100,7 +100,7 @@ async def test_a_view_is_stale_while_one_of_its_feeds_is_stale(me, channels, cha
         assert not (await anext(views)).is_stale
 
 
-async def test_a_view_is_stale_until_the_feed_brings_a_reported_order(me, channels):
+async def test_a_view_is_stale_after_an_order_is_accepted_until_the_feed_delivers_that_order(me, channels):
     async with aclosing(me.watch(wait_s=0.1)) as views:
         await current(views)
         with channels.held("orders"):
@@ -110,7 +110,9 @@ async def test_a_view_is_stale_until_the_feed_brings_a_reported_order(me, channe
 
 
 @pytest.mark.parametrize("has_filled", [False, True], ids=["rests", "fills"])
-async def test_a_view_is_stale_until_the_feed_brings_an_order_whose_report_was_lost(me, nodes, channels, has_filled):
+async def test_an_order_with_a_lost_report_keeps_the_view_stale_until_it_appears_in_the_feed(
+    me, nodes, channels, has_filled
+):
     await me.sell("ACME", 1, price=99 if has_filled else 100, account="ben")
     async with aclosing(me.watch(wait_s=0.1)) as views:
         await current(views)
@@ -127,7 +129,9 @@ async def test_a_view_is_stale_until_the_feed_brings_an_order_whose_report_was_l
 
 
 @pytest.mark.parametrize("ending", ["cancel", "fill", "gap"])
-async def test_a_view_is_stale_while_a_book_shows_an_own_order_that_has_ended(me, other, channels, ending):
+async def test_a_view_is_stale_while_the_local_book_still_shows_a_closed_order_of_the_account(
+    me, other, channels, ending
+):
     await me.submit(BID)
     async with me.local_book("ACME", level=3) as book, aclosing(me.watch(book, wait_s=0.1)) as views:
         await current(views)
@@ -156,7 +160,9 @@ async def test_a_view_is_stale_while_a_book_shows_an_own_order_that_has_ended(me
         ("bust", "positions"),
     ],
 )
-async def test_a_view_is_stale_until_its_money_shows_a_known_change(me, other, channels, change, channel):
+async def test_a_view_is_stale_until_its_balances_and_positions_reflect_a_known_change(
+    me, other, channels, change, channel
+):
     await other.buy("POWER", 2, price=1)
     await other.sell("POWER", 1, price=1, account="ben")
     changes = {
@@ -173,7 +179,7 @@ async def test_a_view_is_stale_until_its_money_shows_a_known_change(me, other, c
         assert getattr(await current(views), channel) != before
 
 
-async def test_a_view_is_stale_once_half_of_the_guard_has_passed_without_a_renewal(me, nodes):
+async def test_a_view_is_stale_once_half_the_cancel_after_timeout_passes_without_a_renewal(me, nodes):
     async with aclosing(me.watch(cancel_after_s=100, wait_s=0.1)) as views:
         await current(views)
         with patch.object(me, "cancel_after", side_effect=UnreachableError("no answer")) as renew:
@@ -190,7 +196,9 @@ async def test_a_view_is_stale_once_half_of_the_guard_has_passed_without_a_renew
 
 
 @pytest.mark.parametrize("is_first", [True, False], ids=["older than a report", "older than a view"])
-async def test_the_snapshot_of_a_node_that_lags_does_not_take_an_order_from_the_views(me, other, channels, is_first):
+async def test_an_old_snapshot_from_a_lagging_node_does_not_remove_an_order_from_the_views(
+    me, other, channels, is_first
+):
     async with other.own_orders("amy") as feed:
         old = await anext(feed)
     async with aclosing(me.watch(wait_s=0.1)) as views:
@@ -210,7 +218,9 @@ async def test_the_snapshot_of_a_node_that_lags_does_not_take_an_order_from_the_
 @pytest.mark.parametrize(
     ("channel", "is_renewed"), [("none", True), ("orders", False), ("l3", False), ("balances", True)]
 )
-async def test_the_guard_fires_while_the_orders_or_a_book_are_stale(me, nodes, channels, channel, is_renewed):
+async def test_cancel_after_is_not_renewed_while_the_orders_or_a_book_are_stale(
+    me, nodes, channels, channel, is_renewed
+):
     await me.submit(BID)
     async with (
         me.local_book("ACME", level=3) as book,
@@ -221,7 +231,7 @@ async def test_the_guard_fires_while_the_orders_or_a_book_are_stale(me, nodes, c
         assert await survives(me, nodes, views) is is_renewed
 
 
-async def test_the_guard_fires_while_the_feed_lacks_a_reported_order(me, nodes, channels):
+async def test_cancel_after_is_not_renewed_while_the_feed_lacks_a_reported_order(me, nodes, channels):
     async with aclosing(me.watch(cancel_after_s=GUARD_S, wait_s=0.01)) as views:
         await current(views)
         with channels.held("orders"):
@@ -230,7 +240,7 @@ async def test_the_guard_fires_while_the_feed_lacks_a_reported_order(me, nodes, 
 
 
 @pytest.mark.parametrize("reason", ["submission_expired", "account_blocked"])
-async def test_a_refused_renewal_ends_the_loop_unless_it_was_only_late(me, reason):
+async def test_a_rejected_renewal_ends_the_watch_unless_it_merely_expired(me, reason):
     refusal = {"status": "rejected", "reason": reason, "detail": "the details"}
     with patch.object(me, "cancel_after", return_value=refusal):
         async with aclosing(me.watch(cancel_after_s=GUARD_S)) as views:
@@ -242,7 +252,7 @@ async def test_a_refused_renewal_ends_the_loop_unless_it_was_only_late(me, reaso
                 assert (caught.value.status, caught.value.code) == (400, reason)
 
 
-async def test_a_program_gets_a_stale_view_after_wait_s(me, channels):
+async def test_a_watch_yields_a_stale_view_if_no_current_view_is_available_before_its_timeout(me, channels):
     async with aclosing(me.watch(wait_s=3)) as views:
         await current(views)
         channels.stale.add("orders")
@@ -252,7 +262,7 @@ async def test_a_program_gets_a_stale_view_after_wait_s(me, channels):
 
 
 @pytest.mark.usefixtures("funded")
-async def test_a_view_is_stale_until_the_instrument_of_a_fee_is_known(me, other):
+async def test_a_view_is_stale_until_the_watch_has_fetched_the_instrument_of_a_fill_with_a_fee(me, other):
     async with aclosing(me.watch(wait_s=0.1)) as views:
         await current(views)
         with patch.object(me, "instruments", side_effect=UnreachableError("no answer")) as read:
@@ -265,7 +275,7 @@ async def test_a_view_is_stale_until_the_instrument_of_a_fee_is_known(me, other)
         assert [fill["fee_asset"] for fill in (await current(views)).fills] == ["USD"]
 
 
-async def test_an_error_that_cannot_pass_ends_the_loop(me):
+async def test_a_permanent_error_ends_the_watch(me):
     with patch.object(me, "cancel_after", side_effect=ProblemError(403, "forbidden", "the key may only read")):
         async with aclosing(me.watch(cancel_after_s=GUARD_S)) as views:
             with pytest.raises(ProblemError, match="may only read"):
@@ -301,7 +311,7 @@ async def test_a_watch_waits_until_something_changes_and_then_wakes_at_once(me, 
         assert not (await asyncio.wait_for(waiting, 0.12)).is_stale
 
 
-async def test_the_first_view_of_a_named_account_comes_at_once_with_its_guard(me, other):
+async def test_a_watch_with_an_account_and_cancel_after_yields_its_first_view_immediately(me, other):
     await other.submit(BID | {"account": "ben"})
     began = now()
     async with aclosing(me.watch(account="ben", cancel_after_s=120, wait_s=30)) as views:
@@ -324,7 +334,7 @@ async def test_a_watch_outlasts_a_long_outage_and_counts_only_the_fills_since_it
 
 @pytest.mark.usefixtures("funded")
 @pytest.mark.parametrize("symbol", ["ACME", "POWER"])
-async def test_a_bust_reaches_a_view_after_a_second_snapshot(me, other, channels, symbol):
+async def test_a_view_still_shows_a_trade_bust_after_the_order_feed_has_resubscribed(me, other, channels, symbol):
     async with aclosing(me.watch(wait_s=0.1)) as views:
         await current(views)
         await other.buy(symbol, 1, price=1)
@@ -338,7 +348,7 @@ async def test_a_bust_reaches_a_view_after_a_second_snapshot(me, other, channels
     assert (len(view.fills), len(view.busts), view.net_bought[symbol]) == (1, 1, 0)
 
 
-async def test_a_watch_without_a_guard_leaves_the_accounts_timer_alone(me):
+async def test_a_watch_without_the_cancel_after_option_never_renews_the_dead_mans_switch(me):
     with patch.object(me, "cancel_after") as renew:
         async with aclosing(me.watch(wait_s=0.1)) as views:
             await current(views)

@@ -22,14 +22,14 @@ async def me(nodes):
 
 
 @pytest.mark.parametrize("guard_s", [1, 20])
-async def test_the_guard_is_set_for_the_watched_account(me, guard_s):
+async def test_a_watch_sets_the_cancel_after_timer_for_the_watched_account(me, guard_s):
     with patch.object(me, "cancel_after", wraps=me.cancel_after) as renew:
         async with aclosing(me.watch(account="amy", wait_s=0.1, cancel_after_s=guard_s)) as views:
             await current(views)
     renew.assert_called_with("amy", guard_s)
 
 
-async def test_a_proxys_error_page_for_a_renewal_does_not_end_the_loop(me):
+async def test_a_proxy_error_page_during_a_renewal_does_not_end_the_watch(me):
     renew, failures = me.cancel_after, [ProblemError(404, "unexpected_answer", "a proxy's page")]
 
     async def fail_once(*arguments):
@@ -43,7 +43,7 @@ async def test_a_proxys_error_page_for_a_renewal_does_not_end_the_loop(me):
     assert not failures
 
 
-async def test_the_reads_after_a_settled_outcome_name_the_account_and_that_log_index(me):
+async def test_once_an_unknown_outcome_is_resolved_a_watch_rereads_its_account_at_that_log_index(me):
     async with aclosing(me.watch(account="amy", wait_s=0.1)) as views:
         await current(views)
         with patch.object(me, "orders", wraps=me.orders) as orders, patch.object(me, "fills", wraps=me.fills) as fills:
@@ -60,19 +60,19 @@ async def test_the_reads_after_a_settled_outcome_name_the_account_and_that_log_i
     ("field", "is_needed_without_money"),
     [("maker_fee", True), ("taker_fee", True), ("leaves_quantity", False), ("trade_id", False)],
 )
-def test_an_instrument_is_read_for_a_fee_and_with_money_for_each_order_and_trade(field, is_needed_without_money):
+def test_a_watch_without_the_money_option_fetches_instruments_only_for_events_with_fees(field, is_needed_without_money):
     events = [{"symbol": "ACME", field: "1"}]
     assert AccountState("amy", 0, has_money=True).needed_symbols(events) == {"ACME"}
     assert bool(AccountState("amy", 0).needed_symbols(events)) is is_needed_without_money
 
 
-def test_a_bust_comes_without_the_marks_of_the_history():
+def test_a_bust_in_a_view_omits_the_corrected_and_refunded_flags():
     fill = {"symbol": "ACME", "side": "buy", "quantity": "1", "trade_id": 1, "order_id": 1}
     state = AccountState("amy", 0)
     state.update(1, [], [fill | {"corrected": True, "refunded": True}])
     assert state.take_view(is_stale=False).busts == [fill]
 
 
-async def test_an_endless_wait_is_refused(me):
+async def test_an_infinite_wait_s_is_refused(me):
     with pytest.raises(ValueError, match="wait_s: expected a number above 0"):
         me.watch(wait_s=float("inf"))

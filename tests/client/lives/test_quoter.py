@@ -32,7 +32,7 @@ def test_a_maker_does_not_quote_twice_when_its_reports_are_lost():
 @pytest.mark.long
 @in_both_places
 @pytest.mark.parametrize("kind", ["kill", "freeze", "cut from peers", "cut from clients"])
-def test_a_maker_keeps_its_quotes_when_its_node_is_down_beyond_the_cancel_after_timeout(seed, kind):
+def test_a_maker_keeps_its_quotes_if_its_node_is_down_longer_than_its_dead_mans_switch_allows(seed, kind):
     assert LifeWithQuoter(seed, longer_than_the_guard(kind)).violations == []
 
 
