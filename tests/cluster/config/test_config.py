@@ -48,7 +48,7 @@ def test_the_defaults_pass_their_own_checks():
 
 
 @pytest.mark.parametrize("name", ["single", "spot", "prediction", "power"])
-def test_shipped_configurations_do_not_sacrifice_history_to_keep_trading(name: str):
+def test_shipped_configurations_do_not_enable_the_prefer_trading_history_setting(name: str):
     assert not load_config(name, {}).history.prefer_trading
 
 
@@ -320,7 +320,7 @@ def test_duplicate_node_ids_and_addresses_are_refused():
     )
 
 
-def test_more_nodes_than_a_cluster_can_use_are_refused():
+def test_a_configuration_with_more_than_nine_nodes_is_refused():
     nodes = "".join(
         f'[[nodes]]\nid = "n{n}"\npeer_address = "127.0.0.1:{n + 100}"\napi_address = "127.0.0.1:{n + 200}"\n'
         for n in range(10)

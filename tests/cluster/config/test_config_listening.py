@@ -30,7 +30,7 @@ def test_a_non_loopback_listen_host_requires_tls_and_api_keys_and_enables_rate_l
 
 
 @pytest.mark.parametrize("host", ["", "n1.example.com", "10.0.0.1:7101", "224.0.0.1", "::1%eth0"])
-def test_listen_host_is_an_ip_address(host):
+def test_a_listen_host_that_is_not_a_valid_machine_ip_address_is_refused(host):
     assert "is not an IP address of a machine" in error_of(f'{MINIMAL}listen_host = "{host}"\n{SECURITY}')
 
 

@@ -123,7 +123,7 @@ def test_two_nodes_do_not_share_a_certificate(key: str):
         ),
     ],
 )
-def test_nothing_listens_beyond_this_machine_without_tls_and_keys(host: str, security: str, lacking: str):
+def test_a_non_loopback_address_requires_tls_and_api_keys(host: str, security: str, lacking: str):
     message = error_of(document(security, host=host))
     assert message.startswith("tiny.toml: [[nodes]] no. 1: peer_address: ")
     assert "is not a loopback address; to listen on a network, a node needs TLS and keys: " in message

@@ -413,7 +413,7 @@ def test_the_record_of_submission_arrival_order_has_a_bounded_length():
     assert Intake("me").arrivals.maxlen == MAX_ARRIVALS
 
 
-def test_a_merge_skips_executed_and_pending_submissions_and_adds_the_rest():
+def test_a_merge_adds_only_submissions_that_are_neither_executed_nor_already_pending():
     assert replica([("a", 1), delta_of("a", 2, 2)]).merge(delta_of("a", 1, 3)) == 1
 
 

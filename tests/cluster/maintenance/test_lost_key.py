@@ -37,7 +37,7 @@ async def test_a_new_admin_key_takes_effect_on_commit_and_is_logged(count):
     assert all(NEW.key_id in one.state.exchange.api_keys.records for one in nodes.values())
 
 
-async def test_without_a_majority_no_key_is_submitted():
+async def test_admin_key_recovery_times_out_without_a_majority_and_submits_no_key():
     node, entry = MemoryNode(config_of(3)), KeyEntry(NEW, timeout_s=60)
     node.lose_majority()
     assert not entry.watch(node)

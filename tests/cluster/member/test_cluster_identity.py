@@ -81,7 +81,7 @@ def recover(node):
         ),
     ],
 )
-def test_both_nodes_agree_on_whether_they_belong_to_the_same_cluster(binding, commit_index, words):
+def test_two_nodes_reach_the_same_verdict_on_whether_they_belong_to_one_cluster(binding, commit_index, words):
     ours, theirs = ClusterNotice(Binding(A, 3), 9), ClusterNotice(binding, commit_index)
     for reason in (why_apart("n1", ours, "n2", theirs), why_apart("n2", theirs, "n1", ours)):
         assert reason is None if words is None else words in reason

@@ -192,7 +192,7 @@ def test_replacing_a_dead_voter_removes_it_before_the_new_node_becomes_a_voter()
 
 
 @pytest.mark.parametrize("is_empty", [False, True])
-def test_a_removed_node_may_come_back(is_empty):
+def test_a_removed_node_can_be_added_again_as_a_voter(is_empty):
     with make_cluster() as cluster:
         leader = cluster.settle()
         node = cluster.others(leader)[0]

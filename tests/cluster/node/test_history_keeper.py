@@ -176,7 +176,7 @@ async def test_a_history_process_that_falls_too_far_behind_loses_no_fill(tmp_pat
 
 
 @pytest.mark.parametrize("harm", ["deleted", "overwritten", "half"])
-async def test_without_its_file_the_history_is_made_again_from_the_log(tmp_path, harm):
+async def test_a_deleted_or_corrupt_history_file_is_rebuilt_from_the_log(tmp_path, harm):
     async with market(tmp_path) as service:
         await trade(service, 1, 5)
         await fills(service)
@@ -304,7 +304,7 @@ async def test_compaction_of_a_full_log_does_not_wait_for_a_sqlite_checkpoint(tm
             assert "keeps reading" in service._member.space.history_trouble
 
 
-async def test_a_deleted_history_file_is_fully_rebuilt_by_a_delayed_log_replay(tmp_path):
+async def test_a_deleted_history_file_is_fully_rebuilt_even_if_the_log_replay_starts_late(tmp_path):
     async with market(tmp_path) as service:
         await trade(service, 1, 3)
         await fills(service)
@@ -317,7 +317,7 @@ async def test_a_deleted_history_file_is_fully_rebuilt_by_a_delayed_log_replay(t
         assert (page.complete_from, len(page.answers)) == (0, 6)
 
 
-async def test_a_snapshot_keeps_waiting_while_a_history_repair_makes_progress(tmp_path):
+async def test_a_history_sync_is_not_overdue_while_a_repair_reports_progress(tmp_path):
     keeper, now = HistoryKeeper(Settings(str(tmp_path), False, 1 << 30, 0, 0), StateMachine, lambda: None, Jobs()), 0
     keeper._loop = SimpleNamespace(time=lambda: now)
     for _ in range(5):
@@ -543,7 +543,7 @@ async def test_a_crash_of_the_history_process_is_reported_with_its_cause(tmp_pat
     assert "Is a directory" in jobs.failing()[0]
 
 
-async def test_a_failed_snapshot_is_listed_with_its_cause_until_a_snapshot_succeeds(tmp_path, monkeypatch):
+async def test_a_snapshot_failure_appears_among_the_failing_jobs_until_a_snapshot_succeeds(tmp_path, monkeypatch):
     monkeypatch.setattr("raftbook.cluster.node.snapshots.RETRY_S", 0.0)
     async with market(tmp_path, **COMPACTING) as service:
         with monkeypatch.context() as patch:

@@ -24,7 +24,7 @@ def test_the_last_saved_node_list_is_read_back():
     assert disk.names() == ["nodes.json"]
 
 
-def test_a_full_disk_keeps_the_previous_node_list():
+def test_the_previous_node_list_is_kept_if_a_full_disk_prevents_saving_the_new_list():
     disk = SimulatedDisk()
     old, new = KeptNodes(1, {"n1": FIRST}), KeptNodes(7, {"n2": SECOND})
     old.write(disk)

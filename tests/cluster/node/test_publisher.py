@@ -126,7 +126,7 @@ async def test_engine_initiated_events_produce_no_submission_reports():
     assert fields(node.publisher.reports(NO_ORIGIN, 0, 1)) == [(NO_ORIGIN, 0, None)]
 
 
-def test_a_listener_is_told_of_each_submission_once_as_it_is_executed():
+def test_a_listener_is_notified_once_of_each_executed_submission():
     node, told = Node(), []
     node.publisher.listen("a", 1, 3, told.append)
     node.publisher.listen("a", 5, 2, told.append)

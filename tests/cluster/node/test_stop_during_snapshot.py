@@ -50,7 +50,7 @@ def has_ended(process_id: int) -> bool:
 @pytest.mark.sweep
 @pytest.mark.parametrize("stop", ["with a last snapshot", "hurried", "without a last snapshot"])
 @pytest.mark.parametrize("state", STATES)
-async def test_a_stop_leaves_no_process_and_the_next_start_keeps_only_adopted_snapshots(tmp_path, state, stop):
+async def test_stopping_during_a_snapshot_leaves_no_child_process_and_no_unconfirmed_snapshot(tmp_path, state, stop):
     needs_linux("waitid")
     service, failures = await after_a_trade(tmp_path)
     process_id = await start_snapshot(service, state)

@@ -40,7 +40,7 @@ def test_shutdown_also_waits_for_pending_commands_from_peers(has_own):
     assert seconds_of_settling(prepare) == 2
 
 
-def test_shutdown_ends_at_its_limit_while_a_slow_disk_keeps_making_progress():
+def test_shutdown_stops_waiting_at_its_time_limit_even_if_a_slow_disk_still_makes_progress():
     async def prepare(node, _):
         await node.submissions.submit([Tick()] * 12 * MAX_ENTRY_COMMANDS, wait_s=0)
         for seconds in range(1, 20):

@@ -178,7 +178,7 @@ def test_an_audit_resets_the_totals_of_an_asset_when_its_decimals_change():
 
 
 @pytest.mark.wide
-def test_an_audit_balances_after_corrections_and_dividends():
+def test_an_audit_finds_no_discrepancy_after_trade_corrections_and_dividends():
     """The log is drawn from tests/engine/adjustment_flow.py. A new audit also begins in the middle of it."""
     (log,) = (log for log in logs() if log.name == "level-7-adjustments")
     machine = state_machine(log.closed_orders_kept)

@@ -95,7 +95,7 @@ def test_all_files_are_synced_before_the_manifest_appears(node, target, monkeypa
 
 
 @pytest.mark.wide
-async def test_a_running_node_is_copied_with_its_history(tmp_path):
+async def test_a_backup_of_a_running_node_includes_its_history(tmp_path):
     async with single_node(tmp_path, snapshot_entries=5, log_retain_entries=2) as service:
         await service.submissions.submit([ACME], wait_s=10)
         for number in range(12):
@@ -295,7 +295,7 @@ def change_manifest(target, change):
         (lambda target: change_manifest(target, lambda found: found["checked"].update(log_index=9)), "do not hold"),
     ],
 )
-def test_a_backup_that_has_changed_is_refused(node, target, spoil, words):
+def test_a_backup_modified_after_its_creation_fails_verification(node, target, spoil, words):
     create_backup(node.folder, target, *N1)
     spoil(target)
     with pytest.raises(RaftbookError, match=words):

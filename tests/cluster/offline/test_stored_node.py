@@ -317,7 +317,7 @@ class TestDamagedFiles:
                     node.replay(42)
             path.write_bytes(sound)
 
-    def test_a_log_with_a_damaged_first_header_yields_no_state(self, trading):
+    def test_replay_raises_an_error_if_the_first_log_header_is_damaged(self, trading):
         flip(trading.path("log", 0), 60)
         with StoredNode.open(trading.folder) as node:
             assert (node.identity, node.rebuildable_indexes(), list(node.entries())) == (None, [], [])

@@ -382,7 +382,7 @@ class TestFailedLeadershipTransfer:
 
     @pytest.mark.parametrize("at", [VoteRequest, VoteReply])
     @pytest.mark.parametrize("seed", seeds(3, quick=1))
-    def test_a_successor_that_dies_as_a_candidate_costs_one_election(self, seed, at):
+    def test_a_new_leader_is_elected_if_the_successor_dies_as_a_candidate(self, seed, at):
         with make_cluster(seed) as cluster:
             leader = cluster.settle()
             load = Load(cluster)

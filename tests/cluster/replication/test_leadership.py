@@ -72,7 +72,7 @@ class TestRejoiningAfterPartition:
             assert leader.raft.term == term
 
     @pytest.mark.parametrize("seed", seeds(8, quick=2))
-    def test_a_candidate_partitioned_after_raising_its_term_forces_an_election_on_return(self, seed):
+    def test_a_partitioned_candidate_with_a_higher_term_forces_an_election_when_it_reconnects(self, seed):
         """Pre-votes were granted, and then the others never heard of its term: it can only be joined."""
         with make_cluster(seed) as cluster:
             leader = cluster.settle()

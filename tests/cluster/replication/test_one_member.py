@@ -260,7 +260,7 @@ class TestGrantingVotes:
     def test_a_follower_ignores_the_transfer_flag_on_a_pre_vote(self, follower):
         assert follower.hear("n3", VoteRequest(3, 3, 2, pre_vote=True, handed_over=True)) == []
 
-    def test_a_leader_answers_vote_requests_only_after_its_majority_goes_silent(self, leader):
+    def test_a_leader_answers_vote_requests_only_after_losing_contact_with_the_majority(self, leader):
         request = VoteRequest(2, 1, 1, pre_vote=True, handed_over=False)
         leader.hear("n2", acknowledgement(1, 1))
         leader.wait(0.25)
@@ -526,7 +526,7 @@ class TestLeader:
         leader.wait(3)
         assert leader.raft.compact(2, 100, 0) == 2
 
-    def test_a_heartbeat_to_a_follower_behind_the_compacted_log_has_previous_index_zero(self, leader):
+    def test_a_heartbeat_has_previous_index_zero_if_the_follower_needs_compacted_entries(self, leader):
         leader.raft.set_paused("n3", is_paused=True)
         leader.raft.propose(b"entry")
         leader.hear("n2", acknowledgement(1, 2))
@@ -631,7 +631,7 @@ class TestLeaderQuorum:
             leader.raft.received("n2", acknowledgement(1, index))
             assert leader.raft.awaits_tick == (index == 2)
 
-    def test_a_peer_that_never_answered_counts_as_silent_forever(self, leader):
+    def test_the_last_reply_time_of_a_peer_that_never_answered_is_minus_infinity(self, leader):
         assert leader.raft._core.answered_at("n4") == -inf
 
     def test_applying_a_slow_entry_extends_the_election_timeout(self, follower):

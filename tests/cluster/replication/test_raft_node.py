@@ -68,7 +68,7 @@ class TestElections:
             assert all(entries_of(node) == [b"first"] for node in cluster.nodes.values())
 
     @pytest.mark.parametrize("member_count", [2, 3, 5])
-    def test_a_new_cluster_founds_itself_when_its_members_are_started_one_by_one(self, member_count):
+    def test_a_new_cluster_elects_a_leader_once_a_majority_has_started(self, member_count):
         settings = ClusterSettings(member_count=member_count)
         with SimulatedCluster(seed=2, settings=settings, start=False) as cluster:
             for started, node in enumerate(cluster.nodes.values(), start=1):
@@ -190,7 +190,7 @@ class TestElections:
             cluster.run_for(2.0)
             assert leader.raft.term == term
 
-    def test_a_message_of_an_older_term_is_answered_with_the_newer_one(self):
+    def test_a_message_from_an_older_term_is_answered_with_the_current_term(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             leader.kill()
@@ -222,7 +222,7 @@ class TestReplication:
             cluster.wait_applied(indexes[-1])
             assert entries_of(follower)[-50:] == [b"%d" % number for number in range(50)]
 
-    def test_the_tail_of_an_ex_leader_is_replaced_in_one_round_trip(self):
+    def test_uncommitted_entries_of_a_former_leader_are_replaced_after_a_single_rejected_append(self):
         with make_cluster() as cluster:
             old = cluster.settle()
             cluster.network.cut_off(old.node_id)
@@ -378,7 +378,7 @@ class TestReplication:
             node.start()
             cluster.wait_for_leader(timeout_s=RaftSettings().election_timeout_min_s / 2)
 
-    def test_acknowledgements_of_another_term_or_beyond_the_log_count_for_nothing(self):
+    def test_acknowledgements_of_another_term_or_beyond_the_log_are_ignored(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             peers = [node.node_id for node in cluster.others(leader)]
@@ -391,7 +391,7 @@ class TestReplication:
             leader.raft.tick()
             assert leader.status.commit_index == index - 1
 
-    def test_an_acknowledgement_that_makes_a_majority_commits_in_the_very_next_tick(self):
+    def test_an_entry_commits_in_the_first_tick_after_a_majority_has_acknowledged_it(self):
         with make_cluster() as cluster:
             leader = cluster.settle()
             recorder = Recorder(cluster, lambda _sender, _receiver, message: not isinstance(message, AppendReply))

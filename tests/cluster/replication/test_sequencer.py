@@ -63,7 +63,7 @@ def test_submissions_after_a_sequence_gap_wait_until_it_is_filled():
     assert sequencer.pack(intake, 0) == [RawRun("a", 1, (b"1", b"2"))]
 
 
-def test_no_new_entry_is_built_while_too_many_are_in_flight():
+def test_the_sequencer_builds_no_entry_while_too_many_entries_are_uncommitted():
     intake = Intake("me")
     offer(intake, "a", b"1")
     sequencer = leader(SequencerLimits(max_in_flight=2))
@@ -277,7 +277,7 @@ def test_log_entries_alternate_between_single_commands_and_bulk_batches():
     assert packed(sequencer, intake) == [["a"], ["a-batch"]] * 2
 
 
-def test_a_log_entry_at_its_byte_limit_does_not_even_take_a_zero_byte_command():
+def test_even_an_empty_command_is_not_added_to_a_log_entry_that_is_at_its_byte_limit():
     sequencer, intake = running(max_entry_bytes=1)
     offer(intake, "a", b"1")
     offer(intake, "b", b"")

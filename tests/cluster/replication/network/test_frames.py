@@ -49,7 +49,7 @@ def test_frames_are_decoded_when_fed_byte_by_byte() -> None:
 
 
 @given(st.binary(min_size=1, max_size=100), st.data())
-def test_any_flipped_bit_is_found(payload: bytes, data: st.DataObject) -> None:
+def test_any_flipped_bit_in_a_frame_is_detected(payload: bytes, data: st.DataObject) -> None:
     frame = bytearray(encode_frame(EPOCH, payload))
     bit = data.draw(st.integers(0, len(frame) * 8 - 1))
     frame[bit // 8] ^= 1 << bit % 8

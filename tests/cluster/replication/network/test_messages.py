@@ -119,7 +119,7 @@ HANDSHAKES = st.one_of(
 
 
 @given(MESSAGES)
-def test_a_message_survives_its_encoding(message: Message) -> None:
+def test_a_message_round_trips_through_its_encoding(message: Message) -> None:
     assert decode(encode(message)) == message
 
 
@@ -143,7 +143,7 @@ def test_message_tags_never_change() -> None:
 
 @given(st.binary(max_size=200))
 @example(b"")
-def test_any_bytes_give_a_message_or_a_protocol_error(payload: bytes) -> None:
+def test_random_bytes_either_decode_as_a_valid_message_or_raise_a_protocol_error(payload: bytes) -> None:
     try:
         message = decode(payload)
     except ProtocolError:
@@ -152,7 +152,9 @@ def test_any_bytes_give_a_message_or_a_protocol_error(payload: bytes) -> None:
 
 
 @given(MESSAGES, st.integers(0, 2**32))
-def test_altered_bytes_give_a_message_or_a_protocol_error(message: Message, seed: int) -> None:
+def test_a_mutated_message_either_decodes_as_a_valid_message_or_raises_a_protocol_error(
+    message: Message, seed: int
+) -> None:
     draw = random.Random(seed)
     payload = bytearray(encode(message))
     for _ in range(draw.randint(1, 3)):
@@ -222,7 +224,7 @@ REPORT = [10, 1, "leader", "n1", 1, 1, 1, 1, "f" * 64, True, False]
         [10, 1, "leader", "n1", 1, 1, 1, 1, "F" * 64, True, False],
     ],
 )
-def test_a_wrong_shape_type_or_range_is_refused(wrong: object) -> None:
+def test_a_message_with_a_wrong_structure_field_type_or_value_range_is_refused(wrong: object) -> None:
     with pytest.raises(ProtocolError):
         decode(cbor2.dumps(wrong))
 

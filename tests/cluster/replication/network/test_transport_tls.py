@@ -92,7 +92,7 @@ async def test_nodes_with_their_certificates_exchange_messages(certificates: Pat
         (None, "n2", "it cannot be reached|closed|the handshake did not finish|failed"),
     ],
 )
-async def test_a_node_without_its_certificate_is_refused(
+async def test_a_node_with_a_missing_or_wrong_certificate_cannot_connect(
     certificates: Path, name_1: str | None, name_2: str, reason: str
 ) -> None:
     tls_1 = contexts(certificates, name_1) if name_1 else None

@@ -90,7 +90,7 @@ FAULTS = (
         (
             f"{_LOG}::test_any_flipped_bit_in_synced_log_records_is_detected",
             "cluster/replication/storage/test_snapshot_store.py::test_a_snapshot_with_any_flipped_bit_or_truncation_is_reported_as_damaged",
-            "system/test_bad_start.py::test_a_log_with_a_flipped_byte_before_its_end",
+            "system/test_bad_start.py::test_start_fails_on_a_corrupt_log_and_suggests_a_rebuild",
         ),
     ),
     Fault(
@@ -106,7 +106,7 @@ FAULTS = (
         (
             f"{_HERE}/test_storage.py::TestCompaction::test_raftbook_loses_nothing_if_killed_at_any_point_of_compaction",
             "cluster/replication/storage/test_write_ahead_log_crashes.py::test_durable_records_survive_power_loss_after_every_disk_operation",
-            "system/test_catch_up.py::test_all_nodes_are_killed_while_they_compact_and_restarted_from_their_snapshots",
+            "system/test_catch_up.py::test_all_nodes_recover_from_a_kill_during_compaction",
         ),
     ),
     Fault(
@@ -164,7 +164,7 @@ FAULTS = (
         ("stock_commands.failed_send",),
         (
             f"{_HERE}/test_commands.py::TestCommandReplies::test_raftbook_sends_a_pending_command_after_reconnecting",
-            f"{_PARTITIONS}::test_orders_wait_at_a_follower_that_is_cut_off_and_are_judged_when_it_is_back",
+            f"{_PARTITIONS}::test_orders_pending_at_a_partitioned_follower_are_decided_when_it_reconnects",
         ),
     ),
     Fault(
@@ -176,7 +176,7 @@ FAULTS = (
             f"{_HERE}/test_sockets.py::TestPickle::test_no_pysyncobj_entry_type_makes_raftbook_unpickle_its_payload",
             f"{_HERE}/test_sockets.py::TestPickle::test_raftbook_source_never_uses_pickle_or_eval",
             f"{_TRANSPORT}::test_a_connection_that_does_not_start_with_a_hello_is_closed_at_once",
-            "cluster/replication/network/test_messages.py::test_any_bytes_give_a_message_or_a_protocol_error",
+            "cluster/replication/network/test_messages.py::test_random_bytes_either_decode_as_a_valid_message_or_raise_a_protocol_error",
         ),
     ),
     Fault(
@@ -184,7 +184,7 @@ FAULTS = (
         "a node is who it says it is, and so is an administrator",
         ("stock_sockets.self_declared_peer", "stock_sockets.served_strangers"),
         (
-            "cluster/replication/network/test_transport_tls.py::test_a_node_without_its_certificate_is_refused",
+            "cluster/replication/network/test_transport_tls.py::test_a_node_with_a_missing_or_wrong_certificate_cannot_connect",
             f"{_TRANSPORT}::test_an_incompatible_hello_is_refused_with_the_reason",
             f"{_TRANSPORT}::test_a_peer_that_stops_its_handshake_after_the_hello_never_counts_as_connected",
         ),
@@ -204,7 +204,7 @@ FAULTS = (
         ("stock_sockets.no_descriptor_left",),
         (
             f"{_HERE}/test_sockets.py::TestConnections::test_raftbook_keeps_listening_after_running_out_of_descriptors",
-            "serving/process/test_runner.py::test_a_listener_that_is_out_of_descriptors_does_not",
+            "serving/process/test_runner.py::test_running_out_of_descriptors_in_accept_does_not_halt_the_node",
         ),
     ),
     Fault(
@@ -239,7 +239,7 @@ FAULTS = (
         ("stock_elections.two_leaders",),
         (
             f"{_HERE}/test_elections.py::TestPartitionedLeader::test_a_partitioned_raftbook_leader_steps_down_within_the_fallback_timeout",
-            f"{_PARTITIONS}::test_reads_in_a_minority_are_local_or_refused_and_right_in_the_majority",
+            f"{_PARTITIONS}::test_a_minority_serves_only_local_reads_and_the_majority_serves_current_reads",
         ),
     ),
     Fault(
@@ -267,7 +267,7 @@ FAULTS = (
         21,
         "the order of sends depends on the hash seed",
         ("stock_replication.order_of_sends",),
-        ("trials/simulation/test_lives.py::test_one_seed_is_one_story_under_every_hash_seed",),
+        ("trials/simulation/test_lives.py::test_a_simulation_does_not_depend_on_the_python_hash_seed",),
     ),
     Fault(
         22,

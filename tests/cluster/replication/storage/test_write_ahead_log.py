@@ -371,7 +371,7 @@ def test_the_error_for_a_damaged_log_names_the_offset_and_the_remedy():
     assert "`raftbook node rebuild --config FILE --id n1`" in str(refusal.value)
 
 
-def test_a_refused_log_is_left_as_it_is():
+def test_opening_a_damaged_log_changes_no_file():
     disk, _ = small_log()
     name = log_names(disk)[0]
     disk.put(name, disk.contents()[name][:-1])
@@ -428,7 +428,7 @@ def test_truncating_an_older_log_segment_at_any_byte_is_reported_as_damage():
 
 
 @pytest.mark.parametrize("missing", [0, 1])
-def test_a_missing_segment_is_damage(missing):
+def test_a_missing_segment_raises_a_damaged_log_error(missing):
     disk, _ = small_log()
     disk.vanish(log_names(disk)[missing])
     with pytest.raises(DamagedLogError, match="missing"):
@@ -490,7 +490,7 @@ def test_the_log_of_another_node_is_refused_with_the_name_of_its_owner():
             WriteAheadLog.open(disk, stranger)
 
 
-def test_a_half_made_segment_is_removed():
+def test_a_partly_written_segment_file_is_removed_on_open():
     disk, whole = small_log()
     disk.create("log.tmp")
     disk.append("log.tmp", b"half")
