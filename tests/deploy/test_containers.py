@@ -26,12 +26,12 @@ def links_of(service):
 
 
 @pytest.mark.parametrize("service", ["FIX", "NODES", "CLUSTER_PUBLIC"])
-def test_the_variables_of_a_kubernetes_service_change_nothing(service):
+def test_environment_variables_injected_by_kubernetes_do_not_change_the_config(service):
     assert load_config("single", links_of(service)) == load_config("single", {})
 
 
 @pytest.mark.parametrize("variable", ["RAFTBOOK_FIX_COMPID", "RAFTBOOK_FIX_PORTS", "RAFTBOOK_RAFT_PORT"])
-def test_a_misspelt_setting_is_refused_beside_a_kubernetes_service(variable):
+def test_a_misspelt_variable_is_refused_even_if_it_resembles_a_kubernetes_service_variable(variable):
     with pytest.raises(ConfigError, match=f"{variable}: there is no such variable"):
         load_config("single", links_of("FIX") | {variable: "1"})
 
@@ -72,7 +72,7 @@ def test_the_container_passes_sigterm_to_its_node(tmp_path):
         assert container.wait() == 128 + signal.SIGTERM
 
 
-async def test_the_health_check_shows_the_node_its_own_certificate(tmp_path, monkeypatch):
+async def test_the_health_check_authenticates_with_the_nodes_own_certificate(tmp_path, monkeypatch):
     async def check(**variables):
         for name, value in variables.items():
             monkeypatch.setenv(f"RAFTBOOK_{name}", str(value))

@@ -35,26 +35,26 @@ def restart(folder, states, *, wait_s="4", delete_code="0", strategy="OnDelete")
     return code, " ".join((folder / "calls").read_text().split())
 
 
-def test_kubernetes_replaces_no_pod_by_itself():
+def test_the_manifest_disables_automatic_pod_replacement():
     *_, stateful_set = yaml.safe_load_all((ROOT / "deploy/kubernetes.yaml").read_text())
     assert stateful_set["spec"]["updateStrategy"] == {"type": "OnDelete", "rollingUpdate": None}
 
 
 @pytest.mark.parametrize("trouble", ["True,False,True,", "True,True,", "True,True,2027-01-04T12:00:00ZTrue,", "error"])
-def test_the_pause_begins_again_after_any_pod_was_away(tmp_path, trouble):
+def test_the_wait_between_deletions_restarts_if_any_pod_was_not_ready(tmp_path, trouble):
     states = [trouble, READY, READY, READY, READY, READY, trouble]
     assert restart(tmp_path, states) == (0, "2 2 2 raftbook-3 2 2 2 2 2 raftbook-2 2 2 raftbook-1 2 2")
 
 
-def test_a_failed_deletion_ends_the_restart(tmp_path):
+def test_a_failed_pod_deletion_aborts_the_restart(tmp_path):
     assert restart(tmp_path, [], delete_code="1") == (1, "2 2 raftbook-3")
 
 
-def test_no_pod_is_deleted_without_a_pause_in_the_manifest(tmp_path):
+def test_no_pod_is_deleted_if_the_manifest_sets_no_wait_time(tmp_path):
     code, calls = restart(tmp_path, [], wait_s="")
     assert code != 0
     assert not calls
 
 
-def test_no_pod_is_deleted_while_kubernetes_may_replace_pods_too(tmp_path):
+def test_no_pod_is_deleted_under_the_rolling_update_strategy(tmp_path):
     assert restart(tmp_path, [], strategy="RollingUpdate") == (1, "")

@@ -12,7 +12,7 @@ from tests.deploy.manual import ROOT, Manual
 pytestmark = pytest.mark.quick
 
 
-def test_the_operator_names_exactly_the_marked_blocks():
+def test_the_deploy_test_uses_exactly_the_marked_blocks_of_the_manual():
     named = set()
     for call in ast.walk(ast.parse((ROOT / "tests/deploy/operations.py").read_text())):
         if isinstance(call, ast.Call) and getattr(call.func, "attr", "") in ("block", "follow"):
@@ -20,7 +20,7 @@ def test_the_operator_names_exactly_the_marked_blocks():
     assert named == set(Manual().blocks)
 
 
-def test_only_the_commands_of_a_console_block_are_taken_and_each_change_must_fit(tmp_path):
+def test_commands_are_extracted_from_a_console_block_and_an_unmatched_substitution_fails(tmp_path):
     (tmp_path / "page.md").write_text("<!-- deploy: greet -->\n```console\n$ echo n1\nn1\n$ true\n```\n")
     manual = Manual(tmp_path)
     assert manual.block("greet", {"n1": "n2"}) == "echo n2\ntrue\n"
