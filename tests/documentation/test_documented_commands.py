@@ -38,7 +38,7 @@ sleep 60
 """
 
 
-def test_the_marked_blocks_of_a_page_are_found(tmp_path):
+def test_marked_blocks_of_a_page_are_parsed_into_steps(tmp_path):
     page = tmp_path / "page.md"
     page.write_text(PAGE)
     assert steps_of(page) == [
@@ -48,7 +48,7 @@ def test_the_marked_blocks_of_a_page_are_found(tmp_path):
     ]
 
 
-def test_a_marker_without_its_block_is_found_out(tmp_path):
+def test_a_marker_without_a_block_is_an_error(tmp_path):
     page = tmp_path / "page.md"
     page.write_text("<!-- run -->\n\n```bash\ntrue\n```\n")
     with pytest.raises(AssertionError, match="no block follows"):
@@ -59,7 +59,7 @@ def test_a_marker_without_its_block_is_found_out(tmp_path):
 
 
 @pytest.mark.wide
-def test_what_fails_or_shows_something_else_is_found_out(tmp_path):
+def test_a_step_fails_on_a_nonzero_exit_code_or_missing_output(tmp_path):
     with reader(tmp_path / "reader") as reading:
         assert reading.follow(Step(1, "", "echo one\n", ("one",))) == "one\n"
         assert reading.follow(Step(1, "python", "print(1)\n", ("1",))) == "1\n"
@@ -80,7 +80,7 @@ def test_what_fails_or_shows_something_else_is_found_out(tmp_path):
             reading.follow(Step(1, "", "echo one\n", ("two",)))
 
 
-def test_ports_are_its_own_everywhere(tmp_path):
+def test_documented_ports_are_replaced_with_private_test_ports(tmp_path):
     with reader(tmp_path / "reader") as reading:
         port, url = reading.follow(Step(1, "", 'echo 8102 "$RAFTBOOK_URL"\n', ())).split()
     assert port != "8102"
@@ -90,7 +90,7 @@ def test_ports_are_its_own_everywhere(tmp_path):
     assert port in configuration
 
 
-def test_a_background_process_that_ends_is_found_out_and_others_are_ended(tmp_path):
+def test_a_crashed_background_process_is_reported_and_the_rest_are_killed(tmp_path):
     with reader(tmp_path / "reader") as reading:
         reading.follow(Step(1, "in the background", "sleep 600\n", ()))
         reading.wait_until("true")

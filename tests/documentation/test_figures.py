@@ -46,7 +46,7 @@ def is_unchanged(root):
     return all(text_of(name, root) == text_of(name) for name in (*PAGES, RESULTS))
 
 
-def test_the_pages_have_the_stored_figures_of_a_full_compiled_run(stored):
+def test_the_pages_match_the_stored_results_of_a_full_compiled_run(stored):
     assert (stored["is_trial"], stored["machine"]["engine"]) == (False, "compiled")
     for name in PAGES:
         assert text_of(name) == filled(text_of(name), stored), "run: make figures FIGURES=render"
@@ -60,7 +60,7 @@ def test_no_figure_is_typed_by_hand(name):
 
 
 @pytest.mark.parametrize("name", PAGES[:2])
-def test_every_ratio_follows_from_the_two_figures_beside_it(name):
+def test_every_ratio_equals_the_quotient_of_the_two_figures_in_its_row(name):
     tables = re.findall(r"\| ratio \|\n.*\n((?:\|.*\n)+)", text_of(name))
     rows = [row.split("|")[2:-1] for table in tables for row in table.splitlines()]
     assert len(rows) >= 4
@@ -69,7 +69,7 @@ def test_every_ratio_follows_from_the_two_figures_beside_it(name):
         assert ratio == round(ours / theirs, 2), row
 
 
-def test_render_writes_the_pages_again(root):
+def test_render_restores_a_page_that_was_edited_by_hand(root):
     page = root / PAGES[0]
     page.write_text(text_of(PAGES[0]).replace("| orders a second", "| typed by hand"), encoding="utf-8")
     assert not is_unchanged(root)
@@ -77,14 +77,14 @@ def test_render_writes_the_pages_again(root):
     assert is_unchanged(root)
 
 
-def test_a_trial_cannot_become_the_page(root, stored):
+def test_render_refuses_the_results_of_a_trial_run(root, stored):
     (root / RESULTS).write_text(json.dumps({**stored, "is_trial": True}))
     with pytest.raises(SystemExit, match="of a trial"):
         main(["render"], root)
     assert text_of(PAGES[0], root) == text_of(PAGES[0])
 
 
-def test_nothing_is_measured_without_the_other_systems_or_a_compiled_build(root, monkeypatch):
+def test_measuring_is_refused_without_etcd_postgres_and_a_compiled_build(root, monkeypatch):
     monkeypatch.setattr(measuring, "INITDB", None)
     monkeypatch.setattr(shutil, "which", lambda _: None)
     monkeypatch.setattr(measuring, "other_problems", lambda _: [])  # This may be no clone.
@@ -93,7 +93,7 @@ def test_nothing_is_measured_without_the_other_systems_or_a_compiled_build(root,
     assert is_unchanged(root)
 
 
-def test_a_build_is_stale_if_a_source_is_newer_or_was_left_out(root):
+def test_a_build_is_stale_if_a_source_is_newer_or_was_not_compiled(root):
     library, module = (root / f"{name}{EXTENSION_SUFFIXES[0]}" for name in ("raftbook__mypyc", "raftbook/book"))
     stale = ["raftbook/book.py has changed since it was compiled; run `make compiled` again"]
     library.touch()
@@ -104,7 +104,7 @@ def test_a_build_is_stale_if_a_source_is_newer_or_was_left_out(root):
     assert measuring.build_problems(root) == stale
 
 
-def test_a_part_that_fails_writes_no_page_and_loses_no_other(root, stored, monkeypatch):
+def test_a_failed_benchmark_leaves_the_pages_unchanged_and_resume_reruns_only_that_benchmark(root, stored, monkeypatch):
     calls = []
 
     async def fails_once(_bench):
@@ -130,7 +130,7 @@ def test_a_part_that_fails_writes_no_page_and_loses_no_other(root, stored, monke
     assert (parts["first"]["late"]["p50_ms"], parts["second"]["early"]["p50_ms"]) == ([2], [1, 0.5, 3])
 
 
-def test_a_second_run_is_held_against_the_stored_ranges(stored):
+def test_a_comparison_flags_figures_outside_the_stored_ranges(stored):
     assert "OUTSIDE" not in compared(stored, stored)
     other = json.loads(text_of(RESULTS))
     other["parts"]["lasting"][LASTING]["orders_per_s"][0] = 2 * stored["parts"]["lasting"][LASTING]["orders_per_s"][2]

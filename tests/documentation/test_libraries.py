@@ -12,7 +12,7 @@ from tools import libraries
 pytestmark = pytest.mark.campaign
 
 
-def test_the_page_has_a_row_for_each_comparison(capsys):
+def test_architecture_md_has_a_row_for_each_library_comparison(capsys):
     libraries.main(rounds=1)
     measured = re.findall(r"^(.+?) +[\d.]+ µs", capsys.readouterr().out, re.MULTILINE)
     page = (PROJECT_FOLDER / "raftbook/ARCHITECTURE.md").read_text()

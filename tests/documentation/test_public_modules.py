@@ -24,6 +24,6 @@ def test_the_manual_lists_exactly_the_modules_that_export_names():
 
 
 @pytest.mark.parametrize("name", PUBLIC)
-def test_a_public_module_keeps_its_names(name):
+def test_a_public_module_exports_exactly_its_recorded_names(name):
     module = import_module(name)
     assert {one for one in module.__all__ if hasattr(module, one)} == set(PUBLIC[name].split())

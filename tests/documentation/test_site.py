@@ -58,7 +58,7 @@ def hook(monkeypatch):
     return importlib.import_module("pages")
 
 
-def test_links_and_anchors_that_lead_nowhere_end_the_build(tmp_path):
+def test_a_broken_link_or_anchor_fails_the_build(tmp_path):
     """With the project's own settings, for pages of which one links to what is not there."""
     pages = tmp_path / "docs"
     pages.mkdir()
@@ -80,7 +80,7 @@ def text_of(site: Path, page: str) -> str:
     return (site / page).read_text(encoding="utf-8")
 
 
-def test_nothing_is_fetched_from_anywhere(site):
+def test_the_site_loads_no_resources_from_other_hosts(site):
     """No page and no style names another host for a script, a style, a font or a picture."""
     fetched = re.compile(r"<(?:script|img|iframe|source|link)\b[^>]*\b(?:src|href)=[\"']?(?:https?:)?//[^\"'\s>]+")
     for page in site.rglob("*.html"):
@@ -89,7 +89,7 @@ def test_nothing_is_fetched_from_anywhere(site):
         assert not re.search(r"(?:@import|url\()\s*[\"']?(?:https?:)?//", style.read_text(encoding="utf-8")), style
 
 
-def test_search_knows_the_pages_without_a_server(site):
+def test_the_offline_search_index_contains_the_pages(site):
     index = text_of(site, "search/search_index.js")
     assert "concepts.html" in index
     assert "raftbook node rebuild" in index
@@ -134,13 +134,13 @@ def test_every_name_of_the_client_has_a_description():
     assert [text.strip() for text in sections if "\n" not in text.strip() and text.strip() not in titles] == []
 
 
-def test_the_rules_of_matching_are_those_of_the_engine(site):
+def test_the_order_semantics_page_includes_the_engines_reason_codes(site):
     page = text_of(site, "order-semantics.html")
     for reason in ("display_quantity_too_small", "replaced_to_zero", "notional_too_small"):
         assert f"<code>{reason}</code>" in page
 
 
-def test_every_code_of_a_problem_is_explained():
+def test_every_error_code_is_explained_in_the_reference():
     """Refusals have reasons, which the semantics explain; whatever else may be answered stands in the table."""
     told = (PROJECT_FOLDER / "docs" / "reference" / "errors.md").read_text(encoding="utf-8")
     rows = re.findall(r"^\| (`[^|]+`) \| (\d{3}) \|", told, re.MULTILINE)
@@ -154,7 +154,7 @@ def test_every_code_of_a_problem_is_explained():
     assert possible - explained == set()
 
 
-def test_a_part_of_a_page_is_written_anew_and_the_rest_stays():
+def test_generated_sections_are_rewritten_and_the_rest_of_the_page_is_kept():
     begin, end = "<!-- tools/generate.py: refusals -->", "<!-- tools/generate.py: end -->"
     page = references.filled(f"before\n{begin}\nold text\n{end}\nbetween\n{begin}\n{end}\nafter\n")
     part = f"{begin}\n\n{references.http.render_refusals()}\n\n{end}"
@@ -167,7 +167,7 @@ def test_a_part_of_a_page_is_written_anew_and_the_rest_stays():
             references.filled(without_end)
 
 
-def test_a_marker_that_names_nothing_ends_the_build(hook):
+def test_including_a_missing_file_fails_the_build(hook):
     page = SimpleNamespace(file=SimpleNamespace(src_uri="concepts.md"))
 
     def rendered(markdown: str) -> str:
@@ -182,14 +182,14 @@ def test_a_marker_that_names_nothing_ends_the_build(hook):
         rendered('[The rules](../deploy/alert.yml "code")')
 
 
-def test_the_page_of_a_client_of_binance_shows_the_program_that_is_tested():
+def test_each_binance_client_page_includes_the_tested_example():
     for client in CLIENTS:
         marker = f'](../../{client.example.relative_to(PROJECT_FOLDER)} "code")\n'
         page = PROJECT_FOLDER / "docs" / "binance" / f"{client.package.replace('_', '-')}.md"
         assert marker in page.read_text(encoding="utf-8")
 
 
-def test_links_of_an_included_file_lead_to_pages(hook, tmp_path, monkeypatch):
+def test_links_in_an_included_file_are_rewritten_to_site_pages(hook, tmp_path, monkeypatch):
     monkeypatch.setattr(hook, "PROJECT_FOLDER", tmp_path)
     folder = tmp_path / "raftbook"
     folder.mkdir()
@@ -202,7 +202,7 @@ def test_links_of_an_included_file_lead_to_pages(hook, tmp_path, monkeypatch):
         hook.included("raftbook/ARCHITECTURE.md", into="architecture.md", where="")
 
 
-def test_the_readme_shows_commands_that_run():
+def test_the_readme_examples_run_and_its_links_resolve():
     """tests/examples runs its test, tests/system its commands, and doctest the rest. Its links lead somewhere."""
     text = README.read_text(encoding="utf-8")
     assert len(steps_of(README)) + text.count("```pycon") == text.count("```") // 2, "every fenced block runs"
@@ -224,5 +224,5 @@ def test_the_readme_shows_commands_that_run():
         ("three-machines", "names-and-nat"),
     ],
 )
-def test_an_address_that_a_release_prints_keeps_its_anchor(site, page, anchor):
+def test_anchors_that_released_versions_link_to_still_exist(site, page, anchor):
     assert f'id="{anchor}"' in text_of(site, f"{page}.html")
