@@ -90,7 +90,7 @@ def test_the_last_price_stays_correct_while_every_trade_is_busted_in_turn(arrang
 
 
 @pytest.mark.parametrize(("level", "last_prices"), [(7, [7, 5]), (6, [7, None])])
-def test_a_bust_falls_back_on_recent_trades_to_restore_the_last_price(level, last_prices):
+def test_a_bust_resets_the_last_price_to_that_of_the_latest_remaining_trade(level, last_prices):
     exchange, trades = traded([5, 6, 7], level)
     exchange.submit(parse_command("level 7"))
     commands = [with_trade(CorrectTrade(one.trade_id, "x"), one, exchange.instruments["ACME"]) for one in trades[1:]]

@@ -37,7 +37,7 @@ def executions_of(*commands):
 
 
 @pytest.mark.campaign
-def test_exchanges_in_several_threads_share_nothing():
+def test_exchanges_running_in_parallel_threads_do_not_affect_each_other():
     """A node restores a snapshot in a thread while its loop executes orders."""
 
     def events_of(account):

@@ -128,7 +128,7 @@ def test_an_order_list_in_json_may_omit_client_order_ids_and_the_quantity_of_its
         ({"client_list_id": "l" * 63}, "client_list_id", "1 to 62"),
     ],
 )
-def test_an_error_in_json_names_the_order_and_its_field(changes, field, message):
+def test_a_json_error_in_an_order_list_names_the_order_and_the_field(changes, field, message):
     with pytest.raises(InvalidCommandError) as caught:
         command_from_json(json.dumps(LIST_JSON | changes))
     assert (caught.value.field, message in str(caught.value)) == (field, True), caught.value
@@ -144,7 +144,7 @@ def test_an_error_in_json_names_the_order_and_its_field(changes, field, message)
         ({"client_list_id": "a b"}, "client_list_id must be 1 to 62"),
     ],
 )
-def test_the_library_rejects_an_order_list_that_cannot_be_logged(changes, detail):
+def test_the_library_rejects_a_structurally_invalid_order_list_as_malformed(changes, detail):
     outcome = Exchange(feature_level=4).submit(LIST._replace(**changes))
     assert (outcome.reason, outcome.detail[: len(detail)]) == (Reason.MALFORMED, detail)
 

@@ -38,7 +38,7 @@ def assert_restores_change_nothing(log, count=None):
 
 @pytest.mark.wide
 @pytest.mark.parametrize("kind", ["sessions", "venue", "limits", "adjustments", "stamps"])
-def test_a_restore_after_each_of_the_first_entries_changes_no_later_digest(all_logs, kind):
+def test_a_snapshot_restore_after_each_entry_early_in_the_log_changes_no_later_digest(all_logs, kind):
     assert_restores_change_nothing(all_logs[f"level-{NEWEST_LEVEL}-{kind}"], 40)
 
 
@@ -62,7 +62,7 @@ def outline(holder, path="", depth=3):
 
 @pytest.mark.wide
 @pytest.mark.parametrize("kind", ["sessions", "venue", "limits", "adjustments", "stamps"])
-def test_a_restored_exchange_has_the_same_numbers_and_sizes_in_memory(all_logs, kind):
+def test_a_restored_exchange_has_the_same_numeric_fields_and_collection_sizes_as_the_original(all_logs, kind):
     """This finds an omitted field even if no later command of the log reads it."""
     log = all_logs[f"level-{NEWEST_LEVEL}-{kind}"]
     machine = state_machine(log.closed_orders_kept)

@@ -116,7 +116,7 @@ def all_events():
 
 
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
-def test_a_command_with_one_event_reveals_no_other_order(path: Path):
+def test_the_result_of_a_single_event_command_mentions_only_its_own_order(path: Path):
     """So the desk need not hide anything in its report."""
     for execution in executions_of(path):
         if execution.event_count == 1 and execution.order is not None:

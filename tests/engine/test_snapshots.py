@@ -50,7 +50,7 @@ def exchange_with_closed_orders(level):
 
 
 class TestSnapshot:
-    def test_equal_states_give_equal_snapshots_whatever_way_they_came_about(self):
+    def test_equal_states_give_equal_snapshots_regardless_of_command_order(self):
         one = Exchange()
         one.apply(1, Entry(0, (Run("n1.1", 1, (ACME,)), Run("n2.1", 1, (Tick(),)))))
         other = Exchange()
