@@ -58,7 +58,7 @@ def test_a_client_that_is_generated_from_openapi_trades_and_reads_errors(tmp_pat
         subprocess.run([GENERATOR.python, script, sandbox.url], check=True)
 
 
-def test_the_workflow_runs_the_tests_of_the_bot_and_of_the_pages(tmp_path):
+def test_the_example_ci_workflow_passes_the_bot_tests_and_the_tests_in_the_docs(tmp_path):
     need(CLIENT["ccxt"])
     _, python, install, test = yaml.safe_load((EXAMPLES / "workflow.yml").read_text())["jobs"]["tests"]["steps"]
     assert python["with"]["python-version"] == PYTHON
@@ -91,7 +91,7 @@ def test_freqtrade_buys_and_sells_by_its_sample_strategy(tmp_path):
 
 
 @pytest.mark.parametrize("is_long", [False, pytest.param(True, marks=pytest.mark.long)])
-def test_the_program_of_each_client_buys_in_the_sandbox(tmp_path, is_long):
+def test_each_client_example_buys_in_the_sandbox(tmp_path, is_long):
     """A sandbox has no TLS, so the script of cryptofeed runs its example. The sandbox ends with the namespace."""
     clients = {client.example: client for client in CLIENTS if client.example.suffix == ".py"}
     clients[EXAMPLES / "clients" / "with_ccxt_at_several_nodes.py"] = CLIENT["ccxt"]
@@ -105,12 +105,12 @@ def test_the_program_of_each_client_buys_in_the_sandbox(tmp_path, is_long):
     assert sum(bought) == len(programs) * Decimal("0.001") > 0, output
 
 
-def test_each_fault_breaks_the_naive_bot_and_not_the_careful_one(tmp_path):
+def test_each_fault_breaks_the_naive_bot_but_not_the_careful_bot(tmp_path):
     project = shutil.copytree(EXAMPLES / "faults", tmp_path / "faults")
     assert " 5 passed, 5 xfailed" in run("pytest -p no:schemathesis", project)
 
 
-def test_the_notebook_trades_and_draws(tmp_path):
+def test_the_notebook_trades_and_plots_a_chart(tmp_path):
     cells = json.loads((EXAMPLES / "market.ipynb").read_text())["cells"]
     program = "\n".join("".join(cell["source"]) for cell in cells if cell["cell_type"] == "code")
     drawn = "\nprint(len(candles), len(fills), len(axes.lines), len(axes.collections))"

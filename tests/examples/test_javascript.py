@@ -64,7 +64,7 @@ class FaultyLinks:
             sending.cancel()
 
 
-async def test_it_enters_each_order_once_and_has_the_right_book_after_a_gap_and_a_failover(tmp_path):
+async def test_the_js_trader_enters_each_order_once_and_keeps_its_book_through_a_failover(tmp_path):
     async with cluster_with_clock(tmp_path, 3) as cluster, AsyncExitStack() as stack:
         leader = await cluster.wait_for_leader(deadline_s=DEADLINE_S)
         links, urls = FaultyLinks(cluster), []

@@ -52,7 +52,7 @@ def run(exchange, count, before_commands=lambda: None, held=None):
     return [(order["order_id"], order["side"], order["price"]) for order in exchange.orders()]
 
 
-def test_the_maker_keeps_its_quotes_until_the_others_move_past_its_price_or_it_stops(exchange):
+def test_the_maker_requotes_only_if_the_market_passes_its_price_and_its_quotes_expire_if_it_stops(exchange):
     assert run(exchange, 30) == [(3, "buy", "99.97"), (4, "sell", "100.03")]
     exchange.buy("ACME", 1, price="99.50", account="bob")
     assert run(exchange, 3) == [(3, "buy", "99.97"), (4, "sell", "100.03")]
@@ -62,7 +62,7 @@ def test_the_maker_keeps_its_quotes_until_the_others_move_past_its_price_or_it_s
     assert exchange.orders() == []
 
 
-def test_the_maker_loses_its_quotes_in_a_long_unknown_outcome_and_quotes_again_afterwards(exchange):
+def test_quotes_lapse_during_a_long_unknown_outcome_and_are_placed_again_afterwards(exchange):
     http, counts = exchange._original._http, []
 
     def count_quotes():
@@ -99,7 +99,7 @@ def test_a_lone_maker_follows_trades_and_quotes_that_move_past_it(exchange):
 
 
 @pytest.mark.parametrize("seed", [*range(4), *(pytest.param(one, marks=pytest.mark.long) for one in range(4, 60))])
-def test_copies_come_to_rest_from_any_positions(exchange, seed):
+def test_competing_makers_reach_stable_quotes_from_any_starting_positions(exchange, seed):
     """Some copies decide on the same book, so their commands come late. Odd seeds begin with a trade."""
     draw = Random(seed)
     count = (30, 30, 2, 2)[seed % 4]
@@ -141,7 +141,7 @@ def test_the_maker_prints_why_a_quote_was_rejected(exchange, capsys):
 
 
 @pytest.mark.parametrize("outcome", [UnreachableError("no node answers"), {"status": "rejected", "reason": "any"}])
-def test_the_guard_stays_set_if_the_last_cancel_fails(exchange, monkeypatch, outcome):
+def test_quotes_still_expire_if_the_cancel_on_exit_fails(exchange, monkeypatch, outcome):
     def interrupt():
         if exchange.orders():
             raise KeyboardInterrupt
@@ -181,7 +181,7 @@ def test_ctrl_c_and_sigterm_cancel_the_quotes_and_lift_the_guard(tmp_path, monke
 
 
 @pytest.mark.long
-def test_a_dead_url_gives_one_plain_line():
+def test_an_unreachable_url_prints_a_one_line_error():
     with socket.socket() as unused:
         unused.bind(("127.0.0.1", 0))
         command = [sys.executable, PATH, f"http://127.0.0.1:{unused.getsockname()[1]}", "maker"]
@@ -195,7 +195,7 @@ def test_the_example_has_at_most_fifty_lines_of_code():
     assert len(re.findall(r"(?m)^ *[^#\s]", code)) <= 50
 
 
-def test_the_tutorial_prints_what_it_shows():
+def test_the_tutorial_passes_its_doctests():
     result = doctest.testfile(str(PROJECT_FOLDER / "docs" / "market-maker.md"), module_relative=False)
     assert result.attempted > 15
     assert result.failed == 0

@@ -22,14 +22,14 @@ def run(name):
     runpy.run_path(str(EXAMPLES / "simulations" / name), run_name="__main__")
 
 
-def test_traders_without_intelligence_get_almost_all_gains(monkeypatch, capsys):
+def test_zero_intelligence_traders_capture_almost_all_gains_from_trade(monkeypatch, capsys):
     monkeypatch.setattr("sys.argv", ["", "3"])
     run("zero_intelligence.py")
     assert 95 < float(re.search(r"3 seeds: mean (.*?)%", capsys.readouterr().out)[1]) <= 100
 
 
 @pytest.mark.filterwarnings("error")
-def test_the_environment_passes_the_check_of_gymnasium_and_can_look_ahead(capsys):
+def test_the_environment_passes_the_gymnasium_check_and_a_copy_behaves_the_same(capsys):
     run("trading_env.py")
     assert re.search(r"gains -?[1-9]", capsys.readouterr().out)
     with gymnasium.make("Trading-v0") as env:
@@ -41,6 +41,6 @@ def test_the_environment_passes_the_check_of_gymnasium_and_can_look_ahead(capsys
         assert [*map(bool, rewards)] == [False, True, True, False]
 
 
-def test_an_exchange_has_the_same_future_in_a_spawned_process():
+def test_an_exchange_copied_to_a_spawned_process_behaves_identically():
     with used_exchange() as exchange, ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as worker:
         assert worker.submit(future, exchange).result() == future(exchange)
