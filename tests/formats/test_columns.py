@@ -62,7 +62,7 @@ def pasted(read, data):
         ("Order Side,Order Price,Order Quantity,User,Stock\nside,qty,price,Order Price,User\nsell,300,60,,", {}),
     ],
 )
-def test_orders_are_recognised(text, more):
+def test_order_columns_are_recognised_under_various_names(text, more):
     assert orders(text) == [SELL | more]
 
 
@@ -79,37 +79,37 @@ def test_orders_are_recognised(text, more):
         pytest.param(workbook({"A": [["Way", "How many", "price"], ["sell", 300, 60]]}), id="workbook"),
     ],
 )
-def test_orders_in_doubt_are_refused_with_options_that_work(data):
+def test_ambiguous_order_columns_are_refused_and_the_suggested_options_work(data):
     assert pasted(orders, data) == [[SELL]]
 
 
 @pytest.mark.parametrize("text", ["SELL 300 60", "1,S,300,60", "Monday\nsell;300;60", "a|b|c\nsell|300|60"])
-def test_the_user_tells_the_price_from_the_quantity(text):
+def test_both_options_are_offered_if_price_and_quantity_could_be_swapped(text):
     assert pasted(orders, text) == [[SELL], [SELL | {"quantity": "60", "price": "300"}]]
 
 
-def test_money_is_not_proposed_as_a_quantity():
+def test_a_budget_column_is_suggested_as_the_amount_to_spend_instead_of_the_quantity():
     assert pasted(orders, "symbol,side,Budget\nA,buy,500") == [
         [{"op": "new", "symbol": "A", "side": "buy", "spend": "500"}]
     ]
 
 
-def test_spend_is_not_proposed_beside_a_price():
+def test_the_spend_field_is_not_suggested_if_the_file_has_a_price_column():
     assert pasted(orders, "side,Lots,Cost\nsell,300,60") == [[SELL]]
     assert pasted(orders, "side,price,Budget\nbuy,60,500") == []
 
 
-def test_the_first_row_may_lack_a_named_column():
+def test_a_column_number_is_accepted_even_if_the_first_row_has_fewer_cells():
     assert orders("buy,5\nsell,300,60", ["side=1", "quantity=2", "price=3"])[1] == SELL
 
 
-def test_a_row_in_doubt_is_no_order():
+def test_a_row_with_an_unclear_side_or_a_missing_cell_is_refused():
     assert "does not say the side" in orders("direction,qty,price\n-1,300,60")[0]
     assert "does not say the side" in orders("way,qty,price\n1,300,60", ["side=way"])[0]
     assert "lacks a cell" in orders("symbol side qty price\nA sell 60")[0]
 
 
-def test_a_price_may_say_market_unless_the_type_differs():
+def test_a_price_of_mkt_makes_a_market_order_unless_the_type_says_limit():
     market, limit = orders("side,qty,price,type\nbuy,1,MKT,\nbuy,1,MKT,limit")
     assert (market["order_type"], market.get("price"), limit["price"]) == ("market", None, "MKT")
 
@@ -137,12 +137,12 @@ def test_a_refusal_names_its_cause(text, columns, words):
         orders(text, columns)
 
 
-def test_an_endless_pipe_without_names_is_refused():
+def test_a_pipe_without_a_header_row_is_refused_before_it_ends():
     with pytest.raises(InvalidCommandError, match="no row with the column names"):
         OrderFileReader(is_live=True).feed(b"SELL 300 60\n" * 50)
 
 
-def test_match_takes_the_options_that_it_prints():
+def test_the_match_command_accepts_the_options_that_it_suggests():
     command = ["match", "--instrument", "BTC,price_decimals=0,quantity_decimals=0", "--book", "-o", "json"]
     text = "k1 SELL BTC 300 60\nk2 BUY BTC 200 61\n"
     refusal = CliRunner().invoke(app, command, text)
@@ -162,7 +162,7 @@ def test_match_takes_the_options_that_it_prints():
         ("Tag,Wann,Open,High,Lowest,Close", "2024-01-02,09:0#,5,7,4,6"),
     ],
 )
-def test_candles_are_recognised(prices, names, row):
+def test_candle_columns_are_recognised_under_various_names(prices, names, row):
     assert prices("\n".join([names, row.replace("#", "1"), row.replace("#", "2")]))[:4] == [5, 4, 7, 6]
 
 
@@ -178,12 +178,12 @@ def test_candles_are_recognised(prices, names, row):
         ("DateTime,BidOpen,BidHigh,BidLow,BidClose,AskOpen,AskHigh,AskLow,AskClose", "2024-01-0#,5,5,5,5,6,6,6,6"),
     ],
 )
-def test_prices_in_doubt_are_refused_with_options_that_work(prices, names, row):
+def test_ambiguous_price_columns_are_refused_and_the_suggested_options_work(prices, names, row):
     (path,) = pasted(prices, "\n".join([names, row.replace("#", "1"), row.replace("#", "2")]))
     assert set(path) == {5}
 
 
-def test_the_user_hears_of_another_column_that_may_have_the_price(prices, tmp_path):
+def test_the_message_names_another_column_that_may_hold_the_price(prices, tmp_path):
     with pytest.raises(RaftbookError, match=r"price=Many.*may as well be in column 'Worth'"):
         prices("When,Many,Worth\n2024-01-01,0.5,42000\n")
     assert prices(text := "1704067200,2,42000\n") == [2]
@@ -191,22 +191,22 @@ def test_the_user_hears_of_another_column_that_may_have_the_price(prices, tmp_pa
     assert prices(text, shlex.split(note.split("`")[1])[1::2]) == [42000]
 
 
-def test_a_high_alone_makes_no_candle(prices):
+def test_a_high_column_alone_does_not_turn_prices_into_candles(prices):
     assert prices("Date,Price,High 24h\n2024-01-01,5,6\n", ["time=Date"]) == [5]
 
 
-def test_unknown_column_names_become_no_person():
+def test_an_unknown_header_row_in_a_roster_is_not_read_as_a_person():
     assert pasted(people, "Who,Purse\nAnn,5") == [[("Ann", "")]]
     assert people("Wer,Post\nAnn,a@x.edu", ["name=1", "email=2"]) == [("Ann", "a@x.edu")]
     assert len(people("Ben,n/a\nAnn,a@x.edu", ["name=1"])) == 2
 
 
-def test_words_do_not_change_what_the_usual_names_give(prices):
+def test_standard_column_names_take_precedence_over_keyword_matches(prices):
     assert prices("time,price,Opening,Highest,Lowest\n2024-01-01,5,6,7,4\n") == [5]
     assert people("Pupil Name,email\nAnn,a@x.edu") == [("a@x.edu", "a@x.edu")]
 
 
-def test_rosters():
+def test_roster_columns_are_recognised_or_the_error_suggests_options_that_work():
     ann = ("Ann", "a@x.edu")
     assert people("Name of the pupil;Work e-mail;Teacher name\nAnn;a@x.edu;Roe") == [ann]
     assert pasted(people, "Ann;a@x.edu\nBen;b@x.edu") == [[ann, ("Ben", "b@x.edu")]]
@@ -217,7 +217,7 @@ def test_rosters():
     assert people("Who is it,Post\nAnn,a@x.edu", ['--column "name=Who is it" --column email=Post']) == [ann]
 
 
-def test_no_advice_skips_the_ids_that_cancels_may_mean():
+def test_advice_does_not_skip_an_id_column_that_cancels_may_refer_to():
     names = ["id", "op", "side", "quantity", "order_id"]
     assert "move these into order_id" in order_columns.advice(names, {0: ["1"]}, names[1:], lambda _: "")
 
@@ -231,7 +231,7 @@ def replayed(text, columns=()):
     return [json.loads(line.text) for line in reader.feed(text.encode()) + reader.finish()]
 
 
-def test_accounts_show_that_a_list_with_ids_and_timestamps_has_orders():
+def test_an_account_column_marks_a_file_as_orders_rather_than_trades():
     names, row = "id,side,qty,price,timestamp,tenant_id", "o#,sell,300,60,170000000#,"
     assert [order["account"] for order in replayed(three(names, row + "T#"))] == ["T1", "T2", "T3"]
     with pytest.raises(InvalidCommandError, match=r"trades or one of orders.*sandbox.*skip=id"):
@@ -242,11 +242,11 @@ def test_accounts_show_that_a_list_with_ids_and_timestamps_has_orders():
         orders(three(names, row + "T#"))
 
 
-def test_supply_sells_and_demand_buys():
+def test_supply_is_read_as_sell_and_demand_as_buy():
     assert orders("Supply/Demand,qty,price\nSupply,300,60\nDemand,300,60") == [SELL, SELL | {"side": "buy"}]
 
 
-def test_ids_are_not_taken_for_amounts(prices):
+def test_id_columns_are_not_mistaken_for_amounts(prices):
     assert pasted(orders, three("side,Lots,price,Ticket", "sell,300,60,700#")) == [[SELL] * 3]
     for text in (three("side,price,ID", "sell,60,7#"), three("side,qty,Seq", "sell,3,#"), three("", "700#,sell,60")):
         assert pasted(orders, text) == []
@@ -261,34 +261,34 @@ def test_amounts_that_resemble_ids_are_not_dropped(one, other):
 
 
 @pytest.mark.parametrize("name", ["Ref Price", "Ref. Px"])
-def test_a_reference_price_is_no_id(name):
+def test_a_ref_price_column_is_not_mistaken_for_an_id(name):
     assert pasted(orders, f"side,qty,{name}\nsell,300,60") == [[SELL]]
 
 
-def test_one_code_in_all_rows_is_not_proposed_as_the_account():
+def test_a_column_with_the_same_code_in_every_row_is_not_proposed_as_the_account():
     assert pasted(orders, three("symbol,side,qty,price,Venue", "ACME,sell,300,60,NYSE")) == [[SELL] * 3]
 
 
-def test_a_customer_is_the_account_unless_it_is_a_flag_or_stands_beside_a_trader():
+def test_a_customer_column_is_the_account_unless_it_holds_flags_or_a_trader_column_exists():
     ann = [SELL | {"account": "ann"}]
     assert orders("side,qty,price,Customer\nsell,300,60,ann") == ann
     assert pasted(orders, "side,qty,price,Customer,Trader\nsell,300,60,ben,ann") == [ann]
     assert pasted(orders, "side,qty,price,Customer\nsell,300,60,yes") == [[SELL]]
 
 
-def test_a_column_that_counts_the_orders_is_no_amount_under_an_unknown_name():
+def test_a_column_of_sequential_numbers_is_not_proposed_as_an_amount():
     assert pasted(orders, three("Ticket,side,price", "9000#,sell,60")) == []
     assert pasted(orders, three("Nr,side,qty", "#,sell,300")) == []
 
 
 @pytest.mark.parametrize("ids", [(17, 18, 19), range(8800, 9040, 23)])
-def test_ids_between_time_and_price_are_not_played_as_krakens_prices(prices, ids):
+def test_an_id_column_is_not_mistaken_for_the_price_of_the_kraken_layout(prices, ids):
     text = "".join(f"{1700000000 + second},{one},{61 + second % 2}\n" for second, one in enumerate(ids))
     assert pasted(prices, text) == [[61 + second % 2 for second in range(len(ids))]]
     assert prices(text, ["time=1", "price=2"]) == [*ids]
 
 
-def test_krakens_prices_may_be_whole_or_only_rise(prices):
+def test_integer_or_steadily_rising_kraken_prices_are_not_mistaken_for_ids(prices):
     assert prices("1700000001,42001,0.5\n1700000002,42007,2\n1700000003,42003,1\n") == [42001, 42007, 42003]
     assert prices(three("", "170000000#,6#.0,2")) == [61, 62, 63]
     assert prices("1700000001,42007,2\n1700000002,42006,2\n") == [42007, 42006]
@@ -298,21 +298,21 @@ def test_krakens_prices_may_be_whole_or_only_rise(prices):
 
 
 @pytest.mark.parametrize("meters", [["1001", "1002", "1001"], ["1", "2", "1", "3"]])
-def test_advice_keeps_numbered_accounts(meters):
+def test_advice_proposes_a_column_of_repeating_numbers_as_the_account(meters):
     text = "meter,side,qty,price\n" + "".join(f"{meter},sell,300,60\n" for meter in meters)
     assert pasted(orders, text) == [[SELL | {"account": meter} for meter in meters], [SELL] * len(meters)]
 
 
-def test_the_speed_of_recorded_prices_is_a_factor():
+def test_the_sandbox_refuses_a_playback_speed_of_zero():
     assert "expected a factor above zero" in CliRunner().invoke(app, ["sandbox", "--speed", "0"]).stderr
 
 
 @pytest.mark.parametrize(("name", "cell"), [("Company", "Hydro"), ("Firm", "ABC"), ("house_id", "7"), ("", "ann")])
-def test_advice_keeps_the_accounts(name, cell):
+def test_advice_first_proposes_a_company_or_owner_column_as_the_account(name, cell):
     assert pasted(orders, f"side,qty,price,{name}\nsell,300,60,{cell}")[0] == [SELL | {"account": cell}]
 
 
-def test_advice_that_fails_is_not_given():
+def test_options_that_would_fail_are_not_suggested():
     with pytest.raises(
         InvalidCommandError, match=r"^[^`]*line 2: account: 'North Wind'[^`]*correct column 'Company'[^`]*$"
     ):
@@ -333,30 +333,30 @@ def test_advice_that_fails_is_not_given():
         ("", "4,7,5,6,900", [5, 4, 7, 6]),
     ],
 )
-def test_advice_does_not_take_the_high_for_the_price(prices, names, cells, path):
+def test_advice_does_not_mistake_the_high_for_the_price(prices, names, cells, path):
     assert pasted(prices, three(names, f"2024-01-0#,{cells}")) == [path * 3]
 
 
-def test_candles_without_an_open_get_none(prices, tmp_path):
+def test_candles_without_an_open_are_played_from_high_low_and_close_only(prices, tmp_path):
     assert prices("date,high,low,close\n2024-01-01,7,4,6\n2024-01-02,19,12,13\n") == [4, 7, 6, 19, 12, 13]
     recording = read_recording(tmp_path / "a.csv", tmp_path / "spool")
     assert "no open" in recording.notes[0]
 
 
 @pytest.mark.parametrize(("candle", "gaps"), [("27,25,26", [25]), ("37,35,36", [35]), ("30,25,26", [])])
-def test_a_candle_without_an_open_follows_a_gap_if_the_last_close_is_outside_it(tmp_path, candle, gaps):
+def test_a_candle_without_an_open_counts_as_a_gap_if_the_previous_close_is_outside_its_range(tmp_path, candle, gaps):
     (tmp_path / "a.csv").write_text(f"date,high,low,close\n2024-01-01,31,29,30\n2024-01-02,{candle}\n")
     _, *path = read_recording(tmp_path / "a.csv", tmp_path / "spool").path()
     assert [price for _, price, is_gap in path if is_gap] == gaps
 
 
-def test_missing_column_names_are_named_as_the_cause(prices):
+def test_the_error_names_a_missing_header_row_as_the_cause(prices):
     for read, row in ((orders, "170000000#,ann,sell,300,60"), (prices, "170000000#,4,7,5,6,900")):
         with pytest.raises(RaftbookError, match=r"no row .*column names"):
             read(three("", row))
 
 
-def test_a_lookalike_is_named_only_where_it_is_the_cause(prices):
+def test_a_lookalike_character_is_reported_only_if_it_caused_the_error(prices):
     def commands(text):
         reader = OrderFileReader({"symbol": "ACME"}, is_live=True)
         return [
@@ -379,18 +379,20 @@ def test_a_lookalike_is_named_only_where_it_is_the_cause(prices):
 
 @pytest.mark.parametrize(("step", "volumes"), [(-100, [10]), (-1, [10]), (-100, [100, 101]), (100, [10]), (1, [10])])
 @pytest.mark.parametrize("direction", [1, -1], ids=["oldest first", "newest first"])
-def test_a_hand_made_crash_or_rally_is_played_with_a_note(prices, tmp_path, step, volumes, direction):
+def test_a_steadily_falling_or_rising_column_is_read_as_the_price_with_a_note(
+    prices, tmp_path, step, volumes, direction
+):
     rows = [f"{1709287200 + 60 * n},{60000 + step * n},{volumes[n % len(volumes)]}\n" for n in range(30)]
     assert prices("".join(rows[::direction])) == [60000 + step * n for n in range(30)]
     assert "column 2 is read as the price" in read_recording(tmp_path / "a.csv", tmp_path / "spool").notes[0]
 
 
 @pytest.mark.parametrize("names", ["c,h,l,o", "c,top,bottom,first", "final,h,l,o"])
-def test_names_tell_the_open_from_the_close(prices, names):
+def test_open_and_close_are_identified_by_short_or_similar_column_names(prices, names):
     assert pasted(prices, three(f"{names},when", "6,7,4,5,17000#0000")) == [[5, 4, 7, 6] * 3]
 
 
-def test_the_order_of_unknown_names_does_not_tell_the_open_from_the_close(prices):
+def test_open_and_close_are_not_guessed_from_the_column_order(prices):
     with pytest.raises(RaftbookError, match=r"'final' and 'first' may each be the open or the close[^`]*$"):
         prices(three("date,final,top,bottom,first", "2024-01-0#,6,7,4,5"))
 
@@ -415,12 +417,12 @@ def test_the_order_of_unknown_names_does_not_tell_the_open_from_the_close(prices
         "flags",
     ],
 )
-def test_advice_never_skips_a_term_of_an_order(name):
+def test_advice_never_skips_a_column_named_like_an_order_condition(name):
     with pytest.raises(InvalidCommandError, match=rf"^[^`]*'{name}' \('0' or '1'\) may change how[^`]*$"):
         orders(f"side,qty,price,{name}\nsell,300,60,0\nsell,300,60,0\nsell,300,60,1\n")
 
 
-def test_advice_never_skips_a_column_whose_values_are_terms():
+def test_advice_never_skips_a_column_whose_values_are_order_conditions():
     with pytest.raises(InvalidCommandError, match=r"^[^`]*'how' \('post_only' or 'hidden'\) may change how[^`]*$"):
         orders("side,qty,price,how\nsell,300,60,\nsell,300,60,post_only\nsell,300,60,hidden")
 
@@ -434,39 +436,39 @@ def test_advice_never_skips_a_column_whose_values_are_terms():
     ],
     ids=["beside another word", "like a symbol", "without a name"],
 )
-def test_advice_takes_a_term_for_nothing_else(text, column):
+def test_advice_never_maps_a_column_of_order_conditions_to_another_field(text, column):
     with pytest.raises(InvalidCommandError, match=rf"^[^`]*{re.escape(column)} may change how[^`]*$"):
         orders(text)
 
 
-def test_advice_offers_no_choice_between_two_columns_that_are_both_needed():
+def test_separate_ioc_and_fok_columns_get_advice_to_merge_them():
     with pytest.raises(InvalidCommandError, match=r"'fok' \('fok'\); join them into one column time_in_force$"):
         orders("side,qty,price,ioc,fok\nsell,300,60,ioc,\nsell,300,60,,fok")
 
 
-def test_advice_keeps_the_ids_beside_the_operations_that_it_finds():
+def test_advice_keeps_the_id_column_so_that_cancels_find_their_orders():
     ((new, cancel),) = pasted(orders, "msg,id,side,qty,price\nADD,7,sell,300,60\nCANCEL,7,,,")
     assert (new, cancel["op"], cancel["client_order_id"]) == (SELL, "cancel", id_of_line(2))
 
 
-def test_advice_shows_five_different_values():
+def test_advice_shows_five_distinct_sample_values():
     with pytest.raises(InvalidCommandError, match=r"if '9' or '2' or '7' or '4' or '5' etc\. is the quantity"):
         orders("side,price,Lots\n" + "".join(f"sell,60,{lots}\n" for lots in "9929745681"))
 
 
 @pytest.mark.parametrize("name", ["op", "event", "Event Type"])
-def test_add_is_a_new_order(name):
+def test_the_operation_add_is_read_as_a_new_order(name):
     text, reader = f"{name},side,qty,price\nADD,sell,300,60", OrderFileReader({"symbol": "ACME"}, is_replay=True)
     assert [json.loads(line.text) for line in reader.feed(text.encode()) + reader.finish()] == [SELL]
     assert ([orders(text)] if name == "op" else pasted(orders, text)) == [[SELL]]
 
 
-def test_the_order_of_unknown_names_does_not_tell_the_quantity():
+def test_the_quantity_is_not_guessed_from_the_column_order():
     with pytest.raises(InvalidCommandError, match=r"quantity may be in 'Lots' \('300'\) or 'Desk' \('2'\)[^`]*$"):
         orders("side,price,Lots,Desk\nsell,60,300,2")
 
 
-def test_a_refusal_lists_only_the_operations_of_traders():
+def test_the_error_for_an_unknown_op_lists_only_trading_operations():
     with pytest.raises(InvalidCommandError, match="expected one of new, cancel, ") as refusal:
         command_of(Line(1, b'{"op": "FILL"}'), str, KeptConditions())
     assert "add_instrument" not in str(refusal.value)
@@ -477,18 +479,18 @@ def test_a_refusal_lists_only_the_operations_of_traders():
     [(name, "45355") for name in ("valueDate", "sent_ts", "TradeDateLocal", "order_time_et", "TradeDt", "Trade Day")]
     + [("x", cell) for cell in ("20240304", "04032024", "1709542800.19")],
 )
-def test_advice_never_takes_a_time_for_an_amount(name, cell):
+def test_advice_never_mistakes_a_time_for_an_amount(name, cell):
     for known in ("qty", "price"):
         assert pasted(orders, f"side,{known},{name}\nsell,300,{cell}") == []
     assert pasted(orders, f"side;price;Lots;{name}\nsell;60;300;{cell}")[-1] == [SELL]
 
 
-def test_advice_on_a_price_file_never_takes_a_time_for_the_price(prices):
+def test_advice_on_a_price_file_never_mistakes_a_time_for_the_price(prices):
     assert pasted(prices, three("date,sentTime,Worth", "2024-01-0#,930.5,5")) == [[5, 5, 5]]
 
 
 @pytest.mark.parametrize("step", [1, -1])
-def test_ids_that_step_by_one_beside_a_steady_price_are_not_played(prices, step):
+def test_consecutive_ids_next_to_a_constant_price_are_not_read_as_prices(prices, step):
     assert pasted(prices, "".join(f"{1700000000 + n},{7000 + step * n},100.25\n" for n in range(5))) == [[100.25] * 5]
 
 
@@ -505,7 +507,7 @@ def test_a_markdown_fence_is_skipped(prices, fenced):
 
 @pytest.mark.parametrize("layout", ["[#,#]", "#\n#\n", "[\n#,\n#\n]"])
 @pytest.mark.parametrize("key", ["lots", "numShares"])
-def test_json_with_other_keys_is_read_only_with_the_proposed_options(layout, key):
+def test_json_with_unknown_keys_is_mapped_to_orders_only_with_the_suggested_options(layout, key):
     order = {"side": "sell", key: 300, "price": 60.125, "stop": None}
     text, reader = layout.replace("#", json.dumps(order)), OrderFileReader({"symbol": "ACME"})
     assert [json.loads(line.text) for line in reader.feed(text.encode()) + reader.finish()] == [order] * 2
@@ -517,18 +519,18 @@ def test_a_cancel_finds_its_order_among_json_objects_on_one_line():
     assert replayed(json.dumps(rows), ["order_id=n"])[-1]["client_order_id"] == id_of_line(2)
 
 
-def test_the_rule_of_a_markdown_table_is_no_order():
+def test_the_separator_row_of_a_markdown_table_is_skipped():
     assert orders("| side | qty | price |\n|---|---:| --- |\n| sell | 300 | 60 |") == [SELL]
 
 
-def test_json_with_decimal_commas_does_not_guess_what_a_point_means():
+def test_a_number_with_an_ambiguous_dot_is_refused_in_json_that_uses_decimal_commas():
     rows = [{"side": "buy", "price": "1.500", "n": "1.000"}, {"side": "buy", "price": "1,25", "n": "2"}]
     reader = OrderFileReader({"symbol": "ACME"}, columns=["quantity=n"])
     first, _ = reader.feed(json.dumps(rows).encode()) + reader.finish()
     assert (first.text, "1.500" in str(first.fault) or "1.000" in str(first.fault)) == (None, True)
 
 
-def test_json_for_which_no_option_is_found_still_names_the_option():
+def test_unknown_json_keys_get_a_generic_column_hint_if_no_mapping_is_found():
     reader = OrderFileReader({})
     reader.feed(b'[{"instId":"ACME","side":"buy","sz":"5","px":"99","ordType":"post_only","tdMode":"cash"}]')
     reader.finish()

@@ -36,14 +36,14 @@ def test_a_data_field_is_read_by_its_length():
             message_of(wrong)
 
 
-def test_values():
+def test_numbers_times_and_repeating_groups_are_parsed():
     assert message_of("44=00100.2500").number(44) == Number(10025, 2)
     assert [message_of(f"44={text}").number(44) for text in (".5", "5.", "-0")] == [(5, 1), (5, 0), (0, 0)]
     assert time_text(message_of("60=20280229-23:59:59.123456").time(60)) == "20280229-23:59:59.123"
     assert [entry.text(55) for entry in message_of("146=2|55=A|48=x|55=B|1=c").group(146, 55)] == ["A", "B"]
 
 
-def test_faults_of_fields():
+def test_an_invalid_field_raises_an_error_with_its_fix_reject_reason():
     for text, read, reason in (
         ("1=a", "text", 1),
         ("44=", "text", 4),
@@ -64,7 +64,7 @@ def test_faults_of_fields():
         assert caught.value.reason == reason
 
 
-def test_limits():
+def test_an_oversized_message_or_too_much_garbage_raises_an_error():
     assert read_all(wire("35=0|58=" + "\xff" * 65_000), b"x" * 65_000, wire("35=0"))[1] == "35=0"
     for data in (b"8=FIX.4.4\x019=65536\x01", b"x" * 66_000, wire("0=0") * 3_000):
         with pytest.raises(TooLongError):
@@ -72,7 +72,7 @@ def test_limits():
 
 
 @pytest.mark.parametrize("seed", seeds(300, quick=5))
-def test_damage_loses_only_the_damaged_messages_however_the_bytes_are_cut(seed):
+def test_only_corrupt_messages_are_lost_however_the_stream_is_split_into_chunks(seed):
     draw, whole, data = random.Random(seed), [], b""
     for number in range(60):
         raw = "".join(draw.choices(["|", "=", "10=", "8=FIX", "é", "1"], k=draw.randrange(6)))
@@ -90,7 +90,7 @@ def test_damage_loses_only_the_damaged_messages_however_the_bytes_are_cut(seed):
 
 
 @pytest.mark.parametrize("seed", seeds(300, quick=5))
-def test_compiled_code_finds_the_same_fields_without_splitting_the_message(seed):
+def test_the_fast_field_parser_agrees_with_the_general_parser(seed):
     draw, plain_count = random.Random(seed), 0
     usual = ["11", "35", "44", "115", "15", "1113", "21", "9999", "10044", "1" * 30]
     others = ["", "0", "044", "4 ", "²", "x", "95", "96"]

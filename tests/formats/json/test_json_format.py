@@ -312,7 +312,7 @@ def new_with_quantity(text):
         (' \n{"op" : "tick"}\r\n', Tick()),
     ],
 )
-def test_the_contracts_commands(text, command):
+def test_each_documented_command_is_parsed_from_json(text, command):
     assert command_from_json(text) == command
     assert command_from_json(text.encode()) == command
     fields = fields_from_json(text)
@@ -341,7 +341,7 @@ def test_the_contracts_commands(text, command):
         ('"1e3"', Number(1000, 0)),
     ],
 )
-def test_numbers_are_exact(text, number):
+def test_numbers_are_parsed_without_losing_precision(text, number):
     assert command_from_json(new_with_quantity(text)).quantity == number
 
 
@@ -382,7 +382,7 @@ def test_numbers_are_exact(text, number):
         ("0." + "1" * 10_000, "10002 characters"),
     ],
 )
-def test_a_quantity_that_is_no_number_above_zero_is_refused(text, problem):
+def test_a_quantity_that_is_not_a_positive_number_is_refused(text, problem):
     with pytest.raises(InvalidCommandError, match=re.escape(problem)) as caught:
         command_from_json(new_with_quantity(text))
     assert caught.value.field in {"quantity", None}
@@ -604,11 +604,11 @@ def test_an_error_names_the_field_the_problem_and_what_is_expected(text, field, 
         ({"order_type": "limit", "expire_time": 1, "time_in_force": "ioc"}, TimeInForce.IOC),
     ],
 )
-def test_a_time_in_force_that_is_not_said(fields, time_in_force):
+def test_the_default_time_in_force_depends_on_order_type_and_expire_time(fields, time_in_force):
     assert command_from_json(new_with(**{"time_in_force": ..., **fields})).time_in_force is time_in_force
 
 
-def test_the_uncross_of_a_path_is_held_to_what_may_follow_an_auction():
+def test_uncross_accepts_only_a_status_that_may_follow_an_auction():
     assert command_from_json('{"symbol":"A","status":"closed"}', "uncross") == Uncross("A", TradingStatus.CLOSED)
     for status in ("ended", 7):
         with pytest.raises(InvalidCommandError, match=r"expected trading, closed or auction$"):
@@ -630,13 +630,13 @@ def test_a_number_whose_bytes_are_not_utf_8_is_refused():
         command_from_json(broken)
 
 
-def test_a_missing_client_order_id_comes_from_the_caller():
+def test_a_missing_client_order_id_is_generated_by_the_callback():
     text = new_with(client_order_id=...)
     assert command_from_json(text, generate_client_order_id=lambda: "made-1").client_order_id == "made-1"
     assert command_from_json(json.dumps(NEW), generate_client_order_id=lambda: "made-1").client_order_id == "a1"
 
 
-def test_op_may_come_from_elsewhere():
+def test_op_can_be_passed_as_an_argument_instead_of_in_the_json():
     without_op = {name: value for name, value in NEW.items() if name != "op"}
     assert command_from_json(json.dumps(without_op), "new") == NEW_ORDER
     assert command_from_json(json.dumps(NEW), "new") == NEW_ORDER
@@ -656,12 +656,12 @@ def test_op_may_come_from_elsewhere():
         (msgspec.Raw(b"9007199254740993.5"), Number(90071992547409935, 1)),
     ],
 )
-def test_fields_may_be_values_of_python(value, number):
+def test_a_quantity_can_be_a_python_str_int_float_or_decimal(value, number):
     assert command_from_fields("new", NEW | {"op": "new", "quantity": value}).quantity == number
 
 
 @pytest.mark.parametrize("value", [float("nan"), float("inf"), b"5", [5], {"a": 5}, object(), 2**70, -1, "\ud800"])
-def test_fields_that_are_no_values_of_json_are_refused(value):
+def test_python_values_that_are_not_valid_amounts_are_refused(value):
     with pytest.raises(InvalidCommandError):
         command_from_fields("new", NEW | {"quantity": value})
     with pytest.raises(InvalidCommandError):
@@ -673,7 +673,7 @@ def test_the_size_of_a_command_is_limited():
         command_from_json(b'{"op":"tick"' + b" " * MAX_COMMAND_JSON_BYTES + b"}")
 
 
-def test_an_instrument_spec():
+def test_an_instrument_spec_is_parsed_into_an_add_instrument_command():
     assert parse_instrument_spec("ACME,price_decimals=2,quantity_decimals=0,tick_size=0.05,lot_size=100") == (
         AddInstrument("ACME", 2, 0, Number(5, 2), Number(100, 0))
     )
@@ -681,7 +681,7 @@ def test_an_instrument_spec():
     assert parse_instrument_spec("X,price_decimals=00000000000000000000004,quantity_decimals=0").price_decimals == 4
 
 
-def test_an_instrument_spec_with_every_limit():
+def test_an_instrument_spec_can_set_every_limit():
     spec = parse_instrument_spec(
         "ACME,price_decimals=2,quantity_decimals=0,min_quantity=2,max_quantity=1000,min_notional=50,price_band=5,"
         "market_protection=2.5,max_open_orders=200,self_trade_prevention=cancel_both"
@@ -713,13 +713,13 @@ def test_an_instrument_spec_with_every_limit():
         ("ACME,price_decimals=2,quantity_decimals=0,self_trade_prevention=all", "expected none, cancel_newest"),
     ],
 )
-def test_an_instrument_spec_that_is_none(spec, message):
+def test_an_invalid_instrument_spec_is_refused_with_the_reason(spec, message):
     with pytest.raises(InvalidCommandError, match=message):
         parse_instrument_spec(spec)
 
 
 @given(st.text(max_size=60) | st.binary(max_size=60))
-def test_random_text_is_a_command_or_an_error(data):
+def test_random_text_either_parses_or_raises_invalid_command_error(data):
     # Any other exception fails the test.
     with suppress(InvalidCommandError):
         assert not isinstance(command_from_json(data), Malformed)
@@ -733,7 +733,7 @@ FIELD_NAMES = sorted({name for form in (NewOrder, ReplaceOrder, AddInstrument, C
         st.sampled_from([*FIELD_NAMES, "op", "zzz"]), st.none() | st.booleans() | st.integers() | st.text(max_size=8)
     )
 )
-def test_random_fields_are_a_command_or_an_error(fields):
+def test_random_fields_either_parse_or_raise_invalid_command_error(fields):
     for op in OPERATIONS:
         with suppress(InvalidCommandError):
             command = command_from_json(json.dumps(fields), op)
@@ -745,7 +745,7 @@ def test_random_fields_are_a_command_or_an_error(fields):
 
 @pytest.mark.wide
 @given(commands)
-def test_a_command_comes_back_from_its_json(command):
+def test_a_command_survives_a_json_round_trip(command):
     command = command._replace(**dict.fromkeys(OF_NODES.get(type(command), ())))
     if isinstance(command, AddNode):  # The log takes ports that JSON refuses.
         assume(all(map(REACHABLE_ADDRESS_PATTERN.fullmatch, (command.peer_address, command.api_address))))
@@ -754,7 +754,7 @@ def test_a_command_comes_back_from_its_json(command):
     assert command_from_json(json.dumps(json.loads(text))) == command
 
 
-def test_a_command_as_json_has_the_contracts_names():
+def test_a_command_is_serialized_with_the_documented_field_names():
     assert command_to_json(NEW_ORDER) == NEW
     stop = NEW_ORDER._replace(
         order_type=OrderType.STOP_LIMIT,
@@ -855,7 +855,7 @@ INDICATION = AuctionEvent(EventKind.INDICATIVE_CHANGED, "ACME", 6, 12, 99, 10025
 PLACE_JSON = {"symbol": "ACME", "sequence": 6, "log_index": 12, "timestamp": 99}
 
 
-def test_an_order_as_json():
+def test_an_order_is_serialized_to_the_expected_json():
     assert order_to_json(ORDER, INSTRUMENTS) == ORDER_JSON
     market = replace(ORDER, price=None, order_type=OrderType.MARKET, time_in_force=TimeInForce.IOC, post_only=True)
     market_json = order_to_json(market, INSTRUMENTS)
@@ -865,13 +865,13 @@ def test_an_order_as_json():
     assert order_to_json(STOP_LIMIT, INSTRUMENTS) == STOP_LIMIT_JSON
 
 
-def test_what_the_book_shows_of_an_order_is_told_of_an_iceberg_only():
+def test_visible_quantity_is_included_only_for_iceberg_orders():
     assert "visible_quantity" not in order_to_json(replace(ORDER, visible_quantity=30), INSTRUMENTS)
     iceberg = order_to_json(replace(ORDER, display_quantity=20, visible_quantity=10), INSTRUMENTS)
     assert (iceberg["display_quantity"], iceberg["visible_quantity"]) == ("2.0", "1.0")
 
 
-def test_every_field_of_an_order_is_told():
+def test_the_json_of_an_order_includes_every_field():
     set_by_engine = {"list_id": 1, "client_list_id": "l", "list_type": ListType.OCO, "trailing_since": 0}
     told = order_to_json(replace(STOP_LIMIT, post_only=True, **set_by_engine, **a_whole_tail()), INSTRUMENTS)
     assert set(told) - {"average_price"} == set(OrderState.__struct_fields__)
@@ -881,7 +881,7 @@ def test_every_field_of_an_order_is_told():
     ("notional", "filled", "average"),
     [(20050, 2, "100.25"), (20051, 2, "100.255"), (30100, 3, "100.333333"), (30200, 3, "100.666667"), (0, 0, None)],
 )
-def test_an_average_price_has_up_to_four_decimals_more_than_prices(notional, filled, average):
+def test_an_average_price_has_up_to_four_more_decimals_than_a_price(notional, filled, average):
     told = order_to_json(replace(ORDER, notional=notional, filled_quantity=filled), INSTRUMENTS)
     assert told.get("average_price") == average
 
@@ -1236,16 +1236,16 @@ def test_an_average_price_has_up_to_four_decimals_more_than_prices(notional, fil
     ],
     ids=lambda value: type(value).__name__,
 )  # fmt: skip
-def test_events_as_json(event, expected):
+def test_each_kind_of_event_is_serialized_to_the_expected_json(event, expected):
     assert event_to_json(event, INSTRUMENTS) == expected
     assert json.loads(dumps(event_to_json(event, INSTRUMENTS))) == expected
 
 
-def test_an_instrument_as_json():
+def test_the_json_of_an_instrument_includes_its_status():
     assert instrument_to_json(INSTRUMENTS["ACME"], TradingStatus.CLOSED)["status"] == "closed"
 
 
-def test_an_instrument_as_json_tells_the_limits_that_it_has():
+def test_the_json_of_an_instrument_includes_its_limits():
     limited = Instrument("ACME", 2, 1, 5, 10, 20, 10_000, 50_000, 525, 25, 200, SelfTradePrevention.CANCEL_NEWEST)
     told = instrument_to_json(limited, TradingStatus.TRADING)
     assert told == {
@@ -1272,7 +1272,7 @@ def test_an_instrument_as_json_tells_the_limits_that_it_has():
     ]
 
 
-def test_an_instrument_as_json_tells_its_assets_and_fees():
+def test_the_json_of_an_instrument_includes_its_assets_and_fees():
     limits = (None,) * 6
     backed = Instrument("ACME", 2, 1, 5, 10, *limits, SelfTradePrevention.NONE, "ACME", "USD", -500, 0, "venue", 50_000)
     told = instrument_to_json(backed, TradingStatus.TRADING)
@@ -1282,7 +1282,7 @@ def test_an_instrument_as_json_tells_its_assets_and_fees():
     assert instrument_to_json(received, TradingStatus.TRADING)["fee_asset"] == "received"
 
 
-def test_a_balance_as_json():
+def test_a_balance_is_serialized_with_its_amounts_as_decimal_strings():
     amounts = (Number(-500, 2), Number(0, 2), Number(100_000, 2), Number(99_500, 2))
     assert record_to_json(BalanceRecord("alice", "USD", *amounts)) == {
         "account": "alice",
@@ -1294,7 +1294,7 @@ def test_a_balance_as_json():
     }
 
 
-def test_a_book_that_does_not_trade_says_so():
+def test_the_json_of_a_book_includes_the_status_only_if_it_is_not_trading():
     halted = book_to_json("ACME", 12, [], [], INSTRUMENTS["ACME"], TradingStatus.HALTED)
     assert (halted["status"], "indication" in halted) == ("halted", False)
     outcome = Indication(10025, 5, 25, Side.BUY)
@@ -1315,13 +1315,13 @@ def test_a_book_that_does_not_trade_says_so():
     assert "status" not in book_to_json("ACME", 12, [], [], INSTRUMENTS["ACME"], TradingStatus.TRADING)
 
 
-def test_a_book_line():
+def test_a_book_is_serialized_as_one_compact_json_line():
     assert dumps(book_to_json("ACME", 12, [(10025, 30), (10020, 5)], [], INSTRUMENTS["ACME"])) == (
         b'{"book":"ACME","log_index":12,"bids":[["100.25","3.0"],["100.20","0.5"]],"asks":[]}'
     )
 
 
-def test_the_report_of_an_accepted_order():
+def test_the_report_of_an_accepted_order_includes_the_order_and_its_events():
     execution = Execution("n1.1", 5, 12, 99, True, ORDER, (ACCEPTED, TRADE))
     assert report_to_json("n1.1", 5, execution, INSTRUMENTS) == {
         "status": "accepted",
@@ -1334,14 +1334,14 @@ def test_the_report_of_an_accepted_order():
     }
 
 
-def test_each_event_of_a_report_tells_the_order_as_it_stood_then():
+def test_each_event_in_a_report_shows_the_order_as_it_was_at_that_event():
     filled = replace(ORDER, filled_quantity=50, leaves_quantity=0, status=OrderStatus.FILLED)
     report = report_to_json("n1.1", 5, Execution("n1.1", 5, 12, 99, True, filled, (ACCEPTED, TRADE)), INSTRUMENTS)
     assert report["order"]["status"] == "filled"
     assert report["events"][0]["status"] == "open"
 
 
-def test_the_report_of_a_repeated_submission_is_marked():
+def test_the_report_of_a_repeated_submission_is_marked_as_a_duplicate():
     execution = Execution("n1.1", 5, 12, 99, True, ORDER, (replace(ACCEPTED, duplicate=True),))
     report = report_to_json("n1.1", 5, execution, INSTRUMENTS)
     assert report["duplicate"] is True
@@ -1358,7 +1358,7 @@ def test_the_report_of_a_rejected_command_gives_the_reason():
     assert "duplicate" not in report
 
 
-def test_the_report_of_a_refusal_that_is_repeated_is_marked():
+def test_the_report_of_a_repeated_rejection_is_marked_as_a_duplicate():
     rejection = Rejection(
         EventKind.ORDER_REJECTED, "ACME", None, 12, 99, NEW_ORDER, Reason.INSTRUMENT_HALTED, duplicate=True
     )
@@ -1366,7 +1366,7 @@ def test_the_report_of_a_refusal_that_is_repeated_is_marked():
     assert (report["status"], report["reason"], report["duplicate"]) == ("rejected", "instrument_halted", True)
 
 
-def test_a_pending_report_says_where_to_ask_again():
+def test_a_pending_report_includes_the_url_to_poll():
     assert report_to_json("n1.1", 5, None, INSTRUMENTS) == {
         "status": "pending",
         "origin": "n1.1",
@@ -1378,7 +1378,7 @@ def test_a_pending_report_says_where_to_ask_again():
     }
 
 
-def test_a_replace_may_take_the_quantity_down_to_zero_and_an_order_may_not():
+def test_a_zero_quantity_is_valid_in_a_replace_but_not_in_a_new_order():
     replace = command_from_json('{"op":"replace","account":"a","client_order_id":"x","quantity":"0"}')
     assert replace == ReplaceOrder("a", None, "x", None, Number(0, 0))
     with pytest.raises(InvalidCommandError, match="not above zero"):

@@ -125,7 +125,7 @@ def told(value, instruments, symbol=None, is_in_list=False):
 
 @pytest.mark.wide
 @pytest.mark.parametrize("seed", range(LIVES))
-def test_it_says_what_the_objects_say(seed):
+def test_the_json_of_a_report_matches_the_objects_of_its_execution(seed):
     seen = Counter()
     for execution, instruments in executions_of(seed):
         report = json.loads(report_text("n1.1", 7, execution, instruments))
@@ -154,7 +154,7 @@ def order(symbol, quantity, client_order_id="c1"):
 
 
 @pytest.mark.campaign
-def test_equal_numbers_differ_in_instruments_with_other_decimals():
+def test_the_same_raw_number_is_formatted_with_the_decimals_of_each_instrument():
     """Also after so many orders that the text of the first is forgotten."""
     instruments = {"A": Instrument("A", 2, 0, 1, 1), "B": Instrument("B", 0, 3, 1, 1)}
     for quantity in [*range(1, 10_100), 1, 20_000]:
@@ -164,12 +164,12 @@ def test_equal_numbers_differ_in_instruments_with_other_decimals():
 
 
 @pytest.mark.parametrize("name", ['"', "\\", 'a"b\\c', "x" * 64, "12345678", "123456789"])
-def test_client_order_ids_of_any_length_and_with_any_character(name):
+def test_long_client_order_ids_and_special_characters_are_serialized_correctly(name):
     state = order("A", 5, name)
     assert json.loads(order_text(encode_plain(state), {}))["client_order_id"] == name
 
 
-def test_orders_that_differ_in_one_number_have_their_own_texts():
+def test_the_json_cache_does_not_mix_up_orders_that_differ_in_one_number():
     """The JSON of an order's numbers is remembered, and orders whose first bytes are equal share a slot."""
     instruments = {"A": Instrument("A", 0, 0, 1, 1)}
     numbers = [0, 1, 127, 128, 256, 257, 65_536, 65_537, 2**32, 2**32 + 1, 2**63 - 1]
@@ -179,7 +179,7 @@ def test_orders_that_differ_in_one_number_have_their_own_texts():
         assert int(json.loads(order_text(encode_plain(state), instruments))[name]) == number
 
 
-def test_an_order_may_lack_fields_at_its_end():
+def test_omitting_unset_trailing_fields_does_not_change_the_json_of_an_event():
     """Fields that orders got later are there only if they are set."""
     exchange, order = exchange_with(), limit("alice", "a1", Side.BUY, 100, 5)
     cancel = CancelOrder("alice", None, "a1")
@@ -193,7 +193,7 @@ def test_an_order_may_lack_fields_at_its_end():
         assert event_text(encode_plain(fields), exchange.instruments) == event_text(raw, exchange.instruments)
 
 
-def test_what_a_refusal_says_is_escaped():
+def test_special_characters_in_the_detail_of_a_rejection_are_escaped():
     command = CancelOrder("alice", None, "a-1")
     detail = 'no "order"\n of that\u2028name'
     refusal = Rejection(EventKind.CANCEL_REJECTED, None, None, 3, 9, command, Reason.UNKNOWN_ORDER, detail)

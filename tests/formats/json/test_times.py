@@ -50,12 +50,12 @@ def test_a_time_means_the_same_on_the_command_line_and_in_python(text, nanosecon
         ("2026-11-30T16:00:00", "has no time zone"),
     ],
 )
-def test_what_is_not_clearly_a_time_is_refused(text, words):
+def test_an_ambiguous_or_invalid_time_is_refused(text, words):
     with pytest.raises(ValueError, match=words):
         parse_bound(text)
 
 
-def test_python_takes_dates_and_datetimes_with_a_zone():
+def test_the_python_client_accepts_dates_and_timezone_aware_datetimes():
     found = times(from_time=date(2026, 11, 30), to_time=datetime(2026, 11, 30, 0, 0, 0, 1, UTC), other=None)
     assert found == {"from_time": str(MIDNIGHT), "to_time": str(MIDNIGHT + 1_000)}
     with pytest.raises(ValueError, match=r"to_time: .* has no time zone"):

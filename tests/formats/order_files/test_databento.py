@@ -50,18 +50,18 @@ FILLED = ["A B 100 14 1", "T A 100 7 0", "F B 100 7 1"]
         pytest.param(["A B 100 5 1", "A B 98 1 2", "R N 0 0 0", "A B 99 3 1", "C B 99 1 1"], {99: 2}, [], id="clear"),
     ],
 )
-def test_fills_modifies_and_clears(rows, bids, trades):
+def test_fills_modifies_and_clears_produce_the_expected_book_and_trades(rows, bids, trades):
     assert replay(rows) == (bids, {}, trades)
 
 
-def test_a_clear_and_an_id_belong_to_one_instrument():
+def test_a_clear_or_an_order_id_applies_only_to_its_own_instrument():
     assert replay(["A B 100 5 1", "A B 50 2 1 BETA", "R N 0 0 0"]) == ({}, {50: 2}, [])
 
 
 @given(
     st.lists(st.tuples(st.sampled_from("AAMCFFR"), st.integers(1, 3), st.integers(1, 9), st.booleans()), max_size=15)
 )
-def test_any_sequence_gives_its_book(steps):
+def test_replaying_random_rows_produces_the_book_that_they_describe(steps):
     book, rows = {}, ["N N 0 0 0"]
     for place, (action, order_id, size, says_rest) in enumerate(steps):
         if action == "R":
@@ -92,7 +92,7 @@ def test_any_sequence_gives_its_book(steps):
         ("1,A,B,1.0,1,2,0,8,", "several instruments and no symbols"),
     ],
 )
-def test_a_row_that_would_give_another_book_is_refused(row, words):
+def test_a_row_that_cannot_be_replayed_faithfully_is_refused(row, words):
     names = NAMES.replace("symbol", "flags,instrument_id,symbol")
     ((number, fault),) = faults(f"{names}1,A,B,1.0,1,1,128,7,\n{row}\n")
     assert (number, words in fault) == (3, True)

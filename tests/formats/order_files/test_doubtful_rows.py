@@ -31,7 +31,7 @@ def doubts(more_names: str, *rows: str) -> tuple[list[str], list[str]]:
         (",Status,Op", ["1,5,FILLED,new"], "has ended"),
     ],
 )
-def test_refused(names, rows, fault):
+def test_an_ambiguous_row_or_an_already_ended_order_is_refused(names, rows, fault):
     assert fault in doubts(names, *rows)[0][0]
 
 
@@ -49,7 +49,7 @@ def test_refused(names, rows, fault):
         *((",Date", [f"1,5,{day}"], "is in the past") for day in ("2021-05-19 00:00:01", "19.5.2026", "1621382400000")),
     ],
 )
-def test_sent_with_a_warning(names, rows, warning):
+def test_an_unusual_row_is_accepted_with_a_warning(names, rows, warning):
     faults, (note,) = doubts(names, *rows)
     assert (faults, warning in note) == ([], True)
 
@@ -68,7 +68,7 @@ def test_sent_with_a_warning(names, rows, warning):
         (",Date", ["1,5,2026-06-09", "1,5,06/10/2026", "1,5,10/06/2026", "1,5,09:30", "1,5,99/99/2020"]),
     ],
 )
-def test_sent_without_a_word(names, rows):
+def test_an_unambiguous_row_is_accepted_without_a_warning(names, rows):
     assert doubts(names, *rows) == ([], [])
 
 
@@ -81,13 +81,13 @@ def test_sent_without_a_word(names, rows):
         (",average_price,accepted_at,ended_at,reason", "3,5,,2026-06-10T00:00:00Z,2026-06-10T00:00:01Z,requested"),
     ],
 )
-def test_a_record_of_the_past_gets_no_advice_that_would_make_orders_of_it(names, row):
+def test_a_trade_history_is_refused_without_advice_to_delete_columns(names, row):
     with pytest.raises(InvalidCommandError, match="a record of trades or of past orders") as refusal:
         doubts(names, row)
     assert "delete" not in str(refusal.value)
 
 
-def test_the_price_of_a_stop_in_an_export_is_never_dropped_without_a_word():
+def test_dropping_the_price_of_an_exported_stop_order_gives_a_warning():
     names = "symbol,side,order_type,quantity,stop_price,price,filled_quantity,leaves_quantity,visible_quantity,notional"
     reader = OrderFileReader()
     text = f"{names},status\nACME,buy,stop,1,100,105\nACME,sell,stop,1,100,95\nACME,buy,stop,1,100,\n"

@@ -49,7 +49,7 @@ def in_a_session(text: str) -> object:
 
 
 @pytest.mark.parametrize("message", MESSAGES)
-def test_a_log_and_a_session_make_the_same_command_or_both_refuse(message):
+def test_a_message_in_a_fix_log_is_converted_or_refused_exactly_as_in_a_live_session(message):
     for more in ("58=plain", *MORE):
         if more not in message.split("|"):  # A log may repeat a field.
             (line,) = lines_of(f"{message}|{more}")
@@ -65,17 +65,17 @@ def test_a_log_and_a_session_make_the_same_command_or_both_refuse(message):
         "8=FIX.4.4|35=D|1=alice|11=a|55=ACME|54=1|38=1500|44=10|354=99|355=cut|",
     ],
 )
-def test_a_log_may_be_written_loosely(line):
+def test_a_log_line_with_prefixes_other_separators_or_loose_values_is_parsed(line):
     assert read(f"{line}\n")[0] == read(log_of(BUY.replace("38=5", "38=1500")))[0]
 
 
-def test_what_a_message_lacks_or_leaves_in_doubt_is_left_to_the_reader_of_commands():
+def test_missing_or_ambiguous_fields_are_passed_on_for_later_validation():
     (line,) = lines_of("35=D|54=1|38=1,500|44=$10")
     terms = {"side": "buy", "order_type": "limit", "time_in_force": "day", "price": "$10", "quantity": "1,500"}
     assert json.loads(line.text) == {"op": "new", **terms}
 
 
-def test_each_account_has_its_own_names():
+def test_client_order_ids_are_tracked_separately_for_each_account():
     others = [message.replace("alice", "bob").replace("=a|", "=x|") for message in (BUY, REPLACE)]
     commands, _ = read(log_of(BUY, REPLACE, *others, "35=F|1=alice|41=b", "35=F|1=bob|41=b"))
     assert [command["client_order_id"] for command in commands] == [*"aaxxax"]

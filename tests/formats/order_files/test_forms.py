@@ -36,7 +36,7 @@ def read(
     return [json.loads(line.text) for line in lines if line.text], reader.notes
 
 
-def test_a_table_can_have_the_fields_in_the_tail_of_orders():
+def test_a_table_can_have_columns_for_peg_and_peg_offset():
     commands, _ = read("Symbol,Side,Qty,Peg,Peg Offset\nACME,Buy,100,same_side,2\n")
     assert (commands[0]["peg"], commands[0]["peg_offset"]) == ("same_side", 2)
 
@@ -60,17 +60,17 @@ def test_a_table_can_have_the_fields_in_the_tail_of_orders():
     ],
 )
 @pytest.mark.parametrize("chunk_bytes", [1, 7, 1 << 16])
-def test_the_way_a_file_is_saved_changes_nothing(text, save, chunk_bytes):
+def test_encoding_line_endings_and_gzip_do_not_change_the_parsed_orders(text, save, chunk_bytes):
     assert read(save(text), chunk_bytes) == ([ALICE, BOB], [])
 
 
 @pytest.mark.parametrize("indent", [None, 2])
-def test_an_array_or_objects_over_several_lines(indent):
+def test_json_arrays_and_multiline_objects_are_parsed(indent):
     assert read(json.dumps([ALICE, BOB], indent=indent))[0] == [ALICE, BOB]
     assert read("\n".join(json.dumps(order, indent=2) for order in (ALICE, BOB)))[0] == [ALICE, BOB]
 
 
-def test_a_line_is_answered_as_soon_as_it_is_whole():
+def test_a_line_is_returned_as_soon_as_it_is_complete():
     reader = OrderFileReader()
     first, second = JSON_LINES.encode().splitlines(keepends=True)
     assert [line.number for line in reader.feed(first)] == [1]
@@ -78,7 +78,7 @@ def test_a_line_is_answered_as_soon_as_it_is_whole():
     assert [line.number for line in reader.feed(second[20:])] == [2]
 
 
-def test_a_broken_line_of_json_stands_alone():
+def test_an_invalid_json_line_does_not_swallow_the_next_line():
     broken = JSON_LINES.replace('"buy"', "buy")
     reader = OrderFileReader()
     lines = reader.feed(broken.encode()) + reader.finish()
@@ -86,12 +86,12 @@ def test_a_broken_line_of_json_stands_alone():
 
 
 @pytest.mark.parametrize("delimiter", [";", "\t", "|"])
-def test_other_delimiters(delimiter):
+def test_semicolons_tabs_and_pipes_work_as_delimiters(delimiter):
     text = TABLE.replace('"1,500"', "1500").replace(",", delimiter)
     assert read(text)[0] == [ALICE, BOB]
 
 
-def test_titles_empty_rows_totals_and_columns_without_meaning_are_passed_over_and_named():
+def test_titles_empty_rows_totals_and_irrelevant_columns_are_skipped_with_notes():
     text = (
         "Orders for Monday,,,,,\n,,,,,\nDate,Symbol,B/S,Qty,Price,Account\n"
         "06/01,ACME,B,100,99.50,alice\n,,,\nTotal,,,100,,\n"
@@ -113,24 +113,24 @@ def faults(data: bytes | str) -> list[tuple[int, str]]:
     return [(line.number, line.fault) for line in lines if line.text is None]
 
 
-def test_a_symbol_may_be_called_sum():
+def test_an_order_for_the_symbol_sum_is_not_mistaken_for_a_total_row():
     orders, notes = read("symbol,side,qty,price\nSUM,buy,1,2\nSum,,1,\n")
     assert ([order["symbol"] for order in orders], notes) == (["SUM"], ["line 3 skipped: a total"])
 
 
-def test_a_comma_without_quotes_does_not_cut_off_the_decimals():
+def test_an_unquoted_decimal_comma_is_an_error_and_does_not_truncate_the_price():
     assert faults("symbol,side,qty,price\nACME,buy,100,99,50\nACME,buy,100,99,,\n") == [
         (2, "the row has more cells than the 4 column names; put a value in quotes if it contains ','")
     ]
 
 
-def test_the_lines_of_a_cell_do_not_become_one_number():
+def test_a_multiline_cell_is_not_joined_into_one_number():
     with pytest.raises(InvalidCommandError, match=r"quantity: .* is not a decimal number"):
         read('symbol,side,qty,"Limit\nPrice"\nACME,buy,"10\n5",2\n')
 
 
 @pytest.mark.parametrize("error", ["#N/A", "#REF!", "#NAME?", "#DIV/0!", "#WERT!", "#####", "Err:502"])
-def test_an_error_that_a_spreadsheet_wrote_into_csv_is_no_value(error):
+def test_a_spreadsheet_error_value_in_a_csv_cell_is_refused(error):
     assert faults(f"symbol,side,qty,price,ClOrdID\nACME,buy,1,2,{error}\n") == [
         (2, f"cell E2 (column 'ClOrdID') holds the error {error}; correct it")
     ]
@@ -145,7 +145,7 @@ def test_an_error_that_a_spreadsheet_wrote_into_csv_is_no_value(error):
         ("Note", ["a-1", "a-2"], ["a-1", "a-2"]),
     ],
 )
-def test_order_ref_is_a_label_in_a_basket_and_where_it_repeats(column, values, ids):
+def test_the_order_ref_column_is_not_used_as_an_id_in_a_basket_file_or_if_its_values_repeat(column, values, ids):
     rows = "".join(f"BUY,100,ACME,STK,LMT,99.50,Basket,,{value}\n" for value in values)
     orders, notes = read(f"Action,Quantity,Symbol,SecType,OrderType,LmtPrice,{column},Profile,OrderRef\n{rows}")
     assert [order.get("client_order_id") for order in orders] == ids
@@ -153,7 +153,7 @@ def test_order_ref_is_a_label_in_a_basket_and_where_it_repeats(column, values, i
 
 
 @pytest.mark.parametrize("tag", ["110=50", "18=6 G"])
-def test_a_condition_of_a_fix_order_is_not_dropped(tag):
+def test_a_fix_order_with_min_qty_or_all_or_none_is_refused_unless_it_is_fok(tag):
     ((_, fault),) = faults(f"8=FIX.4.4|35=D|11=o-1|55=ACME|54=1|38=100|40=2|44=99.50|{tag}|\n")
     assert "MinQty (110) or all-or-none" in fault
     ((order,), _) = read(f"8=FIX.4.4|35=D|11=o-1|55=ACME|54=1|38=100|40=2|44=99.50|59=4|{tag}|\n")
@@ -161,17 +161,17 @@ def test_a_condition_of_a_fix_order_is_not_dropped(tag):
 
 
 @pytest.mark.parametrize("tag", ["18=R", "18=6 M", "211=-0.5", "1094=5"])
-def test_a_fix_order_that_follows_the_market_does_not_become_a_plain_one(tag):
+def test_a_fix_order_with_an_unsupported_peg_is_refused(tag):
     ((_, fault),) = faults(f"8=FIX.4.4|35=D|11=o-1|55=ACME|54=1|38=100|40=2|44=99.50|{tag}|\n")
     assert re.search("is not supported|the only peg|would change the order", fault)
 
 
-def test_a_program_may_have_no_orders_today():
+def test_an_empty_json_array_gives_no_orders_and_a_note():
     assert read("[]\n") == ([], ["the array is empty; it has no orders"])
 
 
 @pytest.mark.parametrize("title", ["PAR1 basket", "ARROW1"])
-def test_a_title_may_begin_like_a_binary_file(title):
+def test_a_title_that_starts_with_a_binary_file_signature_is_read_as_text(title):
     assert read(f"{title}\n{TABLE}")[0] == [ALICE, BOB]
 
 
@@ -189,26 +189,26 @@ def test_a_title_may_begin_like_a_binary_file(title):
     ids=["title", "title in brackets", "array", "objects", "fix", "gzip", "workbook"],
 )
 @pytest.mark.parametrize("chunk_bytes", [5, 1 << 16])
-def test_a_pipe_reads_all_that_a_file_does(data, chunk_bytes):
+def test_a_pipe_gives_the_same_orders_and_notes_as_a_file(data, chunk_bytes):
     orders, notes = read(data, chunk_bytes, is_live=True)
     assert len(orders) == 2
     assert (orders, notes) == read(data)
 
 
-def test_a_line_that_is_no_title_after_all_is_answered_with_the_first_command():
+def test_a_possible_title_line_is_held_back_until_the_first_command_arrives():
     reader = OrderFileReader(is_live=True)
     assert reader.feed(b"hello\n") == []
     assert [line.text for line in reader.feed(b"{}\n")] == [b"hello", b"{}"]
 
 
-def test_an_order_may_say_what_it_spends():
+def test_an_order_can_give_an_amount_to_spend_instead_of_a_quantity():
     spending = {"op": "new", "symbol": "ACME", "side": "buy", "spend": "1500.00"}
     assert read('symbol,side,Quote Order Qty\nACME,BUY,"$1,500.00"\n')[0] == [spending]
     (order,) = read("8=FIX.4.4|35=D|11=o-1|55=ACME|54=1|152=1500|40=1|1=alice|\n")[0]
     assert (order["spend"], "quantity" in order) == ("1500", False)
 
 
-def test_a_fix_log():
+def test_a_fix_log_is_converted_to_new_replace_and_cancel_commands():
     text = (
         "10:30:00 8=FIX.4.4|35=A|98=0|\n"
         "10:30:01 8=FIX.4.4|35=D|11=o-1|55=ACME|54=1|38=100|40=2|44=99.50|59=1|1=alice|18=6|\n"
@@ -246,7 +246,7 @@ def new(order_id: str, side: str, price: str, quantity: str, time_in_force: str 
     }
 
 
-def test_lobster_messages():
+def test_lobster_messages_are_converted_to_commands():
     text = (
         "34200.1,1,11,21,995000,1\n"
         "34200.2,2,11,1,995000,1\n"
@@ -283,18 +283,18 @@ def test_lobster_messages():
         (b'[{"op":"tick"},\nhello]', "line 2: expected a JSON object"),
     ],
 )
-def test_a_file_that_holds_no_orders_says_why(data, words):
+def test_a_file_without_readable_orders_is_refused_with_the_reason(data, words):
     reader = OrderFileReader({"symbol": "ACME"})
     with pytest.raises(InvalidCommandError, match=words):
         reader.feed(data) + reader.finish()
 
 
-def test_order_flow_without_a_symbol_says_what_reads_it():
+def test_a_lobster_file_is_refused_if_no_symbol_is_given():
     with pytest.raises(InvalidCommandError, match="has no symbols"):
         read("34200.1,1,11,21,995000,1\n")
 
 
-def test_a_pipe_without_a_line_feed_fills_no_memory():
+def test_memory_stays_bounded_while_a_pipe_sends_no_newline():
     reader = OrderFileReader(is_live=True)
     tracemalloc.start()
     try:

@@ -40,7 +40,7 @@ FILES = {
 
 @pytest.mark.parametrize("name", FILES)
 @pytest.mark.parametrize("is_live", [False, True])
-def test_it_is_refused_as_what_it_is(name, is_live):
+def test_market_data_is_refused_with_an_error_that_names_its_kind(name, is_live):
     data, words = FILES[name]
     with pytest.raises(InvalidCommandError, match=words) as refusal:
         read(data, is_live=is_live, symbol="ACME")
@@ -49,7 +49,7 @@ def test_it_is_refused_as_what_it_is(name, is_live):
     assert ("`raftbook sandbox --prices FILE`" in str(refusal.value)) == has_prices
 
 
-def test_a_zip_of_orders_is_to_be_unpacked():
+def test_a_zip_archive_is_refused_with_advice_to_unpack_it():
     with pytest.raises(
         InvalidCommandError, match="a zip archive, not a workbook; if it holds a file of orders, unpack"
     ):

@@ -46,7 +46,7 @@ def order():
     return order
 
 
-def test_an_order_reads_the_common_cases(order):
+def test_common_number_and_unit_notations_are_parsed_in_orders(order):
     assert {text: order(cells=f"50;{text}")[1] for text in READ} == {text: Decimal(READ[text]) for text in READ}
     for text in (*NO_NUMBERS, *IN_OTHER_UNITS):
         with pytest.raises(InvalidCommandError, match="does not fit" if text in IN_OTHER_UNITS else "not a decimal"):
@@ -75,7 +75,7 @@ def test_a_cell_may_repeat_the_unit_of_its_column(order):
     assert order("Qty (MWh);Price (EUR/MWh)", "50 MWh;-20,50 €/MWh") == (50, Decimal("-20.5"))
 
 
-def test_a_column_of_currencies_must_fit_too(order):
+def test_a_currency_column_must_match_the_currency_of_the_instrument(order):
     assert order("Qty;Price;Currency", "50;20;EUR") == (50, 20)
     with pytest.raises(InvalidCommandError, match="price: the unit USD does not fit EUR"):
         order("Qty;Price;Currency", "50;20;USD")

@@ -23,12 +23,12 @@ NOT_AVAILABLE = b'<c t="e"><f>NA()</f><v>#N/A</v></c>'
 
 
 @pytest.mark.parametrize(("price", "text"), [(99.125, "99.1250"), (99.25, "99.25"), (1.5, "1.5"), (2.0, "2")])
-def test_numbers_are_exact(price, text):
+def test_numeric_cells_are_read_without_losing_precision(price, text):
     data = workbook({"Orders": [NAMES, ["ACME", "Buy", 100, price, "alice"]]})
     assert read(data, 1000) == ([{**ALICE, "price": text}], [])
 
 
-def test_a_number_does_not_decide_what_a_text_means():
+def test_a_numeric_cell_does_not_resolve_an_ambiguous_number_in_a_text_cell():
     with pytest.raises(InvalidCommandError, match=r"'1,085' can mean 1085 or 1\.085"):
         read(workbook({"Orders": [NAMES, ["ACME", "Buy", 0.5, "1,085", "alice"]]}))
 
@@ -41,7 +41,7 @@ def test_a_number_does_not_decide_what_a_text_means():
         (b"<c><f>E2</f><v/></c>", "holds a formula without a result"),
     ],
 )
-def test_a_cell_without_its_value_is_refused_with_its_place(cell, fault):
+def test_an_error_or_uncomputed_formula_is_refused_with_its_cell_reference(cell, fault):
     ((number, said),) = faults(workbook({"Orders": [NAMES, OTHER, [*ORDER[:4], cell]]}))
     assert number == 3
     assert said.startswith(f"cell E3 (column 'Account') {fault}")
@@ -61,17 +61,17 @@ def test_a_value_in_the_last_cell_of_a_sheet_is_refused_and_does_not_abort_the_p
         ([[b'<c r="XFC1"/>', 1], [b'</row><row r="1048575">'], ["x"]], "A1:XFD1048576"),
     ],
 )
-def test_a_far_value_is_refused_although_its_cell_names_no_place(far, span):
+def test_a_very_distant_value_is_refused_even_if_its_cell_has_no_reference(far, span):
     with pytest.raises(InvalidCommandError, match=f"the values of a sheet span {span},"):
         read(workbook({"Orders": [NAMES, ORDER], "Other": far}))
 
 
-def test_a_far_value_is_refused_in_a_binary_workbook():
+def test_a_very_distant_value_is_refused_in_an_xlsb_file():
     with pytest.raises(InvalidCommandError, match="the values of a sheet span A1:NTP10002"):
         read(binary_workbook([NAMES, [""] * 10_000, *[[]] * 9_999, ORDER], (0, 0, 0, 0)))
 
 
-def test_a_far_value_is_refused_in_an_open_document():
+def test_a_very_distant_value_is_refused_in_an_ods_file():
     value = '<table:table-cell office:value-type="float" office:value="1"/>'
     gap = '<table:table-cell table:number-columns-repeated="16000"/>'
     rows = f'<table:table-row>{value}</table:table-row><table:table-row table:number-rows-repeated="1000000">{gap}'
@@ -79,34 +79,34 @@ def test_a_far_value_is_refused_in_an_open_document():
         read(open_document(f"{rows}</table:table-row><table:table-row>{gap}{value}</table:table-row>"))
 
 
-def test_a_cell_beyond_the_last_column_is_damage():
+def test_a_cell_beyond_the_last_valid_column_is_refused():
     with pytest.raises(InvalidCommandError, match="beyond the last column"):
         read(workbook({"Orders": [NAMES, ORDER, [b'<c r="XFE3"><v>1</v></c>']]}))
 
 
 @pytest.mark.parametrize("rest", ["/>", "></c>", "><v/></c>", "><v></v></c>"])
-def test_a_far_cell_without_a_value_does_no_harm(rest):
+def test_a_very_distant_empty_cell_is_ignored(rest):
     assert read(workbook({"Orders": [NAMES, ORDER, [f'<c r="XFD1048576" s="0"{rest}'.encode()]]}))[0] == [ALICE]
 
 
-def test_a_row_of_errors_is_not_an_empty_row():
+def test_a_row_of_error_cells_is_refused_instead_of_skipped_as_empty():
     assert [number for number, _ in faults(workbook({"Orders": [NAMES, [NOT_AVAILABLE] * 5, ORDER]}))] == [2]
 
 
-def test_errors_in_skipped_columns_and_formulas_with_results_do_no_harm():
+def test_formulas_with_results_are_read_and_errors_in_skipped_columns_are_ignored():
     formulas = [b'<c t="str"><f>A1</f><v>alice</v></c>', b'<c t="str"><f>""</f><v/></c>']
     data = workbook({"Orders": [[*NAMES, "TIF", "Name"], [*ORDER[:4], *formulas, NOT_AVAILABLE]]})
     assert read(data) == ([ALICE], ["column 'Name' skipped: a command has no such field"])
 
 
-def test_hidden_rows_are_left_out_and_named():
+def test_hidden_rows_are_skipped_and_listed_in_a_note():
     data = workbook({"Orders": [NAMES, Hidden(OTHER), ORDER, Hidden([NOT_AVAILABLE]), Hidden([])]})
     assert read(data) == ([ALICE], ["lines 2, 4 skipped: hidden in the workbook"])
     with pytest.raises(InvalidCommandError, match="no orders; line 2 skipped: hidden"):
         read(workbook({"Orders": [NAMES, Hidden(OTHER)]}))
 
 
-def test_a_merged_cell_counts_for_each_of_its_rows():
+def test_a_merged_cell_applies_its_value_to_every_row_that_it_spans():
     assert read(workbook({"Orders": [NAMES, ORDER, ORDER[:4]]}, merged="E2:E3"))[0] == [ALICE, ALICE]
 
 
@@ -136,13 +136,13 @@ def test_an_order_that_is_merged_over_two_rows_is_one_order():
     assert ([order["account"] for order in orders], notes[-1]) == (["alice", "bob"], f"line 3 skipped: {BLANK}")
 
 
-def test_an_unused_row_whose_lookups_fail_is_no_order():
+def test_a_blank_row_with_only_failed_lookups_is_skipped():
     data = workbook({"Orders": [NAMES, ORDER, ["", "", "", NOT_AVAILABLE, NOT_AVAILABLE]]})
     assert read(data) == ([ALICE], [f"line 3 skipped: {BLANK}"])
 
 
 @pytest.mark.parametrize("folder", ["", "book/"])
-def test_the_parts_may_be_in_another_folder(folder):
+def test_a_workbook_is_read_even_if_its_xml_parts_are_not_in_the_xl_folder(folder):
     usual = ZipFile(BytesIO(workbook({"Orders": [NAMES, ORDER, Hidden(OTHER)]})))
     parts = {name.replace("xl/", folder): usual.read(name).decode().replace("xl/", folder) for name in usual.namelist()}
     assert read(zipped(parts)) == ([ALICE], ["line 3 skipped: hidden in the workbook"])
@@ -155,7 +155,7 @@ def accounts_or_faults(data, sheet=None):
 
 
 @pytest.mark.parametrize("name", ["libreoffice.ods", "libreoffice.xls"])
-def test_what_libreoffice_wrote(name):
+def test_errors_hidden_rows_and_merged_cells_are_detected_in_libreoffice_files(name):
     """Row 7 has no account and the formula `=""`, E8 is merged with E9, and row 14 has formulas with results."""
     assert accounts_or_faults(Path(__file__).with_name(name).read_bytes()) == (
         {
@@ -176,7 +176,7 @@ def test_what_libreoffice_wrote(name):
     )
 
 
-def test_the_records_of_xlsb():
+def test_errors_hidden_rows_and_merged_cells_are_detected_in_xlsb_files():
     error, of_formula = (3, b"\x2a"), (11, b"\x07\0\0\2\0\0\0\x1c\x07\0\0\0\0")
     rows = [NAMES, ORDER, ORDER[:4], Hidden(OTHER), ORDER[:4], [*ORDER[:4], error], [*ORDER[:4], of_formula]]
     assert accounts_or_faults(binary_workbook(rows, merged=(1, 2, 4, 4))) == (
@@ -202,7 +202,7 @@ def with_active(place):
     return workbook(sheets, settings=f'<bookViews><workbookView activeTab="{place}"/></bookViews>')
 
 
-def test_nothing_is_guessed_if_the_first_sheet_of_orders_is_not_the_open_one():
+def test_a_sheet_must_be_chosen_if_the_first_order_sheet_is_not_the_active_one():
     with pytest.raises(InvalidCommandError, match=r"is 'Yesterday', but .* with 'Today' open; choose one with --sheet"):
         read(with_active(1))
     assert accounts_or_faults(with_active(1), "Today")[0] == {2: "alice"}
@@ -210,7 +210,7 @@ def test_nothing_is_guessed_if_the_first_sheet_of_orders_is_not_the_open_one():
     assert accounts_or_faults(with_active(0))[0] == accounts_or_faults(with_active(2))[0] == {2: "bob"}
 
 
-def test_the_open_sheet_of_ods():
+def test_the_active_sheet_is_detected_in_an_ods_file():
     rows = ods_row(NAMES) + ods_row(ORDER)
     parts = ZipFile(BytesIO(open_document(f'{rows}</table:table><table:table table:name="B">{rows}')))
     settings = '<all xmlns:c="c"><c:config-item c:name="ActiveTable">B</c:config-item></all>'
@@ -233,12 +233,12 @@ def test_a_sheet_that_is_asked_for_must_exist():
         ("<calcPr/>", 0, "0"),
     ],
 )
-def test_the_zero_that_xlsxwriter_gives_each_formula_is_no_result(settings, result, found):
+def test_the_placeholder_zero_of_an_xlsxwriter_formula_is_not_used_as_a_result(settings, result, found):
     rows = [NAMES, [*ORDER[:4], b"<c><f>B9</f><v>%d</v></c>" % result]]
     assert accounts_or_faults(workbook({"Orders": rows}, settings=settings))[0][2].partition(";")[0] == found
 
 
-def test_a_row_without_a_height_is_not_sent():
+def test_a_row_with_zero_height_is_not_sent():
     data = workbook({"Orders": [NAMES, ORDER, OTHER]})
     assert read(edited(data, 'hidden="0"', 'ht="0.1"')) == ([ALICE], ["line 3 skipped: hidden in the workbook"])
     ((number, fault),) = faults(edited(data, 'hidden="0"', 'customHeight="1"'))
@@ -249,7 +249,7 @@ def test_a_row_without_a_height_is_not_sent():
 @pytest.mark.parametrize(
     ("code", "shown"), [("00000", "00042"), ('"A-"000', "A-042"), (r"00\-00", "00-42"), ("00", ""), ("0", "")]
 )
-def test_an_account_must_hold_what_it_shows(code, shown):
+def test_an_account_cell_is_refused_if_its_number_format_changes_the_shown_text(code, shown):
     cell = b'<c s="1"><v>42</v></c>'
     found, _ = accounts_or_faults(workbook({"Orders": [NAMES, ["ACME", "Buy", cell, 5, cell]]}, number_format=code))
     fault = f"cell E2 (column 'Account') shows {shown}, but holds the number 42"
@@ -269,7 +269,7 @@ def ods_row(values, attributes="", last=""):
         ("", "", "a formula without a result"),
     ],
 )
-def test_what_other_programs_write_into_ods(attributes, text, fault):
+def test_errors_and_filtered_rows_are_detected_in_ods_files_of_other_programs(attributes, text, fault):
     filtered = ods_row(OTHER, 'table:visibility="filter" table:number-rows-repeated="2"')
     cell = f'<table:table-cell table:formula="of:=X()" {attributes}>{text}</table:table-cell>'
     rest = ods_row([], 'table:visibility="collapse" table:number-rows-repeated="1048000"', "<table:table-cell/>")

@@ -106,7 +106,7 @@ SOUND = HEAD + rows("{at:%F},{p}", DAY_S)
         *((row, "no time") for row in ("Total,9,9,9,9", ",9,9,9,9", "Highest: 144.1,Lowest: 138.8", "As of 2024")),
     ],
 )
-def test_an_odd_row_is_skipped_with_a_note(row, note, read):
+def test_an_invalid_or_duplicate_row_is_skipped_with_a_note(row, note, read):
     expected = list(read(SOUND).points())
     recording = read(f"{SOUND}{row}\n")
     assert list(recording.points()) == expected
@@ -115,7 +115,7 @@ def test_an_odd_row_is_skipped_with_a_note(row, note, read):
     assert written.endswith("(line 5)")
 
 
-def test_a_candle_is_widened_to_an_open_just_outside_it(read):
+def test_a_candle_is_widened_if_its_open_is_just_outside_its_range(read):
     recording = read(f"{SOUND}2024-03-15,138.5,141,139,140\n")
     assert [price for _, price in recording.points()][-4:] == [138.5, 138.5, 141, 140]
     assert "1 row mended" in recording.notes[0]
@@ -127,14 +127,14 @@ def test_a_file_that_is_mostly_damaged_is_refused(cells, read):
         read(SOUND + "".join(f"2024-03-{day},{cells}\n" for day in range(15, 19)))
 
 
-def test_minutes_without_trades_may_be_most_of_a_file(read):
+def test_a_file_is_accepted_even_if_most_minutes_have_no_trades(read):
     lines = (f"{1710201600 + 60 * n},{'NaN,NaN,NaN,NaN' if n % 10 else '5,6,4,5'}\n" for n in range(20))
     recording = read(HEAD + "".join(lines))
     assert [time for time, _ in recording.points()][3:5] == [59.999, 600]
     assert recording.notes[0].endswith("18 rows skipped: NaN instead of prices (line 3, line 4, line 5, …)")
 
 
-def test_the_candles_of_two_markets_are_not_mixed(read):
+def test_two_different_candles_for_the_same_time_are_refused(read):
     with pytest.raises(PriceFileError, match="line 5: two candles have the time '2024-03-12'; use a file for each"):
         read(f"{SOUND}2024-03-12,5,6,4,5\n")
 
@@ -157,11 +157,11 @@ def test_the_candles_of_two_markets_are_not_mixed(read):
         pytest.param("240328 240329 240401", 4, id="no marks"),
     ],
 )
-def test_the_whole_column_decides_day_or_month(dates, days, read):
+def test_the_order_of_day_and_month_is_inferred_from_the_whole_column(dates, days, read):
     assert opens(read(HEAD + "".join(f"{date},5,6,4,5\n" for date in dates.split())))[-1][0] == days * DAY_S
 
 
-def test_many_rows_a_day_show_that_dates_are_days_apart(read):
+def test_an_ambiguous_date_format_is_resolved_so_that_the_days_are_consecutive(read):
     lines = "".join(f"24/03/{day} 09:3{minute},5,6,4,5\n" for day in (12, 13) for minute in range(3))
     assert opens(read(HEAD + lines))[-1][0] == DAY_S + 120
 
@@ -180,7 +180,7 @@ TIMES = {
 }
 
 
-def test_each_way_to_write_a_time_is_read():
+def test_each_supported_time_format_is_parsed():
     for meant, texts in TIMES.items():
         for text in texts:
             other = "01/13/2024" if text.startswith("01/") else "13-01-24"
@@ -189,7 +189,7 @@ def test_each_way_to_write_a_time_is_read():
 
 
 @pytest.mark.parametrize(("clocks", "seconds"), [("0930 0931 1000", 1800), ("0 100 5900 10000", 3600)])
-def test_the_whole_column_decides_what_a_short_clock_means(clocks, seconds, read):
+def test_hhmm_or_hhmmss_is_inferred_from_the_whole_column(clocks, seconds, read):
     lines = "".join(f"240312,{clock},5,6,4,5\n" for clock in clocks.split())
     assert opens(read(f"<DATE>,<TIME>,<OPEN>,<HIGH>,<LOW>,<CLOSE>\n{lines}"))[-1][0] == seconds
 
@@ -208,14 +208,14 @@ def test_the_whole_column_decides_what_a_short_clock_means(clocks, seconds, read
         ("2024-01-02 09:30 IST,2024-01-02 09:31 IST", "'IST' is unknown, or has several meanings"),
     ],
 )
-def test_a_time_in_doubt_is_named(times, words, read):
+def test_an_ambiguous_or_incomplete_time_is_refused_with_the_reason(times, words, read):
     with pytest.raises(PriceFileError, match=f"line 2: .*{words}"):
         read(HEAD + "".join(f"{time},5,6,4,5\n" for time in times.split(",")))
 
 
 @pytest.mark.parametrize(("head", "form"), [(HEAD, "{},{},9,4,5\n"), ("time,price\n", "{},{}\n")])
 @pytest.mark.parametrize("first", ["00:45", "01:00"])
-def test_the_hour_that_a_zone_repeats_is_named_with_advice_that_works(head, form, first, read):
+def test_the_repeated_hour_at_the_end_of_dst_is_refused_with_working_advice(head, form, first, read):
     def text(zones, day="03"):
         times = (f"2024-11-{day} {clock} {zone}" for clock, zone in zip((first, "01:45", "01:00"), zones, strict=True))
         return head + "".join(map(form.format, times, (5, 5, 5.1))) + form.format(f"2024-11-{day} 02:00 EST", 5)
@@ -228,7 +228,7 @@ def test_the_hour_that_a_zone_repeats_is_named_with_advice_that_works(head, form
             read(text(["US/Eastern"] * 3, day="04"))
 
 
-def test_prices_are_read_by_the_common_cases(read):
+def test_common_number_notations_are_parsed_in_price_files(read):
     for text, number in READ.items():
         recording = read(f"time;price\n1710201600;{text}\n1710201601;7\n1710201602;7\n")
         assert recording.first_price == (Decimal(number) if Decimal(number) > 0 else 7), text

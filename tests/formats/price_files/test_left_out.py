@@ -35,19 +35,19 @@ def read(tmp_path):
         ("date,at,root,price", "20240313,12:0#,A,60#\n20240313,12:0#,C,3#", "'at' seems"),
     ],
 )
-def test_a_column_that_matters_is_refused_with_options_that_work(read, names, rows, cause):
+def test_an_unread_column_that_matters_causes_an_error_with_working_options(read, names, rows, cause):
     with pytest.raises(PriceFileError, match=cause) as refusal:
         read(names, rows)
     columns = shlex.split(" ".join(re.findall("`(.*?)`", str(refusal.value))))[1::2]
     assert list(read(names, rows, columns).points()) == [(60 * step, 601 + step) for step in range(6)]
 
 
-def test_other_columns_are_named_and_a_wide_spread_is_one_market(read):
+def test_unused_columns_are_listed_and_a_wide_spread_is_not_mistaken_for_two_markets(read):
     (note,) = read("time,side,cents,price", "2024-03-13 12:0#,buy,60,0.6\n2024-03-13 12:0#,sell,40,0.4").notes
     assert note.endswith("columns left out: 'side', 'cents'")
 
 
-def test_an_option_that_fails_is_not_advised_and_the_user_can_skip_the_column(read):
+def test_a_column_option_that_would_fail_is_not_suggested_and_the_column_can_be_skipped(read):
     table = "date,hour,price", "2024-03-0#,1,50\n2024-03-0#,2,50"
     with pytest.raises(PriceFileError, match=r"'hour' seems[^`]*also failed: line 2[^`]*$"):
         read(*table)
@@ -62,7 +62,7 @@ def test_the_prices_of_databento_are_scaled(read, price):
 @pytest.mark.parametrize(
     ("time", "price"), [("171740000#000000000", "530#250000000"), ("2024-06-03T07:00:0#.000000000Z", "530#.250000000")]
 )
-def test_the_trades_of_databento_are_prices_but_its_books_are_not(read, time, price):
+def test_databento_trades_are_read_as_prices_but_book_data_is_refused(read, time, price):
     names = "ts_recv,ts_event,rtype,publisher_id,instrument_id,action,side,depth,price,size"
     trades = f"{time},{time},0,1,5,T,A,0,{price},1"
     assert list(read(names, trades).points()) == [(step, 5301.25 + step) for step in range(6)]
@@ -71,7 +71,7 @@ def test_the_trades_of_databento_are_prices_but_its_books_are_not(read, time, pr
 
 
 @pytest.mark.parametrize(("other", "price"), [("volume", "95000000"), ("rtype", "0.095")])
-def test_a_price_below_a_billion_is_scaled_only_beside_the_columns_of_databento(read, other, price):
+def test_a_price_below_a_billion_is_scaled_only_if_databento_columns_are_present(read, other, price):
     rows = "17000000#0000000000" + ",95000000" * 4 + ",32"
     assert float(read(f"ts_event,open,high,low,close,{other}", rows).first_price) == float(price)
 
@@ -95,7 +95,7 @@ def two_blocks(folder, second):
 
 
 @pytest.mark.parametrize("cut", [1, 5, 6, 7])
-def test_one_coin_after_another_is_refused_wherever_a_batch_ends(tmp_path, monkeypatch, cut):
+def test_a_file_with_two_concatenated_markets_is_refused_however_it_is_split_into_batches(tmp_path, monkeypatch, cut):
     batches = Table._batches
 
     def split(*arguments):
@@ -109,12 +109,12 @@ def test_one_coin_after_another_is_refused_wherever_a_batch_ends(tmp_path, monke
 
 
 @pytest.mark.parametrize("second", ["late,45000", "btc,3000", ",3000"])
-def test_a_gap_or_a_crash_is_one_market(tmp_path, second):
+def test_a_price_gap_or_crash_is_not_mistaken_for_a_second_market(tmp_path, second):
     assert two_blocks(tmp_path, second).first_price == 60000
 
 
 @pytest.mark.parametrize(("name", "cell"), [("ms_of_day", "3420#000"), ("Minute", "57#"), ("hour", "#")])
-def test_a_time_of_day_as_a_count_is_refused(read, name, cell):
+def test_a_column_with_a_numeric_time_of_day_is_refused(read, name, cell):
     with pytest.raises(PriceFileError, match=f"time of day.*--column skip={name}"):
         read(f"date,{name},price", f"2024-03-13,{cell},60#")
 
@@ -125,14 +125,14 @@ def test_the_json_of_databento_is_read(read):
     assert list(read("", trade).points()) == [(step, 5301.25 + step) for step in range(6)]
 
 
-def test_a_zstandard_file_is_to_be_unpacked(tmp_path):
+def test_a_zstandard_file_is_refused_with_advice_to_unpack_it(tmp_path):
     (tmp_path / "a.zst").write_bytes(b"\x28\xb5\x2f\xfd\x20\0\x01\0\0")
     with pytest.raises(PriceFileError, match="unpack it with `zstd -d"):
         read_recording(tmp_path / "a.zst", tmp_path / "spool")
 
 
 @pytest.mark.parametrize("contracts", ["555777", "557755"])
-def test_a_roll_is_played_even_if_it_goes_back(tmp_path, contracts):
+def test_a_contract_roll_is_accepted_even_if_the_earlier_contract_returns(tmp_path, contracts):
     rows = [f"2024-03-0{day},{contract},60{contract}\n" for day, contract in enumerate(contracts, 1)]
     (tmp_path / "a.csv").write_text("".join(["time,instrument_id,price\n", *rows]))
     assert len(list(read_recording(tmp_path / "a.csv", tmp_path / "spool").points())) == 6

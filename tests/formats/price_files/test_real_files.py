@@ -26,7 +26,7 @@ def markets(order_flow_data):
 
 
 @pytest.mark.parametrize("name", FILES)
-def test_it_is_read(name, markets, tmp_path):
+def test_each_real_file_gives_the_expected_symbol_and_prices(name, markets, tmp_path):
     assets, decimals, first, last = FILES[name]
     recording = read_recording(markets / name, tmp_path / "spool")
     points = list(recording.points())

@@ -101,7 +101,7 @@ def read(tmp_path):
     [pytest.param(data, CANDLE_PATH, id=f"candles: {name}") for name, data in CANDLE_FILES.items()]
     + [pytest.param(data, TRADE_PATH, id=f"trades: {name}") for name, data in TRADE_FILES.items()],
 )
-def test_each_form_gives_the_same_path(data, path, read, tmp_path):
+def test_each_file_format_gives_the_same_price_path(data, path, read, tmp_path):
     recording = read(data)
     assert list(recording.points()) == list(recording.points()) == path
     assert recording[:4] == (None, None, Decimal("10.5"), 2)
@@ -109,7 +109,7 @@ def test_each_form_gives_the_same_path(data, path, read, tmp_path):
 
 
 @pytest.mark.parametrize("order", [1, -1])
-def test_trades_are_reduced_to_four_a_second_across_chunks(order, read, monkeypatch):
+def test_trades_are_reduced_to_the_open_high_low_and_close_of_each_second_across_chunks(order, read, monkeypatch):
     monkeypatch.setattr(sources, "CHUNK_BYTES", 300)
     random = Random(1)
     trades = [(START + random.randrange(8000) / 8, random.randint(90, 99)) for _ in range(4000)]
@@ -141,19 +141,19 @@ def test_memory_does_not_grow_with_the_file(form, tmp_path, monkeypatch):
     assert peaks[1] < 2 * peaks[0]
 
 
-def test_a_trade_that_is_slightly_out_of_order_keeps_its_place(read):
+def test_a_trade_with_a_slightly_earlier_timestamp_keeps_its_position_in_the_file(read):
     recording = read(text("{ms},{p}", [(START, 5), (START + 2, 6), (START + 1.75, 7), (START + 3, 8)]))
     assert list(recording.points()) == [(0, 5), (2, 6), (2.000001, 7), (3, 8)]
 
 
-def test_a_later_date_tells_whether_the_day_is_first(read, monkeypatch):
+def test_a_later_date_in_the_file_resolves_the_order_of_day_and_month(read, monkeypatch):
     monkeypatch.setattr(sources, "CHUNK_BYTES", 100)
     rows = [(START - 17 * 86400 + hour * 3600, 5) for hour in range(300)]
     for form in ("{at:%d/%m/%Y %H:%M},{p}", "{at:%m/%d/%Y %H:%M},{p}"):
         assert [*read(text(form, rows)).points()][-1][0] == 299 * 3600
 
 
-def test_one_candle_ends_at_its_close_time(read):
+def test_a_single_candle_ends_at_its_close_time(read):
     assert list(read(KLINES.splitlines()[0]).points()) == CANDLE_PATH[:4]
 
 
@@ -169,7 +169,7 @@ def test_one_candle_ends_at_its_close_time(read):
         ("$42,849.78;$42,850", "42849.78", 2),
     ],
 )
-def test_prices_are_read_as_they_are_meant(cells, first, decimals, read):
+def test_prices_are_parsed_despite_float_noise_exponents_and_separators(cells, first, decimals, read):
     recording = read("".join(f"{START + n};{cell}\n" for n, cell in enumerate(cells.split(";"))))
     assert (str(recording.first_price), recording.decimals) == (first, decimals)
     assert next(recording.points()) == (0, float(first))
@@ -224,7 +224,7 @@ FAULTS = {
 
 
 @pytest.mark.parametrize("name", FAULTS)
-def test_a_fault_gets_one_sentence(name, read):
+def test_each_invalid_file_gives_a_one_line_error_with_the_file_name(name, read):
     data, sentence = FAULTS[name]
     with pytest.raises(PriceFileError, match=r"prices\.csv" + sentence) as refusal:
         read(data)
@@ -238,7 +238,7 @@ def test_a_missing_file_and_a_folder_are_refused(tmp_path):
             read_recording(path, tmp_path / "spool")
 
 
-def test_without_pyarrow_the_extra_is_named(read, monkeypatch):
+def test_without_pyarrow_the_error_names_the_extra_to_install(read, monkeypatch):
     monkeypatch.setitem(sys.modules, "pyarrow", None)
     with pytest.raises(PriceFileError, match="a Feather file needs raftbook's extra `parquet`"):
         read(CANDLE_FILES["Feather"])
@@ -253,7 +253,7 @@ def test_without_pyarrow_the_extra_is_named(read, monkeypatch):
         "8=FIX.4.4|35=D|55=A|54=1|38=5|44=10|\n",
     ],
 )
-def test_orders_are_no_prices(orders, tmp_path):
+def test_an_order_file_is_not_detected_as_a_price_file(orders, tmp_path):
     (tmp_path / "a").write_text(orders)
     assert not is_price_file(tmp_path / "a")
 
@@ -273,17 +273,17 @@ def test_orders_are_no_prices(orders, tmp_path):
         ("DATA.CSV", None, None),
     ],
 )
-def test_the_name_of_a_file_tells_the_symbol(name, symbol, assets, read):
+def test_the_symbol_is_inferred_from_the_file_name(name, symbol, assets, read):
     assert read(KLINES, name)[:2] == (symbol, assets)
 
 
-def test_a_column_counts_before_the_name_and_the_name_before_that_in_an_archive(read):
+def test_the_symbol_comes_from_a_column_then_the_file_name_then_the_zip_member(read):
     assert read(f"time,pair,price\n{START},sol/xyz,1\n", "BTCUSDT.csv")[:2] == ("SOLXYZ", ("SOL", "XYZ"))
     archive = zipped({"ETHBTC-1m.csv": KLINES})
     assert [read(archive, name).symbol for name in ("BTCUSDT.zip", "download.zip")] == ["BTCUSDT", "ETHBTC"]
 
 
-def test_assets():
+def test_a_symbol_is_split_into_base_and_quote_assets():
     assert {assets_of(one) for one in ("XRP/ETH", "XRP_ETH", "xrpeth", "XRP/ETH:ETH", "X:XRPETH")} == {("XRP", "ETH")}
     assert [assets_of(one)[1] for one in ("DOTUSD", "BTCTUSD", "BNBUSD", "ABCFDUSD")] == ["USD", "TUSD", "USD", "FDUSD"]
     assert {assets_of(one) for one in ("ACME", "USDT", "BUSD", "ABCTUSD", "A-B-C", "")} == {None}
