@@ -111,7 +111,7 @@ def read_fix(data: bytes) -> None:
 
 
 @given(edit_lists)
-def test_fix(edits):
+def test_mutated_fix_messages_never_crash_the_parser(edits):
     for body in FIX_BODIES:
         with suppress(TooLongError):
             read_fix(framed_bytes(edited(body, edits)) + edited(framed_bytes(body.encode()), edits))
@@ -120,7 +120,7 @@ def test_fix(edits):
 @given(
     st.lists(st.tuples(st.integers(0, 2**32), st.none() | st.integers(0, 60_000), st.binary()), min_size=1), edit_lists
 )
-def test_binary_requests(requests, edits):
+def test_mutated_binary_requests_round_trip_or_are_rejected(requests, edits):
     data = edited(messages_of([encode_request(*request) for request in requests])[0], edits)
     with suppress(InvalidCommandError):
         read = [
@@ -130,7 +130,7 @@ def test_binary_requests(requests, edits):
 
 
 @given(commands, st.lists(edit_lists, min_size=5, max_size=5))
-def test_json_commands(command, several):
+def test_mutated_json_commands_fit_the_log_or_are_rejected(command, several):
     for edits in several:
         with suppress(InvalidCommandError):
             assert_fits_the_log(command_from_json(edited(dumps(command_to_json(command)), edits), decimals=Decimals()))
@@ -166,7 +166,7 @@ def read_orders(data: bytes, chunk_bytes: int, *, is_live: bool) -> None:
 
 
 @given(edit_lists, st.sampled_from((1 << 16, 50)), st.booleans())
-def test_order_files(edits, chunk_bytes, is_live):
+def test_mutated_order_files_never_crash_the_reader(edits, chunk_bytes, is_live):
     for sample in ORDER_FILES:
         read_orders(edited(sample, edits), chunk_bytes, is_live=is_live)
 
@@ -181,7 +181,7 @@ def test_an_order_id_of_thousands_of_digits_refuses_only_its_row():
 
 @pytest.mark.campaign
 @given(edit_lists)
-def test_workbooks(edits):
+def test_mutated_workbooks_never_crash_the_reader(edits):
     rows = [["Symbol", "Side", "Qty", "Price"], ["ACME", "Buy", 100, b'<c r="D2" s="1"><v>99.5</v></c>'], ["ACME"]]
     with ZipFile(BytesIO(workbook({"Orders": rows}, "B2:B3", number_format="0.00"))) as archive:
         files = {name: archive.read(name) for name in archive.namelist()}
@@ -195,7 +195,7 @@ PRICE_FILES = [sample for sample in (*CANDLE_FILES.values(), *TRADE_FILES.values
 
 @pytest.mark.campaign
 @given(samples=st.lists(st.sampled_from(PRICE_FILES), min_size=4, max_size=4), edits=edit_lists)
-def test_price_files(tmp_path_factory, samples, edits):
+def test_mutated_price_files_give_valid_prices_or_are_rejected(tmp_path_factory, samples, edits):
     folder = tmp_path_factory.getbasetemp()
     for sample in samples:
         (folder / "prices").write_bytes(edited(sample, edits))
@@ -210,7 +210,7 @@ CHECKPOINT = signed(checkpoint_text(CLUSTER_ID, 4, bytes(32), voters=1), "n1 n2"
 
 
 @given(edit_lists)
-def test_signed_notes(edits):
+def test_mutated_signed_notes_never_crash_a_parser_or_forge_a_receipt(edits):
     with suppress(InvalidNoteError):
         assert check_receipt(edited(RECEIPT.format(), edits), VOTERS.format()).text == RECEIPT.text
     with suppress(InvalidNoteError):
@@ -238,7 +238,7 @@ records = st.builds(Record, st.sampled_from(RecordKind), small | st.just(2**64 -
 
 
 @given(st.just([]) | edit_lists, st.lists(records, max_size=6))
-def test_any_records_with_right_checksums_are_a_log_or_are_refused(edits, later):
+def test_random_records_with_valid_checksums_load_as_a_gapless_log_or_are_refused(edits, later):
     disk = SimulatedDisk()
     WriteAheadLog.open(disk, N1)
     (name,) = log_names(disk)
@@ -254,7 +254,7 @@ def test_any_records_with_right_checksums_are_a_log_or_are_refused(edits, later)
 
 
 @given(edit_lists, st.booleans())
-def test_a_snapshot_file_is_whole_or_refused(edits, has_right_checksum):
+def test_a_mutated_snapshot_file_loads_intact_or_is_refused(edits, has_right_checksum):
     disk, body = SimulatedDisk(), b"the whole book"
     store = SnapshotStore(disk, N1)
     store.write(5, 2, body)
