@@ -54,48 +54,50 @@ async def rounds(auditor, *outcomes):
 @pytest.mark.parametrize(
     "error", [FAILURE, InstanceStoppedError(410, "history_forked", "too few voters")], ids=["failure", "claim"]
 )
-async def test_the_pause_doubles_after_each_failed_round_up_to_a_limit(auditor, error):
+async def test_the_audit_backoff_doubles_after_each_failed_round_up_to_a_limit(auditor, error):
     assert await rounds(auditor, *[error] * 5) == [0, 0.75, 1.5, 3, 4.125, 4.125]
     assert "too few voters" in auditor.problem
     assert (auditor.read_voters.call_count, auditor._prove.call_count) == (6, 6)
 
 
-async def test_a_good_round_ends_the_back_off(auditor):
+async def test_a_successful_audit_round_resets_the_backoff(auditor):
     assert await rounds(auditor, FAILURE, FAILURE, None, FAILURE) == [0, 0.75, 1.5, 4.125, 0.75]
 
 
 @pytest.mark.parametrize(("is_expected", "pause_s"), [(True, 4.125), (False, 1)])
-async def test_the_voters_are_asked_later_if_a_checkpoint_should_come(auditor, monkeypatch, is_expected, pause_s):
+async def test_the_auditor_polls_the_voters_less_often_if_it_expects_pushed_checkpoints(
+    auditor, monkeypatch, is_expected, pause_s
+):
     monkeypatch.setattr(TapeReader, "expects_checkpoints", is_expected)
     assert await rounds(auditor, None, None) == [0, pause_s, pause_s]
     assert (auditor.read_voters.call_count, auditor._prove.call_count) == (1, 1)
 
 
-async def test_rounds_are_rare_while_no_node_sends_the_tape(auditor):
+async def test_audit_rounds_are_rare_while_no_node_sends_the_tape(auditor):
     auditor.tape_reader.url = auditor.tape_reader.books = None
     assert await rounds(auditor, FAILURE, FAILURE) == [STALE_S, 13, 13]
 
 
-async def test_a_round_that_took_long_is_followed_by_a_short_pause(auditor):
+async def test_a_slow_audit_round_is_followed_by_a_short_pause(auditor):
     clock = asyncio.get_running_loop().time
     auditor._confirmed, auditor._proven_at, began = Moment.ago(0), clock(), clock()
     assert await auditor._wait_for_round(began - 60) is None
     assert clock() - began == pytest.approx(0.1, abs=0.005)
 
 
-async def test_fills_that_were_not_checked_are_logged_once(auditor):
+async def test_a_warning_about_unchecked_fills_is_logged_only_once(auditor):
     auditor.tape_reader.skipped_fills = 3
     with capture_logs() as logs:
         await rounds(auditor, None, None)
     assert [(line["event"].partition(";")[0], line["fills"]) for line in logs] == [("some fills are not checked", 3)]
 
 
-async def test_a_key_that_the_voters_do_not_know_ends_the_audit(auditor):
+async def test_the_audit_stops_if_the_voters_reject_the_api_key_as_unauthenticated(auditor):
     await rounds(auditor, ProblemError(401, "unauthenticated", "the end"), FAILURE)
     assert auditor.problem is None
 
 
-async def test_a_nonce_that_is_due_is_signed_during_the_pause(auditor):
+async def test_a_due_freshness_proof_is_requested_during_the_pause_between_rounds(auditor):
     clock = asyncio.get_running_loop().time
     auditor._confirmed, auditor._proven_at, began = Moment.ago(0), clock() - VOTERS_S + 2, clock()
     auditor._prove.side_effect = lambda: proven_at.append(clock() - began)

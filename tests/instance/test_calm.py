@@ -68,7 +68,7 @@ async def test_an_idle_instance_opens_no_connections(venue, connections):
     assert not connections
 
 
-async def test_an_idle_instance_asks_a_majority_every_10_seconds_and_for_the_addresses_once_a_minute(venue):
+async def test_an_idle_instance_fetches_checkpoints_every_10_seconds_and_addresses_once_a_minute(venue):
     await venue.instance()
     asked = record_requests(venue)
     await asyncio.sleep(75)
@@ -77,7 +77,7 @@ async def test_an_idle_instance_asks_a_majority_every_10_seconds_and_for_the_add
 
 
 @pytest.mark.parametrize("fault", ["killed", "hangs"])
-async def test_the_third_node_signs_the_nonce_if_the_second_has_failed(venue, fault):
+async def test_an_instance_gets_its_freshness_proof_from_the_third_node_if_the_second_has_failed(venue, fault):
     instance = await venue.instance(url=(urls := list(venue.nodes)))
     FAULTS[fault](venue, urls[1])
     problems, asked = set(), record_requests(venue)
@@ -89,7 +89,7 @@ async def test_the_third_node_signs_the_nonce_if_the_second_has_failed(venue, fa
     assert sum("nonce=" in target for target in asked[urls[2]]) == 2
 
 
-async def test_an_instance_leaves_a_node_that_keeps_saying_stale_and_fresh(venue):
+async def test_an_instance_leaves_a_node_that_flaps_between_stale_and_fresh(venue):
     instance = await venue.instance()
     liar = instance.source
     for subscriber in list(venue.apps[liar].desk.stale_notices._subscribers.values()):
@@ -101,7 +101,7 @@ async def test_an_instance_leaves_a_node_that_keeps_saying_stale_and_fresh(venue
 
 @pytest.mark.sweep
 @pytest.mark.parametrize("seed", range(3))
-async def test_the_last_node_gets_at_most_20_requests_in_an_outage_of_20_seconds(venue, jitter, seed):
+async def test_an_instance_sends_the_only_surviving_node_at_most_20_requests_in_20_seconds(venue, jitter, seed):
     jitter.seed(seed)
     instance = await venue.instance()
     await asyncio.sleep(2)
@@ -144,7 +144,7 @@ async def test_slow_nodes_get_few_requests_and_no_new_connections(venue, monkeyp
     await assert_sound(instance, venue)
 
 
-async def test_a_slow_voter_is_awaited_and_no_node_has_to_relay_its_signature(venue):
+async def test_an_instance_waits_for_a_slow_voter_instead_of_asking_another_node_to_relay_the_request(venue):
     _, slow, dead = urls = list(venue.nodes)
     instance = await venue.instance(url=urls)
     app = venue.apps[slow]
@@ -214,7 +214,9 @@ async def test_an_instance_leaves_a_node_that_hangs_within_5_seconds(venue, monk
 
 
 @pytest.mark.parametrize(("is_crowd", "nodes_used"), [(False, 1), (True, 3)])
-async def test_instances_with_one_list_of_urls_spread_only_in_a_crowd(venue, monkeypatch, is_crowd, nodes_used):
+async def test_instances_with_the_same_urls_pick_different_nodes_only_if_the_first_node_is_crowded(
+    venue, monkeypatch, is_crowd, nodes_used
+):
     if is_crowd:
         monkeypatch.setattr(node_headers, "CROWDED_SHARE", 0)
     urls = list(venue.nodes)
@@ -224,7 +226,7 @@ async def test_instances_with_one_list_of_urls_spread_only_in_a_crowd(venue, mon
     assert all(one.source == one.auditor.tape_reader._client.url for one in instances)
 
 
-async def test_a_crowd_does_not_spread_to_a_node_that_is_down(venue, monkeypatch):
+async def test_instances_do_not_spread_out_to_a_node_that_is_down(venue, monkeypatch):
     monkeypatch.setattr(node_headers, "CROWDED_SHARE", -1)
     *living, down = urls = list(venue.nodes)
     kill(venue, down)

@@ -204,7 +204,7 @@ async def test_a_node_stops_collecting_checkpoints_when_its_last_instance_discon
 
 
 @pytest.mark.parametrize("path", ["/v1/checkpoint", "/v1/voters"])
-async def test_a_node_signs_the_same_text_once_for_a_crowd(venue, monkeypatch, path):
+async def test_a_node_signs_a_repeatedly_requested_text_only_once(venue, monkeypatch, path):
     url, node = next(iter(venue.nodes.items()))
     client = (await venue.client(url)).at(url)
     monkeypatch.setattr(node.signer, "_key", key := Mock(wraps=node.signer._key))

@@ -67,7 +67,7 @@ async def hold(venue):
     return await guard(venue)
 
 
-async def test_a_crowd_gets_few_updates_for_the_guards_of_others_and_a_lone_reader_gets_each(venue, reader):
+async def test_empty_updates_are_merged_for_several_readers_but_not_for_a_single_reader(venue, reader):
     alice = await reader(ALICE)
     for _ in range(3):
         assert await guard(venue) == alice.index
@@ -83,7 +83,7 @@ async def test_a_crowd_gets_few_updates_for_the_guards_of_others_and_a_lone_read
         ]
 
 
-async def test_a_tape_a_seal_and_a_linearizable_read_reach_a_crowd_at_once(venue, reader):
+async def test_market_data_sealed_blocks_and_linearizable_reads_are_never_held_back(venue, reader):
     alice, _ = await reader(ALICE), await reader(BOB)
     assert await hold(venue) > alice.index
     venue.enter("carol buy 1 ACME @ 99 id=c")
@@ -95,7 +95,7 @@ async def test_a_tape_a_seal_and_a_linearizable_read_reach_a_crowd_at_once(venue
     assert await execute(venue, Tick()) == alice.index
 
 
-async def test_a_reader_gets_its_own_commands_and_the_index_of_its_reads_at_once(venue, reader):
+async def test_a_tape_reader_gets_an_update_immediately_after_its_own_command_or_read(venue, reader):
     alice, bob = await reader(ALICE), await reader(BOB)
     await hold(venue)
     assert await guard(venue, "alice") == alice.index > bob.index
@@ -106,12 +106,12 @@ async def test_a_reader_gets_its_own_commands_and_the_index_of_its_reads_at_once
         assert alice.client.log_index == alice.index > bob.index
 
 
-async def test_a_reader_without_books_or_with_a_key_for_all_accounts_gets_each_update(venue, reader):
+async def test_no_update_is_delayed_for_a_tape_reader_that_has_no_books_yet_or_an_admin_key(venue, reader):
     alice, starting, admin = await reader(ALICE), await reader(BOB, has_books=False), await reader(ADMIN)
     assert await hold(venue) == starting.index == admin.index > alice.index
 
 
-async def test_an_instance_asks_for_the_log_index_that_a_read_waits_for(venue, reader):
+async def test_a_read_at_an_instance_is_not_blocked_by_tape_updates_that_the_node_is_delaying(venue, reader):
     instance, bob = await venue.instance(), await reader(BOB)
     index = await hold(venue)
     assert instance.auditor.tape_reader.feed.index < index

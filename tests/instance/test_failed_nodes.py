@@ -122,7 +122,7 @@ async def test_with_stamps_a_replace_in_flight_survives_a_node_failure(venue, fo
 
 @pytest.mark.sweep
 @pytest.mark.parametrize("fault", FAULTS)
-async def test_a_pipeline_answers_every_command_in_order(venue, follower, client, fault):
+async def test_a_pipeline_returns_every_report_in_order_despite_a_node_failure(venue, follower, client, fault):
     commands = [one for order in numbered(20) for one in (order, {"op": "nwe"}, new("b", account="bob"), CANCEL_ALL)]
     reports = []
 
@@ -136,9 +136,7 @@ async def test_a_pipeline_answers_every_command_in_order(venue, follower, client
 
 
 @pytest.mark.parametrize("guards", [False, True], ids=["plain", "cancel_on_disconnect"])
-async def test_an_idle_session_leaves_a_node_that_a_feed_has_found_hung_unless_that_would_cancel_orders(
-    venue, follower, guards
-):
+async def test_an_idle_session_leaves_a_hung_node_unless_it_uses_cancel_on_disconnect(venue, follower, guards):
     client = await venue.client(follower)
     async with client.local_book("ACME"), client.session(cancel_on_disconnect=guards and "alice") as session:
         await session.submit(new("a1"))
@@ -148,7 +146,7 @@ async def test_an_idle_session_leaves_a_node_that_a_feed_has_found_hung_unless_t
         venue.listeners[follower].heal()
 
 
-async def test_an_invalid_command_in_a_session_is_an_error_and_holds_up_no_other(client):
+async def test_an_invalid_command_in_a_session_fails_without_blocking_later_commands(client):
     async with client.session() as session:
         commands = new("a1", price="abc"), {"op": "nwe"}, new("a2")
         *errors, report = await asyncio.gather(*map(session.send, commands), return_exceptions=True)

@@ -18,7 +18,7 @@ def events_of(logs):
 
 
 @pytest.mark.wide
-async def test_an_outage_is_logged_once_and_so_is_its_end(venue):
+async def test_the_start_and_the_end_of_an_outage_are_each_logged_once(venue):
     instance = await venue.instance()
     with capture_logs() as logs:
         for listener in venue.listeners.values():

@@ -110,7 +110,7 @@ async def current(views):
 
 
 @pytest.mark.wide
-async def test_views_are_stale_while_the_forwarded_feed_is_silent_and_the_tape_is_not(venue):
+async def test_account_views_are_stale_if_the_private_feed_is_silent_even_while_the_tape_arrives(venue):
     for_orders, _, for_feeds = venue.listeners
     instance = await venue.instance(feed_urls=for_feeds)
     async with aclosing(instance.client.watch(account="alice", wait_s=0.1)) as views:

@@ -29,7 +29,7 @@ def full_scans() -> int:
 
 
 @pytest.mark.usefixtures("tuned_collector")
-async def test_books_that_are_replaced_again_and_again_take_no_more_memory(venue):
+async def test_repeatedly_reloading_the_books_does_not_leak_memory(venue):
     venue.enter(*(f"bob sell 1 ACME @ {100 + number} id=s{number}" for number in range(20)))
     reader = (await venue.instance()).auditor.tape_reader
     scanning, scans = asyncio.create_task(scan_rarely(lambda: reader.loads)), full_scans()

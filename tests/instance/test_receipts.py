@@ -163,7 +163,7 @@ async def test_receipts_for_other_accounts_unknown_fills_or_future_times_are_ref
 
 
 @pytest.mark.wide
-async def test_a_receipt_needs_a_majority(venue, client):
+async def test_a_receipt_is_issued_only_if_a_majority_of_the_voters_is_reachable(venue, client):
     venue.enter(*TRADE)
     _, second, third = venue.listeners.values()
     third.cut(refuse=True)

@@ -64,7 +64,7 @@ async def test_discarding_forged_fills_keeps_a_fill_that_still_awaits_verificati
     assert (await assert_sound(instance, venue))["node_url"] == undecided.url
 
 
-async def test_an_instance_fails_over_and_verifies_its_fills_if_its_nodes_tape_stalls(venue, monkeypatch):
+async def test_an_instance_fails_over_and_verifies_its_fills_when_the_tape_from_its_node_stalls(venue, monkeypatch):
     instance = await venue.instance(key=ADMIN)
     for account in ("alice", "bob"):
         instance.auditor.tape_reader.watch(account)

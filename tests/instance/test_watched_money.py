@@ -30,7 +30,7 @@ async def admin(venue):
 
 
 @pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 6))])
-async def test_watched_money_equals_the_reads_under_random_trading_and_lost_connections(venue, admin, seed):
+async def test_watched_balances_and_positions_match_queries_under_random_trading_and_disconnects(venue, admin, seed):
     dice, earlier, orders, last_trade_id = Dice(seed), [], [], 0
     instance = await venue.instance()
     async with aclosing(instance.client.watch(money=True, wait_s=0.1)) as views:
@@ -53,7 +53,7 @@ async def test_watched_money_equals_the_reads_under_random_trading_and_lost_conn
     assert view.positions != []
 
 
-async def test_a_deposit_and_a_settlement_wake_the_loop_and_a_new_value_of_a_position_does_not(venue, admin):
+async def test_deposits_and_settlements_wake_a_watch_but_position_revaluations_do_not(venue, admin):
     async def trade(buyer, price):
         await admin.sell("POWER", 1, price=price, account="ben")
         await admin.buy("POWER", 1, price=price, account=buyer)
@@ -78,7 +78,7 @@ async def test_a_deposit_and_a_settlement_wake_the_loop_and_a_new_value_of_a_pos
 
 
 @pytest.mark.parametrize("symbol", ["SPOT", "POWER"])
-async def test_a_view_is_stale_until_its_money_includes_its_fill(venue, admin, monkeypatch, symbol):
+async def test_a_view_is_stale_until_its_balances_and_positions_reflect_a_new_fill(venue, admin, monkeypatch, symbol):
     client = (await venue.instance()).client
     await admin.sell(symbol, 1, price=5, account="ben")
     async with aclosing(client.watch(money=True, wait_s=0.05)) as views:
