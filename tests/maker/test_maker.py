@@ -137,7 +137,7 @@ async def open_venue(fees=None, funds=FUNDS, level=None):
         yield Venue(node.service, admin, network)
 
 
-async def test_it_waits_while_the_node_refuses_new_orders_and_then_quotes():
+async def test_the_maker_waits_while_the_node_refuses_new_orders_and_then_quotes():
     async with open_venue() as venue:
         maker = venue.maker("RAIN")
         await maker.check()
@@ -153,7 +153,9 @@ async def test_it_waits_while_the_node_refuses_new_orders_and_then_quotes():
 
 
 @pytest.mark.parametrize("is_refused", [False, True])
-async def test_it_backs_off_in_an_outage_but_not_while_a_renewal_can_keep_its_quotes(monkeypatch, is_refused):
+async def test_the_maker_backs_off_in_an_outage_unless_a_quick_retry_could_keep_its_quotes_alive(
+    monkeypatch, is_refused
+):
     error = unreachable({"http://n1": "refused"}) if is_refused else ProblemError(503, "no_quorum", "no majority")
     clock, steps, feeds = asyncio.get_running_loop().time, [], []
 
@@ -190,7 +192,7 @@ class KilledError(Exception):
 
 
 @pytest.mark.parametrize("seed", [pytest.param(one, marks=pytest.mark.long if one else ()) for one in range(12)])
-async def test_the_promises_hold_with_trades_and_kills_between_any_two_commands(seed):
+async def test_the_loss_stays_within_the_subsidy_despite_random_trades_and_kills(seed):
     random, name = Random(seed), ("Q", "RAIN", "TEMP")[seed % 3]
     symbols = ANSWERS if name == "Q" else [name]
     floor, tick, ticks, lot = (
@@ -236,7 +238,7 @@ async def test_the_promises_hold_with_trades_and_kills_between_any_two_commands(
         assert not venue.said("after a correction")
 
 
-async def test_only_trades_move_the_prices_and_a_fill_before_the_cancel_counts():
+async def test_the_maker_requotes_after_trades_and_counts_a_fill_that_races_with_its_cancel():
     async with open_venue() as venue:
         maker = await venue.started("Q", "RAIN")
         assert [await venue.top("RAIN"), await venue.top("Q-B")] == [["0.49", "0.51"], ["0.32", "0.34"]]
@@ -261,7 +263,7 @@ async def test_only_trades_move_the_prices_and_a_fill_before_the_cancel_counts()
 
 
 @pytest.mark.parametrize("is_killed", [False, True])
-async def test_delayed_orders_never_join_newer_ones(is_killed):
+async def test_delayed_orders_expire_instead_of_duplicating_newer_quotes(is_killed):
     async with open_venue() as venue:
         maker, venue.network.delays_orders = venue.maker("RAIN"), True
         with pytest.raises(OutcomeUnknownError):
@@ -279,7 +281,7 @@ async def test_delayed_orders_never_join_newer_ones(is_killed):
 
 
 @pytest.mark.parametrize("later_s", [0, 3])
-async def test_of_two_makers_one_ends_without_an_order(later_s):
+async def test_one_of_two_makers_on_the_same_account_exits_without_placing_an_order(later_s):
     async with open_venue() as venue:
         makers = [venue.maker("RAIN"), venue.maker("RAIN")]
         for maker in makers:
@@ -302,7 +304,7 @@ async def test_of_two_makers_one_ends_without_an_order(later_s):
 
 
 @pytest.mark.parametrize("result", [{"winner": "B"}, {"void": True}])
-async def test_it_follows_halts_auctions_and_an_answer_that_is_ruled_out(result):
+async def test_the_maker_handles_halts_auctions_and_a_ruled_out_answer(result):
     async with open_venue() as venue:
         admin, maker = venue.admin, await venue.started("Q")
         await venue.take("Q-A", -100)
@@ -325,7 +327,7 @@ async def test_it_follows_halts_auctions_and_an_answer_that_is_ruled_out(result)
 
 
 @pytest.mark.parametrize("subsidy", [100, 75])
-async def test_it_quotes_less_after_a_trade_is_taken_back_or_the_subsidy_is_lowered(subsidy):
+async def test_the_maker_quotes_less_after_a_trade_bust_or_a_lower_subsidy(subsidy):
     async with open_venue() as venue:
         admin, maker = venue.admin, await venue.started("RAIN")
         await venue.take("RAIN", 200)
@@ -343,7 +345,7 @@ async def test_it_quotes_less_after_a_trade_is_taken_back_or_the_subsidy_is_lowe
         assert await venue.profit() >= -subsidy
 
 
-async def test_it_needs_no_history_for_a_ruled_out_answer_and_gets_all_back_in_a_refund():
+async def test_the_maker_prices_a_ruled_out_answer_without_the_history_and_a_refund_clears_its_loss():
     async with open_venue() as venue:
         admin, maker = venue.admin, await venue.started("Q")
         venue.network.settlements = None
@@ -367,7 +369,9 @@ async def test_it_needs_no_history_for_a_ruled_out_answer_and_gets_all_back_in_a
     ("loser", "history_from", "stop"),
     [("alice", 0, "can lose the subsidy"), ("alice", 10**6, "history lacks"), ("bob", 1, None)],
 )
-async def test_below_level_8_it_reads_the_payout_of_a_ruled_out_answer_from_the_history(loser, history_from, stop):
+async def test_below_level_8_the_maker_reads_the_payout_of_a_ruled_out_answer_from_the_history(
+    loser, history_from, stop
+):
     async with open_venue(level=7) as venue:
         admin, venue.network.history_from = venue.admin, history_from
         await admin.deposit("bob", "USD", FUNDS, reference="1")
@@ -381,7 +385,7 @@ async def test_below_level_8_it_reads_the_payout_of_a_ruled_out_answer_from_the_
         assert stop is None or venue.said(stop) == 1
 
 
-async def test_it_starts_although_some_of_its_markets_have_ended():
+async def test_the_maker_starts_even_if_some_of_its_markets_have_ended():
     async with open_venue() as venue:
         await venue.admin.settle_question("Q", winner="A")
         await venue.admin.set_status("TEMP", "ended")
@@ -392,7 +396,7 @@ async def test_it_starts_although_some_of_its_markets_have_ended():
         assert ([*venue.prices], venue.said("has ended")) == (["RAIN"], 2)
 
 
-async def test_it_stays_within_limits():
+async def test_the_maker_stays_within_account_and_instrument_limits():
     async with open_venue() as venue:
         await venue.admin.set_account_limits("alice", max_open_orders=50)
         await venue.admin.set_limits("RAIN", max_position=60, min_quantity=8, max_quantity=40, min_notional=4)
@@ -408,7 +412,7 @@ async def test_it_stays_within_limits():
         assert {one["symbol"] for one in await venue.orders()} == {"TEMP"}
 
 
-async def test_a_question_waits_for_money_and_the_others_go_on():
+async def test_an_underfunded_question_waits_while_other_markets_are_quoted():
     async with open_venue(funds=250) as venue:
         for name, words in (("Q", "deposit 405.00 USD"), ("Q-A", "name its question, Q"), ("ACME", "no open question")):
             with pytest.raises(RaftbookError, match=words):

@@ -19,7 +19,7 @@ TRADES = st.lists(st.tuples(st.integers(0, 63), st.sampled_from(["buy", "sell"])
     st.sampled_from([0, 2, 100]),
     TRADES,
 )
-def test_the_cash_covers_the_cost_and_every_result(answers, subsidy, tick, lot, fee, trades):
+def test_the_worst_case_loss_never_exceeds_the_subsidy(answers, subsidy, tick, lot, fee, trades):
     terms = rule.terms_of({"floor_price": "-2", "cap_price": "-1", "tick_size": tick, "lot_size": lot}, fee, 12)
     full, sold, cash = rule.full_liquidity(subsidy, answers), [Decimal(0)] * answers, Decimal(0)
     for number, side, depth in trades:
@@ -34,7 +34,7 @@ def test_the_cash_covers_the_cost_and_every_result(answers, subsidy, tick, lot, 
         assert rule.covered_liquidity([*map(float, sold)], float(subsidy + cash), full) == full
 
 
-def test_a_limit_of_orders_takes_the_farthest_ones_away():
+def test_an_order_limit_drops_the_quotes_farthest_from_the_price():
     contract = {"floor_price": "0", "cap_price": "1", "tick_size": "0.01", "lot_size": "1"}
     few, full = ([*rule.ladder(rule.terms_of(contract, 0, levels), 0, 144, Decimal(0), "sell")] for levels in (2, 12))
     assert few == full[:2]
