@@ -24,7 +24,7 @@ DENSE_COMMANDS = 400
 
 @pytest.mark.campaign
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
-def test_every_script_of_the_engine(path: Path, monkeypatch: pytest.MonkeyPatch):
+def test_the_feed_book_matches_the_engine_in_every_engine_script(path: Path, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(scripting, "Session", FollowedSession)
     _, executions = scripting.run_script(path.read_text())
     assert executions
@@ -65,7 +65,7 @@ def dense_life(seed: int) -> Counter[object]:
 
 
 @pytest.mark.campaign
-def test_dense_flow_of_every_kind_of_order_goes_wherever_a_feed_could_go_wrong():
+def test_the_feed_book_matches_the_engine_in_a_dense_flow_with_all_edge_cases():
     seen = sum(map(dense_life, range(DENSE_LIVES)), start=Counter())
     needed = [
         "begun again",
@@ -103,7 +103,7 @@ def realistic_entries(seed: int, count: int, step_ns: int = 50_000_000):
 
 @pytest.mark.wide
 @pytest.mark.parametrize("seed", seeds(3, quick=1))
-def test_realistic_flow_of_every_kind_of_order(seed):
+def test_the_feed_book_matches_the_engine_in_a_realistic_order_flow(seed):
     seen = live(realistic_entries(seed, 600), Exchange(), Random(seed))
     assert seen["begun again"]
     assert seen["trades"] > 50

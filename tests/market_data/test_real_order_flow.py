@@ -21,7 +21,7 @@ LAST_ROW = 45_000
 COMMANDS_PER_WHOLE_BOOK = 2_500
 
 
-def test_nasdaqs_order_flow_is_followed(order_flow_data: Path):
+def test_the_feed_book_matches_the_engine_for_recorded_nasdaq_orders(order_flow_data: Path):
     exchange = Exchange()
     subscriber = Subscriber(exchange)
     recorded = read_recorded_flow(order_flow_data / FLOW, "nasdaq", LAST_ROW)

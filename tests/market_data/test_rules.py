@@ -30,7 +30,7 @@ def asks(session) -> list[tuple[int, int, int]]:
 # --- Joining and leaving ---------------------------------------------------------------------------------------------
 
 
-def test_an_accepted_order_joins_the_back_of_its_price(session):
+def test_an_accepted_order_joins_the_back_of_the_queue_at_its_price(session):
     session.run_lines("a buy 5 ACME @ 10 id=1")
     update = session.run_lines("b buy 7 ACME @ 10 id=2")
     assert bids(session) == [(1, 10, 5), (2, 10, 7)]
@@ -50,7 +50,7 @@ def test_better_prices_come_first_on_both_sides(session):
     assert [price for _, price, _ in asks(session)] == [20, 21]
 
 
-def test_a_canceled_order_leaves_from_the_middle_of_its_price(session):
+def test_a_canceled_order_is_removed_from_the_middle_of_its_queue(session):
     session.run_lines("""
         a buy 1 ACME @ 10 id=1
         a buy 2 ACME @ 10 id=2
@@ -62,14 +62,14 @@ def test_a_canceled_order_leaves_from_the_middle_of_its_price(session):
     assert update.levels == (LevelChange(BUY, 10, 4, 2),)
 
 
-def test_the_last_order_takes_its_level_with_it(session):
+def test_canceling_the_last_order_removes_its_price_level(session):
     session.run_lines("a buy 1 ACME @ 10 id=1")
     update = session.run_lines("a cancel 1")
     assert update.levels == (LevelChange(BUY, 10, 0, 0),)
     assert session.market.top == TopOfBook(None, None)
 
 
-def test_an_expired_order_leaves_before_the_command_that_comes_then(session):
+def test_an_expired_order_is_removed_before_the_next_order_can_match_it(session):
     session.run_lines("""
         a buy 1 ACME @ 10 id=1 gtd expire=50
         at 50
@@ -79,7 +79,7 @@ def test_an_expired_order_leaves_before_the_command_that_comes_then(session):
     assert update.trades == ()
 
 
-def test_an_entry_is_one_update_with_what_is_left(session):
+def test_a_log_entry_produces_one_update_with_only_the_net_changes(session):
     lines = ["a buy 5 ACME @ 10 id=1", "a sell 5 ACME @ 12 id=2", "b buy 9 ACME @ 12 id=3", "a cancel 1"]
     session.run(lines)
     [update] = session.updates
@@ -100,14 +100,14 @@ def test_an_order_that_trades_at_once_is_never_seen_in_the_book(session):
     assert session.market.last_price == 10
 
 
-def test_the_remainder_of_an_order_rests_with_what_is_left(session):
+def test_the_unfilled_part_of_a_limit_order_rests_in_the_book(session):
     session.run_lines("a sell 5 ACME @ 10 id=1")
     session.run_lines("b buy 8 ACME @ 12 id=2")
     assert (bids(session), asks(session)) == ([(2, 12, 3)], [])
 
 
 @pytest.mark.parametrize("terms", ["@ 12 id=2 ioc", "market id=2"])
-def test_the_remainder_of_an_order_that_may_not_rest_is_gone(session, terms):
+def test_the_unfilled_part_of_an_ioc_or_market_order_does_not_rest(session, terms):
     session.run_lines("a sell 5 ACME @ 10 id=1")
     session.run_lines(f"b buy 8 ACME {terms}")
     assert (bids(session), asks(session)) == ([], [])
@@ -125,13 +125,13 @@ def test_a_resting_order_that_trades_keeps_its_place(session):
 # --- Icebergs --------------------------------------------------------------------------------------------------------
 
 
-def test_an_iceberg_shows_its_tip(session):
+def test_an_iceberg_shows_only_its_display_quantity(session):
     update = session.run_lines("a sell 20 ACME @ 10 id=1 display=4")
     assert asks(session) == [(1, 10, 4)]
     assert update.levels == (LevelChange(SELL, 10, 4, 1),)
 
 
-def test_a_trade_is_taken_off_the_tip(session):
+def test_a_trade_reduces_the_visible_quantity_of_an_iceberg(session):
     session.run_lines("""
         a sell 20 ACME @ 10 id=1 display=4
         b buy 3 ACME @ 10 id=2
@@ -139,7 +139,7 @@ def test_a_trade_is_taken_off_the_tip(session):
     assert asks(session) == [(1, 10, 1)]
 
 
-def test_the_next_tip_joins_the_back(session):
+def test_a_refreshed_iceberg_moves_to_the_back_of_the_queue(session):
     session.run_lines("""
         a sell 20 ACME @ 10 id=1 display=4
         a sell 5 ACME @ 10 id=2
@@ -150,7 +150,7 @@ def test_the_next_tip_joins_the_back(session):
     assert update.levels == (), "the level shows what it showed before"
 
 
-def test_the_last_tip_is_what_is_left(session):
+def test_an_iceberg_shows_its_remainder_if_that_is_below_the_display_quantity(session):
     session.run_lines("""
         a sell 10 ACME @ 10 id=1 display=4
         b buy 8 ACME @ 10 id=2
@@ -158,7 +158,7 @@ def test_the_last_tip_is_what_is_left(session):
     assert asks(session) == [(1, 10, 2)]
 
 
-def test_tips_that_are_used_up_within_one_order_join_the_back_as_they_came(session):
+def test_icebergs_refreshed_by_one_order_keep_their_relative_order(session):
     session.run_lines("""
         a sell 9 ACME @ 10 id=1 display=3
         a sell 8 ACME @ 10 id=2 display=2
@@ -169,7 +169,7 @@ def test_tips_that_are_used_up_within_one_order_join_the_back_as_they_came(sessi
     assert [(change.order_id, change.to_back) for change in update.orders] == [(1, True), (2, True)]
 
 
-def test_an_iceberg_trades_as_a_whole_when_it_arrives_and_rests_with_a_full_tip(session):
+def test_an_incoming_iceberg_trades_in_full_and_rests_with_its_display_quantity(session):
     session.run_lines("""
         a sell 9 ACME @ 10 id=1
         b buy 20 ACME @ 10 id=2 display=4
@@ -177,7 +177,7 @@ def test_an_iceberg_trades_as_a_whole_when_it_arrives_and_rests_with_a_full_tip(
     assert bids(session) == [(2, 10, 4)]
 
 
-def test_nothing_that_the_market_may_see_tells_the_hidden_quantity(session):
+def test_an_update_does_not_reveal_the_hidden_quantity_of_an_iceberg(session):
     update = session.run_lines("a sell 987654 ACME @ 10 id=1 display=12345")
     assert "987654" not in str(update)
     assert "12345" in str(update)
@@ -186,7 +186,7 @@ def test_nothing_that_the_market_may_see_tells_the_hidden_quantity(session):
 # --- Self-trade prevention -------------------------------------------------------------------------------------------
 
 
-def test_a_decrement_takes_the_hidden_part_first_and_keeps_the_place(session):
+def test_a_self_trade_decrement_reduces_the_hidden_part_first_and_keeps_priority(session):
     session.run_lines("""
         a sell 20 ACME @ 10 id=1 display=4
         b sell 5 ACME @ 10 id=2
@@ -197,7 +197,7 @@ def test_a_decrement_takes_the_hidden_part_first_and_keeps_the_place(session):
     assert asks(session) == [(1, 10, 2), (2, 10, 5)]
 
 
-def test_a_decremented_iceberg_that_arrives_rests_with_a_full_tip(session):
+def test_a_decremented_incoming_iceberg_rests_with_its_full_display_quantity(session):
     session.run_lines("""
         a sell 6 ACME @ 10 id=1
         a buy 20 ACME @ 10 id=2 display=5 stp=decrement_and_cancel
@@ -205,7 +205,7 @@ def test_a_decremented_iceberg_that_arrives_rests_with_a_full_tip(session):
     assert (bids(session), asks(session)) == ([(2, 10, 5)], [])
 
 
-def test_orders_that_are_canceled_instead_of_trading_leave(session):
+def test_orders_canceled_by_self_trade_prevention_leave_the_book(session):
     session.run_lines("""
         a sell 6 ACME @ 10 id=1
         a buy 2 ACME @ 10 id=2 stp=cancel_both
@@ -234,7 +234,7 @@ def queue(session) -> FollowedSession:
     ("change", "shown"),
     [("quantity=18", 3), ("quantity=20", 3), ("quantity=8", 3), ("quantity=7", 2)],
 )
-def test_a_lower_or_equal_quantity_keeps_the_place_and_what_is_shown_goes_last(queue, change, shown):
+def test_lowering_the_quantity_keeps_priority_and_reduces_the_hidden_part_first(queue, change, shown):
     queue.run_lines(f"a replace 1 {change}")
     assert asks(queue) == [(1, 10, shown), (4, 10, 7)]
 
@@ -243,19 +243,19 @@ def test_a_lower_or_equal_quantity_keeps_the_place_and_what_is_shown_goes_last(q
     ("change", "shown"),
     [("quantity=21", 4), ("display=5", 5), ("display=3", 3), ("display=0", 15), ("expire=91", 4)],
 )
-def test_any_other_change_at_the_same_price_goes_to_the_back(queue, change, shown):
+def test_a_higher_quantity_or_a_new_display_or_expiry_loses_priority(queue, change, shown):
     update = queue.run_lines(f"a replace 1 {change}")
     assert asks(queue) == [(4, 10, 7), (1, 10, shown)]
     assert update.orders == (OrderChange(1, SELL, 10, shown, to_back=True),)
 
 
-def test_another_price_moves_the_order(queue):
+def test_a_price_change_moves_the_order_to_the_new_level(queue):
     update = queue.run_lines("a replace 1 price=11")
     assert asks(queue) == [(4, 10, 7), (1, 11, 4)]
     assert set(update.levels) == {LevelChange(SELL, 10, 7, 1), LevelChange(SELL, 11, 4, 1)}
 
 
-def test_a_price_that_comes_back_within_one_entry_has_lost_its_place(session):
+def test_changing_the_price_and_back_within_one_entry_loses_priority(session):
     session.run_lines("""
         a buy 5 ACME @ 10 id=1
         b buy 6 ACME @ 10 id=2
@@ -266,7 +266,7 @@ def test_a_price_that_comes_back_within_one_entry_has_lost_its_place(session):
     assert update.levels == ()
 
 
-def test_a_quantity_that_has_traded_already_ends_the_order(queue):
+def test_lowering_the_quantity_to_the_filled_quantity_removes_the_order(queue):
     queue.run_lines("a replace 1 quantity=5")
     assert asks(queue) == [(4, 10, 7)]
 
@@ -274,7 +274,7 @@ def test_a_quantity_that_has_traded_already_ends_the_order(queue):
 # --- Stops -----------------------------------------------------------------------------------------------------------
 
 
-def test_a_stop_is_in_no_book_until_it_is_triggered(session):
+def test_a_stop_order_is_not_in_the_book_until_it_is_triggered(session):
     update = session.run_lines("a sell 5 ACME @ 10 stop=10 id=1 display=2")
     assert (update.orders, asks(session)) == ((), [])
     session.run_lines("""
@@ -286,7 +286,7 @@ def test_a_stop_is_in_no_book_until_it_is_triggered(session):
     assert [trade.quantity for trade in update.trades] == [1]
 
 
-def test_a_stop_that_is_canceled_was_never_there(session):
+def test_canceling_an_untriggered_stop_does_not_change_the_book(session):
     session.run_lines("a sell 5 ACME @ 10 stop=10 id=1")
     update = session.run_lines("a cancel 1")
     assert (update.orders, update.levels, update.sequence) == ((), (), 3)
@@ -295,7 +295,7 @@ def test_a_stop_that_is_canceled_was_never_there(session):
 # --- Auctions --------------------------------------------------------------------------------------------------------
 
 
-def test_orders_without_a_price_gather_apart_from_the_levels(session):
+def test_market_orders_in_an_auction_do_not_appear_in_the_price_levels(session):
     session.run_lines("""
         status ACME auction
         a buy 5 ACME market id=1
@@ -308,7 +308,7 @@ def test_orders_without_a_price_gather_apart_from_the_levels(session):
         assert (update.orders, update.levels) == ((), ())
 
 
-def test_in_an_uncross_both_orders_trade_what_they_show(session):
+def test_an_uncross_trades_icebergs_on_both_sides_by_their_visible_quantity(session):
     session.run_lines("""
         status ACME auction
         a buy 10 ACME @ 12 id=1 display=4
@@ -323,7 +323,7 @@ def test_in_an_uncross_both_orders_trade_what_they_show(session):
     assert update.status is TradingStatus.TRADING
 
 
-def test_in_an_uncross_the_order_that_came_later_keeps_the_rest_of_its_tip_as_well(session):
+def test_an_uncross_does_not_refill_a_later_iceberg_whose_visible_part_is_partly_filled(session):
     session.run_lines("""
         status ACME auction
         a buy 3 ACME @ 12 id=1
@@ -333,7 +333,7 @@ def test_in_an_uncross_the_order_that_came_later_keeps_the_rest_of_its_tip_as_we
     assert asks(session) == [(2, 12, 1)]
 
 
-def test_the_indication_is_what_was_told_last_and_goes_with_its_auction(session):
+def test_the_indication_is_cleared_by_a_halt_and_resent_when_the_auction_resumes(session):
     session.run_lines("""
         status ACME auction
         a buy 5 ACME @ 12 id=1
@@ -346,7 +346,7 @@ def test_the_indication_is_what_was_told_last_and_goes_with_its_auction(session)
     assert update.indication == Indication(12, 3, 2, BUY), "told anew"
 
 
-def test_a_book_may_be_crossed_where_nothing_trades(session):
+def test_a_halted_book_may_be_crossed(session):
     session.run_lines("""
         status ACME auction
         a buy 5 ACME @ 12 id=1
@@ -357,7 +357,7 @@ def test_a_book_may_be_crossed_where_nothing_trades(session):
     assert session.market.status is TradingStatus.HALTED
 
 
-def test_a_breach_of_the_price_band_ends_trading_in_the_middle_of_an_order():
+def test_a_price_band_breach_stops_an_order_midway_and_starts_an_auction():
     session = FollowedSession()
     session.run_lines("""
         instrument ACME price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1 price_band=10
@@ -382,11 +382,11 @@ def test_a_repeated_submission_makes_no_update(session):
     assert bids(session) == [(1, 10, 5)]
 
 
-def test_a_tick_makes_no_update(session):
+def test_a_clock_tick_command_produces_no_update(session):
     assert session.run_lines("tick") is None
 
 
-def test_a_refusal_moves_the_sequence_and_nothing_else(session):
+def test_a_rejection_only_advances_the_sequence(session):
     sequence = session.market.sequence
     update = session.run_lines("a cancel_all ACME")
     assert update is None, "it belongs to no symbol"
@@ -397,7 +397,7 @@ def test_a_refusal_moves_the_sequence_and_nothing_else(session):
     assert bids(session) == [(1, 10, 5)]
 
 
-def test_an_instrument_that_gets_assets_or_other_fees_is_told_again_with_its_status(session):
+def test_changing_assets_or_fees_republishes_the_instrument_with_its_status(session):
     session.run_lines("level 3\nasset USD decimals=0\nasset SHARE decimals=0\nstatus ACME closed")
     terms = "price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1 base=SHARE quote=USD"
     update = session.run_lines(f"instrument ACME {terms}")

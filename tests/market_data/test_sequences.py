@@ -11,7 +11,7 @@ from raftbook.market_data import Level3Book, OrderChange
 BUY, SELL = Side.BUY, Side.SELL
 
 
-def test_a_gap_is_an_operating_failure_with_a_stable_code():
+def test_a_sequence_gap_is_a_raftbook_error_with_a_stable_code():
     assert issubclass(SequenceGapError, RaftbookError)
     assert SequenceGapError.code == "sequence_gap"
 
@@ -25,7 +25,7 @@ def test_a_gap_is_an_operating_failure_with_a_stable_code():
         OrderChange(1, SELL, 10, 4, to_back=False),
     ],
 )
-def test_a_change_of_another_book_is_noticed(change):
+def test_a_change_that_does_not_match_the_book_raises_a_gap_error(change):
     book = Level3Book()
     book.apply([OrderChange(1, BUY, 10, 5, to_back=True)])
     with pytest.raises(SequenceGapError, match="start again from a snapshot"):
