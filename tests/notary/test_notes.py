@@ -18,25 +18,25 @@ NOTE_OF_SPEC = (
 N1 = signer("n1").verifier
 
 
-def test_the_example_of_the_specification_is_valid_and_is_written_again_byte_for_byte():
+def test_the_example_of_the_specification_verifies_and_round_trips_exactly():
     note, verifier = Note.parse(NOTE_OF_SPEC.encode()), Verifier.parse(KEY_OF_SPEC)
     assert verifier.signature_in(note) == note.signatures[0]
     assert (note.text, note.format(), verifier.format()) == ("This is an example message.\n", NOTE_OF_SPEC, KEY_OF_SPEC)
 
 
 @pytest.mark.parametrize("text", ["a\n", "\n", "a\n\nb\n\n", "ü \u2028 —\n", NOTE_OF_SPEC])
-def test_the_last_empty_line_ends_the_text(text):
+def test_the_last_empty_line_separates_the_text_from_the_signatures(text):
     note = Note.parse(signed(text, "n1 n2").format())
     assert note.text == text
     assert N1.signature_in(note) is not None
 
 
-def test_merging_keeps_each_signature_once_in_the_order_of_the_names():
+def test_merging_deduplicates_signatures_and_sorts_them_by_name():
     note = signed("a\n", "n3 n1").merged(signed("a\n", "n2 n1"))
     assert [signature.name for signature in note.signatures] == ["n1", "n2", "n3"]
 
 
-def test_a_signature_that_does_not_fit_the_text_is_an_error_also_beside_one_that_fits():
+def test_an_invalid_signature_is_an_error_even_next_to_a_valid_one():
     wrong = signed("b\n", "n1").signatures
     for signatures in (wrong, signed("a\n", "n1").signatures + wrong):
         with pytest.raises(InvalidNoteError, match="the signature of n1 does not fit the text"):
@@ -49,7 +49,7 @@ def test_a_signature_is_ignored_unless_both_its_name_and_its_key_id_are_known():
     assert N1.signature_in(Note("a\n", (other_key, own._replace(name="n2")))) is None
 
 
-def test_a_note_may_have_signatures_of_other_algorithms_and_64_kib():
+def test_a_note_may_contain_unknown_signatures_and_be_up_to_64_kib_long():
     foreign = f"— other {b64encode(bytes(2500)).decode()}\n" * 16
     room = MOST_NOTE_BYTES - len((signed("\n", "n1").format() + foreign).encode())
     longest = signed("a" * room + "\n", "n1").format() + foreign
@@ -86,6 +86,6 @@ def test_a_malformed_note_is_refused_with_the_cause(data, message):
 @pytest.mark.parametrize(
     ("right", "wrong"), [("530d", "530e"), ("530d", "530D"), ("foo", "bar"), ("+Ae", "+Au"), ("3U2k", ""), ("+", " ")]
 )
-def test_a_verifier_key_must_have_its_own_id_and_an_ed25519_key(right, wrong):
+def test_a_verifier_key_with_a_wrong_id_or_key_type_is_refused(right, wrong):
     with pytest.raises(InvalidNoteError, match="is not the verifier key of an Ed25519 key"):
         Verifier.parse(KEY_OF_SPEC.replace(right, wrong))

@@ -21,7 +21,7 @@ voter n3+ff143e05+AW7OHKdK+pXEb6d8SVXv/2KkLwfSyjuWFX+i/t0aPatG
 """
 
 
-def test_the_text_is_frozen_and_sorted_by_id():
+def test_the_voter_list_has_a_fixed_text_format_sorted_by_id():
     listed = replace(voters("n3 n1", version=7), keyless=("n2",))
     assert listed.format() == FROZEN
     assert Voters.of_text(FROZEN) == listed
@@ -36,7 +36,7 @@ def test_a_trusted_list_is_read_with_or_without_signatures(data):
     ("right", "wrong"),
     [("v1", "v2"), ("version 7", "version 07"), ("9fe7", "9fe"), ("voter n2", "voter n4"), ("voter n2", "n2")],
 )
-def test_any_other_text_is_refused(right, wrong):
+def test_a_malformed_voter_list_is_refused(right, wrong):
     with pytest.raises(
         InvalidNoteError, match="not a list of voters; expected the output of `raftbook cluster voters`"
     ):
@@ -51,7 +51,7 @@ def test_two_voters_cannot_share_a_key_or_an_id():
 
 
 @pytest.mark.parametrize(("count", "majority"), [(1, 1), (2, 2), (3, 2), (4, 3), (9, 5)])
-def test_a_majority_is_more_than_half_of_all_voters_also_of_those_without_a_key(count, majority):
+def test_voters_without_a_key_count_toward_the_size_of_the_majority(count, majority):
     assert replace(voters("n0"), keyless=tuple(f"n{number}" for number in range(1, count))).majority == majority
 
 
@@ -69,18 +69,18 @@ def test_signatures_of_other_keys_do_not_count():
         THREE.check(note)
 
 
-def test_a_newer_list_is_taken_with_a_majority_of_the_trusted_one_however_many_versions_lie_between():
+def test_a_newer_list_of_any_version_is_accepted_if_a_trusted_majority_signs_it():
     newer = voters("n1 n2 n4 n5 n6", version=12)
     assert THREE.followed_by(signed(newer.format(), "n1 n2")) == newer
 
 
-def test_a_majority_of_the_newer_list_is_not_enough():
+def test_a_newer_voter_list_is_refused_unless_a_majority_of_the_trusted_list_signs_it():
     newer = voters("n1 n4 n5", version=4)
     with pytest.raises(VotersChangedError, match=r"version 4 .* only n1 signed it.* get the list from the operator"):
         THREE.followed_by(signed(newer.format(), "n1 n4 n5"))
 
 
-def test_the_same_list_and_an_older_one_change_nothing():
+def test_the_same_or_an_older_list_does_not_replace_the_trusted_one():
     assert THREE.followed_by(signed(THREE.format(), "n1")) is THREE
     assert THREE.followed_by(signed(voters("n1 n2", version=2).format(), "n1 n2")) is THREE
 
