@@ -12,7 +12,7 @@ from raftbook.vocabulary.types import SessionType
 pytestmark = pytest.mark.quick
 
 
-def test_a_search_finds_the_last_kept_report_that_has_a_whole_mark():
+def test_a_search_finds_the_last_kept_report_that_contains_a_marker():
     draw, session, marks = random.Random(1), Session(1, "alice", None, SessionType.TRADING), [b"ab", b"c"]
     reports = draw.choices([b"b-a", b"-ab-", b"c"], [80, 1, 1], k=300)  # Joined, any two of the first kind have a mark.
     reports[150:250] = [b"-"] * 100

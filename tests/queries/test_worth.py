@@ -22,7 +22,7 @@ from tests.engine.scripting import Session
         pytest.param([("ann", 1, 50)], None, id="only a trade with oneself"),
     ],
 )
-def test_the_price_of_holdings_when_ann_buys(trades, price):
+def test_holdings_are_priced_at_the_weighted_median_of_recent_trades_without_self_trades(trades, price):
     session = Session()
     lines = ["instrument ACME price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1"]
     for count, (seller, quantity, at) in enumerate(trades):
@@ -31,7 +31,7 @@ def test_the_price_of_holdings_when_ann_buys(trades, price):
     assert median_price(session, "ACME") == price
 
 
-def test_an_asset_gets_its_price_through_the_fewest_markets():
+def test_an_asset_is_priced_through_the_shortest_chain_of_markets():
     session, medians = Session(), Medians()
     session.run(["level 5"])
     for asset in ("USD", "BTC", "ETH", "JPY", "SOL", "GOLD", "CHF"):
