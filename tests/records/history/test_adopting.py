@@ -134,7 +134,9 @@ def test_importing_a_salvaged_file_skips_log_entries_that_may_be_incomplete(path
 
 @pytest.mark.parametrize(("first_order_id", "found"), [(1, "1-27"), (2, "2-27")])
 @pytest.mark.parametrize("loss", ["", "DELETE FROM extent"])
-def test_the_first_entry_of_a_salvaged_file_is_imported_only_if_it_has_order_id_1(path, first_order_id, found, loss):
+def test_the_first_entry_of_a_salvaged_file_is_imported_only_if_its_order_ids_start_at_1(
+    path, first_order_id, found, loss
+):
     filled(path, 30).close()
     put_block(path, 0, trades(0, 4), 4, time_of(4), first_order_id)
     change(path, loss)

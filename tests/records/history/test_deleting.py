@@ -67,7 +67,7 @@ def test_pruning_also_removes_the_intraday_candles_of_a_new_symbol(store):
 
 
 @pytest.mark.parametrize(("gap", "is_reached"), [((7, 9), True), ((8, 9), False)])
-def test_pruning_into_a_gap_marks_the_totals_as_incomplete(tmp_path, gap, is_reached):
+def test_the_totals_are_marked_incomplete_once_pruning_reaches_a_history_gap(tmp_path, gap, is_reached):
     with closing(filled(tmp_path / "a", 22, gaps=[gap])) as store:
         assert store.may_remove_next(Span(*gap)) == is_reached
         store.remove_oldest()

@@ -253,7 +253,7 @@ class TestGapRepair:
         assert any(mending.step() for _ in range(4))
         assert (stores[1].has_whole_remains, stores[1].extent.gaps) == (gap == (0, 1), ((12, 20),))
 
-    def test_totals_from_a_peer_replace_gaps_in_the_range_that_the_peer_has_pruned(self, stores):
+    def test_a_repair_takes_the_totals_from_a_peer_that_has_already_pruned_the_missing_range(self, stores):
         with closing(filled(":memory:", 30, removals=3)) as peer:
             mending = Mending(*stores, Span(24, 24), peer.read_remains())
         assert mending.step()

@@ -275,7 +275,7 @@ def test_new_queries_wait_for_an_overdue_sqlite_checkpoint(node):
     node.say(sync(20), ASK, seconds=20)
 
 
-def test_writes_pause_while_a_search_pins_a_full_write_ahead_file(node):
+def test_the_sqlite_wal_stays_within_its_size_limit_during_a_slow_search(node):
     node.start(told(0, 10), SLOW, most_bytes=200_000)
     node.say(told(10, 11))
     node.store._connection.executescript("CREATE TABLE gone AS SELECT zeroblob(60000); DROP TABLE gone")
@@ -559,7 +559,7 @@ def test_slow_pruning_does_not_delay_queries(node, monkeypatch):
 
 
 @pytest.mark.parametrize("case", ["a peer", "no peer", "a silent node", "a low disk"])
-def test_pruning_waits_for_one_attempt_to_fill_a_gap(node, disk, case):
+def test_pruning_normally_waits_until_the_node_has_tried_once_to_fill_a_history_gap(node, disk, case):
     node.has(40, gaps=[(10, 12), (30, 32)])
     if case == "a peer":
         node.peer_has(40)

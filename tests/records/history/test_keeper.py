@@ -255,7 +255,7 @@ def test_bootstrap_commands_are_not_used_to_match_a_history_file_to_its_raft_log
     assert not [*history_keeper._proofs([founding])]
 
 
-async def test_a_query_survives_a_process_restart_until_its_timeout(story):
+async def test_a_query_survives_a_restart_of_the_history_process_but_fails_at_its_timeout(story):
     async with Keeper(story) as keeper:
         keeper.trade()
         calls = [asyncio.create_task(keeper.ask(FindExtent(), tuple, timeout_s=limit_s)) for limit_s in (2, 2, 4)]

@@ -242,7 +242,7 @@ def test_a_reader_that_blocks_sqlite_checkpoints_raises_an_alert(tmp_path, playe
 
 
 @pytest.mark.parametrize("has_bad_bit", [False, True])
-def test_a_write_ahead_file_that_lost_entries_is_kept_for_the_operator(tmp_path, played, has_bad_bit):
+def test_a_corrupt_sqlite_wal_is_saved_for_the_operator_to_inspect(tmp_path, played, has_bad_bit):
     (running := tmp_path / "running").mkdir()
     with Node(running, played) as node, blocked_by_reader(node):
         crashed = shutil.copytree(running, tmp_path / "crashed", ignore=shutil.ignore_patterns("*-shm"))
@@ -289,7 +289,7 @@ def write_history(folder, played, up_to, *, has_proofs=True):
     return folder / HISTORY_NAME
 
 
-def test_a_history_that_ends_before_the_snapshot_is_kept_with_a_gap(tmp_path, played):
+def test_a_history_file_older_than_the_snapshot_is_kept_and_the_missing_range_becomes_a_gap(tmp_path, played):
     write_history(tmp_path, played, 150)
     with Node(tmp_path, played) as node:
         node.start_at_end()
@@ -324,7 +324,7 @@ def test_the_operator_can_adopt_history_that_the_log_cannot_verify(tmp_path, pla
         assert (node.extent.gaps, node.trade_count) == ((Span(150, END),), trades_up_to(played, 150))
 
 
-def test_a_backup_fills_a_gap_and_the_newer_trades_stay(tmp_path, played):
+def test_importing_a_backup_fills_a_gap_and_keeps_the_newer_trades(tmp_path, played):
     backup = write_history(tmp_path / "backup", played, 150)
     with Node(tmp_path, played) as node:
         node.trade(120, END)
@@ -336,7 +336,7 @@ def test_a_backup_fills_a_gap_and_the_newer_trades_stay(tmp_path, played):
 
 
 @pytest.mark.parametrize("is_proven", [True, False])
-def test_the_file_set_aside_during_replay_is_deleted_only_if_it_is_proven_to_match_the_log(tmp_path, played, is_proven):
+def test_an_unconfirmed_history_file_is_deleted_only_once_it_is_proven_to_match_the_log(tmp_path, played, is_proven):
     write_history(tmp_path, played, END)
     with Node(tmp_path, played, watermarks={"n1.1": 100}, is_final=False) as node:
         node.say(told_of(played, 0, 100), Ask(1, TRADES), seconds=3)

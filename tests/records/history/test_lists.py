@@ -58,7 +58,7 @@ def test_history_queries_for_order_lists_match_the_exchange_state(store):
 
 
 @pytest.mark.parametrize("end", [100, 101, 150])
-def test_an_order_accepted_inside_a_gap_never_gets_a_wrong_acceptance_time(store, end):
+def test_an_order_accepted_during_a_history_gap_has_a_correct_or_unknown_acceptance_time(store, end):
     played = money_market()
     store.add(50, played.items(50))
     store.skip(100)

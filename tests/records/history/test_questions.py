@@ -174,7 +174,7 @@ def test_trades_can_be_queried_from_a_time_or_a_trade_id(store, played):
     assert [trade_of(answer).trade_id for answer in from_id] == [*range(first.trade_id, len(played.trades) + 1)]
 
 
-def test_pages_neither_skip_nor_repeat_while_trades_go_on(tmp_path):
+def test_pagination_neither_skips_nor_repeats_rows_while_new_trades_arrive(tmp_path):
     market = Played(seed=8, entries=200)
     store = opened(tmp_path, market)
     newest, oldest = (Find("fills", limit=9, newest_first=first) for first in (True, False))
@@ -398,7 +398,7 @@ def test_a_history_copied_from_a_peer_gives_the_same_answers(tmp_path, store, pl
     other.close()
 
 
-def test_the_changes_and_the_last_trade_of_each_order_are_found(played):
+def test_history_queries_return_the_changes_and_the_last_trade_of_each_order(played):
     changes, losses, leaves = {}, {}, {}
     with contextlib.closing(Store(":memory:")) as store:
         for index, told in played.told.items():

@@ -134,7 +134,7 @@ def test_a_history_import_stops_where_the_restored_log_diverges_from_the_file(tm
 
 @pytest.mark.system
 @pytest.mark.parametrize("table", [None, "blocks"])
-def test_all_but_the_last_block_is_recovered_without_the_schema_or_root_page(tmp_path, played, table):
+def test_sqlite_recovery_restores_all_but_the_last_block_if_the_schema_or_a_root_page_is_lost(tmp_path, played, table):
     require_sqlite()
     path = written(tmp_path, played)
     zero(path, root_of(path, table) if table else 1)
