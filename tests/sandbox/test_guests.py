@@ -60,7 +60,7 @@ async def open_venue():
         yield Venue(node.service, admin, client)
 
 
-async def test_they_trade_in_each_kind_of_market_as_far_as_their_money_reaches():
+async def test_traders_quote_in_each_kind_of_market_as_far_as_their_funds_allow():
     async with open_venue() as venue:
         for symbol, price, bids, asks in (
             ("ACME", "100", ("99.99", 10), ("100.01", 10)),
@@ -82,7 +82,7 @@ async def test_they_trade_in_each_kind_of_market_as_far_as_their_money_reaches()
         assert [one for one in venue.troubles if "too little" not in one] == []
 
 
-async def test_they_follow_the_status_and_the_users_and_the_guard_cancels_what_they_leave():
+async def test_traders_react_to_status_changes_and_user_orders_and_their_stale_quotes_are_canceled():
     async with open_venue() as venue:
         guests = await venue.guests("ACME", "100", ["alice"])
         for status in ("closed", "halted", "auction"):
@@ -119,7 +119,7 @@ async def test_they_follow_the_status_and_the_users_and_the_guard_cancels_what_t
             await venue.guests("RAIN", "0.5")
 
 
-async def test_a_user_pushes_the_price_in_proportion_to_the_order():
+async def test_a_users_order_moves_the_price_in_proportion_to_its_quantity():
     async def best_ask_after(quantity):
         async with open_venue() as venue:
             guests = await venue.guests("ACME", "100", ["alice"], quantity="1000")
@@ -134,7 +134,7 @@ async def test_a_user_pushes_the_price_in_proportion_to_the_order():
     assert (tiny - alone, some - alone, twice - alone) == (0, Decimal("0.02"), Decimal("0.04"))
 
 
-async def test_they_quote_an_answer_of_a_question_within_its_limit_on_positions():
+async def test_traders_quote_a_prediction_market_within_its_position_limit():
     async with open_venue() as venue:
         await venue.admin.add_question("Q", ["A", "B"], title="Which?", quote_asset="USD", max_position=5)
         guests = await venue.guests("Q-A", "0.5", quantity="20")
@@ -147,7 +147,7 @@ async def test_they_quote_an_answer_of_a_question_within_its_limit_on_positions(
 
 @pytest.mark.campaign
 @pytest.mark.parametrize(("way_out", "takers_money"), [("rests", 10**4), ("rests", 10**6), ("takes", 10**4)])
-async def test_they_pay_for_no_round_trip(way_out, takers_money):
+async def test_a_user_cannot_profit_from_a_round_trip_against_the_traders(way_out, takers_money):
     async with open_venue() as venue:
         admin = venue.admin
         await admin.set_fees("RAIN", maker_fee=0, taker_fee=0)
@@ -175,7 +175,7 @@ async def test_they_pay_for_no_round_trip(way_out, takers_money):
 
 
 @pytest.mark.system
-def test_the_command_takes_its_quotes_away_when_it_is_ended():
+def test_the_traders_command_cancels_its_quotes_on_sigterm():
     with served_node() as url, raftbook.connect(url) as client:
         command = [sys.executable, "-m", "cli", "traders", "ACME", "--price", "100", "--url", url]
         with subprocess.Popen(command, cwd=PROJECT_ROOT, env=environment(), stdout=subprocess.PIPE) as process:

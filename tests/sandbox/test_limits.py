@@ -63,7 +63,7 @@ def test_a_weight_depends_on_the_parameters(name, weights):
     assert [(given, weight_of(name, given)) for given, _ in weights] == weights
 
 
-def test_too_much_weight_is_refused_until_the_next_minute():
+def test_requests_over_the_weight_limit_are_refused_until_the_next_minute():
     exchange = Exchange()
     assert [exchange.refusal() for _ in range(24)] == [None] * 24
     exchange.now += 45
@@ -72,7 +72,7 @@ def test_too_much_weight_is_refused_until_the_next_minute():
     assert (exchange.refusal("ping"), exchange.weight) == (None, 1)
 
 
-def test_going_on_after_refusals_leads_to_a_ban_that_lasts_and_doubles():
+def test_ignoring_429_answers_leads_to_a_ban_that_doubles_each_time():
     exchange = Exchange()
     for ban_s in (FIRST_BAN_S, 2 * FIRST_BAN_S):
         answers = [exchange.refusal() for _ in range(24 + REFUSALS_UNTIL_BAN + 1)]
@@ -82,13 +82,13 @@ def test_going_on_after_refusals_leads_to_a_ban_that_lasts_and_doubles():
         exchange.now += 1
 
 
-def test_without_enforcement_it_only_counts():
+def test_without_enforcement_usage_is_counted_but_nothing_is_refused():
     exchange = Exchange(is_enforced=False)
     exchange.limits.count_orders("bot", 1_000)
     assert ({exchange.refusal() for _ in range(100)}, exchange.weight) == ({None}, 25_000)
 
 
-def test_an_order_weighs_only_if_it_fails():
+def test_a_new_order_counts_toward_the_request_weight_only_if_it_fails():
     exchange = Exchange()
     for name in ("order.place", "order.place", "order.amend.keepPriority"):
         exchange.refusal(name)
@@ -97,7 +97,7 @@ def test_an_order_weighs_only_if_it_fails():
     assert exchange.weight == 1 + 4
 
 
-def test_only_the_first_trade_of_an_order_makes_room_for_another():
+def test_only_the_first_fill_of_an_order_lowers_the_unfilled_order_count():
     exchange = Exchange()
     exchange.limits.count_orders("bot", 100)
     exchange.limits.count_orders("other", 1)
@@ -110,7 +110,7 @@ def test_only_the_first_trade_of_an_order_makes_room_for_another():
     assert (headers["X-MBX-ORDER-COUNT-10S"], headers["X-MBX-ORDER-COUNT-1D"]) == ("0", "100")
 
 
-def test_an_account_has_200_000_unfilled_orders_a_day():
+def test_an_account_is_limited_to_200_000_unfilled_orders_a_day():
     exchange = Exchange()
     for _ in range(2_000):
         exchange.limits.count_orders("bot", 100)
@@ -119,7 +119,7 @@ def test_an_account_has_200_000_unfilled_orders_a_day():
         exchange.limits.count_orders("bot", 1)
 
 
-def test_other_limits_are_listed_counted_and_enforced():
+def test_custom_limits_are_listed_counted_and_enforced():
     given = [("REQUEST_WEIGHT", 300, "SECOND", 5), ("ORDERS", 7, "HOUR", 1), ("CONNECTIONS", 0, "DAY", 1)]
     exchange = Exchange([Limit(*one) for one in given])
     limits = exchange.limits

@@ -44,11 +44,11 @@ def plan(tmp_path, monkeypatch):
     return lambda **options: plan_of(Options(**options), tmp_path)
 
 
-def test_a_sandbox_prefers_trading_to_its_past(plan):
+def test_a_sandbox_enables_prefer_trading_in_its_history_settings(plan):
     assert plan().config.history.prefer_trading
 
 
-def test_binances_symbols_get_decimals_that_fit(plan):
+def test_symbols_from_exchange_info_get_enough_decimals_for_their_prices_and_quantities(plan):
     config = plan(exchange_info="info.json").config
     assert {asset.asset: asset.decimals for asset in config.assets} == {"SHIB": 4, "USDT": 8, "BTC": 9, "NEW": 8}
     shib, new = config.instruments
@@ -65,12 +65,12 @@ def test_binances_symbols_get_decimals_that_fit(plan):
         ({"config": "spot"}, {}),
     ],
 )
-def test_the_nodes_get_the_filters_of_each_symbol_that_is_like_binances(plan, options, counts):
+def test_binance_style_symbols_get_their_filters_in_the_node_configuration(plan, options, counts):
     rules = parse_rules(plan(**options).config.binance.exchange_info)
     assert {one.symbol: len(one.filters) for one in rules.symbols} == counts
 
 
-def test_the_rate_limits_of_a_file_replace_those_of_their_kind(plan, tmp_path):
+def test_rate_limits_from_a_file_replace_the_defaults_of_the_same_type(plan, tmp_path):
     def limits(**changes):
         limit = {"rateLimitType": "ORDERS", "interval": "SECOND", "intervalNum": 10, "limit": 70} | changes
         info = {"symbols": [symbol("NEW", "USDT", "1", "1")], "rateLimits": [limit]}
@@ -82,13 +82,13 @@ def test_the_rate_limits_of_a_file_replace_those_of_their_kind(plan, tmp_path):
         limits(intervalNum=0)
 
 
-def test_recorded_prices_bring_their_own_symbol(plan):
+def test_a_price_file_adds_its_symbol_to_the_sandbox(plan):
     planned = plan(prices=("XRP_ETH-1m.csv",))
     assert planned.prices == {"BTCUSDT": 60_000, "ETHUSDT": 3_000, "ETHBTC": 0.05, "XRPETH": 0.00141342}
     assert planned.pairs["XRPETH"] == ("XRP", "ETH", 1e-8)
 
 
-def test_a_sandbox_takes_only_the_markets_of_a_configuration(plan):
+def test_a_sandbox_uses_only_the_markets_from_a_given_configuration(plan):
     config = plan(config="spot-3", symbols=("ETHBTC",)).config
     assert [one.symbol for one in config.instruments] == ["ETHBTC"]
     assert [node.api.host for node in config.nodes] == ["127.0.0.1"]
@@ -96,7 +96,7 @@ def test_a_sandbox_takes_only_the_markets_of_a_configuration(plan):
     assert config.limits.storage_reserve_bytes == 1 << 20
 
 
-def test_a_configuration_needs_only_its_markets(plan, tmp_path):
+def test_a_configuration_with_only_assets_and_instruments_is_enough(plan, tmp_path):
     (tmp_path / "own.toml").write_text(
         'assets = [{ asset = "MWH", decimals = 1 }, { asset = "EUR", decimals = 4 }]\n'
         '[[instruments]]\nsymbol = "POWER"\nbase_asset = "MWH"\nquote_asset = "EUR"\nprice_decimals = 2'
@@ -104,7 +104,7 @@ def test_a_configuration_needs_only_its_markets(plan, tmp_path):
     assert plan(config="own.toml").prices == {"POWER": pytest.approx(100)}
 
 
-def test_a_sandbox_with_many_assets_gets_its_beginning(plan, tmp_path, monkeypatch):
+def test_a_sandbox_with_50_symbols_starts_with_a_last_price_in_each_book(plan, tmp_path, monkeypatch):
     monkeypatch.setattr(past, "_CANDLES", ((60, 1),))
     monkeypatch.setattr(traders, "_LEVELS", 1)
     write_beginning(plan(exchange_info="all.json", symbols=tuple(f"C{n}/USDT" for n in range(50))), tmp_path / "first")
@@ -112,7 +112,7 @@ def test_a_sandbox_with_many_assets_gets_its_beginning(plan, tmp_path, monkeypat
         assert all(book.last_price for book in folder.state.exchange.books.values())
 
 
-def test_only_the_traders_of_a_sandbox_have_no_limits(plan, tmp_path, monkeypatch):
+def test_only_the_simulated_traders_are_exempt_from_account_limits(plan, tmp_path, monkeypatch):
     monkeypatch.setattr(past, "_CANDLES", ((60, 1),))
     write_beginning(plan(), tmp_path / "first")
     with closing(StorageFolder.open(tmp_path / "first" / "n1", "sandbox", "n1", "os")) as folder:
@@ -120,7 +120,7 @@ def test_only_the_traders_of_a_sandbox_have_no_limits(plan, tmp_path, monkeypatc
     assert [(usage.max_open_orders, usage.allowance) for usage in usages] == [(0, 0), (0, 0), (0, 10_000)]
 
 
-def test_the_price_of_a_dollar_moves_no_other_price_in_dollars():
+def test_moving_usdt_against_another_currency_leaves_prices_in_usdt_unchanged():
     pairs = {"SHIBUSDT": Pair("SHIB", "USDT", 1e-8), "USDTTRY": Pair("USDT", "TRY", 0.01)}
     prices = Prices(pairs, values_of(pairs, {}), 1)
     assert prices.move("USDTTRY", 41.5) == {}
@@ -147,17 +147,17 @@ def test_the_price_of_a_dollar_moves_no_other_price_in_dollars():
         ({"port": 65_535, "nodes": 3}, "give a lower one"),
     ],
 )
-def test_options_that_cannot_work_say_what_to_do(plan, options, told):
+def test_invalid_options_are_refused_with_advice(plan, options, told):
     with pytest.raises(RaftbookError, match=told):
         plan(**options)
 
 
-def test_a_port_in_use_is_told(plan):
+def test_a_port_in_use_is_refused_with_advice(plan):
     with socket.create_server(("127.0.0.1", 0)) as other, pytest.raises(RaftbookError, match="another --port"):
         plan(port=other.getsockname()[1])
 
 
-def test_a_lost_answer_waits_for_a_request_that_changes_something_and_an_outage_ends_in_time():
+def test_a_lost_answer_fault_affects_only_writes_and_an_outage_ends_after_its_duration():
     faults, read, order = Faults(), Visitor("/time", "GET", False), Visitor("/order", "POST", True)
     faults.add(Fault("lost_answer"), 0)
     assert [faults.take(one, 0) for one in (read, order, order)] == [None, Fault("lost_answer"), None]
@@ -165,7 +165,7 @@ def test_a_lost_answer_waits_for_a_request_that_changes_something_and_an_outage_
     assert [faults.take(read, now) is not None for now in (0, 1, 4.9, 5)] == [True, True, True, False]
 
 
-def test_the_plugin_needs_nothing_that_an_old_pluggy_lacks(monkeypatch):
+def test_the_pytest_plugin_loads_with_pluggy_1_0(monkeypatch):
     mark = pytest.hookimpl
 
     def as_in_pluggy_1_0(*, hookwrapper=False, optionalhook=False, tryfirst=False, trylast=False):
@@ -175,13 +175,13 @@ def test_the_plugin_needs_nothing_that_an_old_pluggy_lacks(monkeypatch):
     assert "raftbook_sandbox" in runpy.run_path(find_spec("raftbook.sandbox.pytest_plugin").origin)
 
 
-def test_the_command_starts_beside_a_cli_of_the_user(tmp_path):
+def test_the_command_starts_even_if_the_user_has_a_module_named_cli(tmp_path):
     (tmp_path / "cli.py").write_text("raise SystemExit('the wrong one')")
     command = [sys.executable, "-m", "raftbook", "--version"]
     subprocess.run(command, env={**os.environ, "PYTHONPATH": str(tmp_path)}, capture_output=True, check=True)
 
 
-def test_the_plugin_imports_nothing_of_weight():
+def test_the_pytest_plugin_imports_no_heavy_modules():
     program = "import sys, pytest; known = {*sys.modules}; import raftbook; raftbook.sandbox; "
     program += "import raftbook.sandbox.pytest_plugin; "
     program += "print(*sorted({*sys.modules} - known))"
@@ -189,11 +189,11 @@ def test_the_plugin_imports_nothing_of_weight():
     assert imported.split() == ["raftbook", "raftbook.errors", "raftbook.sandbox", "raftbook.sandbox.pytest_plugin"]
 
 
-def test_pytest_does_not_rewrite_raftbook_for_the_sake_of_the_plugin():
+def test_the_pytest_plugin_does_not_trigger_assert_rewriting_in_raftbook():
     assert "@pytest_ar" not in vars(traders)
 
 
-def test_a_second_lagging_reads_replaces_the_first():
+def test_a_second_lagging_reads_fault_replaces_the_first():
     faults = Faults()
     for seconds in (600, 1):
         faults.add(Fault("lagging_reads", seconds=seconds), 0)

@@ -19,13 +19,13 @@ print(*free_ports(1))
 
 
 @pytest.mark.system
-def test_another_process_does_not_take_a_port_at_which_no_node_listens_yet():
+def test_a_reserved_port_is_not_given_to_another_process():
     (port,) = free_ports(1)
     assert int(subprocess.check_output([sys.executable, "-c", DRAW, str(port)])) != port
     assert are_free([port])
 
 
-def test_a_process_holds_only_its_latest_ports():
+def test_a_process_keeps_at_most_128_ports_reserved():
     before = len([*Path("/dev/fd").iterdir()])
     free_ports(300)
     assert len([*Path("/dev/fd").iterdir()]) <= before + 128

@@ -72,7 +72,7 @@ class Market:
 
 
 @pytest.mark.parametrize("instrument", [BTC, SHIB], ids=lambda one: one.symbol)
-def test_each_step_has_a_trade_and_leaves_twenty_levels_a_side_around_the_price(instrument):
+def test_each_step_makes_a_trade_and_leaves_at_least_twenty_price_levels_on_each_side(instrument):
     market = Market(instrument)
     for _ in range(40):
         market.prices.wander(5)
@@ -84,7 +84,7 @@ def test_each_step_has_a_trade_and_leaves_twenty_levels_a_side_around_the_price(
     market.exchange.check()
 
 
-def test_an_order_that_is_better_than_the_price_is_filled_bit_by_bit():
+def test_a_bid_above_the_market_price_is_filled_gradually():
     market = Market()
     market.enter("bid", "buy", price="60002", quantity="1.5")
     market.live(59_900)
@@ -94,14 +94,14 @@ def test_an_order_that_is_better_than_the_price_is_filled_bit_by_bit():
     assert market.average("bid") == 60_002
 
 
-def test_half_of_the_push_of_a_large_order_stays():
+def test_half_of_the_price_impact_of_a_large_order_persists():
     market = Market()
     market.enter("large", "buy", order_type="market", quantity="1.6")
     assert market.push() == pytest.approx((market.book.last_price / 100 - 60_000) / 2, rel=0.2)
 
 
 @pytest.mark.parametrize("price", [59_700, 60_000, 60_300])
-def test_a_push_is_in_proportion_to_what_users_took_wherever_the_price_has_wandered(price):
+def test_price_impact_is_proportional_to_the_net_quantity_at_any_price(price):
     market = Market()
     market.enter("tiny", "buy", order_type="market", quantity="0.0001")
     tiny = market.push(price)
@@ -112,7 +112,7 @@ def test_a_push_is_in_proportion_to_what_users_took_wherever_the_price_has_wande
     assert market.push(price) == pytest.approx(-2_000 * tiny)
 
 
-def test_a_push_counts_once_and_waits_during_a_halt():
+def test_price_impact_is_applied_once_and_deferred_during_a_halt():
     market = Market()
     market.enter("large", "buy", order_type="market", quantity="1")
     for status in (TradingStatus.HALTED, TradingStatus.TRADING):
@@ -134,7 +134,7 @@ def test_the_maker_keeps_quoting_however_long_a_user_trades(sides):
         assert asks[0][0] - bids[0][0] <= 15_000
 
 
-def test_a_refill_changes_neither_the_next_fills_nor_the_sizes_of_a_later_move():
+def test_refilling_the_book_changes_neither_the_next_fill_nor_the_book_after_a_price_move():
     plain, refilled = Market(), Market()
     for market in (plain, refilled):
         market.enter("first", "sell", order_type="market", quantity="1.5")
@@ -148,7 +148,7 @@ def test_a_refill_changes_neither_the_next_fills_nor_the_sizes_of_a_later_move()
 
 
 @pytest.mark.parametrize(("side", "price"), [("buy", "61000"), ("sell", "59000")])
-def test_the_maker_quotes_behind_an_order_that_has_taken_a_whole_side(side, price):
+def test_the_maker_quotes_next_to_an_order_that_has_swept_a_whole_side(side, price):
     market = Market()
     market.enter("huge", side, price=price, quantity="20")
     market.refill()
@@ -158,7 +158,7 @@ def test_the_maker_quotes_behind_an_order_that_has_taken_a_whole_side(side, pric
     assert asks[0][0] - bids[0][0] == 500
 
 
-def test_a_refill_is_asked_for_once_for_each_trade():
+def test_only_one_refill_is_requested_after_each_trade():
     market = Market()
     refills = Refills(market.traders, [market.symbol])
     assert refills.due(market.exchange) == []
@@ -170,7 +170,7 @@ def test_a_refill_is_asked_for_once_for_each_trade():
 
 @pytest.mark.parametrize("side", ["buy", "sell"])
 @pytest.mark.parametrize("sign", [1, -1], ids=["up", "down"])
-def test_stop_losses_and_take_profits_find_quotes_on_the_way_and_at_the_target(side, sign):
+def test_stop_losses_and_take_profits_fill_near_their_prices_during_a_move(side, sign):
     market = Market()
     prices = [60_000 + sign * distance for distance in (2, 1_000, 1_000.01, 2_000)]
     for number, price in enumerate(prices):
@@ -186,7 +186,7 @@ def test_stop_losses_and_take_profits_find_quotes_on_the_way_and_at_the_target(s
 
 
 @pytest.mark.parametrize(("side", "trigger", "sign"), [("sell", "above", 1), ("buy", "below", -1)])
-def test_a_trailing_take_profit_finds_quotes_on_the_way_back(side, trigger, sign):
+def test_a_trailing_take_profit_fills_near_its_trigger_when_the_price_reverses(side, trigger, sign):
     market = Market()
     terms = {"stop_price": str(60_000 + sign * 1_000), "trigger": trigger, "trailing_percent": "1"}
     market.enter("trail", side, order_type="stop", quantity="0.1", **terms)
@@ -197,7 +197,7 @@ def test_a_trailing_take_profit_finds_quotes_on_the_way_back(side, trigger, sign
 
 @pytest.mark.parametrize("side", ["buy", "sell"])
 @pytest.mark.parametrize(("stop_price", "filled_at"), [(58_000, 58_000), (59_500, 59_000)])
-def test_the_exit_of_a_list_finds_quotes_although_another_order_is_before_its_entry(side, stop_price, filled_at):
+def test_an_oto_exit_fills_even_if_another_order_is_ahead_of_its_entry(side, stop_price, filled_at):
     market = Market()
     market.enter("first", "buy", price="60000", quantity="0.01")
     entry = {"client_order_id": "entry", "side": "buy", "price": "59000", "quantity": "0.1"}
@@ -208,7 +208,7 @@ def test_the_exit_of_a_list_finds_quotes_although_another_order_is_before_its_en
     assert market.average("exit") == pytest.approx(filled_at, abs=30)
 
 
-def test_a_stop_between_the_last_trade_and_refilled_quotes_finds_quotes_near_its_price():
+def test_a_stop_between_the_last_trade_and_refilled_quotes_fills_near_its_price():
     market = Market()
     for side in ("sell", "buy"):
         market.enter(side, side, order_type="market", quantity="3")
@@ -220,7 +220,7 @@ def test_a_stop_between_the_last_trade_and_refilled_quotes_finds_quotes_near_its
     assert market.average("stop") == pytest.approx(stop_price, abs=10)
 
 
-def test_a_stop_behind_a_long_grid_finds_quotes():
+def test_a_stop_beyond_many_resting_orders_fills_near_its_price():
     market = Market()
     for number in range(110):
         market.enter(f"grid{number}", "buy", price=str(59_999 - number), quantity="0.001")
@@ -229,7 +229,7 @@ def test_a_stop_behind_a_long_grid_finds_quotes():
     assert market.average("stop") == pytest.approx(59_000, abs=30)
 
 
-def test_a_move_fills_the_orders_on_its_way_and_stops_near_their_prices():
+def test_a_price_move_fills_the_limit_orders_it_passes_and_fills_stop_orders_near_their_trigger():
     market = Market()
     market.enter("iceberg", "buy", price="58000", quantity="0.5", display_quantity="0.1")
     market.enter("last", "buy", price="54000", quantity="0.1")
@@ -242,7 +242,7 @@ def test_a_move_fills_the_orders_on_its_way_and_stops_near_their_prices():
     assert market.average("trail") == pytest.approx(55_800, abs=30)
 
 
-def test_a_stop_at_the_target_does_not_have_the_last_word():
+def test_a_move_ends_at_its_target_even_if_a_stop_is_triggered_there():
     market = Market()
     market.enter("stop", "sell", order_type="stop", stop_price="59000", quantity="1")
     market.move(59_000)
@@ -257,7 +257,7 @@ def test_a_move_keeps_within_the_limits_of_the_instrument(instrument, factor):
     assert all(market.exchange.depth(market.symbol))
 
 
-def test_a_halted_instrument_is_left_alone():
+def test_traders_send_no_orders_for_a_halted_instrument():
     market = Market()
     market.execute([SetStatus("BTCUSDT", TradingStatus.HALTED)])
     assert market.traders.live(market.exchange, "BTCUSDT", 6_000_000) == []
@@ -273,7 +273,7 @@ def test_the_traders_share_their_money_when_one_runs_short():
     assert market.exchange.balances(TRADERS[0], "USDT")[0].free.to_units(8) > 4e16
 
 
-def test_cross_rates_agree_and_the_seed_decides_the_path():
+def test_cross_rates_are_consistent_and_the_same_seed_gives_the_same_prices():
     eth = like_binance("ETHUSDT", "ETH", "USDT", Decimal("0.01"), Decimal("0.001"))
     cross = like_binance("ETHBTC", "ETH", "BTC", Decimal("0.00001"), Decimal("0.001"))
     pairs = pairs_of([BTC, eth, cross])
@@ -285,7 +285,7 @@ def test_cross_rates_agree_and_the_seed_decides_the_path():
     assert walks[0].all() == walks[1].all() != walks[2].all()
 
 
-def test_a_fast_playback_keeps_the_extremes_in_their_order():
+def test_a_fast_playback_keeps_the_high_and_the_low_in_their_recorded_order():
     prices = [5, 6, 9, 4, 5, 6, 5, 1, 3, 2, 3, 2, 3, 2, 3, 2, 3, 2, 3, 4]
     playback = Playback((time, price, False) for time, price in enumerate(prices))
     assert playback.advance(1) == [(5, False), (6, False)]
@@ -297,7 +297,7 @@ def test_a_fast_playback_keeps_the_extremes_in_their_order():
 
 @pytest.mark.parametrize("step_s", [1, 7, 50, 10_000])
 @pytest.mark.parametrize("seed", range(5))
-def test_at_any_speed_a_price_is_first_passed_as_in_the_recording(seed, step_s):
+def test_at_any_playback_speed_each_price_is_first_crossed_by_a_trade_or_gap_as_recorded(seed, step_s):
     def first_passes(moves):
         """For each price: the open that jumped over it first, or None if trades reached it first."""
         found = {}
@@ -314,7 +314,7 @@ def test_at_any_speed_a_price_is_first_passed_as_in_the_recording(seed, step_s):
     assert first_passes(chain(*batches)) == first_passes(point[1:] for point in path)
 
 
-def test_a_fast_playback_keeps_a_gap_back_to_earlier_prices():
+def test_a_fast_playback_preserves_a_price_gap_that_returns_to_an_earlier_price():
     path = [*((step, 2_700 + 20 * step, False) for step in range(16)), (16, 2_700, True)]
     assert Playback(iter(path)).advance(99)[-2:] == [(3_000, False), (2_700, True)]
 
@@ -322,7 +322,9 @@ def test_a_fast_playback_keeps_a_gap_back_to_earlier_prices():
 @pytest.mark.parametrize("band", ["80", "3"])
 @pytest.mark.parametrize("has_limit", [False, True])
 @pytest.mark.parametrize(("sign", "side", "other", "way"), [(-1, "sell", "buy", "below"), (1, "buy", "sell", "above")])
-def test_in_a_gap_limits_fill_at_their_price_and_stops_at_the_open(sign, side, other, way, has_limit, band):
+def test_in_a_price_gap_limit_orders_fill_at_their_price_and_stop_orders_at_the_opening_price(
+    sign, side, other, way, has_limit, band
+):
     market = Market(BTC._replace(price_band=Number(int(band), 0)))
     instrument = market.book.instrument
     stop, limit, resting, opening = (60_000 + sign * distance for distance in (500, 900, 1_500, 2_500))
@@ -342,7 +344,7 @@ def test_in_a_gap_limits_fill_at_their_price_and_stops_at_the_open(sign, side, o
     assert (market.book.instrument, market.book.status) == (instrument, TradingStatus.TRADING)
 
 
-def test_pushing_the_price_up_and_selling_to_the_taker_gains_nothing():
+def test_pushing_the_price_up_and_then_selling_to_the_simulated_taker_makes_no_profit():
     market, price = Market(), 60_000
     before = market.exchange.balances("bot", "USDT")[0].free.mantissa
     market.execute([SetFees("BTCUSDT", Number(0, 0), Number(0, 0), "bot")])
@@ -359,14 +361,14 @@ def test_pushing_the_price_up_and_selling_to_the_taker_gains_nothing():
     assert market.exchange.balances("bot", "USDT")[0].free.mantissa < before
 
 
-def test_an_order_that_a_move_has_filled_does_not_push_the_price_back():
+def test_an_order_filled_by_a_price_move_has_no_price_impact():
     market = Market()
     market.enter("offer", "sell", price="60500", quantity="5")
     market.move(60_500)
     assert (market.order("offer").status, market.push(60_500)) == (OrderStatus.FILLED, 0)
 
 
-def test_they_quote_and_move_the_price_within_a_limit_on_positions():
+def test_traders_quote_and_move_the_price_within_a_position_limit():
     market = Market()
     market.execute([command_from_fields("set_limits", {"symbol": "BTCUSDT", "max_position": "2"})])
     market.enter("offer", "sell", price="60500", quantity="5")

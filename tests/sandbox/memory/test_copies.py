@@ -48,7 +48,7 @@ def pickled(exchange):
 
 
 @pytest.mark.parametrize(("copied", "step_s"), [(copy.deepcopy, None), (pickled, 1)])
-def test_a_copy_has_the_same_future_and_leaves_its_original_alone(copied, step_s):
+def test_a_copy_behaves_like_its_original_and_does_not_affect_it(copied, step_s):
     with used_exchange(step_s) as original, original.local_book("BTCUSDT") as book:
         before = book.depth()
         with copied(original) as first, copied(first) as second:
@@ -65,14 +65,14 @@ def test_every_configuration_can_be_pickled():
         assert pickled(config) == copy.deepcopy(config) == config
 
 
-def test_at_gives_a_client_of_the_same_exchange():
+def test_the_at_method_returns_a_client_of_the_same_exchange():
     with raftbook.in_memory("single") as exchange:
         other, before = exchange.at(exchange.url), exchange.log_time_now
         other.advance(1)
         assert exchange.log_time_now == before + 10**9
 
 
-def test_with_a_fixed_step_the_market_does_not_depend_on_how_the_clock_is_moved():
+def test_simulated_trading_with_a_fixed_step_is_the_same_however_the_clock_is_advanced():
     def watch(*steps):
         with living(1.5) as exchange:
             began = exchange.log_time_now
@@ -84,7 +84,7 @@ def test_with_a_fixed_step_the_market_does_not_depend_on_how_the_clock_is_moved(
     assert watch(4.5) == watch(*[0.1] * 45) == watch(1.499999999, 0, 2.000000001, 1)
 
 
-def test_a_step_that_cannot_work_is_refused():
+def test_an_invalid_simulation_step_length_is_refused():
     for step_s in (0, -1, 1e-6, float("inf"), "1", True):
         with pytest.raises((ValueError, TypeError), match=r"^step_s: expected"):
             living(step_s)

@@ -6,7 +6,7 @@ import raftbook
 from raftbook.notary.receipts import check_receipt
 
 
-def test_a_balance_receipt_has_what_happened_at_this_very_time():
+def test_a_balance_receipt_includes_a_deposit_made_at_the_current_log_time():
     with raftbook.in_memory("spot") as exchange:
         began_at = exchange.log_time_now
         exchange.deposit("newcomer", "USDT", 5, reference="w1")

@@ -44,7 +44,7 @@ def config_of(text=VENUE):
     return parse_config(text, file="venue.toml", environ={})
 
 
-def test_power_trades_below_zero_until_its_gate_closes_and_is_paid(monkeypatch):
+def test_a_power_contract_trades_at_negative_prices_then_closes_and_settles(monkeypatch):
     monkeypatch.setattr(contracts, "PAYOUTS_PER_ENTRY", 1)  # The compiled engine pays both in one entry.
     with raftbook.in_memory(config_of(), start="2027-03-25T07:00:00Z") as exchange:
         assert exchange.schedule("POWER")["status"] == "closed"
@@ -78,14 +78,14 @@ def test_power_trades_below_zero_until_its_gate_closes_and_is_paid(monkeypatch):
         assert [step["status"] for step in exchange.schedule("ACME")["steps"]] == ["closed", "trading", "ended"]
 
 
-def test_an_end_that_has_passed_is_no_fault_and_ends_the_instrument():
+def test_an_end_time_in_the_past_is_valid_and_ends_the_instrument():
     config = config_of(VENUE.replace("2027-03-25T", "2020-03-25T"))
     assert config_of(dumps(config)) == config
     with raftbook.in_memory(config) as exchange:
         assert exchange.schedule("POWER")["status"] == "ended"
 
 
-def test_an_end_that_passes_while_a_node_waits_for_its_peers_ends_the_instrument():
+def test_an_end_time_that_passes_during_cluster_startup_ends_the_instrument():
     config = config_of()
     end_time = config.schedules[0].end_time
     founding = config.founding_commands_at(end_time - 1)
@@ -118,7 +118,7 @@ def test_an_end_that_passes_while_a_node_waits_for_its_peers_ends_the_instrument
         ("phases =", "# phases =", "holidays have no effect without phases"),
     ],
 )
-def test_a_wrong_schedule_is_refused_with_its_place(right, wrong, words):
+def test_an_invalid_schedule_is_refused_with_its_location_in_the_file(right, wrong, words):
     with pytest.raises(ConfigError, match=r"^venue.toml: \[\[schedules\]\] no. 1: ") as refusal:
         config_of(VENUE.replace(right, wrong))
     assert words in str(refusal.value)

@@ -66,7 +66,7 @@ def test_a_fault_affects_one_order_on_the_websocket_api(sandbox, api, kind, opti
     assert ask(api, "order.place", **ORDER)["status"] == 200
 
 
-def test_a_fault_with_a_method_lets_other_requests_pass(sandbox, bot, api):
+def test_a_fault_limited_to_one_http_method_does_not_affect_other_methods(sandbox, bot, api):
     named = {"symbol": "BTCUSDT", "orderId": bot.rest().json()["orderId"]}
     sandbox.fail("lost_answer", path="/order", method="POST", count=3)
     assert bot.ask("GET", "order", **named).status_code == ask(api, "order.status", **named)["status"] == 200
@@ -76,14 +76,14 @@ def test_a_fault_with_a_method_lets_other_requests_pass(sandbox, bot, api):
 
 
 @pytest.mark.parametrize("name", ["session.status", "userDataStream.subscribe.signature"])
-def test_a_request_without_an_http_form_has_its_name_as_its_path(sandbox, api, name):
+def test_a_fault_targets_a_websocket_only_request_by_its_method_name(sandbox, api, name):
     sandbox.fail("lost_answer")  # It waits for an order.
     sandbox.fail("unavailable", path=name)
     assert ask(api, name)["status"] == 503
     assert ask(api, name)["status"] not in (503, 504)
 
 
-def test_the_answer_of_a_fault_shows_the_weight_and_is_no_unknown_request(sandbox, bot):
+def test_an_injected_error_has_the_weight_header_and_is_not_listed_as_an_unknown_request(sandbox, bot):
     sandbox.fail("error", code=-1020)
     assert "X-MBX-USED-WEIGHT-1M" in bot.rest().headers
     bot.ask("GET", "nothing")
@@ -92,13 +92,13 @@ def test_the_answer_of_a_fault_shows_the_weight_and_is_no_unknown_request(sandbo
     assert sandbox.unknown_requests() == {}
 
 
-def test_a_late_answer_is_overtaken(sandbox, api):
+def test_a_delayed_answer_does_not_block_later_answers(sandbox, api):
     sandbox.fail("delay", path="/time", seconds=600)
     api.send(json.dumps({"id": "late", "method": "time"}))
     assert ask(api, "openOrders.status")["id"] == 1
 
 
-def test_an_error_has_the_text_of_binance_and_waits_for_its_api(sandbox, bot):
+def test_an_injected_error_has_the_binance_message_and_spares_the_v1_api(sandbox, bot):
     sandbox.fail("error", code=-1022)
     assert bot.http.get("/v1/instruments").status_code == 200
     answer = bot.rest()
@@ -109,13 +109,13 @@ def test_an_error_has_the_text_of_binance_and_waits_for_its_api(sandbox, bot):
     assert bot.open_orders() == []
 
 
-def test_a_ban_says_when_it_ends(sandbox, bot):
+def test_a_ban_error_includes_the_time_when_the_ban_ends(sandbox, bot):
     sandbox.fail("ban", seconds=600)
     until = int(re.search(r"banned until (\d+)\.", bot.rest().json()["msg"])[1])
     assert until / 1000 - time.time() == pytest.approx(600, abs=60)
 
 
-def test_lagging_reads_know_no_young_order_until_the_faults_end(sandbox, bot, api):
+def test_lagging_reads_hide_a_new_order_until_the_faults_end(sandbox, bot, api):
     sandbox.fail("lagging_reads", seconds=600)
     named = {"symbol": "BTCUSDT", "orderId": bot.rest().json()["orderId"]}
     assert (
@@ -127,7 +127,7 @@ def test_lagging_reads_know_no_young_order_until_the_faults_end(sandbox, bot, ap
 
 
 @pytest.mark.parametrize(("kind", "options"), [("lost_events", {"count": 1}), ("silence", {"seconds": 600})])
-def test_a_disturbed_stream_misses_what_another_gets(sandbox, bot, kind, options):
+def test_a_stream_fault_drops_events_only_on_the_matching_stream(sandbox, bot, kind, options):
     with (
         connected(sandbox, "/ws/btcusdt@trade") as disturbed,
         connected(sandbox, "/stream?streams=btcusdt@trade") as other,
@@ -165,7 +165,7 @@ def test_a_fault_that_would_do_nothing_is_refused(still_sandbox, kind, options, 
         still_sandbox.fail(kind, **options)
 
 
-def test_a_halted_market_is_closed(sandbox, bot):
+def test_an_order_in_a_halted_market_gets_the_market_is_closed_error(sandbox, bot):
     sandbox.client().set_status("BTCUSDT", "halted")
     assert bot.rest().json() == {"code": -2010, "msg": "Market is closed."}
 

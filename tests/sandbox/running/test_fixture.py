@@ -18,7 +18,7 @@ def raftbook_sandbox_options():
 """
 
 
-def test_tests_share_one_sandbox_and_one_that_fails_shows_its_orders_and_refusals(tmp_path):
+def test_tests_share_one_sandbox_and_a_failing_test_shows_its_orders_and_refusals(tmp_path):
     shutil.copy(Path(__file__).with_name("users_tests.py"), tmp_path / "test_bot.py")
     (tmp_path / "conftest.py").write_text(f"from cli import USERS_OWN{OPTIONS}")
     (tmp_path / "src").mkdir()

@@ -29,7 +29,7 @@ def refuses(url):
 
 
 @pytest.mark.parametrize("ending", [signal.SIGINT, signal.SIGKILL])
-def test_the_command_trades_by_itself_and_its_nodes_end_with_it(tmp_path, program_at, ending):
+def test_the_sandbox_command_simulates_trades_and_stops_its_nodes_on_exit(tmp_path, program_at, ending):
     # Whoever starts the tests in the background has SIGINT ignored, and the command would ignore it as well.
     command = ["env", "--default-signal=INT", sys.executable, "-m", "cli", "sandbox", "--port", "0"]
     command += ["--seed", "7", "--symbols", "BTCUSDT"]
@@ -57,7 +57,7 @@ def test_a_signal_ends_the_command_while_it_reads_a_file(tmp_path):
     assert list(tmp_path.iterdir()) == [endless]
 
 
-def test_recorded_candles_are_traded_to_each_high_and_low_and_the_last_price_stays(tmp_path, program_at):
+def test_playback_trades_at_the_high_and_low_of_each_candle_and_stays_at_the_last_price(tmp_path, program_at):
     rows = ["time,open,high,low,x", "2021-05-19 00:00,42000,42100,41000,41500"]
     rows += ["2021-05-19 00:01,41500,43000.01,30000,36000", "2021-05-19 00:02,36000,37000,35000,36500.5"]
     rows += ["2021-05-19 00:03,70000,70000,70000,70000"]
@@ -75,13 +75,13 @@ def test_recorded_candles_are_traded_to_each_high_and_low_and_the_last_price_sta
         assert not [price for price in traded() if 45_000 < price < 70_000], "nothing trades in a gap"
 
 
-def test_a_file_that_cannot_be_played_is_told_before_anything_starts(tmp_path):
+def test_an_invalid_price_file_is_reported_before_the_sandbox_starts(tmp_path):
     (tmp_path / "notes.csv").write_text("nothing,here\n")
     with pytest.raises(ConfigError, match=r"cannot start: .*notes\.csv"), Sandbox(prices=tmp_path / "notes.csv"):
         pass
 
 
-def test_three_nodes_are_steered_together_and_outlive_their_leader(program_at):
+def test_controls_apply_to_all_three_nodes_and_survive_a_leader_kill(program_at):
     with Sandbox(nodes=3, symbols="BTCUSDT") as sandbox:
         bots = dict(zip(("n1", "n2", "n3"), map(program_at, sandbox.urls), strict=True))
         bots["n3"].http.post("/sandbox/price", json={"symbol": "BTCUSDT", "price": "59000"})

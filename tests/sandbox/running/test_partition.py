@@ -46,7 +46,7 @@ def order_counts(sandbox):
     return [len(get(url, "/v1/orders?account=bot&consistency=linearizable")) for url in sandbox.urls]
 
 
-def test_the_others_trade_on_and_a_pending_order_runs_once_after_the_healing(sandbox):
+def test_the_majority_keeps_trading_and_a_pending_order_runs_once_after_healing(sandbox):
     lone = cut_with_pending_order(sandbox)
     sandbox.set_price("BTCUSDT", 59_000)
     assert prices(sandbox) == {**dict.fromkeys(sandbox.urls, 59_000), lone: 60_000}
@@ -58,7 +58,7 @@ def test_the_others_trade_on_and_a_pending_order_runs_once_after_the_healing(san
     assert order_counts(sandbox) == [1, 1, 1]
 
 
-def test_a_partition_with_seconds_heals_by_itself(sandbox):
+def test_a_partition_with_a_duration_heals_by_itself(sandbox):
     sandbox.fail("partition", seconds=1)
     block_until(lambda: get(sandbox.url, "/sandbox")["cut_off"] is None, deadline_s=DEADLINE_S)
     assert order_counts(sandbox) == [0, 0, 0]
@@ -71,6 +71,6 @@ def test_a_reset_heals_a_partition_and_forgets_its_pending_order(sandbox):
     assert order_counts(sandbox) == [0, 0, 0]
 
 
-def test_two_nodes_refuse_a_partition():
+def test_a_sandbox_with_two_nodes_refuses_the_partition_fault():
     with Sandbox(nodes=2, symbols="BTCUSDT") as sandbox, pytest.raises(ProblemError, match="--nodes 3"):
         sandbox.fail("partition")

@@ -7,7 +7,7 @@ import raftbook
 pytestmark = [pytest.mark.system, pytest.mark.xdist_group("still sandbox")]
 
 
-def test_a_still_book_never_runs_dry_and_a_program_sees_the_same_each_time(sandbox, bot):
+def test_the_book_of_a_static_sandbox_is_refilled_and_gives_the_same_fills_after_a_reset(sandbox, bot):
     def seen():
         found = []
         for side in ("BUY", "SELL") * 10:
@@ -23,7 +23,7 @@ def test_a_still_book_never_runs_dry_and_a_program_sees_the_same_each_time(sandb
     assert seen() == first
 
 
-def test_the_book_in_memory_does_not_run_dry_while_the_clock_stands():
+def test_the_book_in_memory_is_refilled_while_the_clock_stands_still():
     with raftbook.in_memory(traders=True) as exchange:
         for trade in (exchange.buy, exchange.sell) * 10:
             assert trade("BTCUSDT", "0.5", account="alice")["order"]["status"] == "filled"

@@ -82,7 +82,7 @@ def test_a_command_reaches_only_the_sandbox_and_leaves_nothing_behind(tmp_path, 
     assert [*(tmp_path / "tmp").iterdir()] == []
 
 
-def test_a_command_lives_beside_its_database_its_page_and_its_own_python(tmp_path, environment):
+def test_a_command_can_use_the_reach_and_publish_ports_and_its_own_copy_of_certifi(tmp_path, environment):
     own_certifi = tmp_path / "env" / "lib" / "python3.11" / "site-packages" / "certifi"
     shutil.copytree(Path(certifi.__file__).parent, own_certifi)
     options = ["--reach", "7777", "--reach", "7778", "--publish", "7780"]
@@ -127,13 +127,13 @@ def test_a_command_lives_beside_its_database_its_page_and_its_own_python(tmp_pat
         (range(7000, 7033), [], "at most 32 ports"),
     ],
 )
-def test_ports_that_cannot_be_passed_on_are_refused(reached, published, told):
+def test_invalid_reach_and_publish_ports_are_refused(reached, published, told):
     with pytest.raises(ConfigError, match=told):
         check_ports(reached, published)
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can use the files of another user")
-def test_root_keeps_the_files_of_other_users_and_can_become_one(tmp_path, environment):
+def test_a_command_run_as_root_can_use_files_of_other_users_and_switch_user(tmp_path, environment):
     checkout = tmp_path / "checkout"
     checkout.mkdir(mode=0o700)
     os.chown(checkout, 1000, 1000)
@@ -145,7 +145,7 @@ def test_root_keeps_the_files_of_other_users_and_can_become_one(tmp_path, enviro
     assert {file.name: file.stat().st_uid for file in checkout.iterdir()} == {"trades.csv": 0, "own": 1000}
 
 
-def test_the_terminal_and_signals_pass_through_once_and_the_sandbox_outlives_them(environment):
+def test_terminal_input_and_signals_reach_the_command_once_and_spare_the_sandbox(environment):
     own, other = pty.openpty()
     command = ["setsid", "--ctty", *OWN_NETWORK, *RUN, sys.executable, PROGRAMS / "ending.py"]
     shown = b""
@@ -179,7 +179,7 @@ sys.exit(7)
 """
 
 
-def test_the_summary_names_an_unused_fault_and_keeps_the_exit_code_while_a_node_is_down(environment):
+def test_run_reports_an_unused_fault_and_returns_the_commands_exit_code_even_with_a_node_down(environment):
     command = [*OWN_NETWORK, *RUN[:-1], "--nodes", "3", "--", sys.executable, "-c", FAULTS]
     ended = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
     assert ended.returncode == 7, ended.stderr
@@ -196,7 +196,9 @@ def test_the_summary_names_an_unused_fault_and_keeps_the_exit_code_while_a_node_
         ("no-such-bot", "", 0o644, 127, "no-such-bot: command not found"),
     ],
 )
-def test_a_command_that_cannot_start_is_explained(tmp_path, environment, program, text, mode, code, told):
+def test_a_command_that_cannot_start_exits_with_126_or_127_and_a_hint(
+    tmp_path, environment, program, text, mode, code, told
+):
     (tmp_path / "bot.py").write_text(f"{text}\n")
     (tmp_path / "bot.py").chmod(mode)
     command = [*OWN_NETWORK, *RUN, program]
@@ -204,7 +206,7 @@ def test_a_command_that_cannot_start_is_explained(tmp_path, environment, program
     assert (ended.returncode, told in ended.stderr) == (code, True), ended.stderr
 
 
-def test_options_before_run_are_explained():
+def test_an_option_before_run_gives_a_usage_error():
     command = [*RUN[:5], "--still", "run", "--", "true"]
     ended = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
     assert (ended.returncode, "options go after `run`" in ended.stderr) == (2, True), ended.stderr
@@ -238,6 +240,6 @@ def test_clients_trade_with_their_default_settings(tmp_path):
     ]
 
 
-def test_a_command_inherits_no_proxy_and_no_feed_address(tmp_path):
+def test_a_command_does_not_inherit_the_proxy_and_feed_url_variables(tmp_path):
     outside = dict.fromkeys(("RAFTBOOK_PROXY", "RAFTBOOK_FEED_URL", "OTHER"), "http://127.0.0.1:7777")
     assert trusting(outside, tmp_path).keys() & outside.keys() == {"OTHER"}

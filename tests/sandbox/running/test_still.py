@@ -24,7 +24,7 @@ def websocket(sandbox, path):
 
 
 @pytest.mark.parametrize("symbol", FIRST_PRICES)
-def test_there_are_quotes_and_a_past_that_ends_at_the_price(bot, symbol):
+def test_each_symbol_starts_with_quotes_and_candles_that_end_at_its_price(bot, symbol):
     depth = bot.http.get("/api/v3/depth", params={"symbol": symbol}).json()
     assert min(len(depth["bids"]), len(depth["asks"])) >= 20
     last = bot.http.get("/api/v3/trades", params={"symbol": symbol, "limit": 1}).json()[0]
@@ -46,13 +46,13 @@ def test_any_key_has_play_money_at_its_first_read(sandbox, program_at, key):
     assert {one["asset"]: float(one["free"]) for one in answers[1]["result"]["balances"]} == PLAY_MONEY
 
 
-def test_long_keys_that_begin_alike_are_two_accounts(sandbox, program_at):
+def test_long_keys_with_the_same_prefix_get_separate_accounts(sandbox, program_at):
     program_at(sandbox.url, "K" * 63 + "1").rest()
     assert len(program_at(sandbox.url, "K" * 63 + "1").open_orders()) == 1
     assert program_at(sandbox.url, "K" * 63 + "2").open_orders() == []
 
 
-def test_an_account_has_its_money_for_its_first_order_at_every_door_of_v1(sandbox):
+def test_a_new_account_is_funded_at_its_first_v1_order_or_read(sandbox):
     client = sandbox.client()
     for account in ("over-http", "second", "in-binary"):
         assert client.buy("BTCUSDT", "0.01", account=account)["order"]["status"] == "filled"
@@ -60,7 +60,7 @@ def test_an_account_has_its_money_for_its_first_order_at_every_door_of_v1(sandbo
     assert client.balances(account="second", asset="ETH")[0]["balance"] == "33.00000000"
 
 
-def test_a_market_order_fills_and_pays_its_fee_in_what_it_gets(bot):
+def test_a_market_order_fills_and_pays_its_fee_in_the_received_asset(bot):
     assert bot.order("BUY", "MARKET", quantity="1").json()["status"] == "FILLED"
     assert bot.free()["BTC"] == 2.699
     assert float(bot.prices()["BTCUSDT"]) > 60_010
@@ -77,7 +77,7 @@ def test_a_market_order_fills_and_pays_its_fee_in_what_it_gets(bot):
         ({"quantity": "2", "price": "59000"}, "insufficient balance"),
     ],
 )
-def test_what_binance_refuses_is_refused(bot, terms, message):
+def test_an_order_that_breaks_a_binance_filter_or_lacks_funds_is_refused(bot, terms, message):
     kind, more = ("LIMIT", {"timeInForce": "GTC"}) if "price" in terms else ("MARKET", {})
     assert message in bot.order("BUY", kind, **terms, **more).json()["msg"]
 
@@ -89,7 +89,7 @@ def test_a_crash_fills_a_stop_near_its_price_and_cross_rates_follow(sandbox, bot
     assert bot.prices() == {"BTCUSDT": "54000.00000000", "ETHUSDT": "3000.00000000", "ETHBTC": "0.05556000"}
 
 
-def test_a_move_over_time_has_several_steps(sandbox, bot):
+def test_a_gradual_price_move_makes_trades_and_ends_at_the_target(sandbox, bot):
     before = bot.http.get("/api/v3/trades", params={"symbol": "ETHUSDT", "limit": 1}).json()[0]
     sandbox.set_price("ETHUSDT", "3100.01", over_s=0.6)
     after = bot.http.get("/api/v3/trades", params={"symbol": "ETHUSDT", "limit": 1}).json()[0]
@@ -97,7 +97,7 @@ def test_a_move_over_time_has_several_steps(sandbox, bot):
     assert after["id"] > before["id"]
 
 
-def test_a_reset_brings_back_all_that_a_program_can_see(sandbox, bot):
+def test_a_reset_restores_trades_candles_book_orders_and_balances(sandbox, bot):
     def seen():
         trades = bot.http.get("/api/v3/trades", params={"symbol": "BTCUSDT"}).json()
         candles = {"symbol": "BTCUSDT", "interval": "1m", "endTime": trades[-1]["time"]}
@@ -118,7 +118,7 @@ def test_a_reset_brings_back_all_that_a_program_can_see(sandbox, bot):
     assert seen() == first
 
 
-def test_a_client_and_its_local_book_outlive_a_reset(sandbox):
+def test_a_client_and_its_local_book_keep_working_after_a_reset(sandbox):
     client = sandbox.client()
     with client.local_book("BTCUSDT") as book:
         sandbox.set_price("BTCUSDT", "55000")
@@ -147,7 +147,9 @@ def test_a_reset_ends_a_move_that_is_under_way(sandbox, bot):
         ("ban", 418, -1003, "1", 0),
     ],
 )
-def test_a_fault_meets_so_many_requests_of_its_path(sandbox, bot, kind, status, code, retry_after, executed):
+def test_a_fault_affects_the_given_number_of_requests_to_its_path(
+    sandbox, bot, kind, status, code, retry_after, executed
+):
     sandbox.fail(kind, path="/order", count=2)
     assert bot.open_orders() == []
     for _ in range(2):
@@ -158,7 +160,7 @@ def test_a_fault_meets_so_many_requests_of_its_path(sandbox, bot, kind, status, 
     assert bot.rest().status_code == 200
 
 
-def test_v1_fails_in_its_own_words_and_the_page_reads_on(sandbox, bot):
+def test_a_fault_on_v1_gives_a_v1_error_and_spares_the_trading_page(sandbox, bot):
     sandbox.fail("rate_limit", seconds=7, count=9)
     answer = bot.http.get("/v1/instruments")
     assert (answer.json()["code"], answer.headers["Retry-After"]) == ("rate_limited", "7")
@@ -178,7 +180,7 @@ def test_a_delay_holds_back_the_answer_but_not_the_order(sandbox, bot, program_a
         assert answer.result().status_code == 503
 
 
-def test_a_clock_that_is_ahead_refuses_a_program_until_it_goes_by_the_servers_time(sandbox, bot):
+def test_a_clock_fault_refuses_signed_requests_unless_they_use_the_server_time(sandbox, bot):
     sandbox.fail("clock", seconds=600, count=2)
     assert bot.http.get("/api/v3/time").json()["serverTime"] / 1000 > time.time() + 500
     assert bot.rest().json()["code"] == -1021
@@ -212,7 +214,7 @@ def test_a_fix_account_has_play_money(sandbox):
     assert "|150=0|" in report
 
 
-def test_what_cannot_be_done_is_refused_with_the_reason(sandbox, bot):
+def test_an_invalid_control_request_is_refused_with_the_reason(sandbox, bot):
     bot.http.patch("/v1/instruments/ETHBTC", json={"status": "halted"})
     for path, body, told in (
         ("price", {"symbol": "BTCUSD", "price": "1"}, "BTCUSDT"),
@@ -236,5 +238,5 @@ def test_what_cannot_be_done_is_refused_with_the_reason(sandbox, bot):
         sandbox.fail("ban", count=0)
 
 
-def test_a_foreign_web_page_cannot_steer(bot):
+def test_a_cross_origin_control_request_is_forbidden(bot):
     assert bot.http.post("/sandbox/reset", headers={"Origin": "https://example.com"}).status_code == 403
