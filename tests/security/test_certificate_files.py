@@ -46,7 +46,9 @@ def refusal(*arguments: str) -> str:
 # ---------------------------------------------------------------- the command
 
 
-def test_from_nothing_to_a_cluster_that_a_node_starts_with(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+def test_the_certs_commands_create_files_that_a_node_and_a_client_can_load(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
     monkeypatch.chdir(tmp_path)
     (authority,) = run("init")
     assert (authority["file"], authority["kind"], authority["days_left"]) == ("certs/ca.pem", "ca", 3649)
@@ -66,13 +68,13 @@ def test_from_nothing_to_a_cluster_that_a_node_starts_with(tmp_path: Path, monke
     client_context(tmp_path / "certs/ca.pem", tmp_path / "certs/alice.pem", tmp_path / "certs/alice.key")
 
 
-def test_without_hosts_a_node_is_reached_on_its_own_machine(tmp_path: Path):
+def test_a_node_certificate_defaults_to_the_loopback_hosts(tmp_path: Path):
     run("init", "--folder", str(tmp_path))
     (node,) = run("node", "n1", "--folder", str(tmp_path))
     assert node["hosts"] == ["localhost", "127.0.0.1", "::1"]
 
 
-def test_private_keys_are_their_owners_alone(tmp_path: Path):
+def test_private_keys_are_readable_only_by_their_owner(tmp_path: Path):
     previous = os.umask(0)
     try:
         make_certificates(tmp_path / "certs", ["n1"], clients=["alice"])
@@ -84,7 +86,7 @@ def test_private_keys_are_their_owners_alone(tmp_path: Path):
     }  # fmt: skip
 
 
-def test_nothing_is_written_over(tmp_path: Path):
+def test_existing_keys_and_certificates_are_never_overwritten(tmp_path: Path):
     folder = str(tmp_path)
     make_certificates(tmp_path, ["n1"], clients=["alice"])
     before = {file.name: file.read_bytes() for file in tmp_path.iterdir()}
@@ -101,13 +103,13 @@ def test_nothing_is_written_over(tmp_path: Path):
     assert {file.name: file.read_bytes() for file in tmp_path.iterdir()} == before
 
 
-def test_a_node_gets_no_certificate_that_names_another(tmp_path: Path):
+def test_a_new_certificate_cannot_use_the_name_of_another_node_as_a_host(tmp_path: Path):
     make_certificates(tmp_path, ["n1"])
     assert "n1 is the name of another certificate" in refusal("node", "n2", "--host", "n1", "--folder", str(tmp_path))
     run("node", "n2", "--host", "n2", "--folder", str(tmp_path))
 
 
-def test_neither_does_a_renewal_nor_one_that_is_made_before_the_other(tmp_path: Path):
+def test_a_host_name_clash_is_refused_on_renewal_and_in_either_creation_order(tmp_path: Path):
     folder = ("--folder", str(tmp_path))
     run("init", *folder)
     run("node", "n1", "--host", "n3", *folder)
@@ -128,7 +130,7 @@ def test_a_machine_without_the_key_of_the_ca_is_not_told_to_create_another_ca(tm
         assert "certs init" not in sentence
 
 
-def test_without_the_ca_there_are_no_certificates(tmp_path: Path):
+def test_creating_certificates_fails_without_a_usable_ca(tmp_path: Path):
     for arguments in (("node", "n1"), ("client", "alice")):
         sentence = refusal(*arguments, "--folder", str(tmp_path))
         assert (
@@ -142,7 +144,7 @@ def test_without_the_ca_there_are_no_certificates(tmp_path: Path):
     assert "put both files of the same CA there" in refusal("node", "n1", "--folder", str(tmp_path / "a"))
 
 
-def test_a_folder_that_cannot_be_written_is_named(tmp_path: Path):
+def test_an_unwritable_folder_is_reported_with_its_path(tmp_path: Path):
     (tmp_path / "file").write_text("")
     assert "cannot be written (not a directory); give another --folder" in refusal(
         "init", "--folder", str(tmp_path / "file" / "certs")
@@ -153,7 +155,9 @@ def test_a_folder_that_cannot_be_written_is_named(tmp_path: Path):
 
 
 @pytest.mark.parametrize(("name", "is_reloaded"), [("n1", True), ("ca", False)])
-def test_a_renewal_advises_a_signal_only_if_that_loads_the_file(tmp_path: Path, name: str, is_reloaded: bool):
+def test_renewal_suggests_sighup_for_a_node_certificate_but_not_for_the_ca(
+    tmp_path: Path, name: str, is_reloaded: bool
+):
     make_certificates(tmp_path, ["n1"])
     said = CliRunner().invoke(app, ["certs", "renew", name, "--folder", str(tmp_path), "-o", "table"]).stdout
     assert ("SIGHUP" in said, "restart" in said) == (is_reloaded, True)
@@ -177,7 +181,7 @@ def test_renewals_keep_the_keys(tmp_path: Path):
     )
 
 
-def test_what_another_ca_signed_is_not_renewed(tmp_path: Path):
+def test_a_certificate_signed_by_another_ca_is_not_renewed(tmp_path: Path):
     make_certificates(tmp_path / "ours", ["n1"])
     make_certificates(tmp_path / "theirs", ["n2"])
     shutil.copy(tmp_path / "theirs/n2.pem", tmp_path / "ours/n2.pem")
@@ -254,7 +258,9 @@ def take_the_place_of_n1(name: str) -> Callable[[CertificateFolder], object]:
         ),
     ],
 )  # fmt: skip
-def test_a_node_with_an_unfit_file_says_which_and_names_the_command(tmp_path: Path, change, words: tuple[str, ...]):
+def test_an_invalid_tls_file_gets_an_error_that_names_the_file_and_the_fix(
+    tmp_path: Path, change, words: tuple[str, ...]
+):
     folder = make_certificates(tmp_path, ["n1", "n2"], clients=["alice"])
     load = lambda: NodeTls.load(files_of(folder, "n1"), "n1", hosts=["127.0.0.1"], now=NOW)  # noqa: E731 (twice)
     load()
@@ -268,7 +274,7 @@ def test_a_node_with_an_unfit_file_says_which_and_names_the_command(tmp_path: Pa
         assert part in message
 
 
-def test_an_expired_ca_is_told_with_its_own_command(tmp_path: Path):
+def test_an_expired_ca_gets_an_error_with_the_command_to_renew_it(tmp_path: Path):
     folder = make_certificates(tmp_path, ["n1"])
     folder.renew("ca", hosts=None, now=NOW - timedelta(days=20), days=10)
     with pytest.raises(
@@ -287,7 +293,7 @@ def test_two_cas_may_be_trusted_while_one_replaces_the_other(tmp_path: Path):
     assert len(read_certificates(both, remedy="")) == 2
 
 
-def test_an_intermediate_ca_may_stand_behind_the_certificate(tmp_path: Path):
+def test_a_certificate_file_may_include_a_chain_after_the_certificate(tmp_path: Path):
     """As organisations with a CA of their own do it; the files of `raftbook certs` have no such link."""
     folder = make_certificates(tmp_path, ["n1"])
     chain = folder.certificate_file("n1").read_bytes() + folder.certificate_file("ca").read_bytes()
@@ -307,7 +313,7 @@ def test_an_intermediate_ca_may_stand_behind_the_certificate(tmp_path: Path):
         (("ca.pem", "absent.pem", "n1.key"), "no such file or directory"),
     ],
 )
-def test_a_client_is_told_which_of_its_files_is_unfit(tmp_path: Path, monkeypatch, files, words: str):
+def test_a_client_error_names_the_invalid_tls_file(tmp_path: Path, monkeypatch, files, words: str):
     monkeypatch.chdir(tmp_path)
     make_certificates(tmp_path, ["n1"], clients=["alice"])
     with pytest.raises(CertificateError) as caught:
@@ -315,7 +321,7 @@ def test_a_client_is_told_which_of_its_files_is_unfit(tmp_path: Path, monkeypatc
     assert words in str(caught.value)
 
 
-def test_an_encrypted_client_key_is_not_asked_a_password_for(tmp_path: Path):
+def test_an_encrypted_client_key_is_refused_without_a_password_prompt(tmp_path: Path):
     folder = make_certificates(tmp_path, ["n1"])
     encrypt_the_key(folder)
     with pytest.raises(CertificateError, match="is encrypted"):

@@ -44,7 +44,7 @@ def test_a_node_certificate_names_the_node_and_its_hosts():
     assert isinstance(certificate.public_key(), ec.EllipticCurvePublicKey)
 
 
-def test_a_node_certificate_has_what_phones_demand():
+def test_a_node_certificate_meets_the_requirements_of_ios_and_android():
     """Apple's rules: support.apple.com/en-us/103769. Android installs only a certificate that says it is a CA."""
     authority = certificates.new_authority(now=NOW)
     certificate = certificates.new_node_certificate(authority, "n1", ["192.168.1.20"], now=NOW).certificate
@@ -57,7 +57,7 @@ def test_a_node_certificate_has_what_phones_demand():
     assert authority.certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
 
 
-def test_a_requested_certificate_is_for_the_key_of_the_request_and_says_what_the_ca_wants():
+def test_a_signing_request_supplies_only_the_key_and_the_ca_sets_the_names():
     authority = certificates.new_authority(now=NOW)
     key = certificates.new_key()
     request = certificates.new_request(key)
@@ -82,7 +82,7 @@ def test_a_requested_certificate_is_for_the_key_of_the_request_and_says_what_the
             certificates.requested_node_certificate(authority, unfit, "n4", [], now=NOW)
 
 
-def test_a_client_certificate_names_no_host_and_cannot_serve():
+def test_a_client_certificate_has_no_hosts_and_cannot_be_used_by_a_server():
     authority = certificates.new_authority(now=NOW)
     certificate = certificates.new_client_certificate(authority, "Alice.2", now=NOW).certificate
     assert certificates.kind_of(certificate) is Kind.CLIENT
@@ -101,7 +101,7 @@ def test_certificates_are_signed_by_their_ca_and_by_no_other():
     assert not certificates.key_fits(certificate, authority.key)
 
 
-def test_a_chain_leads_to_the_ca_link_by_link():
+def test_a_chain_is_valid_only_if_every_link_leads_to_the_ca():
     authority, other = certificates.new_authority(now=NOW), certificates.new_authority(now=NOW)
     leaf = certificates.new_node_certificate(authority, "n1", [], now=NOW).certificate
     assert certificates.leads_to([leaf], [authority.certificate])
@@ -116,7 +116,7 @@ def whole_validity(certificate: x509.Certificate) -> timedelta:
 
 
 @pytest.mark.parametrize("days", [1, 7, 397, 825])
-def test_each_is_valid_for_as_many_days_as_was_asked_with_the_time_before_it_was_made(days: int):
+def test_a_certificate_lasts_the_requested_days_including_an_hour_of_backdating(days: int):
     authority = certificates.new_authority(now=NOW)
     certificate = certificates.new_node_certificate(authority, "n1", [], now=NOW, days=days).certificate
     assert whole_validity(certificate) == timedelta(days=days)
@@ -127,7 +127,7 @@ def test_each_is_valid_for_as_many_days_as_was_asked_with_the_time_before_it_was
 
 
 @pytest.mark.parametrize("days", [0, -1, 826, 10**9])
-def test_no_system_would_take_a_certificate_for_longer(days: int):
+def test_a_validity_outside_1_to_825_days_is_refused(days: int):
     authority = certificates.new_authority(now=NOW)
     with pytest.raises(CertificateError, match="valid for 1 to 825 days"):
         certificates.new_node_certificate(authority, "n1", [], now=NOW, days=days)
@@ -135,7 +135,7 @@ def test_no_system_would_take_a_certificate_for_longer(days: int):
         certificates.new_client_certificate(authority, "alice", now=NOW, days=days)
 
 
-def test_none_outlives_its_ca():
+def test_a_certificate_cannot_outlive_its_ca():
     authority = certificates.new_authority(now=NOW, days=10)
     with pytest.raises(CertificateError, match=r"the CA expires on 2026-12-02.*certs renew ca"):
         certificates.new_node_certificate(authority, "n1", [], now=NOW, days=11)
@@ -145,18 +145,18 @@ def test_none_outlives_its_ca():
 @pytest.mark.parametrize(
     "host", ["", "a b", "host:8101", "*.example.com", "-x", "x" * 64, "é.example", "a..b", "1.2.3.4/8"]
 )
-def test_what_is_no_host_is_refused(host: str):
+def test_an_invalid_host_is_refused(host: str):
     with pytest.raises(CertificateError, match="is not a valid host; give a name"):
         certificates.new_node_certificate(certificates.new_authority(now=NOW), "n1", [host], now=NOW)
 
 
 @pytest.mark.parametrize("node_id", ["", "N1", "n 1", "n" * 33, "../n1", "-n"])
-def test_what_is_no_node_is_refused(node_id: str):
+def test_an_invalid_node_id_is_refused(node_id: str):
     with pytest.raises(CertificateError, match="is not a valid node id"):
         certificates.new_node_certificate(certificates.new_authority(now=NOW), node_id, [], now=NOW)
 
 
-def test_a_renewed_certificate_keeps_key_names_and_use():
+def test_a_renewed_certificate_keeps_its_key_names_and_purpose():
     authority = certificates.new_authority(now=NOW)
     for issued in (
         certificates.new_node_certificate(authority, "n1", ["n1.example.com", "10.0.0.7"], now=NOW, days=5),
@@ -173,7 +173,7 @@ def test_a_renewed_certificate_keeps_key_names_and_use():
         assert renewed.serial_number != old.serial_number
 
 
-def test_a_node_may_move_to_other_hosts_when_it_is_renewed():
+def test_a_renewal_can_change_the_hosts_of_a_node():
     authority = certificates.new_authority(now=NOW)
     old = certificates.new_node_certificate(authority, "n1", ["10.0.0.7"], now=NOW).certificate
     renewed = certificates.renewed_certificate(authority, old, hosts=["10.0.0.8"], now=NOW)
@@ -184,7 +184,7 @@ def test_a_node_may_move_to_other_hosts_when_it_is_renewed():
         certificates.renewed_certificate(authority, client, hosts=["10.0.0.8"], now=NOW)
 
 
-def test_what_the_ca_signed_stays_valid_when_it_is_renewed():
+def test_certificates_stay_valid_when_their_ca_is_renewed():
     authority = certificates.new_authority(now=NOW, days=10)
     leaf = certificates.new_node_certificate(authority, "n1", [], now=NOW, days=5).certificate
     renewed = certificates.renewed_certificate(authority, authority.certificate, now=NOW + timedelta(days=9), days=100)
@@ -248,7 +248,7 @@ def client(folder: Path | None, name: str | None = None, *, ca: Path | None = No
     return client_context(None if trusted is None else trusted / "ca.pem", *files)
 
 
-def test_peers_take_each_other_by_name_and_speak_tls_1_3(folders):
+def test_peers_verify_each_others_names_and_use_tls_1_3(folders):
     n1, n2 = node_tls(folders["ours"], "n1"), node_tls(folders["ours"], "n2")
     server = handshake(n2.accepting_peers, n1.dialling_peers, "n2")
     assert server.version() == "TLSv1.3"
@@ -268,7 +268,7 @@ def test_no_peer_gets_in_without_a_certificate_of_the_cluster(folders):
     assert "subjectAltName" not in server.getpeercert()
 
 
-def test_a_node_dials_no_impostor(folders):
+def test_a_node_refuses_to_connect_to_an_impostor(folders):
     ours, theirs = folders["ours"], folders["theirs"]
     n1 = node_tls(ours, "n1")
     with pytest.raises(ssl.SSLCertVerificationError):
@@ -279,7 +279,7 @@ def test_a_node_dials_no_impostor(folders):
         handshake(impostor, n1.dialling_peers, "alice")
 
 
-def test_peers_speak_nothing_older_than_tls_1_3(folders):
+def test_peers_refuse_tls_older_than_1_3(folders):
     n1, n2 = node_tls(folders["ours"], "n1"), node_tls(folders["ours"], "n2")
     n1.dialling_peers.minimum_version = ssl.TLSVersion.TLSv1_2
     n1.dialling_peers.maximum_version = ssl.TLSVersion.TLSv1_2
@@ -297,7 +297,7 @@ def test_clients_reach_a_node_by_its_hosts_with_tls_1_2_or_later(folders, host: 
     assert server.getpeercert() is None
 
 
-def test_clients_take_no_node_of_another_cluster_and_no_other_host(folders):
+def test_clients_reject_a_node_of_another_cluster_or_with_the_wrong_host_name(folders):
     n1 = node_tls(folders["ours"], "n1")
     with pytest.raises(ssl.SSLCertVerificationError):
         handshake(n1.for_clients, client(folders["theirs"]), "127.0.0.1")
@@ -307,7 +307,7 @@ def test_clients_take_no_node_of_another_cluster_and_no_other_host(folders):
         handshake(n1.for_clients, client(folders["ours"]), "127.0.0.2")
 
 
-def test_clients_show_certificates_where_they_must(folders):
+def test_a_node_that_requires_client_certificates_accepts_only_valid_ones(folders):
     ours, theirs = folders["ours"], folders["theirs"]
     n1 = node_tls(ours, "n1", require_client_certificates=True)
     server = handshake(n1.for_clients, client(ours, "alice"), "n1")
@@ -317,7 +317,7 @@ def test_clients_show_certificates_where_they_must(folders):
             handshake(n1.for_clients, stranger, "n1")
 
 
-def test_a_renewed_certificate_is_shown_from_the_next_handshake_on(tmp_path: Path):
+def test_a_renewed_certificate_is_used_for_handshakes_after_a_reload(tmp_path: Path):
     folder = make_certificates(tmp_path, ["n1"])
     tls = node_tls(tmp_path, "n1")
     before = handshake(tls.accepting_peers, tls.dialling_peers, "n1").getpeercert()["serialNumber"]

@@ -21,7 +21,7 @@ from raftbook.security.client_addresses import TrustedProxies, source_of
         ("unknown", "unknown"),
     ],
 )
-def test_addresses_that_one_site_has_are_counted_as_one(address: str, source: str):
+def test_ipv6_addresses_with_the_same_56_bit_prefix_count_as_one_client(address: str, source: str):
     assert source_of(address) == source
 
 
@@ -48,10 +48,10 @@ PROXIES = TrustedProxies(["127.0.0.1", "10.0.0.0/8", "2001:db8:ffff::/48"])
         ("a socket", "198.51.100.1", "a socket"),
     ],
 )
-def test_a_client_is_whom_the_last_trusted_proxy_names(peer: str, forwarded_for: str, client: str):
+def test_the_client_address_is_the_last_one_reported_by_a_trusted_proxy(peer: str, forwarded_for: str, client: str):
     assert PROXIES.client_of(peer, forwarded_for) == client
 
 
-def test_without_configuration_nobody_is_trusted():
+def test_no_proxy_is_trusted_by_default():
     assert not TrustedProxies([])
     assert TrustedProxies([]).client_of("127.0.0.1", "203.0.113.9") == "127.0.0.1"

@@ -24,13 +24,13 @@ def claim(nonce="n" * 16, timestamp=NOW, key_id=TRADE.key_id, signature=""):
 
 
 class TestNonceMemory:
-    def test_a_copy_is_known_as_long_as_its_timestamp_is_good(self):
+    def test_a_replay_is_detected_while_its_timestamp_is_in_the_window(self):
         memory = NonceMemory()
         assert memory.add(claim(), NOW)
         for later in (0, 1, WINDOW_NS // 2, WINDOW_NS):
             assert not memory.add(claim(), NOW + later)
 
-    def test_keys_timestamps_and_nonces_each_make_another_request(self):
+    def test_a_different_key_timestamp_or_nonce_is_not_a_replay(self):
         memory = NonceMemory()
         assert memory.add(claim(), NOW)
         assert memory.add(claim(key_id="trade002"), NOW)
@@ -38,7 +38,7 @@ class TestNonceMemory:
         assert memory.add(claim(nonce="m" * 16), NOW)
 
     @pytest.mark.parametrize("seed", range(3))
-    def test_nothing_is_forgotten_that_the_window_would_let_in_again(self, seed):
+    def test_a_nonce_is_kept_while_its_timestamp_is_still_acceptable(self, seed):
         numbers, memory, now = Random(seed), NonceMemory(), NOW
         kept: list[SignedClaim] = []
         for number in range(2_000):
@@ -49,7 +49,7 @@ class TestNonceMemory:
             assert not memory.add(numbers.choice(kept), now)
         assert len(kept) <= len(memory) < 2 * len(kept)
 
-    def test_it_forgets_what_is_too_old_and_takes_no_more_than_it_may_hold(self):
+    def test_old_nonces_expire_and_a_full_memory_refuses_new_ones_as_busy(self):
         memory = NonceMemory(most=3)
         for number in range(3):
             assert memory.add(claim(f"nonce-{number:011}"), NOW)
@@ -61,26 +61,26 @@ class TestNonceMemory:
         assert memory.add(claim(timestamp=later), later)
         assert len(memory) == 1
 
-    def test_a_clock_that_was_set_back_lets_no_copy_in(self):
+    def test_setting_the_clock_back_does_not_allow_a_replay(self):
         memory = NonceMemory()
         assert memory.add(claim(), NOW)
         later = NOW + 10 * WINDOW_NS
         assert memory.add(claim(timestamp=later), later)
         assert not memory.add(claim(), NOW)
 
-    def test_a_slow_clock_may_use_the_time_before_a_request_of_a_fast_clock(self):
+    def test_a_request_from_a_fast_clock_does_not_block_earlier_timestamps(self):
         memory, fast = NonceMemory(), NOW + HOUR
         assert memory.add(claim(timestamp=fast), NOW, fast)
         assert memory.add(claim(timestamp=fast + HOUR), NOW, fast + HOUR)
         assert [memory.has_forgotten(fast + step * WINDOW_NS) for step in (-1, 0, 1)] == [False, True, False]
 
-    def test_what_was_forgotten_earlier_stays_forgotten(self):
+    def test_a_time_window_whose_nonces_were_dropped_stays_marked_as_forgotten(self):
         memory, times = NonceMemory(), [NOW + hours * HOUR for hours in (1, 2, 3)]
         for fast in times:
             assert memory.add(claim(timestamp=fast), NOW, fast)
         assert [memory.has_forgotten(time) for time in (NOW, *times)] == [False, True, True, False]
 
-    def test_earlier_times_stay_usable_when_a_clock_returns_to_a_forgotten_one(self):
+    def test_earlier_timestamps_stay_usable_when_the_clock_reaches_a_window_of_dropped_nonces(self):
         memory = NonceMemory()
         for fast in (NOW + HOUR, NOW + 2 * HOUR):
             assert memory.add(claim(timestamp=fast), NOW, fast)
@@ -88,7 +88,7 @@ class TestNonceMemory:
         assert memory.add(claim(), NOW)
 
     @pytest.mark.parametrize(("count", "is_forgotten"), [(1024, False), (1025, True)])
-    def test_beyond_1024_forgotten_windows_all_earlier_times_count_as_forgotten(self, count, is_forgotten):
+    def test_after_1024_windows_of_dropped_nonces_all_earlier_times_count_as_forgotten(self, count, is_forgotten):
         memory = NonceMemory()
         for number in range(1, count + 2):
             assert memory.add(claim(timestamp=NOW + number * HOUR), NOW, NOW + number * HOUR)
@@ -125,7 +125,7 @@ class TestAuthenticator:
             return problem.code
         return "taken"
 
-    def test_a_clock_that_went_back_changes_the_name_to_sign(self, authenticator):
+    def test_setting_the_clock_back_changes_the_node_incarnation_that_signatures_cover(self, authenticator):
         first = self.signed()
         self.check(authenticator, first)
         self.check(authenticator, self.signed(timestamp=NOW + HOUR), NOW + HOUR)
@@ -135,18 +135,18 @@ class TestAuthenticator:
         assert self.outcome(authenticator, self.signed("n1.7-1", nonce="m" * 16), NOW) == "taken"
         assert self.outcome(authenticator, first, NOW) == "signature_invalid"
 
-    def test_a_clock_that_stays_wrong_neither_fills_the_memory_nor_changes_the_name(self, authenticator):
+    def test_a_constant_clock_error_does_not_fill_the_nonce_memory(self, authenticator):
         for now in range(NOW, NOW + 100 * WINDOW_NS, WINDOW_NS):
             self.check(authenticator, self.signed(timestamp=now), now - HOUR, now)
         assert len(authenticator._nonces) <= 3
 
-    def test_clients_of_two_clocks_do_not_change_the_name(self, authenticator):
+    def test_clients_with_two_different_clocks_are_both_accepted(self, authenticator):
         for now in range(NOW, NOW + 20 * WINDOW_NS, WINDOW_NS):
             for timestamp in (now + HOUR, now):
                 assert self.outcome(authenticator, self.signed(timestamp=timestamp), now, now + HOUR) == "taken"
 
     @pytest.mark.parametrize("seed", range(3))
-    def test_however_clocks_jump_a_new_request_is_taken_and_no_copy_is(self, authenticator, seed):
+    def test_new_requests_are_accepted_and_replays_refused_however_clocks_jump(self, authenticator, seed):
         numbers, now, errors, taken = Random(seed), NOW, [0, 0], []
         for number in range(150):
             now += numbers.randrange(WINDOW_NS // 2)
@@ -180,13 +180,13 @@ class TestAuthenticator:
             self.check(authenticator, self.signed(timestamp=timestamp), NOW, NOW + HOUR)
         assert caught.value.code == "timestamp_outside_window"
 
-    def test_a_signature_is_good_once(self, authenticator, keys):
+    def test_a_signature_is_accepted_only_once(self, authenticator, keys):
         assert self.check(authenticator, self.signed()) is keys[TRADE.key_id]
         with pytest.raises(ProblemError) as caught:
             self.check(authenticator, self.signed())
         assert (caught.value.status, caught.value.code) == (401, "replayed")
 
-    def test_a_request_whose_body_came_very_late_is_not_just_called_a_copy(self, authenticator):
+    def test_a_very_late_body_is_reported_as_too_slow_instead_of_replayed(self, authenticator):
         late, record = self.signed(), authenticator.check_claim(self.signed(), NOW)
         self.check(authenticator, self.signed(nonce="o" * 16))
         later = NOW + 3 * WINDOW_NS
@@ -196,14 +196,14 @@ class TestAuthenticator:
         assert authenticator.incarnation == "n1.7"
 
     @pytest.mark.parametrize("off_ns", [-WINDOW_NS, WINDOW_NS])
-    def test_at_the_ends_of_the_window_a_request_is_good_and_a_nanosecond_beyond_it_is_not(self, authenticator, off_ns):
+    def test_the_timestamp_window_includes_its_ends_and_not_a_nanosecond_more(self, authenticator, off_ns):
         self.check(authenticator, self.signed(timestamp=NOW + off_ns))
         beyond = off_ns + (1 if off_ns > 0 else -1)
         with pytest.raises(ProblemError, match=r"5\.0 s (ahead of|behind)") as caught:
             self.check(authenticator, self.signed(timestamp=NOW + beyond, nonce="m" * 16))
         assert caught.value.code == "timestamp_outside_window"
 
-    def test_a_refused_signature_is_not_remembered(self, authenticator):
+    def test_an_invalid_signature_does_not_use_up_its_nonce(self, authenticator):
         """Else anybody could use up the nonces of others, or the room for them."""
         wrong = self.signed()._replace(signature="A" * 86)
         with pytest.raises(ProblemError) as caught:
@@ -211,13 +211,13 @@ class TestAuthenticator:
         assert caught.value.code == "signature_invalid"
         self.check(authenticator, self.signed())
 
-    def test_a_token_that_was_good_is_not_good_for_another_key_of_the_same_id(self, authenticator, keys):
+    def test_a_cached_token_is_refused_for_a_different_key_with_the_same_id(self, authenticator, keys):
         assert authenticator.check_token(format_key(READ)) is keys[READ.key_id]
         keys[READ.key_id] = keys[READ.key_id]._replace(public_key=derive_public_key(bytes(32)))
         with pytest.raises(ProblemError, match="or its secret is wrong"):
             authenticator.check_token(format_key(READ))
 
-    def test_a_key_is_looked_up_each_time(self, authenticator, keys):
+    def test_a_revoked_or_deleted_key_is_noticed_on_the_next_check(self, authenticator, keys):
         record = authenticator.check_token(format_key(READ))
         assert authenticator.current(record) is record
         keys[READ.key_id] = record._replace(revoked_at=9)
@@ -229,7 +229,7 @@ class TestAuthenticator:
         with pytest.raises(ProblemError, match="no longer exists"):
             authenticator.current(record)
 
-    def test_what_is_known_of_tokens_is_bounded(self, authenticator, monkeypatch):
+    def test_the_token_cache_is_bounded(self, authenticator, monkeypatch):
         monkeypatch.setattr("raftbook.security.authentication._MOST_TOKENS", 1)
         for _ in range(3):
             authenticator.check_token(format_key(READ))

@@ -9,7 +9,7 @@ import pytest
 from raftbook.security.rate_limits import RateLimiter, RecentRequests
 
 
-def test_a_seconds_worth_at_once_and_then_the_rate():
+def test_the_limiter_allows_a_burst_of_one_second_and_then_the_steady_rate():
     limiter = RateLimiter(10)
     assert [limiter.take("a", 5.0) for _ in range(10)] == [0.0] * 10
     assert limiter.take("a", 5.0) == pytest.approx(0.1)
@@ -18,27 +18,27 @@ def test_a_seconds_worth_at_once_and_then_the_rate():
     assert limiter.take("a", 5.1) == pytest.approx(0.1)
 
 
-def test_names_do_not_share():
+def test_each_name_has_its_own_bucket():
     limiter = RateLimiter(1)
     assert limiter.take("a", 0.0) == limiter.take("b", 0.0) == 0.0
     assert limiter.take("a", 0.0) > 0
 
 
-def test_what_was_refused_costs_nothing():
+def test_a_refused_request_uses_no_tokens():
     limiter = RateLimiter(2)
     for _ in range(100):
         limiter.take("a", 0.0)
     assert limiter.take("a", 0.5) == 0.0
 
 
-def test_nothing_is_saved_up_beyond_a_second():
+def test_a_bucket_holds_at_most_one_second_of_tokens():
     limiter = RateLimiter(10)
     limiter.take("a", 0.0)
     assert [limiter.take("a", 100.0) for _ in range(11)][:10] == [0.0] * 10
     assert limiter.take("a", 100.0) > 0
 
 
-def test_a_batch_is_not_refused_for_its_size_and_is_waited_for_afterwards():
+def test_a_large_batch_is_allowed_and_delays_later_requests():
     limiter = RateLimiter(10)
     assert limiter.take("a", 0.0) == 0.0
     limiter.charge("a", 0.0, 39)
@@ -48,7 +48,7 @@ def test_a_batch_is_not_refused_for_its_size_and_is_waited_for_afterwards():
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_over_any_time_no_more_than_the_rate_and_a_second_more(seed):
+def test_no_interval_exceeds_the_rate_plus_one_burst(seed):
     numbers, limiter, now, taken = Random(seed), RateLimiter(50), 0.0, []
     while now < 20:
         now += numbers.choice([0.0, 0.001, 0.01, 0.5])
@@ -60,7 +60,7 @@ def test_over_any_time_no_more_than_the_rate_and_a_second_more(seed):
     assert len(taken) > 50
 
 
-def test_zero_limits_nothing_and_keeps_nothing():
+def test_a_rate_of_zero_disables_the_limit_and_stores_no_buckets():
     limiter = RateLimiter(0)
     assert all(limiter.take("a", 0.0) == 0.0 for _ in range(1_000))
     limiter.charge("a", 0.0, 1_000)
@@ -82,7 +82,7 @@ def test_the_table_is_bounded_and_forgets_the_full_buckets_first():
     assert limiter.take(9, 10.0) > 0
 
 
-def test_new_names_are_cheap_when_the_table_is_full_of_busy_ones():
+def test_adding_a_name_to_a_table_full_of_busy_buckets_is_cheap():
     class Name:
         looked_up = 0
 
@@ -97,7 +97,7 @@ def test_new_names_are_cheap_when_the_table_is_full_of_busy_ones():
     assert Name.looked_up < 50 * 3_000
 
 
-def test_a_request_is_recent_for_a_minute():
+def test_a_request_counts_as_recent_for_one_minute():
     now_s = 0.0
     recent = RecentRequests(lambda: now_s)
     for second in range(200):

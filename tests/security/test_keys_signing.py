@@ -38,12 +38,12 @@ REQUEST = {
 }
 
 
-def test_the_public_key_is_that_of_rfc_8032():
+def test_the_derived_public_key_matches_the_rfc_8032_test_vector():
     assert derive_public_key(SECRET) == PUBLIC
     assert verify(PUBLIC, sign(SECRET, b""), b"")
 
 
-def test_the_text_that_is_signed():
+def test_the_signed_text_has_the_expected_format():
     assert text_to_sign(**REQUEST) == (
         b"raftbook-v1\nn1\nPOST\n/v1/orders?wait=committed\n1700000000000000000\nn0nce-of_16chars\n"
         + sha256(b'{"symbol":"ACME"}').hexdigest().encode()
@@ -51,7 +51,7 @@ def test_the_text_that_is_signed():
 
 
 @given(st.binary(min_size=32, max_size=32), st.sampled_from(Role), st.from_regex(r"\A[a-z0-9]{8,32}\Z"))
-def test_a_key_is_read_as_it_was_written(secret, role, key_id):
+def test_a_formatted_key_parses_back_to_the_same_key(secret, role, key_id):
     key = ApiKey(role, key_id, secret)
     assert parse_key(format_key(key)) == key
     assert parse_key(f" {format_key(key)}\r\n") == key
@@ -82,13 +82,13 @@ def test_a_key_does_not_show_its_secret_when_it_is_printed():
         (format_key(KEY)[:-1] + chr(ord(format_key(KEY)[-1]) + 1), "is incomplete or was changed"),
     ],
 )
-def test_text_that_is_no_key_is_refused_without_showing_a_secret(text, says):
+def test_an_invalid_key_is_refused_without_showing_its_secret(text, says):
     with pytest.raises(InvalidKeyError, match=says) as caught:
         parse_key(text)
     assert text[30:] not in str(caught.value) or text[30:] == ""
 
 
-def test_a_signature_fits_its_text_and_its_key_alone():
+def test_a_signature_verifies_only_with_its_own_text_and_key():
     signature = sign(SECRET, text_to_sign(**REQUEST))
     assert verify(PUBLIC, signature, text_to_sign(**REQUEST))
     altered = {
@@ -106,11 +106,11 @@ def test_a_signature_fits_its_text_and_its_key_alone():
 
 
 @pytest.mark.parametrize("signature", ["", "A" * 86, "A" * 85, "é" * 86, "=" * 86])
-def test_what_is_no_signature_does_not_verify(signature):
+def test_a_malformed_signature_does_not_verify(signature):
     assert not verify(PUBLIC, signature, b"text")
 
 
-def test_a_signature_has_one_form():
+def test_only_the_canonical_encoding_of_a_signature_verifies():
     signature = sign(SECRET, b"text")
     last = "BCDEFGHIJKLMNOP"[0]
     assert verify(PUBLIC, signature, b"text")
@@ -119,17 +119,17 @@ def test_a_signature_has_one_form():
 
 
 @pytest.mark.parametrize("public_key", ["_" * 42 + "8", "", PUBLIC[:-1], PUBLIC + "=", PUBLIC[:-1] + "p", "é" * 43])
-def test_what_is_no_public_key_verifies_nothing(public_key):
+def test_verification_fails_with_an_invalid_public_key(public_key):
     """The first has the shape of one, and is no point of the curve."""
     assert not verify(public_key, sign(SECRET, b"text"), b"text")
 
 
-def test_a_public_key_has_the_shape_that_the_engine_asks_for():
+def test_a_public_key_matches_the_pattern_that_the_engine_requires():
     assert PUBLIC_KEY_PATTERN.fullmatch(PUBLIC)
     assert not PUBLIC_KEY_PATTERN.fullmatch(PUBLIC[:-1] + "p")
 
 
-def test_headers_of_a_signed_request():
+def test_a_signed_request_has_key_timestamp_nonce_and_signature_headers():
     headers = signed_headers(KEY, **REQUEST)
     assert headers == {
         "Raftbook-Key": KEY.key_id,

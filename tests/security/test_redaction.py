@@ -46,18 +46,18 @@ KEY = format_key(ApiKey(Role.READ, "reader01", bytes(range(32))))
         (f"/v1/keys/{KEY}", "/v1/keys/rb_read_reader01_…"),
     ],
 )
-def test_a_url_is_shown_without_what_may_be_secret(text: str, shown: str):
+def test_secret_parts_of_a_url_are_redacted(text: str, shown: str):
     assert redacted(text) == shown
 
 
-def test_a_line_of_json_stays_one():
+def test_a_redacted_json_line_is_still_valid_json():
     line = json.dumps({"event": 'WebSocket "/v1/stream?token=SÉCRET"', "path": "/a?b=SECRET", "next": "x\n//y:SECRET"})
     shown = json.loads(redacted(line))
     assert shown == {"event": 'WebSocket "/v1/stream?token=…"', "path": "/a?b=…", "next": "x\n//y:…"}
 
 
 @pytest.mark.parametrize("piece", ["/", "//", "?", "a@", "rb_", "rb_read_a", "=&", ":", "%3", ","])
-def test_long_rubbish_takes_no_longer_for_each_character(piece: str):
+def test_redaction_of_long_garbage_runs_in_linear_time(piece: str):
     """This is done at once; a step for each pair of characters would take minutes."""
     redacted(piece * (1 << 17))
     redacted("/" + piece * (1 << 17))
