@@ -49,7 +49,7 @@ def set_clock(monkeypatch, n1, wrong, ahead_s):
 
 
 @CASES
-async def test_a_signed_request_is_taken_once(monkeypatch, node_count, wrong, ahead_s):
+async def test_a_signed_request_is_accepted_once_despite_a_wrong_node_clock(monkeypatch, node_count, wrong, ahead_s):
     venue = await venue_of(replace(config_of(node_count), security=SecurityConfig(require_keys=True)))
     set_clock(monkeypatch, venue.service, wrong, ahead_s)
     async with venue.unchecked_client(ALICE) as alice, venue.unchecked_client(None) as thief:
@@ -60,7 +60,7 @@ async def test_a_signed_request_is_taken_once(monkeypatch, node_count, wrong, ah
 
 
 @CASES
-async def test_fix_sessions_go_on_and_begin_with_the_right_sending_time(monkeypatch, node_count, wrong, ahead_s):
+async def test_fix_sessions_keep_working_and_use_the_correct_sending_time(monkeypatch, node_count, wrong, ahead_s):
     async with Venue(config_of(node_count)) as venue:
         running = await venue.log_on()
         set_clock(monkeypatch, venue.node, wrong, ahead_s)
@@ -75,7 +75,7 @@ async def test_fix_sessions_go_on_and_begin_with_the_right_sending_time(monkeypa
         assert "correct the clock" in await late.next()
 
 
-async def test_a_fix_client_may_log_on_with_a_clock_that_the_node_has_got_since_it_connected(monkeypatch):
+async def test_a_fix_logon_is_checked_against_the_nodes_current_clock(monkeypatch):
     async with Venue(config_of(2)) as venue:
         client = await venue.connect()
         await until(lambda: venue.door._connections)
@@ -85,7 +85,7 @@ async def test_a_fix_client_may_log_on_with_a_clock_that_the_node_has_got_since_
 
 
 @pytest.mark.parametrize("ahead_s", [-10, 600])
-async def test_the_door_for_binance_follows_the_majority_of_three(monkeypatch, ahead_s):
+async def test_the_binance_door_uses_the_clock_of_the_majority(monkeypatch, ahead_s):
     node = MemoryNode(config_of(3))
     async with open_market(node) as client:
         set_clock(monkeypatch, node, "n1", ahead_s)

@@ -12,7 +12,7 @@ from raftbook.serving.desk.feeds.alarm import Alarm
 
 
 @pytest.mark.parametrize("delay_s", [-1, 0, 0.0001, 0.01])
-def test_it_rings_once_at_the_earliest_time_and_can_be_set_again(delay_s):
+def test_an_alarm_fires_once_at_the_earliest_time_and_can_be_set_again(delay_s):
     async def rung() -> list[str]:
         alarm, heard, now = Alarm(), asyncio.Queue(), asyncio.get_running_loop().time()
         for name, after_s in (("later", 0.005), ("earliest", 0), ("latest", 0.01)):

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 from raftbook.serving.desk.feeds.outlet import Outlet
 
 
-async def test_answers_do_not_wait_for_the_delivery_that_has_queued_an_update():
+async def test_answers_flush_a_queued_update_without_waiting_for_the_next_delivery():
     written = []
     outlet = Outlet(SimpleNamespace(buffered_bytes=0, write_frames=written.append), 100)
     for _ in range(2):

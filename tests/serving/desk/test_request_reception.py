@@ -38,7 +38,7 @@ def order(name):
     return limit("alice", name, Side.BUY, 100, 1)
 
 
-async def test_the_requests_of_one_iteration_are_entered_together_and_each_gets_its_report(
+async def test_requests_in_one_loop_iteration_are_submitted_together_and_each_gets_a_report(
     service, submit, monkeypatch
 ):
     sizes, enter = [], service.submissions.enter
@@ -49,12 +49,12 @@ async def test_the_requests_of_one_iteration_are_entered_together_and_each_gets_
     assert ([report.execution.order.client_order_id for report in reports], sizes) == ([*"abc"], [3])
 
 
-async def test_a_cancel_all_comes_after_the_requests_before_it(service, submit):
+async def test_cancel_all_runs_after_earlier_requests_and_before_later_ones(service, submit):
     await asyncio.gather(submit(order("a")), submit(CancelAll("alice")), submit(order("b")))
     assert [one.client_order_id for one in service.state.exchange.orders()] == ["b"]
 
 
-async def test_each_request_has_its_own_deadline_and_may_be_given_up(service, submit):
+async def test_a_request_that_times_out_or_is_canceled_does_not_affect_the_others(service, submit):
     service.stall()
     given_up, patient = (asyncio.create_task(submit(order(name))) for name in "ab")
     assert (await submit(order("c"), wait_s=0.001)).execution is None
@@ -64,7 +64,7 @@ async def test_each_request_has_its_own_deadline_and_may_be_given_up(service, su
     assert len(service.state.exchange.orders()) == 3
 
 
-async def test_a_refusal_is_raised_and_leaves_no_cycle(service, submit):
+async def test_a_busy_error_is_raised_without_leaving_a_reference_cycle(service, submit):
     service.busy_answers = 1
     gc.disable()
     try:

@@ -57,11 +57,11 @@ def node():
     return Node()
 
 
-def test_every_release_gives_a_sender_the_same_name(node):
+def test_the_name_derived_for_a_sender_stays_the_same_across_releases(node):
     assert node.name_of(7) == 2766901399246228806
 
 
-def test_until_lies_between_now_and_the_limit(node):
+def test_a_stamp_must_expire_between_now_and_the_maximum_time_ahead(node):
     node.log_time_now, last = 5, 5 + MAX_AHEAD_S * 10**9
     assert [node.takes(1, until) for until in (4, 5, last, last + 1)] == [False, True, True, False]
     assert node.name_of(1, 4).startswith("until must lie within")
@@ -69,7 +69,7 @@ def test_until_lies_between_now_and_the_limit(node):
     assert "raftbook cluster upgrade" in node.name_of(1)
 
 
-def test_a_batch_may_end_at_the_highest_number(node):
+def test_a_batch_may_end_at_the_highest_stamp_number_but_not_exceed_it(node):
     stamp = Stamp(1, MAX_NUMBER - 1, 5, MINUTE)
     logged = [decode_stamped(raw).stamp[1:] for raw in node.stamping.logged_batch(ANYONE, stamp, 2)]
     assert logged == [(MAX_NUMBER - 1, 5, MINUTE), (MAX_NUMBER, MAX_NUMBER - 1, MINUTE)]
@@ -80,7 +80,9 @@ def test_a_batch_may_end_at_the_highest_number(node):
 
 @pytest.mark.interpreted
 @pytest.mark.parametrize(("until", "row_until", "last"), [(0, None, 1), (3, None, 4), (3, 5, 6), (5, 3, 6)])
-def test_a_sender_counts_until_a_minute_after_its_stamps_and_its_row(node, monkeypatch, until, row_until, last):
+def test_a_sender_counts_toward_the_limit_until_a_minute_after_its_stamps_and_table_row_expire(
+    node, monkeypatch, until, row_until, last
+):
     monkeypatch.setattr(stamping, "MAX_SENDERS_OF_CALLER", 1)
     name = node.name_of(1, until * MINUTE)
     assert [node.takes(1), node.takes(2)] == [True, False]
@@ -96,7 +98,7 @@ def test_a_sender_counts_until_a_minute_after_its_stamps_and_its_row(node, monke
 
 
 @pytest.mark.interpreted
-def test_senders_that_have_no_row_yet_count_for_the_cluster(node, monkeypatch):
+def test_senders_not_yet_in_the_sender_table_count_toward_the_cluster_limit(node, monkeypatch):
     monkeypatch.setattr(stamping, "MAX_SENDERS", 2)
     assert [node.takes(sender) for sender in (1, 2, 1)] == [True] * 3
     assert node.name_of(3) == "the cluster has 2 senders, which is the limit"
@@ -112,19 +114,19 @@ def test_senders_that_have_no_row_yet_count_for_the_cluster(node, monkeypatch):
     ],
     ids=["fits", "too long", "cut within a letter", "no Unicode"],
 )
-def test_a_logged_refusal_is_short_and_valid_text(detail, logged):
+def test_a_logged_refusal_is_truncated_and_is_valid_unicode(detail, logged):
     problem = ProblemError(400, "malformed", detail, members={"field": "price"})
     assert door_refusal(ANYONE, problem) == DoorRefusal("", ALL_ACCOUNTS, 400, "malformed", logged, "price")
 
 
-def test_a_logged_refusal_has_no_secret_of_a_key():
+def test_a_logged_refusal_hides_the_secret_part_of_an_api_key():
     public = "rb_trade_7627d8b794ca27dc_"
     key = public + "s" * 43
     refusal = door_refusal(ANYONE, ProblemError(400, "malformed", f"'{key[:40]}' is wrong", members={"field": key}))
     assert (refusal.detail, refusal.field) == (f"'{public}…' is wrong", f"{public}…")
 
 
-def test_a_refusal_is_charged_to_the_first_account_of_the_key():
+def test_a_logged_refusal_is_attributed_to_the_first_account_of_the_key():
     problem, first, second = ProblemError(403, "forbidden", "no"), Tick(1), Tick(2)
     refusal = DoorRefusal("k1", "ann", 403, "forbidden", "no", None)
     assert with_refusals(signed_in("ann", "bob"), [first, second], {1: problem}) == [first, refusal, second]
@@ -134,12 +136,12 @@ def test_a_refusal_is_charged_to_the_first_account_of_the_key():
 
 
 @pytest.mark.parametrize(("accounts", "status"), [(["ann"], 503), ([], 400)])
-def test_the_log_gets_no_refusal_about_the_node_or_for_a_key_that_cannot_submit(accounts, status):
+def test_a_refusal_is_not_logged_if_the_node_is_at_fault_or_the_key_cannot_submit(accounts, status):
     with pytest.raises(ProblemError, match="not for the log"):
         door_refusal(signed_in(*accounts), ProblemError(status, "some_code", "not for the log"))
 
 
-def test_a_refusal_that_cannot_be_read_is_still_a_refusal():
+def test_an_undecodable_refusal_is_read_as_a_generic_refusal():
     detail = "a node refused this command, and its reason cannot be read"
     for raw in (b"", b"\x96\x01\x02\x03\x04\x05\x06"):
         assert decode_refusal(bytes([REFUSED]) + raw) == DoorRefusal("", "", 400, "malformed", detail, None)
@@ -152,6 +154,6 @@ def test_a_stamp_needs_a_command_after_it():
 
 
 @pytest.mark.interpreted
-def test_each_sender_counts_once_for_its_caller(node, monkeypatch):
+def test_a_repeated_sender_counts_once_toward_its_callers_limit(node, monkeypatch):
     monkeypatch.setattr(stamping, "MAX_SENDERS_OF_CALLER", 2)
     assert [node.takes(sender) for sender in (1, 1, 2, 3)] == [True, True, True, False]

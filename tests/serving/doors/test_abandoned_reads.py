@@ -62,7 +62,7 @@ async def test_a_client_that_closes_its_connection_ends_its_search(path):
 
 
 @pytest.mark.real_loop
-async def test_a_client_that_ends_only_its_own_side_gets_its_answer():
+async def test_a_client_that_half_closes_its_connection_still_gets_its_answer():
     node = SlowNode()
     async with serve(with_binance(node)) as url:
         reader, writer = await searching(node, url, "/v1/trades")
@@ -75,7 +75,7 @@ async def test_a_client_that_ends_only_its_own_side_gets_its_answer():
     assert heard.endswith(b"\r\n\r\n[]")
 
 
-async def test_the_end_of_a_websocket_ends_its_searches():
+async def test_closing_a_websocket_cancels_its_searches():
     node = SlowNode()
     async with serve(with_binance(node)) as url:
         async with connect(f"{url.replace('http', 'ws')}/ws-api/v3") as connection:

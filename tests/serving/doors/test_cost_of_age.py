@@ -129,7 +129,7 @@ async def work_with(ended: int) -> dict[str, Work]:
 
 
 @pytest.mark.wide
-async def test_only_full_lists_look_at_all_ended_instruments_and_they_yield_meanwhile():
+async def test_only_full_lists_scan_all_ended_instruments_and_they_yield_to_the_loop():
     few, many = await work_with(FEW), await work_with(10 * FEW)
     assert {name for name in few if many[name].visits > few[name].visits} - WHOLE_BLOCKS == FULL_LISTS
     assert {name for name in FULL_LISTS if many[name].iterations <= few[name].iterations} == set()

@@ -228,7 +228,7 @@ async def work_of_reads(size: int) -> dict[str, Work]:
 @pytest.mark.interpreted
 @pytest.mark.campaign
 @pytest.mark.real_loop
-async def test_the_work_of_a_read_grows_no_faster_than_the_market_and_only_with_its_answer(monkeypatch):
+async def test_the_cost_of_a_read_grows_at_most_linearly_with_the_market_and_its_answer_size(monkeypatch):
     monkeypatch.setattr(Timers, "_on_timer", lambda *_: None)  # Its work would count for a read, on a slow machine.
     small, large = await work_of_reads(SIZE), await work_of_reads(10 * SIZE)
     faster_than_the_market, without_the_answer = set(), set()
@@ -242,7 +242,7 @@ async def test_the_work_of_a_read_grows_no_faster_than_the_market_and_only_with_
 
 
 @pytest.mark.wide
-async def test_a_child_gives_the_same_answers_as_the_loop(monkeypatch):
+async def test_a_child_process_gives_the_same_answers_as_the_event_loop(monkeypatch):
     service = await market(SIZE)
     service.execute(parse_command("alice oto S0 id=other [buy 1 @ 1, sell @ 999]"))
     since = {"symbol": "S0", "startTime": 1, "limit": 7}

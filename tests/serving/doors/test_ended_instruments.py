@@ -45,7 +45,7 @@ async def fail(*_, **__):
 
 @pytest.mark.wide
 @pytest.mark.parametrize("knows_filters", [True, False])
-async def test_all_lists_have_the_same_filters_even_if_the_node_is_too_old_for_them(monkeypatch, knows_filters):
+async def test_list_filters_work_in_the_client_even_if_the_node_is_too_old_to_support_them(monkeypatch, knows_filters):
     read_values = query.read_values
 
     def without_filters(given, known):
@@ -80,7 +80,7 @@ async def test_filters_that_contradict_each_other_are_refused():
 
 
 @pytest.mark.wide
-async def test_a_long_list_is_the_same_in_chunks(monkeypatch):
+async def test_a_long_list_has_the_same_content_when_sent_in_chunks(monkeypatch):
     async with served(await old_venue(26)) as (_, http):
         whole = {target: await http.get(target) for target in (*FULL_LISTS, "/api/v3/ticker/24hr")}
         monkeypatch.setattr(long_lists, "HELD_BYTES", 100)
@@ -94,7 +94,7 @@ async def test_a_long_list_is_the_same_in_chunks(monkeypatch):
             assert cbor2.loads(answer.content) == whole[target].json()
 
 
-async def test_a_list_that_fails_on_its_way_does_not_look_complete(monkeypatch):
+async def test_a_list_that_fails_midway_does_not_look_complete(monkeypatch):
     service = await old_venue()
     monkeypatch.setattr(long_lists, "HELD_BYTES", 0)
     monkeypatch.setattr(service.history, "ask", fail)
@@ -171,7 +171,7 @@ async def test_reads_say_when_the_history_lacks_the_trades_of_an_archived_book(m
         assert (await snapshot_of(url, "trades", "P0"))["complete_from"] == first
 
 
-async def test_a_binary_session_is_told_an_ended_instrument_only_when_a_report_needs_it():
+async def test_a_binary_session_gets_an_ended_instrument_only_when_a_report_needs_it():
     reader = AnswerReader()
     async with served(await old_venue()) as (url, _), open_stream(url, subprotocols=["raftbook.binary.1"]) as stream:
         for command, status, told in (

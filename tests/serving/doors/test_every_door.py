@@ -73,7 +73,7 @@ def enter(request):
     return enter
 
 
-async def test_a_single_node_with_a_low_disk_takes_only_cancels_until_it_has_room_again(enter):
+async def test_a_single_node_low_on_disk_space_accepts_only_cancels_until_space_is_freed(enter):
     async with enter() as (service, door):
         assert await door.buy() == ACCEPTED
         service.fill_disk(free_bytes=300 << 20)
@@ -83,7 +83,7 @@ async def test_a_single_node_with_a_low_disk_takes_only_cancels_until_it_has_roo
         assert await door.buy() == ACCEPTED
 
 
-async def test_an_order_is_entered_once_and_a_refusal_is_told(enter):
+async def test_an_order_is_entered_once_and_a_rejection_is_reported(enter):
     async with enter() as (service, door):
         assert (await door.buy(), orders_of(service)) == (ACCEPTED, 1)
         await service.submissions.submit(
@@ -92,7 +92,7 @@ async def test_an_order_is_entered_once_and_a_refusal_is_told(enter):
         assert (await door.buy(), orders_of(service)) == (REFUSED, 0)
 
 
-async def test_a_revoked_key_enters_nothing(enter):
+async def test_a_revoked_key_cannot_place_orders(enter):
     async with enter() as (service, door):
         await service.submissions.submit([RevokeKey(ALICE.key_id)], wait_s=1)
         assert (await door.buy(), orders_of(service)) == (NOT_ALLOWED, 0)
@@ -116,7 +116,7 @@ async def waiting_order(service, door):
     service.joined.set()
 
 
-async def test_a_key_that_is_revoked_while_its_order_waits_for_the_node_enters_nothing(enter):
+async def test_a_waiting_order_is_not_entered_if_its_key_is_revoked_meanwhile(enter):
     async with enter() as (service, door):
         async with waiting_order(service, door) as buying:
             service.execute(RevokeKey(ALICE.key_id))
@@ -124,25 +124,25 @@ async def test_a_key_that_is_revoked_while_its_order_waits_for_the_node_enters_n
         assert (await buying, orders_of(service)) == (NOT_TAKEN if door.WAITS_FOR_ROOM else NOT_ALLOWED, 0)
 
 
-async def test_an_order_that_waits_for_the_node_is_entered_when_the_node_takes_it(enter):
+async def test_a_waiting_order_is_entered_once_the_node_is_ready(enter):
     async with enter() as (service, door):
         async with waiting_order(service, door) as buying:
             assert not buying.done()
         assert (await buying, orders_of(service)) == (ACCEPTED, 1)
 
 
-async def test_a_key_that_may_only_read_enters_nothing(enter):
+async def test_a_read_only_key_cannot_place_orders(enter):
     async with enter(ALICES_READER) as (service, door):
         assert (await door.buy(), orders_of(service)) == (NOT_ALLOWED, 0)
 
 
-async def test_a_node_that_leaves_takes_nothing(enter):
+async def test_a_draining_node_refuses_orders(enter):
     async with enter() as (service, door):
         service.draining = True
         assert (await door.buy(), orders_of(service)) == (NOT_TAKEN, 0)
 
 
-async def test_a_node_that_is_behind_takes_nothing(enter, monkeypatch):
+async def test_a_lagging_node_refuses_orders(enter, monkeypatch):
     async with enter() as (service, door):
         service.is_behind = True
         monkeypatch.setattr(MemoryNode, "ready", False)
@@ -150,7 +150,7 @@ async def test_a_node_that_is_behind_takes_nothing(enter, monkeypatch):
         assert (await door.buy(), orders_of(service)) == (NOT_TAKEN, 0)
 
 
-async def test_a_full_intake_takes_nothing_and_the_next_try_may_fit(enter):
+async def test_an_order_sent_while_the_intake_queue_is_full_succeeds_on_retry(enter):
     async with enter() as (service, door):
         service.busy_answers = 1
         if not door.WAITS_FOR_ROOM:
@@ -158,7 +158,7 @@ async def test_a_full_intake_takes_nothing_and_the_next_try_may_fit(enter):
         assert (await door.buy(), orders_of(service), service.busy_answers) == (ACCEPTED, 1, 0)
 
 
-async def test_a_key_that_asks_too_often_enters_nothing(enter):
+async def test_an_order_over_the_keys_rate_limit_is_refused_or_delayed(enter):
     async with enter(key_requests_per_s=3) as (service, door):
         service.wait(1)  # A Logon is a request too.
         assert [await door.buy() for _ in range(3)] == [ACCEPTED] * 3
@@ -169,7 +169,7 @@ async def test_a_key_that_asks_too_often_enters_nothing(enter):
         assert await fourth == (ACCEPTED if door.WAITS_FOR_ROOM else TOO_OFTEN)
 
 
-async def test_an_order_that_is_not_executed_in_time_has_an_unknown_outcome_and_may_still_be_executed(enter):
+async def test_a_timed_out_order_has_an_unknown_outcome_and_may_still_be_executed(enter):
     async with enter(wait_s=0.01) as (service, door):
         service.stall()
         assert (await door.buy(), orders_of(service)) == (UNKNOWN, 0)
@@ -191,7 +191,7 @@ async def test_a_large_mass_cancel_is_one_command_and_its_answer_has_every_order
 
 
 @pytest.mark.parametrize("kind", V1_DOORS, ids=lambda door: door.__name__)
-async def test_a_list_keeps_to_roles_accounts_and_rates_and_shows_no_names_of_others(kind):
+async def test_order_lists_are_subject_to_role_account_and_rate_checks_and_hide_the_counterparty(kind):
     pair = [
         {"side": "sell", "quantity": "5", "price": "100"},
         {"side": "sell", "quantity": "5", "order_type": "stop", "stop_price": "90"},
@@ -268,7 +268,7 @@ SUBSCRIBERS = {**{path: partial(over_websocket, path) for path in FEEDS}, "FIX":
 
 
 @pytest.mark.parametrize("door", SUBSCRIBERS)
-async def test_a_subscriber_that_reads_too_slowly_is_closed_and_forgotten(door):
+async def test_a_slow_subscriber_is_disconnected_and_unsubscribed(door):
     rich = command(op="deposit", account="alice", asset="USD", amount="1000000", reference="w2")
     service = await node_with(make_config(subscriber_backlog_bytes=4096), rich)
     async with SUBSCRIBERS[door](service) as (figures, ending):
@@ -282,7 +282,7 @@ async def test_a_subscriber_that_reads_too_slowly_is_closed_and_forgotten(door):
 
 
 @pytest.mark.parametrize("door", SUBSCRIBERS)
-async def test_a_subscriber_of_a_node_that_is_cut_off_is_sent_away(door, monkeypatch):
+async def test_a_node_cut_off_from_the_majority_disconnects_its_subscribers(door, monkeypatch):
     for name in ("REVIEW_S", "SPREAD_S"):
         monkeypatch.setattr(f"raftbook.serving.desk.feeds.staleness.{name}", 0.001)
     service = await node_with(make_config())

@@ -21,7 +21,7 @@ def fill(service):
     service.execute(*(parse_command(f"alice buy 1 SPOT @ 10 id=a{number}") for number in range(ORDERS)))
 
 
-async def test_a_client_of_binance_gets_each_order_and_each_list():
+async def test_a_binance_client_gets_every_canceled_order_and_order_list():
     service = MemoryNode()
     async with open_market(service) as http:
         fill(service)
@@ -35,7 +35,7 @@ async def test_a_client_of_binance_gets_each_order_and_each_list():
     assert service.state.exchange.orders("alice") == []
 
 
-async def test_at_level_5_a_client_of_binance_gets_no_list_that_lacks_orders():
+async def test_at_level_5_a_binance_client_gets_an_error_instead_of_an_incomplete_answer():
     service = MemoryNode(is_upgraded=False)
     async with open_market(service, 5) as http:
         fill(service)

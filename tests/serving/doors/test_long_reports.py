@@ -36,14 +36,14 @@ def kinds(report):
     return [event["event"] for event in report["events"]]
 
 
-def test_what_level_5_gave_whole_stays_whole():
+def test_reports_that_were_complete_at_level_5_are_never_shortened():
     """Each match can end one list's other order and start two exits. The last triggered stop can sweep too."""
     limits = WorkLimits()
     assert max(3 * 10_000 + 1, 2 * 5 * limits.matches + limits.command_events) < MOST_EVENTS
 
 
 @pytest.mark.parametrize("kind", V1_DOORS, ids=lambda door: door.__name__)
-async def test_a_sweep_keeps_its_end_and_the_history_has_all_trades_without_names_of_others(venue, kind):
+async def test_a_report_with_too_many_trades_keeps_its_last_event_and_links_to_them(venue, kind):
     async with serve(venue.app) as url, kind.open(url, venue.service, ALICE, 30) as door:
         report = await door.place(SWEEP)
     assert kinds(report) == ["order_accepted", *["trade"] * (KEPT - 1), "order_canceled"]
@@ -67,7 +67,9 @@ async def test_a_sweep_keeps_its_end_and_the_history_has_all_trades_without_name
         (ADMIN, {"op": "set_account_status", "account": "bob", "status": "blocked"}, "account_changed"),
     ],
 )
-async def test_a_mass_ending_keeps_its_closing_event_and_the_history_has_all_orders(venue, key, command, closing):
+async def test_a_shortened_mass_cancel_report_keeps_its_closing_event_and_links_to_all_orders(
+    venue, key, command, closing
+):
     async with venue.client(key) as client, venue.client(ALICE) as alice:
         (report,) = (await client.post("/v1/commands", json=[command])).json()
         ended = await followed(client, report["omitted"]["ended_orders"])
@@ -77,7 +79,7 @@ async def test_a_mass_ending_keeps_its_closing_event_and_the_history_has_all_ord
     assert [one["client_order_id"] for one in ended] == [f"b{number}" for number in range(ORDERS)]
 
 
-async def test_an_uncross_keeps_the_new_status(venue):
+async def test_a_shortened_uncross_report_keeps_the_status_change(venue):
     auction = {"op": "set_status", "symbol": "ACME", "status": "auction"}
     commands = [auction, {"op": "new", **SWEEP, "time_in_force": "gtc"}, {"op": "uncross", "symbol": "ACME"}]
     async with venue.client(ADMIN) as admin:
@@ -87,14 +89,14 @@ async def test_an_uncross_keeps_the_new_status(venue):
 
 
 @pytest.mark.parametrize("most", [ORDERS, ORDERS + 1])
-async def test_a_report_that_lacks_nothing_does_not_say_so(venue, most):
+async def test_a_complete_report_has_no_omitted_field(venue, most):
     shorten_reports(venue.service, most)
     async with venue.client(BOB) as bob:
         report = (await bob.delete("/v1/orders", params={"account": "bob"})).json()
     assert (len(report["events"]), "omitted" in report) == (ORDERS + 1, False)
 
 
-async def test_a_node_passes_over_the_events_once_and_forgets_the_result_with_the_report():
+async def test_a_long_result_is_shortened_once_and_is_freed_with_its_report():
     service = MemoryNode(config_with_keys(reports_kept=1, max_commands_per_request=1))
     shorten_reports(service)
     service.execute(parse_command("instrument ACME price_decimals=2 quantity_decimals=0 tick_size=0.01 lot_size=1"))
@@ -121,7 +123,7 @@ async def test_a_client_of_binance_gets_all_canceled_orders_but_only_the_first_f
         assert len(done(await alice.ask("DELETE", "openOrders", symbol="SPOT"))) == ORDERS
 
 
-async def test_a_long_report_does_not_make_its_connection_fall_behind():
+async def test_a_long_report_does_not_get_its_client_dropped_as_too_slow():
     async with (
         open_stream_market(subscriber_backlog_bytes=1 << 16) as market,
         open_stream(market.url, max_size=None) as client,

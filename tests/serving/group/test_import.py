@@ -95,7 +95,7 @@ def test_an_import_adds_only_what_is_missing(url, tmp_path, monkeypatch):
 
 
 @pytest.mark.system
-def test_a_deposit_that_another_import_has_just_made_is_not_new(url, tmp_path, monkeypatch):
+def test_a_deposit_made_by_a_concurrent_import_is_not_counted_as_new(url, tmp_path, monkeypatch):
     roster = tmp_path / "people.csv"
     roster.write_text("name,account\nAnna,anna\nMarch,mar1\n", encoding="utf-8")
     submit_many = RaftbookClient.submit_many
@@ -132,7 +132,7 @@ def test_a_deposit_that_another_import_has_just_made_is_not_new(url, tmp_path, m
 
 
 @pytest.mark.system
-def test_with_pseudonyms_the_names_stay_on_this_machine(url, tmp_path):
+def test_an_import_with_pseudonyms_does_not_send_real_names_to_the_exchange(url, tmp_path):
     roster, sheet = tmp_path / "people.csv", tmp_path / "people-cards.html"
     rows = "".join(f"Person {letter},,\n" for letter in "ABCDEFGHIJ")
     roster.write_text(f"name,email,account\nJosé,jose@example.edu,jose\n=Li,,\n{rows}", encoding="utf-8")

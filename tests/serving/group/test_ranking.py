@@ -30,7 +30,7 @@ def trade(symbol, buyer, seller, quantity, price):
     return {**order, "account": seller, "side": "sell"}, {**order, "account": buyer, "side": "buy"}
 
 
-async def test_value_and_profit_are_known_or_said_to_be_unknown():
+async def test_value_and_profit_are_correct_or_are_reported_as_unknown():
     venue = await venue_of(msgspec.structs.replace(config_with_keys(), ranking=RankingConfig(enabled=True)))
 
     async def after(*commands):
@@ -90,14 +90,14 @@ def test_a_position_without_a_price_makes_the_profit_unknown():
     assert (ann["profit"], ann["unpriced"]) == (None, ["contract RAIN"])
 
 
-async def test_without_keys_all_read_the_ranking_as_they_read_all_balances():
+async def test_anyone_can_read_the_ranking_when_keys_are_not_required():
     venue = await venue_of(make_config())
     await venue.submit(command_from_fields("add_asset", {"asset": "USD", "decimals": 2}))
     async with venue.unchecked_client(None) as anybody:
         assert (await anybody.get("/v1/ranking?asset=USD")).json()["accounts"] == []
 
 
-async def test_only_an_admin_reads_a_ranking_that_is_off():
+async def test_only_an_admin_can_read_a_disabled_ranking():
     venue = await venue_of(config_with_keys())
     await venue.submit(command_from_fields("add_asset", {"asset": "USD", "decimals": 2}))
     async with venue.unchecked_client(READER) as reader, venue.unchecked_client(ADMIN) as admin:
@@ -107,7 +107,7 @@ async def test_only_an_admin_reads_a_ranking_that_is_off():
         assert_refused(await admin.get("/v1/ranking"), 400, "malformed")
 
 
-async def test_adjustments_are_profit_or_loss_and_a_corrected_trade_sets_no_price():
+async def test_profit_includes_adjustments_and_ignores_the_price_of_a_corrected_trade():
     venue = await venue_of(config_with_keys())
 
     async def after(*commands):
@@ -142,7 +142,7 @@ async def test_adjustments_are_profit_or_loss_and_a_corrected_trade_sets_no_pric
     assert undone == [("ben", "105.00", "5.00"), ("ann", "995.00", "-5.00")]
 
 
-async def test_only_settled_results_count_and_makers_and_earlier_classes_are_left_out():
+async def test_the_ranking_can_exclude_unsettled_results_market_makers_and_older_accounts():
     usual = RankingConfig(enabled=True, settled=True, without=("maker",))
     venue = await venue_of(msgspec.structs.replace(config_with_keys(), ranking=usual))
 
@@ -208,7 +208,7 @@ async def traded():
     return venue
 
 
-async def test_named_prices_replace_those_of_the_trades_and_the_ranking_says_so(traded):
+async def test_given_prices_override_trade_prices_and_the_ranking_warns_about_it(traded):
     async with traded.unchecked_client(ADMIN) as admin:
 
         async def profits(price):
@@ -236,7 +236,7 @@ async def test_named_prices_replace_those_of_the_trades_and_the_ranking_says_so(
         assert_refused(await admin.get("/v1/ranking?price=COINS=1"), 404, "unknown_symbol")
 
 
-async def test_a_trader_cannot_name_prices_to_learn_what_others_hold():
+async def test_a_trader_cannot_override_prices_to_learn_what_others_hold():
     venue = await venue_of(msgspec.structs.replace(config_with_keys(), ranking=RankingConfig(enabled=True)))
     assets = ({"op": "add_asset", "asset": asset, "decimals": 2} for asset in ("USD", "COIN"))
     await enter(venue, *assets, {**MARKET, "symbol": "COIN", "base_asset": "COIN"})
@@ -246,7 +246,7 @@ async def test_a_trader_cannot_name_prices_to_learn_what_others_hold():
         assert (await projector.get("/v1/ranking?price=COIN=1")).status_code == 200
 
 
-async def test_reads_of_a_profit_share_one_query_until_the_next_transfer(traded, monkeypatch):
+async def test_profit_reads_share_one_history_query_until_the_next_transfer(traded, monkeypatch):
     history, queries, delay_s = traded.service.history, [], WAIT_S / 2
     ask = history.ask
 

@@ -25,7 +25,7 @@ import rich.console
 
 
 @pytest.mark.system
-def test_a_sandbox_loads_no_colours():
+def test_a_sandbox_does_not_import_rich_or_pygments():
     code = "import sys, raftbook.sandbox.__main__; print(*sys.modules)"
     loaded = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, timeout=60)
     assert {"httpx", "pygments", "rich"} & set(loaded.stdout.split()) == {"httpx"}
@@ -42,7 +42,7 @@ def test_a_sandbox_loads_no_colours():
     ],
     ids=["client", "handle", "instance", "node"],
 )
-def test_a_program_loads_only_its_own_parts(code, unwanted):
+def test_a_program_imports_only_the_modules_that_it_needs(code, unwanted):
     assert "raftbook.serving.doors.fix" in OPTIONAL, "the marks were read"
     loaded = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, timeout=60)
     assert not {*OPTIONAL, *unwanted} & set(loaded.stdout.split())

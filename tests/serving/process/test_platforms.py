@@ -32,7 +32,7 @@ def test_a_slow_installation_gets_a_warning(monkeypatch, version, checksums, adv
     assert [advice in one["fix"] for one in logs] == ([True] if advice else [])
 
 
-def test_the_end_of_a_pipe_is_found_although_the_loop_does_not_report_it(monkeypatch):
+def test_the_end_of_a_pipe_is_detected_even_if_the_loop_does_not_report_it(monkeypatch):
     monkeypatch.setattr(systems, "sys", SimpleNamespace(platform="darwin"))
     monkeypatch.setattr(systems, "_readable", lambda _: asyncio.Future())
     reading, writing = os.pipe()

@@ -44,13 +44,13 @@ async def test_an_exception_in_a_callback_halts_the_node(halted):
         assert halted.pop() is error
 
 
-async def test_a_listener_that_is_out_of_descriptors_does_not(halted):
+async def test_running_out_of_descriptors_in_accept_does_not_halt_the_node(halted):
     context = {"message": "socket.accept() out of system resource", "exception": OSError(errno.EMFILE, ""), "socket": 1}
     runner.halt_on_unhandled(asyncio.get_running_loop(), context)
     assert halted == []
 
 
-async def test_nor_does_a_failed_handshake_that_nobody_waits_for(halted):
+async def test_an_unawaited_failed_handshake_does_not_halt_the_node(halted):
     loop = asyncio.get_running_loop()
     loop.set_exception_handler(runner.halt_on_unhandled)
     loop.create_future().set_exception(ConnectionResetError())
@@ -90,7 +90,7 @@ async def test_idle_clients_cannot_use_up_the_descriptors(monkeypatch):
 
 
 @pytest.mark.parametrize(("limit", "for_clients"), [(1024, 896), (64, 32), (resource.RLIM_INFINITY, None)])
-def test_clients_get_what_the_node_does_not_need(limit, for_clients, monkeypatch):
+def test_the_client_connection_limit_reserves_descriptors_for_the_node(limit, for_clients, monkeypatch):
     monkeypatch.setattr(resource, "getrlimit", lambda _: (limit, limit))
     bound = http_server._max_client_connections()
     assert bound == for_clients or (for_clients is None and bound > 2**31)
@@ -123,7 +123,7 @@ def run_until(condition, folder):
     return subprocess.run(arguments, cwd=root, capture_output=True, text=True, timeout=60, check=False)
 
 
-def test_a_node_that_halts_shows_no_secret(tmp_path):
+def test_the_error_output_of_a_halting_node_hides_secrets(tmp_path):
     ended = run_until("halt(ValueError('GET /v1/stream?token=hunter2'))", tmp_path)
     assert ended.returncode == 70
     assert "\nValueError: GET /v1/stream?token=…\n" in ended.stderr
@@ -133,7 +133,9 @@ def test_a_node_that_halts_shows_no_secret(tmp_path):
 @pytest.mark.parametrize(
     ("condition", "exit_code", "words"), [("service.ready", 0, "False True"), ("1 // 0", 1, "ZeroDivisionError")]
 )
-def test_a_node_may_run_until_a_condition_is_met(tmp_path, condition, exit_code, words):
+def test_a_node_with_a_stop_condition_shuts_down_cleanly_when_it_is_met_or_raises(
+    tmp_path, condition, exit_code, words
+):
     """As long as it is not, the node runs; what goes wrong in it is told when the node has stopped in order."""
     ended = run_until(condition, tmp_path)
     assert ended.returncode == exit_code, ended.stderr
@@ -141,7 +143,7 @@ def test_a_node_may_run_until_a_condition_is_met(tmp_path, condition, exit_code,
     assert "node drains" in ended.stderr
 
 
-def test_the_only_node_starts_without_an_id_and_says_where_its_page_is(tmp_path):
+def test_a_single_node_starts_without_an_id_and_prints_the_url_of_its_page(tmp_path):
     peer, api = free_ports(2)
     (tmp_path / "one.toml").write_text(
         '[cluster]\nname = "one"\n[limits]\nstorage_reserve_bytes = 1048576\n'

@@ -85,7 +85,7 @@ async def answer(stream: Stream, request: bytes) -> bytes:
     return head.partition(b"\r\n")[0]
 
 
-async def test_bodies_under_way_are_bounded_for_one_address_and_for_all():
+async def test_bytes_of_incoming_bodies_are_limited_per_address_and_in_total():
     async with serving(**LIMITS) as (server, address), Clients(server, address) as clients:
         one, two, three = [await clients.begin("127.0.0.2") for _ in range(3)]
 
@@ -110,7 +110,7 @@ async def test_bodies_under_way_are_bounded_for_one_address_and_for_all():
         assert server.figures().refused_bodies == 2
 
 
-async def test_a_body_that_says_nothing_counts_until_its_request_is_answered():
+async def test_an_ignored_body_counts_toward_the_budget_until_its_request_is_answered():
     waits = b"GET /v1/instruments?at_least=4&wait_s=20 HTTP/1.1\r\nhost: localhost\r\ncontent-length: 9\r\n\r\n"
     async with serving(**LIMITS) as (server, address), Clients(server, address) as clients:
         reader, _ = await clients.begin("127.0.0.2", waits + b"{}".ljust(9), held_bytes=9)
@@ -121,7 +121,7 @@ async def test_a_body_that_says_nothing_counts_until_its_request_is_answered():
         await until(lambda: server.figures().held_body_bytes == 0)
 
 
-async def test_requests_one_after_the_other_on_one_connection_add_nothing_up():
+async def test_finished_requests_on_one_connection_release_their_budget():
     """Also those that are sent ahead of their answers, and those that are refused before their body has come."""
     too_large = POST + b"content-length: %d\r\n\r\n" % (3 * HALF)
     async with serving(**LIMITS) as (server, address), connection(address) as (reader, writer):
@@ -133,7 +133,7 @@ async def test_requests_one_after_the_other_on_one_connection_add_nothing_up():
         assert server.figures().held_body_bytes == server.figures().refused_bodies == 0
 
 
-async def test_messages_that_are_never_whole_are_bounded_as_well(monkeypatch: pytest.MonkeyPatch):
+async def test_unfinished_websocket_messages_count_toward_the_budget(monkeypatch: pytest.MonkeyPatch):
     """In one frame or in many; whole ones hold nothing."""
     header = bytes([0x80 | TEXT, 0x80 | 126]) + HALF.to_bytes(2, "big") + bytes(4)
     unfinished_frame = header + b" " * (HALF - 8)
@@ -175,7 +175,7 @@ async def test_messages_that_are_never_whole_are_bounded_as_well(monkeypatch: py
     assert server.figures().held_body_bytes == 0
 
 
-def test_a_budget_counts_each_source_and_all_and_forgets_who_has_gone():
+def test_a_budget_counts_bytes_per_source_and_in_total_and_forgets_released_sources():
     budget = quota_of_bodies(11, 6)
     one, two, other = Share(budget, "a"), Share(budget, "a"), Share(budget, "b")
     assert [one.take(4), two.take(2), other.take(4)] == [None, None, None]

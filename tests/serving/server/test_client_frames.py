@@ -185,7 +185,7 @@ def in_pieces(stream, cuts):
 @settings(max_examples=tries(60))
 @example(FRAGMENT + frame(Opcode.TEXT, b"amidst"), [], [8])
 @given(streams, st.lists(st.integers(0, 4_000), max_size=8), st.lists(st.integers(1, 8), min_size=1, max_size=12))
-def test_a_node_tells_and_does_what_the_library_would(stream, cuts, takes):
+def test_the_frame_reader_behaves_like_the_websocket_library_on_any_input(stream, cuts, takes):
     pieces = in_pieces(stream, cuts)
 
     async def compare():
@@ -196,7 +196,7 @@ def test_a_node_tells_and_does_what_the_library_would(stream, cuts, takes):
     asyncio.run(compare())
 
 
-def test_what_a_busy_client_sends_is_taken_wherever_reads_begin():
+def test_frames_are_read_correctly_however_the_reads_split_them():
     orders = [f'{{"request_id":{number}}}' for number in range(100)]
     stream = b"".join(frame(Opcode.TEXT, order.encode()) for order in orders)
     for size in (1, 7, 100, 4_000):
@@ -204,13 +204,13 @@ def test_what_a_busy_client_sends_is_taken_wherever_reads_begin():
         assert asyncio.run(told(pieces)) == Told(orders, b"", False)
 
 
-async def test_all_plain_frames_of_a_read_come_in_one_call():
+async def test_all_plain_frames_from_one_socket_read_reach_the_listener_in_one_call():
     protocol, _, listener = opened()
     protocol.data_received(frame(Opcode.TEXT, b"order") * 100)
     assert (len(listener.heard), listener.calls) == (100, 1)
 
 
-async def test_a_client_that_does_not_read_its_answers_is_not_listened_to_until_it_does():
+async def test_reading_pauses_while_the_client_does_not_read_its_answers():
     protocol, transport, listener = opened()
     protocol.pause_writing()
     protocol.data_received(frame(Opcode.PING, b"") + frame(Opcode.TEXT, b"order"))
@@ -220,7 +220,7 @@ async def test_a_client_that_does_not_read_its_answers_is_not_listened_to_until_
     assert listener.heard == ["order"]
 
 
-def test_what_came_before_the_end_and_waits_is_read_for_the_close_frame_of_the_client():
+def test_a_close_frame_in_buffered_input_is_still_read_at_shutdown():
     async def end() -> bool:
         protocol, transport, _ = opened([1])
         waits = frame(Opcode.TEXT, b"queued") + frame(Opcode.TEXT, b" " * SLICE_BYTES)
@@ -235,7 +235,7 @@ def test_what_came_before_the_end_and_waits_is_read_for_the_close_frame_of_the_c
 
 
 @given(st.lists(plain, max_size=8), odd | wrong, st.integers(0, 200))
-def test_plain_frames_are_read_up_to_the_first_that_is_not(frames, other, cut):
+def test_the_fast_reader_stops_at_the_first_frame_that_is_not_plain(frames, other, cut):
     assume(frames or other[0] != 0x82)  # Binary frames are plain too, but not together with text.
     data = b"".join(frames)
     read = read_plain_frames(b"any" + data + other[:cut], 3)
@@ -244,7 +244,7 @@ def test_plain_frames_are_read_up_to_the_first_that_is_not(frames, other, cut):
 
 
 @given(plain | odd, st.binary(max_size=20))
-def test_a_frame_is_as_long_as_it_is_once_its_header_is_there(one, behind):
+def test_the_length_of_a_frame_is_known_once_its_header_is_complete(one, behind):
     lengths = [frame_bytes(b"x" + (one + behind)[:size], 1) for size in range(len(one + behind) + 1)]
     known = lengths.index(len(one))
     assert set(lengths[:known]) <= {None}

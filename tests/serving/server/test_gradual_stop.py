@@ -50,7 +50,7 @@ def now() -> float:
     return asyncio.get_running_loop().time()
 
 
-async def test_each_client_is_told_once_at_its_own_time_and_is_still_served():
+async def test_clients_get_one_staggered_shutdown_notice_each_and_are_still_served():
     service = MemoryNode(THREE)
 
     async def client(stream):
@@ -74,7 +74,7 @@ async def test_each_client_is_told_once_at_its_own_time_and_is_still_served():
         assert sorted(await asyncio.gather(*clients)) == [0, 1, 2, 3, 4, 4]
 
 
-async def test_the_connections_of_one_key_are_sent_away_together(monkeypatch):
+async def test_connections_with_the_same_key_get_their_shutdown_notices_together(monkeypatch):
     monkeypatch.setattr(http_server, "MOVES_AT_ONCE", 0)
     told = []
 
@@ -96,7 +96,7 @@ async def get(address, path, headers) -> bytes:
     return head
 
 
-async def test_behind_a_proxy_that_can_drain_a_node_answers_its_checks_and_takes_the_whole_time():
+async def test_a_draining_node_behind_a_proxy_answers_health_checks_for_the_whole_grace_period():
     service = MemoryNode(replace(THREE, security=SecurityConfig(trusted_proxies=("127.0.0.1",))))
     async with crowd(service, 18) as (server, address, streams):
         assert b"raftbook-draining" not in await get(address, "/readyz", CHECK)
@@ -128,7 +128,7 @@ async def test_behind_a_proxy_that_can_drain_a_node_answers_its_checks_and_takes
         ("", 0, ("127.0.0.9",)),
     ],
 )
-async def test_a_node_stops_listening_if_the_check_came_from_a_client_or_long_ago(more, age_s, proxies):
+async def test_a_node_stops_listening_unless_a_proxy_has_checked_it_recently(more, age_s, proxies):
     service = MemoryNode(replace(THREE, security=SecurityConfig(trusted_proxies=proxies)))
     async with crowd(service, 3) as (server, address, _):
         await get(address, "/readyz", CHECK + more)
@@ -142,7 +142,7 @@ async def test_a_node_stops_listening_if_the_check_came_from_a_client_or_long_ag
     ("is_crowd", "crowded", "nodes_used"),
     [(True, [], {1, 2}), (False, [], {1}), (True, [1], {2}), (True, [1, 2], {1, 2})],
 )
-async def test_clients_with_the_same_urls_spread_over_the_other_nodes_only_in_a_crowd(
+async def test_clients_spread_over_the_other_nodes_only_when_many_move_at_once(
     monkeypatch, is_crowd, crowded, nodes_used
 ):
     monkeypatch.setattr(http_server, "MOVES_AT_ONCE", 2 if is_crowd else 100)
@@ -177,7 +177,7 @@ async def test_clients_with_the_same_urls_spread_over_the_other_nodes_only_in_a_
         ("second signal", 3),
     ],
 )
-async def test_sending_away_ends_in_time(case, seconds):
+async def test_draining_clients_takes_the_expected_time_for_each_cluster_state(case, seconds):
     config = replace(THREE, security=SecurityConfig(trusted_proxies=("127.0.0.1",))) if case == "proxy" else THREE
     service = MemoryNode(None if case == "single node" else config)
     async with crowd(service, 2 if case == "few clients" else 18) as (server, _, _):

@@ -82,7 +82,7 @@ async def test_each_executed_order_gets_its_report(monkeypatch, seed, hurried_af
     assert sorted(name for names in reported for name in names) == sorted(executed)
 
 
-async def test_quiet_clients_are_told_at_the_set_rate_and_closed_a_second_later(monkeypatch):
+async def test_idle_clients_are_notified_at_the_set_rate_and_closed_a_second_later(monkeypatch):
     monkeypatch.setattr(http_server, "MOVES_AT_ONCE", 0)
     clock = asyncio.get_running_loop().time
     async with serving() as (server, listener), open_stream(url_of(listener)) as stream:
@@ -94,7 +94,7 @@ async def test_quiet_clients_are_told_at_the_set_rate_and_closed_a_second_later(
 
 
 @pytest.mark.parametrize("is_told", [True, False], ids=["told before", "opened during the shutdown"])
-async def test_a_client_with_unread_requests_is_told_once_and_gets_its_answers(is_told):
+async def test_a_client_with_unread_requests_gets_one_shutdown_notice_and_its_answers(is_told):
     async with serving() as (server, listener), open_stream(url_of(listener)) as stream:
         (connection,) = server.server_state.connections
         connection._pause()

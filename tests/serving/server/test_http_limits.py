@@ -100,7 +100,7 @@ SLOW: dict[str, tuple[Callable[[Stream], Awaitable[bytes]], tuple[int, str]]] = 
 }
 
 
-async def test_whoever_takes_too_long_is_told_and_closed():
+async def test_slow_clients_get_a_timeout_error_and_are_disconnected():
     """All at once, at one node, which goes on answering somebody else."""
     async with serving(**TIMES) as (server, address), contextlib.AsyncExitStack() as stack:
         streams = [await stack.enter_async_context(connection(address)) for _ in SLOW]
@@ -124,7 +124,7 @@ async def test_whoever_takes_too_long_is_told_and_closed():
     }
 
 
-async def test_a_client_that_takes_its_answer_too_slowly_is_cut_off():
+async def test_a_client_that_reads_its_answer_too_slowly_is_disconnected():
     async with serving(**TIMES) as (server, address):
         with connected_to(address[1]) as client:
             asking = asyncio.create_task(ask_without_end(client))
@@ -145,7 +145,7 @@ async def ask_without_end(client: socket.socket) -> None:
             )
 
 
-async def test_an_answer_that_takes_long_is_waited_for(monkeypatch: pytest.MonkeyPatch):
+async def test_a_slow_answer_does_not_trigger_the_header_timeout(monkeypatch: pytest.MonkeyPatch):
     """The times are the client's to keep, and not the node's."""
     monkeypatch.setattr(http_server, "_TICKS_BETWEEN_CHECKS", 10**9)
     header_timeout_s = 1.2
@@ -167,7 +167,7 @@ async def test_an_answer_that_takes_long_is_waited_for(monkeypatch: pytest.Monke
         assert b"HTTP/1.1 200 OK\r\n" in await reader.readuntil(b'"alive"}')
 
 
-async def test_what_was_asked_before_a_broken_request_is_answered():
+async def test_a_request_before_a_malformed_request_is_still_answered():
     async with serving(**TIMES) as (_, address), connection(address) as (reader, writer):
         writer.write(REQUEST + b"rubbish\r\n\r\n")
         heard = await reader.read()
@@ -176,7 +176,7 @@ async def test_what_was_asked_before_a_broken_request_is_answered():
     assert b"connection: close" in heard
 
 
-async def test_a_broken_body_takes_nothing_from_the_request_before_it():
+async def test_a_malformed_body_does_not_affect_the_request_before_it():
     """The connection is closed after the answer, and the server holds no byte for it any more."""
     whole = POST + b"content-length: 2\r\n\r\n[]"
     broken = POST + b"transfer-encoding: chunked\r\n\r\n2\r\n[]\r\nrubbish\r\n"
@@ -190,7 +190,7 @@ async def test_a_broken_body_takes_nothing_from_the_request_before_it():
     assert heard.endswith(b"\r\n\r\n[]")
 
 
-async def test_who_is_still_sending_hears_that_the_request_has_failed():
+async def test_a_client_that_is_still_sending_its_body_receives_the_error():
     """The node reads what comes, though nobody needs it: a client that writes first would never read the answer."""
 
     async def failing(_scope, receive, _send):
@@ -230,14 +230,14 @@ TOO_LARGE: dict[str, list[bytes]] = {
 }
 
 
-async def test_a_header_is_bounded():
+async def test_oversized_headers_get_431():
     async with serving(max_header_bytes=4096) as (_, address):
         answers = await asyncio.gather(*(answer_to(address, *chunks) for chunks in TOO_LARGE.values()))
         assert await is_alive(address)
     assert dict(zip(TOO_LARGE, answers, strict=True)) == dict.fromkeys(TOO_LARGE, (431, "header_too_large"))
 
 
-async def test_a_header_just_below_the_bound_is_taken():
+async def test_a_header_just_below_the_limit_is_accepted():
     async with serving(max_header_bytes=4096) as (_, address), connection(address) as (reader, writer):
         for _ in range(3):
             writer.write(REQUEST[:-2] + b"x: " + b"y" * 3900 + b"\r\n\r\n")
@@ -260,7 +260,7 @@ NO_HTTP: dict[str, list[bytes]] = {
 }
 
 
-async def test_what_is_no_http_is_refused():
+async def test_input_that_is_not_http_gets_400():
     async with serving(**TIMES) as (_, address):
         answers = await asyncio.gather(*(answer_to(address, *chunks) for chunks in NO_HTTP.values()))
         assert await is_alive(address)
@@ -268,7 +268,7 @@ async def test_what_is_no_http_is_refused():
 
 
 @pytest.mark.wide
-async def test_random_bytes_stop_nothing():
+async def test_random_bytes_do_not_stop_the_server():
     randomness = random.Random(20261122)
     upgrade = b"upgrade: websocket\r\nconnection: upgrade\r\n"
     websocket = upgrade + b"sec-websocket-key: AAAAAAAAAAAAAAAAAAAAAA==\r\nsec-websocket-version: 13\r\n"
@@ -345,7 +345,9 @@ async def test_one_address_cannot_take_all_connections():
 @pytest.mark.parametrize(
     ("host", "per_address", "most"), [("127.0.0.2", 2, 5), ("127.0.0.2", 7, 7), ("127.0.0.3", 2, 2)]
 )
-async def test_only_a_trusted_proxy_may_take_half_of_all_connections(host: str, per_address: int, most: int):
+async def test_a_trusted_proxy_may_use_half_of_all_connections_but_other_addresses_may_not(
+    host: str, per_address: int, most: int
+):
     security = SecurityConfig(trusted_proxies=("127.0.0.2",))
     async with (
         serving(security=security, max_connections_per_address=per_address, max_connections=10) as (server, address),
@@ -358,7 +360,7 @@ async def test_only_a_trusted_proxy_may_take_half_of_all_connections(host: str, 
         assert (server._table.held, server._table.used_share()) == (most, 1)
 
 
-async def test_a_handshake_that_comes_to_nothing_gives_its_place_back(tmp_path: Path):
+async def test_a_failed_tls_handshake_frees_its_connection_slot(tmp_path: Path):
     folder = make_certificates(tmp_path, ["n1"])
     tls = NodeTls.load(files_of(folder, "n1"), "n1", hosts=["127.0.0.1"], now=datetime.now(UTC)).for_clients
     async with serving(tls=tls, max_connections=4, tls_handshake_timeout_s=0.2) as (server, address):
@@ -374,7 +376,7 @@ async def test_a_handshake_that_comes_to_nothing_gives_its_place_back(tmp_path: 
         await until(lambda: server._table.held == 0)
 
 
-def test_the_table_counts_each_source_and_all():
+def test_the_connection_quota_counts_per_source_and_in_total():
     table = quota_of_connections(3, 2)
     assert [table.take("a"), table.take("a"), table.take("b")] == [None, None, None]
     assert "3 clients are connected" in (table.take("c") or "")
@@ -389,7 +391,7 @@ def test_the_table_counts_each_source_and_all():
         table.release("a")
 
 
-def test_the_last_answer_is_whole():
+def test_the_final_error_answer_is_a_complete_http_response():
     from raftbook.errors import ProblemError  # noqa: PLC0415
 
     raw = client_connection.last_answer(ProblemError(431, "header_too_large", "too large"))
@@ -427,7 +429,7 @@ async def websocket_end(address: Address, *chunks: bytes) -> int:
         b"\xff" * 600,
     ],
 )
-async def test_no_frames_whatever_reach_the_loop_as_an_exception(frames):
+async def test_invalid_frames_never_raise_an_exception_in_the_event_loop(frames):
     """There a fault halts the node."""
     async with faults_of_the_loop() as faults, serving() as (_, address):
         await websocket_end(address, frames)
@@ -438,7 +440,7 @@ async def test_no_frames_whatever_reach_the_loop_as_an_exception(frames):
 @pytest.mark.parametrize(
     "fields", [b"".join(b"a%d: b\r\n" % number for number in range(140)), b"a: " + b"b" * 9_000 + b"\r\n"]
 )
-async def test_a_header_that_only_one_of_two_parsers_takes_opens_nothing(fields):
+async def test_a_handshake_that_only_the_websocket_parser_rejects_gets_400(fields):
     async with faults_of_the_loop() as faults, serving() as (server, address):
         assert await answer_to(address, UPGRADE + fields + b"\r\n") == (400, "malformed_request")
         await until(lambda: not server.server_state.connections)
@@ -447,18 +449,18 @@ async def test_a_header_that_only_one_of_two_parsers_takes_opens_nothing(fields)
 
 @pytest.mark.wide
 @pytest.mark.parametrize("opcode", [PING, PONG])
-async def test_who_only_pings_is_sent_away(opcode):
+async def test_a_flood_of_pings_or_pongs_closes_the_connection(opcode):
     async with serving() as (_, address):
         assert await websocket_end(address, frame(opcode) * 20_000) == 1008
 
 
-async def test_who_sends_too_many_tiny_fragments_is_sent_away(monkeypatch):
+async def test_a_flood_of_tiny_fragments_closes_the_connection(monkeypatch):
     monkeypatch.setattr(websocket_protocol, "MAX_TINY_FRAGMENTS_PER_S", 20)
     async with serving() as (_, address):
         assert await websocket_end(address, frame(TEXT, last=False) + frame(CONTINUATION, last=False) * 200) == 1008
 
 
-async def test_a_message_in_very_many_pieces_is_none():
+async def test_a_message_with_too_many_fragments_closes_the_connection():
     pieces = frame(TEXT, b"{", last=False) + frame(CONTINUATION, last=False) * 5_000
     async with serving() as (_, address):
         assert await websocket_end(address, pieces) == 1009
@@ -486,7 +488,7 @@ async def test_a_burst_of_frames_is_read_one_slice_per_loop_iteration(monkeypatc
     assert max(slices) <= websocket_protocol.SLICE_BYTES
 
 
-async def test_requests_ahead_of_their_answers_are_bounded():
+async def test_the_number_of_pipelined_requests_is_limited():
     async with serving() as (_, address):
         async with connection(address) as (reader, writer):
             writer.write(REQUEST * 1_000)

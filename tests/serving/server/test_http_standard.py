@@ -56,7 +56,7 @@ async def test_a_request_that_offers_another_protocol_keeps_its_body(offer, body
     assert b'"status":"accepted"' in heard
 
 
-async def test_the_body_of_such_a_request_may_come_later_and_is_never_a_request():
+async def test_a_late_body_of_an_upgrade_request_is_never_parsed_as_a_new_request():
     head = POST + OFFER + b"content-length: %d\r\n" % len(REQUEST) + CLOSE
     async with serving() as (_, address):
         assert await answer_to(address, head[:70], head[70:], REQUEST[:9], REQUEST[9:]) == (400, "malformed")
@@ -68,14 +68,14 @@ async def test_http_1_0_needs_no_host_and_gets_neither_an_upgrade_nor_a_continue
     assert statuses(await heard_for(POST.replace(b"1.1", b"1.0") + b"expect: 100-continue\r\n" + WITH_LENGTH)) == [200]
 
 
-async def test_a_request_that_is_refused_before_its_continue_is_the_last():
+async def test_a_request_refused_before_100_continue_closes_the_connection():
     """Its client may send the next request in place of the body."""
     heard = await heard_for(POST + b"expect: 100-continue\r\ncontent-length: 99999999\r\n\r\n")
     assert statuses(heard) == [413]
     assert b"connection: close" in heard
 
 
-async def test_a_client_that_sends_a_refused_body_to_its_end_hears_the_last_answer():
+async def test_a_client_that_sends_all_of_a_refused_body_still_gets_the_refusal():
     size = 8 << 20
     async with serving() as (_, address), connection(address) as (reader, writer):
         writer.write(POST + b"content-length: %d\r\n" % size + CLOSE + bytes(size))
@@ -96,7 +96,7 @@ async def test_a_client_that_sends_a_refused_body_to_its_end_hears_the_last_answ
     ],
     ids=["nothing", "a command", "a read that waits", "three", "one and a part", "part of a body", "part of a head"],
 )
-async def test_a_client_that_closes_its_half_gets_its_answers(sent, answers):
+async def test_a_client_that_half_closes_gets_its_answers(sent, answers):
     heard = statuses(await heard_for(sent, half_closes=True))
     # The first answer may be written before the end is read. Then the incomplete request gets an answer of its own.
     assert heard == answers or (sent.startswith(REQUEST) and heard == [200, 400])
@@ -128,13 +128,13 @@ HEADS = {
 }
 
 
-async def test_host_target_and_coding_are_checked():
+async def test_the_host_target_and_transfer_coding_of_a_request_are_validated():
     async with serving() as (_, address):
         found = {head: await answer_to(address, f"{head}|".replace("|", "\r\n").encode() + CLOSE) for head in HEADS}
     assert found == HEADS
 
 
-async def test_head_gets_the_head_of_get_and_no_body():
+async def test_head_returns_the_same_headers_as_get_and_no_body():
     async def answer(address, method: bytes, rest: bytes) -> tuple[list[bytes], bytes]:
         async with connection(address) as (reader, writer):
             writer.write(method + b" " + rest + CLOSE)
@@ -151,7 +151,7 @@ async def test_head_gets_the_head_of_get_and_no_body():
             assert await answer(address, b"HEAD", request) == (head, b"")
 
 
-async def test_messages_in_fragments_are_taken_at_the_rate_of_other_messages(monkeypatch):
+async def test_fragmented_messages_do_not_count_as_control_frames_or_tiny_fragments(monkeypatch):
     monkeypatch.setattr("raftbook.serving.server.websocket_protocol.MAX_CONTROL_FRAMES_PER_S", 0)
     monkeypatch.setattr("raftbook.serving.server.websocket_protocol.MAX_TINY_FRAGMENTS_PER_S", 0)
     ping = frame(TEXT, b"{", last=False) + frame(CONTINUATION, b'"op":"ping","request_id":7}', last=False)

@@ -47,7 +47,7 @@ async def last_words(stream):
     return told(await everything_from(stream[0]))
 
 
-async def test_the_connection_that_is_idle_longest_gives_way():
+async def test_the_longest_idle_connection_is_evicted_for_a_new_one():
     async with hall(max_connections_per_address=3) as (_, connect):
         streams = elsewhere, first, second, third = [await connect("127.0.0.3"), *[await connect() for _ in range(3)]]
         for stream in (*streams, first):
@@ -72,7 +72,7 @@ async def test_the_connection_that_is_idle_longest_gives_way():
     ],
     ids=["websocket", "half a header", "half a body", "a read that waits"],
 )
-async def test_a_connection_in_use_stays(sent):
+async def test_a_connection_in_use_is_not_evicted(sent):
     async with hall(max_connections_per_address=1) as (_, connect):
         await ask(stream := await connect())
         await asyncio.sleep(2 * IDLE_S)
@@ -81,7 +81,7 @@ async def test_a_connection_in_use_stays(sent):
         assert await last_words(await connect()) == REFUSED
 
 
-async def test_a_connection_stays_before_its_first_answer_and_while_an_answer_is_being_sent(monkeypatch):
+async def test_a_connection_is_not_evicted_before_its_first_answer_or_while_sending(monkeypatch):
     async with hall(max_connections_per_address=1) as (_, connect):
         stream = await connect()
         await asyncio.sleep(2 * IDLE_S)
@@ -93,7 +93,7 @@ async def test_a_connection_stays_before_its_first_answer_and_while_an_answer_is
             assert await last_words(await connect()) == REFUSED
 
 
-async def test_a_connection_that_gives_way_counts_against_the_total_until_it_is_closed():
+async def test_an_evicted_connection_counts_toward_the_total_until_it_is_closed():
     async with hall(max_connections_per_address=2, max_connections=3) as (server, connect):
         for _ in range(2):
             await ask(await connect())
@@ -105,7 +105,7 @@ async def test_a_connection_that_gives_way_counts_against_the_total_until_it_is_
 
 @pytest.mark.parametrize("scheme", ["http", pytest.param("https", marks=pytest.mark.real_loop)])
 @pytest.mark.parametrize("crosses", [None, b"POST", b"GET"])
-async def test_a_client_whose_connection_gives_way_sees_no_error(tmp_path, monkeypatch, scheme, crosses):
+async def test_a_client_whose_connection_is_evicted_sees_no_error(tmp_path, monkeypatch, scheme, crosses):
     """`crosses` is the request that is on its way just then. A lost answer would leave `submit_once` in doubt."""
     monkeypatch.setattr(http_server, "IDLE_S", 0)
     tls, options = None, {}

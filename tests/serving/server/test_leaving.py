@@ -58,7 +58,7 @@ async def ask(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> byt
     return head
 
 
-async def test_a_client_that_has_just_been_answered_gets_one_more_answer_which_is_the_last():
+async def test_during_shutdown_a_recently_active_connection_gets_one_last_answer():
     async with serving() as (server, listener):
         address = listener.getsockname()
         reader, writer = await asyncio.open_connection(*address)
@@ -73,7 +73,7 @@ async def test_a_client_that_has_just_been_answered_gets_one_more_answer_which_i
         await leaving
 
 
-async def test_a_request_on_a_connection_that_was_never_accepted_is_answered():
+async def test_shutdown_answers_a_request_that_is_still_in_the_accept_queue():
     async with serving() as (server, listener):
         client = connected_to(listener.getsockname()[1])
         client.sendall(REQUEST)
@@ -91,7 +91,7 @@ def whole_answer(client: socket.socket) -> bytes:
     return heard
 
 
-def test_a_node_that_stood_still_while_it_left_takes_nobody_for_quiet():
+def test_a_stall_during_shutdown_does_not_make_an_active_connection_look_idle():
     """As the node's own loop does it, which runs timers that are due before it reads."""
 
     async def stand_still() -> bytes:
@@ -126,7 +126,7 @@ def test_a_node_that_stood_still_while_it_left_takes_nobody_for_quiet():
     assert LAST_WORDS in answer
 
 
-async def test_quiet_connections_end_with_a_refusal_of_the_request_that_may_be_on_its_way():
+async def test_idle_connections_get_a_503_before_they_are_closed():
     async with serving() as (server, listener):
         idle = [await asyncio.open_connection(*listener.getsockname()) for _ in range(3)]
         for reader, writer in idle[1:]:
@@ -143,7 +143,7 @@ def test_a_client_closes_an_idle_connection_before_the_node_does():
     assert LimitsConfig().keep_alive_timeout_s > 2 * 5, "httpx keeps idle connections for 5 s"
 
 
-async def test_a_subscriber_is_told_that_the_node_leaves_and_gets_the_answers_that_are_due():
+async def test_a_subscriber_gets_a_shutdown_notice_and_its_outstanding_answers():
     service = MemoryNode()
     async with serving(service) as (server, listener), open_stream(url_of(listener)) as stream:
         service.stall()
@@ -158,7 +158,7 @@ async def test_a_subscriber_is_told_that_the_node_leaves_and_gets_the_answers_th
         await leaving
 
 
-async def test_what_a_client_had_sent_before_it_knew_is_answered():
+async def test_commands_sent_before_the_shutdown_notice_are_answered():
     service = MemoryNode()
     async with serving(service) as (server, listener), open_stream(url_of(listener)) as stream:
         for number in range(200):
@@ -171,7 +171,7 @@ async def test_what_a_client_had_sent_before_it_knew_is_answered():
 
 
 @pytest.mark.wide
-async def test_a_subscriber_that_does_not_read_does_not_hold_the_node():
+async def test_a_subscriber_that_does_not_read_does_not_block_shutdown():
     service = MemoryNode()
     await service.submissions.submit([command_from_fields("add_instrument", ACME)], wait_s=1.0)
     await service.submissions.submit(

@@ -29,7 +29,7 @@ class EndlessQueue(listening.Handshakes):
         (b"\x16", 60, "other handshakes kept it waiting", 60),
     ],
 )
-def test_each_wait_has_its_own_deadline(sent, timeout_s, fault, after_s):
+def test_silent_and_queued_connections_have_different_handshake_timeouts(sent, timeout_s, fault, after_s):
     ours, theirs = socket.socketpair()
     with ours, theirs, asyncio.Runner(loop_factory=VirtualLoop) as runner:
         theirs.send(sent)
@@ -47,7 +47,7 @@ def test_each_wait_has_its_own_deadline(sent, timeout_s, fault, after_s):
         assert ours.fileno() == -1
 
 
-def test_a_client_that_has_left_the_queue_costs_no_handshake():
+def test_no_tls_handshake_is_started_for_a_queued_client_that_has_hung_up():
     needs_linux("TCP_INFO")
     with socket.create_server(("127.0.0.1", 0)) as server, socket.create_connection(server.getsockname()) as theirs:
         theirs.send(b"\x16")
@@ -65,7 +65,7 @@ def test_a_client_that_has_left_the_queue_costs_no_handshake():
 
 
 @pytest.mark.parametrize("waited_s", [0, 3])
-def test_a_check_of_haproxy_goes_before_a_short_or_long_queue(waited_s):
+def test_a_haproxy_check_jumps_the_handshake_queue(waited_s):
     (names,) = re.findall(r"check-alpn (\S+)", (PROJECT_FOLDER / "deploy" / "haproxy.cfg").read_text())
     client, hello = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), ssl.MemoryBIO()
     client.set_alpn_protocols(names.split(","))
@@ -95,14 +95,14 @@ def test_a_check_of_haproxy_goes_before_a_short_or_long_queue(waited_s):
         assert runner.run(connecting) == "admitted"
 
 
-def test_a_node_waits_longer_than_haproxy():
+def test_a_node_keeps_a_handshake_queued_longer_than_haproxys_connect_timeout():
     (connect_s,) = re.findall(r"timeout connect (\d+)s", (PROJECT_FOLDER / "deploy" / "haproxy.cfg").read_text())
     assert int(connect_s) < listening._QUEUED_S
 
 
 @pytest.mark.real_loop
 @pytest.mark.parametrize(("proxies", "goes_first"), [((), True), (("127.0.0.1",), True), (("127.0.0.9",), False)])
-async def test_the_alpn_name_of_a_check_counts_only_from_a_trusted_proxy_if_any_is_named(proxies, goes_first):
+async def test_only_a_trusted_proxy_gets_priority_for_checks_if_proxies_are_configured(proxies, goes_first):
     client, hello = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), ssl.MemoryBIO()
     client.set_alpn_protocols(["raftbook-check"])
     with pytest.raises(ssl.SSLWantReadError):

@@ -29,7 +29,7 @@ async def test_top_shows_the_markets_of_all_shards(client):
 
 
 @pytest.mark.real_loop
-async def test_a_shard_without_which_an_order_waits_is_named(market, client):
+async def test_an_unreachable_shard_is_named_as_the_cause_of_a_missing_quorum(market, client):
     assert await why_no_quorum(client) is None
     market.links["south"].is_cut = True
     assert (await why_no_quorum(client) or "").startswith("south: no node of south answers")
@@ -38,7 +38,7 @@ async def test_a_shard_without_which_an_order_waits_is_named(market, client):
     assert [(need["shard"], need["reason"]) for need in await client.needs()] == [("south", "unchecked")]
 
 
-async def test_a_dry_run_tries_the_orders_of_one_shard(client):
+async def test_a_dry_run_works_only_for_the_orders_of_one_shard(client):
     await client.submit_many([{"op": "new", **sell(symbol=symbol)} for symbol in ("ACME", "BETA")])
     acme, beta = (command_from_fields("new", order(symbol=symbol)) for symbol in ("ACME", "BETA"))
     assert in_words(DryRun(await view_for(client, [beta]), 0).try_out(beta)).startswith("would trade")
@@ -47,7 +47,7 @@ async def test_a_dry_run_tries_the_orders_of_one_shard(client):
 
 
 @pytest.mark.real_loop
-async def test_verify_says_where_to_run_it(client):
+async def test_verify_at_a_gateway_says_to_run_it_at_a_node(client):
     assert advice_after(await client.verify()) == [
         "a gateway has no nodes to compare; run this at a node of each shard"
     ]

@@ -41,7 +41,7 @@ def test_a_command_goes_to_the_shard_of_its_symbol(command, shards):
     assert MAP.route(in_json).shards == shards
 
 
-def test_what_a_shard_gets_is_without_the_fields_of_the_gateway():
+def test_routing_removes_the_shard_field_and_keeps_all_others():
     canceled = {"op": "cancel", "order_id": 1, "symbol": "BETA"}
     assert MAP.route(canceled).document == canceled, "the shard holds the symbol against its order"
     assert MAP.route({"op": "replace", "order_id": 1, "shard": "south"}).document == {"op": "replace", "order_id": 1}
@@ -55,7 +55,7 @@ def test_the_numbers_of_a_command_stay_as_they_were_written():
     assert b"1.10000000000000000001" in msgspec.json.encode(document)
 
 
-def test_an_order_is_known_by_its_account_and_its_id():
+def test_routing_identifies_an_order_by_its_account_and_id():
     assert MAP.route({"op": "cancel", "client_order_id": "a1"}).order == OrderName("default", "a1")
     assert MAP.route({"op": "replace", "account": "bob", "order_id": 7}).order == OrderName("bob", 7)
     new = {"op": "new", "symbol": "ACME", "account": "bob", "client_order_id": "a1"}
@@ -87,7 +87,7 @@ def test_an_order_is_known_by_its_account_and_its_id():
         ({"op": msgspec.Raw(b'"\xff"')}, "op: must be one of"),
     ],
 )
-def test_what_cannot_be_routed_says_what_is_missing(command, reason):
+def test_an_unroutable_command_gets_an_error_that_names_the_bad_field(command, reason):
     with pytest.raises(InvalidCommandError, match=reason):
         MAP.route(command)
 
@@ -102,7 +102,7 @@ def test_what_cannot_be_routed_says_what_is_missing(command, reason):
         ({"op": "add_node"}, 403, "not_across_shards", "its own keys, nodes and balances"),
     ],
 )
-def test_what_has_no_shard_is_a_problem(command, status, code, reason):
+def test_a_command_without_a_matching_shard_is_refused(command, status, code, reason):
     with pytest.raises(ProblemError, match=reason) as raised:
         MAP.route(command)
     assert (raised.value.status, raised.value.code) == (status, code)
@@ -127,7 +127,7 @@ def test_a_shipped_map_is_found_by_its_name_and_agrees_with_the_shipped_clusters
         assert shard.symbols == tuple(instrument.symbol for instrument in config.instruments)
 
 
-def test_the_ca_of_a_shard_lies_beside_the_map(tmp_path):
+def test_a_shards_ca_file_is_relative_to_the_map_file(tmp_path):
     path = tmp_path / "map.toml"
     path.write_text(HEAD + shard(nodes='["https://10.0.0.1:8101/"]', more='ca_file = "certs/ca.pem"'))
     (only,) = load_gateway_file(path).shard_map.shards
@@ -162,12 +162,12 @@ def test_the_ca_of_a_shard_lies_beside_the_map(tmp_path):
         (HEAD + shard() + shard(name='"b"', symbols='["B"]'), r"nodes: http://127.0.0.1:8101 is also in shard a"),
     ],
 )
-def test_a_map_that_cannot_be_meant_says_where_and_what_to_write(text, reason):
+def test_an_invalid_map_gets_an_error_with_the_location_and_the_fix(text, reason):
     with pytest.raises(ConfigError, match=reason):
         parse_gateway_file(text, file="m.toml")
 
 
-def test_a_map_that_is_not_there_lists_the_shipped_ones(tmp_path):
+def test_an_unknown_map_name_gets_an_error_that_lists_the_shipped_maps(tmp_path):
     with pytest.raises(ConfigError, match=r"no shard map 'three-shards'.*\(two-shards\)"):
         load_gateway_file("three-shards")
     with pytest.raises(ConfigError, match="cannot be read"):

@@ -59,7 +59,7 @@ async def streams():
         yield Streams(services, first_nodes, await opened.enter_async_context(serve(app)), all_listeners)
 
 
-async def test_a_gateway_refuses_stamps_since_its_shards_would_split_their_numbers(streams):
+async def test_a_gateway_neither_announces_nor_accepts_stamps(streams):
     stamp = f"7.1.0.{streams.services['north'].log_time_now + 10**10}"
     async with open_stream(streams.url) as client:
         assert "Raftbook-Stamps" not in client.connection.response.headers
@@ -78,7 +78,7 @@ async def test_orders_in_all_shards_are_canceled_when_the_connection_ends(stream
             await asyncio.sleep(0.005)
 
 
-async def test_a_live_book_is_stale_throughout_a_long_outage_of_its_shard_and_then_returns(streams):
+async def test_a_live_book_stays_stale_during_a_long_shard_outage_and_then_recovers(streams):
     async with RaftbookClient(streams.url) as client, client.local_book("BETA") as book:
         for listener in streams.listeners:
             listener.cut(refuse=True)
@@ -91,7 +91,7 @@ async def test_a_live_book_is_stale_throughout_a_long_outage_of_its_shard_and_th
         await asyncio.wait_for(book.wait_until(lambda book: book.stale_since is None), 5)
 
 
-async def test_a_session_reconnects_if_its_gateway_reaches_no_node_since_the_url_may_lead_to_another(streams):
+async def test_a_session_reconnects_if_its_gateway_cannot_reach_any_node(streams):
     async with RaftbookClient(streams.url) as client, client.session() as session:
         for listener in streams.listeners:
             listener.cut(refuse=True)
@@ -100,7 +100,7 @@ async def test_a_session_reconnects_if_its_gateway_reaches_no_node_since_the_url
         assert session.reconnections
 
 
-async def test_orders_that_a_shard_has_not_canceled_are_logged(streams):
+async def test_a_warning_is_logged_if_a_shard_fails_to_cancel_orders_on_disconnect(streams):
     with capture_logs() as logs:
         async with open_stream(streams.url) as client:
             await client.ask("cancel_on_disconnect", account="alice")
@@ -155,7 +155,7 @@ async def test_one_connection_enters_orders_for_all_shards(streams):
         assert (await client.ask("nonsense"))["code"] == "malformed"
 
 
-async def test_subscriptions_are_told_by_the_shard_of_their_symbol(streams):
+async def test_subscriptions_are_served_by_the_shard_of_their_symbol(streams):
     async with open_stream(streams.url) as client, RaftbookClient(streams.url) as trader:
         snapshot = await client.ask("subscribe", channel="book", symbol="BETA")
         assert (snapshot["type"], snapshot["symbol"]) == ("snapshot", "BETA")
@@ -183,7 +183,7 @@ async def test_subscriptions_are_told_by_the_shard_of_their_symbol(streams):
         assert (await client.ask("subscribe", channel="l3", symbol="ACME"))["code"] == "too_many_subscriptions"
 
 
-async def test_a_node_that_leaves_interrupts_neither_feed_nor_order_entry(streams):
+async def test_the_shutdown_of_a_shard_node_interrupts_neither_feeds_nor_order_entry(streams):
     async with open_stream(streams.url) as client:
         snapshot = await client.ask("subscribe", channel="book", symbol="BETA")
         assert (await client.ask("new", **order("before", symbol="ACME"), request_id=0))["report"]["shard"] == "north"
@@ -218,7 +218,7 @@ def _position(messages):
     return max((message["sequence"] for message in messages if message.get("type") == "update"), default=0)
 
 
-async def test_a_shard_that_does_not_answer_leaves_outcomes_open_and_the_connection_bounded(streams):
+async def test_a_stalled_shard_leaves_orders_pending_and_limits_outstanding_commands(streams):
     async with open_stream(streams.url) as client:
         streams.services["south"].stall()
         answer = await client.ask("new", **beta(), wait_s=0.3, request_id=1)
@@ -242,7 +242,7 @@ async def test_sixteen_malformed_frames_in_a_row_close_the_connection(streams):
         assert (len(messages), code) == (16, 1008)
 
 
-async def test_the_library_takes_the_gateway_for_a_node(streams):
+async def test_client_sessions_and_local_books_work_through_the_gateway(streams):
     async with RaftbookClient(streams.url) as client, client.session() as session:
         futures = [session.send({"op": "new", **(order if number % 2 else beta)(f"o{number}")}) for number in range(10)]
         reports = await asyncio.gather(*futures)
@@ -251,7 +251,7 @@ async def test_the_library_takes_the_gateway_for_a_node(streams):
             await book.wait_until(lambda kept: kept.top.bid is not None)
 
 
-async def test_a_shard_without_a_majority_is_told_by_its_symbols_and_the_other_goes_on(streams):
+async def test_only_the_symbols_of_a_shard_without_a_majority_are_marked_stale(streams):
     south, north = streams.services["south"], streams.services["north"]
     async with open_stream(streams.url) as client, RaftbookClient(streams.url) as trader:
         for symbol in ("BETA", "ACME"):
@@ -286,7 +286,7 @@ async def test_feeds_and_orders_of_a_restored_shard_end_with_an_error(streams):
         assert (await session.submit({"op": "new", **order("a1")}))["status"] == "accepted"
 
 
-async def test_the_shard_decides_a_number_with_two_readings(streams):
+async def test_the_shard_resolves_an_ambiguous_number(streams):
     async with RaftbookClient(streams.url) as client, client.session() as session:
         for name, door in (("by-stream", session), ("by-http", client)):
             assert (await door.submit({"op": "new", **beta(name, quantity="1,500")}))["order"]["quantity"] == "1500"
@@ -294,7 +294,7 @@ async def test_the_shard_decides_a_number_with_two_readings(streams):
             assert (await door.submit(replace))["order"]["quantity"] == "2500"
 
 
-async def test_a_list_is_entered_and_canceled_without_waiting_between(streams):
+async def test_an_order_list_can_be_canceled_without_waiting_for_its_report(streams):
     async with open_stream(streams.url) as client:
         await client.say("new_list", encoding="cbor", **bracket(symbol="BETA"))
         await client.say("cancel", account="alice", client_order_id="l1-2")
@@ -302,7 +302,7 @@ async def test_a_list_is_entered_and_canceled_without_waiting_between(streams):
     assert (len(entered["orders"]), canceled["shard"], len(canceled["events"])) == (3, "south", 3)
 
 
-async def test_watch_is_refused_with_advice(streams):
+async def test_the_clients_watch_method_fails_at_a_gateway_with_advice_to_use_the_nodes(streams):
     async with RaftbookClient(streams.url, account="alice") as client:
         with pytest.raises(ConfigError, match="does not work at a shard gateway; connect to the nodes"):
             await anext(client.watch())

@@ -14,7 +14,7 @@ def symbols():
     return {"north": ("ACME", "AJAX", "RAIN"), "south": ("BETA", "SNOW", "RACE-ANN", "RACE-BEN", "RACE-CAT")}
 
 
-async def test_commands_go_to_their_shard_and_pages_are_joined(market, monkeypatch):
+async def test_commands_go_to_their_shard_and_pages_from_all_shards_are_merged(market, monkeypatch):
     monkeypatch.setattr(paging, "ROWS_PER_PAGE", 1)
     asset, rain, _, *deposits = CONTRACTS
     for shard, symbol in (("north", "RAIN"), ("south", "SNOW")):
@@ -42,7 +42,7 @@ async def test_commands_go_to_their_shard_and_pages_are_joined(market, monkeypat
     assert (await market.http.get(value)).json()["field"] == "shard"
 
 
-async def test_limits_are_set_in_all_shards_and_each_counts_by_itself(market):
+async def test_account_limits_are_set_in_all_shards_and_counted_per_shard(market):
     async with RaftbookClient("http://localhost", transport=market.gateway) as gateway:
         assert (await gateway.set_account_limits("alice", max_open_orders=1))["status"] == "accepted"
         reports = [await gateway.buy(symbol, 1, price=10, account="alice") for symbol in ("ACME", "AJAX", "BETA")]
@@ -51,7 +51,7 @@ async def test_limits_are_set_in_all_shards_and_each_counts_by_itself(market):
     assert usage == [("north", 1, 1), ("south", 1, 1)]
 
 
-async def test_what_has_no_symbol_is_sent_to_a_node_of_the_shard(market):
+async def test_requests_without_a_symbol_are_refused_with_advice_to_use_a_shard_node(market):
     http = market.http
     for answer in (
         await http.post("/v1/trades/1/correction", json={"explanation": "mistyped"}),

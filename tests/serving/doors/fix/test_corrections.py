@@ -27,7 +27,7 @@ def take_back(market: Venue, explanation="A typo", symbol="COIN", place=-1) -> N
     market.node.execute(with_trade(CorrectTrade(trade.trade_id, explanation), trade, exchange.instruments[symbol]))
 
 
-async def test_a_trade_cancel_names_the_fill_in_the_session_a_resend_and_a_drop_copy():
+async def test_a_trade_cancel_references_the_original_fill_in_live_resent_and_drop_copy_reports():
     async with Market() as market:
         market.node.execute(SetFees("COIN", Number(1, 0), Number(2, 0)))
         copy = await market.log_on(target="RAFTBOOK-DC")
@@ -46,7 +46,7 @@ async def test_a_trade_cancel_names_the_fill_in_the_session_a_resend_and_a_drop_
         assert [one.items() >= cancel.items() for one in resent] == [True]
 
 
-async def test_matrix_j_1_b():
+async def test_a_trade_cancel_after_an_order_cancel_follows_fix_matrix_j_1_b():
     async with Market() as market:
         await market.ask(BUY.format("X", 4))
         await market.of_other(SELL)
@@ -57,7 +57,7 @@ async def test_matrix_j_1_b():
         assert has(cancel, f"150=H|39=4|38=4|14=0|151=0|6=0|19={fields_of(fill)['17']}")
 
 
-async def test_later_reports_leave_the_trade_out_and_resends_do_not_change():
+async def test_later_reports_omit_a_canceled_trade_and_resent_reports_are_unchanged():
     async with Market() as market:
         sent = await market.ask(BUY.format("a", 6))
         await market.of_other(SELL)
@@ -79,7 +79,7 @@ async def test_later_reports_leave_the_trade_out_and_resends_do_not_change():
             assert fields_of(again).items() >= fields_of(first).items()
 
 
-async def test_requests_are_answered_as_before_after_a_trade_cancel():
+async def test_a_trade_cancel_does_not_disturb_the_lookup_of_an_old_cl_ord_id():
     async with Market() as market:
         await market.ask(BUY.format("a", 5))
         await market.of_other(SELL)
@@ -102,7 +102,7 @@ async def test_a_trade_cancel_of_a_forgotten_order_names_the_trade():
         assert "buy" not in text
 
 
-async def test_an_order_beyond_the_limit_on_positions_exceeds_a_limit():
+async def test_an_order_over_the_position_limit_is_rejected_as_exceeding_a_limit():
     async with Market() as market:
         market.node.execute(SetLimits("COIN", max_position=Number(10**6 + 1, 0)))
         (reject,) = await market.ask(BUY.format("a", 2))
@@ -110,7 +110,7 @@ async def test_an_order_beyond_the_limit_on_positions_exceeds_a_limit():
         assert fields_of(reject)["58"].startswith("position_limit")
 
 
-async def test_market_data_deletes_the_trade():
+async def test_a_canceled_trade_is_sent_as_a_delete_in_market_data():
     async with Venue() as venue:
         venue.order(Side.BUY, 100, 2)
         venue.order(Side.SELL, 100, 2)

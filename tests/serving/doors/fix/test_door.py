@@ -31,7 +31,7 @@ from tests.support.memory_node import make_config
 BOOK = "35=V|262={}|263=1|264={}|267=3|269=0|269=1|269=2|146=1|55=ACME"
 
 
-async def test_requests_and_their_answers():
+async def test_market_data_requests_get_the_expected_answers_and_rejects():
     async with Venue(make_config(max_subscriptions_per_connection=2)) as venue:
         client = await venue.log_on()
         assert await client.ask(BOOK.format("a", 1) + "|265=0") == ["35=W|262=a|55=ACME|268=0"]
@@ -94,7 +94,7 @@ async def test_an_answer_does_not_overtake_a_queued_update(monkeypatch):
 
 
 @pytest.mark.parametrize("largest_copy", [100, 0], ids=["by the loop", "by a child"])
-async def test_a_large_book_is_whole_and_comes_before_later_answers(monkeypatch, largest_copy):
+async def test_a_large_book_arrives_complete_and_before_later_answers(monkeypatch, largest_copy):
     read_by_children(monkeypatch)
     monkeypatch.setattr(slices, "LARGEST_COPY", largest_copy)
     monkeypatch.setattr(slices, "SLICE_BYTES", 50)
@@ -114,7 +114,7 @@ async def test_a_large_book_is_whole_and_comes_before_later_answers(monkeypatch,
         assert await client.ask() == ["35=X|262=b|268=1|279=0|269=0|55=ACME|270=21.00|271=1"]
 
 
-async def test_a_subscription_cannot_cut_the_book_at_a_great_depth(monkeypatch):
+async def test_a_depth_limited_subscription_is_refused_if_it_would_truncate_a_very_deep_book(monkeypatch):
     monkeypatch.setattr(market, "MAX_CUT_DEPTH", 1)
     async with Venue() as venue:
         client, other = await venue.log_on(), await venue.log_on("bob")
@@ -128,7 +128,7 @@ async def test_a_subscription_cannot_cut_the_book_at_a_great_depth(monkeypatch):
         assert has(*await other.ask(BOOK.format("a", 2).replace("263=1", "263=0")), "35=W|268=2")
 
 
-async def test_a_contract_has_its_real_prices_and_leaves_the_list_when_it_ends():
+async def test_a_contract_shows_negative_prices_and_is_unlisted_when_it_ends():
     units = "price_decimals=2 quantity_decimals=0 tick_size=0.01 lot_size=1"
     lines = ("asset EUR decimals=2", f"instrument POWER {units} quote=EUR floor=-5 cap=20", "a deposits 9 EUR ref=r")
     async with Venue() as venue:
@@ -156,7 +156,7 @@ async def test_a_bid_and_an_offer_at_the_floor_of_a_contract_keep_their_sides():
 
 
 @pytest.mark.parametrize("step_events", [1, 1_000])
-async def test_books_of_every_depth_follow_the_exchange(monkeypatch, step_events):
+async def test_subscribed_books_match_the_exchange_at_every_depth(monkeypatch, step_events):
     monkeypatch.setattr(delivery, "STEP_EVENTS", step_events)
     draw, books, traded = random.Random(1), {depth: {} for depth in (0, 1, 3)}, []
     async with Venue() as venue:
@@ -186,7 +186,7 @@ async def test_books_of_every_depth_follow_the_exchange(monkeypatch, step_events
         assert "missed trades" in (await client.ask())[0]
 
 
-async def test_a_subscriber_to_the_best_levels_catches_up_in_steps(monkeypatch):
+async def test_a_lagging_subscriber_to_the_best_levels_catches_up_over_several_messages(monkeypatch):
     monkeypatch.setattr(delivery, "STEP_EVENTS", 1)
     async with Venue() as venue:
         clients = [await venue.log_on(name) for name in ("alice", "bob")]
@@ -206,7 +206,7 @@ async def test_a_subscriber_to_the_best_levels_catches_up_in_steps(monkeypatch):
             assert last == f"35=X|262=a|268=3|279=0|269=2|278=3|55=ACME|270=2.00|271=1|{levels}"
 
 
-async def test_a_refused_logon_that_continues_a_session_is_only_logged_and_without_its_password():
+async def test_a_refused_logon_with_a_high_sequence_number_gets_no_answer_and_its_password_is_not_logged():
     async with Venue(config_with_keys()) as venue:
         client = await venue.connect(target="RAFTBOOK")
         client.number = 6
@@ -228,7 +228,7 @@ async def test_the_log_says_who_was_refused_and_what_to_check():
         assert "check that the client speaks FIX" in reasons[None, None]
 
 
-def test_the_password_for_swapped_comp_ids_comes_with_a_warning():
+def test_the_fix_password_command_warns_if_the_comp_ids_look_swapped():
     for names, is_swapped in ((["RAFTBOOK-DC", "bob"], True), (["bob", "RAFTBOOK-DC"], False)):
         result = CliRunner().invoke(app, ["fix", "password", *names], env={"RAFTBOOK_API_KEY": format_key(BOB)})
         assert ("`raftbook fix password bob RAFTBOOK-DC`" in result.stderr) == is_swapped
@@ -240,7 +240,7 @@ def login(key, sender="alice", target="RAFTBOOK-MD") -> str:
     return f"|553={told['username']}|554={told['password']}"
 
 
-async def test_logon_with_keys_over_tls(tmp_path):
+async def test_logon_over_tls_checks_the_password_account_and_role_of_the_key(tmp_path):
     files = files_of(make_certificates(tmp_path, ["n1"]), "n1")
     tls = NodeTls.load(files, "n1", hosts=["127.0.0.1"], require_client_certificates=False, now=datetime.now(UTC))
     options = {"ssl": client_context(files.ca_file)}
@@ -268,7 +268,7 @@ async def test_logon_with_keys_over_tls(tmp_path):
         assert ("was revoked" in await trader.next(), await trader.next()) == (True, "")
 
 
-async def test_a_node_in_trouble_closes_without_logout_and_does_not_listen():
+async def test_a_stale_node_or_a_full_disk_closes_sessions_without_logout_and_stops_listening():
     async with Venue() as venue:
         for trouble in (lambda: setattr(venue.node, "stale_since", 1), venue.node.fill_disk):
             client = await venue.log_on()
@@ -280,7 +280,7 @@ async def test_a_node_in_trouble_closes_without_logout_and_does_not_listen():
             await asyncio.sleep(1)
 
 
-async def test_clients_that_misbehave_disturb_nobody():
+async def test_slow_or_silent_clients_are_dropped_without_affecting_others():
     limits = {"subscriber_backlog_bytes": 4096, "max_connections": 3, "header_timeout_s": 1, "write_timeout_s": 1}
     async with Venue(make_config(**limits)) as venue:
         good, deaf, silent = await venue.log_on("good"), await venue.log_on("deaf"), await venue.connect()
@@ -304,7 +304,7 @@ async def test_clients_that_misbehave_disturb_nobody():
         assert len(await good.ask("35=B")) == 1
 
 
-async def test_beyond_its_rate_a_client_waits_and_is_refused_nothing():
+async def test_a_client_over_its_rate_limit_is_delayed_instead_of_rejected():
     async with Venue(make_config(address_requests_per_s=2)) as venue:
         client = await venue.log_on()
         answers = asyncio.create_task(client.ask(*["35=1|112=a"] * 5))

@@ -46,7 +46,7 @@ async def test_a_harmless_field_changes_nothing():
         assert kinds_of(await market.ask(f"35=D|11=a|{ORDER.replace('COIN', 'ACME')}|15=JPY|167=FUT")) == ["150=0"]
 
 
-async def test_a_field_that_makes_another_order_is_refused_in_each_request():
+async def test_a_field_that_would_change_the_meaning_of_an_order_is_rejected_in_every_request():
     async with Market() as market:
         await market.ask(f"35=D|11=a|{ORDER}")
         cases = (*SAYS_MORE, *REFUSED)
@@ -80,7 +80,7 @@ async def test_a_replace_may_repeat_each_field_of_a_report():
             assert has(*await market.ask(f"35=G|11=c|38=2|{change}"), "35=9")
 
 
-async def test_answers_go_back_to_the_third_party():
+async def test_answers_are_routed_back_to_the_third_party_that_sent_the_request():
     one, two = "115=ONE|116=desk 1,%|144=NY", "115=TWO"
     to_one, to_two = "128=ONE|129=desk 1,%|145=NY", "128=TWO"
     async with Market() as market:
@@ -135,7 +135,7 @@ async def test_an_order_with_a_long_route_is_accepted(route, whole, part):
             assert [*map(route_in, answers)] == [wanted, whole]
 
 
-async def test_a_copy_of_an_order_may_come_by_another_route():
+async def test_a_duplicate_order_may_have_different_routing_fields():
     async with Market() as market:
         await market.ask(f"35=D|11=a|{ORDER}")
         answers = await market.ask(f"35=D|11=a|{ORDER}|115=ONE"), await market.ask(f"35=D|11=a|{ORDER}|59=1|115=TWO")
@@ -155,7 +155,7 @@ async def test_a_later_connection_resends_rejects_with_their_routes():
         assert [*map(route_in, first)] == [*filter(None, map(route_in, resent))] == routes
 
 
-async def test_below_level_5_a_note_has_no_route_since_an_older_node_could_not_read_it():
+async def test_below_level_5_a_stored_reject_omits_the_route_so_older_nodes_can_read_it():
     node = MemoryNode(is_upgraded=False)
     node.execute(RaiseLevel(SESSIONS_LEVEL))
     async with Venue(node=node) as venue:

@@ -220,7 +220,7 @@ def check(text: str, row: str) -> None:
 
 
 @pytest.mark.parametrize("name", MATRICES)
-async def test_matrix(name):
+async def test_reports_follow_the_fix_order_state_matrix(name):
     async with Market() as market:
         for step, *rows in MATRICES[name]:
             if callable(step):
@@ -234,7 +234,7 @@ async def test_matrix(name):
                 check(answer, row)
 
 
-async def test_a_resend_has_the_order_as_it_was_at_the_reject():
+async def test_a_resent_reject_shows_the_order_as_it_was_when_rejected():
     async with Market() as market:
         first = await market.ask(new(), replace("Y", "X", 80), replace("Z", "Y", 60), cancel("V", "Y"))
         await market.ask(cancel("W", "Z"))
@@ -242,7 +242,7 @@ async def test_a_resend_has_the_order_as_it_was_at_the_reject():
         assert [has(again, text) for again, text in zip(resent, first, strict=True)] == [True] * 4
 
 
-async def test_the_search_for_a_stale_name_has_a_limit():
+async def test_the_search_for_an_old_cl_ord_id_looks_back_a_limited_number_of_reports():
     async with Market() as market:
         await market.ask(new(), replace("Y", "X", 80), replace("Z", "Y", 60))
         *_, found = await market.ask(*[cancel("V", "other")] * (reports.LOOK_BACK - 1), cancel("V", "Y"))
@@ -250,7 +250,7 @@ async def test_the_search_for_a_stale_name_has_a_limit():
         assert (has(found, "37=1|41=Z"), has(lost, "37=NONE|41=Y|102=1")) == (True, True)
 
 
-async def test_a_drop_copy_calls_each_replace_a_replace():
+async def test_a_drop_copy_reports_a_replace_made_outside_fix_as_a_replace():
     async with Market() as market:
         copy = await market.log_on(target="RAFTBOOK-DC")
         await market.ask(new(more="|115=FIRM"))

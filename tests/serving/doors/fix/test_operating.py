@@ -42,7 +42,7 @@ async def refusal(call) -> ProblemError:
     return caught.value
 
 
-async def test_an_administrator_loses_no_report_by_mistake():
+async def test_resetting_or_forgetting_a_session_needs_a_flag_if_reports_would_be_lost():
     async with Venue() as venue, RaftbookClient("http://localhost", transport=httpx.ASGITransport(venue.app)) as admin:
         client = await log_on(venue)
         await check(client, [BUY.format("a")], "35=A", "150=0")
@@ -82,7 +82,7 @@ async def test_an_administrator_loses_no_report_by_mistake():
         assert (await admin.fix_sessions(), len(await admin.orders(account="alice"))) == ([], 1)
 
 
-async def test_what_happens_between_the_check_and_the_command_is_not_lost():
+async def test_reset_and_forget_are_refused_if_the_session_changes_after_the_check():
     async with Venue() as venue, RaftbookClient("http://localhost", transport=httpx.ASGITransport(venue.app)) as admin:
         node = venue.node
 
@@ -106,7 +106,7 @@ async def test_what_happens_between_the_check_and_the_command_is_not_lost():
         assert (listed["node"], listed["waiting_reports"]) == ("n1", 1)
 
 
-async def test_a_client_that_keeps_its_old_numbers_loses_no_report_and_repeats_no_request():
+async def test_reusing_old_sequence_numbers_after_a_reset_neither_loses_reports_nor_repeats_requests():
     async with Venue() as venue, RaftbookClient("http://localhost", transport=httpx.ASGITransport(venue.app)) as admin:
         mass_cancel = "35=q|11=q|530=7"
         await check(await log_on(venue), [mass_cancel, BUY.format("a"), "35=5"], "35=A", "35=r", "150=0", "35=5")
@@ -131,7 +131,7 @@ async def test_a_client_that_keeps_its_old_numbers_loses_no_report_and_repeats_n
         assert len(await admin.orders(account="alice")) == 1
 
 
-async def test_what_is_not_done_is_never_reported_as_done():
+async def test_ending_a_session_is_not_reported_as_done_if_it_failed_or_its_answer_was_lost():
     node = MemoryNode()
     create(node, "alice")
     transport, methods = httpx.ASGITransport(NodeApp(node)), []
@@ -167,7 +167,7 @@ async def test_a_key_sees_the_sessions_of_its_accounts():
         assert [answer.status_code for answer in answers] == [409, 200, 409, 200, 200, 200, 404]
 
 
-def test_an_exchange_in_memory_has_none():
+def test_an_in_memory_exchange_has_no_fix_sessions():
     with raftbook.in_memory() as exchange:
         assert exchange.fix_sessions() == []
         for control in (exchange.end_fix_session, exchange.reset_fix_session, exchange.forget_fix_session):
@@ -177,7 +177,7 @@ def test_an_exchange_in_memory_has_none():
 
 @pytest.mark.parametrize("count", [2, pytest.param(MOST_SESSIONS, marks=pytest.mark.campaign)])
 @pytest.mark.real_loop
-async def test_the_command_line(count):
+async def test_the_command_line_lists_ends_resets_and_forgets_sessions(count):
     listener = free_listener()
     node = MemoryNode(make_config(url_of(listener).removeprefix("http://")))
     create(node, "alice", *(f"desk{number}" for number in range(1, count)))

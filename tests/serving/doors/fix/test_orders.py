@@ -128,21 +128,21 @@ CASES = {
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_answers_to_the_last_request(name):
+def test_the_last_request_of_each_scenario_gets_the_expected_reports(name):
     venue, (requests, wanted) = Venue(), CASES[name]
     answers = [venue.answers(text) for text in requests][-1]
     assert len(answers) == len(wanted), answers
     assert all(map(has, answers, wanted)), answers
 
 
-def test_expiry():
+def test_an_order_that_expires_gets_an_expired_report():
     venue = Venue()
     venue.answers(BUY)
     (report,) = venue.execute(later_ns=10**14)
     assert has(report, "150=C|39=C|151=0")
 
 
-def test_reasons_of_refused_orders():
+def test_each_rejected_order_has_the_matching_reject_reason():
     venue = Venue()
     for text, reason in (
         *((BUY.replace("ACME", symbol), 1) for symbol in ("NONE", "A/B")),
@@ -163,14 +163,14 @@ def test_reasons_of_refused_orders():
         assert has(answer, f"150=8|39=8|37=NONE|103={reason}|151=0|14=0|6=0"), (text, answer)
 
 
-def test_an_instrument_that_does_not_trade():
+def test_an_order_in_a_halted_or_closed_instrument_is_rejected():
     venue = Venue()
     for status in (TradingStatus.HALTED, TradingStatus.CLOSED):
         venue.execute(SetStatus("ACME", status))
         assert has(venue.answers(BUY.replace("11=a", f"11={status.label}"))[0], "150=8|103=2")
 
 
-def test_a_contract_has_its_real_prices_also_zero_and_below():
+def test_contract_prices_can_be_zero_or_negative():
     venue = Venue()
     bounds = {"quote_asset": "USD", "floor_price": Number(-5, 0), "cap_price": Number(5, 0)}
     venue.execute(AddInstrument("TEMP", 2, 0, Number(1, 2), Number(1, 0), **bounds))
@@ -195,7 +195,7 @@ def test_a_contract_has_its_real_prices_also_zero_and_below():
     assert has(venue.answers(order + "j|54=1|38=1|40=2|44=1")[0], "150=8|103=2")
 
 
-def test_the_engine_reads_a_damaged_request_as_the_decoder_does():
+def test_the_engine_and_the_general_decoder_agree_on_corrupt_requests():
     asked, reader = request("35=G|11=b|41=a|55=ACME|54=1|38=3"), RequestOfSession()
     whole = encode_step(step_of(asked, 1, 30, 300), asked.command, 1)
     changed = [
@@ -216,7 +216,7 @@ def check_is_readable(asked) -> None:
     assert decode_command(logged.command) == asked.command._replace(not_after=MAX_INTEGER)
 
 
-def test_the_longest_list_fits_the_log():
+def test_the_longest_possible_order_list_fits_in_a_log_command():
     most = "|".join(f"{tag}={MAX_INTEGER}" for tag in (38, 44, 99, 111, 211))
     order = f"11={'n' * 64}|55={'S' * 24}|54=1|40=P|18=a|836=1|{most}|432=22000101|7928=N|"
     check_is_readable(
@@ -225,7 +225,7 @@ def test_the_longest_list_fits_the_log():
 
 
 @pytest.mark.parametrize("seed", seeds(40, quick=1))
-def test_the_engine_can_read_each_request_that_the_door_takes(seed):
+def test_the_engine_can_decode_every_request_that_the_fix_door_accepts(seed):
     """Otherwise the client would get no report."""
     draw, taken = random.Random(seed), 0
     numbers = ("0", "1", "-1", "2.5", "." + "1" * 18, "." + "1" * 19, str(MAX_INTEGER), str(MAX_INTEGER + 1))
@@ -246,14 +246,14 @@ def test_the_engine_can_read_each_request_that_the_door_takes(seed):
     assert taken > 100
 
 
-def test_faults_of_fields():
+def test_a_missing_or_malformed_field_raises_an_error_with_its_tag_and_reason():
     for old, new, fault in (("|38=5", "", (38, 1)), ("54=1", "54=Z", (54, 5)), ("=100", "=1e2", (44, 6))):
         with pytest.raises(FieldError) as caught:
             request(BUY.replace(old, new))
         assert (caught.value.tag, caught.value.reason) == fault
 
 
-def test_a_replace_cannot_change_other_terms():
+def test_a_replace_cannot_change_the_symbol_side_type_or_other_fixed_terms():
     venue = Venue()
     for text in (BUY, SELL, TRAIL):
         venue.answers(text)
@@ -264,7 +264,7 @@ def test_a_replace_cannot_change_other_terms():
         assert (has(answer, "35=9|434=2"), "cannot change" in answer) == (True, True), other
 
 
-def test_a_note_keeps_what_a_refusal_repeats_and_cuts_only_what_does_not_fit():
+def test_a_reject_echoes_the_clients_ids_and_truncates_only_fields_that_do_not_fit():
     venue = Venue()
     for name in ("caf\xe9\\n", "x" * 256):
         assert has(venue.answers(BUY.replace("11=a", f"11={name}"))[0], f"150=8|11={name}")
@@ -274,7 +274,7 @@ def test_a_note_keeps_what_a_refusal_repeats_and_cuts_only_what_does_not_fit():
 
 @pytest.mark.parametrize(("kept_count", "request_count"), [(200, 300), (2_600, 2_600)])
 @pytest.mark.campaign
-def test_a_cancel_reject_does_not_depend_on_the_messages_that_were_made_before_it(kept_count, request_count):
+def test_a_cancel_reject_is_the_same_whether_built_alone_or_after_other_messages(kept_count, request_count):
     draw, venue, steps = random.Random(1), Venue(), []
     exchange = venue.exchange
     for at in range(request_count):

@@ -140,12 +140,12 @@ SCRIPTS = {
 
 
 @pytest.mark.parametrize("name", SCRIPTS)
-def test_script(name):
+def test_the_session_sends_the_messages_that_the_script_expects(name):
     Venue().run(SCRIPTS[name])
 
 
 @pytest.mark.parametrize(("cause", "value"), [("lacks_mark", True), ("has_room", False), ("is_paused", True)])
-def test_answers_keep_their_order_while_the_session_waits_and_a_pause_is_no_silence(cause, value):
+def test_a_paused_session_keeps_answers_in_order_and_does_not_time_out_the_client(cause, value):
     venue = Venue()
     venue.run("> 35=A|34=1|108=100; < 35=A")
     setattr(venue, cause, value)
@@ -155,7 +155,7 @@ def test_answers_keep_their_order_while_the_session_waits_and_a_pause_is_no_sile
     venue.run("< 112=a|34=2; < 11=b|34=3; < 112=c|34=4")
 
 
-def test_new_reports_wait_for_a_resend_request_for_a_second():
+def test_new_reports_wait_up_to_a_second_for_a_resend_request():
     for script in ("+ 0.9; + 0.1; < 11=a", "> 35=2|34=6|7=1|16=0; < 35=4; < 11=a"):
         venue = Venue(5, awaits_resend=True)
         venue.reports.append(b"11=a\x01")
@@ -193,7 +193,7 @@ RESENT = "< 35=8|34=2|43=Y|11=a; < 35=4|34=3|43=Y|123=Y|36=5"
     ],
     ids=["missed", "none missed", "malformed", "negative", "both have missed", "the client does not resend"],
 )
-def test_a_logon_with_the_next_expected_number_gets_what_it_lacks_before_any_new_report(script):
+def test_a_logon_with_the_next_expected_number_gets_missed_reports_before_new_ones(script):
     venue = Venue(5, first_outgoing=4)
     venue.sent.append(Numbered(2, "8", b"11=a\x01", venue.now.wall_ns))
     venue.reports.append(b"11=new\x01")
@@ -201,32 +201,32 @@ def test_a_logon_with_the_next_expected_number_gets_what_it_lacks_before_any_new
     venue.run(script)
 
 
-def test_a_lost_report_is_never_skipped():
+def test_a_resend_request_for_a_lost_report_ends_the_session():
     venue = Venue()
     venue.has_forgotten = True
     venue.run(f"{LOGON}; > 35=2|34=2|7=1|16=0; < 35=5|58=lost; closed")
 
 
-def test_rejects_from_the_client_are_noted_and_not_answered():
+def test_a_reject_from_the_client_is_recorded_and_gets_no_answer():
     venue = Venue()
     venue.run(f"{LOGON}; > 35=3|34=2|45=1|58=why; > 35=j|34=3|45=1")
     assert venue.session.notes == ["the client rejected message 1: why", "the client rejected message 1: no text"]
 
 
-def test_a_thousand_early_messages_wait():
+def test_up_to_a_thousand_messages_after_a_sequence_gap_are_buffered():
     venue = Venue()
     venue.run(f"{LOGON}; > 35=0|34=3; < 35=2; " + "; ".join(f"> 35=0|34={n}" for n in (*range(4, 1_010), 2)))
     assert venue.session.next_incoming == 1_003
 
 
-def test_early_messages_take_bounded_memory():
+def test_messages_buffered_after_a_sequence_gap_use_bounded_memory():
     venue = Venue()
     venue.run(f"{LOGON}; > 35=0|34=3; < 35=2; " + "; ".join(f"> 35=0|34={n}|58={'x' * 60_000}" for n in range(4, 24)))
     assert venue.session.held_bytes <= 1 << 20
 
 
 @pytest.mark.parametrize("seed", seeds(300, quick=5))
-def test_random_messages_raise_nothing_and_leave_no_gap_in_the_numbers(seed):
+def test_random_messages_raise_no_exception_and_leave_no_gap_in_sequence_numbers(seed):
     draw, venue = random.Random(seed), Venue()
     venue.run(LOGON)
     for _ in range(100):
@@ -239,7 +239,7 @@ def test_random_messages_raise_nothing_and_leave_no_gap_in_the_numbers(seed):
     assert numbers == [f"34={number}" for number in range(2, venue.next_outgoing)]
 
 
-def test_a_long_message_is_written_in_pieces_and_nothing_comes_between_them():
+def test_a_long_message_is_written_in_chunks_without_other_messages_in_between():
     venue, reader = Venue(), Reader()
     session = venue.session
     session.receive(wire(f"35=A|49=alice|56=X|34=1|52={stamp(START_S)}|98=0|108=10"))

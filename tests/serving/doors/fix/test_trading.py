@@ -58,7 +58,7 @@ async def check(client: Client, requests: list[str], *wanted: str) -> None:
     assert all(map(has, answers, wanted)), answers
 
 
-async def test_a_node_that_refuses_new_orders_rejects_them_and_takes_the_cancel_after_them():
+async def test_a_node_that_refuses_new_orders_still_accepts_a_cancel_sent_after_them():
     async with Venue() as venue:
         client = await log_on(venue)
         await expect(client, "35=A")
@@ -89,7 +89,7 @@ def again(text: str) -> str:
     return f"{text}|43=Y|122={stamp(time.time() - 1)}"
 
 
-async def test_requests_their_answers_and_a_drop_copy():
+async def test_trading_requests_are_answered_and_their_executions_appear_in_the_drop_copy():
     async with Venue() as venue:
         client, copy = await venue.log_on(target="RAFTBOOK"), await venue.log_on(target="RAFTBOOK-DC")
         requests = [BUY.format("a"), "35=G|11=b|41=a|38=7", "35=H|11=b|790=x", "35=G|11=c|41=b|38=8", "35=D|11=d"]
@@ -117,7 +117,7 @@ async def test_requests_their_answers_and_a_drop_copy():
         assert client.numbers == list(range(1, len(client.numbers) + 1))
 
 
-async def test_a_replace_that_the_node_refuses_has_the_status_of_its_order():
+async def test_a_rejected_replace_reports_the_current_status_of_its_order():
     async with Venue() as venue:
         client = await venue.log_on(target="RAFTBOOK")
         requests = [BUY.format("a"), "35=G|11=b|41=a|38=-1", "35=G|11=c|41=a|38=7", "35=G|11=d|41=c|59=2"]
@@ -127,7 +127,7 @@ async def test_a_replace_that_the_node_refuses_has_the_status_of_its_order():
         await check(client, [old, "35=G|11=f|41=b|38=-1"], "150=F", "35=9|37=1|39=1", "35=9|37=1|41=c|39=1")
 
 
-async def test_a_logout_cancels_only_the_orders_of_its_session_and_the_reports_follow_a_reset():
+async def test_logout_cancels_only_the_sessions_orders_and_the_next_logon_gets_the_cancel_reports():
     async with Venue() as venue:
         other = await venue.log_on("alice@2", target="RAFTBOOK")
         await check(other, [BUY.format("o")], "150=0")
@@ -139,7 +139,7 @@ async def test_a_logout_cancels_only_the_orders_of_its_session_and_the_reports_f
         await check(other, [], "150=4|11=o")
 
 
-async def test_numbers_go_on_without_a_gap_until_the_client_resets_them():
+async def test_sequence_numbers_continue_without_a_gap_until_the_client_resets_them():
     async with Venue() as venue:
         client = await log_on(venue)
         await check(client, [BUY.format("a"), "35=5"], "35=A", "150=0", "35=5")
@@ -201,7 +201,7 @@ async def test_after_a_failure_a_logon_with_the_next_expected_number_gets_each_m
         await check(client, [])
 
 
-async def test_a_logon_whose_next_expected_number_is_too_high_gets_a_logout_and_the_session_can_go_on():
+async def test_a_logon_with_too_high_a_next_expected_number_is_refused_but_can_be_retried():
     async with Venue() as venue:
         await expect(await log_on(venue), "35=A")
         await expect(await log_on(venue, 2, "|789=99999"), "35=5")
@@ -249,7 +249,7 @@ async def test_orders_are_canceled_when_the_connection_or_its_node_is_gone():
             await expect(client, "150=4|58=disconnected")
 
 
-async def test_a_busy_node_makes_the_client_wait_and_refuses_only_what_is_late():
+async def test_a_busy_node_delays_requests_and_rejects_only_those_that_expire():
     async with Venue(make_config(max_outstanding_per_connection=3)) as venue:
         node, client = venue.node, await venue.log_on(target="RAFTBOOK")
         node.busy_answers = 3
@@ -268,7 +268,7 @@ async def test_a_busy_node_makes_the_client_wait_and_refuses_only_what_is_late()
         assert "submission_expired: the venue could not execute the request in time" in late
 
 
-async def test_a_request_does_not_overtake_a_batch_of_its_client():
+async def test_a_request_does_not_overtake_an_earlier_batch_from_the_same_client():
     async with Venue() as venue:
         node, client = venue.node, await venue.log_on(target="RAFTBOOK")
         node.stall()
@@ -282,7 +282,7 @@ async def test_a_request_does_not_overtake_a_batch_of_its_client():
         assert len(node.state.exchange.orders()) == 1
 
 
-async def test_requests_that_arrive_together_enter_in_their_order_if_the_intake_is_smaller():
+async def test_requests_keep_their_order_when_they_do_not_all_fit_in_the_intake():
     async with Venue(make_config(intake_max_items=4)) as venue:
         client = await venue.log_on(target="RAFTBOOK")
         requests = [*(BUY.format(name) for name in "abcdefg"), "35=q|11=q|530=7", BUY.format("h")]
@@ -300,7 +300,7 @@ async def test_a_large_mass_cancel_is_one_command_and_counts_all_orders():
         assert len(venue.node.state.exchange.orders()) == 1
 
 
-async def test_a_report_that_is_no_longer_kept_is_never_skipped():
+async def test_the_session_ends_instead_of_skipping_a_report_that_is_no_longer_kept():
     async with Venue() as venue:
         venue.shrink(1)
         client = await log_on(venue)
@@ -315,7 +315,7 @@ async def test_a_report_that_is_no_longer_kept_is_never_skipped():
         await check(await log_on(venue), ["35=AF|584=m|585=7"], "35=A", "150=I|11=a|14=128")
 
 
-async def test_a_sweep_and_a_block_are_reported_whole_among_idle_sessions():
+async def test_idle_sessions_do_not_make_an_active_session_lose_reports_in_a_burst():
     async with Venue() as venue:
         venue.shrink(2)  # An equal share is 10 reports.
         for number in range(18):
@@ -330,7 +330,7 @@ async def test_a_sweep_and_a_block_are_reported_whole_among_idle_sessions():
 
 
 @pytest.mark.parametrize("message", [BUY, "35=0|43=Y|58={}"], ids=("orders", "rejects"))
-async def test_a_client_that_does_not_read_is_not_read_and_others_go_on(message):
+async def test_a_client_that_stops_reading_is_paused_without_blocking_others(message):
     async with Venue() as venue:
         venue.shrink(4)
         client = await venue.log_on(target="RAFTBOOK")
@@ -360,7 +360,7 @@ async def test_a_request_that_is_sent_again_is_not_executed_again():
         assert len(venue.node.state.exchange.orders()) == 260
 
 
-async def test_a_resent_mass_cancel_runs_again_when_no_kept_report_has_answered_it():
+async def test_a_resent_mass_cancel_runs_again_if_its_first_report_is_no_longer_stored():
     async with Venue() as venue:
         venue.shrink(1)
         client, cancel_all = await venue.log_on(target="RAFTBOOK"), "35=q|11=q|530=7"
@@ -372,7 +372,7 @@ async def test_a_resent_mass_cancel_runs_again_when_no_kept_report_has_answered_
         await check(client, [cancel_all + "|97=Y"], "150=4|11=b", "35=r|533=1")
 
 
-async def test_a_resent_reject_names_its_order_only_while_the_earlier_reports_are_kept():
+async def test_a_resent_reject_has_no_order_id_once_the_earlier_reports_are_no_longer_stored():
     async with Venue() as venue:
         venue.shrink(1)
         client = await venue.log_on(target="RAFTBOOK")
@@ -403,7 +403,7 @@ async def test_all_mass_cancels_may_have_the_same_cl_ord_id():
         await expect(client, "150=4|11=c", "35=r|533=1")
 
 
-async def test_a_refused_request_stays_refused_if_it_comes_with_poss_resend():
+async def test_a_refused_request_is_refused_again_when_resent_with_the_poss_resend_flag():
     async with Venue() as venue:
         client = await log_on(venue)
         await check(client, [BUY.format("a")], "35=A", "150=0")
@@ -420,7 +420,7 @@ async def test_a_refused_request_stays_refused_if_it_comes_with_poss_resend():
         await check(client, [BUY.format("e"), resent[-2]], "150=0", "150=I")
 
 
-async def test_a_large_mass_status_is_of_one_moment_and_nothing_overtakes_it(monkeypatch):
+async def test_a_large_mass_status_is_a_consistent_snapshot_and_later_reports_wait_for_it(monkeypatch):
     children, read_by_child = read_by_children(monkeypatch), slices.written_by_child
     async with Venue() as venue:
 
@@ -450,7 +450,7 @@ async def test_a_mass_status_that_the_node_cannot_read_ends_the_session(monkeypa
         assert has(logout, "35=5|58=the node could not read the orders (busy); try again")
 
 
-async def test_a_connection_leaves_no_cycle():
+async def test_a_closed_connection_leaves_no_reference_cycle():
     gc.disable()
     try:
         async with Venue() as venue:
@@ -466,7 +466,7 @@ async def test_a_connection_leaves_no_cycle():
         gc.enable()
 
 
-async def test_logons_that_the_cluster_cannot_take():
+async def test_a_logon_is_refused_before_an_upgrade_or_when_the_account_has_too_many_sessions():
     async with Venue(node=MemoryNode(is_upgraded=False)) as venue:
         assert "raftbook cluster upgrade" in await (await log_on(venue)).next()
     async with Venue() as venue:
@@ -477,7 +477,7 @@ async def test_logons_that_the_cluster_cannot_take():
         await check(await log_on(venue), [BUY.format("a")], "35=A", "150=0")
 
 
-async def test_the_reject_for_a_wrong_clock_follows_earlier_answers_and_is_resent():
+async def test_a_sending_time_reject_comes_after_earlier_answers_and_can_be_resent():
     async with Venue() as venue:
         client = await venue.log_on(target="RAFTBOOK")
         client.send(BUY.format("a"))

@@ -34,7 +34,7 @@ def books_keep_no_trades(monkeypatch):
     monkeypatch.setattr(trade_terms, "kept_trade", lambda *_, **__: None)
 
 
-async def test_the_node_adds_the_terms_at_every_way_in_and_takes_none_from_a_client(market, client):
+async def test_the_node_fills_in_the_terms_of_a_corrected_trade_and_refuses_client_supplied_terms(market, client):
     await market.enter(*CONTRACTS, *(one for _ in range(5) for one in trade("RAIN", "0.70", "10")))
     http = market.http
     assert (await http.post("/v1/trades/1/correction", json=WHY)).json()["status"] == "accepted"
@@ -58,7 +58,7 @@ async def test_the_node_adds_the_terms_at_every_way_in_and_takes_none_from_a_cli
 
 
 @pytest.mark.usefixtures("books_keep_no_trades")
-async def test_an_old_trade_comes_from_the_history_and_a_missing_one_is_not_denied(http, service, monkeypatch):
+async def test_correcting_an_old_trade_uses_the_history_and_gets_503_if_it_has_a_gap(http, service, monkeypatch):
     await enter(http, *CONTRACTS, *trade("RAIN", "0.70", "10"), *trade("RAIN", "0.60", "1"))
     assert (await http.post("/v1/trades/2/correction", json=WHY)).json()["events"][0]["price"] == "0.60"
     monkeypatch.setattr(service.history, "restored", lambda: service.history.store.skip(service.state.index, []))
@@ -82,7 +82,7 @@ async def test_an_old_trade_comes_from_the_history_and_a_missing_one_is_not_deni
     assert (await http.post("/v1/trades/2/correction", json=WHY)).json()["events"][0]["duplicate"]
 
 
-async def test_a_node_that_cannot_catch_up_does_not_deny_a_trade(monkeypatch):
+async def test_a_lagging_node_answers_not_caught_up_instead_of_unknown_trade(monkeypatch):
     monkeypatch.setattr(trade_terms, "PATIENCE_S", 0.01)
     service = MemoryNode(make_config("127.0.0.1:1", "127.0.0.1:2"))
     async with open_market(service) as http:
@@ -93,7 +93,7 @@ async def test_a_node_that_cannot_catch_up_does_not_deny_a_trade(monkeypatch):
 
 @pytest.mark.wide
 @pytest.mark.parametrize("largest_copy", [0, slices.LARGEST_COPY])
-async def test_a_dry_run_shows_what_the_command_then_does(http, monkeypatch, largest_copy):
+async def test_a_dry_run_predicts_the_balance_changes_of_the_command(http, monkeypatch, largest_copy):
     await enter(http, *CONTRACTS, RACE, *trade("RACE-ANN", "0.30", "100"), *trade("RAIN", "0.70", "10"))
     read_by_children(monkeypatch, largest_copy=largest_copy)
 
@@ -116,7 +116,7 @@ async def test_a_dry_run_shows_what_the_command_then_does(http, monkeypatch, lar
         assert (await read(http, "/v1/dry-run", **command))["outcome"] == "duplicate"
 
 
-async def test_a_dry_run_names_who_lacks_what_and_refuses_bad_fields(http):
+async def test_a_dry_run_lists_shortfalls_by_account_and_refuses_bad_fields(http):
     await enter(http, *CONTRACTS)
     tried = await read(http, "/v1/dry-run", **DIVIDEND | {"amount": "10", "reference": "r", "limit": 1})
     assert (tried["reason"], amounts(tried["shortfalls"])) == ("insufficient_funds", {"bob": "10000.00"})
@@ -126,7 +126,7 @@ async def test_a_dry_run_names_who_lacks_what_and_refuses_bad_fields(http):
         assert (await http.get(f"/v1/dry-run?{query}")).json()["code"] == "malformed"
 
 
-async def test_a_debt_is_shown_before_it_is_made_and_until_it_is_paid(http):
+async def test_a_debt_is_shown_in_the_dry_run_and_then_listed_until_it_is_paid(http):
     await enter(http, *CONTRACTS, trade("RAIN", "0.70", "10")[1])
     payment = {"op": "correct_payment", "asset": "USD", "amount": "10000", "reference": "p", "allow_debt": True}
     payment |= {"from_account": "alice", "to_account": "bob"}
@@ -144,7 +144,7 @@ async def test_a_debt_is_shown_before_it_is_made_and_until_it_is_paid(http):
     assert (await read(http, "/v1/needs"), "debts" in (await read(http, "/v1/money"))[0]) == ([], False)
 
 
-async def test_adjustments_come_in_pages(http):
+async def test_the_list_of_adjustments_is_paginated(http):
     await enter(http, *CONTRACTS, *({**DIVIDEND, "reference": f"r{number}"} for number in range(3)))
     for sort, expected in (("newest", [3, 2, 1]), ("oldest", [1, 2, 3])):
         first = await http.get("/v1/adjustments", params={"sort": sort, "limit": 2})
@@ -153,7 +153,7 @@ async def test_adjustments_come_in_pages(http):
         assert NEXT not in last.headers
 
 
-async def test_a_question_has_its_prices_and_its_result(http):
+async def test_a_question_shows_its_prices_and_its_result(http):
     await enter(http, *CONTRACTS, RACE, *trade("RACE-ANN", "0.30", "1"), trade("RACE-ANN", "0.40", "1")[0])
     (race,) = await read(http, "/v1/questions")
     ann = {"answer": "ANN", "symbol": "RACE-ANN", "status": "trading", "ask": "0.40", "last_price": "0.30"}
@@ -169,7 +169,7 @@ async def test_a_question_has_its_prices_and_its_result(http):
     assert (too_long.status_code, too_long.json()["field"]) == (400, "winners")
 
 
-def test_the_client_has_a_method_for_each_in_memory():
+def test_the_in_memory_client_supports_every_kind_of_adjustment():
     with raftbook.in_memory("prediction") as exchange:
         exchange.add_question("CUP", ["ANN", "BEN"], title="Who wins?", quote_asset="USD", max_position=5)
         assert exchange.buy("CUP-ANN", 6, price=0.3, account="alice")["reason"] == "position_limit"
@@ -197,7 +197,7 @@ def test_the_client_has_a_method_for_each_in_memory():
             exchange.dry_run(correction(3))
 
 
-def test_the_texts_of_a_question_stay_text_in_events_and_refusals():
+def test_special_characters_in_a_question_are_preserved_in_events_and_rejections():
     rules, answers = 'a\n\t"b"\\' * 400, [f'"{number}" \\ 東京' for number in range(64)]
     with raftbook.in_memory() as exchange:
         exchange.add_asset("PLAY", 2)

@@ -29,7 +29,7 @@ def columns(rows, *names: str) -> list[tuple]:
     return [tuple(row.get(name) for name in names) for row in rows]
 
 
-async def test_the_history_has_real_prices_and_exact_balances_and_shows_only_own_positions():
+async def test_contract_history_shows_negative_prices_exact_balances_and_only_the_callers_positions():
     venue = await venue_of(config_with_keys())
     await enter(venue, *OPENING, *TRADING, *ENDING)
     async with venue.client(ALICE) as alice, venue.client(ADMIN) as admin:
@@ -89,7 +89,7 @@ async def test_orders_and_trades_at_the_floor_reach_the_feed_and_the_history():
         assert (await read("ledger"))[0]["balance"] == "104.00"
 
 
-async def test_feeds_tell_each_change_to_those_whom_it_concerns():
+async def test_contract_changes_are_sent_only_to_the_affected_accounts():
     venue = await venue_of(config_with_keys())
     await enter(venue, *OPENING)
     feed, book = venue.service.feed, MarketChannel("book", "POWER")
@@ -125,7 +125,7 @@ async def test_feeds_tell_each_change_to_those_whom_it_concerns():
     assert {EventKind.SCHEDULE_CHANGED, EventKind.BOOK_CLEARED, EventKind.INSTRUMENT_SETTLED} <= public
 
 
-async def test_binary_orders_can_have_any_price_only_in_a_contract():
+async def test_binary_orders_can_have_zero_or_negative_prices_only_in_a_contract():
     async with binary(ALICE) as door:
         await enter(door.venue, *OPENING)
         await door.send(encode_command(parse_command(TRADING[0])))

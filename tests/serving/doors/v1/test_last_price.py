@@ -29,7 +29,7 @@ async def last_prices(http, *trade_ids):
     return [one.get("last_price") for one in events if one["event"] == "trade_broken"]
 
 
-async def test_the_history_has_the_price_before_trades_and_corrections_of_level_6():
+async def test_the_last_price_after_a_correction_is_found_among_trades_made_at_level_6():
     service = MemoryNode(is_upgraded=False)
     async with open_market(service) as http:
         service.execute(parse_command("level 6"))
@@ -40,7 +40,7 @@ async def test_the_history_has_the_price_before_trades_and_corrections_of_level_
         assert await last_prices(http, 6, 7, 5, 1, 2) == ["7.00", "5.00", "2.00", "2.00", None]
 
 
-async def test_no_price_is_taken_from_before_a_gap(monkeypatch):
+async def test_the_last_price_is_never_taken_from_before_a_gap_in_the_history(monkeypatch):
     service = MemoryNode(is_upgraded=False)
     async with open_market(service) as http:
         service.execute(parse_command("level 6"))

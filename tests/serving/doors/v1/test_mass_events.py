@@ -24,7 +24,7 @@ async def read_signed_before(venue, age_s):
 
 
 @pytest.mark.parametrize("stalls_s", [(), (8,), (4, 4)], ids=["no timer has come yet", "one stall", "two stalls"])
-async def test_a_request_that_waited_for_the_node_is_not_blamed_on_the_clock_of_its_client(venue, stalls_s):
+async def test_a_request_delayed_by_a_stalled_node_gets_busy_instead_of_a_clock_error(venue, stalls_s):
     node = venue.service
     node._now += 0 if stalls_s else 8
     for stall_s in stalls_s:
@@ -40,7 +40,7 @@ async def test_a_request_that_waited_for_the_node_is_not_blamed_on_the_clock_of_
     assert_refused(await read_signed_before(venue, 7), 401, "timestamp_outside_window")
 
 
-async def test_an_order_that_waited_too_long_is_unknown_at_first_and_then_says_what_to_do(venue, alice):
+async def test_a_stalled_order_gets_outcome_unknown_and_later_expires_with_advice_to_resend(venue, alice):
     node = venue.service
     node.stall()
     node._member.submit([parse_command("bob cancel_all")])
@@ -56,7 +56,7 @@ async def test_an_order_that_waited_too_long_is_unknown_at_first_and_then_says_w
     assert (await alice.post("/v1/orders", json=order())).json()["order"]["status"] == "open"
 
 
-async def test_after_a_huge_entry_subscribers_get_a_snapshot_and_nobody_decodes_it(market, client, monkeypatch):
+async def test_a_huge_entry_is_not_decoded_and_subscribers_get_a_snapshot_instead(market, client, monkeypatch):
     node = market.service
     sell_many(node)
     node.feed.most_events_told = ORDERS - 1

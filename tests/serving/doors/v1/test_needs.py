@@ -48,7 +48,7 @@ async def needs(http) -> list[tuple[str, str | None]]:
     return [(need["reason"], need.get("node", need.get("symbol"))) for need in (await http.get("/v1/needs")).json()]
 
 
-async def test_a_dead_node_and_a_lost_majority_come_before_the_markets(service, http):
+async def test_node_and_quorum_problems_are_listed_before_market_problems(service, http):
     assert await needs(http) == []
     await http.post("/v1/commands", json=[{"op": "set_status", "symbol": "ACME", "status": "halted"}])
     service.disconnect("n3")
@@ -58,7 +58,7 @@ async def test_a_dead_node_and_a_lost_majority_come_before_the_markets(service, 
     assert [need["symbol"] for need in (await http.get("/v1/attention")).json()] == ["ACME"]
 
 
-async def test_a_schedule_whose_zone_has_other_rules_is_listed_until_it_is_entered_again(http):
+async def test_a_schedule_with_outdated_time_zone_rules_is_listed_until_it_is_set_again(http):
     schedule = {"op": "set_schedule", "symbol": "ACME", "time_zone": "Asia/Tokyo"}
     await http.post("/v1/commands", json=[{**schedule, "offsets": [{"from_s": 0, "offset_s": 8 * 3_600}]}])
     assert await needs(http) == [("zone_changed", "ACME")]
@@ -66,14 +66,14 @@ async def test_a_schedule_whose_zone_has_other_rules_is_listed_until_it_is_enter
     assert await needs(http) == []
 
 
-async def test_log_time_that_wrong_clocks_have_taken_along_is_listed_once(service, http):
+async def test_a_log_time_that_is_ahead_of_the_node_clocks_is_listed_as_one_wrong_clock_problem(service, http):
     service.pass_time(3_600 * 10**9)
     await http.post("/v1/commands", json=[{"op": "tick"}])
     service.pass_time(-3_600 * 10**9)
     assert await needs(http) == [("wrong_clock", "n1")]
 
 
-async def test_what_only_another_node_knows_is_listed(service, http):
+async def test_problems_known_only_to_another_node_are_listed(service, http):
     second, third = service.cluster_nodes["n2"], service.cluster_nodes["n3"]
     second.fill_disk(free_bytes=600 << 20)
     third.stale_since = 1
@@ -91,7 +91,7 @@ async def test_a_single_node_warns_of_its_disk_before_it_refuses_new_orders():
         assert await needs(http) == [("disk_filling", "n1"), ("orders_refused", "n1")]
 
 
-async def test_a_node_that_prefers_trading_says_when_it_removes_trades():
+async def test_with_prefer_trading_a_node_low_on_disk_warns_that_it_will_delete_old_trades():
     node = MemoryNode(replace(make_config(), history=HistoryConfig(prefer_trading=True)))
     async with open_market(node) as http:
         node.fill_disk(free_bytes=300 << 20)
@@ -99,7 +99,7 @@ async def test_a_node_that_prefers_trading_says_when_it_removes_trades():
         assert "removes its oldest trades below 512 MiB" in (await http.get("/v1/needs")).text
 
 
-async def test_a_node_without_keys_is_listed_if_it_is_set_up_for_a_proxy(service, http):
+async def test_a_node_behind_a_proxy_is_listed_as_a_problem_if_it_requires_no_keys(service, http):
     for security, is_listed in (
         (SecurityConfig(trusted_proxies=("127.0.0.1",)), True),
         (SecurityConfig(allowed_origins=("http://localhost", "https://game.example.edu")), True),
@@ -110,25 +110,25 @@ async def test_a_node_without_keys_is_listed_if_it_is_set_up_for_a_proxy(service
         assert await needs(http) == [("keys_not_required", "n2")] * is_listed
 
 
-async def test_a_peer_that_refuses_new_orders_is_listed_with_the_cause(service, http):
+async def test_a_peer_that_refuses_new_orders_is_listed_as_a_problem_with_its_cause(service, http):
     service.cluster_nodes["n2"]._member.space.history_trouble = "its history is locked"
     assert await needs(http) == [("orders_refused", "n2")]
     assert "its history is locked" in (await http.get("/v1/needs")).text
 
 
-async def test_a_broken_link_between_two_other_nodes_is_listed(service, http):
+async def test_a_broken_link_between_two_other_nodes_is_listed_as_a_problem(service, http):
     second = service.cluster_nodes["n2"]
     second.transport.connected = ("n1",)
     assert await needs(http) == [("not_connected", "n2")]
 
 
-async def test_a_node_that_does_not_tell_is_not_taken_for_well(service, http):
+async def test_a_peer_that_does_not_report_its_needs_is_listed_as_unchecked(service, http):
     service.cluster_nodes["n2"].on_message = lambda _peer, _message: None
     service.peer_signatures._versions["n3"] = 9  # The protocol of release 0.4.0.
     assert await needs(http) == [("unchecked", "n2"), ("unchecked", "n3")]
 
 
-async def test_a_certificate_is_listed_in_its_last_thirty_days(service, http, tmp_path):
+async def test_a_certificate_that_expires_within_thirty_days_is_listed_as_a_problem(service, http, tmp_path):
     files = files_of(make_certificates(tmp_path, ["n2"]), "n2")
     tls = service.cluster_nodes["n2"].tls = NodeTls.load(files, "n2", hosts=[], now=datetime.now(UTC))
 
@@ -141,7 +141,7 @@ async def test_a_certificate_is_listed_in_its_last_thirty_days(service, http, tm
     assert await at(29, tls.ca_expires_at) == ["the certificate of n2 expired", "the CA of n2 expires"]
 
 
-async def test_a_history_with_a_gap_is_listed():
+async def test_a_gap_in_the_history_is_listed_as_a_problem():
     node = MemoryNode()
     async with open_market(node) as http:
         with node.by_snapshot():
@@ -153,14 +153,14 @@ async def test_a_history_with_a_gap_is_listed():
 
 
 @pytest.mark.parametrize("warns", [True, False])
-async def test_a_history_that_is_nearly_full_is_listed_unless_the_operator_accepts_that(warns):
+async def test_a_nearly_full_history_is_listed_as_a_problem_unless_the_warning_is_disabled(warns):
     history = HistoryConfig(max_bytes=100_000, warn_when_filling=warns)  # The empty tables take more.
     async with open_market(with_doors(MemoryNode(replace(make_config(*THREE), history=history)))) as http:
         assert await needs(http) == [("history_filling", node) for node in ("n1", "n2", "n3") if warns]
 
 
 @pytest.mark.parametrize("limit", ["max_connections", "max_connections_per_address"])
-async def test_a_node_is_listed_before_its_connections_run_out(service, http, limit):
+async def test_a_node_near_its_connection_limit_is_listed_as_a_problem(service, http, limit):
     node, listener = service.cluster_nodes["n2"], free_listener()
     server = BoundedServer(partial(NodeApp, node), LimitsConfig(**{limit: 10}))
     server.start([listener])
@@ -175,12 +175,12 @@ async def test_a_node_is_listed_before_its_connections_run_out(service, http, li
     assert await needs(http) == []
 
 
-async def test_an_upgrade_is_listed_until_it_is_finished():
+async def test_an_unfinished_upgrade_is_listed_as_a_problem():
     async with open_market(MemoryNode(is_upgraded=False)) as http:
         assert await needs(http) == [("upgrade_unfinished", None)]
 
 
-async def test_the_other_nodes_answer_for_a_client_with_a_key():
+async def test_a_client_with_a_key_gets_the_needs_of_all_nodes():
     venue = await venue_of(replace(config_with_keys(), nodes=make_config(*THREE).nodes))
     for node_id in ("n2", "n3"):
         NodeApp(venue.service.cluster_nodes[node_id])
@@ -188,7 +188,7 @@ async def test_the_other_nodes_answer_for_a_client_with_a_key():
         assert await needs(http) == []
 
 
-async def test_the_command_line_does_not_take_a_node_without_the_list_for_well():
+async def test_the_command_line_lists_a_node_without_the_needs_endpoint_as_unchecked():
     app = NodeApp(MemoryNode())
 
     async def older_release(scope, receive, send):
@@ -213,7 +213,7 @@ async def test_a_job_that_fails_at_another_node_is_listed_with_its_cause_until_i
     assert await needs(http) == []
 
 
-def test_a_job_that_may_stumble_is_listed_only_while_it_keeps_failing():
+def test_a_job_that_tolerates_brief_failures_is_listed_as_a_problem_only_while_it_keeps_failing():
     now = 0
     jobs, listed = Jobs(lambda: now), []
     for pause_s in (0, 61, 59):
@@ -224,7 +224,7 @@ def test_a_job_that_may_stumble_is_listed_only_while_it_keeps_failing():
     assert [*listed, jobs.failing()] == [[], [], ["could not accept connections: why"], []]
 
 
-async def test_the_metrics_count_the_same_list_and_ask_no_peer(service, http, tmp_path):
+async def test_metrics_count_the_listed_needs_without_asking_peers(service, http, tmp_path):
     files = files_of(make_certificates(tmp_path, ["n1"]), "n1")
     tls = service.tls = NodeTls.load(files, "n1", hosts=[], now=datetime.now(UTC))
     await http.post("/v1/commands", json=[{"op": "set_status", "symbol": "ACME", "status": "halted"}])

@@ -52,14 +52,14 @@ async def test_new_orders_are_refused_with_the_cause_and_the_log_does_not_grow(s
     assert service.state.index == index
 
 
-async def test_halts_and_reads_go_on(http, low):
+async def test_halts_and_reads_still_work_while_orders_are_refused(http, low):
     assert (await http.patch("/v1/instruments/ACME", json={"status": "halted"})).status_code == 200
     for path in ("/readyz", "/v1/instruments?consistency=linearizable"):
         assert (await http.get(path)).status_code == 200
 
 
 @pytest.mark.parametrize("has_stamp", [False, True])
-async def test_the_cancel_of_a_batch_runs_between_its_refused_orders(service, http, low, has_stamp):
+async def test_a_cancel_in_a_batch_runs_while_its_new_orders_are_refused(service, http, low, has_stamp):
     batch = [new("a2"), {"op": "nonsense"}, CANCEL, new("a3")]
     reports = (await http.post("/v1/commands", json=batch, params=stamped(service) if has_stamp else {})).json()
     outcomes = [report.get("reason") or report["status"] for report in reports]
@@ -67,7 +67,7 @@ async def test_the_cancel_of_a_batch_runs_between_its_refused_orders(service, ht
     assert not service.state.exchange.orders("alice")
 
 
-async def test_a_session_cancels_right_after_a_refused_order(service, low):
+async def test_a_cancel_between_two_refused_orders_in_a_session_is_accepted(service, low):
     async with serve(NodeApp(service)) as url, RaftbookClient(url) as client, client.session() as session:
         sent = [session.send(command) for command in (new("a2"), CANCEL, new("a3"))]
         first, canceled, last = await asyncio.gather(*sent, return_exceptions=True)
@@ -75,7 +75,7 @@ async def test_a_session_cancels_right_after_a_refused_order(service, low):
     assert canceled["status"] == "accepted"
 
 
-async def test_below_the_reserve_an_order_gets_the_answer_of_a_full_disk(service, http, low):
+async def test_an_order_gets_507_when_free_space_is_below_the_reserve(service, http, low):
     service.fill_disk(free_bytes=1_000)
     assert (await http.post("/v1/orders", json=order("a2"))).status_code == 507
 
@@ -89,7 +89,7 @@ async def test_below_the_reserve_an_order_gets_the_answer_of_a_full_disk(service
     ],
     ids=["voters", "observer", "prefer_trading"],
 )
-async def test_a_low_disk_stops_no_node_that_has_peers_or_prefers_trading(config, commands):
+async def test_low_disk_space_does_not_refuse_orders_if_the_node_has_peers_or_prefers_trading(config, commands):
     node = MemoryNode(config)
     async with open_market(node) as http:
         if commands:
@@ -98,7 +98,7 @@ async def test_a_low_disk_stops_no_node_that_has_peers_or_prefers_trading(config
         assert (await http.post("/v1/orders", json=order())).status_code == 200
 
 
-async def test_the_log_says_once_when_the_refusal_begins_and_ends(service):
+async def test_the_start_and_end_of_refusing_orders_are_each_logged_once(service):
     with capture_logs() as lines:
         for free_bytes in (LOW, LOW - 1, 1_000, LOW, 450 << 20, 451 << 20):
             service.fill_disk(free_bytes=free_bytes)

@@ -62,7 +62,7 @@ async def test_a_body_of_10_mb_is_refused_before_any_of_it_is_sent(url):
     assert json.loads(body)["code"] == "body_too_large"
 
 
-async def test_a_body_of_unknown_length_is_refused_at_the_bound_before_it_ends(url):
+async def test_a_chunked_body_is_refused_as_soon_as_it_exceeds_the_limit(url):
     first = head("/v1/commands", "Content-Type: application/json", "Transfer-Encoding: chunked")
 
     answer, body = await talk(url, first, chunk(b" " * (MAX_BODY_BYTES + 1)))
@@ -71,7 +71,7 @@ async def test_a_body_of_unknown_length_is_refused_at_the_bound_before_it_ends(u
     assert json.loads(body)["code"] == "body_too_large"
 
 
-async def test_a_client_that_sends_10_mb_all_the_same_reads_the_refusal(url, service):
+async def test_a_client_that_sends_10_mb_anyway_can_read_the_refusal(url, service):
     index = service.state.index
     async with httpx.AsyncClient(base_url=url, verify=False) as http:
         response = await http.post(
@@ -83,7 +83,7 @@ async def test_a_client_that_sends_10_mb_all_the_same_reads_the_refusal(url, ser
     assert service.state.index == index + 1
 
 
-async def test_a_body_in_chunks_is_a_body_like_any_other(url, service):
+async def test_a_chunked_body_is_accepted(url, service):
     body = json.dumps(order()).encode()
     first = head("/v1/orders", "Content-Type: application/json", "Transfer-Encoding: chunked")
 
@@ -95,7 +95,7 @@ async def test_a_body_in_chunks_is_a_body_like_any_other(url, service):
 
 
 @pytest.mark.parametrize("path", ["/healthz", "/made/up", "/v1/stream"])
-async def test_every_answer_says_when_it_was_given(url, path):
+async def test_every_answer_has_a_date_header(url, path):
     async with httpx.AsyncClient(base_url=url, verify=False) as http:
         response = await http.get(path)
 
@@ -110,7 +110,7 @@ async def test_a_head_request_gets_the_same_header_and_no_body(url):
             assert head.headers["content-length"] == whole.headers["content-length"]
 
 
-async def test_an_upgrade_to_another_protocol_is_passed_over(url):
+async def test_an_upgrade_to_another_protocol_is_ignored(url):
     """What follows the request on the same connection is read as HTTP."""
     wanted = b"GET /healthz HTTP/1.1\r\nhost: localhost\r\nconnection: upgrade\r\nupgrade: h2c\r\n\r\n"
     parts = urlsplit(url)
@@ -122,7 +122,7 @@ async def test_an_upgrade_to_another_protocol_is_passed_over(url):
     writer.close()
 
 
-async def test_a_client_that_waits_for_leave_to_send_its_body_gets_it(url):
+async def test_expect_100_continue_is_answered_before_the_body_is_sent(url):
     body = json.dumps(order()).encode()
     parts = urlsplit(url)
     reader, writer = await asyncio.open_connection(parts.hostname, parts.port)

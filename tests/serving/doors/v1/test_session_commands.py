@@ -23,7 +23,7 @@ from tests.support.server import serve, with_binance
 from tests.support.stream_client import open_stream
 
 
-async def test_no_door_of_a_node_takes_one(service, http):
+async def test_every_door_refuses_session_commands(service, http):
     taken = service.taken
     reports = (await http.post("/v1/commands", json=AS_JSON)).json()
     assert [(report["origin"], report["field"]) for report in reports] == [(None, "op")] * len(AS_JSON)
@@ -39,12 +39,12 @@ async def test_no_door_of_a_node_takes_one(service, http):
     assert service.taken == taken
 
 
-async def test_no_document_names_one(http):
+async def test_the_api_documents_do_not_mention_session_commands(http):
     texts = (await http.get("/openapi.json")).text + inspect.getsource(documents)
     assert [name for op, kind in SESSION_COMMANDS.items() for name in (op, kind.__name__) if name in texts] == []
 
 
-def test_an_order_file_has_none():
+def test_an_order_file_cannot_contain_session_commands():
     reader = OrderFileReader({})
     lines = reader.feed("".join(f"{json.dumps(fields)}\n" for fields in AS_JSON).encode()) + reader.finish()
     assert len(lines) == len(AS_JSON)
@@ -53,7 +53,7 @@ def test_an_order_file_has_none():
             command_from_json(line.text)
 
 
-def test_an_exchange_in_memory_takes_none():
+def test_an_in_memory_exchange_refuses_session_commands():
     with raftbook.in_memory() as exchange:
         for fields, command in zip(AS_JSON, ONE_OF_EACH, strict=True):
             report = exchange.submit(fields)
@@ -62,7 +62,7 @@ def test_an_exchange_in_memory_takes_none():
                 exchange.submit(command)
 
 
-async def test_their_reports_are_as_openapi_says(service, http):
+async def test_reports_of_session_commands_match_the_openapi_schema(service, http):
     commands = (*ONE_OF_EACH, ONE_OF_EACH[1])
     first = service.submissions.take(commands, [("alice", encode_logged(command)) for command in commands])
     paths = [f"/v1/submissions/{service.origin}/{first + place}" for place in range(len(commands))]

@@ -92,7 +92,7 @@ async def sending(venue, door, key=ALICE):
 
 @in_each_door
 @pytest.mark.usefixtures("bobs_order")
-async def test_a_copy_gets_the_first_report_with_its_trades_also_if_the_door_would_refuse_it(venue, alice, door):
+async def test_a_resent_stamp_gets_the_first_report_even_if_the_copy_is_invalid(venue, alice, door):
     (first,) = (await post(alice, [new()], stamp())).json()
     assert first["order"]["status"] == "filled"
     async with sending(venue, door) as send:
@@ -101,7 +101,7 @@ async def test_a_copy_gets_the_first_report_with_its_trades_also_if_the_door_wou
 
 
 @in_each_door
-async def test_a_command_waits_for_its_predecessor_and_fences_one_that_was_given_up(venue, door):
+async def test_a_stamped_command_is_skipped_if_it_is_out_of_order_or_expired(venue, door):
     async with sending(venue, door) as send:
         assert await send(new("a2"), stamp(2, 1)) == {
             "status": "skipped",
@@ -122,7 +122,7 @@ async def test_a_command_waits_for_its_predecessor_and_fences_one_that_was_given
 
 @in_each_door
 @pytest.mark.parametrize("command", [INVALID, FORBIDDEN], ids=["invalid", "forbidden"])
-async def test_a_refusal_at_the_door_uses_the_number_and_is_the_answer_to_every_copy(venue, door, command):
+async def test_a_refused_command_uses_up_its_stamp_and_every_resend_gets_the_same_refusal(venue, door, command):
     async with sending(venue, door) as send:
         expected = await send(command, None) | ({} if door == "http" else {"is_final": True})
         assert (await send(command, stamp(2, 1)))["reason"] == "too_early"
@@ -135,7 +135,7 @@ async def test_a_refusal_at_the_door_uses_the_number_and_is_the_answer_to_every_
     ("command", "code"),
     [({"op": "nwe"}, "malformed"), ({"op": "correct_trade", "trade_id": 9, "explanation": "typo"}, "unknown_trade")],
 )
-async def test_an_unknown_operation_or_trade_uses_the_number_too(venue, command, code):
+async def test_an_unknown_operation_or_trade_consumes_the_stamp(venue, command, code):
     async with sending(venue, "json", ADMIN) as send:
         problem = await send(command, stamp())
         assert (problem["code"], problem["is_final"]) == (code, True)
@@ -143,7 +143,7 @@ async def test_an_unknown_operation_or_trade_uses_the_number_too(venue, command,
 
 
 @in_each_door
-async def test_a_busy_node_uses_no_number(venue, door):
+async def test_a_busy_refusal_does_not_consume_the_stamp(venue, door):
     async with sending(venue, door) as send:
         venue.service.busy_answers = 1
         problem = await send(INVALID, stamp())
@@ -152,7 +152,7 @@ async def test_a_busy_node_uses_no_number(venue, door):
 
 
 @in_each_door
-async def test_a_read_key_writes_nothing_to_the_log(venue, door):
+async def test_a_stamped_command_from_a_read_only_key_is_not_written_to_the_log(venue, door):
     taken = venue.service.taken
     async with sending(venue, door, ALICES_READER) as send:
         for command in (new(), INVALID):
@@ -160,14 +160,14 @@ async def test_a_read_key_writes_nothing_to_the_log(venue, door):
     assert venue.service.taken == taken
 
 
-def test_a_logged_refusal_is_no_longer_than_a_command():
+def test_a_logged_refusal_fits_within_the_maximum_command_size():
     caller = Caller(Rules(), "")
     caller.sign_in(KeyRecord("k" * 64, "name", Role.TRADE, ("a" * 64,), "", 0))
     refusal = door_refusal(caller, InvalidCommandError("\ud800" + "€" * 5_000, "€" * 5_000))
     assert STAMP_BYTES + len(encode_refusal(refusal)) <= MAX_COMMAND_BYTES
 
 
-async def test_skipped_copies_reach_no_feed(venue, alice):
+async def test_skipped_stamped_commands_do_not_appear_in_the_orders_feed(venue, alice):
     async with stream_of(venue, ALICE) as stream:
         await stream.ask("subscribe", channel="orders", account="alice")
         await post(alice, [new("early")], stamp(2, 1))
@@ -176,7 +176,7 @@ async def test_skipped_copies_reach_no_feed(venue, alice):
         assert [event["client_order_id"] for event in (await stream.hear())["events"]] == ["a2"]
 
 
-async def test_pending_copies_are_collected_as_first_reports_and_only_by_their_key(venue, alice, bob):
+async def test_polling_a_resent_command_returns_the_first_report_but_only_to_the_same_key(venue, alice, bob):
     batch = [INVALID, new(), FORBIDDEN, {"op": "cancel_all", "account": "alice"}]
     first = (await post(alice, batch, stamp())).json()
     assert [report["status"] for report in first] == ["rejected", "accepted"] * 2
@@ -189,7 +189,7 @@ async def test_pending_copies_are_collected_as_first_reports_and_only_by_their_k
     assert not open_orders(venue)
 
 
-async def test_a_copy_of_a_shortened_report_is_shortened_too(venue, alice):
+async def test_a_resent_command_gets_the_same_shortened_report(venue, alice):
     venue.service.submissions._publisher.most_events = 2
     batch = [*(new(f"a{number}") for number in range(5)), {"op": "cancel_all", "account": "alice"}]
     first, again = [(await post(alice, batch, stamp())).json() for _ in range(2)]
@@ -198,7 +198,7 @@ async def test_a_copy_of_a_shortened_report_is_shortened_too(venue, alice):
 
 
 @pytest.mark.wide
-async def test_another_node_answers_a_large_batch_with_the_first_reports():
+async def test_a_large_batch_resent_to_another_node_gets_its_original_reports():
     leader = MemoryNode(make_config("a:1", "b:2"))
     leader.execute(ACME)
     batch = [new(f"a{number}") for number in range(PART + 5)]
@@ -215,7 +215,7 @@ async def test_another_node_answers_a_large_batch_with_the_first_reports():
         assert (await post(other, batch, stamp(), wait_s=30)).json() == first
 
 
-async def test_a_copy_does_not_run_when_the_first_report_is_gone():
+async def test_a_resent_command_does_not_run_again_even_if_its_first_report_is_no_longer_stored():
     venue = await venue_of(config_with_keys(reports_kept=10, max_commands_per_request=10))
     async with sending(venue, "http") as send:
         for number in (1, 1, 2):  # The copy makes the node index the first report, but not the second.
@@ -225,13 +225,13 @@ async def test_a_copy_does_not_run_when_the_first_report_is_gone():
         assert [(await send(new("again"), stamp(number)))["reason"] for number in (1, 2)] == ["not_held"] * 2
 
 
-async def test_two_keys_with_the_same_sender_do_not_meet(alice, bob):
+async def test_two_keys_can_use_the_same_sender_id_independently(alice, bob):
     await post(alice, [new()], stamp())
     assert (await post(bob, [FORBIDDEN], stamp())).json()[0]["order"]["account"] == "bob"
 
 
 @in_each_door
-async def test_stamps_need_level_8_and_an_until_in_the_near_future(door):
+async def test_stamps_need_level_8_and_an_expiry_in_the_near_future(door):
     venue = await venue_of(config_with_keys(), is_upgraded=False)
     venue.service.execute(RaiseLevel(7))
     async with sending(venue, door) as send, venue.client(None) as anybody:
@@ -246,7 +246,7 @@ async def test_stamps_need_level_8_and_an_until_in_the_near_future(door):
         assert (await send(new(), stamp(until=latest)))["status"] == "accepted"
 
 
-async def test_the_handshake_announces_stamps(client):
+async def test_the_websocket_handshake_announces_support_for_stamps(client):
     assert client.connection.response.headers["Raftbook-Stamps"] == "1"
 
 
@@ -261,13 +261,13 @@ async def test_a_stamp_that_cannot_be_read_is_refused(venue, alice, text):
         assert (await stream.ask(**new(), stamp=text))["error"]["field"] == "stamp"
 
 
-async def test_a_batch_cannot_go_beyond_the_highest_number(alice):
+async def test_a_batch_cannot_exceed_the_highest_stamp_number(alice):
     assert_refused(await post(alice, [new(), new("a2")], stamp(MAX_NUMBER)), 400, "malformed")
     assert (await post(alice, [new()], stamp(MAX_NUMBER))).json()[0]["status"] == "accepted"
 
 
 @pytest.mark.wide
-async def test_a_key_has_a_limited_number_of_senders_however_long_they_live():
+async def test_the_sender_limit_of_a_key_counts_long_lived_senders_until_they_expire():
     venue = await venue_of(config_with_keys(key_requests_per_s=0, address_requests_per_s=0))
     until = START_TIME + 600 * MINUTE
     async with stream_of(venue, ALICE) as stream, sending(venue, "http") as send, sending(venue, "http", BOB) as of_bob:
@@ -283,7 +283,7 @@ async def test_a_key_has_a_limited_number_of_senders_however_long_they_live():
         assert (await send(new("a2"), stamp(until=until + 9 * MINUTE)))["status"] == "accepted"
 
 
-async def test_a_full_table_refuses_only_new_senders(venue, alice):
+async def test_a_full_sender_table_refuses_only_new_senders(venue, alice):
     await post(alice, [new()], stamp())
     venue.service.state.exchange.senders.rows.update(dict.fromkeys(range(MAX_SENDERS), SenderRow(0, 1, MAX_NUMBER)))
     venue.transport = httpx.ASGITransport(NodeApp(venue.service))  # This desk has seen no sender.

@@ -30,7 +30,7 @@ async def read(http, path, **parameters):
     return response.json()
 
 
-async def test_a_schedule_gets_its_offsets_and_shows_its_steps(http, service):
+async def test_a_schedule_gets_time_zone_offsets_and_lists_its_next_steps(http, service):
     # The node begins on Tuesday, 14 November 2023, at 22:13 UTC.
     changed, closed = (await http.post(SCHEDULE, json=XETRA)).json()["events"]
     assert [offset["offset_s"] for offset in changed["offsets"][:3]] == [3600, 7200, 3600]
@@ -63,7 +63,7 @@ async def test_a_schedule_gets_its_offsets_and_shows_its_steps(http, service):
     assert "schedule" not in await read(http, SCHEDULE)
 
 
-async def test_the_value_of_an_account_and_what_waits_for_the_operator(http):
+async def test_an_account_value_includes_positions_and_an_unsettled_contract_needs_attention(http):
     await enter(http, *CONTRACTS, *trade("RAIN", "0.70", "10"))
     found = await read(http, "/v1/accounts/alice/value", asset="USD")
     assert (found["positions"], found["unpriced"]) == ({"RAIN": "7.00"}, [])
@@ -78,7 +78,7 @@ async def test_the_value_of_an_account_and_what_waits_for_the_operator(http):
     assert [(need["symbol"], need["reason"]) for need in await read(http, "/v1/attention")] == [("RAIN", "not_settled")]
 
 
-async def test_the_stream_adds_offsets_too(client):
+async def test_a_schedule_set_over_the_stream_gets_time_zone_offsets(client):
     await client.say("set_schedule", symbol="ACME", **XETRA)
     assert (await client.hear())["report"]["events"][0]["offsets"]
     await client.say("set_schedule", symbol="ACME", time_zone="Berlin")
@@ -86,7 +86,7 @@ async def test_the_stream_adds_offsets_too(client):
 
 
 @pytest.mark.wide
-async def test_a_contract_from_its_first_trade_to_its_payout(http):
+async def test_reads_show_a_contract_correctly_from_its_first_trade_to_its_payout(http):
     terms = {"op": "new", "symbol": "POWER", "quantity": "1", "account": "alice"}
     trailing = {**terms, "client_order_id": "t", "side": "sell", "order_type": "stop", "trailing_percent": "10"}
     await enter(http, *CONTRACTS)
@@ -126,7 +126,7 @@ async def test_a_contract_from_its_first_trade_to_its_payout(http):
     assert (await http.get("/v1/instruments/RAIN/payout?price=0")).json()["code"] == "already_settled"
 
 
-async def test_pages_have_each_position_and_account_once(http, service, monkeypatch):
+async def test_pagination_returns_each_position_and_account_exactly_once(http, service, monkeypatch):
     monkeypatch.setattr(pages, "SLICE_NAMES", 2)
     names = ["b-1", "b", "Z", "b.1", "a"]
     await enter(http, *CONTRACTS, {"op": "set_account_status", "account": "mallory", "status": "blocked"})
@@ -171,7 +171,7 @@ async def test_a_trader_sees_only_its_own_positions(admin, alice):
     assert (await read(admin, "/v1/accounts"))[0]["key_ids"] == ["alice001", "both0001", "reader02"]
 
 
-async def test_a_large_book_is_cleared_at_once_but_not_below_its_level():
+async def test_a_large_book_is_cleared_in_one_command_from_level_4_on():
     service = MemoryNode(is_upgraded=False)
     async with open_market(service) as http:
         await enter(http, *({"op": "new", **order(f"a{n}", account=f"t{n % 2}")} for n in range(300)))

@@ -164,7 +164,7 @@ def routes_of(app) -> list[str]:
     return sorted(f"{method} {route.path}" for route in app.doors[-1].routes for method in route.methods - {"HEAD"})
 
 
-async def test_every_route_has_its_line_in_the_table(venue):
+async def test_every_route_is_in_the_table_of_required_roles(venue):
     assert routes_of(venue.app) == sorted(NEEDED)
 
 
@@ -174,7 +174,7 @@ async def test_every_route_has_its_line_in_the_table(venue):
     [(None, None), (READER, Role.READ), (ALICE, Role.TRADE), (ADMIN, Role.ADMIN)],
     ids=["nobody", "read", "trade", "admin"],
 )
-async def test_a_route_serves_the_roles_that_it_is_for_and_no_others(venue, key, role):
+async def test_a_route_serves_only_keys_with_the_required_role(venue, key, role):
     # The status of a MemoryNode is not all that OpenAPI says.
     async with venue.unchecked_client(key) as client:
         for route in routes_of(venue.app):
@@ -198,7 +198,7 @@ async def test_a_route_serves_the_roles_that_it_is_for_and_no_others(venue, key,
             assert response.headers[NODE_HEADER] == venue.node
 
 
-async def test_a_route_of_which_nobody_has_said_who_may_use_it_stops_the_node():
+async def test_a_route_without_an_access_rule_fails_at_startup():
     async def endpoint(_):
         return Response()
 
@@ -206,7 +206,7 @@ async def test_a_route_of_which_nobody_has_said_who_may_use_it_stops_the_node():
         door_with([Route("/v1/secrets", endpoint)], lambda app: app)
 
 
-async def test_a_caller_that_has_not_signed_in_may_do_nothing_even_if_a_door_forgets_to_ask(venue):
+async def test_the_desk_refuses_an_unauthenticated_caller_even_if_a_door_does_not_check(venue):
     desk = venue.app.desk
     caller = desk.admit("127.0.0.1")
     assert (caller.sees_all, caller.is_for("alice")) == (False, False)
@@ -216,7 +216,7 @@ async def test_a_caller_that_has_not_signed_in_may_do_nothing_even_if_a_door_for
         await desk.submit(caller, [CancelAll("alice")], 1.0)
 
 
-async def test_where_no_keys_are_required_nobody_is_asked_for_one():
+async def test_requests_need_no_key_when_keys_are_not_required():
     service = MemoryNode()
     async with httpx.AsyncClient(
         transport=httpx.ASGITransport(NodeApp(service)), base_url="http://localhost"
@@ -240,7 +240,7 @@ async def send(client, request, headers) -> httpx.Response:
     return await client.send(request, auth=None)
 
 
-async def test_a_signed_request_is_taken_once(venue, alice):
+async def test_a_replayed_signed_request_is_refused(venue, alice):
     request = request_with(alice)
     headers = headers_for(ALICE, venue.node, request)
     assert (await send(alice, request, headers)).status_code == 200
@@ -250,7 +250,7 @@ async def test_a_signed_request_is_taken_once(venue, alice):
     assert venue.service.taken == taken
 
 
-async def test_a_request_for_one_node_is_good_at_no_other_and_after_no_restart(venue, alice):
+async def test_a_signed_request_is_invalid_at_another_node_or_after_a_restart(venue, alice):
     request = request_with(alice)
     for other in ("n2.1", f"{venue.node}2", "direct-2"):
         refused = await send(alice, request, headers_for(ALICE, other, request))
@@ -276,7 +276,7 @@ async def test_a_request_for_one_node_is_good_at_no_other_and_after_no_restart(v
     ],
     ids=lambda value: "-".join(map(str, value)) or "same",
 )
-async def test_what_was_altered_is_refused(venue, alice, changes, headers):
+async def test_a_request_altered_after_signing_is_refused(venue, alice, changes, headers):
     signed = headers_for(ALICE, venue.node, request_with(alice))
     if headers.get(TIMESTAMP_HEADER):
         headers = {TIMESTAMP_HEADER: str(int(signed[TIMESTAMP_HEADER]) + 1)}
@@ -287,7 +287,7 @@ async def test_what_was_altered_is_refused(venue, alice, changes, headers):
 
 
 @pytest.mark.parametrize(("off_s", "words"), [(-6, "6.0 s behind"), (6, "6.0 s ahead of"), (-3600, "behind")])
-async def test_a_request_outside_the_window_is_refused(venue, alice, off_s, words):
+async def test_a_request_with_a_timestamp_outside_the_window_is_refused(venue, alice, off_s, words):
     request = request_with(alice)
     headers = signed_headers(
         ALICE,
@@ -323,7 +323,7 @@ async def test_a_request_outside_the_window_is_refused(venue, alice, off_s, word
         ),
     ],
 )
-async def test_what_is_no_key_is_refused_in_words_that_help(venue, alice, headers, words):
+async def test_invalid_credentials_are_refused_with_a_helpful_message(venue, alice, headers, words):
     response = await send(alice, alice.build_request("GET", "/v1/orders"), headers)
     assert_refused(response, 401, "unauthenticated")
     assert words in response.json()["detail"]
@@ -340,14 +340,14 @@ async def test_what_is_no_key_is_refused_in_words_that_help(venue, alice, header
         ({NONCE_HEADER: "short"}, "16 to 64 characters of"),
     ],
 )
-async def test_what_is_no_signature_is_refused_in_words_that_help(venue, alice, changes, words):
+async def test_invalid_signature_headers_are_refused_with_a_helpful_message(venue, alice, changes, words):
     request = request_with(alice)
     response = await send(alice, request, headers_for(ALICE, venue.node, request) | changes)
     assert_refused(response, 401, "unauthenticated")
     assert words in response.json()["detail"]
 
 
-async def test_the_body_of_a_request_that_cannot_be_good_is_not_even_read(venue, alice):
+async def test_the_body_of_a_request_with_an_unknown_key_is_not_read(venue, alice):
     async def endless():
         yield b"["
         pytest.fail("the node reads what nobody has signed")
@@ -365,7 +365,7 @@ async def test_a_signed_body_that_is_too_large_is_refused_before_it_is_all_read(
 
 
 @pytest.mark.parametrize("key", [ADMIN, READER], ids=["signature", "token"])
-async def test_a_node_without_a_log_does_not_blame_the_key(key):
+async def test_a_node_with_an_empty_log_answers_not_caught_up_instead_of_unknown_key(key):
     empty = MemoryNode.without_log(config_with_keys())
     transport = httpx.ASGITransport(NodeApp(empty))
     auth = KeyAuth(key, empty.origin)

@@ -51,14 +51,14 @@ async def test_an_admin_makes_keys_lists_them_and_revokes_them(venue, admin):
     assert (await admin.delete("/v1/keys/nosuch01")).json()["code"] == "unknown_key"
 
 
-async def test_a_revoked_read_key_is_refused_though_it_was_known(venue, admin):
+async def test_a_revoked_read_key_is_refused_even_if_it_worked_before(venue, admin):
     async with venue.client(READER) as reader:
         assert (await reader.get("/v1/book/ACME")).status_code == 200
         await venue.submit(RevokeKey(READER.key_id))
         assert_refused(await reader.get("/v1/book/ACME"), 401, "key_revoked")
 
 
-async def test_an_admin_key_that_is_revoked_while_its_request_is_read_does_nothing(venue):
+async def test_an_admin_request_is_refused_if_its_key_is_revoked_while_the_body_is_read(venue):
     body = json.dumps({"symbol": "LATE", "price_decimals": 2, "quantity_decimals": 0}).encode()
     headers = signed_headers(
         ADMIN, venue.node, "POST", "/v1/instruments", body=body, timestamp=time.time_ns(), nonce="n" * 16
@@ -77,7 +77,7 @@ async def test_an_admin_key_that_is_revoked_while_its_request_is_read_does_nothi
 
 
 @pytest.mark.parametrize("path", ["/v1/orders", "/v1/commands"])
-async def test_a_key_that_is_revoked_while_its_node_catches_up_enters_nothing(venue, path):
+async def test_an_order_is_refused_if_its_key_is_revoked_while_the_node_catches_up(venue, path):
     venue.service.joined.clear()
     fields = order(account="alice")
     body = [{"op": "new", **fields}] if path == "/v1/commands" else fields
@@ -93,7 +93,7 @@ async def test_a_key_that_is_revoked_while_its_node_catches_up_enters_nothing(ve
 
 
 @pytest.mark.parametrize("path", ["/v1/balances", "/v1/orders", "/v1/fills"])
-async def test_a_key_that_is_revoked_while_its_read_waits_sees_nothing(venue, monkeypatch, path):
+async def test_a_waiting_read_is_refused_if_its_key_is_revoked_meanwhile(venue, monkeypatch, path):
     async def revoke_first(_index: int, *, timeout_s: float) -> None:
         assert timeout_s > 0
         await venue.submit(RevokeKey(ALICE.key_id))

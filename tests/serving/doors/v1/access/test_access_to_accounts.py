@@ -39,7 +39,7 @@ from tests.support.sample_orders import order, sell
         ("GET", "/v1/orders/1?account=bob", None),
     ],
 )
-async def test_another_accounts_orders_are_out_of_reach(venue, alice, bobs_order, method, path, body):
+async def test_access_to_another_accounts_orders_is_forbidden(venue, alice, bobs_order, method, path, body):
     before = venue.service.state.exchange.orders(open_only=False)
     response = await alice.request(method, path, json=body)
     assert_refused(response, 403, "forbidden")
@@ -48,7 +48,7 @@ async def test_another_accounts_orders_are_out_of_reach(venue, alice, bobs_order
 
 
 @pytest.mark.parametrize("method", ["GET", "DELETE", "PATCH"])
-async def test_another_accounts_order_under_the_own_name_is_as_unknown_as_one_that_never_was(alice, bobs_order, method):
+async def test_another_accounts_order_id_looks_like_an_id_that_never_existed(alice, bobs_order, method):
     body = {"quantity": "1"} if method == "PATCH" else None
     answers = []
     for order_id in (bobs_order["order"]["order_id"], 999):
@@ -62,7 +62,7 @@ async def test_another_accounts_order_under_the_own_name_is_as_unknown_as_one_th
         assert_refused(await alice.get("/v1/orders/1"), 404, "unknown_order")
 
 
-async def test_a_list_without_an_account_is_of_the_keys_own_accounts(venue, alice, bob, admin, bobs_order):
+async def test_listing_orders_defaults_to_the_accounts_of_the_key(venue, alice, bob, admin, bobs_order):
     await alice.post("/v1/orders", json=order(price="99.00"))
     await bob.post("/v1/orders", json=sell("b2", price="101.00"))
 
@@ -79,7 +79,7 @@ async def test_a_list_without_an_account_is_of_the_keys_own_accounts(venue, alic
 
 
 @pytest.mark.parametrize("media_type", ["application/json", "application/cbor"])
-async def test_of_many_commands_those_of_others_are_refused_in_their_places(venue, alice, bobs_order, media_type):
+async def test_a_batch_rejects_only_the_commands_that_the_key_may_not_send(venue, alice, bobs_order, media_type):
     commands = [
         {"op": "new", **order()},
         {"op": "new", **sell("b9")},
@@ -109,7 +109,7 @@ async def test_of_many_commands_those_of_others_are_refused_in_their_places(venu
     assert set(exchange.api_keys.records) == {key.key_id for key in KEYS}
 
 
-async def test_a_report_does_not_tell_of_others(venue, alice, bob, admin):
+async def test_a_report_hides_other_accounts_and_their_private_events(venue, alice, bob, admin):
     """Bob's iceberg and stop are his own business, also where alice's order makes them move."""
     await bob.post("/v1/orders", json=sell("b1", quantity="9", display_quantity="2"))
     stop = order("b2", account="bob", order_type="stop_limit", stop_price="100", price="90")
@@ -133,7 +133,7 @@ async def test_a_report_does_not_tell_of_others(venue, alice, bob, admin):
     assert_refused(await alice.get(f"/v1/submissions/{taken['origin']}/1?count=3"), 404, "not_held")
 
 
-async def test_refused_and_mass_canceled_submissions_are_their_accounts_own(alice, bob):
+async def test_reports_of_rejections_and_mass_cancels_are_visible_only_to_their_account(alice, bob):
     refused = (await alice.post("/v1/orders", json=order(price="0.001"))).json()["report"]
     canceled = (await alice.delete("/v1/orders?account=alice")).json()
     for report in (refused, canceled):
@@ -142,7 +142,7 @@ async def test_refused_and_mass_canceled_submissions_are_their_accounts_own(alic
         assert_refused(await bob.get(where), 404, "not_held")
 
 
-async def test_market_data_does_not_tell_who_traded(venue, alice, bob, admin, bobs_order):
+async def test_trades_name_only_the_accounts_of_the_callers_key(venue, alice, bob, admin, bobs_order):
     await alice.post("/v1/orders", json=order())
 
     async def names_seen(key):
@@ -156,7 +156,7 @@ async def test_market_data_does_not_tell_who_traded(venue, alice, bob, admin, bo
     assert await names_seen(BOTH) == await names_seen(ADMIN) == {"alice", "a1", "bob", "b1"}
 
 
-async def test_the_book_does_not_tell_whose_orders_wait(venue, bobs_order):
+async def test_the_book_does_not_show_who_owns_the_orders(venue, bobs_order):
     async with venue.client(READER) as reader:
         for level in (2, 3):
             text = (await reader.get(f"/v1/book/ACME?level={level}")).text

@@ -28,7 +28,7 @@ def client_with(key, venue) -> RaftbookClient:
 
 
 @pytest.mark.parametrize("key", [READER, ALICE, BOTH], ids=lambda key: key.key_id)
-async def test_a_key_for_some_accounts_is_refused_a_digest_and_gets_the_rest_of_each_answer(venue, key):
+async def test_a_key_limited_to_some_accounts_gets_node_status_without_digests(venue, key):
     async with venue.client(key) as http:
         for path in ASKING:
             assert_refused(await http.get(path), 403, "forbidden")
@@ -57,7 +57,7 @@ async def test_a_read_key_for_all_accounts_sees_digests_and_verifies(venue):
         assert (await client.verify()).agree
 
 
-async def test_verify_with_a_key_for_some_accounts_compares_nothing_and_names_the_key_that_it_needs(venue):
+async def test_verify_with_a_restricted_key_compares_nothing_and_names_the_key_it_needs(venue):
     async with client_with(ALICE, venue) as client:
         verification = await client.verify()
     assert not verification.agree
@@ -65,7 +65,7 @@ async def test_verify_with_a_key_for_some_accounts_compares_nothing_and_names_th
     assert sentence.startswith("not compared: digests and checksums are shown only to keys for all accounts")
 
 
-def test_nodes_of_an_older_release_that_still_show_their_digests_do_not_make_a_cluster_agree():
+def test_verify_does_not_report_agreement_if_one_node_withholds_its_digest():
     older = [NodeDigests(node_id, "url", 9, "same") for node_id in ("n1", "n2")]
     assert not judge(9, [*older, NodeDigests("n3", "url", problem="no", problem_code="forbidden")]).agree
 

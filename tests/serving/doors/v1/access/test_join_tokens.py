@@ -70,7 +70,7 @@ async def test_a_token_adds_one_node_and_gets_its_certificate(joining):
 
 
 @pytest.mark.parametrize(("level", "is_replaced"), [(2, False), (4, False), (4, True)])
-async def test_a_token_is_void_when_its_node_is_removed(joining, venue, level, is_replaced):
+async def test_a_token_becomes_invalid_when_its_node_is_removed(joining, venue, level, is_replaced):
     await venue.submit(RaiseLevel(level))
     client = joining(token())
     assert (await client.submit({**NODE, "invitation": INVITATION}))["status"] == "accepted"
@@ -100,12 +100,12 @@ async def test_a_token_is_void_when_its_node_is_removed(joining, venue, level, i
         {"op": "revoke_key", "key_id": ADMIN.key_id},
     ],
 )
-async def test_a_token_does_nothing_else(joining, command):
+async def test_a_token_cannot_submit_any_other_command(joining, command):
     report = await joining(token()).submit(command)
     assert (report["status"], report["reason"]) == ("rejected", "forbidden")
 
 
-async def test_a_token_opens_no_other_endpoint(joining, venue):
+async def test_a_token_is_refused_at_other_endpoints(joining, venue):
     headers = {"Authorization": f"Bearer {token()}"}
     async with httpx.AsyncClient(transport=venue.transport, base_url="http://localhost", headers=headers) as http:
         for path in ("/v1/orders", "/v1/keys", "/v1/book/ACME", "/v1/node"):
@@ -114,7 +114,7 @@ async def test_a_token_opens_no_other_endpoint(joining, venue):
             assert "only for `raftbook node join`" in answer.json()["detail"]
 
 
-async def test_a_token_is_good_only_if_an_admin_key_has_signed_it_for_this_cluster_lately(joining, venue):
+async def test_a_token_must_be_unexpired_and_signed_by_an_admin_key_for_this_cluster(joining, venue):
     other = key_of(Role.ADMIN, "otherops")
     for unfit in (
         token(ALICE),

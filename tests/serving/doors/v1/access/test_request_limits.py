@@ -22,7 +22,7 @@ from tests.support.raw_http import serving
 from tests.support.server import serve
 
 
-async def test_a_key_that_asks_too_often_is_told_when_to_come_again():
+async def test_a_key_over_its_rate_limit_gets_429_with_retry_after():
     venue = await venue_of(config_with_keys(key_requests_per_s=2))
     async with venue.client(ALICE) as alice, venue.client(BOB) as bob:
         answers = [await alice.get("/v1/book/ACME") for _ in range(20)]
@@ -34,7 +34,7 @@ async def test_a_key_that_asks_too_often_is_told_when_to_come_again():
         assert (await bob.get("/v1/book/ACME")).status_code == 200
 
 
-async def test_each_command_counts():
+async def test_each_command_of_a_batch_counts_toward_the_rate_limit():
     venue = await venue_of(config_with_keys(key_requests_per_s=20))
     commands = [{"op": "cancel_all", "account": "alice"}] * 200
     async with venue.client(ALICE) as alice:
@@ -48,7 +48,7 @@ async def test_each_command_counts():
     ("key", "limit"),
     [(ALICE, "key_requests_per_s"), (ALICE, "address_requests_per_s"), (None, "address_requests_per_s")],
 )
-async def test_commands_over_the_stream_count_as_well(key, limit):
+async def test_stream_commands_count_toward_the_rate_limit(key, limit):
     venue = await venue_of(make_config(**{limit: 2}) if key is None else config_with_keys(**{limit: 2}))
     async with stream_of(venue, key) as stream:
         for number in range(20):
@@ -60,7 +60,7 @@ async def test_commands_over_the_stream_count_as_well(key, limit):
         assert all(0 < error["retry_after_s"] <= 1 for error in limited)
 
 
-async def test_an_address_that_asks_too_often_is_refused_before_anything_is_looked_at():
+async def test_an_address_over_its_rate_limit_is_refused_before_authentication():
     venue = await venue_of(config_with_keys(address_requests_per_s=2))
     async with venue.client(None) as nobody:
         codes = [(await nobody.get("/v1/book/ACME")).json()["code"] for _ in range(20)]
@@ -68,7 +68,7 @@ async def test_an_address_that_asks_too_often_is_refused_before_anything_is_look
     assert codes[-1] == "rate_limited"
 
 
-async def test_addresses_are_limited_where_no_keys_are_required_as_well():
+async def test_the_address_limit_applies_when_no_keys_are_required():
     app = NodeApp(MemoryNode(make_config(address_requests_per_s=2)))
     async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://localhost") as client:
         statuses = [(await client.get("/healthz")).status_code for _ in range(20)]
@@ -79,7 +79,7 @@ async def test_addresses_are_limited_where_no_keys_are_required_as_well():
 @pytest.mark.parametrize(
     ("method", "path", "status"), [("GET", "/made/up", 404), ("PUT", "/v1/orders", 405), ("OPTIONS", "/v1/orders", 204)]
 )
-async def test_what_does_not_exist_counts_as_well(method, path, status):
+async def test_unknown_paths_and_methods_count_toward_the_rate_limit(method, path, status):
     app = NodeApp(MemoryNode(make_config(address_requests_per_s=2)))
     async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://localhost") as client:
         answers = [await client.request(method, path) for _ in range(20)]
@@ -89,7 +89,7 @@ async def test_what_does_not_exist_counts_as_well(method, path, status):
 
 
 @pytest.mark.parametrize("path", ["/v1/stream", "/made/up"])
-async def test_handshakes_of_websockets_count_as_well(path):
+async def test_websocket_handshakes_count_toward_the_rate_limit(path):
     app = NodeApp(MemoryNode(make_config(address_requests_per_s=2)))
     statuses = []
     async with serve(app) as url:
@@ -113,7 +113,7 @@ async def statuses_with(forwarded_for, *, security=None):
         return [(await http.get(url, headers={"X-Forwarded-For": one})).status_code for one in forwarded_for]
 
 
-async def test_nobody_gets_round_the_limit_with_a_header():
+async def test_a_forwarding_header_does_not_bypass_the_rate_limit():
     """Not even from loopback, as long as the configuration trusts no proxy there."""
     assert 429 in await statuses_with([f"198.51.100.{number}" for number in range(20)])
 
@@ -125,7 +125,7 @@ async def test_behind_a_trusted_proxy_each_client_has_its_own_limit():
     assert 429 in await statuses_with([f"2001:db8:1:2{n:02}::1" for n in range(20)], security=security)
 
 
-async def test_a_cluster_on_loopback_limits_nobody_unless_it_says_so():
+async def test_a_loopback_cluster_has_no_rate_limits_by_default():
     assert make_config().key_requests_per_s == make_config().address_requests_per_s == 0
     assert make_config("192.0.2.1:8101").key_requests_per_s == 5_000
     assert make_config("127.0.0.1:8101", "node.example.com:8101").address_requests_per_s == 10_000

@@ -14,7 +14,7 @@ async def counts_at(venue) -> dict[str, int]:
 
 
 @pytest.mark.parametrize(("limit", "statuses"), [(0, {200}), (3, {200, 429})])
-async def test_requests_count_without_a_limit_and_beyond_it(limit, statuses):
+async def test_requests_are_counted_whether_or_not_they_are_rate_limited(limit, statuses):
     venue = await venue_of(config_with_keys(key_requests_per_s=limit))
     async with venue.unchecked_client(ALICE) as alice:
         assert {(await alice.get("/v1/instruments")).status_code for _ in range(10)} == statuses
@@ -22,7 +22,7 @@ async def test_requests_count_without_a_limit_and_beyond_it(limit, statuses):
     assert (counts[ALICE.key_id], counts[BOB.key_id], counts[ADMIN.key_id]) == (10, 0, 1)
 
 
-async def test_each_command_of_a_batch_counts():
+async def test_each_command_of_a_batch_is_counted_as_a_request():
     venue = await venue_of(config_with_keys())
     async with venue.unchecked_client(ALICE) as alice:
         batch = [{"op": "new", **order(f"a{number}", account="alice")} for number in range(7)]
@@ -31,7 +31,7 @@ async def test_each_command_of_a_batch_counts():
 
 
 @pytest.mark.parametrize("limits", [{}, {"address_requests_per_s": 5}, {"max_outstanding_per_connection": 2}], ids=str)
-async def test_commands_of_a_stream_count_whatever_refuses_them(limits):
+async def test_stream_commands_are_counted_even_if_they_are_refused(limits):
     venue = await venue_of(config_with_keys(**limits))
     async with stream_of(venue, ALICE) as stream:
         for number in range(20):

@@ -8,7 +8,7 @@ from tests.support.keyed_venue import ADMIN, ALICE, BOTH, READER, assert_refused
 from tests.support.sample_orders import order, sell
 
 
-async def test_a_key_reads_what_its_accounts_use_and_nothing_of_others() -> None:
+async def test_a_key_sees_only_the_usage_of_its_own_accounts() -> None:
     venue = await venue_of(config_with_keys())
     await venue.submit(SetAccountLimits("alice", allowance=100))
     await venue.submit(*(command_from_fields("new", one) for one in (order(display_quantity="1"), sell(quantity="1"))))
@@ -32,7 +32,7 @@ async def test_a_key_reads_what_its_accounts_use_and_nothing_of_others() -> None
         assert (await alice.get("/v1/usage")).json()[0]["allowance_used"] == 0
 
 
-async def test_all_accounts_come_in_pages() -> None:
+async def test_the_usage_of_all_accounts_is_paginated() -> None:
     venue = await venue_of(config_with_keys())
     await venue.submit(*(SetAccountLimits(name, 1) for name in "cab"), command_from_fields("new", order(account="d")))
     async with venue.client(ADMIN) as admin:

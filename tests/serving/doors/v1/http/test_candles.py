@@ -45,7 +45,7 @@ async def test_the_trades_of_a_minute_are_one_candle(http):
     }
 
 
-async def test_each_interval_with_a_trade_has_its_candle_and_limit_takes_the_latest(http, service):
+async def test_each_interval_with_a_trade_has_a_candle_and_limit_returns_the_latest(http, service):
     await trade(http, 1, "10.00", "1")
     service.pass_time(2 * MINUTE_NS)
     await trade(http, 2, "12.00", "1")
@@ -60,7 +60,7 @@ async def test_each_interval_with_a_trade_has_its_candle_and_limit_takes_the_lat
         assert (whole["open"], whole["close"], whole["trade_count"]) == ("10.00", "14.00", 3)
 
 
-async def test_a_node_that_does_not_know_all_trades_of_a_candle_says_since_when_it_counts(http, service):
+async def test_candles_report_the_time_from_which_they_are_complete_after_a_history_gap(http, service):
     await trade(http, 1, "10.00", "1")
     with service.by_snapshot():
         service.execute(Tick())
@@ -71,7 +71,7 @@ async def test_a_node_that_does_not_know_all_trades_of_a_candle_says_since_when_
     assert document["candles"][0]["start"] < document["known_from"]
 
 
-async def test_unknown_intervals_and_symbols_name_near_ones(http):
+async def test_an_unknown_interval_or_symbol_gets_suggestions(http):
     wrong_interval = await http.get("/v1/candles/ACME", params={"interval": "1min"})
     assert (wrong_interval.status_code, wrong_interval.json()["field"]) == (400, "interval")
     assert "1m" in wrong_interval.json()["near"]

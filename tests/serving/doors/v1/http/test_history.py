@@ -26,7 +26,7 @@ async def pages(http, path, **params):
 
 
 @pytest.mark.wide
-async def test_a_fill_is_what_an_order_traded(http):
+async def test_a_fill_shows_one_side_of_a_trade(http):
     await trade(http, 1, quantity="2")
     response = await http.get("/v1/fills", params={"account": "bob"})
     (fill,) = response.json()
@@ -45,7 +45,7 @@ async def test_a_fill_is_what_an_order_traded(http):
     assert (taken["side"], taken["liquidity"], "closes_order" in taken) == ("buy", "taker", False)
 
 
-async def test_pages_have_everything_once_and_in_both_directions(http):
+async def test_pagination_returns_each_item_once_in_both_directions(http):
     for number in range(12):
         await trade(http, number, quantity="1")
     both = await pages(http, "/v1/fills", limit=5)
@@ -58,7 +58,7 @@ async def test_pages_have_everything_once_and_in_both_directions(http):
     assert [trade["trade_id"] for trade in before] == [5, 4, 3, 2, 1]
 
 
-async def test_a_node_that_has_not_come_to_a_cursor_gives_no_page(http, service):
+async def test_a_cursor_ahead_of_the_node_gets_503_not_caught_up(http, service):
     """The cursor is from a node that is ahead. A page would lack what lies between."""
     await trade(http, 1)
     for path in ("/v1/fills?", "/v1/trades?", "/v1/transfers?", "/v1/orders?status=closed&", "/v1/ledger?account=bob&"):
@@ -68,7 +68,7 @@ async def test_a_node_that_has_not_come_to_a_cursor_gives_no_page(http, service)
     assert len(await pages(http, "/v1/fills", cursor=f"{service.state.index}-1")) == 1
 
 
-async def test_the_fills_of_an_order_come_as_they_happened(http):
+async def test_the_fills_of_an_order_are_listed_oldest_first(http):
     await http.post("/v1/orders", json=sell("large", price="10.00", quantity="3"))
     for number in range(3):
         await http.post("/v1/orders", json=order(f"b{number}", price="10.00", quantity="1"))
@@ -76,7 +76,7 @@ async def test_the_fills_of_an_order_come_as_they_happened(http):
     assert [(fill["trade_id"], "closes_order" in fill) for fill in fills] == [(1, False), (2, False), (3, True)]
 
 
-async def test_ended_orders_say_when_and_why(http):
+async def test_ended_orders_show_when_and_why_they_ended(http):
     await trade(http, 1, quantity="5")
     await http.post("/v1/orders", json=order("rests", price="9.00"))
     await http.delete("/v1/orders/by-client-id/alice/rests")
@@ -91,7 +91,7 @@ async def test_ended_orders_say_when_and_why(http):
     assert [one["order_id"] for one in (await http.get("/v1/orders", params={"status": "filled"})).json()] == [1, 2]
 
 
-async def test_a_wrong_page_says_what_is_expected(http):
+async def test_an_invalid_cursor_gets_an_error_that_says_what_is_expected(http):
     problem = (await http.get("/v1/fills", params={"cursor": "2"})).json()
     assert problem["detail"] == "cursor: '2' is not valid; expected the Raftbook-Next-Cursor of the page before"
 
@@ -109,7 +109,7 @@ async def test_a_time_may_be_a_date_or_iso_8601(http):
         assert len(await pages(http, "/v1/trades", **params)) == count, params
 
 
-async def test_a_time_in_another_unit_is_refused_everywhere(http):
+async def test_a_time_in_milliseconds_is_refused_by_every_history_endpoint(http):
     for path in ("/v1/fills", "/v1/trades", "/v1/transfers", "/v1/orders", "/v1/candles/ACME"):
         problem = (await http.get(path, params={"to_time": 1796054400000})).json()
         assert (
@@ -127,13 +127,13 @@ async def test_an_expiry_may_be_iso_8601_but_not_a_date_alone(http):
     assert (problem["code"], problem["field"]) == ("malformed", "expire_time")
 
 
-async def test_open_orders_have_no_end_to_sort_by(http):
+async def test_sort_and_cursor_are_refused_for_open_orders(http):
     for params in ({"sort": "newest"}, {"status": "all", "cursor": "1-1"}):
         response = await http.get("/v1/orders", params=params)
         assert (response.status_code, response.json()["field"]) == (400, "status")
 
 
-async def test_trades_that_the_exchange_has_forgotten(http, monkeypatch):
+async def test_old_trades_are_read_from_the_history(http, monkeypatch):
     monkeypatch.setattr("raftbook.queries.markets.TRADES_KEPT", 3)
     for number in range(8):
         await trade(http, number, quantity="1")
@@ -144,7 +144,7 @@ async def test_trades_that_the_exchange_has_forgotten(http, monkeypatch):
     assert [trade["trade_id"] for trade in latest.json()] == [7, 8]
 
 
-async def test_candles_go_back_in_pages(http, service):
+async def test_candles_can_be_paged_backwards_in_time(http, service):
     for number in range(5):
         await trade(http, number, quantity="1", not_after=2**63 - 1)
         service.pass_time(60 * 10**9)
@@ -197,7 +197,7 @@ async def test_a_ledger_ends_with_the_balance_and_fees_name_their_asset(venue, a
     assert balances == ["1000.00", None, None, "502.50"]
 
 
-async def test_an_account_sees_its_own_past_alone(alice, bob, admin):
+async def test_an_account_sees_only_its_own_history(alice, bob, admin):
     await trade(admin, 1, quantity="1")
     for client, account in ((alice, "alice"), (bob, "bob")):
         assert {fill["account"] for fill in (await client.get("/v1/fills")).json()} == {account}

@@ -71,7 +71,7 @@ async def test_a_node_of_the_cluster_gets_a_certificate_for_its_own_key(service)
         assert (rubbish.status_code, rubbish.json()["code"]) == (400, "certificate_invalid")
 
 
-async def test_no_node_gets_a_certificate_with_which_it_could_pass_for_another(service):
+async def test_a_certificate_that_could_impersonate_another_node_is_refused(service):
     request = {"request": certificates.new_request(certificates.new_key()).decode()}
     add(service, "n4", "n5")
     add(service, "n5", "10.0.0.5")
@@ -83,14 +83,14 @@ async def test_no_node_gets_a_certificate_with_which_it_could_pass_for_another(s
 
 
 @pytest.mark.parametrize("hosts", ["n1", "N1", "a.example,n9", "*.example", "", ",".join(["a.example"] * 9)])
-async def test_further_hosts_are_few_and_none_could_be_the_id_of_a_node(service, hosts):
+async def test_extra_hosts_are_refused_if_they_are_invalid_too_numerous_or_resemble_a_node_id(service, hosts):
     request = {"request": certificates.new_request(certificates.new_key()).decode(), "hosts": hosts}
     async with client_of(service) as http:
         answer = await http.get("/v1/cluster/nodes/n2/certificate", params=request)
     assert (answer.status_code, answer.json()["code"]) == (400, "certificate_invalid")
 
 
-async def test_a_node_without_the_key_of_the_ca_says_so():
+async def test_a_node_without_the_ca_key_refuses_to_sign_certificates():
     request = {"request": certificates.new_request(certificates.new_key()).decode()}
     async with client_of(MemoryNode()) as http:
         answer = await http.get("/v1/cluster/nodes/n1/certificate", params=request)
@@ -98,7 +98,7 @@ async def test_a_node_without_the_key_of_the_ca_says_so():
         assert not (await http.get("/v1/cluster/invitation")).json()["signs_certificates"]
 
 
-async def test_pages_of_nodes_that_joined_may_call_this_one(service):
+async def test_the_web_page_of_a_joined_node_is_an_allowed_origin(service):
     add(service, "n4")
     order = {"symbol": "ACME", "side": "buy", "quantity": "1", "price": "1"}
     async with client_of(service) as http:
@@ -108,7 +108,7 @@ async def test_pages_of_nodes_that_joined_may_call_this_one(service):
         assert "127.0.0.1:8104" in (await http.get("/")).headers["content-security-policy"]
 
 
-async def test_observers_make_no_majority(service):
+async def test_observers_do_not_count_toward_the_majority(service):
     for number in (4, 5, 6):
         add(service, f"n{number}")
     async with client_of(service) as http:

@@ -38,7 +38,7 @@ async def samples(http) -> dict[str, float]:
     }
 
 
-async def test_the_figures_of_a_node_are_those_that_it_tells_elsewhere(http, service):
+async def test_metrics_agree_with_the_status_of_the_node(http, service):
     service.stall()
     entering = asyncio.create_task(http.post("/v1/orders", json=order("a1")))
     await service.has_taken(2)
@@ -65,7 +65,7 @@ async def test_the_figures_of_a_node_are_those_that_it_tells_elsewhere(http, ser
     assert found["raftbook_feed_subscribers"] == found["raftbook_feed_dropped_subscribers_total"] == 0
 
 
-async def test_requests_are_counted_by_route_and_status_and_not_by_what_clients_make_up(http):
+async def test_requests_are_counted_by_route_and_status_so_clients_cannot_add_labels(http):
     def counted(found, route, status, method="GET"):
         labels = json.dumps({"method": method, "route": route, "status": str(status)})
         return found.get(f"raftbook_http_requests_total{labels}", 0)
@@ -88,7 +88,7 @@ async def test_requests_are_counted_by_route_and_status_and_not_by_what_clients_
 
 
 @pytest.mark.wide
-async def test_the_first_fault_of_a_node_is_an_increase():
+async def test_the_counter_of_500_answers_starts_at_zero_before_the_first_error():
     """Of a counter that is there before it: Prometheus sees no increase in one that begins at 1."""
     service = MemoryNode()
     transport = httpx.ASGITransport(NodeApp(service))
@@ -100,7 +100,7 @@ async def test_the_first_fault_of_a_node_is_an_increase():
         assert (await samples(http))[name] == 1
 
 
-async def test_only_a_key_for_all_accounts_sees_what_they_have_together(service):
+async def test_only_a_key_for_all_accounts_sees_total_deposits(service):
     of_all = key_of(Role.READ, "reader03")
     commands = [command_from_fields(command["op"], command) for command in MONEY]
     await service.submissions.submit([*commands, creation_of(READER), creation_of(of_all, "*")], wait_s=10)
@@ -155,7 +155,7 @@ def logged(tmp_path):
         stream.close()
 
 
-async def test_an_answer_has_the_id_that_the_client_gave_or_one_of_its_own(http):
+async def test_an_answer_has_the_clients_request_id_or_a_generated_one(http):
     given = await http.get("/v1/node", headers={"X-Request-Id": "desk-7:42"})
     made = [(await http.get("/v1/node")).headers["x-request-id"] for _ in range(2)]
 
@@ -178,7 +178,7 @@ async def test_at_level_debug_every_request_is_logged(http, logged):
     assert 0 < line["took_ms"] < 10_000
 
 
-async def test_at_level_info_only_what_failed_for_the_node_s_own_reasons(http, service, logged):
+async def test_at_level_info_only_server_errors_are_logged(http, service, logged):
     lines = logged("info")
 
     await http.get("/v1/book/ACME")

@@ -80,7 +80,7 @@ async def test_an_order_holds_its_cost_and_a_trade_settles_it(service, http):
     }
 
 
-async def test_a_market_order_may_say_what_it_spends(service, http):
+async def test_a_market_order_can_specify_an_amount_to_spend(service, http):
     fund(service)
     await http.post("/v1/orders", json=SELL)
     spending = {"symbol": "SPOT", "account": "alice", "side": "buy", "spend": "350"}
@@ -89,7 +89,7 @@ async def test_a_market_order_may_say_what_it_spends(service, http):
 
 
 @pytest.mark.wide
-async def test_the_balances_of_all_are_those_of_one_log_index_though_the_node_goes_on(service):
+async def test_a_listing_of_all_balances_is_consistent_while_money_moves(service):
     """While they are read, money moves between accounts, and once the node takes in a snapshot."""
     fund(service)
     accounts = [f"a{number}" for number in range(5 * SLICE_ACCOUNTS)]
@@ -114,18 +114,18 @@ async def test_the_balances_of_all_are_those_of_one_log_index_though_the_node_go
     assert list(map(msgspec.json.decode, texts)) == list(map(record_to_json, exchange.balances(None, "USD")))
 
 
-async def test_an_asset_that_there_is_not_is_a_404_that_names_near_ones(service, http):
+async def test_an_unknown_asset_gets_404_with_suggestions(service, http):
     fund(service)
     response = await http.get("/v1/balances", params={"asset": "USDT"})
     assert (response.status_code, response.json()["code"], response.json()["near"]) == (404, "unknown_asset", ["USD"])
 
 
-class TestKeys:
+class TestKeyPermissions:
     @pytest.fixture(autouse=True)
     async def money(self, venue):
         fund(venue.service)
 
-    async def test_balances_are_seen_like_orders(self, venue):
+    async def test_a_key_lists_only_the_balances_of_its_accounts(self, venue):
         async def listed(key, query=""):
             async with venue.client(key) as client:
                 return [found["account"] for found in (await client.get(f"/v1/balances{query}")).json()]
@@ -134,7 +134,7 @@ class TestKeys:
         assert await listed(BOTH) == await listed(ADMIN) == ["alice", "bob"]
         assert await listed(READER) == []
 
-    async def test_another_accounts_money_is_out_of_reach(self, alice):
+    async def test_access_to_another_accounts_money_is_forbidden(self, alice):
         assert_refused(await alice.get("/v1/balances?account=bob"), 403, "forbidden")
         assert_refused(await alice.get("/v1/accounts/bob"), 403, "forbidden")
         assert_refused(await alice.post("/v1/accounts/bob/cancel-after", json={"timeout_s": 1}), 403, "forbidden")
@@ -146,7 +146,7 @@ class TestKeys:
         assert (await alice.post("/v1/accounts/alice/cancel-after", json={"timeout_s": 60})).status_code == 200
         assert (await admin.post("/v1/transfers", json=transfer)).status_code == 200
 
-    async def test_the_fee_of_another_account_is_not_told(self, alice, bob, venue):
+    async def test_the_fee_of_the_other_account_in_a_trade_is_hidden(self, alice, bob, venue):
         await bob.post("/v1/orders", json=SELL)
         report = (await alice.post("/v1/orders", json=BUY)).json()
         for trade in (
@@ -162,19 +162,19 @@ class TestKeys:
             assert trade["maker_fee"] == "0.25"
             assert "taker_fee" not in trade
 
-    async def test_a_stream_tells_only_the_own_balances(self, venue):
+    async def test_a_stream_cannot_subscribe_to_another_accounts_balances(self, venue):
         async with stream_of(venue, ALICE) as stream:
             assert (await stream.ask("subscribe", channel="balances", account="bob"))["code"] == "forbidden"
             assert (await stream.ask("cancel_on_disconnect", account="bob"))["code"] == "forbidden"
             assert (await stream.ask("subscribe", channel="balances", account="alice"))["type"] == "snapshot"
 
 
-class TestTheChannel:
+class TestBalancesChannel:
     @pytest.fixture(autouse=True)
     async def money(self, market):
         fund(market.service)
 
-    async def test_balances_come_whole_whenever_they_change(self, market, client):
+    async def test_full_balances_are_sent_on_every_change(self, market, client):
         first = await client.ask("subscribe", channel="balances", account="alice")
         assert first == {
             "channel": "balances",
@@ -191,7 +191,7 @@ class TestTheChannel:
         assert balances_of(second["balances"]) == {("alice", "USD"): ("1000.00", "500.50")}
 
     @pytest.mark.parametrize("account", ["alice", "bob", "venue"])
-    async def test_a_trade_changes_what_three_accounts_have(self, market, client, account):
+    async def test_a_trade_updates_the_balances_of_buyer_seller_and_venue(self, market, client, account):
         await market.enter(SELL)
         await client.ask("subscribe", channel="balances", account=account)
         await market.enter(BUY)
@@ -199,13 +199,13 @@ class TestTheChannel:
         assert told["balances"] == (await market.http.get(f"/v1/balances?account={account}")).json()
         assert told["balances"]
 
-    async def test_a_transfer_changes_what_both_accounts_have(self, market, client):
+    async def test_a_transfer_updates_the_balances_of_the_receiver(self, market, client):
         await client.ask("subscribe", channel="balances", account="carol")
         transfer = {"account": "alice", "to_account": "carol", "asset": "USD", "amount": "5", "reference": "t1"}
         await market.http.post("/v1/transfers", json=transfer)
         assert balances_of((await client.hear())["balances"]) == {("carol", "USD"): ("5.00", "0.00")}
 
-    async def test_after_a_reconnection_only_a_change_is_told(self, market, client):
+    async def test_after_a_reconnect_balances_are_sent_only_if_they_changed(self, market, client):
         seen = (await client.ask("subscribe", channel="balances", account="alice"))["sequence"]
         async with open_stream(market.url) as other:
             await other.say("subscribe", channel="balances", account="alice", from_sequence=seen)

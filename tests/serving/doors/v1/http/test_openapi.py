@@ -45,7 +45,7 @@ async def document(http):
     return (await http.get("/openapi.json")).json()
 
 
-async def test_every_route_is_described_but_the_pages_and_the_stream(document):
+async def test_every_route_is_described_except_static_files_and_the_stream(document):
     app = NodeApp(MemoryNode())
     routes = app.doors[-1].routes
 
@@ -56,7 +56,7 @@ async def test_every_route_is_described_but_the_pages_and_the_stream(document):
 
 
 @pytest.mark.wide
-def test_every_problem_that_is_raised_anywhere_is_named():
+def test_every_problem_code_that_is_raised_is_documented():
     """The stream's own errors are its protocol's, and not answers of the HTTP interface."""
     tables = [table for name, table in vars(problem_codes).items() if name.isupper() and isinstance(table, dict)]
     named = {(status, code) for table in tables for status, codes in table.items() for code in codes}
@@ -78,7 +78,7 @@ def test_every_problem_that_is_raised_anywhere_is_named():
     assert raised - named == {(429, "too_many_subscriptions")}
 
 
-async def test_operations_have_names_of_their_own(document):
+async def test_every_operation_has_a_unique_id_and_a_summary(document):
     names = [operation["operationId"] for path in document["paths"].values() for operation in path.values()]
 
     assert len(names) == len(set(names))
@@ -201,7 +201,7 @@ class OnlyContracts(Decimals):
 @pytest.mark.parametrize("command", COMMANDS, ids=lambda command: command["op"])
 @pytest.mark.campaign
 @pytest.mark.real_loop
-async def test_a_field_may_be_what_its_schema_allows_and_nothing_else(document, command):
+async def test_a_field_accepts_exactly_the_values_that_its_schema_allows(document, command):
     """But for what JSON Schema cannot say: digits that do not fit 64 bits, more than 18 decimals."""
     check = OpenApiCheck(document)
     form = {"$ref": f"#/components/schemas/{FORMS[command['op']].__name__}"}
@@ -229,7 +229,7 @@ async def test_a_field_may_be_what_its_schema_allows_and_nothing_else(document, 
     assert not differing, "\n".join(differing)
 
 
-async def test_the_schema_of_a_list_says_which_orders_need_a_size(document):
+async def test_the_order_list_schema_and_the_parser_agree_on_which_orders_need_a_size(document):
     check, form = OpenApiCheck(document), {"$ref": "#/components/schemas/NewListForm"}
     sizes = [{}, {"quantity": "1"}, {"spend": "1"}, {"quantity": "1", "proceeds": "1"}]
     for list_type, first, second in product(("oco", "oto"), sizes, sizes):
@@ -240,7 +240,7 @@ async def test_the_schema_of_a_list_says_which_orders_need_a_size(document):
             command_from_json(json.dumps(command))
 
 
-async def test_the_reference_page_is_whole_and_takes_nothing_from_elsewhere(http):
+async def test_the_reference_page_loads_only_files_that_the_node_serves(http):
     page = await http.get("/docs")
 
     assert page.headers["content-type"] == "text/html; charset=utf-8"
@@ -254,7 +254,7 @@ async def test_the_reference_page_is_whole_and_takes_nothing_from_elsewhere(http
 
 
 @pytest.mark.long
-def test_schemathesis_finds_nothing_at_a_real_node():
+def test_schemathesis_finds_no_issues_in_a_running_node():
     """A short run with all checks; `make fuzz-api` makes long ones. A finding prints how to repeat it."""
     command = [sys.executable, "-m", "tests.fuzzing", "--seed", "1", "--max-examples", "4", "--no-shrink"]
 

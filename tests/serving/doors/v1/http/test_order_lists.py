@@ -14,7 +14,7 @@ async def names(http, **query):
     return [found["client_order_id"] for found in (await http.get("/v1/orders", params=query)).json()]
 
 
-async def test_exits_are_listed_until_one_cancel_ends_their_list(http):
+async def test_exit_orders_are_listed_as_inactive_and_canceling_one_cancels_the_whole_list(http):
     in_cbor = {"content": cbor2.dumps(bracket()), "headers": {"Content-Type": "application/cbor"}}
     assert (await http.post("/v1/order-lists", **in_cbor)).status_code == 200
     assert await names(http) == await names(http, account="alice") == ["l1-1", "l1-2", "l1-3"]
@@ -29,7 +29,7 @@ async def test_exits_are_listed_until_one_cancel_ends_their_list(http):
     assert unnamed["client_order_id"] == unnamed["client_list_id"] + "-2"
 
 
-async def test_an_error_names_the_order_and_a_refusal_has_its_reason(http):
+async def test_a_list_error_names_the_faulty_order_and_a_rejection_has_its_reason(http):
     for orders, words in [
         ('[{"side": "buy", "quantity": "1"}, {"side": "sell", "prize": "1"}]', "did you mean price?"),
         ('[{"side": "buy", "quantity": "1"}, {"side": "sell", "price": "x"}]', "orders[1].price: "),
@@ -59,7 +59,7 @@ async def test_a_stop_that_trails_shows_its_trigger_price(http):
     assert "trigger_price" not in (await http.get("/v1/orders/1")).json()
 
 
-async def test_the_list_of_another_account_shows_in_no_feed_and_no_report(venue, alice, bob):
+async def test_another_accounts_order_list_appears_in_no_feed_or_report(venue, alice, bob):
     index = venue.service.state.index
     own = (await alice.post("/v1/order-lists", json=bracket("secret"))).json()
     refused = (await alice.post("/v1/order-lists", json=bracket("secret2", symbol="NONE"))).json()["report"]

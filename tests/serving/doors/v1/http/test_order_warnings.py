@@ -53,7 +53,7 @@ async def check(http, status, cases):
         assert words in report.get("warning", "") if words else "warning" not in report, (command, report)
 
 
-async def test_a_trailing_exit_that_cannot_pay_its_trigger_price_gets_a_warning_and_the_remedy_works(http):
+async def test_a_trailing_exit_that_cannot_fill_at_its_trigger_gets_a_warning_whose_advice_works(http):
     await open_spot(http)
     trailing = stop("buy", trailing_percent="2")
     useless = (
@@ -110,7 +110,7 @@ async def test_an_order_of_a_list_that_would_run_at_once_gets_a_warning(http):
     await check(http, "accepted", cases)
 
 
-async def test_a_refusal_says_what_helps(http):
+async def test_a_rejected_order_gets_advice_on_how_to_fix_it(http):
     await open_spot(http)
     orders = [{**order, "quantity": "5"} for order in (limit("buy", "20"), limit("sell", "22"), stop("sell", "19"))]
     await check(http, "accepted", [(linked("a", "otoco", *orders, account="alice"), None)])

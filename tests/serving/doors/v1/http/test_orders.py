@@ -34,7 +34,7 @@ async def test_an_accepted_order_is_answered_200_with_its_report(http, service):
     assert await book(http) == ([["100.25", "5"]], [])
 
 
-async def test_a_trade_is_in_the_report_of_the_order_that_took(http):
+async def test_the_report_of_the_taker_includes_the_trade(http):
     await http.post("/v1/orders", json=sell(price="100.20", quantity="2"))
 
     report = (await http.post("/v1/orders", json=order())).json()
@@ -79,7 +79,7 @@ async def test_a_business_rejection_is_a_409_problem_that_holds_the_report(http)
     assert problem["report"]["events"][0]["reason"] == "unknown_symbol"
 
 
-async def test_the_same_order_again_is_answered_with_the_first_one(http):
+async def test_a_duplicate_order_gets_the_report_of_the_first_order(http):
     first = (await http.post("/v1/orders", json=order())).json()
 
     again = (await http.post("/v1/orders", json=order())).json()
@@ -89,7 +89,7 @@ async def test_the_same_order_again_is_answered_with_the_first_one(http):
     assert await book(http) == ([["100.25", "5"]], [])
 
 
-async def test_who_does_not_want_to_wait_gets_202_and_a_place_to_ask_again(http):
+async def test_wait_pending_returns_202_and_a_url_to_poll(http):
     response = await http.post("/v1/orders", json=order(), params={"wait": "pending"})
 
     assert response.status_code == 202
@@ -104,7 +104,7 @@ async def test_who_does_not_want_to_wait_gets_202_and_a_place_to_ask_again(http)
     assert settled.json()["order"]["client_order_id"] == "a1"
 
 
-async def test_a_wait_in_vain_ends_in_outcome_unknown_and_the_order_is_still_executed_once(http, service):
+async def test_a_timeout_returns_outcome_unknown_and_the_order_still_runs_once(http, service):
     service.stall()
 
     response = await http.post("/v1/orders", json=order(), params={"wait_s": "0.02"})
@@ -119,7 +119,7 @@ async def test_a_wait_in_vain_ends_in_outcome_unknown_and_the_order_is_still_exe
     assert (await http.post("/v1/orders", json=order())).json()["events"][0]["duplicate"] is True
 
 
-async def test_a_busy_node_says_when_to_come_again_and_takes_nothing(http, service):
+async def test_a_busy_node_refuses_an_order_with_429_and_retry_after(http, service):
     service.busy_answers = 1
 
     response = await http.post("/v1/orders", json=order())
@@ -131,7 +131,7 @@ async def test_a_busy_node_says_when_to_come_again_and_takes_nothing(http, servi
     assert await book(http) == ([], [])
 
 
-async def test_a_node_that_drains_takes_nothing_and_still_answers_reads(http, service):
+async def test_a_draining_node_refuses_orders_but_answers_reads(http, service):
     service.draining = True
 
     response = await http.post("/v1/orders", json=order())
@@ -140,7 +140,7 @@ async def test_a_node_that_drains_takes_nothing_and_still_answers_reads(http, se
     assert (await http.get("/v1/book/ACME")).status_code == 200
 
 
-async def test_a_node_that_has_just_started_and_is_behind_takes_nothing(http, service):
+async def test_a_node_that_is_catching_up_after_a_start_refuses_orders(http, service):
     service.is_behind = True
     taken = service.taken
 
@@ -157,7 +157,7 @@ PATHS = ["/v1/orders/by-client-id/alice/a1", "/v1/orders/1?account=alice"]
 
 
 @pytest.mark.parametrize("path", PATHS)
-async def test_an_order_is_read_replaced_and_cancelled_by_either_of_its_names(http, path):
+async def test_an_order_can_be_read_replaced_and_canceled_by_order_id_or_client_order_id(http, path):
     await http.post("/v1/orders", json=order())
 
     assert (await http.get(path)).json()["quantity"] == "5"
@@ -172,7 +172,7 @@ async def test_an_order_is_read_replaced_and_cancelled_by_either_of_its_names(ht
     assert (again.status_code, again.json()["code"]) == (409, "unknown_order")
 
 
-async def test_the_account_default_stands_where_none_is_named(http):
+async def test_a_request_without_an_account_uses_the_default_account(http):
     fields = order()
     del fields["account"]
     await http.post("/v1/orders", json=fields)
@@ -182,7 +182,7 @@ async def test_the_account_default_stands_where_none_is_named(http):
     assert (await http.get("/v1/orders/1")).json()["account"] == "default"
 
 
-async def test_the_account_of_a_replace_may_stand_in_the_body(http):
+async def test_a_replace_can_name_its_account_in_the_body(http):
     await http.post("/v1/orders", json=order())
 
     response = await http.patch("/v1/orders/1", json={"quantity": "3", "account": "alice"})
@@ -190,7 +190,7 @@ async def test_the_account_of_a_replace_may_stand_in_the_body(http):
     assert response.json()["order"]["quantity"] == "3"
 
 
-async def test_an_order_of_another_account_is_unknown(http):
+async def test_reading_or_canceling_another_accounts_order_fails_as_not_found(http):
     await http.post("/v1/orders", json=order())
 
     assert (await http.delete("/v1/orders/1", params={"account": "bob"})).json()["code"] == "unknown_order"
@@ -198,7 +198,7 @@ async def test_an_order_of_another_account_is_unknown(http):
     assert await book(http) == ([["100.25", "5"]], [])
 
 
-async def test_cancel_all_takes_an_account_and_if_wanted_a_side(http):
+async def test_cancel_all_filters_by_account_and_optionally_by_side(http):
     await http.post("/v1/orders", json=order("a1"))
     await http.post("/v1/orders", json=order("a2", side="sell", price="101"))
     await http.post("/v1/orders", json=sell("b1", price="102"))
@@ -213,7 +213,7 @@ async def test_cancel_all_takes_an_account_and_if_wanted_a_side(http):
 # ---------------------------------------------------------------- many commands
 
 
-async def test_commands_are_answered_in_order_and_a_bad_one_stops_nothing(http):
+async def test_a_batch_is_answered_in_order_and_a_bad_command_does_not_stop_the_rest(http):
     commands = [
         {"op": "new", **order("a1")},
         {"op": "new", **order("a2", price="abc")},
@@ -236,7 +236,7 @@ async def test_commands_are_answered_in_order_and_a_bad_one_stops_nothing(http):
     assert sequences == list(range(sequences[0], sequences[0] + 3))
 
 
-async def test_commands_come_and_go_in_cbor_as_well(http):
+async def test_a_batch_can_be_sent_and_answered_in_cbor(http):
     commands = [
         {"op": "new", **order("a1", quantity=5)},
         {"op": "new", **sell("b1", price="100.25", quantity="2")},
@@ -261,9 +261,7 @@ async def test_commands_come_and_go_in_cbor_as_well(http):
     ("media_type", "dumps", "loads"),
     [("application/json", json.dumps, json.loads), ("application/cbor", cbor2.dumps, cbor2.loads)],
 )
-async def test_among_many_commands_too_an_order_without_a_client_order_id_gets_a_random_one(
-    http, media_type, dumps, loads
-):
+async def test_a_batch_order_without_a_client_order_id_gets_a_random_one(http, media_type, dumps, loads):
     fields = order()
     del fields["client_order_id"]
     body = dumps([{"op": "new", **fields}, {"op": "new", **fields}])
@@ -274,7 +272,7 @@ async def test_among_many_commands_too_an_order_without_a_client_order_id_gets_a
     assert first["order"]["client_order_id"] != second["order"]["client_order_id"]
 
 
-async def test_no_commands_are_no_reports(http):
+async def test_an_empty_batch_returns_an_empty_list(http):
     assert (await http.post("/v1/commands", json=[])).json() == []
 
 
@@ -292,7 +290,7 @@ async def test_pending_commands_are_collected_by_origin_and_sequence(http):
 
 
 @pytest.mark.parametrize("limits", [{"max_commands_per_request": 100, "reports_kept": 100}])
-async def test_a_report_that_the_node_has_forgotten_is_a_404(http):
+async def test_a_report_that_the_node_no_longer_stores_gets_404(http):
     first = (await http.post("/v1/orders", json=order())).json()
     for start in (0, 100):
         commands = [{"op": "new", **order(f"b{start + number}")} for number in range(100)]
@@ -303,13 +301,13 @@ async def test_a_report_that_the_node_has_forgotten_is_a_404(http):
     assert (response.status_code, response.json()["code"]) == (404, "not_held")
 
 
-async def test_a_submission_of_another_origin_that_is_yet_to_come_is_pending(http):
+async def test_a_not_yet_applied_submission_from_another_node_process_is_reported_as_pending(http):
     response = await http.get("/v1/submissions/n1.0/12", params={"wait_s": "0.01"})
 
     assert (response.status_code, response.json()["status"]) == (202, "pending")
 
 
-async def test_a_submission_that_was_never_made_is_not_held(http):
+async def test_a_submission_that_was_never_made_gets_404(http):
     origin = (await http.post("/v1/orders", json=order())).json()["origin"]
 
     for path in (f"/v1/submissions/{origin}/9999", "/v1/submissions/n7.1/12"):
@@ -338,7 +336,7 @@ EXPIRE_TIME = 4_102_444_800_000_000_000
 """In the year 2100."""
 
 
-async def test_a_stop_limit_iceberg_with_a_time_is_taken_changed_and_listed_among_the_open_orders(http):
+async def test_a_stop_limit_iceberg_with_an_expiry_can_be_placed_changed_and_listed(http):
     entered = {
         "order_type": "stop_limit",
         "stop_price": "105",
@@ -388,7 +386,7 @@ async def test_a_stop_is_triggered_by_a_trade(http):
     assert "price" not in stop
 
 
-async def test_an_order_against_one_s_own_is_prevented(http):
+async def test_self_trade_prevention_cancels_an_order_that_would_match_its_own_account(http):
     await http.post("/v1/orders", json=order("a1"))
 
     report = (
@@ -404,7 +402,7 @@ async def test_an_order_against_one_s_own_is_prevented(http):
     assert await book(http) == ([["100.25", "5"]], [])
 
 
-async def test_an_order_whose_time_has_come_is_refused(http):
+async def test_an_order_with_an_expire_time_in_the_past_is_rejected(http):
     response = await http.post("/v1/orders", json=order(expire_time=1))
 
     assert (response.status_code, response.json()["code"]) == (409, "expired")
@@ -425,7 +423,7 @@ async def test_a_long_list_of_orders_is_read_page_by_page(http):
     assert pages == [[1, 2], [3, 4], [5]]
 
 
-async def test_an_unknown_order_is_a_404_that_names_near_ones(http):
+async def test_an_unknown_order_gets_404_with_suggestions(http):
     await http.post("/v1/orders", json=order("spread-7"))
 
     response = await http.get("/v1/orders/by-client-id/alice/spread7")
@@ -436,7 +434,7 @@ async def test_an_unknown_order_is_a_404_that_names_near_ones(http):
     assert (await http.get("/v1/orders/999")).json()["code"] == "unknown_order"
 
 
-async def test_for_near_ones_only_the_latest_few_orders_are_looked_at(http):
+async def test_suggestions_for_an_unknown_order_use_only_the_latest_orders(http):
     """An account may have very many, and any client may ask for what does not exist."""
 
     commands = [{"op": "new", **order(f"order-{number}", price="1.00", quantity="1")} for number in range(300)]
@@ -452,7 +450,7 @@ async def test_for_near_ones_only_the_latest_few_orders_are_looked_at(http):
     assert (unknown.status_code, unknown.json()["near"]) == (404, [])
 
 
-async def test_a_read_waits_until_the_log_is_applied_that_far(http, service):
+async def test_a_read_with_a_minimum_log_index_waits_until_that_index_is_applied(http, service):
     service.stall()
     pending = asyncio.ensure_future(http.post("/v1/orders", json=order(), params={"wait_s": "5"}))
     reading = asyncio.ensure_future(http.get("/v1/orders", params={"at_least": service.state.index + 1}))
@@ -465,7 +463,7 @@ async def test_a_read_waits_until_the_log_is_applied_that_far(http, service):
     assert (await pending).status_code == 200
 
 
-async def test_a_read_that_would_wait_too_long_is_not_caught_up(http, service):
+async def test_a_read_that_times_out_waiting_for_a_log_index_gets_503(http, service):
     response = await http.get("/v1/orders", params={"at_least": service.state.index + 1, "wait_s": "0.02"})
 
     assert (response.status_code, response.json()["code"]) == (503, "not_caught_up")

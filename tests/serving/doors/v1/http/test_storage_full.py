@@ -34,7 +34,7 @@ async def http(transport):
         ("DELETE", "/v1/orders?account=alice", None),
     ],
 )
-async def test_nothing_is_taken_and_it_says_when_to_come_again_and_what_to_do(http, method, path, body):
+async def test_a_command_gets_507_with_retry_after_and_advice(http, method, path, body):
     response = await http.request(method, path, json=body)
 
     assert response.status_code == 507
@@ -47,7 +47,7 @@ async def test_nothing_is_taken_and_it_says_when_to_come_again_and_what_to_do(ht
     assert (await http.get("/v1/node")).json()["intake_items"] == 0
 
 
-async def test_reads_go_on_and_say_how_much_room_there_is(http):
+async def test_reads_still_work_and_show_the_free_disk_space(http):
     for path in ("/v1/instruments", "/v1/orders", "/healthz", "/readyz"):
         assert (await http.get(path)).status_code == 200
     node = (await http.get("/v1/node")).json()
@@ -57,12 +57,12 @@ async def test_reads_go_on_and_say_how_much_room_there_is(http):
     assert member["storage_full"] is True
 
 
-async def test_a_linearizable_read_needs_room_as_well(http):
+async def test_a_linearizable_read_gets_507(http):
     response = await http.get("/v1/instruments", params={"consistency": "linearizable"})
     assert (response.status_code, response.json()["code"]) == (507, "storage_full")
 
 
-async def test_the_client_does_not_try_again_by_itself(transport):
+async def test_the_client_does_not_retry_after_a_507(transport):
     async with RaftbookClient("http://localhost", transport=transport) as client:
         with pytest.raises(ProblemError) as refused:
             await client.submit({"op": "new", **order()})

@@ -7,7 +7,7 @@ from tests.support.sample_orders import order, sell
 OMEGA = {"symbol": "OMEGA", "price_decimals": 1, "quantity_decimals": 2, "tick_size": "0.1", "lot_size": "0.01"}
 
 
-async def test_each_market_has_its_best_prices_its_last_and_what_rests(http):
+async def test_a_ticker_shows_best_prices_last_price_and_resting_orders(http):
     for name, price, quantity in (("a1", "100", "5"), ("a2", "101", "3"), ("a3", "101", "2")):
         await http.post("/v1/orders", json=order(name, price=price, quantity=quantity))
     for name, price, quantity in (("b1", "101", "4"), ("b2", "103", "7")):
@@ -37,7 +37,7 @@ async def test_each_market_has_its_best_prices_its_last_and_what_rests(http):
     assert (document["orders_accepted"], document["trades_executed"]) == (5, 2)
 
 
-async def test_what_was_refused_was_executed_all_the_same(http):
+async def test_a_rejected_order_counts_as_an_executed_submission_but_not_as_an_accepted_order(http):
     before = (await http.get("/v1/tickers")).json()
     assert (await http.post("/v1/orders", json=order(price="100.001"))).status_code == 409
     after = (await http.get("/v1/tickers")).json()
@@ -45,7 +45,7 @@ async def test_what_was_refused_was_executed_all_the_same(http):
     assert after["orders_accepted"] == before["orders_accepted"] == 0
 
 
-async def test_a_market_of_which_nothing_is_known_yet_says_no_more_than_that(http):
+async def test_the_ticker_of_an_empty_market_has_no_prices(http):
     await http.post("/v1/instruments", json=OMEGA)
     await http.patch("/v1/instruments/OMEGA", json={"status": "halted"})
     tickers = (await http.get("/v1/tickers")).json()["tickers"]

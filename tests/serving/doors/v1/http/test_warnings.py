@@ -48,7 +48,7 @@ def about(account):
 
 
 @pytest.mark.parametrize("command", about("bbo"), ids=lambda command: command["op"])
-async def test_a_command_about_an_unknown_account_is_executed_and_names_the_nearest(http, command):
+async def test_a_command_for_an_unknown_account_runs_and_suggests_a_similar_name(http, command):
     (report,) = await send(http, command)
     assert (report["status"], report["warning"]) == ("accepted", OF_BBO)
 
@@ -62,7 +62,7 @@ async def test_an_account_stays_known_after_its_money_has_left(http):
     assert [report.get("warning") for report in reports] == [None, None]
 
 
-async def test_a_refusal_warns_if_a_wrong_name_would_explain_it(http):
+async def test_a_rejection_has_a_warning_if_a_mistyped_account_could_explain_it(http):
     reports = await send(
         http,
         money("withdraw", "bbo"),
@@ -73,7 +73,7 @@ async def test_a_refusal_warns_if_a_wrong_name_would_explain_it(http):
     assert [report.get("warning") for report in reports] == [OF_BBO, OF_BBO, OF_BBO, None]
 
 
-async def test_single_requests_warn_too_and_a_block_does_not_make_an_account_known(http):
+async def test_an_unknown_account_gets_a_warning_in_single_requests_even_after_it_is_blocked(http):
     assert (await http.patch("/v1/accounts/bbo", json={"status": "blocked"})).json()["warning"] == OF_BBO
     assert (await http.delete("/v1/orders/1?account=bbo")).json()["report"]["warning"] == OF_BBO
     account = (await http.get("/v1/accounts/bbo")).json()
@@ -81,7 +81,7 @@ async def test_single_requests_warn_too_and_a_block_does_not_make_an_account_kno
     assert "warning" not in (await http.get("/v1/accounts/bob")).json()
 
 
-async def test_among_many_accounts_the_nearest_is_found_for_the_first_warnings_of_a_request(http):
+async def test_only_the_first_warnings_of_a_request_suggest_a_similar_account(http):
     names = [*(f"customer-{number}" for number in range(2 * MOST_COMPARED)), "customer-zebra"]
     await send(http, *(money("deposit", name) for name in names))
     reports = await send(http, *[{"op": "cancel_all", "account": "customer-zerba"}] * (MOST_SUGGESTIONS + 1))
@@ -89,13 +89,13 @@ async def test_among_many_accounts_the_nearest_is_found_for_the_first_warnings_o
     assert reports[-1]["warning"].endswith("customer-zerba; check the name, unless the account is new")
 
 
-async def test_a_key_makes_its_account_known(admin):
+async def test_an_account_that_has_a_key_gets_no_unknown_account_warning(admin):
     assert "warning" not in (await admin.delete("/v1/orders?account=bob")).json()
     assert (await admin.delete("/v1/orders?account=bbo")).json()["warning"] == OF_BBO
 
 
 @pytest.mark.parametrize(("decimals", "total"), [(18, "9.22"), (13, "922337.20"), (12, None)])
-async def test_an_asset_whose_largest_total_is_below_a_million_gets_a_warning(http, decimals, total):
+async def test_an_asset_gets_a_warning_if_its_decimals_limit_its_total_to_under_a_million(http, decimals, total):
     report = (await http.post("/v1/assets", json={"asset": "ETH", "decimals": decimals})).json()
     assert f"can have only {total} ETH" in report["warning"] if total else "warning" not in report
 
@@ -122,6 +122,6 @@ async def test_a_fee_that_rounds_to_zero_gets_a_warning(http, fields, words):
     assert words in report["warning"] if words else "warning" not in report
 
 
-async def test_so_does_a_change_of_fees(http):
+async def test_changing_a_fee_so_that_it_rounds_to_zero_gets_a_warning(http):
     report = (await http.post("/v1/instruments/COINS/fees", json={"taker_fee": "0.3"})).json()
     assert "a trade of less than 3.34 USD does not pay it" in report["warning"]

@@ -82,14 +82,14 @@ ENDPOINTS_WITH_BODY = [
 
 @pytest.mark.parametrize(("method", "path"), ENDPOINTS_WITH_BODY)
 @pytest.mark.parametrize("body", BODIES.values(), ids=BODIES.keys())
-async def test_a_body_that_is_no_json_object_is_malformed(http, service, method, path, body):
+async def test_a_body_that_is_not_a_json_object_is_malformed(http, service, method, path, body):
     problem = await refused(http, service, method, path, content=body, headers=JSON)
 
     assert (problem["status"], problem["code"]) == (400, "malformed")
 
 
 @pytest.mark.parametrize("body", [body for name, body in BODIES.items() if name != "an array"])
-async def test_a_body_that_is_no_json_array_is_malformed(http, service, body):
+async def test_a_batch_body_that_is_not_a_json_array_is_malformed(http, service, body):
     problem = await refused(http, service, "POST", "/v1/commands", content=body, headers=JSON)
 
     assert (problem["status"], problem["code"]) == (400, "malformed")
@@ -114,14 +114,14 @@ async def test_a_body_that_is_no_json_array_is_malformed(http, service, body):
         b"\x81\xa1\x61\xff\x01",
     ],
 )
-async def test_a_body_that_is_no_plain_cbor_array_is_malformed(http, service, body):
+async def test_a_batch_body_that_is_not_a_plain_cbor_array_is_malformed(http, service, body):
     problem = await refused(http, service, "POST", "/v1/commands", content=body, headers=CBOR)
 
     assert (problem["status"], problem["code"]) == (400, "malformed")
 
 
 @pytest.mark.parametrize("value", [b"\xf9\x7e\x00", b"\xf7", b"\xe0", b"\xf9\x3c\x00", b"\x41a", b"\xf6", b"\x80"])
-async def test_a_cbor_value_that_no_field_takes_is_malformed(http, service, value):
+async def test_a_cbor_value_of_the_wrong_type_is_malformed(http, service, value):
     """NaN, undefined, a simple value, a float, bytes, null, an array, each as the symbol."""
     before = state_of(service)
     command = b"\x81\xa2\x62op\x6aset_status\x66symbol" + value
@@ -144,21 +144,21 @@ async def test_a_cbor_value_that_no_field_takes_is_malformed(http, service, valu
         {"Content-Type": "application/json", "Content-Encoding": "gzip"},
     ],
 )
-async def test_another_content_type_is_refused_by_name(http, service, method, path, headers):
+async def test_an_unsupported_content_type_gets_415_with_the_accepted_types(http, service, method, path, headers):
     problem = await refused(http, service, method, path, content=b"{}", headers=headers)
 
     assert (problem["status"], problem["code"]) == (415, "unsupported_media_type")
     assert "application/json" in problem["accepted"]
 
 
-async def test_json_with_a_charset_of_utf_8_is_json(http):
+async def test_json_with_charset_utf_8_is_accepted(http):
     headers = {"Content-Type": 'Application/JSON; Charset="UTF-8"'}
 
     assert (await http.post("/v1/orders", content=json.dumps(order()), headers=headers)).status_code == 200
 
 
 @pytest.mark.parametrize(("method", "path"), [*ENDPOINTS_WITH_BODY, ("POST", "/v1/commands")])
-async def test_a_body_beyond_the_bound_is_refused_without_reading_it_all(http, service, method, path):
+async def test_an_oversized_body_is_refused_without_reading_all_of_it(http, service, method, path):
     read = 0
 
     async def endless():
@@ -174,7 +174,7 @@ async def test_a_body_beyond_the_bound_is_refused_without_reading_it_all(http, s
     assert read <= 66
 
 
-async def test_a_body_that_announces_its_size_is_refused_unread(http, service):
+async def test_a_body_with_an_oversized_content_length_is_refused_unread(http, service):
     read = 0
 
     async def announced():
@@ -189,7 +189,7 @@ async def test_a_body_that_announces_its_size_is_refused_unread(http, service):
     assert read <= 1
 
 
-async def test_more_commands_than_a_request_may_hold_are_refused_whole(http, service):
+async def test_a_batch_with_too_many_commands_is_refused_as_a_whole(http, service):
     commands = [{"op": "cancel_all", "account": "alice"}] * 101
 
     for content, headers in ((json.dumps(commands), JSON), (cbor2.dumps(commands), CBOR)):
@@ -243,7 +243,7 @@ async def test_more_commands_than_a_request_may_hold_are_refused_whole(http, ser
         ("prize", "100"),
     ],
 )
-async def test_a_field_that_an_order_cannot_have_is_named(http, service, field, value):
+async def test_an_invalid_order_field_is_named_in_the_error(http, service, field, value):
     problem = await refused(http, service, "POST", "/v1/orders", json={**order(), field: value})
 
     assert (problem["status"], problem["code"]) == (400, "malformed")
@@ -303,7 +303,7 @@ async def test_a_field_that_an_order_cannot_have_is_named(http, service, field, 
         ("PATCH", "/v1/instruments/ACME", {"status": "halted", "symbol": "B"}, "symbol"),
     ],
 )
-async def test_a_field_that_the_endpoint_does_not_take_is_named(http, service, method, path, fields, field):
+async def test_a_field_that_the_endpoint_rejects_is_named_in_the_error(http, service, method, path, fields, field):
     problem = await refused(http, service, method, path, json=fields)
 
     assert (problem["status"], problem["code"]) == (400, "malformed")
@@ -374,7 +374,7 @@ async def test_a_field_that_the_endpoint_does_not_take_is_named(http, service, m
         ("GET", "/readyz?noleader=perhaps", "noleader"),
     ],
 )
-async def test_a_path_or_query_that_makes_no_sense_is_named(http, service, method, path, field):
+async def test_an_invalid_path_or_query_parameter_is_named_in_the_error(http, service, method, path, field):
     problem = await refused(http, service, method, path)
 
     assert (problem["status"], problem["code"], problem["field"]) == (400, "malformed", field)
@@ -391,14 +391,14 @@ async def test_a_path_or_query_that_makes_no_sense_is_named(http, service, metho
         ("self_trade_prevention", SelfTradePrevention),
     ],
 )
-async def test_what_is_allowed_is_listed_whole(http, service, field, members):
+async def test_an_invalid_enum_value_gets_an_error_that_lists_all_allowed_values(http, service, field, members):
     problem = await refused(http, service, "POST", "/v1/orders", json={**order(), field: "xyz"})
 
     *first, last = [member.label for member in members]
     assert f"expected {', '.join(first)} or {last}" in problem["detail"]
 
 
-async def test_the_trading_statuses_and_the_statuses_of_orders_are_listed_whole(http, service):
+async def test_an_invalid_status_gets_an_error_that_lists_all_allowed_statuses(http, service):
     problem = await refused(http, service, "PATCH", "/v1/instruments/ACME", json={"status": "xyz"})
     assert "expected trading, halted, closed, auction or ended" in problem["detail"]
     problem = await refused(http, service, "POST", "/v1/instruments/ACME/uncross", json={"status": "xyz"})
@@ -410,7 +410,7 @@ async def test_the_trading_statuses_and_the_statuses_of_orders_are_listed_whole(
     )
 
 
-async def test_a_misspelt_parameter_is_answered_with_the_right_one(http, service):
+async def test_a_misspelt_parameter_gets_an_error_that_suggests_the_correct_name(http, service):
     problem = await refused(http, service, "GET", "/v1/book/ACME?dept=5")
 
     assert problem["near"] == ["depth"]
@@ -451,7 +451,7 @@ QUERIES = st.dictionaries(
 @pytest.mark.wide
 @settings(max_examples=tries(60), suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(PATHS, BODIES_OF_ANY_KIND, QUERIES, st.sampled_from([JSON, CBOR, {}]))
-async def test_no_request_whatsoever_is_answered_with_a_500(http, service, endpoint, body, query, headers):
+async def test_no_random_request_gets_a_500(http, service, endpoint, body, query, headers):
     """One node lives through all examples: whatever they did to it, the next one is answered as well."""
     response = await http.request(*endpoint, content=body, params={"wait_s": "0", **query}, headers=headers)
 

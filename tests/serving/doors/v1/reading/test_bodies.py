@@ -34,7 +34,7 @@ async def open_orders(http):
         ({"content": b"[]"}, []),
     ],
 )
-async def test_the_body_of_a_delete_narrows_it(http, body, left):
+async def test_the_body_of_a_delete_filters_which_orders_are_canceled(http, body, left):
     assert (await http.request("DELETE", "/v1/orders?account=alice", **body)).status_code == 200
     assert await open_orders(http) == left
 
@@ -51,7 +51,7 @@ async def test_the_body_of_a_delete_narrows_it(http, body, left):
         ("/v1/orders/1?account=alice", {"json": {"quantity": "1"}}, 400),
     ],
 )
-async def test_a_delete_whose_body_cannot_be_obeyed_cancels_nothing(http, path, body, status):
+async def test_a_delete_with_an_invalid_body_cancels_nothing(http, path, body, status):
     assert (await http.request("DELETE", path, **body)).status_code == status
     assert await open_orders(http) == ["buy", "sell", "other"]
 

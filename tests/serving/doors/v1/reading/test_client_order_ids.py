@@ -56,7 +56,7 @@ async def transport(service):
 @nasty_examples
 @settings(max_examples=tries(15), suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(client_order_ids)
-async def test_an_id_is_the_same_on_its_whole_way(http, service, transport, name):
+async def test_a_client_order_id_survives_the_api_snapshots_and_files_unchanged(http, service, transport, name):
     account = next(accounts)
     entered = order(name, account=account)
     async with RaftbookClient("http://localhost", transport=transport) as client:
@@ -93,7 +93,7 @@ async def test_an_id_is_the_same_on_its_whole_way(http, service, transport, name
         assert response.json()["order"] == {**listed, "quantity": "4", "leaves_quantity": "0", "status": "canceled"}
 
 
-async def test_at_level_1_a_wider_id_is_refused_with_what_to_do_and_stops_no_other_order():
+async def test_at_level_1_an_extended_id_is_rejected_with_advice_and_other_orders_still_run():
     service = MemoryNode(is_upgraded=False)
     service.execute(command_from_json(json.dumps({"op": "add_instrument", **ACME})))
     transport = httpx.ASGITransport(NodeApp(service))

@@ -30,26 +30,26 @@ def in_time(answer):
 
 
 @pytest.mark.parametrize(("valid_for_s", "is_in_time"), [(1, False), (9.5, False), (30, True)])
-class TestValidity:
-    async def test_an_order_is_valid_for_so_long_from_when_the_node_takes_it(self, late, valid_for_s, is_in_time):
+class TestValidForSeconds:
+    async def test_an_order_expires_valid_for_s_seconds_after_the_node_receives_it(self, late, valid_for_s, is_in_time):
         assert in_time(await late.post("/v1/orders", json=order("a2", valid_for_s=valid_for_s))) is is_in_time
 
-    async def test_in_cbor_as_in_json(self, late, valid_for_s, is_in_time):
+    async def test_the_time_limit_applies_to_an_order_in_cbor(self, late, valid_for_s, is_in_time):
         content = cbor2.dumps(order("a2", valid_for_s=valid_for_s))
         assert in_time(await late.post("/v1/orders", content=content, headers=IN_CBOR)) is is_in_time
 
-    async def test_among_many(self, late, valid_for_s, is_in_time):
+    async def test_the_time_limit_applies_to_a_command_in_a_batch(self, late, valid_for_s, is_in_time):
         cancel = {"op": "cancel", "account": "alice", "client_order_id": "a1", "valid_for_s": valid_for_s}
         (as_json,) = (await late.post("/v1/commands", json=[cancel])).json()
         (as_cbor,) = (await late.post("/v1/commands", content=cbor2.dumps([cancel]), headers=IN_CBOR)).json()
         reasons = (as_json.get("reason"), as_cbor.get("reason"))
         assert reasons == ((None, "unknown_order") if is_in_time else ("submission_expired", "submission_expired"))
 
-    async def test_a_cancel_says_it_in_its_query(self, late, valid_for_s, is_in_time):
+    async def test_a_cancel_reads_its_time_limit_from_the_query(self, late, valid_for_s, is_in_time):
         for path in ("/v1/orders/1?account=alice&", "/v1/orders?account=alice&"):
             assert in_time(await late.delete(f"{path}valid_for_s={valid_for_s}")) is is_in_time
 
-    async def test_a_replace_and_what_an_admin_does(self, late, valid_for_s, is_in_time):
+    async def test_the_time_limit_applies_to_replaces_and_admin_commands(self, late, valid_for_s, is_in_time):
         fields = {"valid_for_s": valid_for_s}
         assert in_time(await late.patch("/v1/orders/1?account=alice", json={**fields, "quantity": "4"})) is is_in_time
         assert in_time(await late.patch("/v1/instruments/BETA", json={**fields, "status": "auction"})) is is_in_time
@@ -57,7 +57,7 @@ class TestValidity:
             assert in_time(await late.post("/v1/instruments/BETA/uncross", json=fields))
 
 
-async def test_what_came_too_late_names_both_clocks(late):
+async def test_an_expired_submission_reports_both_log_time_and_its_deadline(late):
     answer = (await late.post("/v1/orders", json=order("a2", not_after=START_TIME - S))).json()
     report = answer["report"]
     assert answer["code"] == "submission_expired"
@@ -67,7 +67,7 @@ async def test_what_came_too_late_names_both_clocks(late):
     assert "send valid_for_s" in answer["detail"]
 
 
-async def test_an_expire_time_that_has_passed_is_held_against_log_time(late):
+async def test_expire_time_is_compared_with_log_time(late):
     answer = (await late.post("/v1/orders", json=order("a2", expire_time=START_TIME, valid_for_s=30))).json()
     assert answer["code"] == "expired"
     assert f"(log time was {answer['report']['timestamp']})" in answer["detail"]
@@ -82,7 +82,7 @@ async def test_an_expire_time_that_has_passed_is_held_against_log_time(late):
         ({"valid_for_s": 1, "not_after": 7}, "cannot be combined with not_after; leave one of them out"),
     ],
 )
-async def test_a_validity_that_says_nothing_clear_is_refused(http, fields, words):
+async def test_an_invalid_valid_for_s_is_refused(http, fields, words):
     answer = await http.post("/v1/orders", json=order(**fields))
     assert (answer.status_code, answer.json()["field"]) == (400, "valid_for_s")
     assert words in answer.json()["detail"]
@@ -91,7 +91,7 @@ async def test_a_validity_that_says_nothing_clear_is_refused(http, fields, words
         assert (in_query.status_code, in_query.json()["field"]) == (400, "valid_for_s")
 
 
-async def test_commands_on_the_stream_say_the_same(market, client):
+async def test_the_time_limit_applies_to_stream_commands(market, client):
     market.service.entry_takes_ns = 10 * S
     for valid_for_s, status in ((1, "rejected"), (30, "accepted")):
         for encoding in ("json", "cbor"):
@@ -101,7 +101,7 @@ async def test_commands_on_the_stream_say_the_same(market, client):
             assert answers[-1]["report"]["status"] == status
 
 
-class TestSymbol:
+class TestSymbolCheck:
     @pytest.fixture
     async def http(self, http):
         """ACME has order 1 of alice."""
@@ -110,7 +110,7 @@ class TestSymbol:
         return http
 
     @pytest.mark.parametrize("path", ["/v1/orders/1?account=alice&", "/v1/orders/by-client-id/alice/a1?"])
-    async def test_a_cancel_or_replace_with_the_symbol_of_another_order_does_nothing(self, http, path):
+    async def test_a_cancel_or_replace_with_the_wrong_symbol_does_nothing(self, http, path):
         changes = {"quantity": "4"}
         for answer in (
             await http.delete(f"{path}symbol=BETA"),
@@ -125,7 +125,7 @@ class TestSymbol:
         assert (await http.patch(f"{path}symbol=ACME", json={"symbol": "BETA"})).json()["field"] == "symbol"
         assert (await http.delete(f"{path}symbol=ACME")).json()["order"]["status"] == "canceled"
 
-    async def test_among_many_commands_each_is_judged_by_itself(self, http):
+    async def test_the_symbol_is_checked_separately_for_each_command_of_a_batch(self, http):
         cancel = {"op": "cancel", "account": "alice", "client_order_id": "a1"}
         reports = (
             await http.post("/v1/commands", json=[{**cancel, "symbol": "BETA"}, {**cancel, "symbol": "ACME"}])
@@ -135,21 +135,21 @@ class TestSymbol:
             ("accepted", None),
         ]
 
-    async def test_an_order_on_its_way_has_whatever_symbol_is_said(self, http):
+    async def test_a_cancel_with_a_symbol_works_for_an_order_earlier_in_the_same_batch(self, http):
         """Only the log can know it."""
         new = {"op": "new", **order("a2")}
         cancel = {"op": "cancel", "account": "alice", "client_order_id": "a2", "symbol": "ACME"}
         reports = (await http.post("/v1/commands", json=[new, cancel])).json()
         assert [report["status"] for report in reports] == ["accepted", "accepted"]
 
-    async def test_on_the_stream(self, market, client):
+    async def test_a_stream_cancel_with_the_wrong_symbol_is_refused(self, market, client):
         await market.enter(order("a1"))
         cancel = {"account": "alice", "client_order_id": "a1", "request_id": 1}
         refused = await client.ask("cancel", **cancel, symbol="BETA")
         assert (refused["error"]["code"], refused["error"]["field"]) == ("unknown_order", "symbol")
         assert (await client.ask("cancel", **cancel, symbol="ACME"))["report"]["status"] == "accepted"
 
-    async def test_nobody_learns_the_symbol_of_an_order_of_others(self, bob, alice):
+    async def test_the_symbol_of_another_accounts_order_is_not_revealed(self, bob, alice):
         await bob.post("/v1/orders", json=sell())
         cancel = {"op": "cancel", "account": "bob", "client_order_id": "b1", "symbol": "BETA"}
         (report,) = (await alice.post("/v1/commands", json=[cancel])).json()

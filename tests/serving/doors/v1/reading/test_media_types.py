@@ -28,7 +28,7 @@ READS = [
 
 
 @pytest.mark.parametrize("path", READS)
-async def test_a_read_says_the_same_in_both(http, path):
+async def test_a_read_returns_the_same_data_in_json_and_cbor(http, path):
     await http.post("/v1/orders", json=order("a1"))
     await http.post("/v1/orders", json=sell("b1", quantity="2"))
 
@@ -56,9 +56,7 @@ async def test_a_read_says_the_same_in_both(http, path):
         ("POST", "/v1/commands", [{"op": "cancel_all", "account": "alice"}]),
     ],
 )
-async def test_a_command_in_cbor_is_answered_in_cbor_and_in_json_if_the_client_likes_it_better(
-    http, method, path, body
-):
+async def test_a_cbor_command_is_answered_in_cbor_unless_the_client_asks_for_json(http, method, path, body):
     await http.post("/v1/orders", json=order("a1"))
     content, headers = cbor2.dumps(body), {"Content-Type": CBOR}
 
@@ -71,14 +69,14 @@ async def test_a_command_in_cbor_is_answered_in_cbor_and_in_json_if_the_client_l
     assert again.headers["content-type"] in (JSON, "application/problem+json")
 
 
-async def test_a_problem_is_json_whatever_the_client_accepts(http):
+async def test_an_error_response_is_json_regardless_of_the_accept_header(http):
     answer = await http.get("/v1/book/NOPE", headers={"Accept": CBOR})
 
     assert (answer.status_code, answer.headers["content-type"]) == (404, "application/problem+json")
     assert answer.json()["code"] == "unknown_symbol"
 
 
-async def test_a_command_whose_answer_the_client_would_not_take_is_not_executed(http, service):
+async def test_a_command_with_an_unsupported_accept_header_is_not_executed(http, service):
     before = service.state.index
 
     answer = await http.post("/v1/orders", json=order("a1"), headers={"Accept": "text/html"})
@@ -92,7 +90,7 @@ async def test_a_command_whose_answer_the_client_would_not_take_is_not_executed(
 @pytest.mark.parametrize(
     "body", [b"", b"\xff", b"\x80", cbor2.dumps([order()]), cbor2.dumps({1: 2}), cbor2.dumps(order()) + b"\x00"]
 )
-async def test_a_body_that_is_no_cbor_map_is_malformed(http, service, body):
+async def test_a_body_that_is_not_a_cbor_map_is_malformed(http, service, body):
     before = service.state.index
 
     answer = await http.post("/v1/orders", content=body, headers={"Content-Type": CBOR})
@@ -123,17 +121,17 @@ def request_with(**headers: str) -> Request:
         ("nonsense, application/cbor", CBOR),
     ],
 )
-def test_the_form_is_the_one_that_the_client_likes_best(accept, expected):
+def test_the_media_type_with_the_highest_accept_quality_is_chosen(accept, expected):
     assert accepted_media_type(request_with(accept=accept), (JSON, CBOR)) == expected
 
 
-def test_of_two_that_it_likes_as_well_it_gets_the_one_that_it_speaks():
+def test_the_content_type_of_the_request_breaks_a_tie_between_accepted_types():
     assert accepted_media_type(request_with(accept="*/*", content_type=CBOR), (JSON, CBOR)) == CBOR
     assert accepted_media_type(request_with(content_type=f"{JSON}; charset=utf-8"), (CBOR, JSON)) == JSON
 
 
 @pytest.mark.parametrize("accept", ["text/html", "application/json;q=0", "*/*;q=0", "image/*", ","])
-def test_what_rules_out_all_forms_is_a_problem_that_names_them(accept):
+def test_an_accept_header_that_excludes_all_types_gets_406_with_the_options(accept):
     with pytest.raises(ProblemError) as caught:
         accepted_media_type(request_with(accept=accept), (JSON, CBOR))
 

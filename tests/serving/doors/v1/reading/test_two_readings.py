@@ -25,7 +25,7 @@ async def http(http):
     return http
 
 
-async def test_one_order(http):
+async def test_an_order_with_a_comma_in_a_number_is_accepted_only_if_it_is_unambiguous(http):
     assert (await http.post("/v1/orders", json=WHOLE)).json()["order"]["quantity"] == "1500"
     priced = await http.post("/v1/orders", json={"ticker": "ETH", "side": "BUY", "qty": "1", "px": "$1,500"})
     assert priced.json()["order"]["price"] == "1500.00"
@@ -35,14 +35,14 @@ async def test_one_order(http):
     assert (await http.post("/v1/orders", json=order("money", quantity="$1,500"))).status_code == 400
 
 
-async def test_a_batch(http):
+async def test_a_batch_rejects_only_the_order_with_an_ambiguous_number(http):
     batch = [{"op": "new", **one} for one in (WHOLE, FINE, order("plain"))]
     for body in ({"json": batch}, {"content": cbor2.dumps(batch), "headers": IN_CBOR}):
         whole, fine, plain = (await http.post("/v1/commands", **body)).json()
         assert (whole["order"]["quantity"], BOTH in fine["detail"], plain["status"]) == ("1500", True, "accepted")
 
 
-async def test_a_replace_has_the_decimals_of_its_order(http):
+async def test_a_replace_reads_a_number_with_the_decimals_of_its_order(http):
     order_id = (await http.post("/v1/orders", json=order("whole"))).json()["order"]["order_id"]
     await http.post("/v1/orders", json=order("fine", symbol="ETH"))
     by_name = "/v1/orders/by-client-id/alice"
@@ -52,7 +52,7 @@ async def test_a_replace_has_the_decimals_of_its_order(http):
         assert BOTH in (await http.patch(f"{by_name}/{name}", json={"quantity": "1,500"})).json()["detail"]
 
 
-async def test_an_order_on_its_way_may_be_in_any_instrument(http):
+async def test_a_replace_of_an_order_in_the_same_batch_needs_a_symbol_if_a_number_is_ambiguous(http):
     replace = {"op": "replace", "account": "alice", "client_order_id": "a1"}
     batch = [{"op": "new", **order("a1")}, {**replace, "quantity": "1,500"}, {**replace, "price": "1,500"}]
     batch.append({**replace, "quantity": "1,500", "symbol": "ACME"})
@@ -67,12 +67,12 @@ async def test_an_order_on_its_way_may_be_in_any_instrument(http):
 @pytest.mark.parametrize(
     "name", [{"order_id": 2**70}, {"order_id": -1}, {"client_order_id": "é"}, {"symbol": [1]}, {"account": 5}]
 )
-async def test_other_faults_of_the_command_are_refusals_too(http, name):
+async def test_a_replace_with_an_ambiguous_number_and_an_invalid_field_is_malformed(http, name):
     (report,) = (await http.post("/v1/commands", json=[{"op": "replace", "quantity": "1,500", **name}])).json()
     assert report["reason"] == "malformed"
 
 
-async def test_nobody_learns_of_the_orders_of_others(admin, bob, alice):
+async def test_ambiguous_numbers_do_not_reveal_the_orders_of_other_accounts(admin, bob, alice):
     await admin.post("/v1/instruments", json=ETH)
     order_id = (await bob.post("/v1/orders", json=sell())).json()["order"]["order_id"]
     names = [{"account": "bob", "client_order_id": "b1"}, {"account": "alice", "order_id": order_id}]
@@ -80,7 +80,7 @@ async def test_nobody_learns_of_the_orders_of_others(admin, bob, alice):
     assert [BOTH in report["detail"] for report in (await alice.post("/v1/commands", json=batch)).json()] == [True] * 2
 
 
-async def test_the_decimals_of_an_asset_decide_a_deposit(http):
+async def test_an_ambiguous_deposit_amount_is_resolved_by_the_decimals_of_the_asset(http):
     await http.post("/v1/cluster/level", json={"level": 3})
     answers = []
     for asset, decimals in (("EUR", 2), ("BTC", 8)):
@@ -90,7 +90,7 @@ async def test_the_decimals_of_an_asset_decide_a_deposit(http):
     assert ('"amount":"1500.00"' in answers[0], BOTH in answers[1]) == (True, True)
 
 
-async def test_the_stream_and_the_python_client(market):
+async def test_ambiguous_numbers_are_handled_the_same_by_the_stream_and_the_python_client(market):
     async with httpx.AsyncClient(base_url=market.url, verify=False) as http:
         await http.post("/v1/instruments", json=ETH)
     async with RaftbookClient(market.url) as client, client.session() as session:
@@ -101,7 +101,7 @@ async def test_the_stream_and_the_python_client(market):
             await session.submit({"op": "new", **FINE})
 
 
-def test_an_ordinary_order_asks_for_no_decimals():
+def test_an_order_without_ambiguous_numbers_does_not_look_up_decimals():
     asked = []
 
     class Counted(ExchangeDecimals):

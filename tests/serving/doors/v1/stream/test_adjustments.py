@@ -41,7 +41,7 @@ async def subscribe(stream, channel: str, **more) -> dict:
     return (await stream.hear_until(lambda message: message.get("type") in ("snapshot", "update")))[-1]
 
 
-async def test_an_account_hears_its_own_lines_also_after_a_resume(market):
+async def test_an_account_receives_only_its_own_adjustments_also_after_resuming(market):
     async with stream_of(market, ALICE) as stream:
         before = (await subscribe(stream, "orders", account="alice"))["sequence"]
         await market.submit(last_trade_back(market))
@@ -74,7 +74,7 @@ async def test_balances_and_positions_follow_a_corrected_trade(market, channel, 
         assert [one[field] for one in (await stream.hear())[channel]] == [after]
 
 
-async def test_a_refund_takes_a_position_away_and_is_no_corrected_result(market):
+async def test_a_refund_removes_the_position_and_is_not_listed_as_a_correction(market):
     bet = "question Q answers A B quote=USD", "alice buy 5 Q-A @ 0.40 id=q", "bob sell 5 Q-A @ 0.40 id=q"
     await market.submit(*map(parse_command, bet))
     async with stream_of(market, ALICE) as stream:
@@ -85,7 +85,7 @@ async def test_a_refund_takes_a_position_away_and_is_no_corrected_result(market)
 
 
 @pytest.mark.parametrize("channel", ["book", "l3"])
-async def test_a_corrected_result_reaches_the_market(market, channel):
+async def test_a_corrected_settlement_price_is_sent_to_market_subscribers(market, channel):
     await market.submit(*map(parse_command, ("status RAIN halted", "settle RAIN 1")))
     async with stream_of(market, ALICE) as stream:
         assert (await subscribe(stream, channel, symbol="RAIN"))["settlement_price"] == "1.00"
@@ -93,7 +93,7 @@ async def test_a_corrected_result_reaches_the_market(market, channel):
         assert (await stream.hear())["settlement_price"] == "0.00"
 
 
-async def test_the_report_of_an_adjustment_is_not_shown_to_those_whom_it_concerns(market):
+async def test_only_an_admin_can_read_the_report_of_an_adjustment(market):
     commands = [last_trade_back(market), DIVIDEND, CorrectTrade(99, "No such trade")]
     for report in await market.service.submissions.submit(commands, wait_s=1):
         for key in (ADMIN, ALICE, ALICES_READER):

@@ -67,7 +67,7 @@ async def binary(key=ADMIN, *, is_upgraded=True, subprotocols=("other", "raftboo
         yield Binary(stream, venue)
 
 
-async def test_an_order_is_answered_with_its_state_and_its_events_after_the_units_of_its_instrument():
+async def test_a_binary_answer_has_the_order_state_and_events_as_integers_in_instrument_units():
     async with binary() as door:
         assert door.stream.connection.subprotocol == "raftbook.binary.1"
         assert door.stream.connection.response.headers["Raftbook-Newest-Level"] == str(NEWEST_LEVEL)
@@ -82,7 +82,7 @@ async def test_an_order_is_answered_with_its_state_and_its_events_after_the_unit
         assert door.instruments == [[INSTRUMENT, "ACME", 2, 0, 1, 1], [INSTRUMENT, "NEW", 4, 3, 5, 10]]
 
 
-async def test_a_version_that_the_node_does_not_know_leaves_the_stream_as_it_is():
+async def test_an_unknown_binary_version_falls_back_to_the_ordinary_stream():
     async with binary(subprotocols=["raftbook.binary.2"]) as door:
         assert door.stream.connection.subprotocol is None
         assert await door.stream.ask("ping", encoding="cbor") == {"type": "pong"}
@@ -99,19 +99,19 @@ async def test_json_and_binary_share_a_connection_and_keep_their_order():
         assert (await door.stream.hear())["report"]["order"]["status"] == "canceled"
 
 
-async def test_an_order_without_not_after_is_valid_for_five_seconds_and_another_keeps_its_own():
+async def test_an_order_is_valid_for_five_seconds_unless_it_sets_not_after():
     async with binary() as door:
         door.venue.service.entry_takes_ns = 6 * 10**9
         assert (await door.ask(order("a1")))[7][0][6] == "submission_expired"
         assert (await door.ask(order("a2", not_after=START_TIME + 60 * 10**9)))[0] == ACCEPTED
 
 
-async def test_a_client_that_does_not_wait_learns_the_name_of_its_submission():
+async def test_a_client_that_does_not_wait_gets_the_origin_and_sequence_of_its_submission():
     async with binary() as door:
         assert await door.ask(order(), wait_ms=0) == [PENDING, 0, door.venue.node, door.venue.service.taken]
 
 
-async def test_a_key_for_one_account_trades_for_no_other_and_does_not_learn_with_whom():
+async def test_a_key_cannot_trade_for_other_accounts_or_see_its_counterparty():
     async with binary(ALICE) as door:
         assert (await door.ask(order("b0", "bob")))[2]["code"] == "forbidden"
         await door.venue.submit(decode_command(order("secret", "bob", side=2)))
@@ -120,7 +120,7 @@ async def test_a_key_for_one_account_trades_for_no_other_and_does_not_learn_with
         assert not any(word in msgspec.msgpack.encode(answer) for word in (b"bob", b"secret"))
 
 
-async def test_a_connection_without_a_key_enters_nothing_and_learns_no_instrument():
+async def test_an_unauthenticated_connection_cannot_trade_and_gets_no_instruments():
     async with binary(None) as door:
         assert (await door.ask(order()))[2]["code"] == "unauthenticated"
         assert (door.instruments, door.venue.service.state.exchange.orders("alice")) == ([], [])
@@ -141,7 +141,7 @@ async def test_commands_beyond_the_limit_of_the_connection_are_refused():
         assert answers[0][2]["code"] == "busy"
 
 
-async def test_a_thousand_commands_fit_a_message_and_their_answers_come_in_several():
+async def test_answers_to_a_thousand_commands_are_split_across_messages():
     async with binary() as door:
         await door.send(*[order(f"a{number}") for number in range(1_000)])
         assert len(msgspec.msgpack.decode(first := await door.stream.connection.recv())) < 1_000
@@ -158,7 +158,7 @@ async def test_a_thousand_commands_fit_a_message_and_their_answers_come_in_sever
         (encode_command(Tick()), "must be new, cancel, cancel_all, replace, cancel_after or new_list; send other"),
     ],
 )
-async def test_bytes_that_are_no_command_of_a_trader_are_refused_and_the_others_are_entered(command, detail):
+async def test_an_invalid_command_is_refused_and_the_rest_of_its_message_is_entered(command, detail):
     async with binary() as door:
         taken = door.venue.service.taken
         await door.send(order("a1"), command, order("a2"))
@@ -188,7 +188,7 @@ GOOD = [0, None, order()]
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
-async def test_nothing_is_taken_of_a_message_that_has_another_form(message, fault):
+async def test_a_malformed_message_is_refused_as_a_whole(message, fault):
     async with binary() as door:
         taken = door.venue.service.taken
         await door.stream.connection.send(message)
@@ -229,7 +229,7 @@ async def test_every_command_of_a_damaged_message_gets_one_answer_and_no_junk_en
 @pytest.mark.wide
 @pytest.mark.parametrize("key", [ADMIN, BOTH], ids=["all accounts", "two of four accounts"])
 @pytest.mark.parametrize("seed", seeds(4, quick=1))
-async def test_the_client_makes_the_same_reports_of_binary_answers_as_the_node_sends_in_json(key, seed):
+async def test_binary_answers_decode_to_the_same_reports_as_json_answers(key, seed):
     flow, reader, kinds = OrderFlow(seed, exotic_share=0.3, backed=["SPOT"]), AnswerReader(), set()
     async with binary(key) as door, binary(key) as twin:
         for number, command in enumerate(islice(flow, 300)):
@@ -246,7 +246,7 @@ async def test_the_client_makes_the_same_reports_of_binary_answers_as_the_node_s
 
 
 @pytest.mark.parametrize(("size", "counts"), [(10, [1000, 1000, 100]), (500, [128] * 16 + [52])])
-def test_many_requests_are_cut_into_messages_that_a_node_takes(size, counts):
+def test_many_requests_are_split_into_messages_within_the_size_limits(size, counts):
     messages = messages_of([encode_request(1000 + number, 2000, bytes(size)) for number in range(2_100)])
     requests = [read_requests(message) for message in messages]
     assert [len(some) for some in requests] == counts
@@ -254,7 +254,7 @@ def test_many_requests_are_cut_into_messages_that_a_node_takes(size, counts):
     assert max(map(len, messages)) <= 64 << 10
 
 
-async def test_only_a_refusal_that_may_have_a_warning_is_decoded_for_it(monkeypatch):
+async def test_a_rejection_is_decoded_only_if_it_may_need_a_warning(monkeypatch):
     asked, warnings_of = [], ReportWarnings.of
 
     def counted(self, reports):

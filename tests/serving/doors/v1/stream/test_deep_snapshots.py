@@ -32,7 +32,7 @@ async def deep_market(market, monkeypatch, request):
 
 @pytest.mark.parametrize("encoding", ["json", "cbor"])
 @pytest.mark.campaign
-async def test_orders_are_answered_while_a_snapshot_is_written_and_the_book_is_whole(deep_market, client, encoding):
+async def test_orders_are_answered_during_a_snapshot_and_the_book_stays_complete(deep_market, client, encoding):
     await client.say("subscribe", **DEEP_BOOK, encoding=encoding)
     for number in range(3):
         await client.say("new", **order(f"n{number}", price="95.00"), request_id=number)
@@ -50,7 +50,7 @@ async def test_orders_are_answered_while_a_snapshot_is_written_and_the_book_is_w
 
 
 @pytest.mark.wide
-async def test_one_snapshot_is_written_for_all_who_wait_for_it(deep_market, client, monkeypatch):
+async def test_waiting_subscribers_share_one_snapshot(deep_market, client, monkeypatch):
     taken = []
     snapshot = stream_delivery.Group.snapshot
     monkeypatch.setattr(stream_delivery.Group, "snapshot", lambda *of: taken.append(of) or snapshot(*of))
@@ -66,7 +66,7 @@ async def test_one_snapshot_is_written_for_all_who_wait_for_it(deep_market, clie
 
 
 @pytest.mark.wide
-async def test_a_snapshot_that_nobody_waits_for_any_more_is_given_up(deep_market, client):
+async def test_a_snapshot_is_abandoned_when_its_last_subscriber_unsubscribes(deep_market, client):
     await client.say("subscribe", **DEEP_BOOK)
     assert (await client.ask("unsubscribe", **DEEP_BOOK))["sequence"] == 0, "nothing was told"
     assert (await client.ask("subscribe", channel="book", symbol="ACME"))["channel"] == "book"
@@ -75,7 +75,7 @@ async def test_a_snapshot_that_nobody_waits_for_any_more_is_given_up(deep_market
 
 @pytest.mark.wide
 @pytest.mark.parametrize("is_cached", [False, True])
-async def test_subscribers_get_a_large_snapshot_in_turn_and_a_deaf_one_only_delays_them(
+async def test_a_subscriber_that_does_not_read_delays_but_does_not_block_other_large_snapshots(
     deep_market, client, monkeypatch, is_cached
 ):
     for name, value in (("SNAPSHOT_SLICE_BYTES", 1), ("STEP_TAPE_BYTES", 0), ("SNAPSHOT_BYTES_PER_S", 10_000)):

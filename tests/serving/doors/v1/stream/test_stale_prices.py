@@ -30,14 +30,14 @@ BOOK = {"channel": "book", "symbol": "ACME"}
         ("/healthz", False),
     ],
 )
-async def test_reads_of_the_market_say_since_when_they_may_be_out_of_date(market, path, is_marked):
+async def test_market_reads_from_a_stale_node_have_the_stale_since_header(market, path, is_marked):
     assert "Raftbook-Stale-Since" not in (await market.http.get(path)).headers
     market.service.stale_since = SINCE
     answer = await market.http.get(path)
     assert answer.headers.get("Raftbook-Stale-Since") == (str(SINCE) if is_marked else None)
 
 
-async def test_subscribers_are_told_and_then_sent_to_another_node(market, client):
+async def test_subscribers_get_a_stale_notice_and_are_then_sent_to_another_node(market, client):
     await client.ask("subscribe", **BOOK)
     await client.ask("subscribe", channel="orders", account="alice")
     market.service.stale_since = SINCE
@@ -46,7 +46,7 @@ async def test_subscribers_are_told_and_then_sent_to_another_node(market, client
     assert "resume at another node" in reason
 
 
-async def test_who_enters_orders_alone_stays(market, client):
+async def test_a_connection_without_subscriptions_stays_open_at_a_stale_node(market, client):
     async with open_stream(market.url) as subscriber:
         await subscriber.ask("subscribe", **BOOK)
         market.service.stale_since = SINCE
@@ -55,7 +55,7 @@ async def test_who_enters_orders_alone_stays(market, client):
     assert answer["report"]["status"] == "accepted"
 
 
-async def test_answers_that_are_due_come_before_the_end(market, client):
+async def test_outstanding_answers_are_sent_before_a_stale_node_closes_the_stream(market, client):
     await client.ask("subscribe", **BOOK)
     market.service.stall()
     await client.say("new", **order("a1"), request_id=1)
@@ -69,7 +69,7 @@ async def test_answers_that_are_due_come_before_the_end(market, client):
     assert code == 4009
 
 
-async def test_who_comes_to_a_stale_node_is_told_first_gets_the_last_book_and_is_sent_on_later(market):
+async def test_subscribing_at_a_stale_node_gives_a_stale_notice_a_snapshot_and_then_a_disconnect(market):
     market.service.stale_since = SINCE
     async with open_stream(market.url) as client:
         assert await client.ask("subscribe", **BOOK) == STALE
@@ -79,7 +79,7 @@ async def test_who_comes_to_a_stale_node_is_told_first_gets_the_last_book_and_is
         assert (await client.closing())[1] == 4009
 
 
-async def test_who_stayed_is_told_when_the_node_is_back(market):
+async def test_a_remaining_subscriber_is_notified_when_the_node_is_fresh_again(market):
     market.service.stale_since = SINCE
     async with open_stream(market.url) as client:
         await client.ask("subscribe", **BOOK)

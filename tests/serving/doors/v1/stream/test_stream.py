@@ -16,7 +16,7 @@ from tests.support.stream_market import open_stream_market
 SUBSCRIPTION = {"channel": "book", "symbol": "ACME"}
 
 
-async def test_a_book_begins_with_a_snapshot_and_goes_on_with_an_update_for_every_event(market, client):
+async def test_a_book_subscription_sends_a_snapshot_and_then_an_update_for_every_event(market, client):
     await market.enter(sell("s1", price="101.00", quantity="5"), sell("s2", price="101.50", quantity="1"))
     snapshot = await client.ask("subscribe", **SUBSCRIPTION)
     assert snapshot == {
@@ -49,7 +49,7 @@ async def test_a_book_begins_with_a_snapshot_and_goes_on_with_an_update_for_ever
     }
 
 
-async def test_the_l3_channel_tells_orders_and_trades(market, client):
+async def test_the_l3_channel_sends_orders_and_trades(market, client):
     await market.enter(sell("s1", price="101.00", quantity="5"))
     snapshot = await client.ask("subscribe", channel="l3", symbol="ACME")
     assert snapshot["asks"] == [{"order_id": 1, "price": "101.00", "quantity": "5"}]
@@ -67,7 +67,7 @@ async def test_the_l3_channel_tells_orders_and_trades(market, client):
     )
 
 
-async def test_trades_name_no_accounts_and_the_trade_before_them(market, client):
+async def test_trade_messages_have_the_previous_trade_id_and_no_accounts(market, client):
     await market.enter(sell("s1", quantity="9"), order("b1", quantity="1"))
     snapshot = await client.ask("subscribe", channel="trades", symbol="ACME")
     assert [trade["trade_id"] for trade in snapshot["trades"]] == [1]
@@ -81,7 +81,7 @@ async def test_trades_name_no_accounts_and_the_trade_before_them(market, client)
         assert not [name for name in trade if "account" in name or "client" in name]
 
 
-async def test_own_orders_come_with_their_events_and_without_the_other_side(market, client):
+async def test_the_orders_channel_sends_own_events_without_the_counterparty(market, client):
     await market.enter(sell("s1", quantity="5"), order("b0", price="1.00"))
     snapshot = await client.ask("subscribe", channel="orders", account="bob")
     assert [o["client_order_id"] for o in snapshot["orders"]] == ["s1"]
@@ -94,7 +94,7 @@ async def test_own_orders_come_with_their_events_and_without_the_other_side(mark
     assert "taker_client_order_id" not in trade
 
 
-async def test_own_orders_of_one_symbol(market, client):
+async def test_the_orders_channel_can_be_filtered_by_symbol(market, client):
     assert (await market.http.post("/v1/instruments", json={**ACME, "symbol": "OTHER"})).status_code == 200
     await client.ask("subscribe", channel="orders", account="bob", symbol="OTHER")
     await market.enter(sell("s1"), sell("s2", symbol="OTHER"))
@@ -102,7 +102,7 @@ async def test_own_orders_of_one_symbol(market, client):
     assert [event["client_order_id"] for event in update["events"]] == ["s2"]
 
 
-async def test_an_auction_is_told_with_its_indication(market, client):
+async def test_book_messages_include_the_indication_during_an_auction(market, client):
     await client.ask("subscribe", **SUBSCRIPTION)
     await market.http.patch("/v1/instruments/ACME", json={"status": "auction"})
     assert (await client.hear())["status"] == "auction"
@@ -115,7 +115,7 @@ async def test_an_auction_is_told_with_its_indication(market, client):
     assert (snapshot["bids"], snapshot["asks"]) == ([["101.00", "4"]], [["99.00", "5"]])
 
 
-async def test_updates_of_an_interval_are_one(market, client):
+async def test_updates_within_an_interval_are_merged(market, client):
     watcher = BookWatcher()
     watcher.take(await client.ask("subscribe", **SUBSCRIPTION, interval_ms=200))
     for number in range(6):
@@ -126,7 +126,7 @@ async def test_updates_of_an_interval_are_one(market, client):
     assert len(watcher.sides[0]) == 6
 
 
-async def test_updates_are_made_while_their_interval_lasts_so_that_its_end_does_not_hold_the_node(market, client):
+async def test_merged_updates_are_built_during_their_interval_instead_of_all_at_its_end(market, client):
     await client.ask("subscribe", **SUBSCRIPTION, interval_ms=10_000)
     await market.enter(order("first"))
     sequence = (await client.hear())["sequence"]
@@ -135,7 +135,7 @@ async def test_updates_are_made_while_their_interval_lasts_so_that_its_end_does_
     assert [held.is_made for held in market.service.feed.updates_after("ACME", sequence)] == [True] * 3
 
 
-async def test_resuming_goes_on_behind_the_sequence_that_was_seen(market, client):
+async def test_resuming_continues_after_the_given_sequence(market, client):
     for number in range(5):
         await market.enter(order(f"b{number}"))
     assert (await client.ask("subscribe", **SUBSCRIPTION, from_sequence=3))["sequence"] == 4
@@ -146,7 +146,7 @@ async def test_resuming_goes_on_behind_the_sequence_that_was_seen(market, client
     assert (await client.hear())["sequence"] == 7
 
 
-async def test_a_sequence_that_is_no_longer_held_answers_with_a_snapshot():
+async def test_resuming_from_a_sequence_that_is_too_old_returns_a_snapshot():
     async with open_stream_market(feed_events_kept=3) as market, open_stream(market.url) as client:
         for number in range(6):
             await market.enter(order(f"b{number}"))
@@ -156,7 +156,7 @@ async def test_a_sequence_that_is_no_longer_held_answers_with_a_snapshot():
         assert (message["type"], len(message["orders"])) == ("snapshot", 6)
 
 
-async def test_a_sequence_that_this_node_has_not_applied_yet_is_waited_for(market, client):
+async def test_resuming_from_a_future_sequence_waits_for_the_node_to_catch_up(market, client):
     await client.say("subscribe", **SUBSCRIPTION, from_sequence=3)
     await client.say("ping")
     assert (await client.hear())["type"] == "pong"
@@ -165,7 +165,7 @@ async def test_a_sequence_that_this_node_has_not_applied_yet_is_waited_for(marke
     assert (await client.hear())["sequence"] == 4
 
 
-async def test_but_not_for_ever(market, client):
+async def test_resuming_from_a_future_sequence_times_out_with_an_error(market, client):
     error = await client.ask("subscribe", **SUBSCRIPTION, from_sequence=9, request_id=5)
     assert (error["type"], error["code"], error["request_id"]) == ("error", "sequence_ahead", 5)
     unknown = await client.ask("subscribe", channel="book", symbol="ACNE", from_sequence=9)
@@ -173,7 +173,7 @@ async def test_but_not_for_ever(market, client):
     assert (await client.ask("subscribe", **SUBSCRIPTION))["type"] == "snapshot"
 
 
-async def test_when_the_node_takes_a_snapshot_its_subscribers_get_one_too(market, client):
+async def test_subscribers_get_a_new_snapshot_when_the_node_restores_a_snapshot(market, client):
     await client.ask("subscribe", **SUBSCRIPTION)
     commands = (command_from_fields("new", order("b1")), command_from_fields("new", order("b2", price="99.00")))
     with market.service.by_snapshot():
@@ -185,7 +185,7 @@ async def test_when_the_node_takes_a_snapshot_its_subscribers_get_one_too(market
     assert (await client.hear())["sequence"] == 4
 
 
-async def test_subscribing_again_replaces(market, client):
+async def test_subscribing_again_replaces_the_earlier_subscription(market, client):
     await client.ask("subscribe", **SUBSCRIPTION)
     await client.ask("subscribe", **SUBSCRIPTION, encoding="cbor")
     await market.enter(order("b1"))
@@ -194,7 +194,7 @@ async def test_subscribing_again_replaces(market, client):
     assert client.encodings == ["json", "cbor", "cbor", "json"]
 
 
-async def test_unsubscribing_names_the_last_sequence(market, client):
+async def test_the_answer_to_unsubscribe_has_the_last_sequence(market, client):
     await client.ask("subscribe", **SUBSCRIPTION)
     await market.enter(order("b1"))
     await client.hear()
@@ -205,7 +205,7 @@ async def test_unsubscribing_names_the_last_sequence(market, client):
     assert (await client.ask("unsubscribe", **SUBSCRIPTION))["code"] == "not_subscribed"
 
 
-async def test_more_subscriptions_than_a_connection_may_have():
+async def test_subscriptions_over_the_connection_limit_are_refused():
     async with open_stream_market(max_subscriptions_per_connection=2) as market, open_stream(market.url) as client:
         for channel in ("book", "l3"):
             assert (await client.ask("subscribe", channel=channel, symbol="ACME"))["type"] == "snapshot"
@@ -213,7 +213,7 @@ async def test_more_subscriptions_than_a_connection_may_have():
         assert (await client.ask("subscribe", channel="l3", symbol="ACME"))["type"] == "snapshot"
 
 
-async def test_more_accounts_to_cancel_for_than_a_connection_may_have():
+async def test_cancel_on_disconnect_is_refused_for_more_accounts_than_the_connection_limit():
     async with open_stream_market(max_subscriptions_per_connection=2) as market, open_stream(market.url) as client:
         for account in ("alice", "bob", "alice"):
             assert (await client.ask("cancel_on_disconnect", account=account))["account"] == account
@@ -221,7 +221,7 @@ async def test_more_accounts_to_cancel_for_than_a_connection_may_have():
 
 
 @pytest.mark.parametrize("leaves", [False, True])
-async def test_who_resumes_far_behind_where_nobody_listened_is_told_all_of_it_by_and_by(market, monkeypatch, leaves):
+async def test_a_subscriber_that_resumes_far_behind_gets_all_updates_over_several_messages(market, monkeypatch, leaves):
     steps, step_after = [], delivery.Group.step_after
     monkeypatch.setattr(delivery.Group, "step_after", lambda *of: steps.append(of) or step_after(*of))
     monkeypatch.setattr(delivery, "STEP_EVENTS", 1)

@@ -53,7 +53,7 @@ async def test_a_subscriber_that_does_not_read_is_closed_and_the_others_do_not_n
 
 
 @pytest.mark.wide
-async def test_a_snapshot_may_be_larger_than_the_bound():
+async def test_a_snapshot_may_exceed_the_subscriber_backlog_limit():
     async with open_stream_market(subscriber_backlog_bytes=4096) as market, open_deaf_stream(market.url) as client:
         await market.enter(*(order(f"b{number}") for number in range(2_000)))
         await client.say("subscribe", channel="l3", symbol="ACME")
@@ -71,7 +71,7 @@ async def test_a_snapshot_may_be_larger_than_the_bound():
 
 @pytest.mark.wide
 @pytest.mark.parametrize(("pings", "stays"), [(3, True), (4, False)])
-async def test_a_limited_number_of_pongs_may_wait_behind_a_snapshot(monkeypatch, pings, stays):
+async def test_a_connection_is_closed_if_too_many_pongs_queue_up_during_a_snapshot(monkeypatch, pings, stays):
     monkeypatch.setattr(websocket_protocol, "LATE_PONG_BYTES", 4096)
     monkeypatch.setattr(websocket_protocol, "MAX_LATE_PONGS", 3)
     async with open_stream_market() as market, open_deaf_stream(market.url) as client:
@@ -95,7 +95,7 @@ async def test_only_a_few_connections_write_long_messages_in_one_iteration():
         assert [await client.hear() for client in clients] == [{}] * len(clients)
 
 
-async def test_a_delivery_lets_other_work_run_between_its_writes(monkeypatch):
+async def test_sending_an_update_to_many_subscribers_yields_to_the_event_loop_between_writes(monkeypatch):
     monkeypatch.setattr(delivery, "SLICE_WRITES", 2)
     async with open_stream_market() as market, AsyncExitStack() as stack:
         clients = [await stack.enter_async_context(open_stream(market.url)) for _ in range(5)]
@@ -114,7 +114,7 @@ async def test_a_delivery_lets_other_work_run_between_its_writes(monkeypatch):
         assert "".join(story).split() == ["ww", "ww", "w"]
 
 
-async def test_the_server_pings_and_closes_who_does_not_answer():
+async def test_the_server_closes_a_connection_that_does_not_answer_pings():
     async with open_stream_market() as market, open_stream(market.url, ping_interval=None) as client:
         [protocol] = websockets_of_the_node()
 
@@ -135,7 +135,7 @@ def websockets_of_the_node() -> list[NodeWebSocketProtocol]:
     return [found for found in gc.get_objects() if type(found) is NodeWebSocketProtocol and found.is_open]
 
 
-async def test_a_connection_that_has_ended_leaves_nothing_behind(market):
+async def test_a_closed_connection_leaks_no_objects_or_subscriptions(market):
     """Nor any cycle, which a node's garbage collector would not find."""
 
     async def connections_left() -> int:
@@ -164,7 +164,7 @@ async def test_a_connection_that_has_ended_leaves_nothing_behind(market):
     assert market.figures.subscriptions == 0
 
 
-async def test_a_client_that_is_cut_off_leaves_nothing_behind(market):
+async def test_an_aborted_connection_leaks_no_subscriptions(market):
     async with open_stream(market.url) as client:
         await client.ask("subscribe", **SUBSCRIPTION)
         client.connection.transport.abort()

@@ -45,7 +45,7 @@ around = st.fixed_dictionaries(
 
 @pytest.mark.wide
 @given(commands | new_orders, around)
-def test_what_is_read_quickly_is_what_is_read_with_care(command, fields):
+def test_the_fast_decoder_agrees_with_the_general_decoder(command, fields):
     data = dumps(command_to_json(command) | fields)
     quick, careful = quickly(data), carefully(data)
     if quick is not None:
@@ -63,14 +63,14 @@ def told(request):
         st.sampled_from([*NEW, "wait", "wait_s", "post_only", "else"]), st.none() | st.text() | st.booleans()
     )
 )
-def test_what_is_wrong_is_never_read_quickly(fields):
+def test_the_fast_decoder_never_accepts_an_invalid_frame(fields):
     data = json.dumps(NEW | fields).encode()
     if isinstance(carefully(data), str):
         assert quickly(data) is None
 
 
 @pytest.mark.parametrize("op", ["new", "cancel", "replace"])
-def test_plain_orders_are_read_quickly(op):
+def test_plain_orders_use_the_fast_decoder(op):
     fields = (
         NEW if op == "new" else {"op": op, "client_order_id": "c1", **({"quantity": "2"} if op == "replace" else {})}
     )
@@ -97,9 +97,9 @@ def test_plain_orders_are_read_quickly(op):
         b'{"op":"new","symbol":"ACME","else":' + b"[" * 3_000,
     ],
 )
-def test_all_else_is_read_with_care(data):
+def test_other_frames_fall_back_to_the_general_decoder(data):
     assert quickly(data) is None
 
 
-def test_a_number_that_nothing_holds_is_a_fault_of_its_field():
+def test_an_overflowing_number_gets_an_error_that_names_its_field():
     assert "wait_s" in carefully(json.dumps(NEW).encode()[:-1] + b',"wait_s":1e999}')
