@@ -28,7 +28,7 @@ def with_blocks(count):
     return blocks
 
 
-def test_the_root_is_that_of_the_rfc_at_every_size():
+def test_the_merkle_root_matches_rfc_6962_at_every_size():
     blocks = with_blocks(70)
     leaves = split_hashes(blocks.hashes(0, 70))
     for size in range(71):
@@ -36,7 +36,7 @@ def test_the_root_is_that_of_the_rfc_at_every_size():
         assert blocks.tree_at(size).extended(blocks.hashes(size, 70)) == blocks.tree
 
 
-def test_the_first_entry_of_a_later_second_seals_the_block_before_its_own_tape_counts():
+def test_the_first_entry_of_a_new_second_seals_the_previous_block():
     blocks = Blocks()
     assert blocks.add(1, 5 * SECOND, b"") == b""
     assert blocks.add(2, 7 * SECOND, b"one") == b""
@@ -49,7 +49,7 @@ def test_the_first_entry_of_a_later_second_seals_the_block_before_its_own_tape_c
     assert (blocks.tree.size, blocks.chain) == (2, b"")
 
 
-def test_only_the_latest_trees_and_hashes_are_kept_also_through_a_snapshot():
+def test_only_the_latest_trees_and_hashes_are_kept_and_they_survive_a_snapshot():
     size = HASHES_KEPT + 1
     oldest = Tree(size - TREES_KEPT + 1, (bytes(32),) * (size - TREES_KEPT + 1).bit_count())
     blocks = Blocks.from_snapshot([oldest.size, b"".join(oldest.edge), size, bytes(32 * HASHES_KEPT), bytes(32), 0])
@@ -60,7 +60,7 @@ def test_only_the_latest_trees_and_hashes_are_kept_also_through_a_snapshot():
     assert (restored.tree, restored.to_snapshot()) == (blocks.tree, blocks.to_snapshot())
 
 
-def test_a_restored_node_goes_on_in_the_middle_of_a_block():
+def test_a_node_restored_in_the_middle_of_a_block_computes_the_same_blocks():
     venue = Venue()
     venue.enter("alice buy 1 ACME @ 5 id=a", after_s=1)
     other = Venue(StateMachine.from_snapshot(venue.machine.to_snapshot()))
@@ -71,7 +71,7 @@ def test_a_restored_node_goes_on_in_the_middle_of_a_block():
     assert other.machine.to_snapshot() == venue.machine.to_snapshot()
 
 
-def test_a_node_with_another_tape_has_another_digest_once_the_block_is_sealed():
+def test_nodes_with_different_tapes_have_different_digests_once_the_block_is_sealed():
     honest, other = Venue(), Venue()
     other.machine.blocks.chain = bytes(32)
     for venue in (honest, other):

@@ -44,7 +44,7 @@ def follow(mirror, *results):
         ({"last_price": None, "last_trade_id": None}, "last price"),
     ],
 )
-def test_a_false_broken_trade_is_a_breach(lie, breach):
+def test_a_forged_trade_bust_raises_a_breach_error(lie, breach):
     venue = Venue()
     mirror = venue.mirror()
     follow(mirror, venue.enter("level 7"), trade(venue, 11, 12), take_back(venue, 2), trade(venue, 13, 14))
@@ -55,7 +55,7 @@ def test_a_false_broken_trade_is_a_breach(lie, breach):
         mirror.apply(result.log_index, result.timestamp, encode_plain([Copied(Raw(encode_event(event))), sequence]))
 
 
-def test_a_correction_that_the_mirror_could_not_see_is_no_breach():
+def test_a_mirror_accepts_a_trade_bust_after_an_earlier_correction_that_was_not_on_the_tape():
     venue = Venue()
     early = venue.mirror()
     of_level_6 = dict.fromkeys(("previous_trade_id", "previous_price", "latest_trade_id", "latest_price"))
@@ -68,7 +68,7 @@ def test_a_correction_that_the_mirror_could_not_see_is_no_breach():
         assert encode_books(venue.machine.exchange) in mirror.signed_forms()
 
 
-def test_a_trade_of_an_ended_book_is_taken_back_whether_or_not_the_mirror_has_the_book():
+def test_a_bust_in_an_ended_book_is_applied_whether_or_not_the_mirror_has_the_book():
     venue = Venue()
     exchange = venue.machine.exchange
     venue.enter("level 7")
@@ -93,7 +93,7 @@ def test_a_trade_of_an_ended_book_is_taken_back_whether_or_not_the_mirror_has_th
         ),
     ],
 )
-def test_a_mirror_that_began_after_the_trades_checks_a_bust_against_them(lie, breach):
+def test_a_mirror_checks_a_bust_against_trades_from_its_initial_snapshot(lie, breach):
     venue = Venue()
     venue.enter("level 7")
     trade(venue, 11, 12, 13)
@@ -106,7 +106,7 @@ def test_a_mirror_that_began_after_the_trades_checks_a_bust_against_them(lie, br
 
 
 @pytest.mark.parametrize("price", [0, 2**63 - 1])
-def test_a_bust_of_a_trade_that_the_mirror_does_not_keep_may_have_any_price(price):
+def test_a_mirror_accepts_any_price_in_the_bust_of_a_trade_that_it_does_not_store(price):
     venue = Venue()
     venue.enter("level 7")
     trade(venue, 11, 12)
@@ -119,7 +119,7 @@ def test_a_bust_of_a_trade_that_the_mirror_does_not_keep_may_have_any_price(pric
     assert mirror.exchange.books["ACME"].has_broken_trades
 
 
-def test_a_bust_cannot_name_a_trade_that_is_missing_between_two_of_its_book():
+def test_a_bust_is_refused_if_its_trade_id_falls_between_two_known_trades():
     venue = Venue()
     venue.enter("level 7")
     trade(venue, 11, 12, 13)
@@ -132,7 +132,7 @@ def test_a_bust_cannot_name_a_trade_that_is_missing_between_two_of_its_book():
 @pytest.mark.parametrize(
     ("lie", "breach"), [({"price": 9}, "with other terms"), ({"last_price": 9}, "the last price of ACME")]
 )
-def test_a_bust_is_checked_against_the_trades_of_its_own_entry(lie, breach):
+def test_a_mirror_refuses_a_false_bust_of_a_trade_in_the_same_entry(lie, breach):
     venue = Venue()
     venue.enter("level 7")
     mirror, (*trades, _) = venue.mirror(), decode_tape(trade(venue, 11, 12).tape)
@@ -140,7 +140,7 @@ def test_a_bust_is_checked_against_the_trades_of_its_own_entry(lie, breach):
     assert breach in refusal(mirror, *trades, changed(copied, **lie), sequence)
 
 
-def test_the_newest_trade_before_the_first_public_bust_may_have_been_busted_unseen():
+def test_a_mirror_accepts_a_last_price_that_implies_an_unpublished_earlier_bust():
     venue = Venue()
     mirror = venue.mirror()
     follow(mirror, venue.enter("level 7"), trade(venue, 11, 12, 13), take_back(venue, 1))

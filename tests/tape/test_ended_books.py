@@ -35,7 +35,7 @@ def live_mirror(exchange):
     return Mirror(encode_live_books(exchange), exchange.log_index, exchange.time)
 
 
-def test_the_live_books_have_their_places_and_look_at_no_other():
+def test_encoding_live_books_keeps_their_indexes_and_never_reads_ended_books():
     venue, exchange = aged()
     live = decode_books(encode_live_books(exchange))
     assert ([book.instrument.symbol for book in live.books], live.places, live.count) == (["ACME", "NEW"], [0, 2], 3)
@@ -48,7 +48,7 @@ def test_the_live_books_have_their_places_and_look_at_no_other():
 
 
 @pytest.mark.parametrize(("level", "trades"), [(6, [0, 1, 1]), (7, [0, 0, 1])])
-def test_all_books_keep_their_form_and_no_byte_changes_when_one_is_archived(level, trades):
+def test_archiving_a_book_does_not_change_the_encoding_of_all_books(level, trades):
     venue, exchange = aged(level)
     venue.enter("settle OLD 1")
     venue.enter("tick")
@@ -61,7 +61,7 @@ def test_all_books_keep_their_form_and_no_byte_changes_when_one_is_archived(leve
 
 @pytest.mark.parametrize("level", [5, 7])
 @pytest.mark.parametrize("seed", seeds(10, quick=1))
-def test_a_mirror_that_forgets_each_book_at_its_end_follows_the_tape(seed, level):
+def test_a_mirror_that_drops_ended_books_still_follows_the_tape(seed, level):
     mirror = None
     for machine, result in life(seed + 3, 150, level):
         if mirror is None or result.log_index == 100:
@@ -87,7 +87,7 @@ def test_a_mirror_that_forgets_each_book_at_its_end_follows_the_tape(seed, level
         (lambda result, old, new: [result, old, replace(new, sequence=1)], "other records"),
     ],
 )
-def test_a_book_that_the_mirror_lacks_can_get_only_sequences_and_results(forge, breach):
+def test_a_mirror_accepts_only_valid_sequence_and_settlement_records_for_a_dropped_book(forge, breach):
     venue, exchange = aged()
     mirror, other = live_mirror(exchange), live_mirror(exchange)
     entry = venue.enter("settle OLD 1", "alice buy 1 OLD @ 0.50 id=late", "alice buy 1 NEW @ 7 id=high")
@@ -97,7 +97,7 @@ def test_a_book_that_the_mirror_lacks_can_get_only_sequences_and_results(forge, 
 
 
 @pytest.mark.parametrize("line", ["status OLD trading", "limits OLD max_quantity=5", "bob buy 1 OLD @ 0.10 id=x"])
-def test_an_ended_book_never_comes_back(line):
+def test_a_record_that_reopens_or_changes_an_ended_book_is_a_breach(line):
     (venue, exchange), unended = aged(), Venue()
     unended.enter("level 7", *FUNDS, *traded_contract("OLD"), "status OLD trading")
     entry = unended.enter(line)
@@ -107,13 +107,13 @@ def test_an_ended_book_never_comes_back(line):
 
 
 @pytest.mark.parametrize("places", [[0], [0, 0], [2, 0], [0, 3], None])
-def test_books_with_impossible_places_are_refused(places):
+def test_books_with_invalid_positions_are_refused(places):
     books = decode_books(encode_live_books(aged()[1]))
     with pytest.raises(TapeError, match=r"^the books do not fit their places$"):
         Mirror(encode_plain(replace(books, places=places)), 0, 0)
 
 
-def test_the_last_ended_books_and_those_in_use_are_kept():
+def test_a_mirror_keeps_the_most_recently_ended_books_and_those_in_use():
     venue, exchange = aged()
     venue.enter(*traded_contract("LATE"), "status NEW ended", "status LATE ended")
     mirror = venue.mirror()
@@ -123,7 +123,7 @@ def test_the_last_ended_books_and_those_in_use_are_kept():
     assert mirror.signed_forms() == [encode_live_books(exchange)]
 
 
-def test_a_voter_may_sign_a_book_that_has_just_ended_with_or_without_its_trades():
+def test_a_mirror_accepts_a_just_ended_book_signed_with_or_without_its_trades():
     venue, exchange = aged()
     whole, live = venue.mirror(), live_mirror(exchange)
     assert len(whole.signed_forms()) == 2
@@ -134,7 +134,7 @@ def test_a_voter_may_sign_a_book_that_has_just_ended_with_or_without_its_trades(
     assert live.signed_forms() == [encode_live_books(exchange)]
 
 
-def test_a_book_that_the_mirror_has_is_settled_in_one_entry_with_one_that_it_lacks():
+def test_one_entry_can_settle_both_a_kept_book_and_a_dropped_book():
     venue, exchange = aged()
     venue.enter("status NEW ended")
     mirror = venue.mirror()
@@ -144,7 +144,7 @@ def test_a_book_that_the_mirror_has_is_settled_in_one_entry_with_one_that_it_lac
     assert mirror.exchange.books["NEW"].settlement_price == exchange.books["NEW"].settlement_price == 100
 
 
-def test_the_breach_names_what_has_changed_an_ended_book():
+def test_the_breach_says_whether_a_record_or_an_event_changed_an_ended_book():
     venue, _ = aged()
     event, _ = decode_tape(venue.enter("status NEW halted").tape)
     assert refusal(venue.mirror(), Added(1, 9, Side.BUY, 5, 1, 1)) == "a record changes a book that has ended"
@@ -152,7 +152,7 @@ def test_the_breach_names_what_has_changed_an_ended_book():
 
 
 @pytest.mark.parametrize("lines", [("settle NEW 1",), (*traded_contract("LATE"), "status LATE ended", "settle LATE 1")])
-def test_one_entry_settles_several_books_that_the_mirror_did_not_have(lines):
+def test_a_mirror_applies_an_entry_that_settles_several_books_it_does_not_have(lines):
     venue, exchange = aged()
     venue.enter("bob buy 1 NEW @ 0.10 id=x", "status NEW ended")
     mirror, entry = live_mirror(exchange), venue.enter("settle OLD 1", *lines)
@@ -160,7 +160,7 @@ def test_one_entry_settles_several_books_that_the_mirror_did_not_have(lines):
     assert mirror.signed_forms() == [encode_live_books(exchange)]
 
 
-def test_the_result_of_a_book_that_the_mirror_lacks_needs_a_sequence_that_the_book_reaches():
+def test_settling_a_dropped_book_requires_a_consistent_sequence():
     venue, exchange = aged()
     result, end = decode_tape(venue.enter("settle OLD 1").tape)
     live_mirror(exchange).apply(9, 0, encode_plain([changed(result, sequence=1), replace(end, sequence=1)]))
@@ -169,12 +169,12 @@ def test_the_result_of_a_book_that_the_mirror_lacks_needs_a_sequence_that_the_bo
     assert refusal(live_mirror(exchange), end, result) == "the sequences of the books are not in order"
 
 
-def test_the_count_of_books_has_a_limit():
+def test_the_declared_number_of_books_is_limited():
     books = decode_books(encode_live_books(aged()[1]))
     assert Mirror(encode_plain(replace(books, count=2**48)), 0, 0).lacks_books
     with pytest.raises(TapeError, match="places"):
         Mirror(encode_plain(replace(books, count=2**48 + 1)), 0, 0)
 
 
-def test_it_asks_which_books_are_in_use_only_if_it_has_too_many():
+def test_books_are_not_checked_for_use_while_the_number_of_ended_books_is_within_the_limit():
     assert aged()[0].mirror().forget_ended(kept=1, in_use=pytest.fail) == []

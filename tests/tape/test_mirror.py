@@ -34,7 +34,7 @@ from tests.tape.venue import ACME, FUNDS, Venue, traded_contract
 from tests.tiers import seeds
 
 
-def test_the_tape_has_what_the_book_shows_and_nothing_else():
+def test_the_tape_contains_only_public_book_data():
     venue = Venue()
     result = venue.enter(
         "alice sell 50 ACME @ 101 display=10 id=iceberg",
@@ -66,7 +66,7 @@ def test_an_entry_has_no_tape_if_it_is_private_or_below_level_5():
     assert Venue(StateMachine()).enter("level 4", ACME, "alice buy 1 ACME @ 5 id=a").tape == b""
 
 
-def test_other_names_for_accounts_and_orders_give_the_same_tape():
+def test_the_tape_does_not_depend_on_account_names_or_client_order_ids():
     def tape(one, other):
         result = Venue().enter(
             "asset USD decimals=2",
@@ -141,7 +141,7 @@ FAIR = Traded(0, 7, 0, 1, 101, 5, maker_order_id=1, taker_order_id=5, taker_side
         (Lowered(77, 0, 0), "order 77 is lowered, but"),
     ],
 )
-def test_a_mirror_notices_what_no_exchange_with_its_books_can_do(record, breach):
+def test_a_mirror_detects_records_that_break_the_matching_rules(record, breach):
     venue = Venue()
     venue.enter(*BOOK)
     venue.mirror().apply(9, 0, encode_plain([FAIR, Sequence(0, 7)]))
@@ -157,7 +157,7 @@ def test_a_mirror_notices_what_no_exchange_with_its_books_can_do(record, breach)
         (lambda _: [], "ACME begins to trade while its book is crossed"),
     ],
 )
-def test_an_uncross_serves_the_shown_orders_in_line_and_at_their_limits(forge, breach):
+def test_a_mirror_checks_priority_and_limit_prices_in_an_uncross(forge, breach):
     venue = Venue()
     venue.enter("status ACME auction", *BOOK, "e buy 5 ACME @ 101 id=5")
     mirror, result = venue.mirror(), venue.enter("status ACME trading")
@@ -167,7 +167,7 @@ def test_an_uncross_serves_the_shown_orders_in_line_and_at_their_limits(forge, b
 
 
 @pytest.mark.parametrize("tape", [b"\xc1", b"\x91\x91\x09", b"\x91\x92\x04\x01", b"\x91\x92\x04\x93\x0d\x01\x01"])
-def test_a_tape_of_a_later_release_or_nonsense_is_no_breach(tape):
+def test_an_unknown_or_garbled_tape_is_unreadable_rather_than_a_breach(tape):
     with pytest.raises(UnreadableTapeError):
         Venue().mirror().apply(9, 0, tape)
 
@@ -182,7 +182,7 @@ def damaged(raw, numbers):
 
 
 @pytest.mark.parametrize("seed", seeds(10, quick=2))
-def test_damaged_books_and_tapes_raise_only_the_errors_of_the_tape(seed):
+def test_corrupt_books_and_tapes_raise_only_tape_errors(seed):
     numbers, books = Random(seed), None
     for machine, result in life(seed, 80):
         for _ in range(5 if books and result.tape else 0):
@@ -223,7 +223,7 @@ def changed(copied, **fields):
         (FAIR, "the tape has other records than the books lead to"),
     ],
 )
-def test_a_breach_says_what_is_wrong(record, breach):
+def test_a_breach_error_describes_the_violated_rule(record, breach):
     venue = Venue()
     venue.enter(*BOOK)
     assert refusal(venue.mirror(), record) == breach
@@ -235,7 +235,7 @@ def test_a_price_level_cannot_overflow():
 
 
 @pytest.mark.parametrize("fields", [{"quantity": 6}, {"price": 102}])
-def test_an_uncross_takes_no_more_and_at_no_worse_price_than_an_order_offers(fields):
+def test_an_uncross_trade_beyond_the_quantity_or_limit_of_an_order_is_a_breach(fields):
     venue = Venue()
     venue.enter("status ACME auction", *BOOK, "e buy 5 ACME @ 101 id=5")
     mirror, (trade, *_) = venue.mirror(), decode_tape(venue.enter("status ACME trading").tape)
@@ -260,13 +260,13 @@ def test_books_with_an_impossible_instrument_are_refused(fields, breach):
         Mirror(encode_plain(books), 0, 0)
 
 
-def test_an_event_needs_its_book():
+def test_an_event_for_an_unknown_book_is_a_breach():
     venue = Venue()
     mirror, (event, _) = venue.mirror(), decode_tape(venue.enter("status ACME halted").tape)
     assert refusal(mirror, changed(event, symbol="OTHER")) == "an event names a book that does not exist, or has ended"
 
 
-def test_what_cannot_be_read_is_named():
+def test_the_error_names_which_part_of_the_tape_is_unreadable():
     venue = Venue()
     venue.enter(*BOOK, "e buy 1 ACME @ 101 id=5")
     trade = Copied(Raw(venue.machine.exchange.books["ACME"].trades[0]))
@@ -281,7 +281,7 @@ def test_what_cannot_be_read_is_named():
         Mirror(b"\xc1", 0, 0)
 
 
-def test_a_mirror_has_the_venues_books_whether_it_followed_or_began_later():
+def test_a_mirror_matches_the_venue_whether_it_started_early_or_late():
     venue = Venue()
     mirror, exchange = venue.mirror(), venue.machine.exchange
     for line in (
@@ -312,7 +312,7 @@ def test_the_trades_of_one_order_in_an_uncross_cannot_overflow():
     assert refusal(venue.mirror(), first, replace(first, trade_id=2, sequence=9)) == "a trade is too large"
 
 
-def test_an_event_may_have_the_highest_sequence_and_time():
+def test_an_event_may_have_the_maximum_64_bit_sequence_and_timestamp():
     venue, highest = Venue(), 2**63 - 1
     mirror, (event, _) = venue.mirror(), decode_tape(venue.enter("status ACME halted").tape)
     event = changed(event, log_index=9, sequence=highest, timestamp=highest)
