@@ -92,13 +92,13 @@ def run():
     return Run(order("a1"), order("a2", Side.SELL), order("a3"), CancelOrder("alice", None, "a3"), order("a3"))
 
 
-def test_nothing_is_found_where_everything_holds(run):
+def test_a_correct_history_has_no_problems(run):
     check = run.check()
     assert check.problems == ()
     assert (check.orders, check.trades, check.lost, check.duplicated) == (3, 1, 0, 0)
 
 
-def test_an_accepted_order_that_no_log_holds(run):
+def test_an_accepted_order_missing_from_the_log_is_counted_as_lost(run):
     (record,) = run.ledger.add([order("a9")])
     run.ledger.reported(run.ledger.attempt(record, "n1"), run.attempt().report)
     assert run.check().lost == 1
@@ -106,7 +106,7 @@ def test_an_accepted_order_that_no_log_holds(run):
 
 
 @pytest.mark.campaign
-def test_an_order_that_was_entered_twice():
+def test_an_order_entered_twice_is_counted_as_duplicated():
     """The engine forgets an account's oldest closed orders, so there is a way to do it."""
     others = (order(f"b{number}", time_in_force=TimeInForce.IOC) for number in range(CLOSED_ORDERS_KEPT + 1))
     ioc = order("a1", time_in_force=TimeInForce.IOC)
@@ -118,17 +118,17 @@ def test_an_order_that_was_entered_twice():
 
 @pytest.mark.parametrize("place", [NEW, CANCEL])
 @pytest.mark.parametrize("field", ["origin", "origin_sequence", "log_index", "timestamp", "status", "order", "events"])
-def test_a_report_that_says_something_else(run, place, field):
+def test_a_report_that_differs_from_the_log_is_detected(run, place, field):
     run.told(place, **{field: None})
     assert "answers differ from the log" in run.problems()
 
 
-def test_the_true_report_of_another_command(run):
+def test_a_report_that_belongs_to_another_command_is_detected(run):
     run.attempt(2).answer = run.attempt(CANCEL).answer
     assert "answers differ from the log" in run.problems()
 
 
-def test_a_field_that_earlier_releases_do_not_tell_is_ignored_only_on_request(run):
+def test_a_field_that_older_releases_omit_is_ignored_only_on_request(run):
     report = run.attempt(1).report
     early = {**report, "order": {name: value for name, value in report["order"].items() if name != "average_price"}}
     assert run.ledger.answer_of(early) != run.ledger.answer_of(report)
@@ -147,7 +147,7 @@ def test_a_field_that_earlier_releases_do_not_tell_is_ignored_only_on_request(ru
         (DefiniteAnswer(True, 1, None, log_index=3), False),
     ],
 )
-def test_an_answer_of_a_door_that_tells_no_place_in_the_log(run, answer, is_true):
+def test_an_answer_without_a_full_report_is_still_checked_against_the_log(run, answer, is_true):
     run.attempt().answer = answer
     assert ("answers differ from the log" not in run.problems()) == is_true
 
@@ -166,39 +166,39 @@ def test_a_fix_session_gets_its_reports_once_and_in_order(places, is_true):
     assert ("other reports than the log has" not in run.problems()) == is_true
 
 
-def test_a_refused_order_in_the_log(run):
+def test_an_order_reported_as_rejected_but_accepted_in_the_log_is_detected(run):
     run.told(NEW, status="rejected")
     assert "refused are in the log" in run.problems()
 
 
-def test_an_order_that_nobody_sent(run):
+def test_a_logged_order_that_was_never_sent_is_detected(run):
     del run.records[NEW]
     assert "never submitted" in run.problems()
 
 
 @pytest.mark.parametrize("changes", [{"quantity": Number(77, 0)}, {"not_after": NEVER - 1}], ids=str)
-def test_an_order_that_was_sent_otherwise(run, changes):
+def test_a_logged_order_that_differs_from_the_sent_one_is_detected(run, changes):
     run.records[NEW].command = order("a1")._replace(**changes)
     assert "never submitted" in run.problems()
 
 
-def test_an_order_that_never_expires(run):
+def test_an_order_without_a_time_limit_is_detected(run):
     run.send(*run.ledger.add([order("a9")]), not_after=None)
     assert "never expire" in run.problems()
 
 
-def test_an_order_that_the_log_holds_once_more_than_it_was_sent(run):
+def test_an_order_executed_more_often_than_it_was_sent_is_detected(run):
     run.execute(order("a1"))
     assert "executed more often than sent" in run.problems()
 
 
 @pytest.mark.parametrize(("field", "value"), [("node_id", "n2"), ("outcome", "refused")])
-def test_an_order_from_a_node_that_did_not_take_it(run, field, value):
+def test_an_order_logged_by_a_node_that_did_not_accept_it_is_detected(run, field, value):
     setattr(run.attempt(), field, value)
     assert "executed more often than sent" in run.problems()
 
 
-def test_a_session_may_send_copies_to_any_node_but_only_with_one_not_after(run):
+def test_session_retries_may_reach_any_node_but_must_keep_the_same_time_limit(run):
     run.attempt().node_id = None
     run.execute(order("a1"), "n2")
     assert run.problems() == ""
@@ -206,17 +206,17 @@ def test_a_session_may_send_copies_to_any_node_but_only_with_one_not_after(run):
     assert "executed more often than sent" in run.problems()
 
 
-def test_a_command_that_was_never_settled(run):
+def test_a_command_that_never_got_a_definite_answer_is_flagged_as_a_problem(run):
     run.attempt().answer = None
     assert "never got a definite answer" in run.problems()
 
 
-def test_a_tick_that_nobody_asked_for(run):
+def test_a_logged_tick_command_that_no_linearizable_read_explains_is_detected(run):
     run.execute(Tick())
     assert "1 for 0 linearizable reads" in run.problems()
 
 
-def test_an_order_that_was_sent_after_a_later_one_was_answered(run):
+def test_an_order_sent_after_another_was_answered_but_executed_before_it_is_detected(run):
     run.attempt().sent_at, run.attempt().answered_at = 1000, 1001
     assert "executed before an earlier answer's entry" in run.problems()
 
@@ -224,7 +224,7 @@ def test_an_order_that_was_sent_after_a_later_one_was_answered(run):
 @pytest.mark.parametrize(
     ("node_id", "outcome", "is_allowed"), [("n2", "unknown", True), ("n3", "unknown", False), ("n2", "refused", False)]
 )
-def test_only_a_copy_without_an_answer_may_outlive_a_refusal(node_id, outcome, is_allowed):
+def test_a_rejected_order_may_be_accepted_later_only_through_a_resend_that_got_no_answer(node_id, outcome, is_allowed):
     run = Run(first=())
     (record,) = run.ledger.add([order("a1")])
     run.send(record, not_after=2)  # There is no such instrument yet.
@@ -235,26 +235,26 @@ def test_only_a_copy_without_an_answer_may_outlive_a_refusal(node_id, outcome, i
 
 
 @pytest.mark.parametrize(("log_index", "timestamp", "is_allowed"), [(4, 11, True), (4, 10, False), (1, 11, False)])
-def test_it_may_do_so_only_after_the_refusal_is_forgotten(log_index, timestamp, is_allowed):
+def test_a_resent_order_may_be_accepted_only_after_its_earlier_rejection_has_expired(log_index, timestamp, is_allowed):
     """The engine allows nothing else, so no log shows it."""
     refused, entered = _Copy("n1", 2, 1, 10, None), _Copy("n2", log_index, timestamp, 15, None)
     assert _may_outlive(refused, entered, Record(order("a1"), [Attempt("n2", 0.0)])) == is_allowed
 
 
-def test_a_log_that_differs(run):
+def test_a_node_whose_log_differs_is_detected(run):
     other = [*run.entries[:2], LogEntry(3, 1, REGULAR_COMMAND + encode_entry(3, [])), *run.entries[3:]]
     assert "log of n3 differs" in run.problems(logs={"n3": other})
 
 
-def test_a_log_that_is_short(run):
+def test_a_truncated_log_is_detected(run):
     assert "ends at index 5" in run.problems(logs={"n1": run.entries[:-1]})
 
 
-def test_a_node_whose_digest_is_not_that_of_its_log(run):
+def test_a_node_whose_digest_does_not_match_its_log_is_detected(run):
     assert "n2 said digest" in run.problems(digests={"n2": "00" * 32})
 
 
-def test_the_longest_gap_is_that_around_a_kill():
+def test_the_longest_pause_in_log_growth_is_measured_only_around_the_given_time_interval():
     book = Ledger()
     book.growth_times = [0.0, 5.0, 5.1, 6.0, 6.1, 20.0]
     assert book.longest_gap_s(start=5.05, end=6.05) == pytest.approx(0.9)

@@ -13,7 +13,7 @@ RAW_COMMAND = b"no command, and so refused by every node alike"
 @pytest.mark.campaign
 @pytest.mark.parametrize("loses_power", [False, True])
 @pytest.mark.parametrize("kind", ["append", "apply", "create", "remove", "rename", "send", "sync", "sync_directory"])
-def test_a_process_that_is_killed_before_it_comes_back(kind, loses_power):
+def test_a_node_recovers_from_being_killed_just_before_any_kind_of_disk_or_network_operation(kind, loses_power):
     settings = ClusterSettings(segment_size_bytes=1_000, snapshot_entries=10, retain_entries=2)
     with SimulatedCluster(seed=4, settings=settings) as cluster:
         for nth in range(3):

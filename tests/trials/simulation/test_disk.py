@@ -34,7 +34,7 @@ def after_power_loss(disk, seed):
     return twin.contents()
 
 
-def test_any_operations_leave_what_a_real_folder_holds(tmp_path):
+def test_random_operations_give_the_same_files_as_on_a_real_disk(tmp_path):
     """3,000 operations in any order, on both disks."""
     rng = random.Random(7)
     simulated, real = SimulatedDisk(), FileDisk(tmp_path)
@@ -79,7 +79,7 @@ def test_any_operations_leave_what_a_real_folder_holds(tmp_path):
 # ---------------------------------------------------------------- the power
 
 
-def test_what_was_synced_survives_a_loss_of_power_and_the_rest_may(disk):
+def test_synced_data_survives_a_power_loss_and_unsynced_data_may_be_lost(disk):
     durable_file(disk, "a", b"synced.")
     disk.append("a", b"written")
     found = {after_power_loss(disk, seed)["a"] for seed in range(200)}
@@ -89,7 +89,7 @@ def test_what_was_synced_survives_a_loss_of_power_and_the_rest_may(disk):
     assert any(b"\0" in data for data in found), "or parts of it, and holes"
 
 
-def test_names_survive_when_the_folder_was_synced_and_may_otherwise(disk):
+def test_file_names_are_durable_only_after_a_directory_sync(disk):
     durable_file(disk, "a", b"1")
     disk.create("b")
     disk.rename("a", "c")
@@ -99,7 +99,7 @@ def test_names_survive_when_the_folder_was_synced_and_may_otherwise(disk):
     assert {tuple(sorted(after_power_loss(disk, seed))) for seed in range(100)} == {("b", "c")}
 
 
-def test_the_power_goes_after_so_many_changes(disk):
+def test_the_power_fails_after_the_configured_number_of_changes(disk):
     disk.create("a")
     disk.fail_after = 2
     disk.append("a", b"1")
@@ -111,7 +111,7 @@ def test_the_power_goes_after_so_many_changes(disk):
     assert disk.fail_after is None
 
 
-def test_one_seed_tears_one_way(disk):
+def test_the_damage_of_a_power_loss_is_determined_by_the_seed(disk):
     for name in "abc":
         disk.create(name)
         disk.append(name, bytes(range(100)))
@@ -136,7 +136,7 @@ def test_a_write_beyond_the_capacity_is_refused_as_by_a_real_disk(disk):
         disk.create("b")
 
 
-def test_part_of_what_found_no_room_may_be_found_after_a_loss_of_power(disk):
+def test_a_write_to_a_full_disk_may_be_partly_present_after_a_power_loss(disk):
     durable_file(disk, "a", b"1234")
     disk.capacity_bytes = 7
     with pytest.raises(StorageFullError):
@@ -146,7 +146,7 @@ def test_part_of_what_found_no_room_may_be_found_after_a_loss_of_power(disk):
     assert max(map(len, found)) == 7, "no more than there was room for"
 
 
-def test_room_comes_back_by_removing_cutting_and_replacing_files(disk):
+def test_removing_truncating_and_replacing_files_frees_space(disk):
     disk.capacity_bytes = 100
     for name in ("a", "b", "c"):
         disk.create(name)
@@ -162,7 +162,7 @@ def test_room_comes_back_by_removing_cutting_and_replacing_files(disk):
     assert disk.free_bytes() == 0, "others have filled it"
 
 
-def test_the_reserve_gives_up_what_is_missing_to_those_who_may_use_it(disk):
+def test_only_writes_with_may_use_reserve_can_use_the_reserved_space(disk):
     disk.capacity_bytes = 4 * MIB
     disk.reserve(3 * MIB)
     assert (disk.reserve_bytes(), disk.free_bytes()) == (3 * MIB, MIB)
@@ -218,7 +218,7 @@ def test_the_nth_operation_of_a_kind_fails_once(disk, operation, arguments):
     assert disk.error_after == {operation: 1}, "a clone has switches of its own"
 
 
-def test_what_a_failed_sync_should_have_written_is_gone_though_the_next_sync_succeeds(disk):
+def test_data_of_a_failed_sync_is_lost_even_if_the_next_sync_succeeds(disk):
     durable_file(disk, "a", b"old.")
     disk.append("a", b"lost")
     disk.error_after["sync"] = 0
@@ -232,7 +232,7 @@ def test_what_a_failed_sync_should_have_written_is_gone_though_the_next_sync_suc
     assert disk.read("a") == b"old.\0\0\0\0.new"
 
 
-def test_dropped_caches_show_only_after_a_failed_sync(disk):
+def test_dropping_caches_loses_nothing_if_no_sync_has_failed(disk):
     durable_file(disk, "a", b"0123456789")
     disk.truncate("a", 4)
     disk.append("a", b"x")
@@ -240,7 +240,7 @@ def test_dropped_caches_show_only_after_a_failed_sync(disk):
     assert disk.read("a") == b"0123x"
 
 
-def test_names_whose_sync_failed_get_to_the_disk_with_the_next_one(disk):
+def test_a_rename_becomes_durable_when_a_failed_directory_sync_is_retried(disk):
     durable_file(disk, "a", b"1")
     disk.rename("a", "b")
     disk.error_after["sync_directory"] = 0
@@ -262,7 +262,7 @@ def test_a_write_that_fails_may_have_been_done_in_part(disk):
 # ---------------------------------------------------------------- bits
 
 
-def test_a_bit_flips_in_one_of_the_files_and_stays_flipped(disk):
+def test_simulated_bit_rot_permanently_flips_one_bit_in_one_of_the_chosen_files(disk):
     durable_file(disk, "a", bytes(1000))
     durable_file(disk, "b", bytes(1000))
     disk.create("c")
@@ -280,7 +280,7 @@ def test_a_bit_flips_in_one_of_the_files_and_stays_flipped(disk):
     assert disk.clone().rot(random.Random(3), ["c", "gone"]) is None
 
 
-def test_a_log_with_a_flipped_bit_is_refused_and_so_is_a_snapshot():
+def test_a_log_or_a_snapshot_with_a_flipped_bit_is_refused():
     """Every bit counts; only in the last segment may damage look like a torn tail, so it is left out here."""
     original = SimulatedDisk()
     log, _ = WriteAheadLog.open(original, N1, segment_size_bytes=2000)
@@ -312,7 +312,7 @@ class KilledError(Exception):
     pass
 
 
-def test_a_watcher_sees_every_operation_before_it_is_done_and_may_prevent_it(disk):
+def test_the_operation_hook_runs_before_each_disk_operation_and_can_abort_it(disk):
     seen = []
 
     def watch(operation, name):

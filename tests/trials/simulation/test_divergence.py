@@ -47,7 +47,7 @@ def with_resting_order(cluster):
 
 @pytest.mark.parametrize("member_count", [3, 5])
 @pytest.mark.parametrize("is_leader", [True, False])
-def test_the_odd_one_halts_as_soon_as_an_event_shows_it(member_count, is_leader):
+def test_a_corrupted_node_halts_as_soon_as_its_events_differ(member_count, is_leader):
     with acme_cluster(5, member_count=member_count) as cluster:
         leader = with_resting_order(cluster)
         odd = leader if is_leader else cluster.others(leader)[0]
@@ -69,7 +69,7 @@ def test_the_odd_one_halts_as_soon_as_an_event_shows_it(member_count, is_leader)
         assert (index, chain_digest.hex()) == (evidence["log_index"], evidence["digest"])
 
 
-def test_it_does_not_start_again_before_it_is_rebuilt_and_then_agrees():
+def test_a_diverged_node_cannot_restart_until_it_is_rebuilt():
     with acme_cluster(5) as cluster:
         leader = with_resting_order(cluster)
         odd = cluster.others(leader)[0]
@@ -85,7 +85,7 @@ def test_it_does_not_start_again_before_it_is_rebuilt_and_then_agrees():
         cluster.checks.finished()
 
 
-def test_two_that_differ_go_on_until_the_third_says_who_is_wrong():
+def test_two_nodes_that_disagree_keep_running_until_a_third_breaks_the_tie():
     with acme_cluster(5) as cluster:
         leader = with_resting_order(cluster)
         odd, away = cluster.others(leader)
@@ -104,7 +104,7 @@ def test_two_that_differ_go_on_until_the_third_says_who_is_wrong():
         assert away.is_running
 
 
-def test_a_wrong_state_never_becomes_a_snapshot_for_others():
+def test_a_corrupted_state_is_never_sent_to_other_nodes_as_a_snapshot():
     with acme_cluster(5) as cluster:
         leader = with_resting_order(cluster)
         other, away = cluster.others(leader)
@@ -122,7 +122,7 @@ def test_a_wrong_state_never_becomes_a_snapshot_for_others():
         assert away.restored_at == []
 
 
-def test_a_restart_makes_no_wrong_state_the_truth():
+def test_an_unconfirmed_corrupt_snapshot_does_not_spread_after_a_restart():
     """The odd one has written a snapshot that nobody agreed to; the third member comes back empty, and needs one."""
     with acme_cluster(5, retain_entries=0) as cluster:
         odd = with_resting_order(cluster)
@@ -145,7 +145,7 @@ def test_a_restart_makes_no_wrong_state_the_truth():
         cluster.checks.finished()
 
 
-def test_a_state_that_contradicts_itself_is_found_out_before_it_becomes_a_snapshot():
+def test_an_inconsistent_state_is_detected_before_a_snapshot_is_written():
     """No event has shown it yet, and the digests are the same everywhere."""
     with acme_cluster(5) as cluster:
         leader = with_resting_order(cluster)

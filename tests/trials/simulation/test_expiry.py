@@ -43,7 +43,7 @@ def assert_true_to_the_end(cluster):
 
 
 @pytest.mark.parametrize("member_count", [1, 3, 5])
-def test_an_order_expires_in_an_idle_cluster_by_one_empty_entry_of_the_leader(member_count):
+def test_an_idle_leader_writes_one_empty_entry_to_expire_an_order(member_count):
     with acme_cluster(member_count=member_count) as cluster:
         leader = settled(cluster)
         expire_time = enter(cluster, leader, "gtd", 3.0)
@@ -59,7 +59,7 @@ def test_an_order_expires_in_an_idle_cluster_by_one_empty_entry_of_the_leader(me
         assert_true_to_the_end(cluster)
 
 
-def test_when_the_leader_dies_just_before_the_next_one_logs_it():
+def test_the_next_leader_expires_an_order_if_the_leader_dies_just_before_expiry():
     with acme_cluster() as cluster:
         leader = settled(cluster)
         expire_time = enter(cluster, leader, "gtd", 1.0)
@@ -73,7 +73,7 @@ def test_when_the_leader_dies_just_before_the_next_one_logs_it():
         assert_true_to_the_end(cluster)
 
 
-def test_an_expiry_that_dies_with_its_leader_is_logged_again():
+def test_the_next_leader_logs_an_expiry_again_if_the_old_leader_died_before_replicating_it():
     """It is in the leader's memory alone when that dies; had it survived, the order would still expire once."""
     with acme_cluster() as cluster:
         leader = settled(cluster)
@@ -88,7 +88,7 @@ def test_an_expiry_that_dies_with_its_leader_is_logged_again():
         assert_true_to_the_end(cluster)
 
 
-def test_a_new_leader_whose_clock_is_behind_logs_it_when_its_clock_gets_there():
+def test_a_new_leader_with_a_slow_clock_expires_an_order_by_that_clock():
     with acme_cluster() as cluster:
         leader = settled(cluster)
         enter(cluster, leader, "gtd", 1.0)
@@ -108,7 +108,7 @@ def test_a_new_leader_whose_clock_is_behind_logs_it_when_its_clock_gets_there():
 
 
 @pytest.mark.parametrize("wrong_one", ["leader", "follower"])
-def test_a_single_clock_that_is_ahead_lets_nothing_expire_early(wrong_one):
+def test_one_fast_clock_does_not_expire_orders_early(wrong_one):
     with acme_cluster() as cluster:
         leader = settled(cluster)
         enter(cluster, leader, "gtd", 30.0)
@@ -129,7 +129,7 @@ def test_orders_that_do_not_expire_leave_an_idle_cluster_idle():
         assert {node.status.last_index for node in cluster.running} == {index}
 
 
-def test_a_member_without_a_majority_logs_an_expiry_once_for_all_the_time_that_it_waits():
+def test_a_leader_without_a_majority_logs_an_expiry_only_once():
     with acme_cluster() as cluster:
         leader = settled(cluster)
         enter(cluster, leader, "gtd", 0.2)

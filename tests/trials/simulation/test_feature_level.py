@@ -39,7 +39,7 @@ def nodes_of(node):
     return [AddNode(*record[:4]) for record in node.state.exchange.nodes.values()]
 
 
-def test_a_new_cluster_begins_at_the_newest_level_with_its_nodes():
+def test_a_new_cluster_starts_at_the_newest_feature_level_with_its_founders_registered():
     with new_cluster() as cluster:
         for node in cluster.nodes.values():
             node.start()
@@ -47,7 +47,7 @@ def test_a_new_cluster_begins_at_the_newest_level_with_its_nodes():
         assert {node.state.exchange.feature_level for node in cluster.running} == {NEWEST_LEVEL}
 
 
-def test_before_there_is_a_log_a_node_asks_to_be_tried_again():
+def test_a_node_without_a_log_answers_add_node_with_a_busy_error():
     with new_cluster() as cluster:
         node, *_ = cluster.nodes.values()
         node.start()
@@ -55,7 +55,7 @@ def test_before_there_is_a_log_a_node_asks_to_be_tried_again():
             node.member.submit([AddNode("n4", "n4:7101", "n4:8101")])
 
 
-def test_the_level_is_raised_only_when_all_nodes_have_said_that_they_know_it():
+def test_the_level_is_raised_only_when_all_nodes_are_known_to_support_it():
     with new_cluster() as cluster:
         asked, old, away = cluster.nodes.values()
         old.protocol_version = OLDEST_PROTOCOL_VERSION
@@ -79,7 +79,7 @@ def test_the_level_is_raised_only_when_all_nodes_have_said_that_they_know_it():
         cluster.wait(lambda: all(node.state.exchange.feature_level == 2 for node in cluster.running))
 
 
-def test_the_leader_enters_the_configured_nodes_when_the_level_is_raised():
+def test_the_leader_registers_the_configured_nodes_when_the_level_is_raised():
     with old_cluster() as cluster:
         leader = cluster.settle()
         cluster.run_for(1.0)
@@ -95,7 +95,7 @@ def test_the_leader_enters_the_configured_nodes_when_the_level_is_raised():
 
 
 @pytest.mark.parametrize("seed", seeds(8, quick=2, first=1))
-def test_another_leader_does_it_when_the_first_one_is_killed_at_any_moment(seed):
+def test_the_next_leader_registers_the_nodes_if_the_first_one_is_killed(seed):
     with old_cluster(seed) as cluster:
         leader = cluster.settle()
         leader.enter([RaiseLevel(2)])
@@ -108,7 +108,7 @@ def test_another_leader_does_it_when_the_first_one_is_killed_at_any_moment(seed)
         assert leader.state.exchange.watermarks["configuration"] == 1 + len(FOUNDERS)
 
 
-def test_nodes_that_do_not_know_a_level_stop_in_front_of_it():
+def test_nodes_halt_instead_of_applying_an_upgrade_to_an_unknown_feature_level():
     # With some seeds, a leader's last notice is lost when it halts, and one node never learns of the commit.
     with old_cluster(seed=2) as cluster:
         leader = cluster.settle()

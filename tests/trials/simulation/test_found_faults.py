@@ -31,7 +31,7 @@ from tests.trials.simulation.markets import acme_cluster, execute
 
 
 @pytest.mark.campaign
-def test_a_leader_with_little_room_takes_a_flood_in_rounds():
+def test_a_leader_with_a_small_intake_limit_works_off_a_flood_of_orders():
     with acme_cluster(intake=IntakeLimits(peer_max_items=5)) as cluster:
         follower, _ = cluster.others(cluster.settle())
         cluster.network.cut_off(follower.node_id)
@@ -43,7 +43,7 @@ def test_a_leader_with_little_room_takes_a_flood_in_rounds():
         assert follower.state.exchange.watermarks[follower.member.origin] > 150
 
 
-def test_a_disk_that_was_full_to_the_last_moment_is_no_broken_promise():
+def test_the_final_check_passes_if_a_full_disk_was_freed_just_before_the_check():
     """Its only node refuses the first order after that, and takes the next."""
     with acme_cluster(member_count=1) as cluster:
         node = cluster.settle()
@@ -55,7 +55,7 @@ def test_a_disk_that_was_full_to_the_last_moment_is_no_broken_promise():
 
 
 @pytest.mark.campaign
-def test_a_history_gets_an_entry_of_several_pages_that_a_snapshot_has_skipped():
+def test_a_node_that_catches_up_by_snapshot_fetches_the_history_of_a_multi_page_entry():
     with acme_cluster(snapshot_entries=5, retain_entries=0) as cluster:
         leader = cluster.settle()
         leader.enter([limit("alice", f"o{number}", Side.BUY, 100, 1) for number in range(2 * PAGE_ITEMS + 1)])
@@ -71,7 +71,7 @@ def test_a_history_gets_an_entry_of_several_pages_that_a_snapshot_has_skipped():
         assert _end_of_gaps(cluster, lagging, lagging.state.index) == 0
 
 
-def test_a_cluster_is_not_at_rest_while_a_node_believes_that_the_disk_of_a_peer_is_full():
+def test_the_simulation_ends_only_after_all_nodes_learn_that_a_full_disk_has_space_again():
     """Such a node may refuse orders until the peer's next report."""
     with acme_cluster() as cluster:
         full, other = cluster.others(cluster.settle())
@@ -83,7 +83,7 @@ def test_a_cluster_is_not_at_rest_while_a_node_believes_that_the_disk_of_a_peer_
         assert not other.member.heard[full.node_id].report.storage_full
 
 
-def test_a_leader_whose_votes_came_far_apart_has_its_whole_time_to_reach_a_majority():
+def test_a_leader_elected_by_a_late_vote_may_step_down_without_failing_a_check():
     with acme_cluster(member_count=4) as cluster:
         old = cluster.settle()
         candidate, early, late = cluster.others(old)
@@ -100,7 +100,7 @@ def test_a_leader_whose_votes_came_far_apart_has_its_whole_time_to_reach_a_major
         cluster.wait(lambda: not candidate.leads)
 
 
-def test_a_life_ends_only_when_its_last_order_is_executed():
+def test_a_simulation_ends_only_after_its_last_order_is_executed():
     """The logs are equal while that order is still on its way to the leader."""
     with acme_cluster() as cluster:
         follower, _ = cluster.others(cluster.settle())
@@ -126,7 +126,7 @@ def upgrade_beside_an_observer(cluster):
     return stranger
 
 
-def test_the_contest_with_a_heavy_trader_waits_until_the_log_names_the_members():
+def test_the_fairness_check_waits_until_the_log_lists_the_members():
     """An observer that the log does not name is no member from then on, and its orders get no answer."""
     with acme_cluster(founders=founders_of(3), earlier_releases=3, earlier_level=1) as cluster:
         stranger = upgrade_beside_an_observer(cluster)
@@ -134,7 +134,7 @@ def test_the_contest_with_a_heavy_trader_waits_until_the_log_names_the_members()
         assert stranger not in cluster.members
 
 
-def test_an_observer_that_the_log_does_not_name_ends_its_fix_connections():
+def test_an_observer_that_is_not_listed_in_the_log_closes_its_fix_connections():
     with acme_cluster(founders=founders_of(3), earlier_releases=3, earlier_level=1) as cluster:
         client = FixClient(cluster, "fix", SessionType.DROP_COPY, is_crowded=False)
         client._connect(upgrade_beside_an_observer(cluster))
@@ -142,7 +142,7 @@ def test_an_observer_that_the_log_does_not_name_ends_its_fix_connections():
         cluster.wait(lambda: client._socket.is_gone, timeout_s=2.0)
 
 
-def test_a_stop_that_was_held_up_until_all_heals_does_not_end_the_next_process():
+def test_a_delayed_stop_does_not_kill_the_restarted_process():
     with acme_cluster(member_count=1, stop_snapshot_log_bytes=1 << 50) as cluster:
         nemesis, node = Nemesis(cluster, draw_mix(1)), cluster.settle()
         assert nemesis._stop_cleanly()
@@ -156,7 +156,7 @@ def test_a_stop_that_was_held_up_until_all_heals_does_not_end_the_next_process()
 
 @pytest.mark.campaign
 @pytest.mark.parametrize("seed", range(1, 7))
-def test_entries_that_a_lone_voter_commits_while_an_order_travels_are_no_unfairness(seed):
+def test_the_fairness_check_tolerates_a_sole_voter_committing_while_an_order_is_in_transit(seed):
     quick = {"sync_s": (0.0001, 0.0001), "sequencer": SequencerLimits(max_entry_commands=1)}
     with acme_cluster(seed, member_count=1, founders=founders_of(1), delay_s=(0.003, 0.003), **quick) as cluster:
         leader = cluster.settle()
@@ -167,7 +167,7 @@ def test_entries_that_a_lone_voter_commits_while_an_order_travels_are_no_unfairn
 
 
 @pytest.mark.parametrize("was_copied", [True, False])
-def test_a_loss_that_only_a_recovered_cluster_knows_of_is_excused_only_after_a_copy(was_copied):
+def test_data_loss_after_a_recovery_is_tolerated_only_if_old_files_were_restored(was_copied):
     with SimulatedCluster(seed=1, settings=ClusterSettings(founders=founders_of(3)), checks=AccidentChecks) as cluster:
         leader = cluster.settle()
         cluster.run_for(1.0)
@@ -191,7 +191,7 @@ def test_a_loss_that_only_a_recovered_cluster_knows_of_is_excused_only_after_a_c
         assert cluster.checks.beyond_help == ({NOT_KNOWN} if was_copied else set())
 
 
-def test_a_successor_may_begin_a_term_after_the_leader_that_asked_it_has_stepped_down():
+def test_the_checks_allow_a_successor_to_start_its_term_after_the_old_leader_stepped_down():
     with acme_cluster(member_count=5) as cluster:
         leader = cluster.settle()
         successor, *rest = cluster.others(leader)
@@ -208,7 +208,7 @@ def test_a_successor_may_begin_a_term_after_the_leader_that_asked_it_has_stepped
         cluster.wait(lambda: successor.raft.term > term)
 
 
-def test_the_old_list_of_a_node_that_the_log_does_not_name_keeps_nobody_from_a_rebuild():
+def test_the_stale_voter_list_of_a_non_member_does_not_block_a_rebuild():
     with acme_cluster(founders=founders_of(3)) as cluster:
         nemesis = Nemesis(cluster, draw_mix(1))
         cluster.wait(lambda: bool(cluster.table))

@@ -45,7 +45,7 @@ def propose(leader, count=20):
 
 
 @pytest.mark.parametrize("seed", seeds(5, quick=1))
-def test_a_full_follower_is_sent_no_entries_and_keeps_its_vote(seed):
+def test_a_follower_with_a_full_disk_gets_no_entries_but_still_votes(seed):
     with make_cluster(seed) as cluster:
         leader = cluster.settle()
         follower, other = cluster.others(leader)
@@ -68,7 +68,7 @@ def test_a_full_follower_is_sent_no_entries_and_keeps_its_vote(seed):
         cluster.settle()
 
 
-def test_a_full_follower_that_connects_again_is_sent_next_to_nothing():
+def test_a_follower_with_a_full_disk_appends_no_entries_after_reconnecting():
     """Neither by a leader that knew of it, nor by one that has just been started."""
     with make_cluster() as cluster:
         leader = cluster.settle()
@@ -94,7 +94,7 @@ def test_a_full_follower_that_connects_again_is_sent_next_to_nothing():
 
 
 @pytest.mark.parametrize("seed", seeds(5, quick=1))
-def test_a_full_leader_hands_over_to_one_that_has_space(seed):
+def test_a_leader_with_a_full_disk_hands_over_to_a_node_with_space(seed):
     with make_cluster(seed) as cluster:
         leader = cluster.settle()
         full, successor = cluster.others(leader)
@@ -109,7 +109,7 @@ def test_a_full_leader_hands_over_to_one_that_has_space(seed):
         cluster.settle()
 
 
-def test_a_leader_stays_while_nobody_with_space_can_take_over():
+def test_a_leader_with_a_full_disk_keeps_leading_until_a_node_with_space_is_available():
     """It hands over to nobody that is full too, or the two would alternate for ever."""
     with make_cluster() as cluster:
         leader = cluster.settle()
@@ -125,7 +125,7 @@ def test_a_leader_stays_while_nobody_with_space_can_take_over():
         cluster.settle()
 
 
-def test_a_full_leader_does_not_hand_over_to_another_full_one_for_want_of_a_voter_with_space():
+def test_a_leader_with_a_full_disk_keeps_leading_if_the_only_node_with_space_is_not_a_voter():
     with make_cluster() as cluster:
         leader = cluster.settle()
         full, learner = cluster.others(leader)
@@ -142,7 +142,7 @@ def test_a_full_leader_does_not_hand_over_to_another_full_one_for_want_of_a_vote
         cluster.settle()
 
 
-def test_no_snapshot_is_written_while_the_reserve_is_broken_into():
+def test_no_snapshot_is_written_while_the_disk_reserve_is_in_use():
     """What is left belongs to the log. When there is space again, the snapshot is made up for."""
     with make_cluster(member_count=1, snapshot_entries=50) as cluster:
         node = cluster.settle()
@@ -159,7 +159,7 @@ def test_no_snapshot_is_written_while_the_reserve_is_broken_into():
 
 
 @pytest.mark.parametrize("leader_is_full", [True, False])
-def test_without_a_majority_that_has_space_nobody_takes_orders_and_nothing_gets_into_the_log(leader_is_full):
+def test_all_nodes_refuse_orders_while_a_majority_has_full_disks(leader_is_full):
     with make_cluster() as cluster:
         leader = cluster.settle()
         full = [leader, cluster.others(leader)[0]] if leader_is_full else cluster.others(leader)
@@ -184,7 +184,7 @@ def test_without_a_majority_that_has_space_nobody_takes_orders_and_nothing_gets_
 
 
 @pytest.mark.parametrize("comes_too_late", [False, True])
-def test_a_snapshot_that_finds_no_space_is_sent_again_when_there_is_some(comes_too_late):
+def test_a_snapshot_that_did_not_fit_is_resent_when_space_is_freed(comes_too_late):
     """Either there is too little space for it from the beginning, or the disk fills up while it comes."""
     with acme_cluster(storage_margin_bytes=300) as cluster:
         leader = cluster.settle()
@@ -225,7 +225,7 @@ def test_a_snapshot_that_finds_no_space_is_sent_again_when_there_is_some(comes_t
         assert follower.restored_at != []
 
 
-def test_who_had_no_space_for_a_snapshot_takes_the_entries_of_another_leader():
+def test_a_follower_without_space_for_a_snapshot_catches_up_from_another_leader():
     """It needs space for entries then, and no more for that snapshot."""
     margin_bytes = 4_000
     with make_cluster(storage_margin_bytes=margin_bytes, retain_entries=0) as cluster:
@@ -257,7 +257,7 @@ def test_who_had_no_space_for_a_snapshot_takes_the_entries_of_another_leader():
         assert follower.restored_at == []
 
 
-def test_a_node_that_cannot_even_vote_halts_and_comes_back_when_there_is_space():
+def test_a_node_without_any_disk_reserve_halts_and_recovers_when_space_is_freed():
     """Its reserve was used up: the last resort. What it has written can be read all the same."""
     with make_cluster() as cluster:
         leader = cluster.settle()

@@ -43,7 +43,7 @@ def _killed_while_entries_wait(cluster):
 
 
 @pytest.mark.parametrize("fault", [_without_vote, _with_an_earlier_term])
-def test_a_vote_that_was_on_the_disk_is_missed_though_other_things_were_not(fault, monkeypatch):
+def test_a_node_that_forgets_a_synced_vote_on_restart_is_detected(fault, monkeypatch):
     with SimulatedCluster(seed=3) as cluster:
         follower = _killed_while_entries_wait(cluster)
         monkeypatch.setattr(Journal, "__init__", fault)
@@ -51,14 +51,14 @@ def test_a_vote_that_was_on_the_disk_is_missed_though_other_things_were_not(faul
             follower.start()
 
 
-def test_a_vote_that_is_found_again_is_not():
+def test_a_node_that_keeps_its_vote_on_restart_passes_the_check():
     with SimulatedCluster(seed=3) as cluster:
         follower = _killed_while_entries_wait(cluster)
         assert follower.start()
         cluster.settle()
 
 
-def test_a_step_that_does_not_flush_the_transport_is_seen(monkeypatch):
+def test_a_step_that_does_not_flush_the_transport_is_detected(monkeypatch):
     with SimulatedCluster(seed=3) as cluster:
         leader = cluster.settle()
         monkeypatch.setattr(type(leader.service.transport), "flush", lambda _: None)
@@ -84,7 +84,7 @@ def test_log_time_is_still_checked_when_a_node_has_taken_a_snapshot():
             cluster.run_for(1.0)
 
 
-def test_money_that_appears_in_the_memory_of_one_node_is_seen_at_its_next_entry():
+def test_money_created_in_the_memory_of_one_node_is_detected_at_its_next_entry():
     with SimulatedCluster(seed=3) as cluster:
         leader = cluster.settle()
         deposit = Deposit("alice", "USD", Number(100, 0), "payment-1")
@@ -112,7 +112,7 @@ def cluster():
         yield cluster
 
 
-def test_what_is_true_is_believed(cluster):
+def test_a_correct_run_passes_the_final_checks(cluster):
     cluster.checks.finished()
     assert cluster.checks.events == {"instrument_added": 1, "order_accepted": 2, "trade": 1}
 
@@ -180,14 +180,14 @@ def tell_of_no_submission(cluster):
         (tell_of_no_submission, "a client was told something else than the log says"),
     ],
 )
-def test_a_lie_is_seen(cluster, lie, seen):
+def test_each_injected_invariant_violation_is_detected(cluster, lie, seen):
     with pytest.raises(InvariantError, match=seen):  # noqa: PT012 (some are seen at once, others at the end)
         lie(cluster)
         cluster.checks.finished()
 
 
 @pytest.mark.interpreted
-def test_a_fault_that_all_engines_share_is_seen_by_the_naive_one(cluster, monkeypatch):
+def test_a_matching_bug_on_all_nodes_is_detected_by_the_oracle(cluster, monkeypatch):
     monkeypatch.setattr(matching, "_can_fill", lambda *_: True)
     execute(cluster, cluster.running[0], limit("alice", "fok", Side.BUY, 100, 9, TimeInForce.FOK))
     cluster.settle()
@@ -196,7 +196,7 @@ def test_a_fault_that_all_engines_share_is_seen_by_the_naive_one(cluster, monkey
 
 
 @pytest.mark.interpreted
-def test_levels_that_do_not_follow_their_orders_are_seen(cluster, monkeypatch):
+def test_a_price_level_whose_total_differs_from_its_orders_is_detected(cluster, monkeypatch):
     remove = PriceLevel.remove
 
     def remove_order_alone(self, order):
@@ -213,7 +213,7 @@ def test_levels_that_do_not_follow_their_orders_are_seen(cluster, monkeypatch):
 
 
 @pytest.mark.interpreted
-def test_a_member_that_changes_a_command_is_found_out(monkeypatch):
+def test_a_node_that_alters_a_submitted_command_is_detected(monkeypatch):
     def without_own_time(command, not_after=None):
         return encode_command(command._replace(not_after=None), not_after)
 

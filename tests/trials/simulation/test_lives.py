@@ -43,7 +43,7 @@ OUT_OF_REACH = {
 
 @FIRST
 @pytest.mark.timeout(1_800)  # It computes for minutes, so the usual limit fails it on a busy machine.
-def test_the_default_run_keeps_every_promise_and_reaches_what_it_should():
+def test_the_default_simulation_violates_no_guarantee_and_covers_all_expected_cases():
     summary = run_campaign(range(1, 1 + DEFAULT_SEEDS), steps=DEFAULT_STEPS, focus=NO_FOCUS, processes=1)
     assert summary.violations == []
     assert summary.features.keys() == set(Feature)
@@ -56,7 +56,7 @@ def test_the_default_run_keeps_every_promise_and_reaches_what_it_should():
 
 @pytest.mark.quick
 @pytest.mark.parametrize("first", [1, 10**9])
-def test_small_and_large_seeds_draw_each_feature_with_each_other_and_without_it(first):
+def test_seeds_cover_each_feature_with_and_without_every_other_feature(first):
     mixes = [draw_mix(seed).features for seed in range(first, first + 60)]
     for one in Feature:
         for other in set(Feature) - {one} - ({Feature.FIX} if one is Feature.CROWDED_FIX else set()):
@@ -65,21 +65,21 @@ def test_small_and_large_seeds_draw_each_feature_with_each_other_and_without_it(
 
 @FIRST
 @pytest.mark.parametrize("first", range(1, SEED_COUNT + 1, BLOCK))
-def test_whatever_the_operator_does_nothing_is_lost_in_silence(first):
+def test_operator_mistakes_never_cause_silent_data_loss(first):
     outcomes = [live_with_accidents(seed) for seed in range(first, min(first + BLOCK, SEED_COUNT + 1))]
     assert sum(outcome.answered for outcome in outcomes) > 20 * len(outcomes)
     halts = sum((outcome.halts for outcome in outcomes), Counter())
     assert halts["wrong_cluster"] > 0, "no two clusters have met"
 
 
-def test_one_seed_is_one_story():
+def test_the_same_seed_gives_the_same_simulation():
     assert live_with_accidents(7) == live_with_accidents(7)
     life = live(7, steps=STEPS)
     assert life == live(7, steps=STEPS)
     assert life.trace_digest != live(8, steps=STEPS).trace_digest
 
 
-def test_one_seed_is_one_story_under_every_hash_seed():
+def test_a_simulation_does_not_depend_on_the_python_hash_seed():
     program = f"from raftbook.trials.simulation.life import live; print(live(4, steps={STEPS}).trace_digest)"
     digests = {
         subprocess.run(

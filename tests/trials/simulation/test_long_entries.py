@@ -14,7 +14,7 @@ pytestmark = pytest.mark.interpreted
 
 
 @pytest.mark.parametrize("leader_dies", [False, True])
-def test_the_commands_that_an_entry_leaves_out_are_executed_once_and_in_order(monkeypatch, leader_dies):
+def test_commands_that_do_not_fit_in_an_entry_run_later_once_and_in_order(monkeypatch, leader_dies):
     for module in ("engine.state.state", "trials.simulation.oracle.naive_records"):
         monkeypatch.setattr(f"raftbook.{module}.WorkLimits", lambda: WorkLimits(entry_events=3))
     with acme_cluster() as cluster:
@@ -36,7 +36,7 @@ def test_the_commands_that_an_entry_leaves_out_are_executed_once_and_in_order(mo
 
 
 @pytest.mark.parametrize(("leader_s", "followers_s"), [(5.0, 0.0), (1.0, 2.5)])
-def test_an_entry_that_takes_seconds_keeps_the_leader(monkeypatch, leader_s, followers_s):
+def test_an_entry_that_takes_seconds_does_not_cause_an_election(monkeypatch, leader_s, followers_s):
     with acme_cluster() as cluster:
         leader = cluster.settle()
         term, long_index, apply = leader.raft.term, leader.status.last_index + 1, Replica.apply
@@ -68,7 +68,7 @@ def test_an_entry_that_takes_seconds_keeps_the_leader(monkeypatch, leader_s, fol
         assert {node.raft.term for node in cluster.running} == {term}
 
 
-def test_a_follower_stays_patient_after_a_long_entry_even_if_it_hears_the_leader_once_more():
+def test_a_heartbeat_does_not_shorten_the_election_timeout_extended_for_a_slow_entry():
     """The leader may stand still again, while it hands out the events."""
     with acme_cluster() as cluster:
         leader = cluster.settle()

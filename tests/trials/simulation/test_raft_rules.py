@@ -118,7 +118,7 @@ class Steps:
         (Steps.commits_alone, "commits entry ., which only"),
     ],
 )
-def test_a_wrong_step_is_seen(cluster, step, seen):
+def test_a_step_that_breaks_a_raft_rule_is_detected(cluster, step, seen):
     steps = Steps(cluster)
     with pytest.raises(InvariantError, match=seen):  # noqa: PT012 (some are seen when a message is sent)
         step(steps)
@@ -126,7 +126,7 @@ def test_a_wrong_step_is_seen(cluster, step, seen):
             steps.rules.check(node)
 
 
-def test_without_pre_vote_a_node_that_hears_nobody_raises_its_term(cluster):
+def test_without_pre_vote_an_isolated_node_raises_its_term(cluster):
     leader = cluster.settle()
     follower = cluster.others(leader)[0]
     cluster.network.grants_pre_votes, cluster.checks.needs_pre_vote = True, False
@@ -153,7 +153,7 @@ def test_a_node_that_is_cut_off_refuses_a_linearizable_read(cluster):
 
 
 @pytest.mark.interpreted
-def test_a_stale_read_is_seen(cluster):
+def test_a_stale_read_is_detected(cluster):
     remedy = REMEDY["a linearizable read goes through the log"]
     with without(remedy), pytest.raises(InvariantError, match=r"shows entry ., after a client saw"):
         read_behind_a_report(cluster)

@@ -70,11 +70,11 @@ def case_of(remedy):
 
 
 @pytest.mark.parametrize("remedy", [case_of(remedy) for remedy in REMEDIES])
-def test_some_life_breaks_a_promise_without_it_and_keeps_all_with_it(remedy):
+def test_disabling_any_remedy_makes_some_simulation_fail(remedy):
     assert find(remedy, hint=FIRST_TRIED.get(remedy.name, 1)).seed is not None
 
 
-def test_a_remedy_is_off_with_what_would_hide_its_fault_and_both_are_on_again_afterwards():
+def test_disabling_a_remedy_also_disables_its_fallback_and_both_are_restored_afterwards():
     for remedy in REMEDIES:
         switched_off = [one for one in (remedy, remedy.besides) if one is not None]
         present = [vars(one.owner)[one.attribute] for one in switched_off]
@@ -84,7 +84,7 @@ def test_a_remedy_is_off_with_what_would_hide_its_fault_and_both_are_on_again_af
     assert any(remedy.besides is not None for remedy in REMEDIES)
 
 
-def test_the_command_switches_a_remedy_of_the_engine_off_in_both_builds():
+def test_the_simulate_command_fails_when_the_without_option_disables_an_engine_remedy():
     name = "nothing is executed late"
     command = [sys.executable, "-m", "cli", "simulate", "--seed", "1", "--without", name, "-o", "json"]
     result = subprocess.run(command, capture_output=True, text=True, check=False)
@@ -93,7 +93,7 @@ def test_the_command_switches_a_remedy_of_the_engine_off_in_both_builds():
     assert result.returncode == 1
 
 
-def test_a_search_in_vain_says_so(monkeypatch):
+def test_the_result_says_so_if_no_seed_fails_with_a_remedy_disabled(monkeypatch):
     monkeypatch.setattr("raftbook.trials.simulation.remedies.REMEDY_STEPS", 10)
     remedy = REMEDIES[0]._replace(fault=vars(REMEDIES[0].owner)[REMEDIES[0].attribute])
     finding = find(remedy, max_seeds=1)

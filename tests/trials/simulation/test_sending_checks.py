@@ -36,7 +36,7 @@ def commands(cluster):
     return commands
 
 
-def test_after_a_lost_answer_the_second_copies_get_the_first_reports(cluster, commands):
+def test_a_retry_after_a_lost_answer_gets_the_original_report(cluster, commands):
     assert [(len(one.taken), one.report["status"]) for one in commands] == [(2, "accepted")] * 2
     check_calls(cluster.checks, [Call(Mode.CALL, commands)])
 
@@ -52,7 +52,7 @@ FALSE_ACCOUNTS = {
 
 
 @pytest.mark.parametrize("words", FALSE_ACCOUNTS)
-def test_a_false_account_is_noticed(cluster, commands, words):
+def test_a_falsified_record_of_a_call_is_detected(cluster, commands, words):
     FALSE_ACCOUNTS[words](commands)
     with pytest.raises(InvariantError, match=words):
         check_calls(cluster.checks, [Call(Mode.CALL, commands)])

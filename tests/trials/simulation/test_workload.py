@@ -31,7 +31,7 @@ def exotic_flow(seed, now=lambda: START_NS, backed=()):
     return OrderFlow(seed, accounts=("alice", "bob", "carol"), exotic_share=0.5, clock=now, backed=backed)
 
 
-def test_without_a_share_the_flow_is_what_it_always_was():
+def test_the_order_flow_without_exotic_orders_matches_its_recorded_hash():
     """Benchmarks are compared over releases, and recorded histories are made of it."""
     flow = OrderFlow(1, ("ACME", "BTC"))
     plain = [*flow.instruments(), *islice(flow, 5_000)]
@@ -40,7 +40,7 @@ def test_without_a_share_the_flow_is_what_it_always_was():
     )
 
 
-def test_every_kind_of_order_and_change_comes():
+def test_the_exotic_flow_contains_every_kind_of_order_and_change():
     commands = list(islice(exotic_flow(3), 3_000))
     orders = [command for command in commands if isinstance(command, NewOrder)]
     seen = {(order.order_type, order.time_in_force) for order in orders}
@@ -60,7 +60,7 @@ def test_every_kind_of_order_and_change_comes():
     }
 
 
-def test_without_a_clock_no_order_names_its_expiry():
+def test_a_flow_without_a_clock_contains_no_gtd_orders():
     orders = [command for command in islice(OrderFlow(3, exotic_share=0.5), 2_000) if isinstance(command, NewOrder)]
     assert TimeInForce.DAY in {order.time_in_force for order in orders}
     assert TimeInForce.GTD not in {order.time_in_force for order in orders}
@@ -79,7 +79,7 @@ def events_of(seed, count, backed=()):
 
 
 @pytest.mark.campaign
-def test_an_engine_that_is_fed_with_it_does_all_that_it_can():
+def test_the_exotic_flow_triggers_each_expected_event_and_reason_in_the_engine():
     """Of each event and reason some are seen, so that lives which trade it live through all of them."""
     seen: Counter[str] = Counter()
     accepted = 0
@@ -101,7 +101,7 @@ def test_an_engine_that_is_fed_with_it_does_all_that_it_can():
 
 
 @pytest.mark.campaign
-def test_with_money_it_does_all_that_there_is_about_money():
+def test_a_flow_with_assets_covers_each_money_command_and_rejection():
     seen: Counter[str] = Counter()
     for command, execution in (pair for seed in range(6) for pair in events_of(seed, 1_200, backed=("COIN",))):
         seen[type(command).__name__] += execution.accepted
