@@ -26,7 +26,7 @@ def opened(value) -> Cursor:
 
 
 @given(st.lists(st.tuples(FIELDS, st.booleans()), max_size=20))
-def test_any_choice_of_fields_is_read_by_place(fields):
+def test_any_subset_of_fields_can_be_read_by_position(fields):
     cursor = opened([value for value, _ in fields])
     for place, (value, is_wanted) in enumerate(fields):
         if not is_wanted:
@@ -41,12 +41,12 @@ def test_any_choice_of_fields_is_read_by_place(fields):
 
 
 @pytest.mark.parametrize("event", [[1, None], [1]])
-def test_a_field_that_is_left_out_is_not_set(event):
+def test_a_null_or_missing_field_reads_as_unset(event):
     cursor = opened(event)
     assert (cursor.integer(1), cursor.text(1), cursor.flag(1)) == (NONE, b"", False)
 
 
-def test_a_cursor_does_not_go_back():
+def test_a_cursor_refuses_to_move_back_to_an_earlier_field():
     cursor = opened([1, 2])
     cursor.integer(1)
     with pytest.raises(AssertionError, match="only goes forward"):
@@ -54,7 +54,7 @@ def test_a_cursor_does_not_go_back():
 
 
 @pytest.mark.parametrize(("length", "place"), [(9, 9), (9, 13), (16, 16), (16, 20)])
-def test_an_event_gets_later_fields(length, place):
+def test_add_fields_extends_an_encoded_event_and_pads_it_with_nulls(length, place):
     out = BytesWriter()
     out.write(b"before" + encode_plain([7] * length))
     add_fields(out, len(b"before"), place, 2)
@@ -93,7 +93,7 @@ def knowledge_of_bytes(source: str, tree: ast.Module) -> list[str]:
 
 @pytest.mark.wide
 @pytest.mark.xdist_group("sources")
-def test_only_the_vocabulary_and_the_engine_know_the_bytes_of_commands_and_events():
+def test_only_the_vocabulary_and_the_engine_depend_on_the_byte_encoding():
     others = [module for module in MODULES if not within(module.name, OWNERS)]
     found = {module.name: knowledge_of_bytes(module.path.read_text(), module.tree) for module in others}
     assert {name: known for name, known in found.items() if known} == {}
@@ -110,5 +110,5 @@ def test_only_the_vocabulary_and_the_engine_know_the_bytes_of_commands_and_event
         "from raftbook.vocabulary.readers.cursor import Cursor\nside = cursor.raw[cursor.at + 1]",
     ],
 )
-def test_the_check_finds_knowledge_of_bytes(source):
+def test_the_check_detects_code_that_depends_on_the_byte_encoding(source):
     assert len(knowledge_of_bytes(source, ast.parse(source))) == 1

@@ -32,12 +32,12 @@ def read_like_the_decoder(raw: bytes) -> type:
 
 
 @given(strategies.commands)
-def test_every_command_is_read(command):
+def test_no_valid_command_is_read_as_malformed(command):
     assert read_like_the_decoder(encode_command(command)) is not Malformed
 
 
 @given(strategies.orders_by_quantity | strategies.cancel_orders | strategies.replace_orders)
-def test_the_usual_orders_stay_encoded(command):
+def test_common_orders_cancels_and_replaces_are_not_fully_decoded(command):
     assert read_like_the_decoder(encode_command(command)) is EncodedOrder
 
 
@@ -52,13 +52,13 @@ def test_the_usual_orders_stay_encoded(command):
     ],
     ids=["two names", "no name", "a long replace", "a long order", "spend and a quantity"],
 )
-def test_the_rules_between_fields_hold(items):
+def test_an_invalid_combination_of_fields_is_malformed(items):
     assert read_like_the_decoder(encode_item(items)) is Malformed
 
 
 @pytest.mark.wide
 @pytest.mark.parametrize("seed", seeds(10, quick=1))
-def test_damaged_orders_are_read_like_the_decoder_reads_them(seed):
+def test_corrupt_orders_give_the_same_result_as_in_the_general_decoder(seed):
     random = Random(seed)
     commands = [
         command._replace(not_after=random.choice((None, DEFAULT)))

@@ -40,12 +40,12 @@ class Home(Struct, array_like=True):
         (Home([], Pet("b", colour="red")), 3, [[], ["b", None, None, "red"]]),
     ],
 )
-def test_later_fields_are_stored_up_to_the_last_one_that_is_set(home, level, row):
+def test_added_fields_are_stored_only_up_to_the_last_one_that_is_set(home, level, row):
     assert plain(home, level) == row
     assert read_row(Home, row, level) == home
 
 
-def test_a_field_cannot_be_set_below_its_level():
+def test_a_field_cannot_be_set_below_its_feature_level():
     home = Home([Pet("a", colour="red")])
     with pytest.raises(AssertionError, match="colour: this field of Pet needs feature level 3, not 2"):
         plain(home, 2)
@@ -53,12 +53,12 @@ def test_a_field_cannot_be_set_below_its_level():
         read_row(Home, plain(home, 3), 2)
 
 
-def test_a_row_has_one_form():
+def test_a_row_with_a_trailing_null_added_field_is_refused():
     with pytest.raises(ValueError, match="age: it is the last field and null"):
         read_row(Home, [[["a", None, None]]], 3)
 
 
-def test_a_snapshot_cannot_forget_a_new_field_of_a_row():
+def test_writing_a_row_requires_a_value_for_every_field():
     with pytest.raises(AssertionError, match="give a value for each field of Home"):
         write_row(Home, [[]], 3)
 
@@ -73,14 +73,14 @@ def test_a_snapshot_cannot_forget_a_new_field_of_a_row():
         (f"a: Annotated[int, Added({NEWEST_LEVEL + 1})] | None = None", "raise NEWEST_LEVEL"),
     ],
 )
-def test_a_wrong_declaration_is_refused(fields, complaint):
+def test_an_invalid_declaration_of_an_added_field_is_refused(fields, complaint):
     names = dict(globals())
     exec(f"class Wrong(NamedTuple): {fields}", names)
     with pytest.raises(AssertionError, match=complaint):
         layout_of(names["Wrong"])
 
 
-def test_a_refusal_has_no_later_fields():
+def test_rejection_events_have_no_added_fields():
     """Refusals are written and read by hand."""
     assert layout_of(events.Rejection).added == layout_of(events.SessionRejection).added == []
 
@@ -102,7 +102,7 @@ def declared_fields() -> dict[str, list[tuple[int, str]]]:
 NOT_STORED = (records.BalanceRecord, records.PositionRecord, records.UsageRecord)
 
 
-def test_released_fields_stay_as_they_are(request):
+def test_the_fields_of_released_record_types_do_not_change(request):
     """A line of the file has the level with which its class was first listed, the class, and its fields."""
     kept = {line.split()[1]: (int(line.split()[0]), line.split()[2:]) for line in KEPT.read_text().splitlines()}
     lines = []
