@@ -289,7 +289,7 @@ def test_the_stored_bytes_of_an_entry_never_change():
     assert raw.hex() == "83011a000f424081" + "83646e312e3107" + "8244830107f6" + "41ff"
 
 
-def test_the_longest_command_is_not_too_long():
+def test_the_longest_commands_fit_the_command_size_limit():
     accounts = tuple(f"{number}".ljust(36, "a") for number in range(MOST_ACCOUNTS_OF_KEY))
     longest_address = f"{'a' * 200}:65535"
     number, name = Number(MAX_INTEGER, 18), "a" * 24
@@ -324,7 +324,7 @@ def test_the_longest_schedule_fits_a_command():
 
 
 @given(commands)
-def test_a_command_comes_back_as_it_was_and_its_bytes_are_canonical(command):
+def test_a_command_round_trips_and_its_encoding_is_canonical_cbor(command):
     raw = encode_command(command)
     decoded = decode_command(raw)
     assert decoded == command
@@ -535,13 +535,13 @@ def test_the_values_of_contracts_and_schedules_are_malformed_below_level_4(raw):
 
 
 @pytest.mark.parametrize("raw", MALFORMED.values(), ids=MALFORMED.keys())
-def test_whatever_is_not_exactly_one_valid_command_is_malformed(raw):
+def test_bytes_that_are_not_exactly_one_valid_command_are_malformed(raw):
     command = decode_command(raw)
     assert isinstance(command, Malformed)
     assert command.detail
 
 
-def test_what_is_wrong_is_said_in_words_that_do_not_depend_on_a_library():
+def test_error_details_do_not_depend_on_the_cbor_library():
     assert decode_command(with_field(8, [0, 2]), 3).detail == (
         "price must be [mantissa from 1 to 2**63 - 1, decimals from 0 to 18]"
     )
@@ -559,7 +559,7 @@ def test_what_is_wrong_is_said_in_words_that_do_not_depend_on_a_library():
 
 
 @pytest.mark.parametrize("command", [AddNode("n4", "a:1", "a:2"), PromoteNode("n4"), RemoveNode("n4")])
-def test_below_its_level_a_command_is_what_older_releases_make_of_it(command):
+def test_a_command_type_is_unknown_below_its_feature_level(command):
     raw = encode_command(command)
     assert decode_command(raw, 2) == command
     assert decode_command(raw, 1) == Malformed("unknown command type") == decode_command(with_field(1, 99))
@@ -591,7 +591,7 @@ def test_commands_about_money_are_unknown_below_level_3(command):
         AddInstrument("ACME", 2, 0, Number(1, 2), Number(1, 0), base_asset="ACME"),
     ],
 )
-def test_fields_about_money_are_too_many_below_level_3(command):
+def test_money_fields_make_a_command_malformed_below_level_3(command):
     raw = encode_command(command)
     assert decode_command(raw, 3) == command
     assert decode_command(raw, 2) == Malformed("wrong number of fields for this command type")
@@ -602,20 +602,20 @@ def test_fields_about_money_are_too_many_below_level_3(command):
 @pytest.mark.parametrize(
     "command", [NEW_ORDER, CancelOrder("alice", None, "a1"), ReplaceOrder("alice", None, "a1", Number(1, 0), None)]
 )
-def test_client_order_ids_have_more_characters_from_level_2_on(command, name):
+def test_client_order_ids_allow_more_characters_from_level_2_on(command, name):
     raw = encode_command(command._replace(client_order_id=name))
     assert decode_command(raw, 2).client_order_id == name
     assert decode_command(raw, 1) == Malformed("client_order_id must be 1 to 36 of A-Z a-z 0-9 . _ : -")
 
 
-def test_the_log_may_have_a_port_that_json_refuses():
+def test_the_log_codec_accepts_a_node_address_with_an_out_of_range_port():
     """Earlier releases let it in, and all nodes have to agree."""
     command = AddNode("n4", "n4:71010", "n4:0")
     assert decode_command(encode_command(command)) == command
 
 
 @pytest.mark.parametrize("name", ["", "a b", "a\n", "\x7f", "é", "x" * 65])
-def test_no_level_has_spaces_control_characters_or_long_client_order_ids(name):
+def test_client_order_ids_with_spaces_control_characters_or_over_64_bytes_are_malformed(name):
     raw = encode_command(NEW_ORDER._replace(client_order_id=name))
     assert decode_command(raw, 2) == Malformed(
         "client_order_id must be 1 to 64 printable ASCII characters without spaces"
@@ -633,7 +633,7 @@ VALUES = {"expire_time": 0, "max_open_orders": 1, "self_trade_prevention": SelfT
 @pytest.mark.parametrize(
     ("kind", "field"), [(kind, field) for kind, fields in LATER_FIELDS.items() for field in fields], ids=str
 )
-def test_each_later_field_alone_makes_the_long_form_and_comes_back_in_its_place(kind, field):
+def test_setting_any_newer_optional_field_switches_a_command_to_its_long_encoding(kind, field):
     short = SHORT_FORMS[kind]
     command = short._replace(**{field: VALUES.get(field, Number(7, 1))})
     decoded = decode_command(encode_command(command, 1000))
@@ -646,7 +646,7 @@ def test_each_later_field_alone_makes_the_long_form_and_comes_back_in_its_place(
 
 
 @pytest.mark.parametrize("order", ["first true, then 1", "first 1, then true"])
-def test_an_answer_never_depends_on_what_was_decoded_before(order):
+def test_decoding_never_depends_on_what_was_decoded_before(order):
     """The caches in the codec take True for 1; the detail of a Malformed is part of the digest chain."""
     right, wrong = with_field(8, [1, 17]), with_field(8, [True, 17])
     raws = [wrong, right, wrong] if order.startswith("first true") else [right, wrong, right]
@@ -655,7 +655,7 @@ def test_an_answer_never_depends_on_what_was_decoded_before(order):
     assert decode_command(wrong).detail.startswith("price must be")
 
 
-def test_no_tag_is_interpreted():
+def test_every_cbor_tag_is_refused():
     """Every tag of up to two bytes around a plain value is refused, whatever cbor2 would make of it."""
     for tag in range(0x1_0000):
         head = bytes((0xD8, tag)) if tag < 0x100 else b"\xd9" + tag.to_bytes(2, "big")
@@ -687,14 +687,14 @@ def mutated(data, raw):
 
 
 @given(commands, st.data())
-def test_a_mutated_command_is_another_command_or_malformed(command, data):
+def test_a_mutated_command_decodes_as_a_valid_command_or_as_malformed(command, data):
     raw = mutated(data, encode_command(command))
     decoded = decode_command(raw)
     assert isinstance(decoded, Malformed) or encode_command(decoded) == raw
 
 
 @given(st.recursive(st.none() | st.booleans() | st.integers() | st.floats() | st.text(max_size=8), st.lists), st.data())
-def test_well_formed_cbor_of_wrong_types_is_malformed_or_exact(value, data):
+def test_a_field_with_a_random_value_is_malformed_or_round_trips_exactly(value, data):
     fields = list(NEW_ORDER_FIELDS)
     fields[data.draw(st.integers(0, len(fields) - 1))] = value
     raw = cbor2.dumps(fields)
@@ -706,7 +706,7 @@ def test_well_formed_cbor_of_wrong_types_is_malformed_or_exact(value, data):
 
 
 @given(timestamps, st.lists(raw_runs, max_size=4))
-def test_an_entry_carries_commands_untouched(timestamp, runs):
+def test_encoding_an_entry_leaves_the_bytes_of_its_commands_unchanged(timestamp, runs):
     raw = encode_entry(timestamp, runs)
     assert raw == cbor2.dumps([1, timestamp, runs], canonical=True)
     assert split_entry(raw) == (timestamp, tuple(runs))
@@ -720,14 +720,14 @@ def test_an_entry_carries_commands_untouched(timestamp, runs):
 
 
 @given(timestamps, st.lists(raw_runs, min_size=1, max_size=3), st.data())
-def test_a_mutated_entry_is_another_entry_or_none(timestamp, runs, data):
+def test_a_mutated_entry_decodes_as_a_valid_entry_or_is_refused(timestamp, runs, data):
     raw = mutated(data, encode_entry(timestamp, runs))
     split = split_entry(raw)
     assert split is None or encode_entry(*split) == raw
     assert (decode_entry(raw) is None) == (split is None)
 
 
-def test_entries_are_read_by_hand_as_the_general_decoder_reads_them():
+def test_the_fast_entry_parser_agrees_with_the_general_decoder():
     """Every byte of an entry with all lengths of heads, changed, left out or doubled: the same result, or none."""
     sizes = (0, 1, 23, 24, 255, 256)
     raw = encode_entry(
@@ -790,11 +790,11 @@ def split_in_general(raw):
     ],
     ids=lambda raw: raw.hex() or "nothing",
 )
-def test_bytes_that_are_no_entry_give_none(raw):
+def test_an_invalid_entry_decodes_to_none(raw):
     assert decode_entry(raw) is None
 
 
-def test_one_bad_command_in_an_entry_leaves_the_others():
+def test_a_malformed_command_does_not_affect_the_others_in_its_entry():
     raw = encode_entry(5, [RawRun("n1.1", 1, (encode_command(Tick()), b"", encode_command(NEW_ORDER)))])
     (run,) = decode_entry(raw).runs
     assert run.commands[0] == Tick()
@@ -1014,7 +1014,7 @@ def plain(value):
     st.sampled_from([0, 1, *(2**bits + more for bits in (7, 8, 16, 32) for more in (-1, 0)), MAX_INTEGER]),
     st.tuples(*[st.sampled_from([1, 31, 32, 255, 256, 300]).map("~".ljust) | st.text(max_size=40)] * 2),
 )
-def test_the_names_of_an_order_are_read_by_hand_as_the_general_decoder_reads_them(order_id, names):
+def test_the_fast_field_readers_return_the_values_of_an_encoded_order(order_id, names):
     raw = encode_plain([order_id, *names, *["ACME", 1, 1, 1, False, None, *[order_id] * 4, 3, None, None, 0, None, 1]])
     assert order_names(raw) == (order_id, names[0].encode(), names[1])
     assert text_at(raw, field_at(raw, 3)) == b"ACME"
@@ -1023,7 +1023,7 @@ def test_the_names_of_an_order_are_read_by_hand_as_the_general_decoder_reads_the
 
 
 @given(st.lists(events, max_size=5))
-def test_events_are_encoded_as_they_stand_in_messagepack(some_events):
+def test_events_are_encoded_as_plain_messagepack_of_their_fields(some_events):
     assert msgspec.msgpack.decode(encode_events(some_events)) == [3, *map(as_it_stands, some_events)]
 
 
@@ -1037,12 +1037,12 @@ def test_events_are_encoded_as_they_stand_in_messagepack(some_events):
     ],
     ids=["node", "node with a key", "self_trades", "account limits"],
 )
-def test_a_refusal_repeats_the_later_fields_of_its_command_only_if_they_are_set(command):
+def test_a_rejection_includes_the_added_fields_of_its_command_only_if_set(command):
     refusal = Rejection(EventKind.COMMAND_REJECTED, None, None, 1, 0, command, Reason.MALFORMED)
     assert msgspec.msgpack.decode(encode_events([refusal])) == [3, as_it_stands(refusal)]
 
 
-def test_the_naive_form_knows_every_command():
+def test_the_reference_encoder_covers_every_command_type():
     assert list(COMMAND_TYPES) == list(COMMAND_CLASSES)
     grown = {kind: len(kind._fields) for kind in COMMAND_CLASSES if len(field_counts(kind)) > 1}
     assert {ReplaceOrder: 9} | {kind: lengths[-1] for kind, lengths in LENGTHS.items()} == grown
@@ -1070,11 +1070,11 @@ def test_lengths_in_events_have_their_shortest_form(length):
 @pytest.mark.parametrize(
     ("fields", "shortened"), [((1, None, 3, None), [1, None, 3]), ((1, None, None, None), [1, None]), ((1, 2), [1, 2])]
 )
-def test_later_fields_are_written_up_to_the_last_that_is_set(fields, shortened):
+def test_trailing_unset_added_fields_are_omitted(fields, shortened):
     assert without_unset(fields, 2) == shortened
 
 
-def test_the_digested_bytes_of_a_refusal_and_of_its_repetition():
+def test_the_bytes_of_a_rejection_and_of_its_duplicate_never_change():
     order = NewOrder("A", "a", "x", Side.BUY, OrderType.MARKET, TimeInForce.IOC, None, Number(5, 0), not_after=9)
     refused = Rejection(EventKind.ORDER_REJECTED, "A", 3, 12, 7, order, Reason.INSTRUMENT_HALTED)
     repeated = replace(refused, sequence=None, log_index=13, duplicate=True)
@@ -1091,7 +1091,7 @@ def test_the_digested_bytes_of_a_refusal_and_of_its_repetition():
         (SetStatus("A", TradingStatus.CLOSED), Uncross("A", TradingStatus.CLOSED)),
     ],
 )
-def test_refusals_of_different_commands_with_equal_fields_differ(commands_with_equal_fields):
+def test_rejections_of_different_command_types_encode_differently_despite_equal_fields(commands_with_equal_fields):
     place = (None, None, 1, 1)
     one, other = (
         Rejection(EventKind.COMMAND_REJECTED, *place, command, Reason.SUBMISSION_EXPIRED)
@@ -1101,7 +1101,7 @@ def test_refusals_of_different_commands_with_equal_fields_differ(commands_with_e
 
 
 @given(commands, timestamps)
-def test_the_default_expiry_stands_where_a_command_has_none(command, expiry):
+def test_the_default_deadline_applies_only_to_a_command_that_has_no_deadline(command, expiry):
     expected = command if command.not_after is not None else command._replace(not_after=expiry)
     assert decode_command(encode_command(command, expiry)) == expected
 
@@ -1111,7 +1111,7 @@ def test_the_default_expiry_stands_where_a_command_has_none(command, expiry):
 DATA = [1, "text", None, True, -5, b"bytes", [[], [2**63 - 1]]]
 
 
-def test_a_snapshot_comes_back_with_lists_for_tuples():
+def test_a_snapshot_round_trip_turns_tuples_into_lists():
     assert decode_snapshot(encode_snapshot(DATA)) == DATA
     assert encode_snapshot((1, (2, 3))) == encode_snapshot([1, [2, 3]])
     assert decode_snapshot(encode_snapshot((1, (2, 3)))) == [1, [2, 3]]
@@ -1147,7 +1147,7 @@ def test_a_snapshot_that_lost_or_changed_a_byte_anywhere_is_refused():
         decode_snapshot(raw + b"\x00")
 
 
-def test_a_snapshot_says_what_is_wrong_with_it():
+def test_a_snapshot_error_names_the_cause():
     payload = cbor2.dumps(DATA)
     of_later = cbor2.dumps(["raftbook snapshot", 2, blake2b(payload, digest_size=32).digest(), payload])
     with pytest.raises(SnapshotError, match="has version 2, but this release reads version 1"):
@@ -1159,6 +1159,6 @@ def test_a_snapshot_says_what_is_wrong_with_it():
 
 
 @given(st.binary(max_size=100))
-def test_random_bytes_are_no_snapshot(raw):
+def test_random_bytes_are_refused_as_a_snapshot(raw):
     with pytest.raises(SnapshotError):
         decode_snapshot(raw)

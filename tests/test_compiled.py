@@ -30,20 +30,20 @@ DECLARATIONS = {"commands", "events", "fields", "layouts", "records", "snapshot_
 CONSUMERS = {"all", "any", "dict", "list", "max", "min", "next", "set", "sorted", "sum", "tuple", "join"}
 
 
-def test_the_engine_and_all_that_stands_between_it_and_the_log_is_compiled():
+def test_the_engine_the_vocabulary_and_the_state_machine_are_marked_for_compiling():
     modules = [*PROJECT_ROOT.glob("raftbook/engine/**/*.py"), *PROJECT_ROOT.glob("raftbook/vocabulary/*.py")]
     plain = {module.stem for module in modules if str(module.relative_to(PROJECT_ROOT)) not in SOURCES}
     assert plain == {*DECLARATIONS, "yielding", "by_symbol", "stamps"}, f"begin the file with {hatch_build.MARK!r}"
     assert "raftbook/state_machine.py" in SOURCES
 
 
-def test_a_mark_that_the_build_would_overlook_is_found():
+def test_the_build_finds_every_file_that_has_a_mypyc_marker_comment():
     files = [*PROJECT_ROOT.glob("raftbook/**/*.py"), *PROJECT_ROOT.glob("cli/**/*.py")]
     marked = [file for file in files if re.search(r"(?im)^# *compiled with mypyc\W*$", file.read_text())]
     assert sorted(str(file.relative_to(PROJECT_ROOT)) for file in marked) == sorted(SOURCES)
 
 
-def test_all_of_it_is_compiled_or_nothing_and_from_the_source_as_it_is():
+def test_either_all_marked_modules_are_compiled_and_up_to_date_or_none_is():
     for source in SOURCES:
         module = importlib.import_module(source.removesuffix(".py").removesuffix("/__init__").replace("/", "."))
         if is_compiled():
@@ -70,13 +70,13 @@ def lines_of_lazy_generators(source):
     return [node.lineno for node in nodes if isinstance(node, ast.GeneratorExp) and id(node) not in consumed]
 
 
-def test_no_generator_is_meant_to_be_lazy():
+def test_compiled_modules_have_no_generator_expressions_that_must_stay_lazy():
     """mypyc makes a list of a generator expression, except where it knows the function that consumes it."""
     lazy = [f"{source}:{line}" for source in SOURCES for line in lines_of_lazy_generators(source)]
     assert lazy == [], "write a function with yield, or a list"
 
 
-def test_no_compiled_class_inherits_from_plain_python():
+def test_no_compiled_class_inherits_from_an_uncompiled_class():
     """mypyc compiles such a class without a word, and the process may crash when it frees an instance."""
     trees = [parse(PROJECT_ROOT / source) for source in SOURCES]
     classes = [node for tree in trees for node in nodes_of(tree) if isinstance(node, ast.ClassDef)]
@@ -113,7 +113,7 @@ def test_a_build_needs_mypyc_and_the_types_that_the_compiled_modules_import(monk
         ("CC", "no-such-cc", "C compiler"),
     ],
 )
-def test_a_wheel_has_the_python_modules_where_nothing_is_to_be_compiled_or_can_be(
+def test_the_wheel_is_pure_python_if_compiling_is_off_or_there_is_no_compiler(
     monkeypatch, capfd, variable, value, reason
 ):
     monkeypatch.delenv(hatch_build.SWITCH, raising=False)
@@ -125,7 +125,7 @@ def test_a_wheel_has_the_python_modules_where_nothing_is_to_be_compiled_or_can_b
     assert reason in told
 
 
-def test_a_wheel_for_windows_has_the_python_modules(monkeypatch, capfd):
+def test_the_wheel_is_pure_python_on_windows(monkeypatch, capfd):
     monkeypatch.delenv(hatch_build.SWITCH, raising=False)
     monkeypatch.setattr(hatch_build, "find_compiler", lambda: "clang")
     monkeypatch.setattr(hatch_build, "sys", SimpleNamespace(**vars(sys) | {"platform": "win32"}))
@@ -133,7 +133,7 @@ def test_a_wheel_for_windows_has_the_python_modules(monkeypatch, capfd):
     assert "not compiled on Windows" in capfd.readouterr().err
 
 
-def test_a_wheel_has_the_python_modules_where_compiling_fails(monkeypatch, capfd, tmp_path):
+def test_the_wheel_is_pure_python_if_compiling_fails(monkeypatch, capfd, tmp_path):
     monkeypatch.delenv(hatch_build.SWITCH, raising=False)
     monkeypatch.setattr(hatch_build, "find_compiler", lambda: "cc")
     (tmp_path / "hatch_build.py").write_text("raise MemoryError")
@@ -141,7 +141,7 @@ def test_a_wheel_has_the_python_modules_where_compiling_fails(monkeypatch, capfd
     assert "installing the Python modules as they are, because compiling" in capfd.readouterr().err
 
 
-def test_a_build_that_must_compile_fails_where_it_cannot(monkeypatch, capfd):
+def test_a_build_that_requires_compiling_fails_without_a_compiler(monkeypatch, capfd):
     monkeypatch.setenv(hatch_build.SWITCH, "1")
     monkeypatch.setenv("CC", "false")
     with pytest.raises(SystemExit):
@@ -163,7 +163,7 @@ def test_an_editable_install_is_never_compiled(monkeypatch):
     assert initialize(version="editable") == {}
 
 
-def test_a_switch_that_is_neither_on_nor_off_is_refused(monkeypatch):
+def test_an_invalid_value_of_the_compile_environment_variable_is_refused(monkeypatch):
     monkeypatch.setenv(hatch_build.SWITCH, "yes")
     with pytest.raises(ValueError, match="set it to 1"):
         initialize()

@@ -222,7 +222,7 @@ def test_all_code_that_is_marked_pure_is_pure():
         "cli.follow.tables",
     ],
 )
-def test_the_check_reads_every_kind_of_mark(name):
+def test_the_check_recognises_every_way_to_mark_code_as_pure(name):
     assert faults_of(Source(name, ast.parse("import time\ntime.time()"))) == [f"{name} uses time.time"]
 
 
@@ -247,7 +247,7 @@ def test_only_the_marked_function_of_a_module_must_be_pure():
         ("from pathlib import Path\ndef f(path: Path) -> Path: ...", None),
     ],
 )
-def test_the_check_finds_what_is_impure(text, found):
+def test_the_check_detects_clocks_randomness_and_io(text, found):
     assert refused_in("raftbook.tape.mirror", text) == ({found} if found else set())
 
 
@@ -261,7 +261,7 @@ def test_the_check_finds_what_is_impure(text, found):
         ("sorted(x, key=id)", "id"),
     ],
 )
-def test_exact_code_has_no_floats_and_no_order_that_could_differ(text, found):
+def test_the_engine_intake_and_market_data_may_not_use_floats_sets_hash_or_id(text, found):
     for module in ("raftbook.engine.funds", "raftbook.cluster.intake", "raftbook.market_data.candles"):
         assert refused_in(module, text) == {found}
     assert refused_in("raftbook.formats.json", text) == set()
@@ -281,7 +281,7 @@ def test_exact_code_has_no_floats_and_no_order_that_could_differ(text, found):
         ("async def f(): ...", "AsyncFunctionDef"),
     ],
 )
-def test_the_engine_has_stricter_rules(text, found):
+def test_the_engine_has_stricter_purity_rules_than_other_modules(text, found):
     assert refused_in("raftbook.engine.funds", text) == {found}
     assert refused_in("raftbook.cluster.intake", text) == set()
 

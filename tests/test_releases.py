@@ -19,7 +19,7 @@ def test_a_new_feature_level_or_protocol_needs_a_new_version() -> None:
     assert RELEASES[-1] == Release(__version__, NEWEST_LEVEL, PROTOCOL_VERSION), advice
 
 
-def test_the_changelog_has_the_same_releases_and_only_the_last_may_be_unreleased() -> None:
+def test_the_changelog_matches_the_release_table_and_only_the_newest_may_be_unreleased() -> None:
     versions = [release.version for release in RELEASES]
     assert versions == list(reversed(DATES))
     assert versions == sorted(versions, key=lambda version: [int(part) for part in version.split(".")])

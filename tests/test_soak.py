@@ -25,21 +25,21 @@ def soaked(duration_s, outcome=lambda command: None):
     return soak(KINDS, duration_s, run, lambda: sum(10 if "slow" in command else 1 for command in ran)), ran
 
 
-def test_kinds_share_the_time_and_their_commands_alternate():
+def test_each_test_kind_gets_equal_time_and_alternates_between_its_commands():
     code, ran = soaked(60)
     assert (code, Counter(command.split()[0] for command in ran)) == (0, {"slow": 3, "one": 15, "two": 15})
 
 
-def test_each_kind_runs_however_short_the_time_is():
+def test_each_test_kind_runs_at_least_once_even_with_no_time():
     assert len(soaked(0)[1]) == len(KINDS)
 
 
-def test_each_soak_has_other_seeds():
+def test_each_soak_run_uses_new_seeds():
     first, second = ({command.split()[1] for command in soaked(60)[1]} for _ in range(2))
     assert len(first | second) > len(first) > 1
 
 
-def test_it_goes_on_after_a_failure_and_ends_with_the_commands_that_failed(capsys):
+def test_the_soak_continues_after_a_failure_and_lists_the_failed_commands_last(capsys):
     code, ran = soaked(40, lambda command: "a promise broke" if "slow" in command else None)
     failed, printed = [command for command in ran if "slow" in command], capsys.readouterr().out
     assert (code, len(failed)) == (1, 2)
@@ -47,7 +47,7 @@ def test_it_goes_on_after_a_failure_and_ends_with_the_commands_that_failed(capsy
     assert "a promise broke" in printed
 
 
-def test_ctrl_c_keeps_the_failures():
+def test_ctrl_c_after_a_failure_exits_with_code_1():
     def outcome(command):
         if "slow" not in command:
             raise KeyboardInterrupt
@@ -56,7 +56,7 @@ def test_ctrl_c_keeps_the_failures():
     assert soaked(60, outcome)[0] == 1
 
 
-def test_ctrl_c_is_no_success(capsys):
+def test_ctrl_c_without_a_failure_exits_with_code_130(capsys):
     def outcome(_command):
         raise KeyboardInterrupt
 
@@ -64,12 +64,12 @@ def test_ctrl_c_is_no_success(capsys):
     assert "None of 0 runs failed." in capsys.readouterr().out
 
 
-def test_a_failure_has_the_output_and_the_exit_code():
+def test_a_failure_report_includes_the_output_and_the_exit_code_of_the_command():
     assert failure_of("true") is None
     assert failure_of("WORD=broken sh -c 'echo $WORD >&2; exit 3'") == "broken\nThe exit code was 3."
 
 
-def test_no_file_with_properties_is_left_out():
+def test_the_soak_includes_every_test_file_that_uses_hypothesis():
     uses_hypothesis = re.compile(r"^\s*(from|import) hypothesis", re.MULTILINE)
     files = [path for path in PROJECT_FOLDER.glob("tests/**/test_*.py") if uses_hypothesis.search(path.read_text())]
     kinds = kinds_of_tests()
@@ -88,7 +88,7 @@ def test_no_file_with_properties_is_left_out():
         ("parsers", "--collect-only"),
     ],
 )
-def test_the_commands_run(kind, shortened):
+def test_a_shortened_command_of_each_test_kind_succeeds(kind, shortened):
     assert failure_of(f"{kinds_of_tests()[kind][-1].format(seed=1)} {shortened}") is None
 
 

@@ -85,7 +85,7 @@ def replayed(log, machine=None):
     return machine
 
 
-def test_a_trade_from_raw_entries():
+def test_encoded_entries_with_matching_orders_produce_a_trade():
     machine, writer = StateMachine(), LogWriter()
     machine.apply(1, writer.entry(ACME))
     (sell, buy) = machine.apply(
@@ -101,7 +101,7 @@ def test_a_trade_from_raw_entries():
     machine.exchange.check()
 
 
-def test_the_chain_is_made_as_its_definition_says():
+def test_the_chain_digest_hashes_the_previous_digest_the_index_and_the_events():
     log = generated_log(1, 50)
     machine = StateMachine()
     chain = bytes(32)
@@ -122,7 +122,7 @@ def test_a_replay_gives_the_same_digests_and_the_same_snapshot():
     assert recent_trades(first, "ACME"), "a log without trades would prove little"
 
 
-def test_one_other_quantity_changes_both_digests():
+def test_a_different_quantity_changes_the_chain_digest_and_the_state_digest():
     one, other = LogWriter(), LogWriter()
     first = replayed([(1, one.entry(ACME)), (2, one.entry(new_order("s1", Side.SELL, 100, 5)))])
     second = replayed([(1, other.entry(ACME)), (2, other.entry(new_order("s1", Side.SELL, 100, 6)))])
@@ -130,13 +130,13 @@ def test_one_other_quantity_changes_both_digests():
     assert first.state_digest() != second.state_digest()
 
 
-def test_the_same_events_at_another_index_have_another_chain():
+def test_the_same_events_at_another_index_give_a_different_chain_digest():
     raw = LogWriter().entry(Tick())
     assert replayed([(1, raw)]).chain_digest != replayed([(2, raw)]).chain_digest
 
 
 @pytest.mark.parametrize("restart_after", [0, 1, 57, 199, 200])
-def test_a_restored_snapshot_goes_on_as_if_it_had_never_stopped(restart_after):
+def test_a_restored_state_machine_matches_one_that_never_stopped(restart_after):
     log = generated_log(3, 200)
     straight = replayed(log)
     stopped = replayed(log[:restart_after])
@@ -152,7 +152,7 @@ def test_a_restored_snapshot_goes_on_as_if_it_had_never_stopped(restart_after):
     restored.exchange.check()
 
 
-def test_bytes_that_are_no_entry_take_their_index_and_execute_nothing():
+def test_an_invalid_entry_advances_the_index_but_executes_nothing():
     machine, writer = StateMachine(), LogWriter()
     machine.apply(1, writer.entry(ACME, timestamp=500))
     state, chain = machine.state_digest(), machine.chain_digest
@@ -163,7 +163,7 @@ def test_bytes_that_are_no_entry_take_their_index_and_execute_nothing():
     assert machine.chain_digest != chain
 
 
-def test_bytes_that_are_no_command_are_answered_in_their_place():
+def test_a_malformed_command_is_rejected_and_the_others_in_its_entry_still_run():
     machine, writer = StateMachine(), LogWriter()
     first, second, third = machine.apply(1, writer.entry(b"\xff", ACME, b""))
     assert not first.accepted
@@ -192,7 +192,7 @@ def test_any_bytes_in_the_log_give_the_same_answer_on_every_node(raws):
     first.exchange.check()
 
 
-def test_an_entry_that_was_never_encoded_gives_what_its_bytes_give():
+def test_applying_a_decoded_entry_gives_the_same_result_as_its_bytes():
     encoded, plain = StateMachine(), StateMachine()
     for index, raw in generated_log(4, 40):
         entry = decode_entry(raw)
@@ -201,7 +201,7 @@ def test_an_entry_that_was_never_encoded_gives_what_its_bytes_give():
     assert plain.to_snapshot() == encoded.to_snapshot()
 
 
-def test_an_index_that_does_not_rise_is_a_programmers_mistake():
+def test_an_index_that_does_not_increase_fails_an_assertion():
     machine = replayed([(5, LogWriter().entry(Tick()))])
     for index in (5, 4):
         with pytest.raises(AssertionError):
@@ -213,7 +213,7 @@ def test_an_index_that_does_not_rise_is_a_programmers_mistake():
 # --- Digests by index ------------------------------------------------------------------------------------------------
 
 
-def test_the_digest_of_an_index_without_an_entry_is_that_of_the_entry_before():
+def test_an_index_without_an_entry_has_the_digest_of_the_previous_entry():
     machine, writer = StateMachine(), LogWriter()
     machine.apply(3, writer.entry(Tick()))
     at_3 = machine.chain_digest.hex()
@@ -230,7 +230,7 @@ def test_the_digest_of_an_index_without_an_entry_is_that_of_the_entry_before():
     assert machine.digest_at(10) not in {None, at_7}
 
 
-def test_a_snapshot_remembers_how_far_it_advanced():
+def test_a_snapshot_keeps_a_log_index_that_was_advanced_without_an_entry():
     machine = replayed([(3, LogWriter().entry(Tick()))])
     machine.advance(9)
     restored = StateMachine.from_snapshot(machine.to_snapshot())
@@ -239,7 +239,7 @@ def test_a_snapshot_remembers_how_far_it_advanced():
     assert restored.digest_at(8) is None, "what came before the snapshot is not known"
 
 
-def test_a_snapshot_has_the_voters_if_the_log_had_a_list_and_else_its_old_form():
+def test_a_snapshot_keeps_the_old_format_until_the_log_has_a_voter_list():
     machine = replayed([(3, LogWriter().entry(Tick()))])
     machine.advance(4)
     old = decode_snapshot(machine.to_snapshot())
@@ -257,7 +257,7 @@ def test_a_snapshot_has_the_voters_if_the_log_had_a_list_and_else_its_old_form()
 @pytest.mark.parametrize(
     "change", [lambda s: s[:5], lambda s: [2, *s[1:]], lambda s: [*s[:5], []], lambda s: [*s[:5], [1]]]
 )
-def test_a_snapshot_with_voters_that_are_none_is_refused(change):
+def test_a_snapshot_with_an_invalid_voter_list_is_refused(change):
     machine = StateMachine()
     machine.advance(1, ("n1",))
     with pytest.raises(SnapshotError):
@@ -289,7 +289,7 @@ def trading_machine(trades):
     return machine
 
 
-def test_recent_trades_by_number_and_by_count():
+def test_recent_trades_can_be_selected_by_first_id_and_by_count():
     machine = trading_machine(10)
 
     def ids(*arguments):

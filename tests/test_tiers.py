@@ -15,7 +15,7 @@ TESTS = Path(__file__).parent
     "folder",
     ["binance/clients", "browser", "cluster/replication/pysyncobj_faults", "examples", "sandbox/running", "system"],
 )
-def test_a_file_among_slow_tests_names_its_tier(folder):
+def test_every_test_file_in_a_slow_folder_declares_its_tier(folder):
     """A new file in these folders must not become quick by mistake."""
     files = sorted((TESTS / folder).rglob("test_*.py"))
     assert files, f"tests/{folder} has no tests; name its new place here"
@@ -24,19 +24,19 @@ def test_a_file_among_slow_tests_names_its_tier(folder):
 
 
 @pytest.mark.campaign
-class TestInAnotherTier:
+class TestTierMarkerOnAClass:
     @pytest.mark.quick
-    def test_only_the_nearest_marker_counts(self, request):
+    def test_a_marker_on_the_method_overrides_the_marker_on_the_class(self, request):
         assert [marker.name for marker in request.node.iter_markers() if marker.name in TIERS] == ["quick"]
 
 
 @pytest.mark.wide
 @pytest.mark.parametrize("tier", ["wide", pytest.param("long", marks=pytest.mark.long)])
-def test_the_marker_of_a_case_counts_before_that_of_its_test(request, tier):
+def test_a_marker_on_a_parameter_overrides_the_marker_on_the_test(request, tier):
     assert [marker.name for marker in request.node.iter_markers() if marker.name in TIERS] == [tier]
 
 
-def test_each_optional_path_exists():
+def test_every_path_listed_as_optional_exists():
     assert [path for path in OPTIONAL if not (TESTS.parent / path).exists()] == []
 
 
@@ -50,5 +50,5 @@ def test_each_optional_path_exists():
         ("maker/test_maker.py", False),
     ],
 )
-def test_make_test_reads_only_files_with_quick_tests(file, is_read):
+def test_make_test_collects_only_files_that_may_contain_quick_tests(file, is_read):
     assert may_have_quick_tests(TESTS.parent, TESTS / file) is is_read

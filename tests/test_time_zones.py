@@ -18,7 +18,7 @@ from raftbook.vocabulary.types import DAY_S, SECOND_NS
     ("name", "year"),
     [("Australia/Lord_Howe", 2027), ("Africa/Casablanca", 2012), ("Asia/Kathmandu", 1985), ("Pacific/Apia", 2010)],
 )
-def test_the_offsets_are_those_of_the_zone_for_ten_years(name, year):
+def test_schedule_offsets_match_the_time_zone_database_for_ten_years(name, year):
     zone, now_s = time_zones._newest_rules(name), int(datetime(year, 1, 1, tzinfo=UTC).timestamp())
     offsets = with_offsets(SetSchedule("ACME", name), now_s * SECOND_NS).offsets
     assert len(offsets) > 1
@@ -28,19 +28,19 @@ def test_the_offsets_are_those_of_the_zone_for_ten_years(name, year):
         assert {datetime.fromtimestamp(second, zone).utcoffset().total_seconds() for second in seconds} == {offset_s}
 
 
-def test_offsets_that_are_given_stay():
+def test_explicit_offsets_are_not_overwritten():
     command = SetSchedule("ACME", "Asia/Tokyo", offsets=(Offset(0, 60),))
     assert with_offsets(command, 0) == command
 
 
 @pytest.mark.parametrize("name", ["berlin", "Europe/Berln"])
-def test_an_unknown_zone_gets_the_nearest_name(name):
+def test_the_error_for_an_unknown_zone_suggests_the_closest_name(name):
     with pytest.raises(InvalidCommandError, match="did you mean Europe/Berlin"):
         with_offsets(SetSchedule("ACME", name), 0)
 
 
 @pytest.mark.parametrize(("version", "offset_h"), [("2001a", 9), ("unknown", 9), ("2999a", 4)])
-def test_the_newer_of_the_systems_zones_and_tzdata_counts(version, offset_h, tmp_path, monkeypatch):
+def test_the_newer_of_the_system_database_and_the_tzdata_package_is_used(version, offset_h, tmp_path, monkeypatch):
     (tmp_path / "Asia").mkdir()
     (tmp_path / "Asia/Tokyo").write_bytes(files("tzdata").joinpath("zoneinfo/Asia/Dubai").read_bytes())
     (tmp_path / "tzdata.zi").write_text(f"# version {version}\n")

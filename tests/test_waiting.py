@@ -20,7 +20,7 @@ def wait(request):
     return request.param
 
 
-def test_it_returns_the_first_true_value(wait):
+def test_wait_returns_the_first_truthy_value(wait):
     assert wait(iter([None, 0, "here", "later"]).__next__) == "here"
 
 
@@ -42,6 +42,6 @@ def test_an_error_ends_the_wait_unless_it_is_ignored(wait):
         wait(lambda: {}["leader"], ignoring=KeyError, deadline_s=0.01)
 
 
-def test_a_coroutine_is_awaited():
+def test_a_wait_condition_that_returns_a_coroutine_is_awaited():
     answers = iter([None, "here"])
     assert until_in_virtual_time(lambda: asyncio.sleep(1, next(answers))) == "here"
