@@ -122,7 +122,7 @@ ASSET_CORRECTION_LEVEL: Final = 4
 """From this feature level on, an asset that is not in use can get other decimals."""
 
 BUYING_STOPS_LEVEL: Final = 4
-"""From this feature level on, a `stop` that buys gets a price in an instrument with assets, and is not refused."""
+"""From this feature level on, an instrument with assets accepts a buy `stop` without a limit price."""
 
 UNSPENT_AMOUNT_LEVEL: Final = 4
 """From this feature level on, an order for an amount ends as canceled, not filled, if the book offers too little."""

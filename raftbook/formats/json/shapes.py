@@ -98,7 +98,11 @@ for each field's value.
 
 @final
 class Shape:
-    """The fields of a class: their names, as `,"name":` with the opening quote of the value, and their kinds."""
+    """Says how to write the fields of a class as JSON.
+
+    `names` has the text before each value, such as `,"name":`, with the opening quote if the value has one. `kinds` has
+    a code for each value's type.
+    """
 
     __slots__ = ("kinds", "names", "place_index", "second")
 

@@ -494,7 +494,7 @@ class Exchange:
         self._news.set()
 
     def abandon(self) -> None:
-        """Ends the exchange because the client is gone. A GET or HEAD is canceled, and so is its history query."""
+        """Ends this HTTP request, since the client is gone. A GET or HEAD is canceled, with any query it awaits."""
         if self._reading is not None and not self._is_over:
             self._reading.cancel()
         self.disconnect()
