@@ -36,7 +36,7 @@ def assert_microseconds(document) -> None:
     assert all(10**15 < time < 10**16 for time in times), document
 
 
-def test_only_times_are_converted():
+def test_only_time_fields_are_converted_to_microseconds():
     ms, us = 1_700_000_000_123, 1_700_000_000_123_000
     for document, times in (
         ({"strategyId": ms, "workingTime": -1, "trailingTime": ms, "time": ms}, "trailingTime time"),

@@ -216,7 +216,7 @@ def test_lists_and_exports_show_corrections_and_dividends():
 
 
 @pytest.mark.parametrize("is_converted", [False, True])
-def test_the_views_compare_numbers_and_times_by_their_values(file, is_converted):
+def test_the_sql_views_compare_numbers_and_times_by_value_and_not_as_text(file, is_converted):
     def one(sql):
         return run(file, f"SELECT {sql}")[0]
 

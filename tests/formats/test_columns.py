@@ -298,7 +298,7 @@ def test_integer_or_steadily_rising_kraken_prices_are_not_mistaken_for_ids(price
 
 
 @pytest.mark.parametrize("meters", [["1001", "1002", "1001"], ["1", "2", "1", "3"]])
-def test_advice_proposes_a_column_of_repeating_numbers_as_the_account(meters):
+def test_an_unknown_column_of_repeating_numbers_is_suggested_as_the_account(meters):
     text = "meter,side,qty,price\n" + "".join(f"{meter},sell,300,60\n" for meter in meters)
     assert pasted(orders, text) == [[SELL | {"account": meter} for meter in meters], [SELL] * len(meters)]
 

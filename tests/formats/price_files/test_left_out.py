@@ -47,7 +47,7 @@ def test_unused_columns_are_listed_and_a_wide_spread_is_not_mistaken_for_two_mar
     assert note.endswith("columns left out: 'side', 'cents'")
 
 
-def test_a_column_option_that_would_fail_is_not_suggested_and_the_column_can_be_skipped(read):
+def test_an_error_does_not_suggest_a_column_mapping_that_would_also_fail(read):
     table = "date,hour,price", "2024-03-0#,1,50\n2024-03-0#,2,50"
     with pytest.raises(PriceFileError, match=r"'hour' seems[^`]*also failed: line 2[^`]*$"):
         read(*table)
