@@ -36,6 +36,6 @@ for found in pkgutil.walk_packages(api.__path__, f"{api.__name__}."):
             answers[found.name.rpartition(".")[2]] = module.sync(**{name: known[name] for name in needed})
 assert len(answers) > 30
 refused = {name: one.detail for name, one in answers.items() if isinstance(one, Problem) and one.status in (400, 422)}
-assert refused.keys() == {"ranking", "own_key", "list_ledger", "balance_receipt"}, refused
+assert refused.keys() == {"ranking", "get_value", "own_key", "list_ledger", "balance_receipt"}, refused
 
 assert cancel_order.sync(report.order.order_id, client=client, account="alice").order.status == "canceled"
