@@ -1,6 +1,6 @@
-"""Describes the side effects of an operator's commands, for `ask_first` to show. None means that there are none.
+"""Describes the side effects of an operator's commands, for `ask_first` to show.
 
-These functions only read from the cluster.
+These functions only read from the cluster. They return None if a command has no side effects.
 """
 
 from __future__ import annotations
