@@ -130,3 +130,19 @@ async def test_a_proxy_error_page_is_not_treated_as_a_rejection(pages):
     }"""
     assert await page.evaluate(steer) == [False, "a proxy answered 503"]
     forgive_refusals(pages)
+
+
+async def test_a_read_that_the_browser_has_sent_twice_is_signed_again(pages):
+    page = await pages.open("n1", account="reset")
+    answers = [{"status": 401, "json": {"code": "replayed"}}, {"json": ["read"]}]
+    await page.route("**/v1/twice", lambda route: route.fulfill(**answers.pop(0)))
+    read = """async () => {
+      const { Api } = await import("/assets/connection/api.js");
+      let signatures = 0;
+      const credentials = { signs: true, mindClock: () => false, headers: () => ({ "Raftbook-Nonce": ++signatures }) };
+      const api = new Api({ belongs: () => true, heard() {} }, credentials);
+      const answer = await api.getFrom({ url: "", incarnation: "n1.1" }, "/v1/twice");
+      return [answer.document, signatures];
+    }"""
+    assert await page.evaluate(read) == [["read"], 2]
+    pages.complaints[:] = [one for one in pages.complaints if "status of 401" not in one]
