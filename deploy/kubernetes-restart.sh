@@ -1,7 +1,34 @@
 #!/bin/sh
-# Replaces the pods of kubernetes.yaml one at a time, in kubectl's current namespace. See docs/operating/kubernetes.md.
+# Replaces the pods of kubernetes.yaml one at a time. See docs/operating/kubernetes.md.
 # It deletes a pod only after all three have been ready for minReadySeconds. You may stop it, and run it again.
 set -eu
+
+usage="Usage: $0 [--namespace NAME] [--context NAME]
+Replaces the pods of raftbook one at a time. The defaults are kubectl's current namespace and context."
+
+refuse() {
+    printf '%s No pod was deleted.\n%s\n' "$1" "$usage" >&2
+    exit 2
+}
+
+namespace='' context=''
+while [ $# -gt 0 ]; do
+    option=${1%%=*}
+    case $1 in
+        -h | --help) printf '%s\n' "$usage"; exit ;;
+        --namespace=* | --context=*) name=${1#*=} ;;
+        -n | --namespace | --context) name=${2-}; [ $# -eq 1 ] || shift ;;
+        *) refuse "The argument '$option' is not known." ;;
+    esac
+    shift
+    # kubectl takes an empty name, as from an unset variable, for the current one.
+    case $name in '' | -*) refuse "$option needs a name." ;; esac
+    if [ "$option" = --context ]; then context=$name; else namespace=$name; fi
+done
+
+kubectl() {
+    command kubectl "$@" ${namespace:+"--namespace=$namespace"} ${context:+"--context=$context"}
+}
 
 pods="raftbook-3 raftbook-2 raftbook-1"
 strategy=$(kubectl get statefulset raftbook --output 'jsonpath={.spec.updateStrategy.type}')

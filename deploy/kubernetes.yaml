@@ -32,8 +32,8 @@ spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30   # A node stops within 25 s.
       securityContext: {runAsNonRoot: true, runAsUser: 10001, fsGroup: 10001, fsGroupChangePolicy: OnRootMismatch, seccompProfile: {type: RuntimeDefault}}
-      topologySpreadConstraints:
-        - {maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: DoNotSchedule, labelSelector: {matchLabels: {app: raftbook}}}
+      topologySpreadConstraints:          # One pod on each machine, also while fewer than three machines exist.
+        - {maxSkew: 1, minDomains: 3, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: DoNotSchedule, labelSelector: {matchLabels: {app: raftbook}}}
       containers:
         - name: node
           image: registry.example/raftbook:1      # Replace it with the image that you built.
