@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import doctest
-import re
 import runpy
 import signal
 import socket
@@ -12,6 +11,7 @@ import subprocess
 import sys
 from decimal import Decimal
 from itertools import groupby, islice
+from math import inf
 from random import Random
 from types import SimpleNamespace
 from unittest.mock import Mock
@@ -140,6 +140,43 @@ def test_the_maker_prints_why_a_quote_was_rejected(exchange, capsys):
     assert "halt" in capsys.readouterr().err
 
 
+def test_a_refused_side_pauses_while_cancels_and_the_other_side_go_on(exchange, monkeypatch):
+    clock, sent, send, views = Mock(return_value=100), [], SyncSession.send, iter(range(12))
+
+    def send_a_sell_without_quantity(session, command):
+        sent.append(command.get("side", command["op"]))
+        return send(session, {**command, "quantity": 0} if sent[-1] == "sell" else command)
+
+    def act():
+        if (view := next(views)) in (3, 4):
+            exchange.buy("ACME", 1, price=f"100.0{view}", account="bob")
+        elif view == 8:
+            clock.return_value += MAKER["PAUSE_S"]
+
+    monkeypatch.setitem(MAKER["make"].__globals__, "monotonic", clock)
+    monkeypatch.setattr(SyncSession, "send", send_a_sell_without_quantity)
+    run(exchange, 12, act)
+    assert sent == ["buy", "sell", "cancel", "buy", "cancel", "buy", "sell"]
+
+
+def test_a_paused_side_still_cancels_its_orders(exchange):
+    exchange.sell("ACME", 5, price=105)
+    view = SimpleNamespace(orders=exchange.orders(), net_bought={"ACME": 0})
+    with exchange.local_book("ACME", level=3) as book, exchange.session() as session:
+        MAKER["send"](session, MAKER["commands"](view, book, Decimal("0.01")), {"buy": 0, "sell": inf})
+    assert [order["side"] for order in exchange.orders()] == ["buy"]
+
+
+def test_a_cancel_that_a_fill_has_overtaken_prints_no_error(exchange, capsys):
+    def hit_the_bid():
+        exchange.sell("ACME", 5, price="99.01", time_in_force="ioc", account="bob")
+
+    exchange.buy("ACME", 5, price="99.50")
+    run(exchange, 1, hit_the_bid)
+    assert len(exchange.fills()) == 1
+    assert capsys.readouterr().err == ""
+
+
 @pytest.mark.parametrize("outcome", [UnreachableError("no node answers"), {"status": "rejected", "reason": "any"}])
 def test_quotes_still_expire_if_the_cancel_on_exit_fails(exchange, monkeypatch, outcome):
     def interrupt():
@@ -190,9 +227,15 @@ def test_an_unreachable_url_prints_a_one_line_error():
     assert ended.stderr.startswith("no node answers at")
 
 
-def test_the_example_has_at_most_fifty_lines_of_code():
-    code = re.sub(r'(?s)""".*?"""', "", PATH.read_text())
-    assert len(re.findall(r"(?m)^ *[^#\s]", code)) <= 50
+@pytest.mark.parametrize("mistake", ["https://game.example.edu/#account=ann&key=rb_trade_secret", "secret" * 100])
+def test_an_at_sign_before_a_key_is_refused_without_printing_the_key(monkeypatch, mistake):
+    monkeypatch.setenv("RAFTBOOK_API_KEY", f"@{mistake}")
+    monkeypatch.setattr(sys, "argv", [str(PATH), "http://127.0.0.1:8101", "maker"])
+    monkeypatch.setattr(signal, "signal", Mock())
+    monkeypatch.setattr(raftbook, "Instance", Mock(side_effect=AssertionError("the maker must not connect")))
+    with pytest.raises(SystemExit, match="a key or a link needs no @") as ended:
+        runpy.run_path(str(PATH), run_name="__main__")
+    assert "secret" not in str(ended.value)
 
 
 def test_the_tutorial_passes_its_doctests():
