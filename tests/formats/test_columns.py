@@ -191,6 +191,15 @@ def test_the_message_names_another_column_that_may_hold_the_price(prices, tmp_pa
     assert prices(text, shlex.split(note.split("`")[1])[1::2]) == [42000]
 
 
+def test_a_row_of_numbers_without_a_date_is_not_taken_for_the_names(prices):
+    text = "Dates,EURUSDV1M,EURUSDPX_LAST\n,10.9,1.21\n2021-03-01,11.5,1.25\n2021-03-02,12.5,1.5\n"
+    with pytest.raises(RaftbookError, match=r"line 1: .*the columns are 'Dates', 'EURUSDV1M', 'EURUSDPX_LAST'"):
+        prices(text)
+    for columns in (["time=Dates", "price=EURUSDPX_LAST"], ["time=1", "price=3"]):
+        assert prices(text, columns) == [1.25, 1.5]
+    assert pasted(prices, text)
+
+
 def test_a_high_column_alone_does_not_turn_prices_into_candles(prices):
     assert prices("Date,Price,High 24h\n2024-01-01,5,6\n", ["time=Date"]) == [5]
 

@@ -15,7 +15,7 @@ ASSIGNMENT: Final = re.compile(r".* \([0-9]+\)|.*\[Total Pts.*")
 _TEST_STUDENT: Final = "a test student"
 _LABELS: Final = {
     POINTS: "(max |maximum |total )?points( possibles?)?|possible points|(due )?date|out of|manual posting|muted|"
-    "(mogliche )?punkte|datum|puntos( posibles)?|fecha|pontos( possiveis)?",
+    "weights?|(mogliche )?punkte|datum|puntos( posibles)?|fecha|pontos( possiveis)?",
     TOTAL: "((class|course|group|overall|grand|sub) ?)?(totals?|sum|count|average|median)( students| score)?|"
     "(highest|lowest)( score)?|summe|gesamt|(kurs|klassen|gesamt)?durchschnitt|moyenne( de la classe)?|promedio",
     _TEST_STUDENT: "test student|student test|demo student|student demo|zz(demo|student) zz(demo|student)|"
