@@ -6,7 +6,7 @@ import asyncio
 import os
 import threading
 import tomllib
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 
 import httpx
 import msgspec
@@ -287,3 +287,26 @@ def test_the_key_list_sums_requests_over_all_nodes_and_names_an_unreachable_node
         finished = run("list", node=first)
     assert told(finished)[1]["requests_last_minute"] == 3
     assert "the requests at n3 are not counted" in finished.stderr
+
+
+@pytest.mark.parametrize(
+    ("is_second_up", "words"), [(False, "only the requests at one node"), (True, "the requests at n1, n3 are not")]
+)
+def test_the_key_list_keeps_the_counts_of_a_node_that_answers_only_through_a_proxy(monkeypatch, is_second_up, words):
+    monkeypatch.setattr("cli.commands.operating.account.COUNTS_WAIT_S", 60)
+    proxy, *listeners = (free_listener() for _ in range(4))
+    proxy_url = url_of(proxy)
+    config = make_config(*(url_of(listener).removeprefix("http://") for listener in listeners))
+    config = msgspec.structs.replace(config, security=SecurityConfig(require_keys=True))
+    reader = key_of(Role.READ, "reader01")
+    for listener in listeners[::2] if is_second_up else listeners:
+        listener.close()
+    with (
+        served(config, proxy, reader) as first,
+        served(config, listeners[1], reader) if is_second_up else nullcontext(),
+    ):
+        httpx.get(f"{proxy_url}/v1/key", headers={"Authorization": f"Bearer {format_key(reader)}"}, trust_env=False)
+        first.url = proxy_url
+        finished = run("list", node=first)
+    assert told(finished)[1]["requests_last_minute"] == 1
+    assert words in finished.stderr

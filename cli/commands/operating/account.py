@@ -194,11 +194,18 @@ async def _keys_with_requests(client: RaftbookClient, read: options.Read) -> lis
         return list(keys)  # With one node, `keys` already has all the counts, even if it came through a proxy.
     nodes = clients_of(client, members)
     found = dict(zip(nodes, await asyncio.gather(*map(counts_at, nodes.values())), strict=True))
-    if missing := [node_id for node_id, counts in found.items() if counts is None]:
+    known = [counts for counts in found.values() if counts is not None]
+    if not known and REQUESTS in keys[0]:
+        tell("warning: only the requests at one node are counted, since no node answers at its own address")
+    elif missing := [node_id for node_id, counts in found.items() if counts is None]:
         tell(f"warning: the requests at {', '.join(missing)} are not counted (no answer, or an older release)")
-    if not (known := [counts for counts in found.values() if counts is not None]):
-        return [{name: value for name, value in key.items() if name != REQUESTS} for key in keys]
-    return [{**key, REQUESTS: sum(counts.get(key["key_id"], 0) for counts in known)} for key in keys]
+    if not known:
+        return list(keys)
+    # A proxy may have reached a node that is missing from the sum. So a count is at least that of the first answer.
+    return [
+        {**key, REQUESTS: max(key.get(REQUESTS, 0), sum(counts.get(key["key_id"], 0) for counts in known))}
+        for key in keys
+    ]
 
 
 @app.command("list")
