@@ -225,3 +225,15 @@ def test_an_export_to_dev_stdout_appends_without_truncating_the_redirected_file(
         subprocess.run([sys.executable, "-m", "raftbook", *export], stdout=output, check=True, timeout=60)
     assert file.read_text().startswith("earlier\ntrade_id,")
     assert "complete_from" not in file.read_text()
+
+
+def test_account_value_warns_if_an_unknown_account_is_named_like_an_asset(url, caplog):
+    with connect(url) as client:
+        client.submit_many(MONEY)
+        assert "warning" not in client.account_value("nobody", "USD")
+        for name in ("USD", "usd"):
+            warning = client.account_value(name, "USD")["warning"]
+            assert warning.endswith('pass asset="USD"')
+            assert f"account_value({name!r}): {warning}" in caplog.messages
+        client.submit({"op": "deposit", "account": "USD", "asset": "USD", "amount": "1", "reference": "own"})
+        assert "warning" not in client.account_value("USD", "USD")

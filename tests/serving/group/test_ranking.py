@@ -3,18 +3,30 @@
 from __future__ import annotations
 
 import asyncio
+import random
 
 import msgspec
 import pytest
 
 from raftbook.cluster.config.cluster import RankingConfig
-from raftbook.formats.json import command_from_fields
+from raftbook.formats.json import command_from_fields, decimal_text
 from raftbook.queries.worth import Held, Prices, median_price
 from raftbook.records.history.questions import FindCameIn
 from raftbook.serving.doors.v1.http.deposits import RETRY_S, WAIT_S
 from raftbook.serving.group.ranking import Valuation
+from raftbook.vocabulary.types import Role
 from tests.engine.scripting import Session
-from tests.support.keyed_venue import ADMIN, ALICE, READER, assert_refused, config_with_keys, venue_of
+from tests.support.api_keys import creation_of, key_of
+from tests.support.keyed_venue import (
+    ADMIN,
+    ALICE,
+    ALICES_READER,
+    BOTH,
+    READER,
+    assert_refused,
+    config_with_keys,
+    venue_of,
+)
 from tests.support.memory_node import make_config
 from tests.support.money import take_back
 
@@ -236,14 +248,77 @@ async def test_given_prices_override_trade_prices_and_the_ranking_warns_about_it
         assert_refused(await admin.get("/v1/ranking?price=COINS=1"), 404, "unknown_symbol")
 
 
-async def test_a_trader_cannot_override_prices_to_learn_what_others_hold():
+@pytest.mark.parametrize("seed", range(12))
+async def test_a_named_price_ranks_a_random_contract_as_a_settlement_at_that_price_does(seed):
+    rng, venue = random.Random(seed), await venue_of(config_with_keys())
+    decimals, names = rng.randrange(3), ("ann", "ben", "cy", "dee")
+    floor = rng.choice([-1, 1]) * rng.randint(1, 500)
+    cap = floor + rng.randint(2, 900)
+    low, high = decimal_text(floor, decimals), decimal_text(cap, decimals)
+    contract = {"symbol": "TEMP", "price_decimals": decimals, "floor_price": low, "cap_price": high}
+
+    async def post(*commands):
+        async with venue.unchecked_client(ADMIN) as admin:
+            reports = (await admin.post("/v1/commands", json=commands)).json()
+        assert {report["status"] for report in reports} == {"accepted"}
+
+    await post(
+        {"op": "add_asset", "asset": "USD", "decimals": 2},
+        {**MARKET, **contract, "fee_account": "house", "taker_fee": rng.choice(["0", "0.5"])},
+        *(money("deposit", name, "1000000", "USD") for name in names),
+    )
+    for number in range(8):
+        price = decimal_text(rng.randint(floor + 1, cap - 1), decimals)
+        orders = trade("TEMP", *rng.sample(names, 2), str(rng.randint(1, 20)), price)
+        await post(*({**order, "client_order_id": f"o{number}"} for order in orders))
+    result = rng.choice([low, high, decimal_text(rng.randint(floor, cap), decimals)])
+    async with venue.unchecked_client(ADMIN) as admin:
+        named = (await admin.get(f"/v1/ranking?price=TEMP={result}")).json()
+        too_high = (await admin.get(f"/v1/ranking?price=TEMP={decimal_text(cap + 1, decimals)}")).json()
+        await post(
+            {"op": "set_status", "symbol": "TEMP", "status": "halted"},
+            {"op": "settle", "symbol": "TEMP", "price": result},
+        )
+        assert named["accounts"] == (await admin.get("/v1/ranking")).json()["accounts"]
+    assert f"from {low} to {high}," in too_high["detail"]
+
+
+async def test_only_a_key_for_all_accounts_may_name_prices():
     venue = await venue_of(msgspec.structs.replace(config_with_keys(), ranking=RankingConfig(enabled=True)))
     assets = ({"op": "add_asset", "asset": asset, "decimals": 2} for asset in ("USD", "COIN"))
     await enter(venue, *assets, {**MARKET, "symbol": "COIN", "base_asset": "COIN"})
-    async with venue.unchecked_client(ALICE) as alice, venue.unchecked_client(READER) as projector:
-        assert (await alice.get("/v1/ranking")).status_code == 200
-        assert_refused(await alice.get("/v1/ranking?price=COIN=1"), 403, "forbidden")
-        assert (await projector.get("/v1/ranking?price=COIN=1")).status_code == 200
+    for_all = key_of(Role.READ, "allread1"), key_of(Role.TRADE, "alltrade")
+    await venue.submit(*(creation_of(key, "*") for key in for_all))
+    for key in (ALICE, BOTH, ALICES_READER, READER):
+        async with venue.unchecked_client(key) as client:
+            assert (await client.get("/v1/ranking")).status_code == 200
+            assert_refused(await client.get("/v1/ranking?price=COIN=1"), 403, "forbidden")
+    for key in for_all:
+        async with venue.unchecked_client(key) as client:
+            assert (await client.get("/v1/ranking?price=COIN=1")).status_code == 200
+
+
+async def test_a_profit_is_marked_as_settled_only_while_it_leaves_out_a_contract():
+    venue = await venue_of(msgspec.structs.replace(config_with_keys(), ranking=RankingConfig(settled=True)))
+
+    async def marked_after(*commands):
+        await enter(venue, *commands)
+        async with venue.client(ADMIN) as admin:
+            values = [(await admin.get(f"/v1/accounts/{name}/value")).json() for name in ("ann", "ben", "cy")]
+        assert all(one["settled"] == ("settled" in one["profit_note"]) for one in values)
+        return [one["account"] for one in values if one["settled"]]
+
+    assert not await marked_after(
+        *({"op": "add_asset", "asset": asset, "decimals": 2} for asset in ("USD", "COIN")),
+        {**MARKET, "symbol": "COIN", "base_asset": "COIN"},
+        {"op": "add_question", "question": "RAIN", "title": "Rain?", "quote_asset": "USD"},
+        *(money("deposit", name, "100", asset) for name in ("ann", "ben", "cy") for asset in ("USD", "COIN")),
+        *trade("COIN", "cy", "ben", "2", "10"),
+    )
+    assert await marked_after(*trade("RAIN", "ann", "ben", "10", "0.5")) == ["ann", "ben"]
+    # The positions are closed, but their gain and loss are still left out.
+    assert await marked_after(*trade("RAIN", "ben", "ann", "10", "0.6")) == ["ann", "ben"]
+    assert not await marked_after({"op": "settle_question", "question": "RAIN", "winner": "no"})
 
 
 async def test_profit_reads_share_one_history_query_until_the_next_transfer(traded, monkeypatch):

@@ -171,8 +171,10 @@ class AccountValue(TypedDict):
     Each figure is rounded by itself.
 
     `profit` is the gain over keeping the deposits and transfers, or null if it is unknown. `profit_note` explains it.
-    With `settled`, contracts count towards it only once they have a result. `ranking_open` says whether every key may
-    read the ranking. Nodes before 0.12.0 send none of these four.
+    `settled` is true if it leaves out trades in a contract that has no result yet. `ranking_open` says whether every
+    key may read the ranking. Nodes before 0.12.0 send none of these four.
+
+    `warning` is set if the account is unknown and is named like an asset.
     """
 
     account: AccountName
@@ -185,6 +187,7 @@ class AccountValue(TypedDict):
     profit_note: NotRequired[str]
     settled: NotRequired[bool]
     ranking_open: NotRequired[bool]
+    warning: NotRequired[str]
 
 
 class AssetTotals(TypedDict):

@@ -162,3 +162,18 @@ async def test_the_book_does_not_show_who_owns_the_orders(venue, bobs_order):
             text = (await reader.get(f"/v1/book/ACME?level={level}")).text
             assert "bob" not in text
             assert "b1" not in text
+
+
+@pytest.mark.wide
+@pytest.mark.parametrize("key", [ALICE, ALICES_READER, READER])
+async def test_no_read_names_an_account_that_the_key_is_not_for(venue, alice, admin, bobs_order, key):
+    assert (await alice.post("/v1/orders", json=order("a1", quantity="1"))).json()["order"]["status"] == "filled"
+    paths = [path for path, methods in (await admin.get("/openapi.json")).json()["paths"].items() if "get" in methods]
+    paths = [path.replace("{symbol}", "ACME").replace("{order_id}", "1") for path in paths if path != "/openapi.json"]
+
+    async def naming_bob(key):
+        async with venue.unchecked_client(key) as client:
+            return {path for path in paths if "{" not in path and '"bob"' in (await client.get(path)).text}
+
+    assert await naming_bob(ADMIN) >= {"/v1/orders", "/v1/orders/1", "/v1/fills", "/v1/trades"}
+    assert await naming_bob(key) == set()
