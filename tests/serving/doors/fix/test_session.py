@@ -181,17 +181,18 @@ RESENT = "< 35=8|34=2|43=Y|11=a; < 35=4|34=3|43=Y|123=Y|36=5"
 @pytest.mark.parametrize(
     "script",
     [
-        f"> 35=A|34=5|108=10|789=2; < 35=A|34=4|789=6; {RESENT}; < 34=5|11=new",
-        "> 35=A|34=5|108=10|789=4; < 35=A|34=4|789=6; < 34=5|11=new",
+        f"> 35=A|34=5|108=10|789=2; < 35=A|34=4; {RESENT}; < 34=5|11=new",
+        "> 35=A|34=5|108=10|789=4; < 35=A|34=4; < 34=5|11=new",
+        "> 35=A|34=5|108=10|789=5; < 35=A|34=4; < 34=5|11=new",
         "> 35=A|34=5|108=10|789=x; < 35=A|34=4; < 34=5|11=new",
         "> 35=A|34=5|108=10|789=-2; < 35=A|34=4; < 34=5|11=new",
         (
-            f"> 35=A|34=7|108=10|789=2; < 35=A|789=5; {RESENT}; < 35=1|34=5; < 11=new; > 35=D|34=5|{DUP}|11=b; < 11=b; "
-            f"> 35=4|34=6|{DUP}|123=Y|36=8; > 35=1|34=8|112=c; < 35=0|112=c"
+            f"> 35=A|34=7|108=10|789=2; < 35=A; {RESENT}; < 35=2|34=5|7=5|16=0; < 11=new; "
+            f"> 35=D|34=5|{DUP}|11=b; < 11=b; > 35=4|34=6|{DUP}|123=Y|36=8; > 35=1|34=8|112=c; < 35=0|112=c"
         ),
-        "> 35=A|34=7|108=10|789=4; < 35=A|789=5; < 35=1; < 11=new; > 35=0|34=8|112=4; < 35=2|7=5|16=0",
+        "> 35=A|34=7|108=10|789=5; < 35=A; < 35=2|7=5|16=0; < 11=new",
     ],
-    ids=["missed", "none missed", "malformed", "negative", "both have missed", "the client does not resend"],
+    ids=["missed", "none missed", "one too high", "malformed", "negative", "both have missed", "the node has missed"],
 )
 def test_a_logon_with_the_next_expected_number_gets_missed_reports_before_new_ones(script):
     venue = Venue(5, first_outgoing=4)
@@ -199,6 +200,16 @@ def test_a_logon_with_the_next_expected_number_gets_missed_reports_before_new_on
     venue.reports.append(b"11=new\x01")
     venue.may_take = lambda _: True
     venue.run(script)
+
+
+@pytest.mark.parametrize("number", [5, 7], ids=["in sequence", "ahead"])
+def test_the_answer_to_a_logon_has_no_next_expected_number(number):
+    """QuickFIX/Go would skip the requests that it has stored since, also those after its Logon."""
+    venue = Venue(5, first_outgoing=4)
+    venue.session.receive(wire(f"35=A|34={number}|49=alice|56=X|52={stamp(START_S)}|108=10|789=4"))
+    venue.poll()
+    assert has(venue.heard[0], "35=A")
+    assert "|789=" not in venue.heard[0]
 
 
 def test_a_resend_request_for_a_lost_report_ends_the_session():

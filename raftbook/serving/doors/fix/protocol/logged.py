@@ -246,7 +246,7 @@ class LoggedSession:
             resets = logon.number == 1
             is_too_low = not resets and kept is not None and logon.number < kept.next_incoming
             # While the session is connected, its outgoing number may still rise before this logon is executed.
-            is_too_high = kept is not None and not kept.is_connected and logon.next_expected > kept.last_mark[0]
+            is_too_high = kept is not None and not kept.is_connected and logon.expects_too_much(kept.last_mark[0])
             cancels = logon.cancels_on_disconnect and not (is_too_low or is_too_high)
             next_outgoing = None if numbers is None else numbers.next_outgoing
             socket = (self._log.origin, self._ticket)
@@ -268,8 +268,9 @@ class LoggedSession:
             return
         if number < kept.next_incoming:
             session.refuse(too_low(kept.next_incoming, number), logout_number=numbers.take_own())
-        elif (expected := self._logon.next_expected) > numbers.next_outgoing:
-            reason = f"NextExpectedMsgSeqNum (789) too high, expecting at most {numbers.next_outgoing} but received"
+        elif self._logon.expects_too_much(numbers.next_outgoing):
+            expected = self._logon.next_expected
+            reason = f"NextExpectedMsgSeqNum (789) too high, expecting {numbers.next_outgoing} but received"
             session.refuse(f"{reason} {expected}; log on with MsgSeqNum 1", logout_number=numbers.take_own())
         else:
             session.accept(now, self, numbers, kept.next_incoming, awaits_resend=not kept.ended_orderly)

@@ -44,6 +44,10 @@ class Logon:
     next_expected: int = 0
     """NextExpectedMsgSeqNum (789): the client waits for a resend from this number on. 0 if it does not."""
 
+    def expects_too_much(self, next_outgoing: int) -> bool:
+        """Whether `next_expected` is too high. One more is allowed, since QuickFIX/Go counts the answering Logon."""
+        return self.next_expected > next_outgoing + 1
+
 
 def purpose_of(target: str, comp_id: str) -> Purpose | None:
     return next((purpose for purpose in Purpose if target == comp_id + purpose.value), None)

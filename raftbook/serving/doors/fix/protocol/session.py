@@ -256,22 +256,20 @@ class Session:
         self._reports_at_s = now.monotonic_s + RESEND_WAIT_S if awaits_resend else -inf
         self._early, self._early_bytes, self._asked_up_to = {}, 0, 0
         self.next_incoming = expected + 1 if logon.number == expected else expected
+        # The answer has no NextExpectedMsgSeqNum (789). QuickFIX/Go would not resend its requests from that number,
+        # but skip them with a gap fill that ends one too high. Every engine answers a ResendRequest.
         answer = outgoing(
             kinds.LOGON,
             (tags.ENCRYPT_METHOD, 0),
             (tags.HEART_BT_INT, logon.heartbeat_s),
             (tags.RESET_SEQ_NUM_FLAG, "Y" if logon.has_reset_flag else None),
-            (tags.NEXT_EXPECTED_MSG_SEQ_NUM, self.next_incoming if logon.next_expected else None),
         )
         self._put_first(answer)
         self._logon_number = numbering.next_outgoing
-        if logon.number > expected and logon.next_expected:
-            # The client must resend unasked. If it does not, its answer to the TestRequest causes a ResendRequest.
-            self._early[logon.number] = _ANSWERED
-        elif logon.number > expected:
+        if logon.number > expected:
             self._keep_early(logon.number, _ANSWERED)
         # This follows our ResendRequest, or the client's gap fill would skip its answer.
-        if awaits_resend or (logon.number > expected and logon.next_expected > 0):
+        if awaits_resend:
             self.send(outgoing(kinds.TEST_REQUEST, (tags.TEST_REQ_ID, self._logon_number)))
 
     def refuse(self, reason: str, *, logout_number: int | None = None) -> None:
