@@ -16,7 +16,7 @@ while [ $# -gt 0 ]; do
     option=${1%%=*}
     case $1 in
         -h | --help) printf '%s\n' "$usage"; exit ;;
-        --namespace=* | --context=*) name=${1#*=} ;;
+        -n=* | --namespace=* | --context=*) name=${1#*=} ;;
         -n | --namespace | --context) name=${2-}; [ $# -eq 1 ] || shift ;;
         *) refuse "The argument '$option' is not known." ;;
     esac

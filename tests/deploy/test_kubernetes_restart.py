@@ -63,6 +63,7 @@ def test_the_manuals_patch_sets_the_update_strategy_of_the_manifest():
     ("arguments", "passed_on"),
     [
         (["--namespace", "staging"], "<--namespace=staging>"),
+        (["-n=staging"], "<--namespace=staging>"),
         (["--context=a=b", "--namespace=staging"], "<--namespace=staging><--context=a=b>"),
         (["-n", "staging", "--context", "my trial"], "<--namespace=staging><--context=my trial>"),
     ],

@@ -315,4 +315,4 @@ def _check_widths(batch: Batch, least: int, most: int) -> None:
         if len(row) < least or _filled_width(row) > most:
             cells = "1 cell" if len(row) == 1 else f"{len(row)} cells"
             advice = "put quotes around each cell with a blank" if batch.delimiter == " " else "fetch the file again"
-            raise batch.fault(index, f"the row has {cells} instead of {most}; correct it, or {advice}")
+            raise batch.fault(index, f"the row has {cells} instead of {max(least, most)}; correct it, or {advice}")

@@ -191,6 +191,7 @@ FAULTS = {
     "a cut row": (KLINES[:-20], ", line 3: the row has 7 cells instead of 12"),
     "a cut price": (f"{PRICES}{START + 1},4284", ", line 3: the file seems to break off at '4284'"),
     "a split price": (f"{PRICES}{START + 1},42,849.78\n", ", line 3: the row has 3 cells instead of 2"),
+    "a first row without its date": ("5,6,4,5\n2024-01-02,5,7,4,6\n", ", line 1: the row has 4 cells instead of 5"),
     "a gap between blanks": (f"time price size\n{START} 7\n", ", line 2: the row has 2 cells instead of 3"),
     "a blank in a cell": ("time price\n2024-03-13 09:30 7\n", ", line 2: the row has 3 .* put quotes"),
     "a clock between blanks": ("20240313 0930 9.5\n20240313 0931 9.6\n", ", line 1: there is no row with the column"),

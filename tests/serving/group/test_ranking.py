@@ -234,7 +234,7 @@ async def test_given_prices_override_trade_prices_and_the_ranking_warns_about_it
         assert len((await admin.get("/v1/ranking?price=COIN=1&settled")).json()["warnings"]) == 1
         for query, words in {
             "price=SECOND=5": "does not use the price of SECOND; it uses COIN",
-            "price=RAIN=1&settled": "does not use the price of RAIN",
+            "price=RAIN=1&settled": "price of RAIN; to count contracts without a result, give --at-market",
             "price=RAIN=1.01": "from 0.00 to 1.00",
             "price=COIN=-1": "from 0.00",
             "price=COIN=1.001": "at most 2 decimals",
