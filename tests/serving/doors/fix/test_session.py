@@ -181,18 +181,18 @@ RESENT = "< 35=8|34=2|43=Y|11=a; < 35=4|34=3|43=Y|123=Y|36=5"
 @pytest.mark.parametrize(
     "script",
     [
-        f"> 35=A|34=5|108=10|789=2; < 35=A|34=4; {RESENT}; < 34=5|11=new",
-        "> 35=A|34=5|108=10|789=4; < 35=A|34=4; < 34=5|11=new",
-        "> 35=A|34=5|108=10|789=5; < 35=A|34=4; < 34=5|11=new",
+        f"> 35=A|34=5|108=10|789=2; < 35=A|34=4|789=6; {RESENT}; < 34=5|11=new",
+        "> 35=A|34=5|108=10|789=4; < 35=A|34=4|789=6; < 34=5|11=new",
+        "> 35=A|34=5|108=10|789=5; < 35=A|34=4|789=6; < 34=5|11=new",
         "> 35=A|34=5|108=10|789=x; < 35=A|34=4; < 34=5|11=new",
         "> 35=A|34=5|108=10|789=-2; < 35=A|34=4; < 34=5|11=new",
         (
-            f"> 35=A|34=7|108=10|789=2; < 35=A; {RESENT}; < 35=2|34=5|7=5|16=0; < 11=new; "
-            f"> 35=D|34=5|{DUP}|11=b; < 11=b; > 35=4|34=6|{DUP}|123=Y|36=8; > 35=1|34=8|112=c; < 35=0|112=c"
+            f"> 35=A|34=7|108=10|789=2; < 35=A|789=5; {RESENT}; < 35=1|34=5; < 11=new; > 35=D|34=5|{DUP}|11=b; < 11=b; "
+            f"> 35=4|34=6|{DUP}|123=Y|36=8; > 35=1|34=8|112=c; < 35=0|112=c"
         ),
-        "> 35=A|34=7|108=10|789=5; < 35=A; < 35=2|7=5|16=0; < 11=new",
+        "> 35=A|34=7|108=10|789=4; < 35=A|789=5; < 35=1; < 11=new; > 35=0|34=8|112=4; < 35=2|7=5|16=0",
     ],
-    ids=["missed", "none missed", "one too high", "malformed", "negative", "both have missed", "the node has missed"],
+    ids=["missed", "none missed", "one too high", "malformed", "negative", "both have missed", "no resend"],
 )
 def test_a_logon_with_the_next_expected_number_gets_missed_reports_before_new_ones(script):
     venue = Venue(5, first_outgoing=4)
@@ -202,14 +202,37 @@ def test_a_logon_with_the_next_expected_number_gets_missed_reports_before_new_on
     venue.run(script)
 
 
-@pytest.mark.parametrize("number", [5, 7], ids=["in sequence", "ahead"])
-def test_the_answer_to_a_logon_has_no_next_expected_number(number):
-    """QuickFIX/Go would skip the requests that it has stored since, also those after its Logon."""
-    venue = Venue(5, first_outgoing=4)
-    venue.session.receive(wire(f"35=A|34={number}|49=alice|56=X|52={stamp(START_S)}|108=10|789=4"))
-    venue.poll()
-    assert has(venue.heard[0], "35=A")
-    assert "|789=" not in venue.heard[0]
+FILL = f"35=4|{DUP}|123=Y"
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        f"> 35=A|34=5|108=10|789=4; < 35=A|789=6; > {FILL}|34=6|36=8; < 35=2|7=6|16=0; > 35=D|34=6|{DUP}|11=a; < 11=a",
+        (
+            f"> 35=A|34=6|108=10|789=5; < 35=A|789=5; < 35=1; > {FILL}|34=5|36=8; < 35=2|7=5|16=0; "
+            f"> 35=D|34=5|{DUP}|11=a; < 11=a"
+        ),
+        (
+            f"> 35=A|34=5|108=10|789=4; < 35=A; > 35=D|34=7|11=b; < 35=2|7=6; > {FILL}|34=6|36=8; < 35=2|7=6; "
+            f"> 35=D|34=6|{DUP}|11=a; < 11=a; < 11=b"
+        ),
+        f"> 35=A|34=5|108=10|789=4; < 35=A; > {FILL}|34=6|36=8; < 35=2; > {FILL}|34=6|36=8; > 35=D|34=8|11=a; < 11=a",
+        f"> 35=A|34=6|108=10|789=4; < 35=A; < 35=1; > {FILL}|34=5|36=7; > 35=D|34=7|11=a; < 11=a",
+        f"> 35=A|34=5|108=10; < 35=A; > {FILL}|34=6|36=8; > 35=D|34=8|11=a; < 11=a",
+    ],
+    ids=["in sequence", "ahead", "after a request", "repeated", "up to the logon", "without 789"],
+)
+def test_a_gap_fill_that_answers_789_and_skips_numbers_after_the_logon_counts_only_when_repeated(script):
+    """QuickFIX/Go sends such a gap fill instead of its stored requests."""
+    Venue(5, first_outgoing=4).run(script)
+
+
+@pytest.mark.parametrize(("field", "then"), [("|789=4", "> 35=D|34=7|11=b; < 11=b"), ("", "< 35=3|371=36")])
+def test_an_empty_gap_fill_is_ignored_only_after_a_logon_with_789(field, then):
+    """QuickFIX/J sends one after the requests that it has stored since its Logon."""
+    script = f"> 35=A|34=5|108=10{field}; < 35=A; > 35=D|34=6|{DUP}|11=a; < 11=a; > {FILL}|34=7|36=7; {then}"
+    Venue(5, first_outgoing=4).run(script)
 
 
 def test_a_resend_request_for_a_lost_report_ends_the_session():

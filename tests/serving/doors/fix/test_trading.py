@@ -196,7 +196,7 @@ async def test_after_a_failure_a_logon_with_the_next_expected_number_gets_each_m
         venue.node.disconnect("n2")
         venue.order(Side.SELL, 100, 2)
         client = await log_on(venue, 3, "|789=2")
-        await expect(client, "35=A", "150=0|43=Y", "150=F|43=Y", "35=4|123=Y|36=5", "35=1")
+        await expect(client, "35=A|789=4", "150=0|43=Y", "150=F|43=Y", "35=4|123=Y|36=5", "35=1")
         assert client.numbers == [4, 2, 3, 4, 5]
         await check(client, [])
 
@@ -209,7 +209,11 @@ async def test_after_a_failure_a_client_like_quickfix_go_gets_its_lost_report_an
         await expect(old, "35=A", "150=0")  # The client loses this report, and the node loses message 3.
         venue.node.disconnect("n2")
         client = await log_on(venue, 4, "|789=3")
-        await expect(client, "35=A", "35=2|7=3|16=0", "35=1")
+        await expect(client, "35=A|789=3", "35=1")
+        client.number = 2
+        client.send("35=4|43=Y|123=Y|36=6")  # This would skip the lost request.
+        await expect(client, "35=2|7=3|16=0")
+        client.number = 4
         client.send("35=2|7=2|16=0")
         await expect(client, "150=0|11=a|43=Y", "35=4|36=4", "35=4|36=6")
         client.number = 2
@@ -222,7 +226,7 @@ async def test_a_logon_with_too_high_a_next_expected_number_is_refused_but_can_b
     async with Venue() as venue:
         await expect(await log_on(venue), "35=A")
         await expect(await log_on(venue, 2, "|789=99999"), "35=5")
-        await expect(await log_on(venue, 2, "|789=2"), "35=A")
+        await expect(await log_on(venue, 2, "|789=2"), "35=A|789=3")
 
 
 @pytest.mark.parametrize(("expected", "answer", "orders"), [(6, "35=5", 1), (5, "35=A", 0), (4, "35=A", 0)])

@@ -176,6 +176,8 @@ class Session:
         self._early: dict[int, str] = {}
         self._early_bytes = 0
         self._asked_up_to = 0
+        self._announced = 0
+        """NextExpectedMsgSeqNum (789) of the answer to the Logon. 0 if it had none, or after a doubtful gap fill."""
         # Writing.
         self._own: deque[Outgoing | LongMessage | Iterator[Outgoing]] = deque()
         self._resend = range(0)
@@ -256,20 +258,23 @@ class Session:
         self._reports_at_s = now.monotonic_s + RESEND_WAIT_S if awaits_resend else -inf
         self._early, self._early_bytes, self._asked_up_to = {}, 0, 0
         self.next_incoming = expected + 1 if logon.number == expected else expected
-        # The answer has no NextExpectedMsgSeqNum (789). QuickFIX/Go would not resend its requests from that number,
-        # but skip them with a gap fill that ends one too high. Every engine answers a ResendRequest.
+        self._announced = self.next_incoming if logon.next_expected else 0
         answer = outgoing(
             kinds.LOGON,
             (tags.ENCRYPT_METHOD, 0),
             (tags.HEART_BT_INT, logon.heartbeat_s),
             (tags.RESET_SEQ_NUM_FLAG, "Y" if logon.has_reset_flag else None),
+            (tags.NEXT_EXPECTED_MSG_SEQ_NUM, self._announced or None),
         )
         self._put_first(answer)
         self._logon_number = numbering.next_outgoing
-        if logon.number > expected:
+        if logon.number > expected and logon.next_expected:
+            # The client must resend unasked. If it does not, its answer to the TestRequest causes a ResendRequest.
+            self._early[logon.number] = _ANSWERED
+        elif logon.number > expected:
             self._keep_early(logon.number, _ANSWERED)
         # This follows our ResendRequest, or the client's gap fill would skip its answer.
-        if awaits_resend:
+        if awaits_resend or (logon.number > expected and logon.next_expected > 0):
             self.send(outgoing(kinds.TEST_REQUEST, (tags.TEST_REQ_ID, self._logon_number)))
 
     def refuse(self, reason: str, *, logout_number: int | None = None) -> None:
@@ -595,7 +600,7 @@ class Session:
             self._begin_resend(message)
         elif kind == kinds.SEQUENCE_RESET:
             message.flag(tags.GAP_FILL_FLAG)
-            self._skip_to(message.whole(tags.NEW_SEQ_NO))
+            self._take_gap_fill(number, message.whole(tags.NEW_SEQ_NO))
         elif kind == kinds.LOGOUT:
             self._leave("the client logged out", None)
         elif kind == kinds.LOGON:
@@ -610,6 +615,21 @@ class Session:
             if kind in _PURPOSES:
                 text += f"; send it to {self._comp_id}{_PURPOSES[kind].value}"
             service.reject(Reject(number, kind, None, UNSUPPORTED_KIND, text), self.next_incoming)
+
+    def _take_gap_fill(self, number: int, new_number: int) -> None:
+        """Skips to `new_number`, except after the wrong gap fills with which two engines answer our 789."""
+        logon = self._logon
+        assert logon is not None, "an open session has a Logon"
+        if logon.next_expected and new_number == number:
+            # QuickFIX/J may end its resend with an empty gap fill. Its next message has the same number.
+            self.next_incoming = number
+        elif number == self._announced and new_number > logon.number + 1:
+            # QuickFIX/Go skips its stored requests, and one number more. It resends them only after a ResendRequest.
+            # Any other client just repeats its gap fill, and the second one counts.
+            self.next_incoming, self._announced, self._asked_up_to = number, 0, 0
+            self._ask_for_resend(number)
+        else:
+            self._skip_to(new_number)
 
     def _take_early(self, message: Message, number: int) -> None:
         if message.kind == kinds.LOGOUT:
