@@ -200,6 +200,12 @@ def test_a_row_of_numbers_without_a_date_is_not_taken_for_the_names(prices):
     assert pasted(prices, text)
 
 
+def test_a_row_of_numbers_has_the_names_if_the_user_names_one_of_them(prices):
+    rows = "2021-03-01,11.5,1.25\n2021-03-02,12.5,1.5\n"
+    assert prices("Date,Close,Close\n,7203,6758\n" + rows, ["time=1", "price=6758"]) == [1.25, 1.5]
+    assert prices("Export,of,prices\n0,1,2\n" + rows, ["time=0", "price=2"]) == [1.25, 1.5]
+
+
 def test_a_high_column_alone_does_not_turn_prices_into_candles(prices):
     assert prices("Date,Price,High 24h\n2024-01-01,5,6\n", ["time=Date"]) == [5]
 
