@@ -238,6 +238,15 @@ def test_an_at_sign_before_a_key_is_refused_without_printing_the_key(monkeypatch
     assert "secret" not in str(ended.value)
 
 
+@pytest.mark.parametrize("position", ["ten", "1,5", "", "nan", "inf"])
+def test_a_position_that_is_not_a_number_is_refused_before_connecting(monkeypatch, position):
+    monkeypatch.setattr(sys, "argv", [str(PATH), "http://127.0.0.1:8101", "maker", position])
+    monkeypatch.setattr(signal, "signal", Mock())
+    monkeypatch.setattr(raftbook, "Instance", Mock(side_effect=AssertionError("the maker must not connect")))
+    with pytest.raises(SystemExit, match="POSITION must be a number"):
+        runpy.run_path(str(PATH), run_name="__main__")
+
+
 def test_the_tutorial_passes_its_doctests():
     result = doctest.testfile(str(PROJECT_FOLDER / "docs" / "market-maker.md"), module_relative=False)
     assert result.attempted > 15

@@ -15,7 +15,7 @@ ASSIGNMENT: Final = re.compile(r".* \([0-9]+\)|.*\[Total Pts.*")
 _TEST_STUDENT: Final = "a test student"
 _LABELS: Final = {
     POINTS: "(max |maximum |total )?points( possibles?)?|possible points|(due )?date|out of|manual posting|muted|"
-    "weights?|(mogliche )?punkte|datum|puntos( posibles)?|fecha|pontos( possiveis)?",
+    "(mogliche )?punkte|datum|puntos( posibles)?|fecha|pontos( possiveis)?",
     TOTAL: "((class|course|group|overall|grand|sub) ?)?(totals?|sum|count|average|median)( students| score)?|"
     "(highest|lowest)( score)?|summe|gesamt|(kurs|klassen|gesamt)?durchschnitt|moyenne( de la classe)?|promedio",
     _TEST_STUDENT: "test student|student test|demo student|student demo|zz(demo|student) zz(demo|student)|"
@@ -25,6 +25,8 @@ _PATTERNS: Final = {kind: re.compile(labels) for kind, labels in _LABELS.items()
 
 
 def _kind(text: str) -> str:
+    if text.strip().lower() == "weight":  # The patterns ignore digits, but weight1 may be a person.
+        return POINTS
     words = " ".join(re.findall("[a-z]+", anyascii(text).lower()))
     return next((kind for kind, pattern in _PATTERNS.items() if pattern.fullmatch(words)), "")
 

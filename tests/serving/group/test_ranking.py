@@ -305,8 +305,9 @@ async def test_a_profit_is_marked_as_settled_only_while_it_leaves_out_a_contract
         await enter(venue, *commands)
         async with venue.client(ADMIN) as admin:
             values = [(await admin.get(f"/v1/accounts/{name}/value")).json() for name in ("ann", "ben", "cy")]
-        assert all(one["settled"] == ("settled" in one["profit_note"]) for one in values)
-        return [one["account"] for one in values if one["settled"]]
+        assert all(one["settled"] for one in values)  # It shows the setting, as in 0.12.0.
+        assert all(one["omits_contracts"] == ("settled" in one["profit_note"]) for one in values)
+        return [one["account"] for one in values if one["omits_contracts"]]
 
     assert not await marked_after(
         *({"op": "add_asset", "asset": asset, "decimals": 2} for asset in ("USD", "COIN")),

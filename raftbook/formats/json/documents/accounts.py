@@ -171,9 +171,10 @@ class AccountValue(TypedDict):
     Each figure is rounded by itself.
 
     `profit` is the gain over keeping the deposits and transfers, or null if it is unknown. `profit_note` explains it.
-    `settled` is true if it leaves out trades in a contract that has no result yet. `ranking_open` says whether every
-    key may read the ranking. Nodes before 0.12.0 send none of these four.
+    With `settled`, contracts count towards it only once they have a result. `ranking_open` says whether every key may
+    read the ranking. Nodes before 0.12.0 send none of these four.
 
+    Since 0.13.0, `omits_contracts` says whether `settled` leaves out any of this account's trades.
     `warning` is set if the account is unknown and is named like an asset.
     """
 
@@ -186,6 +187,7 @@ class AccountValue(TypedDict):
     profit: NotRequired[SignedDecimalText | None]
     profit_note: NotRequired[str]
     settled: NotRequired[bool]
+    omits_contracts: NotRequired[bool]
     ranking_open: NotRequired[bool]
     warning: NotRequired[str]
 

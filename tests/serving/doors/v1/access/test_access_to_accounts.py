@@ -177,3 +177,11 @@ async def test_no_read_names_an_account_that_the_key_is_not_for(venue, alice, ad
 
     assert await naming_bob(ADMIN) >= {"/v1/orders", "/v1/orders/1", "/v1/fills", "/v1/trades"}
     assert await naming_bob(key) == set()
+
+
+async def test_a_refused_value_of_an_account_named_like_an_asset_advises_the_parameter(alice, admin):
+    await admin.post("/v1/commands", json=[{"op": "add_asset", "asset": "USD", "decimals": 2}])
+    for name, advice in (("USD", 'pass asset="USD"'), ("usd", 'pass asset="USD"'), ("bob", "a key for that account")):
+        answer = await alice.get(f"/v1/accounts/{name}/value")
+        assert_refused(answer, 403, "forbidden")
+        assert answer.json()["detail"].endswith(advice)
