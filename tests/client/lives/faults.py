@@ -7,6 +7,7 @@ from typing import NamedTuple
 from tests.client.lives.programs import FENCED, Program
 from tests.client.lives.proxy import CHECK_S, FALL, Layout
 from tests.client.lives.venue import URLS
+from tests.client.lives.wires import both_ways
 
 FAILOVERS = ("kill", "freeze", "cut from all", "cut from peers", "cut from clients", "reset", "forget")
 GENTLE = (*FAILOVERS, "rate limit", "block")
@@ -77,8 +78,8 @@ def strike(life, fault: Fault) -> None:
         if kind == "forget" and (call := life.programs["participant"].calls[-1]).way == "pipeline":
             call.must_succeed = False  # Through an instance, a pipeline asks only one node for a lost report.
     elif kind == "cut instance":
-        wires.cut_links.update(frozenset(("instance", machine)) for machine in (*venue.nodes, "proxy"))
-        undo.append(wires.cut_links.clear)
+        wires.held.update(both_ways(["instance"], [*venue.nodes, "proxy"]))
+        undo.append(wires.held.clear)
     elif kind == "no majority":
         for machine in venue.nodes:
             venue.network.cut_off(machine)

@@ -6,9 +6,7 @@ import asyncio
 import random
 from contextlib import AsyncExitStack, aclosing
 from dataclasses import dataclass
-from decimal import Decimal
 from itertools import count, pairwise
-from math import inf
 
 from raftbook.client import RaftbookClient
 from raftbook.client.outgoing import LIFETIME_S
@@ -97,13 +95,12 @@ class Program:
             timer.cancel()
 
     async def _look(self) -> None:
-        book, books = self.book, self.life.venue.checks.books
+        book, truth = self.book, self.life.venue.checks
         while True:
             await asyncio.sleep(0.25)
-            own = [[(int(Decimal(price) * 100), int(size)) for price, size in side] for side in book.depth()]
-            if own != books[book.sequence][1]:
+            if not truth.is_book(book):
                 self.life.violate(f"wrong book: {self.name} at {book.sequence}")
-            old_at = min((at for number, (at, _) in books.items() if number > book.sequence), default=inf)
+            old_at = truth.outdated_at(book)
             if book.stale_since is None and (age_s := self.loop.time() - max(old_at, self.blocked_until)) > STALE_S:
                 self.life.violate(f"false freshness: {self.name} lacks a change of {age_s:.1f} s ago")
 
