@@ -18,7 +18,7 @@ from raftbook.client.sender import (
     Sender,
 )
 from raftbook.client.transport.failures import HeldUpError, LostAnswerError, would_overtake
-from raftbook.client.transport.nodes import another_may_serve, failure_of_all, is_wrong_cluster
+from raftbook.client.transport.nodes import another_may_serve, failure_of_all, is_throttled, is_wrong_cluster
 from raftbook.client.transport.pacing import busy_pause_s
 from raftbook.errors import ProblemError, RaftbookError, UnreachableError
 
@@ -111,6 +111,8 @@ class BatchSender(Sender):
         event loop before that does not count.
         """
         self._busy_since: float | None = None
+        self._throttled_by: ProblemError | None = None
+        """A proxy's 429, if that was the last answer."""
         self._round = 0
         """Counts the rewinds, which queue sent commands again. Answers to requests of an earlier round are ignored."""
         self._failures: list[RaftbookError] = []
@@ -153,7 +155,11 @@ class BatchSender(Sender):
         """Returns the URL for the next request.
 
         The sender switches to the client's current node only if it is leaving its own node, or if it awaits no answers.
+        It follows a client that has left a proxy because of status 429.
         """
+        if self._throttled_by is not None and self.url != self._context.nodes.current:
+            self.leave(self._throttled_by)
+            self._throttled_by = None
         if self.leaving is not None or not self._sent:
             self.arrive(self._context.nodes.current)
         return self.url
@@ -271,6 +277,7 @@ class BatchSender(Sender):
             return
         if request.follows is None:
             self._renewals = 0
+            self._throttled_by = answer if isinstance(answer, ProblemError) and is_throttled(answer) else None
         # The request went to a node that the sender has left since. Set `leaving`, so that a failure of this request is
         # not blamed on the new node.
         if request.url != self.url:

@@ -31,7 +31,7 @@ def signers_of(note: str) -> tuple[str, ...]:
 
 
 def refusing(status: int, code: str) -> JSONResponse:
-    return JSONResponse({"status": status, "code": code, "detail": "no"}, status)
+    return JSONResponse({"type": f"urn:raftbook:{code}", "status": status, "code": code, "detail": "no"}, status)
 
 
 async def hanging(_scope, receive, _send) -> None:

@@ -30,8 +30,9 @@ class Node:
         self.is_down, self.asked_at = False, []
         self._http = SimpleNamespace(outcomes=None, clock=SimpleNamespace(now_ns=lambda: 0), is_closed=False)
 
-    def at(self, other):
-        return other
+    async def _each_node(self):
+        for other in self.urls:
+            yield other
 
     async def _read(self, path, *, account, order_id):
         assert (path, account) == ("/v1/fills", "amy")

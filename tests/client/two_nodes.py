@@ -29,7 +29,7 @@ class NodeView:
         self.stale_since: int | None = None
 
     def __getattr__(self, name: str) -> object:
-        return getattr(self._service, name)
+        return False if name == "ready" and self.stale_since is not None else getattr(self._service, name)
 
 
 class TwoNodes(NamedTuple):

@@ -13,6 +13,8 @@ from typing import Final
 from raftbook.errors import RaftbookError, UnreachableError
 
 LONGEST_S: Final = 8.0
+BRIEF_S: Final = 2.0
+"""A WebSocket that ends within this time counts as a failure, even if it has worked."""
 
 
 def random_share() -> float:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterable
+from contextlib import suppress
 from itertools import count
 from typing import Final
 
@@ -10,6 +12,7 @@ from raftbook.client.transport.backoff import backoff_s
 from raftbook.client.transport.failures import LostAnswerError
 from raftbook.client.transport.http import HttpExchange
 from raftbook.client.transport.nodes import Nodes
+from raftbook.client.transport.pacing import LONGEST_THROTTLE_S
 from raftbook.client.transport.slots import first_of
 from raftbook.errors import RaftbookError
 
@@ -38,22 +41,38 @@ async def is_ready(http: HttpExchange, url: str, timeout_s: float | None = None)
         return False
 
 
-async def another_ready_node(
-    http: HttpExchange, nodes: Nodes, *urls: str, longest_pause_s: float = LONGEST_PAUSE_S
-) -> tuple[str, float]:
-    """Waits until a node other than `urls` is ready. Returns its URL, and the seconds that its answer took."""
-    clock = asyncio.get_running_loop().time
+async def first_ready(
+    http: HttpExchange, urls: Iterable[str], *, longest_pause_s: float = LONGEST_PAUSE_S, is_urgent: bool = True
+) -> str:
+    """Waits until one of `urls` is ready, and returns it. See `HttpExchange.wait_to_probe` for `is_urgent`."""
 
-    async def when_ready(other: str, delay_s: float) -> tuple[str, float]:
+    async def when_ready(url: str, delay_s: float) -> str:
+        await asyncio.sleep(delay_s)
         failures = count(1)
-        while True:
-            await asyncio.sleep(delay_s)
-            began_at, delay_s = clock(), probe_pause_s(next(failures), longest_pause_s)
-            if await is_ready(http, other):
-                return other, clock() - began_at
+        while not await is_ready(http, url):
+            await http.wait_to_probe(url, probe_pause_s(next(failures), longest_pause_s), is_urgent=is_urgent)
+        return url
 
-    others = [other for other in nodes.round() if other not in urls]
-    return await first_of(*(when_ready(other, place * ASK_AGAIN_S) for place, other in enumerate(others)))
+    return await first_of(*(when_ready(url, place * ASK_AGAIN_S) for place, url in enumerate(urls)))
+
+
+async def another_ready_node(http: HttpExchange, nodes: Nodes, *urls: str) -> str:
+    """Waits until a node other than `urls` is ready, and returns its URL."""
+    return await first_ready(http, [other for other in nodes.round() if other not in urls])
+
+
+async def leave_throttling_proxy(http: HttpExchange, nodes: Nodes) -> None:
+    """Moves the client from a proxy that answers 429 to another address, if one is ready soon.
+
+    It skips the addresses that have answered 429 lately, or the client would go round among them.
+    """
+    url, now = nodes.current, asyncio.get_running_loop().time()
+    recent = [one for one in nodes.round() if http.throttles[one].is_recent(now)]
+    if url in recent and len(recent) < len(nodes):
+        with suppress(TimeoutError):
+            async with asyncio.timeout(LONGEST_THROTTLE_S):
+                others = [one for one in nodes.round() if one not in recent]
+                nodes.move_on(url, to=await first_ready(http, others, is_urgent=False))
 
 
 class NodeWatch:
@@ -64,10 +83,7 @@ class NodeWatch:
     With `interrupts`, the block then ends with LostAnswerError.
     """
 
-    def __init__(
-        self, http: HttpExchange, nodes: Nodes, url: str, *, interrupts: bool = False, waited_s: float = 0.0
-    ) -> None:
-        self._suspect_s = SUSPECT_S - waited_s
+    def __init__(self, http: HttpExchange, nodes: Nodes, url: str, *, interrupts: bool = False) -> None:
         self._http, self._nodes, self._url, self._interrupts = http, nodes, url, interrupts
         self._limit = asyncio.timeout(None)
         self._watching: asyncio.TimerHandle | asyncio.Task[None]
@@ -75,7 +91,7 @@ class NodeWatch:
     async def __aenter__(self) -> None:
         await self._limit.__aenter__()
         # Start watching only after SUSPECT_S. A timer is cheaper than a task.
-        self._watching = asyncio.get_running_loop().call_later(self._suspect_s, self._start)
+        self._watching = asyncio.get_running_loop().call_later(SUSPECT_S, self._start)
 
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, _: object) -> None:
         self._watching.cancel()
@@ -96,8 +112,8 @@ class NodeWatch:
     async def _better_node(self) -> str:
         rounds = count(1)
         while True:
-            other, took_s = await another_ready_node(self._http, self._nodes, self._url)
-            if not await is_ready(self._http, self._url, took_s + READY_TIMEOUT_S):
+            other = await another_ready_node(self._http, self._nodes, self._url)
+            if not await is_ready(self._http, self._url, self._http.probe_s(other) + READY_TIMEOUT_S):
                 self._nodes.hangs[self._url] += 1
                 return other
             await asyncio.sleep(probe_pause_s(next(rounds)))

@@ -1,10 +1,11 @@
-"""Slows the client down to a node's rate limit. Pure."""
+"""Slows the client down to the rate limit of a node or a proxy. Pure."""
 
 from __future__ import annotations
 
 from math import inf
 from typing import Final
 
+from raftbook.client.transport.backoff import backoff_s
 from raftbook.errors import ProblemError
 
 BUSY_PAUSE_S: Final = 0.1
@@ -13,10 +14,32 @@ BUSY_PAUSE_S: Final = 0.1
 The node's `retry_after_s` may be shorter, but after that time its rate limit has room for only one request.
 """
 MIN_WINDOW: Final = 8
+LONGEST_THROTTLE_S: Final = 5.0
+"""The longest pause after a proxy's status 429, whatever its Retry-After says."""
 
 
 def busy_pause_s(problem: ProblemError) -> float:
     return max(problem.retry_after_s or 0.0, BUSY_PAUSE_S)
+
+
+class Throttle:
+    """The back-off from a proxy that answers 429. Reads and background loops wait `until` it ends, but no command."""
+
+    def __init__(self) -> None:
+        self.until = -inf
+        self._refusals = 0
+
+    def is_recent(self, now: float) -> bool:
+        return now < self.until + LONGEST_THROTTLE_S
+
+    def refuse(self, retry_after: str, now: float, share: float) -> None:
+        """Notes a refusal with this Retry-After. `share` is random, from 0.5 to 1. Only one counts in each pause."""
+        if now >= self.until:
+            self._refusals = self._refusals + 1 if self.is_recent(now) else 1
+            # The header may also hold a date. The proxy's clock is unknown, so a date counts as a long wait.
+            asked_s = float(retry_after) if retry_after.isdecimal() else inf if retry_after.endswith("GMT") else 0.0
+            own_s = backoff_s(self._refusals, 2 * BUSY_PAUSE_S, LONGEST_THROTTLE_S / 2, share)
+            self.until = now + min(max(asked_s, own_s), LONGEST_THROTTLE_S)
 
 
 class Window:

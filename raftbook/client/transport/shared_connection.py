@@ -18,6 +18,7 @@ from typing import Final, TypeAlias
 
 from raftbook.client.transport.loops import Home
 from raftbook.client.transport.silence import Moment, SilenceWatch
+from raftbook.client.transport.stay import Trouble
 from raftbook.client.transport.stream_connection import FELL_BEHIND, StreamConnection, StreamEndedError, Streams
 from raftbook.formats.json.market import AT_ONCE_MS
 
@@ -122,6 +123,7 @@ class SharedConnection:
         They are kept since a node does not repeat them for later subscriptions.
         """
         self._silence: SilenceWatch | None = None
+        self._last_message: Message = {}
         self._task = asyncio.create_task(self._run(streams), name=f"feeds of {url}")
         # Keep asyncio from logging this task as pending: a program may drop an exchange in memory without closing its
         # feeds.
@@ -135,6 +137,34 @@ class SharedConnection:
     @property
     def is_silent(self) -> bool:
         return self._silence is not None and self._silence.is_silent
+
+    @property
+    def trouble(self) -> Trouble | None:
+        """The reason why the client has left the node, or SILENT while the connection is silent."""
+        if self._silence is None:
+            return None
+        return self._silence.left_for or (Trouble.SILENT if self.is_silent else None)
+
+    @property
+    def may_leave(self) -> bool:
+        return self._silence is not None and self._silence.may_leave
+
+    @property
+    def is_stale(self) -> bool:
+        """Whether the connection lasts, and its node is cut off from the majority."""
+        return bool(self._stale) and not self.has_ended
+
+    async def wait_for_change(self, timeout_s: float) -> None:
+        """Waits until the connection is no longer stale, for at most `timeout_s`."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                while self.is_stale:  # noqa: ASYNC110 (rare and brief)
+                    await asyncio.sleep(timeout_s / 50)
+
+    def _log_index(self) -> int:
+        update = self._last_message
+        index = update.get("sequence" if update.get("channel") == "orders" else "log_index")
+        return index if isinstance(index, int) and update.get("type") != "snapshot" else 0
 
     def ping_at(self, loop_s: float) -> None:
         assert self._silence is not None, "the connection has a socket"
@@ -192,12 +222,12 @@ class SharedConnection:
                 self.lacks_cluster_id = streams.http.cluster_id is None
                 self.has_socket = stream.home is not None
                 if self.has_socket:
-                    self._silence = stream.watch_silence(self._mark_late, streams.nodes)
+                    self._silence = stream.watch_silence(streams.nodes, self._mark_late, self._log_index)
                 self._opening.set_result(None)
                 await self._read(stream)
         except Exception as error:  # noqa: BLE001 (each subscription raises it)
-            is_hung = self.is_silent and isinstance(error, StreamEndedError)
-            reason = StreamEndedError(f"{self.url} does not answer") if is_hung else error
+            trouble = self.trouble if isinstance(error, StreamEndedError) else None
+            reason = error if trouble is None else StreamEndedError(f"{self.url} {trouble.value}")
         self.has_ended = True
         for subscription in self._subscriptions.values():
             subscription.end(reason)
@@ -215,7 +245,7 @@ class SharedConnection:
             elif "channel" not in message:
                 self._hear_notice(message)
             elif (place := place_of(message)) not in self._leaving:
-                subscription = self._subscriptions.get(place)
+                subscription, self._last_message = self._subscriptions.get(place), message
                 if subscription is not None and not subscription.put(message, stream.message_bytes):
                     await self.remove(subscription, StreamEndedError("the feed was read too slowly", FELL_BEHIND))
 
@@ -248,6 +278,8 @@ class SharedConnection:
                         subscription.wants_pong_from = inf
                         subscription.put({**notice, "asked_at": self.heard.loop_s})
                 return
+        if self._silence is not None and notice.get("type") in ("stale", "fresh"):
+            self._silence.hear_staleness(is_stale=bool(self._stale))
         for subscription in self._subscriptions.values():
             if symbol in (None, subscription.names.get("symbol")):
                 subscription.put(notice)
