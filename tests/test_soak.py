@@ -85,6 +85,7 @@ def test_the_soak_includes_every_test_file_that_uses_hypothesis():
         ("accidents", "--steps 5"),
         ("engine", "--commands 1"),
         ("lives", "--count 0"),
+        ("storms", "--count 0"),
         ("parsers", "--collect-only"),
     ],
 )

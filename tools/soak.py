@@ -52,6 +52,7 @@ def kinds_of_tests() -> dict[str, list[str]]:
         "engine": [f"{engine}{life}{tight}" for life in ENGINE_LIVES for tight in ("", " --tight")],
         "programs": [f"{PYTHON} -m tests.system.chaos.programs --seeds {{seed}} --count 10"],
         "lives": [f"{PYTHON} -m tests.client.lives --count 4 --seed {{seed}}"],
+        "storms": [f"{PYTHON} -m tests.client.lives --storms --count 10 --seed {{seed}}"],
         "histories": [f"{PYTHON} -m tests.system.chaos.histories --seeds {{seed}}"] if os.geteuid() == 0 else [],
         "parsers": [f"{pytest} {file}" for file in files if file.startswith(PARSER_TESTS)],
         "properties": [f"{pytest} {file}" for file in files if not file.startswith(PARSER_TESTS)],

@@ -76,6 +76,14 @@ async def test_an_idle_instance_fetches_checkpoints_every_10_seconds_and_address
     assert paths == {"/v1/checkpoint": 2 * 7, "/v1/cluster": 1}
 
 
+async def test_a_nonce_costs_two_requests_even_if_a_node_is_known_under_two_names(venue):
+    first = next(iter(venue.nodes))
+    await venue.instance(url=[first, first.replace("127.0.0.1", "localhost")])
+    asked = record_requests(venue)
+    await asyncio.sleep(35)
+    assert sum("nonce=" in target for targets in asked.values() for target in targets) == 2 * 3
+
+
 @pytest.mark.parametrize("fault", ["killed", "hangs"])
 async def test_an_instance_gets_its_freshness_proof_from_the_third_node_if_the_second_has_failed(venue, fault):
     instance = await venue.instance(url=(urls := list(venue.nodes)))

@@ -48,6 +48,8 @@ async def first_ready(
 
     async def when_ready(url: str, delay_s: float) -> str:
         await asyncio.sleep(delay_s)
+        if not is_urgent:
+            await http.back_off(url)
         failures = count(1)
         while not await is_ready(http, url):
             await http.wait_to_probe(url, probe_pause_s(next(failures), longest_pause_s), is_urgent=is_urgent)

@@ -52,8 +52,9 @@ class Participant:
             self.client = await stack.enter_async_context(client)
             if "book" in self.parts:
                 self.book = await stack.enter_async_context(client.local_book("ACME"))
-            if "session" in self.parts:
-                self.session = await stack.enter_async_context(client.session())
+            if "session" in self.parts or "guarded session" in self.parts:
+                guarded = self.account if "guarded session" in self.parts else None
+                self.session = await stack.enter_async_context(client.session(cancel_on_disconnect=guarded))
             tasks = [asyncio.create_task(self._keep(part)) for part in self.parts]
             while not storm.is_over:  # noqa: ASYNC110 (the storm runs outside of this loop)
                 await asyncio.sleep(1)
@@ -68,7 +69,8 @@ class Participant:
 
     async def _keep(self, part: str) -> None:
         try:
-            await (self._watch() if part == "watch" else self._look() if part == "book" else self._call(part))
+            loops = {"watch": self._watch, "book": self._look, "guarded session": self._idle}
+            await (loops[part]() if part in loops else self._call(part))
         except Exception as error:  # noqa: BLE001 (no error may end a part)
             self.storm.find("ended", f"{self.name}.{part}", repr(error))
             self.parts = [one for one in self.parts if one != part]
@@ -88,6 +90,11 @@ class Participant:
             if (took_s := self.loop.time() - began_at) > 1 or problem:
                 self.storm.say(f"{self.name}.{part}: {problem or 'done'} after {took_s:.1f} s")
             await asyncio.sleep(draw.uniform(*CALL_PAUSE_S))
+
+    async def _idle(self) -> None:
+        while not self.session.has_ended:
+            self.worked_at["guarded session"] = self.loop.time()
+            await asyncio.sleep(LOOK_S)
 
     async def _read(self) -> str | None:
         await self.client.book("ACME", depth=1)

@@ -28,6 +28,8 @@ MOST_REQUESTS_PER_S, WINDOW_S = 15, 3.0
 MOST_MOVES = 6
 """For each fault of an episode without an outage."""
 EPISODE_COUNT = 2
+UNSEEN_BY_PROXY = {"lag", "forget", "resets", "drops"}
+"""The proxy's checks pass in spite of these faults, so it keeps its clients at that node."""
 LAYOUTS = {"direct": DIRECT, "observer": DIRECT, "proxy": OPTIONAL_PROXY, "only-proxy": ONLY_PROXY}
 ACCOUNTS = ("bob", "carol", "dave")
 
@@ -53,11 +55,13 @@ class Storm(Life):
         some = [part for part in PARTS if draw.random() < 0.4] or [draw.choice(PARTS)]
         self._parts = parts or {"all": PARTS, "some": some, "via": PARTS if draw.random() < 0.6 else some}
         self.active: list[Trouble] = []
+        self.excused: list[str] = []
+        """The broken bounds that fall under a limit of the manual; see `_limit_of`."""
         self.moves: Counter[str] = Counter()
         self.gaps_s: dict[str, float] = {}
         """The longest time for which each part has not worked, though it could have."""
         self._story, self._begun, self._found, self._ticks = story, [], {}, count()
-        self._began_at = self._struck_at = 0.0
+        self.began_at = self._struck_at = 0.0
         self.programs: dict[str, Participant] = {}
         with ExitStack() as stack:
             stack.enter_context(patch("raftbook.serving.server.server.MOVES_AT_ONCE", 0))
@@ -72,7 +76,7 @@ class Storm(Life):
 
     def say(self, line: str) -> None:
         if self._story is not None:
-            self._story.append(f"{self.now - self._began_at:7.2f} {line}")
+            self._story.append(f"{self.now - self.began_at:7.2f} {line}")
 
     def find(self, kind: str, who: str, text: str) -> None:
         """Notes a violation. An episode keeps the last one of each kind and part."""
@@ -124,7 +128,7 @@ class Storm(Life):
 
     def _suffer(self, plan: Sequence[Trouble]) -> None:
         """Runs one episode, until its troubles are over and all parts work."""
-        self._began_at = self._served_since = self.now
+        self.began_at = self._served_since = self.now
         self._has_outage = False
         self.moves.clear()
         for trouble in plan:
@@ -185,20 +189,38 @@ class Storm(Life):
 
     def _check_requests(self) -> None:
         for name in (*self.programs, "instance"):
-            sent = [one for one in self.venue.wires.requests[name] if one.sent_at >= self._began_at]
+            sent = [one for one in self.venue.wires.requests[name] if one.sent_at >= self.began_at]
             if self._story is not None:
-                self._story += (f"{at - self._began_at:7.2f}     {name} asks {to} for {path}" for at, to, path in sent)
+                self._story += (f"{at - self.began_at:7.2f}     {name} asks {to} for {path}" for at, to, path in sent)
             windows = (sent[place : bisect_left(sent, (one.sent_at + WINDOW_S,))] for place, one in enumerate(sent))
             if len(peak := max(windows, key=len, default=[])) > MOST_REQUESTS_PER_S * WINDOW_S:
                 most = Counter(one.to + one.path for one in peak).most_common(3)
-                at_s = peak[0].sent_at - self._began_at
-                self.find("requests", name, f"{len(peak) / WINDOW_S:.0f} a second at {at_s:.0f} s, {most}")
+                at_s = peak[0].sent_at - self.began_at
+                kind = "flood" if len(peak) > 2 * MOST_REQUESTS_PER_S * WINDOW_S else "requests"  # It has no excuse.
+                self.find(kind, name, f"{len(peak) / WINDOW_S:.0f} a second at {at_s:.0f} s, {most}")
 
     def _report(self) -> None:
         where = f"{self.layout_name}, {' '.join(map(str, self._begun))}"
-        self.violations += [f"{kind}: {who} {text} ({where})" for (kind, who), text in self._found.items()]
-        self.counts.update(f"episodes with: {kind}" for kind in {kind for kind, _ in self._found})
+        labels = set()
+        for (kind, who), text in self._found.items():
+            limit = self._limit_of(kind)
+            (self.excused if limit else self.violations).append(f"{kind}: {who} {text} ({where})")
+            labels.add(f"episodes with: {kind}" + f", {limit}" * bool(limit))
+        self.counts.update(labels)
         self._found, self._begun = {}, []
+
+    def _limit_of(self, kind: str) -> str | None:
+        """Returns the limit that explains a broken bound in this episode, if any. connections.md lists them."""
+        kinds = {one.kind for one in self._begun}
+        if kind == "requests" and self._has_outage:
+            return "in an outage"
+        if not self.layout.hides_nodes:
+            return None
+        if kind == "stuck" and kinds & UNSEEN_BY_PROXY:
+            return "behind a lone proxy that does not see the fault"
+        if kind == "moves" or (kind == "requests" and kinds & {"resets", "drops"}):
+            return "behind a lone proxy that loses connections"
+        return None
 
     def _end(self) -> None:
         self.is_over = True

@@ -19,7 +19,7 @@ DELAYS_S = {"lag": (0.3, 0.6, 1.2), "slow": (0.2, 0.4), "slower": (0.8, 1.3, 2.0
 
 
 class Trouble(NamedTuple):
-    """A fault that begins `start_s` into its episode. `target` is a process, "current" or "any".
+    """A fault that begins `start_s` into its episode. `target` is a process, "current", "feed" or "any".
 
     kill, power, hang, stop   SIGKILL, a power loss, SIGSTOP, SIGTERM
     cutoff, lag               the node's links to its peers are cut, or slow
@@ -33,7 +33,7 @@ class Trouble(NamedTuple):
     transfer                  the leader hands over
     offline                   no client reaches anything
 
-    "current" is where a program's commands go, and "any" may also be the node of its book or session.
+    "current" is where a program's commands go, "feed" where its book is, and "any" is one of its nodes.
     """
 
     kind: str
@@ -69,9 +69,9 @@ def aimed(storm, trouble: Trouble) -> Trouble:
     draw, kind, name = storm.draw, trouble.kind, trouble.target
     if kind == "offline":
         name = "all"
-    elif name in ("current", "any"):
+    elif name in ("current", "feed", "any"):
         places = draw.choice([*storm.programs.values()]).places()
-        name = places[0] if name == "current" else draw.choice(places)
+        name = draw.choice(places) if name == "any" else places[name == "feed"]
         if name == "proxy" and (kind in (*OF_NODES, "rate") or draw.random() < 0.5):
             name = storm.proxy.node
         if name in (hit := {one.target for one in storm.active}) and kind not in BRIEF:
