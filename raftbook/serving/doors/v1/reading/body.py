@@ -50,23 +50,22 @@ _ReadT = TypeVar("_ReadT")
 _array_decoder: Final = msgspec.json.Decoder(list[msgspec.Raw])
 
 
-_random_id: Final = random_client_order_id
-
-
-def command_reader(desk: NodeDesk, caller: Caller) -> Callable[[Source], Command]:
+def command_reader(
+    desk: NodeDesk, caller: Caller, new_id: Callable[[], str] = random_client_order_id
+) -> Callable[[Source], Command]:
     """Returns a function that parses a command of any kind from `caller`. The function raises InvalidCommandError."""
     admit, decimals = desk.admission(caller), desk.decimals(caller)
-    return lambda data: command_from_json(data, generate_client_order_id=_random_id, admit=admit, decimals=decimals)
+    return lambda data: command_from_json(data, generate_client_order_id=new_id, admit=admit, decimals=decimals)
 
 
-async def read_command(request: Request, query: Query, op: str, desk: NodeDesk) -> Command:
+async def read_command(request: Request, query: Query, op: str, desk: NodeDesk, new_id: Callable[[], str]) -> Command:
     """Parses the request as a command of kind `op`. Raises InvalidCommandError, or a 400, 413 or 415 problem."""
     body = await _read_object(request, desk.limits)
     caller = caller_of(request.scope)
     admit, decimals = desk.admission(caller), desk.decimals(caller)
     if outside := _fields_outside(query):
         return command_from_fields(op, _joined(body, outside), admit=admit, decimals=decimals)
-    return command_from_json(body, op, generate_client_order_id=random_client_order_id, admit=admit, decimals=decimals)
+    return command_from_json(body, op, generate_client_order_id=new_id, admit=admit, decimals=decimals)
 
 
 async def read_fields(request: Request, query: Query, limits: LimitsConfig) -> dict[str, object]:
