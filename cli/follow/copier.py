@@ -14,6 +14,7 @@ from cli.follow.database import Database
 from cli.follow.lag import Lag
 from cli.follow.tables import EXACT, GAPS, VERSION, Holding, Position, holdings_in, rows_of
 from raftbook.client import RaftbookClient
+from raftbook.client.following import POLL_S, next_stretch, resumes_at
 from raftbook.client.transport.answers import Answer
 from raftbook.client.transport.backoff import backoff_s, failures_after
 from raftbook.client.transport.nodes import is_wrong_cluster, may_serve_later
@@ -27,7 +28,6 @@ from raftbook.errors import (
 )
 from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER, LOG_TIME_HEADER
 
-POLL_S: Final = 0.2
 RETRY_S: Final = 1.0
 """The pause after a failure. It backs off to twice this time at most, since nothing tells when the trouble is over."""
 PATIENCE_S: Final = 60.0
@@ -142,7 +142,7 @@ class Copier:
             )
         if position is None:
             first = Position(VERSION, *_origin_of(answer))
-            if _resumes_at(answer):
+            if resumes_at(answer):
                 await self._next(first)  # Without the beginning of the history, no table is made.
             position = self._database.create(first)
         self._check_origin(position, answer)
@@ -215,25 +215,11 @@ class Copier:
 
     async def _next(self, position: Position) -> Answer:
         """The next stretch, from a node that has it. If none has, the answer of the node that resumes first."""
-        parameters = {"cursor": position.cursor}
-        answers = [await self._client.get("/v1/history/rows", parameters, wait_s=_WAIT_S)]
-        if _resumes_at(answers[0]):
-            failure = None
-            for url in self._client.urls:
-                try:
-                    answers.append(await self._client.at(url).get("/v1/history/rows", parameters, wait_s=_WAIT_S))
-                except RaftbookError as error:
-                    failure = NotReadyError(
-                        f"no node that answers has log index {position.log_index:,}, and {error}. Start that node, or "
-                        "remove it from the cluster and from --url"
-                    )
-            if failure is not None and all(map(_resumes_at, answers)):
-                raise failure
-        answer = min(answers, key=_resumes_at)
+        answer = await next_stretch(self._client, position.cursor)
         self._check_origin(position, answer)
-        if _resumes_at(answer) and not self._accepts_gaps:
+        if resumes_at(answer) and not self._accepts_gaps:
             raise WrongHistoryError(
-                f"no node has the history from log index {position.log_index:,} to {_resumes_at(answer) - 1:,}. Bring "
+                f"no node has the history from log index {position.log_index:,} to {resumes_at(answer) - 1:,}. Bring "
                 "back a node that has it, or give --accept-gaps to go on without these rows"
             )
         return answer
@@ -269,10 +255,6 @@ def _origin_of(answer: Answer) -> tuple[str, str]:
 
 def _named(accounts: str) -> str:
     return {"*": "all accounts", "": "no account"}.get(accounts, f"the accounts {accounts}")
-
-
-def _resumes_at(answer: Answer) -> int:
-    return int(cast("Json", answer.document).get("resumes_at", 0))
 
 
 def _may_pass(error: RaftbookError) -> bool:

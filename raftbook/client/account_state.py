@@ -7,6 +7,8 @@ from collections.abc import Iterable, Sequence
 from decimal import Context, Decimal
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from raftbook.client.transport.outcomes import accounts_in
+
 if TYPE_CHECKING:
     from raftbook.client.documents import Balance, Fill, Instrument, Order, Position, Report
 
@@ -94,7 +96,8 @@ class AccountState:
 
         The book's sequences at which they ended are unknown.
         """
-        self._confirmed_index = 0
+        self.settled_index = self._confirmed_index = 0
+        """`Outcomes` raises `settled_index` when an unknown outcome of this account has become known."""
         self.version = 0
         """Counts the changes of the account. A change wakes the `watch` loop.
 
@@ -130,7 +133,7 @@ class AccountState:
     def expect(self, report: Report) -> None:
         """Notes the log index that the feed must reach to include this report's events. Does not apply them."""
         for event in report["events"]:
-            accounts = event.get("account"), event.get("maker_account"), event.get("taker_account")
+            accounts = accounts_in(event)
             if self.account in accounts and event["event"].startswith(_IN_FEED):
                 self.due_index = max(self.due_index, event["log_index"])
             elif self.account in accounts and "log_index" in event:  # For example, a deposit.

@@ -114,6 +114,8 @@ def test_cancel_and_replace_refuse_a_report_without_exactly_one_accepted_order(a
     ("call", "error", "words"),
     [
         (lambda one: one.place_order, AttributeError, "did you mean buy or sell or submit"),
+        (lambda one: one.create_instrument, AttributeError, r"did you mean add_instrument\?"),
+        (lambda one: one.create_account, AttributeError, "begins with its first deposit or order"),
         (lambda _: raftbook.Client, AttributeError, r"use raftbook.connect\(url\)"),
         (lambda _: raftbook.AsyncClient, AttributeError, r"RaftbookClient\(url\) with asyncio"),
         (lambda one: one.get_balance, AttributeError, "did you mean balances"),

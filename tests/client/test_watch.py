@@ -14,6 +14,7 @@ import pytest
 
 import raftbook
 from raftbook.client import RaftbookClient
+from raftbook.client.account_state import AccountState
 from raftbook.client.transport.outcomes import Outcomes
 from raftbook.client.watch import HISTORY_WAIT_S
 from raftbook.errors import OutcomeUnknownError, ProblemError, UnreachableError
@@ -106,17 +107,17 @@ async def test_starting_a_watch_with_a_cancel_after_timer_stops_a_lost_order_fro
 
 
 def test_a_command_stays_in_doubt_until_it_is_superseded_or_expires():
-    outcomes = Outcomes()
+    (outcomes := Outcomes()).add(state := AccountState("amy", None))
     outcomes.doubt(Stamp(1, 5, 0, 0), 100)
     outcomes.fence(Stamp(1, 4, 0, 0), 10)
     outcomes.fence(Stamp(2, 6, 0, 0), 11)
-    assert not outcomes.expired(100)
-    expired = outcomes.expired(101)
+    assert not outcomes.expired("amy", 100)
+    expired = outcomes.expired("amy", 101)
     outcomes.doubt(Stamp(1, 6, 0, 0), 200)
     outcomes.settle(expired, 12)
-    assert outcomes.doubts == {1: (6, 200)}
+    assert outcomes.doubts == {1: (6, 200, None)}
     outcomes.fence(Stamp(1, 7, 0, 0), 13)
-    assert (outcomes.doubts, outcomes.settled_index) == ({}, 13)
+    assert (outcomes.doubts, state.settled_index) == ({}, 13)
 
 
 def test_the_dead_mans_switch_cancels_orders_when_the_program_stops_iterating_over_watch(exchange):

@@ -2,65 +2,107 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import TYPE_CHECKING, Final, NamedTuple
+from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 if TYPE_CHECKING:
     from raftbook.formats.json.documents.accounts import Report
     from raftbook.vocabulary.stamps import Stamp
 
+MOST_ACCOUNTS: Final = 1_000
+"""The most accounts that one sender's unknown outcomes name. With more, they count for all accounts."""
+_OF_OWN_ACCOUNTS: Final = ("new", "new_list", "cancel", "cancel_all", "replace", "deposit", "withdraw", "transfer")
+"""The commands whose unknown outcome concerns only the accounts that they name. To others, they are anybody's."""
+_ACCOUNT_FIELDS: Final = ("account", "to_account", "maker_account", "taker_account")
+
 
 class Doubt(NamedTuple):
-    """Commands with an unknown outcome: their highest stamp number, and their latest time limit."""
+    """Commands with an unknown outcome: their highest stamp number, their latest time limit, and their accounts."""
 
     number: int
     not_after: int
+    accounts: frozenset[str] | None = None
+    """None stands for all accounts."""
 
 
-_NO_DOUBT: Final = Doubt(0, 0)
+_NO_DOUBT: Final = Doubt(0, 0, frozenset())
+
+
+class Listener(Protocol):
+    """The state of one `watch` loop."""
+
+    account: str
+    settled_index: int
+    """Each of the account's commands that was in doubt has either run by this log index, or will never run."""
+
+    def expect(self, report: Report) -> None: ...
+
+
+def accounts_in(document: Mapping[str, object]) -> set[str]:
+    """Returns the accounts that a command or an event names."""
+    return {account for field in _ACCOUNT_FIELDS if isinstance(account := document.get(field), str)}
 
 
 class Outcomes:
-    """Passes reports to the `listeners`, and remembers which commands without a report may still run.
+    """Passes reports to the listeners of their accounts, and remembers which commands without a report may still run.
 
-    It remembers them even without a listener, since a program may start a new loop after the error.
+    It remembers them even without a listener, since a program may start a new loop after the error. Threads share this
+    object, so it iterates over copies.
     """
 
     def __init__(self) -> None:
-        self.listeners: list[Callable[[Report], None]] = []
+        self.listeners: dict[str, list[Listener]] = {}
         self.doubts: dict[int | None, Doubt] = {}
-        """The unknown outcomes by sender, with the key None for commands without a stamp.
+        """The unknown outcomes by sender, with the key None for commands without a stamp."""
+        self._settled_index = 0
+        """The highest `settled_index` of any account. A new listener starts with it."""
 
-        Threads share it, so iterate over a copy.
-        """
-        self.settled_index = 0
-        """Every command that was removed from `doubts` has either run by this log index, or will never run."""
+    def add(self, listener: Listener) -> None:
+        self.listeners.setdefault(listener.account, []).append(listener)
+        listener.settled_index = self._settled_index
+
+    def remove(self, listener: Listener) -> None:
+        (listeners := self.listeners[listener.account]).remove(listener)
+        if not listeners:
+            del self.listeners[listener.account]
+
+    def _listeners_of(self, accounts: Iterable[str]) -> list[Listener]:
+        return [listener for account in accounts for listener in tuple(self.listeners.get(account, ()))]
 
     def reported(self, reports: list[Report]) -> list[Report]:
-        for listener in tuple(self.listeners):
-            for report in reports:
-                listener(report)
+        for report in reports if self.listeners else ():
+            for listener in self._listeners_of(set[str]().union(*map(accounts_in, report["events"]))):
+                listener.expect(report)
         return reports
 
-    def doubt(self, stamp: Stamp | None, not_after: int) -> None:
+    def doubt(self, stamp: Stamp | None, not_after: int, command: Mapping[str, object] | None = None) -> None:
         sender, number = (None, 0) if stamp is None else (stamp.sender, stamp.number)
-        before = self.doubts.get(sender, _NO_DOUBT)
-        self.doubts[sender] = Doubt(max(number, before.number), max(not_after, before.not_after))
+        before, accounts = self.doubts.get(sender, _NO_DOUBT), None
+        is_own = command and command.get("op") in _OF_OWN_ACCOUNTS and isinstance(command.get("account"), str)
+        if command and is_own and before.accounts is not None and len(before.accounts) < MOST_ACCOUNTS:
+            accounts = before.accounts | accounts_in(command)
+        self.doubts[sender] = Doubt(max(number, before.number), max(not_after, before.not_after), accounts)
+
+    def doubts_of(self, account: str) -> dict[int | None, Doubt]:
+        doubts = self.doubts.copy().items()
+        return {sender: one for sender, one in doubts if one.accounts is None or account in one.accounts}
 
     def fence(self, stamp: Stamp, log_index: int) -> None:
         """Notes that a stamped command has run. No lower number of its sender runs after it."""
         if (doubt := self.doubts.get(stamp.sender)) is not None and doubt.number < stamp.number:
             self.settle({stamp.sender: doubt}, log_index)
 
-    def expired(self, now_ns: int) -> dict[int | None, Doubt]:
-        return {sender: doubt for sender, doubt in self.doubts.copy().items() if doubt.not_after < now_ns}
+    def expired(self, account: str, now_ns: int) -> dict[int | None, Doubt]:
+        return {sender: doubt for sender, doubt in self.doubts_of(account).items() if doubt.not_after < now_ns}
 
     def settle(self, doubts: dict[int | None, Doubt], log_index: int) -> None:
         """Forgets the unknown outcomes in `doubts`, whose commands cannot run after `log_index`.
 
         If a sender has had a newer unknown outcome since, its entry stays.
         """
-        self.settled_index = max(self.settled_index, log_index)
+        self._settled_index = max(self._settled_index, log_index)
         for sender, doubt in doubts.items():
+            for listener in self._listeners_of(list(self.listeners) if doubt.accounts is None else doubt.accounts):
+                listener.settled_index = max(listener.settled_index, log_index)
             if self.doubts.get(sender) is doubt:
                 self.doubts.pop(sender, None)

@@ -1,6 +1,7 @@
 """The documents that nodes return. The Python client and the OpenAPI document both use these types.
 
 At run time they are plain dicts. Prices and quantities are decimal strings. Times are nanoseconds since the epoch.
+They use the TypedDict of typing_extensions, since pydantic refuses that of Python 3.11.
 
     values.py       the types of single fields, with their JSON Schema
     records.py      orders, events and other types that are generated, and their parts

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Literal, NotRequired, TypedDict
+from typing import Literal, NotRequired
+
+from typing_extensions import TypedDict
 
 from raftbook.formats.json.documents.records import Balance, Event, Order, Position, SideName
 from raftbook.formats.json.documents.values import (

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from typing import NotRequired, TypedDict
+from typing import NotRequired
+
+from typing_extensions import TypedDict
 
 from raftbook.formats.json.documents.records import Schedule, SideName, TradingStatusName
 from raftbook.formats.json.documents.values import DecimalText, PriceLevel, SignedDecimalText

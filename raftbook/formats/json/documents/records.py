@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Any, Literal, NotRequired, TypeAlias, TypedDict
+from typing import Any, Literal, NotRequired, TypeAlias
+
+from typing_extensions import TypedDict
 
 from raftbook.formats.json.documents.values import DecimalText, Digest, SignedDecimalText
 from raftbook.vocabulary.fields import Index, Symbol, Time

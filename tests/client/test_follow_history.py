@@ -1,0 +1,128 @@
+"""`follow_history` yields each row of the history once, through outages, and never passes a gap in silence."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import aclosing
+
+import pytest
+
+import raftbook
+from raftbook.client import RaftbookClient
+from raftbook.client.transport.http import HttpExchange
+from raftbook.errors import ProblemError, UnreachableError
+from tests.client.test_watch import BID, now
+
+TRADE = [BID | {"account": "amy"}, BID | {"account": "ben", "side": "sell"}]
+
+
+@pytest.fixture
+async def other(nodes):
+    async with RaftbookClient(nodes.second) as other:
+        yield other
+
+
+async def trade_ids(stretches, count: int) -> tuple[list[int], str]:
+    found = []
+    async with asyncio.timeout(60):
+        while len(found) < count:
+            stretch = await anext(stretches)
+            found += [trade["trade_id"] for trade in stretch["trades"]]
+    return found, stretch["cursor"]
+
+
+async def test_a_program_continues_from_a_stored_cursor_without_losing_or_repeating_a_row(client, monkeypatch):
+    monkeypatch.setattr("raftbook.serving.doors.v1.http.history.STRETCH_ITEMS", 4)
+    await client.submit_many(TRADE * 6)
+    found, cursor, began = [], None, now()
+    while len(found) < 6:
+        async with aclosing(client.follow_history(cursor)) as stretches:
+            more, cursor = await trade_ids(stretches, 1)
+        found += more
+    assert (found, now() - began < 0.2) == ([1, 2, 3, 4, 5, 6], True)
+
+
+async def test_the_loop_waits_while_nothing_is_new_and_goes_on_at_another_node(client, other, nodes):
+    async with aclosing(client.follow_history()) as stretches:
+        await anext(stretches)
+        waiting = asyncio.ensure_future(anext(stretches))
+        await asyncio.sleep(3)
+        nodes.kill_first()
+        await asyncio.sleep(3)
+        assert not waiting.done()
+        await other.submit_many(TRADE)
+        assert ([trade["trade_id"] for trade in (await waiting)["trades"]], client.url) == ([1], nodes.second)
+
+
+async def test_the_loop_outlasts_an_outage_but_needs_a_node_at_its_start(client, other, nodes, caplog):
+    async with aclosing(client.at(nodes.first).follow_history()) as stretches:
+        await anext(stretches)
+        nodes.kill_first()
+        with pytest.raises(UnreachableError):
+            await anext(client.at(nodes.first).follow_history())
+        await other.submit_many(TRADE)
+        asyncio.get_running_loop().call_later(30, nodes.link.heal)
+        assert (await trade_ids(stretches, 1))[0] == [1]
+    assert caplog.text.count("follow_history waits for a node") == 1
+
+
+async def lose_a_trade(nodes, client) -> None:
+    with nodes.service.by_snapshot():
+        await client.submit_once(TRADE)
+        await asyncio.sleep(0.1)
+    await client.submit_many(TRADE)
+
+
+async def test_a_gap_at_every_node_raises_an_error_with_the_cursor_after_it(client, nodes):
+    await lose_a_trade(nodes, client)
+    with pytest.raises(ProblemError, match=r"no node has the history from log index \d+ to") as gap:
+        await trade_ids(client.follow_history(), 1)
+    assert gap.value.code == "not_held"
+    async with aclosing(client.follow_history(gap.value.members["cursor"])) as stretches:
+        assert (await trade_ids(stretches, 1))[0] == [2]
+
+
+async def test_a_gap_raises_no_error_while_a_node_that_may_have_the_rows_is_down(client, other, nodes):
+    await lose_a_trade(nodes, other)
+    nodes.kill_first()
+    following = asyncio.create_task(trade_ids(other.follow_history(), 1))
+    await asyncio.sleep(30)
+    assert not following.done()
+    nodes.link.heal()
+    with pytest.raises(ProblemError, match="no node has the history"):
+        await following
+
+
+async def test_rows_that_one_node_lacks_come_from_another(client, nodes, monkeypatch):
+    await client.submit_many(TRADE)
+    request = HttpExchange.request
+
+    async def with_gap_at_first(http, url, method, path, *values, **named):
+        answer = await request(http, url, method, path, *values, **named)
+        is_lacking = (url, path) == (nodes.first, "/v1/history/rows")
+        return answer._replace(document={"cursor": "99-0-0-0", "resumes_at": 99}) if is_lacking else answer
+
+    monkeypatch.setattr(HttpExchange, "request", with_gap_at_first)
+    async with aclosing(client.follow_history()) as stretches:
+        assert (await trade_ids(stretches, 1))[0] == [1]
+
+
+@pytest.mark.parametrize(
+    ("cursor", "error", "words"),
+    [
+        (5, TypeError, "cursor"),
+        ("", TypeError, "cursor"),
+        ("x", ProblemError, "cursor"),
+        ("2-0-1-7", ProblemError, "not"),
+    ],
+)
+async def test_a_wrong_cursor_ends_the_loop_with_an_error(client, cursor, error, words):
+    await client.submit_many(TRADE)
+    with pytest.raises(error, match=words):
+        await anext(client.follow_history(cursor))
+
+
+def test_a_blocking_client_follows_the_history():
+    with raftbook.in_memory("single") as exchange:
+        exchange.submit_many(TRADE)
+        assert {fill["account"] for fill in next(exchange.follow_history())["fills"]} == {"amy", "ben"}

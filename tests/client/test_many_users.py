@@ -1,0 +1,115 @@
+"""One client serves many accounts: a call for one of them costs the others nothing."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import aclosing
+from itertools import islice
+from unittest.mock import patch
+
+import pytest
+from pydantic import TypeAdapter
+
+import raftbook
+from raftbook.client import Balance, Fill, Order, Report
+from raftbook.client.account_state import AccountState
+from raftbook.client.transport.outcomes import MOST_ACCOUNTS, Outcomes
+from raftbook.errors import OutcomeUnknownError
+from tests.client.test_watch import BID, current
+
+MONEY = {"account": "amy", "asset": "USD", "amount": "1", "reference": "r"}
+ALL = {"amy", "ben", "cleo"}
+
+
+@pytest.mark.parametrize(
+    ("command", "stale"),
+    [
+        (BID | {"account": "amy"}, {"amy"}),
+        ({"op": "cancel", "account": "amy", "order_id": 1}, {"amy"}),
+        ({"op": "cancel_all", "account": "amy"}, {"amy"}),
+        ({"op": "replace", "account": "amy", "order_id": 1, "price": "98"}, {"amy"}),
+        ({"op": "deposit", **MONEY}, {"amy"}),
+        ({"op": "withdraw", **MONEY}, {"amy"}),
+        ({"op": "transfer", "to_account": "ben", **MONEY}, {"amy", "ben"}),
+        (BID, ALL),
+        ({"op": "set_account_status", "account": "amy", "status": "blocked"}, ALL),
+    ],
+)
+async def test_an_unknown_outcome_makes_only_the_views_of_its_accounts_stale(client, nodes, command, stale):
+    loops = {account: client.watch(account=account, wait_s=0.1) for account in ALL}
+    for views in loops.values():
+        await current(views)
+    nodes.service.stall()
+    with pytest.raises(OutcomeUnknownError):
+        await client.submit(command, wait_s=0.2)
+    assert {account for account, views in loops.items() if (await anext(views)).is_stale} == stale
+    nodes.service.resume()
+    with patch.object(client, "orders", wraps=client.orders) as orders:
+        await client.submit(BID | {"account": "dan"})  # This fences the unknown command.
+        await asyncio.sleep(1)
+        for views in loops.values():
+            await current(views)
+            await views.aclose()
+    assert {call.kwargs["account"] for call in orders.call_args_list} <= stale
+
+
+def test_an_unknown_outcome_of_another_account_does_not_pause_a_guard():
+    with raftbook.in_memory("single", account="amy") as exchange:
+        exchange.submit(BID)
+        exchange._original._http.outcomes.doubt(None, 2**62, BID | {"account": "ben"})
+        views = islice(exchange.watch(cancel_after_s=8), 30)
+        assert {(len(view.orders), view.is_stale) for view in views} == {(1, False)}
+
+
+def test_the_unknown_outcomes_of_too_many_accounts_count_for_all():
+    outcomes = Outcomes()
+    for number in range(MOST_ACCOUNTS + 1):
+        assert not outcomes.doubts_of("amy")
+        outcomes.doubt(None, 1, BID | {"account": f"user-{number}"})
+    assert outcomes.doubts_of("amy")
+
+
+def test_a_loop_that_starts_after_an_outcome_became_known_waits_for_that_log_index():
+    outcomes = Outcomes()
+    outcomes.doubt(None, 1, BID | {"account": "amy"})
+    outcomes.settle(outcomes.expired("amy", 2), 7)
+    outcomes.add(state := AccountState("amy", None))
+    assert state.settled_index == 7
+
+
+async def test_a_report_is_shown_only_to_the_loops_of_its_taker_and_makers(client):
+    await client.submit(BID | {"account": "amy"})
+    loops = [client.watch(account=account) for account in ALL]
+    for views in loops:
+        await current(views)
+    with patch.object(AccountState, "expect", autospec=True) as expect:
+        await client.submit(BID | {"account": "ben", "side": "sell"})
+    for views in loops:
+        await views.aclose()
+    assert sorted(call.args[0].account for call in expect.call_args_list) == ["amy", "ben"]
+
+
+async def test_a_current_view_has_the_money_of_a_transfer_to_its_account(client):
+    await client.add_asset("USD", 0)
+    await client.submit({"op": "deposit", **MONEY})
+    async with aclosing(client.watch(account="ben", money=True)) as views:
+        await current(views)
+        report = await client.submit({"op": "transfer", "to_account": "ben", **MONEY, "reference": "gift"})
+        (state,) = client._http.outcomes.listeners["ben"]
+        assert state.money["balances"].due_index == report["log_index"]
+        assert [one["balance"] for one in (await current(views)).balances] == ["1"]
+
+
+async def test_pydantic_makes_schemas_of_the_documents_and_accepts_real_ones(client):
+    await client.submit(BID | {"account": "amy", "quantity": 2})
+    await client.add_asset("USD", 0)
+    await client.submit({"op": "deposit", **MONEY})
+    documents = {
+        Report: await client.submit(BID | {"account": "ben", "side": "sell"}),
+        Order: (await client.orders(account="amy"))[0],
+        Fill: (await client.fills(account="amy"))[0],
+        Balance: (await client.balances(account="amy"))[0],
+    }
+    for kind, document in documents.items():
+        assert TypeAdapter(kind).json_schema()["properties"].keys() >= document.keys()
+        assert TypeAdapter(kind).validate_python(document) == document
