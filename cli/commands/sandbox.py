@@ -57,6 +57,7 @@ class Market(NamedTuple):
     speed: float = options.text(
         "--speed", "N", "How many seconds of the market pass in one. Default: 1.", default=1.0, parser=_speed
     )
+    no_play_money: bool = options.flag("--no-play-money", "A new account has no money until it gets a deposit.")
 
     def asked(self, port: int, limits: Any) -> Options:
         from raftbook.sandbox.options import Options
@@ -64,7 +65,8 @@ class Market(NamedTuple):
         wanted = () if self.symbols is None else tuple(self.symbols.split(","))
         files = self.config, self.exchange_info
         prices, columns = tuple(self.prices or ()), tuple(self.named or ())
-        return Options(port, self.seed, self.still, self.nodes, *files, wanted, prices, self.speed, limits, columns)
+        asked = Options(port, self.seed, self.still, self.nodes, *files, wanted, prices, self.speed, limits, columns)
+        return asked._replace(play_money=not self.no_play_money)
 
 
 def _limits(default: str) -> Any:
@@ -192,7 +194,7 @@ async def _run(asked: Options, output: OutputFormat | None) -> None:
         for recording in director.plan.recordings.values():
             for note in recording.notes:
                 tell(note)
-        text = welcome(director.announcement(), director.plan.pairs)
+        text = welcome(director.announcement(), director.plan.pairs, has_play_money=asked.play_money)
         if wants_table(output) and output is None:
             print(fitted(text, shutil.get_terminal_size().columns), flush=True)
             director.narrate()
@@ -203,20 +205,21 @@ async def _run(asked: Options, output: OutputFormat | None) -> None:
         await asyncio.Event().wait()
 
 
-def welcome(announcement: Mapping[str, Any], symbols: Collection[str]) -> str:
+def welcome(announcement: Mapping[str, Any], symbols: Collection[str], *, has_play_money: bool = True) -> str:
     from raftbook.sandbox.options import CCXT_OPTIONS, ccxt_addresses
 
     url = announcement["url"]
     elsewhere = "" if url == DEFAULT_URL else f" --url {url}"
-    return f"""The sandbox is open: {", ".join(symbols)}, with seed {announcement["seed"]}.
+    command = f"book {next(iter(symbols))} --watch" if symbols else "instruments"
+    return f"""The sandbox is open: {", ".join(symbols) or "no instrument yet"}, with seed {announcement["seed"]}.
 The page, /v1 and Binance's API are at {", ".join(announcement["urls"])}
 FIX 4.4 is at {", ".join(announcement["fix_addresses"])}
-Any API key works, and gets play money. To point ccxt at it:
+Any API key works{", and gets play money" if has_play_money else ""}. To point ccxt at it:
 
     exchange = ccxt.binance({{"apiKey": "bot", "secret": "any", "options": {_python(CCXT_OPTIONS)}}})
     exchange.urls["api"] = {_python(ccxt_addresses(url))}
 
-In another terminal: raftbook book {next(iter(symbols))} --watch{elsewhere}
+In another terminal: raftbook {command}{elsewhere}
 Ctrl-C closes it."""
 
 

@@ -112,7 +112,7 @@ class Director:
         plan, source = self.plan, beginning and str(beginning)
         await self._nodes.call(node_ids, "expect_faults", bool(self._faults.waiting(time.monotonic())))
         settings = dumps(plan.config), plan.values, plan.seed, plan.rate_limits, self._has_limits
-        await self._nodes.call(node_ids, "open", *settings, self._resets, source)
+        await self._nodes.call(node_ids, "open", *settings, plan.has_play_money, self._resets, source)
         self._nodes.serving.update(node_ids)
 
     def stop(self) -> None:

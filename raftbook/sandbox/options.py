@@ -19,6 +19,7 @@ class Options(NamedTuple):
     speed: float = 1.0
     limits: Literal["none", "binance"] = "none"
     columns: tuple[str, ...] = ()
+    play_money: bool = True
 
 
 def ccxt_addresses(url: str) -> dict[str, object]:

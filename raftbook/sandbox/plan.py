@@ -76,6 +76,7 @@ class Plan(NamedTuple):
     is_still: bool
     speed: float
     rate_limits: tuple[Limit, ...]
+    has_play_money: bool
 
 
 def plan_of(options: Options, folder: Path, markets: Markets | None = None) -> Plan:
@@ -106,7 +107,8 @@ def plan_of(options: Options, folder: Path, markets: Markets | None = None) -> P
         check_symbols(wanted, [one.symbol for one in instruments], source, advice)
         instruments = [one for one in instruments if one.symbol in wanted]
     pairs = pairs_of(instruments)
-    _check_pairs(pairs, recordings)
+    if instruments or options.config is None:  # An app may add all of its instruments later.
+        _check_pairs(pairs, recordings)
     first_prices = {symbol: float(recording.first_price) for symbol, recording in recordings.items()}
     values = values_of(pairs, first_prices)
     assets = assets_for(instruments, values) if markets is None else markets.assets
@@ -126,7 +128,9 @@ def plan_of(options: Options, folder: Path, markets: Markets | None = None) -> P
     )
     prices = {symbol: values[pair.base] / values[pair.quote] for symbol, pair in pairs.items()} | first_prices
     seed = secrets.randbelow(1_000_000) if options.seed is None else options.seed
-    return Plan(config, pairs, values, prices, recordings, seed, options.still, options.speed, rate_limits)
+    return Plan(
+        config, pairs, values, prices, recordings, seed, options.still, options.speed, rate_limits, options.play_money
+    )
 
 
 def _read_config(name: str) -> Config:

@@ -86,6 +86,7 @@ class Node:
         seed: int,
         rate_limits: object,
         has_limits: bool,
+        has_play_money: bool,
         resets: int,
         beginning: str | None,
     ) -> None:
@@ -100,6 +101,7 @@ class Node:
         self._opened.callback(folder.close)
         listener = self._opened.enter_context(ListenAddress.for_peers(node_id, node.peer).bind())
         self._service = service = SandboxService(config, node_id, folder, listener, values, seed)
+        service.submissions.has_play_money = has_play_money
         self._opened.push_async_callback(service.transport.stop)
         self._server = server = self._server or BoundedServer(lambda _: self._layer, config.limits)
         self._trades_told_until = service.state.index

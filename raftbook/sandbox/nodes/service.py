@@ -41,6 +41,7 @@ class SandboxSubmissions(Submissions):
     def __init__(self, values: Values, *parts: Any) -> None:
         super().__init__(*parts)
         self._values = values
+        self.has_play_money = True
         self.refusals: deque[str] = deque(maxlen=_REFUSALS_KEPT)
 
     def play_money(self, accounts: Iterable[str]) -> list[Deposit]:
@@ -50,7 +51,8 @@ class SandboxSubmissions(Submissions):
         return [
             deposit
             for account in dict.fromkeys(accounts)
-            if account not in exchange.funds.transfers
+            if self.has_play_money
+            and account not in exchange.funds.transfers
             and account not in fee_accounts
             and IDENTIFIER_PATTERN.fullmatch(account)
             for deposit in deposits_for(account, exchange.assets, self._values)
