@@ -309,3 +309,15 @@ async def test_a_session_reconnects_through_a_proxy_with_one_health_check_and_on
         proxy.break_connections()
         assert (await session.submit(new("a1")))["status"] == "accepted"
         assert proxy.paths == ["/readyz", "/v1/stream"]
+
+
+async def test_a_read_ends_in_time_if_all_addresses_are_ready_but_answer_it_with_429(venue, monkeypatch):
+    monkeypatch.setattr("raftbook.client.transport.pacing.LONGEST_THROTTLE_S", 0.3)
+    proxy, own = venue
+    async with RaftbookClient(proxy.url, timeout_s=1) as client:
+        await client.cluster()
+        for address in (proxy, *own):
+            address.page, address.page_prefix = 429, "/v1/book"
+        with pytest.raises(ProblemError, match=r"has too many requests \(status 429\)"):
+            async with asyncio.timeout(1.5):
+                await client.book("ACME")
