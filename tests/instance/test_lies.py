@@ -18,6 +18,7 @@ from raftbook.instance.tape_reader import Fill
 from raftbook.notary.checkpoints import Checkpoint
 from raftbook.notary.notes import Signer
 from raftbook.notary.voters import Voters
+from raftbook.serving.server.formats.problems import LOG_INDEX_HEADER
 from raftbook.tape.blocks import Blocks, tree_of
 from raftbook.tape.records import Traded, decode_tape, encode_books
 from raftbook.vocabulary.event_bytes import encode_plain
@@ -390,3 +391,29 @@ def test_an_instance_refuses_to_use_the_data_folder_of_a_node(tmp_path):
     (tmp_path / "signing.key").touch()
     with pytest.raises(StorageError, match="is the folder of a node"):
         InstanceFolder(tmp_path)
+
+
+def with_false_log_index(app):
+    """The node's answers claim a log index far ahead of the others."""
+
+    async def lying(scope, receive, send):
+        async def forge(message):
+            if message["type"] == "http.response.start" and scope["path"] == "/v1/cluster":
+                name = LOG_INDEX_HEADER.lower().encode()
+                message["headers"] = [(one, b"999999" if one.lower() == name else v) for one, v in message["headers"]]
+            await send(message)
+
+        await app(scope, receive, forge)
+
+    return lying
+
+
+async def test_a_node_that_has_lied_cannot_win_the_tape_back_with_a_false_log_index(venue):
+    instance = await venue.instance()
+    liar = instance.source
+    forge_tapes(venue.nodes[liar], lambda _: b"nonsense")
+    venue.apps[liar] = with_false_log_index(venue.apps[liar])
+    await instance.client.cluster()
+    with capture_logs() as logs:
+        await venue.trade(20)
+    assert [log["url"] for log in logs if "something false" in log["event"]] == [liar]
