@@ -66,14 +66,13 @@ async def another_ready_node(http: HttpExchange, nodes: Nodes, *urls: str) -> st
 async def leave_throttling_proxy(http: HttpExchange, nodes: Nodes) -> None:
     """Moves the client from a proxy that answers 429 to another address, if one is ready soon.
 
-    It skips the addresses that have answered 429 lately, or the client would go round among them.
+    An address that has answered 429 itself comes last, and only after its own back-off.
     """
     url, now = nodes.current, asyncio.get_running_loop().time()
-    recent = [one for one in nodes.round() if http.throttles[one].is_recent(now)]
-    if url in recent and len(recent) < len(nodes):
+    others = sorted(nodes.after(url), key=lambda one: http.throttles[one].is_recent(now))
+    if others and http.throttles[url].is_recent(now):
         with suppress(TimeoutError):
             async with asyncio.timeout(LONGEST_THROTTLE_S):
-                others = [one for one in nodes.round() if one not in recent]
                 nodes.move_on(url, to=await first_ready(http, others, is_urgent=False))
 
 

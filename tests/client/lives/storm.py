@@ -25,6 +25,8 @@ from tests.client.lives.venue import INSTANCE_URL, OBSERVER_URL, PORTS
 BOUND_S = 8.0
 """Each part must work again this soon after the last fault began, while a node without faults has a majority."""
 MOST_REQUESTS_PER_S, WINDOW_S = 15, 3.0
+FLOOD_PER_S = 40
+"""No limit of the manual excuses more requests than this."""
 MOST_MOVES = 6
 """For each fault of an episode without an outage."""
 EPISODE_COUNT = 2
@@ -196,7 +198,7 @@ class Storm(Life):
             if len(peak := max(windows, key=len, default=[])) > MOST_REQUESTS_PER_S * WINDOW_S:
                 most = Counter(one.to + one.path for one in peak).most_common(3)
                 at_s = peak[0].sent_at - self.began_at
-                kind = "flood" if len(peak) > 2 * MOST_REQUESTS_PER_S * WINDOW_S else "requests"  # It has no excuse.
+                kind = "flood" if len(peak) > FLOOD_PER_S * WINDOW_S else "requests"
                 self.find(kind, name, f"{len(peak) / WINDOW_S:.0f} a second at {at_s:.0f} s, {most}")
 
     def _report(self) -> None:

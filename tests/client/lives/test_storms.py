@@ -78,6 +78,10 @@ def test_a_read_returns_to_a_node_that_it_has_tried_if_the_next_address_answers_
     storm("deaf:0:5:n1 429:0:20:n2 mute:0:5:n3", all=["read", "submit"], some=["read"])
 
 
+def test_a_read_returns_to_an_address_whose_429_has_passed():
+    storm("429+:0:5:n3 kill:3:20:n2 429+:4.5:20:n1 resets:0.1:0.5:n1", all=["read"], some=["read"])
+
+
 @pytest.mark.parametrize(("kind", "most"), [("429+", 8), ("429", 17)])
 def test_a_read_backs_off_from_the_only_address_while_it_answers_429(kind, most):
     assert 3 <= len(asked(storm(f"{kind}:0:14:proxy", "only-proxy", all=["read"]), "all", "/v1/book")) <= most
