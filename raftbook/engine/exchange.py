@@ -678,8 +678,8 @@ class Exchange(State):
         return coming_steps(self.books[symbol], max(now, self.writer.time))
 
     def positions(self, account: str | None = None, symbol: str | None = None) -> list[PositionRecord]:
-        """The positions of accounts that have traded a contract, even if zero, by account and symbol. O(live books)."""
-        books = [book for name, book in self.live_books.items() if symbol is None or name == symbol]
+        """The positions of accounts that have traded a contract, even if zero, by account and symbol. O(contracts)."""
+        books = [book for name, book in self.catalog.contracts.items() if symbol is None or name == symbol]
         return sorted([position for book in books for position in positions_in(book, account)])
 
     @property

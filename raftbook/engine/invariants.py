@@ -739,6 +739,8 @@ def _check_bought_equals_sold(net: dict[str, int]) -> None:
 def _check_catalog(state: State, books: list[OrderBook]) -> None:
     live = [book for book in books if not book.is_over]
     require(list(state.live_books.values()) == live, "a book is live until it has ended and has no orders or holders")
+    contracts = [book for book in live if book.listing.is_contract]
+    require(list(state.catalog.contracts.values()) == contracts, "the live contracts are indexed")
     require(all(book.kept_until == 0 for book in live), "no live book waits to be archived")
     ended = [(book.kept_until, book.place, book.symbol) for book in books if book.is_over]
     require(sorted(state.catalog.waiting) == sorted(ended), "each ended book waits to be archived")

@@ -80,22 +80,23 @@ def key_ids_by_account(state: State) -> dict[str, list[str]]:
     return found
 
 
-def debts_in(state: State, asset: str) -> Counter[str]:
-    """Returns each debtor's debt in units, sorted by name. O(debtors log debtors)."""
-    return Counter(dict(sorted(state.exchange.funds.debts(asset).items())))
+def debts_by_asset(state: State) -> dict[str, Counter[str]]:
+    """Returns each debtor's debt in units, sorted by name, for the assets that have any."""
+    funds = state.exchange.funds
+    return {asset: Counter(dict(sorted(debts.items()))) for asset in funds.assets if (debts := funds.debts(asset))}
 
 
 def debt_needs(state: State) -> Iterator[dict[str, str]]:
     """Yields an operator alert (a need) for each asset in which accounts have debts. It names the largest debtors."""
-    for asset, decimals in state.exchange.assets.values():
-        if debts := debts_in(state, asset):
-            named = [f"{name} owes {decimal_text(units, decimals)}" for name, units in debts.most_common(10)]
-            more = f", and {len(debts) - len(named):,} more" if len(debts) > len(named) else ""
-            detail = (
-                f"debts of {decimal_text(debts.total(), decimals)} {asset}: {', '.join(named)}{more}; collect them, "
-                "cancel the debtors' orders, or pay them yourself with `raftbook correct payment`"
-            )
-            yield need("debts", detail)
+    for asset, debts in debts_by_asset(state).items():
+        decimals = state.exchange.assets[asset].decimals
+        named = [f"{name} owes {decimal_text(units, decimals)}" for name, units in debts.most_common(10)]
+        more = f", and {len(debts) - len(named):,} more" if len(debts) > len(named) else ""
+        detail = (
+            f"debts of {decimal_text(debts.total(), decimals)} {asset}: {', '.join(named)}{more}; collect them, "
+            "cancel the debtors' orders, or pay them yourself with `raftbook correct payment`"
+        )
+        yield need("debts", detail)
 
 
 class MoneyTotals(NamedTuple):
@@ -109,7 +110,7 @@ class MoneyTotals(NamedTuple):
 
 
 def money_totals(state: State) -> MoneyTotals:
-    """Returns the totals of each asset. O(live books).
+    """Returns the totals of each asset. O(assets + live contracts).
 
     `balances` is left empty, since summing it visits every account. The caller adds `amounts_of` for each account.
     """
@@ -117,7 +118,7 @@ def money_totals(state: State) -> MoneyTotals:
     totals = MoneyTotals(
         Counter(exchange.funds.came_in), Counter(), Counter(), Counter(exchange.funds.credit), Counter()
     )
-    for book in exchange.live_books.values():
+    for book in exchange.catalog.contracts.values():
         if (settlement := book.listing.settlement) is not None and settlement.contract is not None:
             totals.collateral[settlement.quote_asset] += settlement.contract.collateral
     for account in exchange.catalog.fee_accounts:

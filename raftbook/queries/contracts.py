@@ -32,7 +32,7 @@ class Positions:
 
     def __init__(self, state: State, symbol: str | None) -> None:
         books = self._books = state.exchange.books
-        named = state.exchange.live_books.values() if symbol is None else [books[symbol]]
+        named = state.exchange.catalog.contracts.values() if symbol is None else [books[symbol]]
         self._contracts = {
             book.symbol: one for book in named if (one := book.listing.contract) is not None and one.holders
         }

@@ -28,10 +28,15 @@ def live_symbols(state: State) -> Collection[str]:
     return state.exchange.live_books.keys()
 
 
-def current_symbols(state: State) -> list[str]:
+def live_contracts(state: State) -> Collection[str]:
+    """The contracts among the `live_symbols`. This is not a copy."""
+    return state.exchange.catalog.contracts.keys()
+
+
+def current_symbols(state: State, *, only_contracts: bool = False) -> list[str]:
     return [
         symbol
-        for symbol, book in state.exchange.live_books.items()
+        for symbol, book in (state.exchange.catalog.contracts if only_contracts else state.exchange.live_books).items()
         if book.phase != ENDED or (book.listing.contract is not None and book.listing.contract.holders)
     ]
 
@@ -52,9 +57,8 @@ def chosen_questions(state: State, question: str | None, ended: int | None) -> C
     if question is not None:
         found = [question] if question in questions else []
         return Chosen(found, found)
-    current = dict.fromkeys(
-        state.exchange.catalog.question_of(books[symbol].instrument) for symbol in current_symbols(state)
-    )
+    symbols = current_symbols(state, only_contracts=True)
+    current = dict.fromkeys(state.exchange.catalog.question_of(books[symbol].instrument) for symbol in symbols)
     return _with_ended(state, questions, [*filter(None, current)], ended)
 
 

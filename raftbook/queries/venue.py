@@ -3,12 +3,14 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
 from raftbook.engine.nodes import keys_of_voters, voters_version
 from raftbook.queries import State
 from raftbook.vocabulary.records import AccountLimits, AssetRecord, Instrument, KeyRecord
+from raftbook.vocabulary.snapshot_rows import AnsweredTransfer
 
 
 class Progress(NamedTuple):
@@ -52,6 +54,14 @@ def quote_assets_of(state: State) -> Collection[str]:
 def last_move_of(state: State) -> object:
     """Returns an object that is replaced by each deposit, withdrawal or transfer, and when a snapshot is loaded."""
     return state.exchange.funds.last_move
+
+
+def transfers_of(state: State) -> deque[AnsweredTransfer] | None:
+    """The remembered deposits, withdrawals and transfers, even refused ones, oldest first. None below feature level 4.
+
+    This is not a copy. Loading a snapshot replaces it.
+    """
+    return state.exchange.funds.queue
 
 
 def assets_of(state: State) -> dict[str, AssetRecord]:

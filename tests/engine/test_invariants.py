@@ -83,6 +83,7 @@ class TestInvariantCheck:
             ("registry.accounts['bob'].closed_orders = registry.closed.of('dave')", "it knows its closed orders"),
             ("registry.closed.kept = 0", "bounded memory"),
             ("exchange.live_books.clear()", "a book is live until it has ended"),
+            ("exchange.catalog.contracts.update(exchange.live_books)", "the live contracts are indexed"),
             ("exchange.books['ACME'].kept_until = 1", "no live book waits to be archived"),
             ("exchange.catalog.waiting.append((0, 0, 'ACME'))", "each ended book waits to be archived"),
             ("exchange.watermarks['n1.1'] = 0", "an origin is known from its first"),

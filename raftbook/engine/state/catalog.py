@@ -38,8 +38,8 @@ _MOST_UNPACKED: Final = 64
 class Catalog:
     """All instruments by symbol, in listing order. `stored` has every book or archived row, `live` the live books.
 
-    A book's *place* is its position in the listing order. `waiting` is a heap of (`kept_until`, place, symbol) for the
-    ended books that wait to be archived.
+    `contracts` has the live books of contracts. A book's *place* is its position in the listing order. `waiting` is a
+    heap of (`kept_until`, place, symbol) for the ended books that wait to be archived.
 
     The following indexes cover live, ended and archived instruments. `questions` has the symbols of each question's
     answers. `ended_markets` is keyed by base and quote asset, and has (place, symbol) of each market that has traded
@@ -55,6 +55,7 @@ class Catalog:
         "_tape",
         "_unpacked",
         "base_assets",
+        "contracts",
         "ended_markets",
         "ended_visits",
         "fee_accounts",
@@ -76,6 +77,7 @@ class Catalog:
         self._unpacked: dict[str, OrderBook] = {}
         self.stored: dict[str, OrderBook | bytes] = {}
         self.live: dict[str, OrderBook] = {}
+        self.contracts: dict[str, OrderBook] = {}
         self.waiting: list[tuple[int, int, str]] = []
         self.questions: dict[str, list[str]] = {}
         self.wordings: dict[str, Wording] = {}
@@ -156,6 +158,8 @@ class Catalog:
         """Adds an instrument, and returns its new live book."""
         book = OrderBook(instrument, place, self._tape)
         self.stored[book.symbol] = self.live[book.symbol] = book
+        if instrument.is_contract:
+            self.contracts[book.symbol] = book
         self.set_instrument(book, instrument)
         return book
 
@@ -221,6 +225,7 @@ class Catalog:
     def retire(self, book: OrderBook, kept_until: int) -> None:
         """Moves a live book to the ended ones, where it stays until `kept_until`."""
         del self.live[book.symbol]
+        self.contracts.pop(book.symbol, None)
         self._registry.forget_symbol(book.symbol)
         if book.has_traded:
             self._index_market(book.instrument, book.place)
@@ -233,6 +238,7 @@ class Catalog:
     def forget(self, book: OrderBook) -> None:
         """Drop a live book that is in no index. Only `Mirror`, which replays the tape, does this."""
         del self.live[book.symbol], self.stored[book.symbol]
+        self.contracts.pop(book.symbol, None)
 
     def begin_entry(self) -> None:
         self._is_in_entry = True

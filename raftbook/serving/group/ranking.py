@@ -2,19 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
+from heapq import heappop, heappush
 
 from raftbook.formats.json import decimal_text
 from raftbook.formats.json.documents import Ranking, Standing
 from raftbook.queries.worth import Held, Prices
 
+_Row = tuple[int, str, int, int | None, tuple[str, ...]]
+"""The negated score, and the account, its value, its profit and its unpriced assets."""
+
 
 class Valuation:
-    """Builds a ranking. Call `add` for each account, and then `ranking`."""
+    """Builds a ranking. Call `add` for each account, and then `ranking` and `standings`.
+
+    The rows are kept in heaps, so that no single step sorts all accounts.
+    """
 
     def __init__(self, prices: Prices, left_out: Collection[str | None]) -> None:
         self._prices, self._left_out = prices, left_out
-        self._rows: list[tuple[str, int, int | None, list[str]]] = []
+        self._by_value: list[_Row] = []
+        self._by_profit: list[_Row] = []
         self._unpriced: set[str] = set()
         self._lacks_history = False
 
@@ -27,22 +35,31 @@ class Valuation:
         profit, traded = self._prices.profit(held, came_in or {})
         self._lacks_history |= came_in is None
         self._unpriced.update(unpriced, traded)
-        self._rows.append((account, value, None if came_in is None or traded else profit, unpriced))
+        known = None if came_in is None or traded else profit
+        row = account, value, known, tuple(unpriced)
+        heappush(self._by_value, (-value, *row))
+        if known is not None:
+            heappush(self._by_profit, (-known, *row))
 
-    def ranking(self, *, settled: bool = False, named: Collection[str] = ()) -> Ranking:
-        has_profits = all(profit is not None for _, _, profit, _ in self._rows)
-        scored = sorted((-(row[2] or 0) if has_profits else -row[1], row) for row in self._rows)
+    def __len__(self) -> int:
+        return len(self._by_value)
+
+    def standings(self) -> Iterator[Standing]:
+        """Yields the accounts, the best first. It uses up the rows."""
+        rows = self._by_profit if len(self._by_profit) == len(self) else self._by_value
         ranks: dict[int, int] = {}
-        standings = [
-            Standing(
+        for place in range(1, len(rows) + 1):
+            score, account, value, profit, unpriced = heappop(rows)
+            yield Standing(
                 rank=ranks.setdefault(score, place),
                 account=account,
                 value=decimal_text(value, self._prices.decimals),
                 profit=None if profit is None else decimal_text(profit, self._prices.decimals),
-                unpriced=unpriced,
+                unpriced=list(unpriced),
             )
-            for place, (score, (account, value, profit, unpriced)) in enumerate(scored, 1)
-        ]
+
+    def ranking(self, *, settled: bool = False, named: Collection[str] = ()) -> Ranking:
+        """Returns the ranking without its `accounts`."""
         warnings = [
             f"{asset} has not traded against {self._prices.asset}, nor against an asset that has a price, so the "
             "values leave it out"
@@ -54,8 +71,8 @@ class Valuation:
             warnings.append("only contracts are settled, so other assets still count at the prices of their markets")
         ranking = Ranking(
             asset=self._prices.asset,
-            ranked_by="profit" if has_profits else "value",
-            accounts=standings,
+            ranked_by="profit" if len(self._by_profit) == len(self) else "value",
+            accounts=[],
             prices_from=self._prices.markets,
             warnings=warnings,
         )

@@ -100,7 +100,6 @@ UNKNOWN = ("/v1/book/NONE", "/v1/orders/by-client-id/alice/none")
 SEARCHES = {
     "/metrics": "has a line for each asset, which is little of its answer",
     "/v1/attention": "looks at each instrument, in slices",
-    "/v1/questions": "looks at each live instrument",
     "/v1/needs": "looks at each instrument, in slices",
     "/v1/ledger?account=alice&asset=A0&limit=5": "reads the balance of each asset that the account has",
     "/v1/orders/by-client-id/alice/none": "compares the id with at most 64 others",

@@ -98,7 +98,7 @@ def test_a_position_without_a_price_makes_the_profit_unknown():
     session.run(["level 5", "asset USD decimals=0", listing])
     valuation = Valuation(Prices(session, "USD", median_price), ())
     valuation.add("ann", Held({}, {"RAIN": 3}), {})
-    (ann,) = valuation.ranking()["accounts"]
+    (ann,) = valuation.standings()
     assert (ann["profit"], ann["unpriced"]) == (None, ["contract RAIN"])
 
 
@@ -322,7 +322,7 @@ async def test_a_profit_is_marked_as_settled_only_while_it_leaves_out_a_contract
     assert not await marked_after({"op": "settle_question", "question": "RAIN", "winner": "no"})
 
 
-async def test_profit_reads_share_one_history_query_until_the_next_transfer(traded, monkeypatch):
+async def test_profit_reads_share_one_history_query_until_a_snapshot_is_loaded(traded, monkeypatch):
     history, queries, delay_s = traded.service.history, [], WAIT_S / 2
     ask = history.ask
 
@@ -344,23 +344,28 @@ async def test_profit_reads_share_one_history_query_until_the_next_transfer(trad
         await enter(traded, *trade("COIN", "alice", "ben", "1", "19"))
         assert (await figures(), queries) == (("1021.00", "21.00"), [FindCameIn])
 
-        # Money that comes before a read, or while it waits for the history, is no profit.
         await enter(traded, money("transfer", "cy", "100", "USD", to_account="alice"))
+        assert (await figures(), queries) == (("1121.00", "21.00"), [FindCameIn])
+
+        # Money that comes while a read waits for the history is no profit.
+        traded.service.restore_from_itself()
         waiting = asyncio.create_task(figures())
         await asyncio.sleep(delay_s / 2)
         await enter(traded, money("deposit", "alice", "1", "COIN"))
-        assert [await figures(), await waiting] == [("1141.00", "21.00"), ("1121.00", "21.00")]
+        assert [await figures(), await waiting] == [("1141.00", "21.00")] * 2
 
         delay_s = 1
         await enter(traded, money("withdraw", "alice", "41", "USD"))
+        traded.service.restore_from_itself()
         assert await figures() == ("1100.00", None), "a slow history does not hold up the value"
         await asyncio.sleep(delay_s)
-        assert (await figures(), len(queries)) == (("1100.00", "21.00"), 4)
+        assert (await figures(), len(queries)) == (("1100.00", "21.00"), 3)
 
         delay_s = 0
         history.store.skip(history.store.index + 1)
         await enter(traded, {"op": "tick"})
         await enter(traded, money("deposit", "alice", "1", "NEW"))
-        assert [await figures(), await figures(), len(queries)] == [("1100.00", None), ("1100.00", None), 5]
+        traded.service.restore_from_itself()
+        assert [await figures(), await figures(), len(queries)] == [("1100.00", None), ("1100.00", None), 4]
         await asyncio.sleep(RETRY_S)
-        assert [await figures(), len(queries)] == [("1100.00", None), 6], "a gap may be filled, so it asks again"
+        assert [await figures(), len(queries)] == [("1100.00", None), 5], "a gap may be filled, so it asks again"
