@@ -107,6 +107,7 @@ nav:
       - instances.md
       - python-client.md
       - retries.md
+      - back-end.md
       - linked-orders.md
       - order-files.md
       - history.md
