@@ -10,7 +10,7 @@ from tests.client.lives.venue import PORTS
 from tests.client.lives.wires import Dialled, End, Listener, ProgramLoop
 
 HOST, OWN_PORT = "127.0.0.9", 8080
-CHECK_S, FALL = 1.0, 3
+CHECK_S, FALL = 1.0, 2
 """As in deploy/haproxy.cfg: the pause and the time limit of a check, and the failed checks that give up a node."""
 ERROR_PAGE = b"HTTP/1.1 404 Not Found\r\nContent-Length: 8\r\nConnection: close\r\n\r\nno route"
 _UNAVAILABLE = b"HTTP/1.1 503 Service Unavailable\r\nContent-Length: %d\r\nConnection: close\r\n\r\n%b"
