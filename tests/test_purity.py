@@ -30,7 +30,7 @@ PURE_LIBRARIES = {
     *("inspect.signature", "operator", "re", "struct", "types", "typing", "unicodedata", "urllib.parse", "xml", "zlib"),
     *("cbor2", "cryptography", "google_crc32c", "librt", "msgspec", "mypy_extensions", "sortedcontainers"),
     *("httpx.InvalidURL", "httpx.URL", "rich.cells", "rich.console.Group", "rich.segment", "rich.table", "rich.text"),
-    "websockets.frames",
+    *("contextlib.contextmanager", "typing_extensions", "websockets.frames"),
     *("python_calamine", "xlrd", "zipfile"),  # Only on bytes in memory.
     "random.Random",  # Only with a seed.
 }

@@ -21,12 +21,17 @@ def random_share() -> float:
     return random.SystemRandom().uniform(0.5, 1.0)
 
 
+def doubled_s(failures: int, first_s: float, longest_s: float) -> float:
+    """Returns the pause of `backoff_s` without its random share."""
+    return min(first_s * 2.0 ** min(failures - 1, 32), longest_s)
+
+
 def backoff_s(failures: int, first_s: float, longest_s: float = LONGEST_S, share: float | None = None) -> float:
     """Returns the pause after `failures` failures in a row. After the first one, it is at most `first_s`.
 
     Loops that should repeat together pass the same `share`.
     """
-    return min(first_s * 2.0 ** min(failures - 1, 32), longest_s) * (share or random_share())
+    return doubled_s(failures, first_s, longest_s) * (share or random_share())
 
 
 def reconnect_pause_s(failures: int, *, is_brief: bool, share: float | None = None) -> float:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from math import inf
 from typing import Final
 
-from raftbook.client.transport.backoff import backoff_s
+from raftbook.client.transport.backoff import doubled_s
 from raftbook.errors import ProblemError
 
 BUSY_PAUSE_S: Final = 0.1
@@ -38,7 +38,7 @@ class Throttle:
             self._refusals = self._refusals + 1 if self.is_recent(now) else 1
             # The header may also hold a date. The proxy's clock is unknown, so a date counts as a long wait.
             asked_s = float(retry_after) if retry_after.isdecimal() else inf if retry_after.endswith("GMT") else 0.0
-            own_s = backoff_s(self._refusals, 2 * BUSY_PAUSE_S, LONGEST_THROTTLE_S / 2, share)
+            own_s = share * doubled_s(self._refusals, 2 * BUSY_PAUSE_S, LONGEST_THROTTLE_S / 2)
             self.until = now + min(max(asked_s, own_s), LONGEST_THROTTLE_S)
 
 
