@@ -90,7 +90,7 @@ def submit_file(
                 talk(access, lambda client: _until_sigterm(bulk.run(client, advance)))
         except OutcomeUnknownError as error:
             for command, report in zip(bulk.under_way, error.reports, strict=False):
-                if report is not None and report["status"] != "pending":  # The output has no place for it after a gap.
+                if report is not None and report["status"] != "pending":  # The output stops at the first gap.
                     tell(f"line {command.line} has an answer: {report_line(report)}")
             raise bulk.broken_off(len(error.positions)) from error
         except (KeyboardInterrupt, asyncio.CancelledError) as error:
@@ -119,7 +119,7 @@ def submit_file(
 
 
 async def _until_sigterm(work: Awaitable[None]) -> None:
-    """SIGTERM cancels `work`, as Ctrl-C does. A second one ends the process, even if its output blocks the loop."""
+    """Runs `work`. SIGTERM cancels it, as Ctrl-C does; a second one ends the process, even if the loop is blocked."""
     task, usual = asyncio.ensure_future(work), signal.getsignal(signal.SIGTERM)
 
     def cancel(*_: object) -> None:
@@ -187,9 +187,9 @@ class BulkSubmission:
         """New orders that had been entered before."""
         self._repeated_lines: list[range] = []
         self._has_entered = False
-        """Whether another order was entered. The whole file under new ids would then enter that one twice."""
+        """Whether this run entered an order. Resending the whole file under new ids would enter that order twice."""
         self._batch_helps = False
-        """Whether one of them has an id made from the file. Another --batch would change that id."""
+        """Whether a repeated order has an id derived from the file. Another --batch would change that id."""
         self._unknown_symbols: dict[str, str | None] = {}
         """Symbol -> a sentence that explains it, if there is one."""
         self._refused_again = 0
@@ -201,7 +201,7 @@ class BulkSubmission:
         self._write = write
         self._lost_answers = lost_answers
         self._unanswered: deque[FileCommand | Json] = deque()
-        """In the order of the lines: commands without an answer, and the rejections that wait behind them."""
+        """Unanswered commands, and the rejections to print after them, in line order."""
         self._line = 0
         """The last line that was read."""
         self._started_at = time.monotonic()
@@ -259,7 +259,7 @@ class BulkSubmission:
         return "; ".join([summary, *filter(None, self._unknown_symbols.values())])
 
     def warning_of_repeats(self, from_line: int) -> str:
-        """Empty unless only a part of the commands had been entered before."""
+        """Returns a warning that names the repeated lines if this run also entered new orders, else ""."""
         if not (self._repeated and self._has_entered):
             return ""
         named = self._repeated_lines[:RANGES_NAMED]
@@ -363,12 +363,12 @@ def _has_time_limit(command: FileCommand) -> bool:
 
 
 def is_repeat(command: FileCommand, report: Json) -> bool:
-    """Whether it is an order or a list that had been entered before."""
+    """Whether the command is an order or a list that had been entered before."""
     return command.document["op"] in ID_FIELDS and any(event.get("duplicate") for event in report["events"])
 
 
 async def _with_account(command: FileCommand, decimals: NodeDecimals) -> FileCommand:
-    """The command must have its id already, so that the id does not depend on the key."""
+    """Fills in a missing account. Call it after the command has its id, so that the id does not depend on the key."""
     document = command.document
     document.update(decimals.missing_account(document["op"], document, is_empty=command.has_empty_account))
     return command
@@ -447,12 +447,12 @@ def _writer(output: OutputFormat | None) -> Callable[[Json], None]:
 
 
 KEPT_S: Final = 12 * 3600
-"""Until the next trading day, when an equal order is a new one."""
+"""How long a lost order is remembered: until the next trading day, when an equal order is a new one."""
 LOCK_WAIT_S: Final = 30.0
 
 
 class LostOrder(msgspec.Struct):
-    """Equal orders have the same `key` (order_file.py). `lost_at` is in seconds since the epoch."""
+    """An unanswered order. Equal orders have the same `key` (order_file.py). `lost_at` is in Unix seconds."""
 
     key: int
     lost_at: float
@@ -477,7 +477,7 @@ class LostAnswers:
         for client_order_id, order in self._known.items():
             self._waiting.setdefault(order.key, deque()).append(client_order_id)
         self._changes: dict[str, LostOrder | None] = {}
-        """None: it was answered."""
+        """Unsaved changes by client order id. None means that the order was answered."""
 
     def take(self, key: int) -> str | None:
         """The id of an equal order whose answer was lost. Returns each id once."""

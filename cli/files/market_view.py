@@ -200,7 +200,7 @@ def exchange_of(view: MarketView, now: int = 0) -> Exchange:
     execute(exchange, *(SetStatus(one["symbol"], TradingStatus[one["status"].upper()]) for one in others))
     settled = [one for one in view.instruments if "settlement_price" in one]
     execute(exchange, *(Settle(one["symbol"], _number(one["settlement_price"])) for one in settled))
-    for balance in view.balances:  # The node's holds count: before 0.7.0, it does not show the fees that orders kept.
+    for balance in view.balances:  # Use the node's holds: before 0.7.0, it does not show the fees that orders kept.
         held = _units(balance["held"], exchange.assets[balance["asset"]].decimals)
         exchange.registry.account(balance["account"]).balance(balance["asset"]).held = held
     return exchange
@@ -221,7 +221,7 @@ def _add_orders(exchange: Exchange, view: MarketView) -> None:
         if (one["status"] == OrderStatus.OPEN.label and "price" in one) == (order_id in shown)
     }
     _link(exchange, orders.values())
-    others = "-".join(["others", *sorted({one["account"] for one in view.orders})])  # Unlike all of them.
+    others = "-".join(["others", *sorted({one["account"] for one in view.orders})])  # Unlike any own account.
     for order_id, row in shown.items():
         if order_id not in orders:
             names = {"client_order_id": str(order_id), "account": others}
@@ -247,12 +247,12 @@ def _add_orders(exchange: Exchange, view: MarketView) -> None:
     for one in view.instruments:
         book = exchange.books[one["symbol"]]
         if book.has_stops and view.feature_level >= BROKEN_TRADES_LEVEL and one["status"] in ("trading", "auction"):
-            # They have seen the last price, or a correction has paused them. Both wait for the next trade.
+            # The stops have seen the last price, or a correction has paused them. So they wait for the next trade.
             book.has_broken_trades, book.new_stops = True, {}
 
 
 def _link(exchange: Exchange, orders: Iterable[Order]) -> None:
-    """Links the live orders of each list, and lets it hold its money."""
+    """Links the live orders of each list, and places the list's hold on the money."""
     lists: dict[int, OrderList] = {}
     for order in orders:
         if order.is_live and (list_id := number_in(order.tail, "list_id")) != NONE:
@@ -264,14 +264,14 @@ def _link(exchange: Exchange, orders: Iterable[Order]) -> None:
 
 
 def _let_wait(order: Order, json: Mapping[str, Any], book: OrderBook) -> None:
-    """A live order that the book does not show."""
+    """Adds a live order that the book does not show: an inactive exit, an unpriced order or a stop."""
     if order.status == OrderStatus.INACTIVE:
         book.inactive[order.order_id] = order
     elif order.status == OrderStatus.OPEN:  # It waits for an auction.
         book.side_of(order.side).unpriced.append(order)
     elif "trailing_since" in json:
         is_buy = order.side == Side.BUY
-        best = MAX_INTEGER if is_buy else 0  # It has no best price if its trades were taken back.
+        best = MAX_INTEGER if is_buy else 0  # It has no best price if its trades were busted.
         if "trigger_price" in json:
             # All best prices that give this trigger price act alike. This is the one nearest to it.
             scaled = _price(json["trigger_price"], book.instrument) * HUNDRED_PERCENT
@@ -332,7 +332,7 @@ _WORDS: Final[Mapping[str, Any]] = {
     **{field.name: type(field.kind.members[0]) for field in TAIL if isinstance(field.kind, Word)},
 }
 _NUMBERS: Final = [field.name for field in TAIL if isinstance(field.kind, Amount)]
-"""They stay as they were entered."""
+"""The fields that keep the decimals with which they were entered."""
 
 
 def _order(json: Mapping[str, Any], exchange: Exchange, *, is_unsized: bool = False) -> Order:
@@ -357,7 +357,7 @@ def _order(json: Mapping[str, Any], exchange: Exchange, *, is_unsized: bool = Fa
     fields = {name: row[name] for name in OrderRow.__struct_fields__ if name in row}
     order = order_of(OrderRow(**fields), OrderRequest(), listing, exchange.registry.account(row["account"]))
     entered = order.terms()
-    # The exchange has worked these out. The document does not show whether a pegged order was entered with a limit.
+    # The exchange computed these values. The document does not show whether a pegged order was entered with a limit.
     if "peg" in json or (order.order_type == OrderType.STOP and order.price != NONE):
         entered.price = NONE
         order.entered = entered

@@ -38,14 +38,14 @@ ORIGIN: Final = "local"
 _SYMBOL: Final = msgspec.json.Decoder(str)
 _NAME: Final = msgspec.json.Decoder(str | None)
 _READS: Final = {"book": ("symbol", "depth"), "positions": ("account", "symbol"), "balances": ("account", "asset")}
-"""What a line can ask for, each with its fields."""
+"""The read operations that a line can name, with their fields."""
 _NULL: Final = msgspec.Raw(b"null")
 _TIMESTAMP: Final = msgspec.json.Decoder(Annotated[int, msgspec.Meta(ge=0, le=MAX_INTEGER)] | None)
 _DEPTH: Final = msgspec.json.Decoder(Annotated[int, msgspec.Meta(ge=1, le=MAX_INTEGER)] | None)
 
 
 def execute(exchange: Exchange, *commands: Command, timestamp: int = 0) -> list[Execution]:
-    """Executes the commands as the next entry of a log. Those of other origins are the entry's own."""
+    """Executes the commands as the next log entry. The entry may add executions of other origins, such as expiries."""
     run = Run(ORIGIN, exchange.watermarks.get(ORIGIN, 0) + 1, commands)
     return exchange.apply(exchange.log_index + 1, Entry(timestamp, (run,)))
 
@@ -118,7 +118,7 @@ class Matcher:
         return events
 
     def _answer_read(self, line: Line, op: str, fields: dict[str, msgspec.Raw], log_time: int) -> list[Json]:
-        """If the line moves the clock, the events up to then come first."""
+        """Answers a read operation. If the line moves the clock, the events up to then come first."""
         exchange = self.exchange
         for name in fields:
             if name not in _READS[op]:
@@ -141,7 +141,7 @@ class Matcher:
 
 
 def _timestamp(raw: msgspec.Raw) -> int:
-    """In nanoseconds, or 0 for none."""
+    """Parses a line's timestamp into nanoseconds. Returns 0 if the line has none."""
     if raw is _NULL:
         return 0
     if isinstance(text := value_of_field(raw), str) and not text.isdecimal():

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from raftbook.formats.json.decimals import Decimals
 
 LINES_NAMED: Final = 5
-"""How many lines that cannot be read a message names after the first."""
+"""How many further unreadable lines an error message names after the first."""
 
 MADE_ID_PREFIX: Final = "file-"
 """The beginning of the ids that are made from a file."""
@@ -62,7 +62,7 @@ class FileCommand(NamedTuple):
 
     @property
     def client_id(self) -> str:
-        """Of its order or list. Empty if the command has none."""
+        """The client id of the order or list. Empty if the command has none."""
         return str(self.document.get(self.id_field, ""))
 
 
@@ -131,7 +131,7 @@ def _document_of(text: bytes | msgspec.Raw) -> Json:
     for name in ("op", *ID_FIELDS.values()):
         if name in values:
             document[name] = msgspec.json.decode(values[name])
-    if "orders" in values:  # Then the id of a list does not depend on how its JSON is laid out.
+    if "orders" in values:  # Parse them, so that a list's id does not depend on its JSON layout.
         document["orders"] = [respelled(order, may_add_op=False) for order in _orders_decoder.decode(values["orders"])]
     return document
 
@@ -220,7 +220,7 @@ class OrderFile:
 
 
 def _explained(name: str, faults: list[tuple[int, InvalidCommandError]]) -> str:
-    """`orders.jsonl, line 3: …; lines 7, 9 cannot be read either; nothing was submitted, …`. Pure."""
+    """Returns the error text: `orders.jsonl, line 3: …; lines 7, 9 cannot be read either; …`. Pure."""
     (first, error), *others = faults
     sentence = f"{name}, line {first}: {error}"
     if others:

@@ -1,4 +1,4 @@
-"""Copies one stretch of the log after the other. After any failure, it begins again at the position in the database."""
+"""Copies the history, one range of log entries at a time. After a failure, it resumes at the stored position."""
 
 from __future__ import annotations
 
@@ -53,14 +53,14 @@ class Copier:
         self._is_once, self._accepts_gaps = is_once, accepts_gaps
         self._anew = f"Keep this copy, and make a new one: {database.elsewhere}"
         self._committed_index: int | None = None
-        """What the cluster had at the start."""
+        """The cluster's committed log index when the copier started."""
         self._balances: dict[Holding, Decimal | None] = {}
         self._failing_since: float | None = None
         self._refused_since: float | None = None
         self._failures = 0
 
     async def run(self) -> Position:
-        """Raises a RaftbookError for a failure that waiting does not mend, and for any at the start."""
+        """Runs the copier. Raises a RaftbookError for a permanent failure, and for any failure at the start."""
         told = ""
         while True:
             try:
@@ -85,7 +85,7 @@ class Copier:
         await asyncio.sleep(backoff_s(self._failures, RETRY_S, 2 * RETRY_S) if self._failures else RETRY_S)
 
     def _has_lasted(self, error: RaftbookError) -> bool:
-        """Notes a failure, and returns whether to give up. An outage before a refusal does not count as refusal."""
+        """Records a failure, and returns whether to give up. The time of a refusal excludes an outage before it."""
         now = time.monotonic()
         if self._failing_since is None:
             self._failing_since, self._refused_since = now, None
@@ -159,7 +159,7 @@ class Copier:
             )
             return await self._begin()
         self._database.restore_views()
-        # The copier of an earlier release passes corrections without marking them. This answer has all of them.
+        # The copier of an earlier release does not mark corrected rows. This answer lists all corrections.
         first_stretch = cast("Json", answer.document)
         if "corrected_trades" in first_stretch or "corrected_prices" in first_stretch:
             self._database.write(position, position, {}, first_stretch)
@@ -214,7 +214,7 @@ class Copier:
             )
 
     async def _next(self, position: Position) -> Answer:
-        """The next stretch, from a node that has it. If none has, the answer of the node that resumes first."""
+        """Returns the next range of rows. If no node has it, returns the answer of the node whose gap ends first."""
         answer = await next_stretch(self._client, position.cursor)
         self._check_origin(position, answer)
         if resumes_at(answer) and not self._accepts_gaps:
@@ -225,7 +225,7 @@ class Copier:
         return answer
 
     async def _learn_balances(self, answer: Answer, position: Position) -> int:
-        """Finds the balances before the stretch. Returns how many of them the copy does not have yet."""
+        """Loads the balances from before these rows. Returns how many of them the copy does not have yet."""
         first_lines = holdings_in(cast("Json", answer.document))
         if len(self._balances) > _MOST_BALANCES:
             self._balances.clear()

@@ -21,7 +21,7 @@ def _added_after(version: int, table: str) -> list[str]:
 
 
 class Database:
-    """Every method raises DatabaseAwayError or DatabaseError."""
+    """Reads and writes the copy. Every method can raise DatabaseAwayError or DatabaseError."""
 
     def __init__(self, driver: Driver) -> None:
         self._driver = driver
@@ -89,7 +89,7 @@ class Database:
     def upgrade(self, version: int) -> None:
         """Converts the tables of that version, unless another follower has just done so. It marks past refunds."""
         with self._driver.transaction():
-            # This comes first, so that the follower of the earlier release has ended its write, and begins no other.
+            # Update the version first: that waits for an older follower's write, and makes its next one fail.
             if self._driver.update(f"UPDATE {POSITION} SET version = {VERSION} WHERE version = ?", [version]):
                 self._driver.begin_change()
                 self._add_to_version(version)
@@ -110,7 +110,7 @@ class Database:
             self._driver.add_views(are_new=False)
 
     def settle_in(self) -> None:
-        """Call this once the tables are known to be ours."""
+        """Applies lasting database settings. Call it once the tables are known to be ours."""
         self._driver.settle_in()
 
     def balances(self, holdings: Collection[Holding]) -> dict[Holding, Decimal | None]:

@@ -23,7 +23,7 @@ _CHECK_ADDITIONS: Final = "remove the rows or constraints that others have added
 _CHECK_FILE: Final = "check the file and its folder, or name another one"
 
 _OLDEST_SQLITE: Final = (3, 24, 0)
-"""The first one with ON CONFLICT DO UPDATE."""
+"""The first version with ON CONFLICT DO UPDATE."""
 _SQLITE_AWAY: Final = ("BUSY", "LOCKED", "PROTOCOL", "FULL")
 _SQLITE_ADVICE: Final = {
     "CANTOPEN": _CHECK_FILE,
@@ -43,7 +43,7 @@ _READ_ONLY: Final = "25006"
 _OF_A_POOLER: Final = "08P01"
 """PgBouncer has this SQLSTATE for all its errors, also if the server refuses its login."""
 _AWAY: Final = ("08", "25P03", "40", "53", "55006", "55P03", "57P")
-"""How SQLSTATEs begin that pass by themselves: lost connections, deadlocks, lack of room, locks and shutdowns."""
+"""SQLSTATE prefixes of transient errors: lost connections, deadlocks, lack of room, locks and shutdowns."""
 _REFUSALS: Final = {
     _READ_ONLY: "the server is read-only; make it writable, or name the primary server in TARGET",
     "25P04": "raise transaction_timeout for this user",
@@ -58,19 +58,19 @@ _ADVICE: Final = {
     "42703": "restore the column, or give another --schema",
     "": "the log of the server may say more",
 }
-"""What to do, by how the SQLSTATE begins."""
+"""Advice for the user, by SQLSTATE prefix."""
 _REFUSED_LOGIN: Final = re.compile(
     "authentication failed|no password supplied|pg_hba.conf|not permitted|permission denied|does not exist"
     "|no such (database|user)|certificate|read-only"
 )
-"""libpq gives no SQLSTATE for a failed connection. After any other text, the follower waits for the server."""
+"""Matches the text of a refused login, since libpq gives no SQLSTATE for it. Other failed connections are retried."""
 _OF_THE_USER: Final = ("role", "search_path", "statement_timeout", "lock_timeout", "default_transaction_read_only")
 """Settings that another program may have changed in a pooled session. Each transaction uses their defaults."""
 _CREATION_LOCK: Final = int.from_bytes(b"raftbook")
 
 
 class Driver(Protocol):
-    """SQL has `?` for its parameters. `name` is what messages call the database; it has no password."""
+    """A database connection. SQL uses `?` for parameters. `name` appears in messages, and has no password."""
 
     name: str
     elsewhere: str
@@ -91,7 +91,7 @@ class Driver(Protocol):
         """Returns the table's columns, or none if it does not exist."""
 
     def begin_creation(self) -> None:
-        """Waits for others who make the tables, and keeps them away until the transaction ends."""
+        """Takes a lock until the transaction ends, so that only one process creates the tables."""
 
     def begin_change(self) -> None:
         """Limits this transaction's wait for locks. New readers of a table queue behind a waiting ALTER TABLE."""
@@ -100,13 +100,13 @@ class Driver(Protocol):
         """Makes the missing views, once the tables have all their columns. If they `are_new`, none may exist."""
 
     def settle_in(self) -> None:
-        """Called outside a transaction, once the tables are known to be ours."""
+        """Applies lasting database settings. Called outside a transaction, once the tables are known to be ours."""
 
     def close(self) -> None: ...
 
 
 def driver_for(target: str, schema: str | None) -> Driver:
-    """Raises WrongUsageError or DatabaseError. It does not repeat the target, which may have a password."""
+    """Returns the driver, or raises WrongUsageError or DatabaseError. Errors omit `target`: it may have a password."""
     if target.startswith(("postgresql://", "postgres://")):
         return Postgres(target, schema)
     if "://" in target or not target.endswith((".sqlite", ".db")):
@@ -138,7 +138,7 @@ class Sqlite:
         self._connection: Any = None
 
     def _check_rights(self) -> None:
-        """SQLite would open a read-only file, and leave read-only files beside it that stop the next start too."""
+        """Refuses read-only files. SQLite would open them, and leave read-only side files that stop the next start."""
         files = (f"{os.path.realpath(self.name)}{ending}" for ending in ("", "-wal", "-shm"))
         if closed := [file for file in files if os.access(file, os.F_OK) and not os.access(file, os.W_OK)]:
             raise DatabaseError(f"this user must be able to write {' and '.join(closed)}; use chmod or chown")
@@ -175,13 +175,13 @@ class Sqlite:
         return [name for (name,) in self.execute("SELECT name FROM pragma_table_info(?)", [table])]
 
     def begin_creation(self) -> None:
-        """Each transaction locks the whole file."""
+        """Does nothing: each transaction locks the whole file."""
 
     def begin_change(self) -> None:
-        """Readers do not wait for a writer."""
+        """Does nothing: readers do not wait for a writer."""
 
     def add_views(self, *, are_new: bool) -> None:
-        """SQLite compares the exact text of numbers and times letter by letter. The views compare their values."""
+        """Adds views that compare numbers and times by value. The tables store them as exact text."""
         for table, (kinds, *_) in TABLES.items():
             if _IN_VIEWS.keys().isdisjoint(kinds.values()):
                 continue
@@ -197,7 +197,7 @@ class Sqlite:
             self.execute(f"CREATE VIEW {view} AS SELECT {columns} FROM {table}")  # noqa: S608
 
     def settle_in(self) -> None:
-        """With a write-ahead log, readers and the follower do not wait for each other."""
+        """Turns on the write-ahead log, so that readers and the follower do not wait for each other."""
         with contextlib.suppress(sqlite3.OperationalError):  # Another program has the file. The next start tries again.
             self.execute("PRAGMA journal_mode = WAL")
 
@@ -207,7 +207,7 @@ class Sqlite:
 
 
 class Postgres:
-    """A pooler may run each transaction in another session. So nothing is set, locked or prepared beyond its end."""
+    """The PostgreSQL driver. No setting, lock or prepared statement outlives a transaction, so poolers work."""
 
     elsewhere = "give another --schema"
     types: Mapping[Kind, str] = {
@@ -269,11 +269,11 @@ class Postgres:
     def _set_up_transaction(self) -> None:
         """Sets a timeout, so that a hung copier loses its locks. A read-only database stays read-only."""
         defaults = "".join(f"SET LOCAL {name} TO DEFAULT; " for name in _OF_THE_USER)
-        # A pooler would pass a name of the connection on to programs that have none.
+        # Set the name only for this transaction: a pooler would pass it on to other programs.
         name = "" if self._is_named else "SET LOCAL application_name = raftbook; "
         self.execute(f"{defaults}{name}SET LOCAL idle_in_transaction_session_timeout = '{_LOCK_S}s'")
         self._schema = self._schema or self.execute("SELECT current_schema()")[0][0] or "public"
-        # No table of another schema may be taken for ours. Temporary tables would come first if they were not named.
+        # Search only our schema. List pg_temp last, since temporary tables would otherwise come first.
         self.execute(
             "SELECT set_config('search_path', quote_ident(?) || ', pg_temp', true), "
             "set_config('transaction_read_only', current_setting('default_transaction_read_only'), true)",
@@ -324,7 +324,7 @@ class Postgres:
                 copy.write_row(row)
 
     def columns_of(self, table: str) -> list[str]:
-        """Fails if the user may not use the schema. The search path would skip it without a word."""
+        """Returns the table's columns. Fails if the user may not use the schema, which the search path would skip."""
         sql = (
             "SELECT attname FROM pg_attribute WHERE attrelid = to_regclass(quote_ident(?) || '.' || ?) "
             "AND attnum > 0 AND NOT attisdropped"

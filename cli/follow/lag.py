@@ -17,7 +17,7 @@ _TELL_S: Final = 10.0
 
 
 class Lag:
-    """With `tells_progress`, it says every ten seconds that it is behind. With `tells_end`, when it has caught up."""
+    """Reports the copy's lag: every ten seconds with `tells_progress`, and on catching up with `tells_end`."""
 
     def __init__(self, *, tells_progress: bool, tells_end: bool) -> None:
         self._tells_progress, self._tells_end = tells_progress, tells_end
@@ -31,7 +31,7 @@ class Lag:
         self._index = Gauge("raftbook_follower_log_index", "The copy has the log up to here.", registry=registry)
 
     def serve(self, address: str) -> None:
-        """Answers GET /metrics there, in a thread. The lag grows whenever the follower does not go on."""
+        """Serves GET /metrics at `address`, in a thread. The lag keeps growing while the follower is stalled."""
         host, port = parse_address(address)
         try:
             start_http_server(port, host, self._registry)

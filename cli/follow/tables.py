@@ -15,7 +15,7 @@ from cli.display.spreadsheet import COLUMNS, Kind, kinds_of_columns
 from cli.display.tables import Json
 
 VERSION: Final = 3
-"""Of the tables. A release that changes them raises it, and converts those of earlier versions."""
+"""The schema version. A release that changes the tables raises it, and converts those of earlier versions."""
 ADDED: Final = {
     "trades": {"corrected": 2},
     "fills": {"corrected": 2, "refunded": 3},
@@ -27,7 +27,7 @@ POSITION: Final = "raftbook_position"
 GAPS: Final = "raftbook_gaps"
 BALANCES: Final = "balances"
 _NUMBERED: Final = ("transfers", "settlements", "ledger")
-"""Their rows have no key of their own. They get an `id`, which rises in the order of the log."""
+"""The tables whose rows have no natural key. They get an `id`, which rises in log order."""
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 EXACT: Final = Context(prec=100)
 
@@ -47,8 +47,8 @@ class Table(NamedTuple):
 class Position(NamedTuple):
     """The one row of POSITION. The copy has all entries before `log_index`. The `cursor` asks for the next rows.
 
-    `accounts` are those of the key, or `*`. Three numbers are the highest `id` of each table. `balance_count` shows
-    whether somebody has deleted rows of BALANCES.
+    `accounts` are those of the key, or `*`. The `_id` fields are the highest `id` of their tables. `balance_count`
+    shows whether somebody has deleted rows of BALANCES.
     """
 
     version: int
@@ -89,7 +89,7 @@ TABLES: Final = {
 
 @lru_cache(maxsize=4_096)
 def _time_text(time_ns: int) -> str:
-    """Cut to microseconds. Rounding could move a trade into the next day."""
+    """Formats a time, truncated to microseconds. Rounding could move a trade into the next day."""
     return f"{_EPOCH + timedelta(microseconds=time_ns // 1_000):%Y-%m-%dT%H:%M:%S.%fZ}"
 
 
@@ -117,7 +117,7 @@ def rows_of(
 ) -> tuple[dict[str, list[Row]], Position]:
     """The new rows of each table, and the position after them.
 
-    `balances` has those of `holdings_in` before the stretch, and afterwards those after it. None is not known.
+    It updates `balances`, which must have every holding in `holdings_in(stretch)`. None is an unknown balance.
     """
     position = position._replace(cursor=stretch["cursor"], log_index=int(stretch["cursor"].partition("-")[0]))
     changed: dict[Holding, str | None] = {}

@@ -304,7 +304,7 @@ LARGE_LAG: Final = 1_000
 RATE_SHOWN: Final = 0.05
 _PADDING: Final = 2
 _FRAME: Final = 3
-"""Of a table: its borders and its scrollbar."""
+"""The width of a table's borders and scrollbar."""
 
 
 def fitting(columns: Sequence[Column], rows: Sequence[Json], width: int) -> list[Column]:
@@ -411,7 +411,7 @@ MARKET_COLUMNS: Final = (
     Column("resting", lambda market: f"{market['resting_orders']:,}", right=True, rank=4, width=7),
 )
 SORTS: Final = (("", ""), ("trades/s", "trades_per_s"), ("events/s", "events_per_s"), ("resting", "resting_orders"))
-"""Header and field that the markets may be sorted by; the first: as the instruments were added."""
+"""The sort orders of the markets, as (header, field). The first keeps the order in which they were added."""
 
 
 def sorted_markets(markets: Sequence[Json], field: str) -> list[Json]:

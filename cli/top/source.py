@@ -1,4 +1,4 @@
-"""What `raftbook top` shows, from what nodes answer: the cluster, its markets, and rates."""
+"""Reads the data of `raftbook top` from the nodes: the cluster, its markets, and rates."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ if TYPE_CHECKING:
     from raftbook.client import RaftbookClient
 
 ENDED_SHOWN: Final = 20
-"""Of the markets that have ended, the screen has those that were added last."""
+"""How many ended markets the screen shows: those that were added last."""
 TOTALS: Final = {"orders": "orders_accepted", "trades": "trades_executed", "submissions": "submissions_executed"}
-"""Name of a rate -> the counter whose growth it is."""
+"""The counter from which each rate is computed, by the rate's name."""
 
 
 class Source:
@@ -26,19 +26,19 @@ class Source:
     def __init__(self, client: RaftbookClient) -> None:
         self.client = client
         self.rates: defaultdict[str, Rate] = defaultdict(Rate)
-        """Those of TOTALS, and two for each symbol."""
+        """The rates of TOTALS, and a trade rate and an event rate for each symbol."""
 
     async def read(self) -> dict[str, Any]:
         """The current data. Raises UnreachableError or ProblemError if no node returns it."""
         tickers = await self.client.tickers(ended=ENDED_SHOWN)
         stale_since = self.client.stale_since
-        # Of the same node: the client has left one that is cut off from the majority.
+        # Read this second: by now the client has left any node that is cut off from the majority.
         cluster = await self.client.cluster()
         overview = self.overview(self.client.url, cluster, tickers, time.monotonic())
         return overview if stale_since is None else {**overview, "stale_since": stale_since}
 
     async def read_with_rates(self, interval_s: float) -> dict[str, Any]:
-        """The same, with rates measured over `interval_s`."""
+        """Like `read`, with rates measured over `interval_s`."""
         await self.read()
         await asyncio.sleep(interval_s)
         return await self.read()
