@@ -26,7 +26,7 @@ _SECOND: Final = 10**9
 
 
 class Lease:
-    """`renewed_at` and `until` are log times."""
+    """A maker's exclusive use of its account. `renewed_at` and `until` are log times."""
 
     def __init__(self, client: RaftbookClient, account: str, tell: Callable[[str], None]) -> None:
         self._client, self._account, self._tell = client, account, tell
@@ -42,7 +42,7 @@ class Lease:
 
     @property
     def is_guarding(self) -> bool:
-        """Whether a sign of life can still keep the quotes."""
+        """Whether the `cancel_after` timer is still running, so that a renewal keeps the quotes."""
         return self._client.log_time_now < self.renewed_at + GUARD_S * _SECOND
 
     async def acquire(self) -> None:
@@ -83,7 +83,7 @@ class Lease:
         raise ProblemError(409, "account_in_use", detail)
 
     async def _sleep_until(self, log_time: int) -> None:
-        """Commands expire by the cluster's clock, which may differ from this machine's."""
+        """Sleeps until a log time. Commands expire by the cluster's clock, which may differ from this machine's."""
         while (left := log_time - await self._client.log_time()) > 0:  # noqa: ASYNC110 (no event tells it)
             await asyncio.sleep(max(0.01, left / _SECOND))
 

@@ -1,7 +1,7 @@
 """Keeps the rule's orders in the books. For each change in a market, it cancels all, reads its positions, and quotes.
 
-No order of the market is live or under way during that reading. The bound rests on this alone: all that the maker
-remembers only saves work.
+No order of the market is live or under way during that reading. The limit on the loss depends only on this. The maker's
+remembered state merely saves work.
 """
 
 from __future__ import annotations
@@ -26,9 +26,9 @@ if TYPE_CHECKING:
 _Answer = TypeVar("_Answer")
 _LABEL: Final = "raftbook-maker"
 _LOOK_S: Final = 1.0
-"""Between two looks for new questions, halts and limits. A fill wakes the maker earlier."""
+"""Polling interval for new questions, halts and limits. A fill wakes the maker earlier."""
 _REST_S: Final = 0.2
-"""New quotes stand at least so long, so that a busy book is not empty most of the time."""
+"""The minimum lifetime of new quotes, so that a busy book is not empty most of the time."""
 _BATCH: Final = 100
 _RACES: Final = {"submission_expired", "instrument_halted", "instrument_closed", "instrument_ended", "account_blocked"}
 _LASTING_STATUSES: Final = (400, 401, 403, 404, 409)
@@ -55,7 +55,7 @@ class _Market:
 
 
 class Maker:
-    """Without `names`, it quotes all questions and contracts, also new ones.
+    """Quotes the markets in `names`. Without `names`, it quotes all questions and contracts, also new ones.
 
     `on_quote` gets a name and its prices whenever it has quoted them. `tell` gets sentences for the operator.
     """
@@ -114,7 +114,7 @@ class Maker:
         return found[0] if found else {}
 
     async def run(self) -> None:
-        """Quotes until all named markets have ended, or until it is canceled. Then it takes the quotes away."""
+        """Quotes until all named markets have ended, or until the task is canceled. Then it cancels the quotes."""
         filled, is_away, failures = asyncio.Event(), False, 0
         watching = asyncio.create_task(self._watch(filled))
         try:
@@ -132,7 +132,7 @@ class Maker:
                     if not is_away:
                         self._tell(f"the maker waits for the cluster: {error}")
                         filled.set()
-                    # A step renews the guard, which never waits for a back-off.
+                    # Do not back off while the `cancel_after` timer runs: the next step must renew it.
                     is_away, failures = True, 0 if self._lease.is_guarding else failures_after(error, failures)
                 await asyncio.sleep(_REST_S)
                 with suppress(TimeoutError):
@@ -213,12 +213,12 @@ class Maker:
             lacking[asset] = lacking.get(asset, 0) + need
             deposit = f"raftbook deposit {lacking[asset] - spare[asset]:f} {asset} --account {self._account}"
             trouble = {"money": f"{self._account} has too little money to quote; lower the subsidy, or run `{deposit}`"}
-            if self._lease.is_held:  # At the start, `check` says it.
+            if self._lease.is_held:  # At the start, `check` reports it.
                 self._report(market, trouble)
             market.troubles = trouble
 
     async def _count_orders(self) -> None:
-        """Shares the limit of open orders, and finds quotes that others have canceled or an earlier maker has left."""
+        """Divides the open-order limit among the symbols. Detects quotes canceled by others or left by an old maker."""
         (usage,) = await self._read(self._client.usage, account=self._account)
         markets = [market for market in self._markets.values() if market.is_funded]
         symbols = {symbol for market in markets for symbol in self._open_symbols(market)}
@@ -352,7 +352,7 @@ class Maker:
         self._tell(f"some quotes may be left; the exchange cancels them within {GUARD_S} s")
 
     async def _read(self, read: Callable[..., Awaitable[_Answer]], **filters: object) -> _Answer:
-        """Reads nothing older than the last answer, also at a node that lags. It waits out a rate limit."""
+        """Calls `read` for a state no older than the last answer, even at a lagging node. Waits out a rate limit."""
         while True:
             try:
                 return await read(**filters, at_least=self._client.log_index)
@@ -372,7 +372,7 @@ class Maker:
         return {one["symbol"]: (Decimal(one["quantity"]), Decimal(one["paid"])) for one in positions}
 
     def _state(self, market: _Market) -> object:
-        """All that the quotes depend on."""
+        """Returns everything that the quotes depend on. The maker quotes again when this changes."""
         contracts = [self._contracts[symbol] for symbol in self._open_symbols(market)]
         terms = [(self._terms(one["symbol"]), one["status"], one.get("price_band")) for one in contracts]
         return market.left, terms, self._held(market)

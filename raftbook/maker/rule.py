@@ -80,18 +80,18 @@ def money_needed(subsidy: float, answers: int, left: int) -> float:
 
 
 def covered_liquidity(sold: Sequence[float], funds: float, full: float) -> float:
-    """The most liquidity, up to `full`, whose cost the `funds` (subsidy + cash) cover. 0 if there is none."""
+    """Returns the largest liquidity, up to `full`, whose cost `funds` (subsidy + cash) cover, or 0."""
     if _cost(sold, full) <= funds + _ROUNDING * (full + sum(map(abs, sold))):
         return full
     return _last_true(lambda liquidity: _cost(sold, liquidity) <= funds, 0, full)
 
 
 def log_odds(sold: Sequence[float], liquidity: float) -> list[float]:
-    """The place of each answer on its curve."""
+    """Returns each answer's log odds, which is its position on the cost curve."""
     if len(sold) == 1:
         return [sold[0] / liquidity]
     second, first = sorted(sold)[-2:]
-    places = [(one - (first + second) / 2) / liquidity for one in sold]  # These two alone add up to 1.
+    places = [(one - (first + second) / 2) / liquidity for one in sold]  # The top two prices then add up to 1.
     shift = _last_true(lambda by: sum(probability(one + by) for one in places) <= 1, -math.log(len(sold)), 0)
     return [one + shift for one in places]
 
