@@ -57,7 +57,7 @@ class OpenOrders:
         if event.order.status is not OrderStatus.OPEN:
             self._put(new.order_id, None)
         elif old is not None and _keeps_place(event, old):
-            self._put(new.order_id, new.showing(old.visible_quantity))  # The hidden quantity goes first.
+            self._put(new.order_id, new.showing(old.visible_quantity))  # A reduction takes hidden quantity first.
         else:
             self.join(new.showing(new.display_quantity))
 
