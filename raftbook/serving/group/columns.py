@@ -26,13 +26,13 @@ from raftbook.formats.order_files.rows import Row, below_titles, no_names
 from raftbook.serving.group.gradebooks import why_no_person
 
 ROW_NUMBER: Final = re.compile(r"[0-9]{1,3}\.?")
-"""Such an id may change when a row is inserted."""
+"""Matches an id that may be only a row number, and so may change when a row is inserted."""
 PLACEHOLDER: Final = re.compile(
     r"\W*|n[/.]a\.?|(?-i:null|NULL|nan|NaN)|none|false|unknown|tb[ad]|an[oó]n[yi]m\w*|"
     r"not? (name|e-?mail|given|set|provided)",
     re.IGNORECASE,
 )
-"""What a cell holds in place of a value."""
+"""Matches a cell that stands for a missing value, such as `n/a`."""
 HOW_TO_NAME: Final = "with --column, or under Columns on the page"
 
 _SPELLINGS: Final = {
@@ -44,10 +44,10 @@ _SPELLINGS: Final = {
     "id": "id idnumber studentid studentnumber sisuserid matrikelnummer",
     "account": "account accountname konto",
 }
-"""The accounts of earlier imports follow from these. Add no word, since `usual_places` must stay as it is."""
+"""The usual column names of each field. Add no word: `usual_places` must find the columns of earlier imports."""
 _FIELDS: Final = {word: field for field, words in _SPELLINGS.items() for word in words.split()}
 _LATER_FIELDS: Final = {"lastfirst": "name"}
-"""Releases up to 0.4 have not read these. PowerSchool has `LastFirst`."""
+"""Column names that releases up to 0.4 did not read. PowerSchool has `LastFirst`."""
 _OF_NAMES: Final = ("name", "first", "last")
 _WORDS: Final = Words(
     "student pupil learner attendee employee participant player member trader candidate of the s",
@@ -63,11 +63,11 @@ _FILLERS: Final = re.compile(
 )
 """The words that a form puts around the name of a field. `School name` and `Email (parent)` are not the person's."""
 _ROLES: Final = frozenset({"student", "students", "participant", "person", "player", "member", "teilnehmer"})
-"""These usual names also stand in titles, and in a column of roles."""
+"""Usual column names that also occur in titles, and as values in a column of roles."""
 _LOGINS: Final = ("identifier", "username", "login", "userid", "netid", "githubusername")
-"""Such a column may hold names, e-mail addresses or ids. The first one is the best."""
+"""Names of login columns, best first. Such a column may hold names, e-mail addresses or ids."""
 _FEWEST_ALIKE: Final = 3
-"""If a column has one value in this many rows, and no other value, that is a placeholder."""
+"""A value in at least this many rows counts as shared. If all rows have it, it is a placeholder."""
 _LABEL_CELLS: Final = 3
 _MOST_TELLING: Final = 6
 
@@ -77,13 +77,13 @@ def usual_field(name: str) -> str | None:
 
 
 def _field_asked_for(name: str) -> str | None:
-    """`name` for `What is your name?`."""
+    """Returns the field that a form's question asks for, such as `name` for `What is your name?`."""
     bare = plain_name(_FILLERS.sub("", anyascii(name[:200]).lower().replace("_", " ")))
     return usual_field(name) or (None if bare in _ROLES else usual_field(bare)) or _LATER_FIELDS.get(bare)
 
 
 def why_skipped(names: Sequence[str], place: int) -> str:
-    """Beside usual names, words do not count: they would change the accounts of earlier imports."""
+    """Explains a skipped column. A guessed field is only proposed: using it would change earlier accounts."""
     field = _WORDS.field_of(names[place])
     return f"to read it, add {options(names, {place: field})}" if field else "it is no name and no asset"
 
@@ -135,7 +135,7 @@ def _is_name(rows: Sequence[Row], field: str, number: str) -> bool:
 
 
 def _stands_out(first: Row, below: Sequence[Row]) -> bool:
-    """Whether it has only words, above a column of addresses or numbers. Then it is no person."""
+    """Whether `first` looks like column names: it has only words, above a column of addresses or numbers."""
 
     def is_value(cell: str) -> bool:
         return "@" in cell or is_number(cell)
@@ -152,7 +152,7 @@ def _is_person(row: Row, rows: Sequence[Row]) -> bool:
 
 
 def find_header(rows: Sequence[Row], named: Named, notes: list[str]) -> tuple[Row, Named]:
-    """The column names, and `named` with the columns that only their words show. Raises InvalidCommandError."""
+    """Returns the header row, and `named` plus the columns guessed from their words. Raises InvalidCommandError."""
     first = below_titles(rows)
     numbers = [one for one in named if one[1].isdecimal()]
     are_names = any(column == "0" for _, column in numbers) or all(
@@ -212,7 +212,7 @@ def usual_places(names: Sequence[str], rows: Sequence[Row]) -> dict[str, int]:
 
 
 def _best_id(places: Sequence[int], names: Sequence[str], rows: Sequence[Row]) -> int:
-    """Canvas has two ids. The order of the columns must not choose one, since accounts follow from it."""
+    """Chooses among id columns (Canvas has two). Their order must not matter, since accounts derive from the id."""
 
     def rank(place: int) -> tuple[bool, int]:
         only_numbers_rows = all(ROW_NUMBER.fullmatch(row.cell(place) or "0") for row in rows)
@@ -226,7 +226,7 @@ def _has_label(row: Row) -> bool:
 
 
 class Columns:
-    """`places` has the column of each field. Raises InvalidCommandError if the choice is in doubt."""
+    """Assigns a roster's columns to fields, in `places`. Raises InvalidCommandError if the choice is ambiguous."""
 
     def __init__(self, names: Sequence[str], rows: Sequence[Row], named: Named) -> None:
         self._names, self._all_rows, self._named = names, rows, dict(named)
@@ -278,7 +278,7 @@ class Columns:
         return self._counts[place][row.cell(place)] >= _FEWEST_ALIKE
 
     def _values(self, place: int) -> dict[int, str]:
-        """The cells with a value, by their lines."""
+        """Returns the column's non-placeholder cells, by line number."""
         if place not in self._filled:
             self._filled[place] = {
                 row.number: cell
@@ -294,7 +294,7 @@ class Columns:
         return bool(values) and not is_alike
 
     def _lines(self, places: Iterable[int | None]) -> set[int]:
-        """Those that have a value in one of these columns."""
+        """Returns the numbers of the lines that have a value in one of these columns."""
         return {line for place in places if place is not None for line in self._values(place)}
 
     def _free(self) -> list[int]:
@@ -314,7 +314,7 @@ class Columns:
         if field == "account":
             found = [place for place in found if any(row.cell(place) for row in self._all_rows)]
         else:
-            # A family has one last name. And if all rows have one name and one address, a person is repeated.
+            # A column of equal values may still count: a family shares a last name, or one person is repeated.
             has_names = any(self._tells(self.places[one]) for one in _OF_NAMES if one in self.places)
             may_repeat = field in ("first", "last") or has_names == (field == "name")
             found = [place for place in found if (self._values(place) if may_repeat else self._tells(place))]
@@ -328,14 +328,14 @@ class Columns:
         return [] if field in self._closed else [place for place in found if self._tells(place)]
 
     def _take_better_names(self) -> None:
-        """A form without a login leaves its own column empty, and asks for the name in another one."""
+        """Prefers a form's name question if more rows answer it. Without a login, the form's own column is empty."""
         asked = {field: found for field in _OF_NAMES if (found := self._asked_for(field))}
         lines = self._lines(place for found in asked.values() for place in found)
         if self._closed.isdisjoint(_OF_NAMES) and len(lines) > len(self._lines(map(self.places.get, _OF_NAMES))):
             self._set_names({field: self._only(field, found) for field, found in asked.items()})
 
     def _drop_profile_names(self) -> None:
-        """In GitHub Classroom, `name` is from a profile that its owner can change. The teacher sets `identifier`."""
+        """Ignores `name` in a GitHub Classroom roster: students can change it, while the teacher sets `identifier`."""
         free = {plain_name(self._names[place]): place for place in self._free()}
         is_classroom = free.keys() >= {"identifier", "githubusername"} and self._closed.isdisjoint(_OF_NAMES)
         has_only_name = self.places.keys() - {"account"} == {"name"}
@@ -351,7 +351,7 @@ class Columns:
         return [by_name[name] for name in _LOGINS if name in by_name and self._tells(by_name[name])]
 
     def _has_emails(self, place: int) -> bool:
-        """Whether it has the people's own addresses. People with different names share that of their family."""
+        """Whether the column has personal e-mail addresses. One that different names share is a family's address."""
         values = self._values(place)
         names = [at for field, at in self.places.items() if field in _OF_NAMES and usual_field(self._names[at])]
         people = {(cell.casefold(), *(self._values(at).get(line) for at in names)) for line, cell in values.items()}
@@ -367,7 +367,7 @@ class Columns:
                 return
 
     def _take_login(self) -> None:
-        """In GitHub Classroom, everybody has an `identifier`, but only some have a `name`."""
+        """Uses a login column if it identifies more people. In GitHub Classroom, only some people have a `name`."""
         ids = self._values(self.places["id"]) if "id" in self.places else {}
         own_ids = {line for line, cell in ids.items() if not ROW_NUMBER.fullmatch(cell)}
         known = own_ids | self._lines(map(self.places.get, (*_OF_NAMES, "email", "account")))

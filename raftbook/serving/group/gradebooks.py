@@ -32,9 +32,9 @@ def _kind(text: str) -> str:
 
 
 def why_no_person(name: str, detail: str) -> str:
-    """What the row holds instead of a person, or nothing. `detail` is its e-mail address or its id.
+    """Returns what the row holds instead of a person, or "" for a person. `detail` is its e-mail address or its id.
 
-    A test student has an id. A label has none, so somebody who is called Sum still counts.
+    A test student has an id. A label such as a total has none, so somebody who is called Sum still counts.
     """
     kind = "" if "@" in (name or detail) else _kind(name or detail)
     return kind if kind == _TEST_STUDENT or not detail or _kind(detail) else ""

@@ -19,7 +19,7 @@ _KEY_ID_BYTES: Final = 8
 
 
 class PersonalKey(NamedTuple):
-    """`key` is None if another admin key has made it, since its secret is then unknown."""
+    """A person's API key. `key` is None if another admin key created it, since its secret is then unknown."""
 
     state: Literal["new", "exists", "foreign"]
     key_id: str
