@@ -1,4 +1,4 @@
-"""A gateway's file, which says which shards there are: TOML, as strictly read as a cluster's configuration.
+"""Parses a gateway's TOML file, which lists the shards. It is checked as strictly as a cluster's configuration.
 
     [gateway]
     name = "two-shards"
@@ -42,7 +42,7 @@ class _Tables(Struct):
 
 
 class GatewayFile(NamedTuple):
-    """`limits` and `security` are what a node has of that name, for the gateway's own clients."""
+    """A parsed gateway file. `limits` and `security` are as for a node, and apply to the gateway's own clients."""
 
     shard_map: ShardMap
     limits: LimitsConfig
@@ -50,13 +50,13 @@ class GatewayFile(NamedTuple):
 
 
 def load_gateway_file(path_or_name: str | Path) -> GatewayFile:
-    """That file, or the shipped one of that name ("two-shards")."""
+    """Loads the file at this path, or the shipped file of this name, such as "two-shards"."""
     text, folder = read_named(path_or_name, shipped_shard_maps(), kind="shard map")
     return parse_gateway_file(text, file=str(path_or_name), folder=folder)
 
 
 def parse_gateway_file(text: str, *, file: str, folder: Path = Path()) -> GatewayFile:
-    """What `text` (TOML) says; `file` is what error messages call it. Paths in it are relative to `folder`."""
+    """Parses TOML `text`. `file` is its name in error messages. Paths in it are relative to `folder`."""
     document = parse_document(text, file=file, environ={}, known_tables=_Tables.__struct_fields__)
     gateway, _ = document.table("gateway", _Gateway)
     limits, limits_table = document.table("limits", LimitsConfig)
@@ -94,7 +94,7 @@ def _check_url(url: str, shard: Shard, table: Table) -> None:
     try:
         parts = urlsplit(url)
         is_url = parts.scheme in ("http", "https") and bool(parts.hostname) and parts.port is not None
-    except ValueError:  # Of a port that is none.
+    except ValueError:  # An invalid port.
         is_url = False
     if not is_url or url.rstrip("/") != f"{parts.scheme}://{parts.netloc}":
         raise ConfigError(
@@ -106,7 +106,7 @@ def _check_url(url: str, shard: Shard, table: Table) -> None:
 
 
 def _claim(values: Sequence[str], shard: str, owners: dict[str, str], where: str) -> None:
-    """Each of `values` is this shard's from now on. ConfigError where it is another's, or named twice."""
+    """Records `shard` as the owner of `values`. Raises ConfigError if a value already has an owner."""
     for value in values:
         owner = owners.get(value)
         if owner is not None:

@@ -30,7 +30,7 @@ def door_of_gateway(desk: ShardDesk, tls: NodeTls | None, *sources: Metrics) -> 
     )
 
     def tell_log_time(_: Scope) -> list[tuple[bytes, bytes]]:
-        """The latest of all shards, so that no shard takes a command for late that was sent in time."""
+        """Returns the header with the latest log time of all shards, so that no shard finds a timely command late."""
         log_time = max(upstream.client.log_time_now for upstream in desk.shards.upstreams.values())
         return [(LOG_TIME_HEADER.lower().encode(), b"%d" % log_time)]
 
