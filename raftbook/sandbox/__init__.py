@@ -1,4 +1,4 @@
-"""A market that lives, for testing trading programs: real nodes, traders, a past, play money, and faults on request.
+"""A simulated market for testing trading programs: real nodes, traders, past prices, play money and injected faults.
 
 A sandbox is real nodes with a thin layer before their doors. The engine and the doors do not know this layer. It makes
 requests fail on request, and gives new accounts play money. One more process, the director, owns the prices and the
@@ -20,7 +20,7 @@ result is a snapshot and a history for each node. A reset opens a new copy of th
     link.py           the calls between the director and a node
     nodes/            the process of a node, and the layer before its doors
     cluster.py        these processes, as the director sees them
-    director.py       lets the market live, and does what /sandbox asks
+    director.py       drives the market, and carries out requests to /sandbox
     guests.py         the traders as clients of any cluster
     handle.py         `Sandbox`: starts and steers one from Python
     pytest_plugin.py  the fixture

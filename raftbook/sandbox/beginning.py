@@ -1,4 +1,4 @@
-"""The folders from which the nodes start, also after a reset: a snapshot, and a history with the past."""
+"""Writes the folders from which the nodes start, also after a reset: a snapshot, and a history with past trades."""
 
 from __future__ import annotations
 
@@ -42,13 +42,13 @@ def write_beginning(plan: Plan, folder: Path) -> None:
     founding = [RaiseLevel(NEWEST_LEVEL), *(node.to_command() for node in config.nodes), *config.founding_commands]
     # The traders are the whole market, so they have no limits.
     founding += [*config.founding_limits, *(SetAccountLimits(account, 0, 0) for account in TRADERS)]
-    for node in config.nodes:  # So a reset keeps the list of voters.
+    for node in config.nodes:  # Log the signing keys now, so that a reset keeps the list of voters.
         with closing(FileDisk(config.node_folder(node.id, folder), "os")) as disk:
             founding.append(node.to_command()._replace(signing_key=signer_of(disk, node.id).logged_key))
     results = [_accepted(_apply(state, earliest(now), founding))]
     results.append(_accepted(_apply(state, earliest(now), Traders(plan.values, plan.seed).opening(exchange))))
-    # Nobody asks for the orders of the past, and each reset would have to load them. The same limit holds for the
-    # references of transfers, so it leaves room for these.
+    # Keep few closed orders: nobody asks for past ones, and each reset would load them. The same limit applies to the
+    # references of transfers, so leave room for those.
     exchange.registry.closed.kept = len(exchange.funds.queue or ()) // KEPT_IN_ALL + 1 + len(plan.pairs)
     histories = [config.node_folder(node.id, folder) / HISTORY_PATH for node in config.nodes]
     for history in histories:

@@ -24,7 +24,7 @@ _POLL_S: Final = 0.02
 
 
 class Nodes:
-    """`handlers` answer the calls of the nodes. If a node ends by itself, a task of `tasks` raises NodeFailedError."""
+    """Starts and calls the nodes. `handlers` answer their calls. If one dies, a task raises NodeFailedError."""
 
     def __init__(self, folder: Path, tasks: asyncio.TaskGroup, handlers: Handlers, network: PeerNetwork) -> None:
         self._network = network
@@ -85,7 +85,7 @@ class Nodes:
         return await asyncio.gather(*(self._links[node_id].call(name, *arguments) for node_id in sorted(node_ids)))
 
     async def call_all(self, name: str, *arguments: object) -> list[Any]:
-        """The answers of the nodes that serve, without those that are killed meanwhile. A lone node is last."""
+        """Calls each serving node, the cut-off one last. Returns the answers of those not killed meanwhile."""
         answers = []
         for node_id in sorted(self.serving, key=lambda node_id: (node_id == self.cut_off, node_id)):
             with contextlib.suppress(UnreachableError):

@@ -1,4 +1,4 @@
-"""Runs a sandbox: starts its nodes, lets the market live, and does what the routes of /sandbox ask."""
+"""Runs a sandbox: starts its nodes, drives the market, and carries out the requests to /sandbox."""
 
 from __future__ import annotations
 
@@ -34,9 +34,9 @@ from raftbook.trials.processes.local_cluster import ended_at_once
 from raftbook.trials.processes.peer_network import PeerNetwork
 
 _STEP_S: Final = 1.0
-"""Between two steps of the traders."""
+"""The interval between two steps of the traders."""
 _TICK_S: Final = 0.25
-"""Between two steps of a recording, and of a move that takes its time."""
+"""The interval between two steps of a recording, or of a gradual price move."""
 _DOWN_S: Final = 3.0
 """How long a killed leader stays down, unless the fault says otherwise."""
 _POLL_S: Final = 0.02
@@ -48,7 +48,7 @@ _CALLS: Final = ("describe", "set_price", "reset", "add_fault", "take_fault", "e
 async def running(
     options: Options, markets: Markets | None = None, commands_per_s: float = math.inf
 ) -> AsyncIterator[Director]:
-    """A sandbox that answers, in a folder that goes with it. Raises a RaftbookError, also if a node fails later.
+    """Runs a sandbox in a temporary folder. Raises a RaftbookError, also if a node fails later.
 
     `markets` replace the usual ones. The traders send at most `commands_per_s`.
     """
@@ -85,7 +85,7 @@ class Director:
         self._narration: asyncio.Task[None] | None = None
         self._life: asyncio.Task[None] | None = None
         self._return: asyncio.Task[None] | None = None
-        """It brings back a leader that was killed or cut off."""
+        """The task that brings back a leader that was killed or cut off."""
         self._returns_now = asyncio.Event()
         self._begin()
 
@@ -210,7 +210,7 @@ class Director:
                 return {"symbol": symbol, "price": f"{Decimal(text):.{instrument.price_decimals}f}"}
 
     async def _move(self, symbol: str, price: float) -> None:
-        """Other symbols follow, so that cross rates agree. A recording of this one ends, and the traders pause."""
+        """Moves the price, and related symbols so that cross rates agree. Ends its playback, and pauses the traders."""
         index = await self._nodes.call_one("move", symbol, price)
         self._playbacks.pop(symbol, None)
         for other, wanted in self._prices.move(symbol, price).items():
@@ -237,7 +237,7 @@ class Director:
     # Faults.
 
     async def add_fault(self, document: Mapping[str, object], asked_at: str = "") -> dict[str, object]:
-        """`asked_at` is the node that waits to answer. If it is the leader, it kills itself after that."""
+        """Starts a fault. `asked_at` is the node that got the request. If it is to be killed, it answers first."""
         fault = msgspec.convert(document, Fault)
         if fault.kind == "kill_leader":
             return {**document, "killed": await self.kill_leader(fault.seconds, asked_at)}
@@ -266,7 +266,7 @@ class Director:
         return {"faults": []}
 
     async def kill_leader(self, down_s: float | None = None, asked_at: str = "") -> str:
-        """Returns its id."""
+        """Kills the leader, schedules its restart, and returns its id."""
         if len(self.urls) == 1:
             raise ProblemError(409, "one_node", "this sandbox has one node; start it with --nodes 3 to kill leaders")
         async with self._lock:

@@ -1,4 +1,4 @@
-"""Which requests go wrong. Pure: the time is an argument."""
+"""Decides which requests an injected fault affects. Pure: the time is an argument."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ READS: Final = ("GET", "HEAD", "OPTIONS")
 MOST_FAULTS: Final = 100
 MOST_SECONDS: Final = 86_400
 OF_STREAMS: Final = ("silence", "lost_events")
-"""These affect the streams that are open, and wait for no request."""
+"""The faults that affect open streams at once, and do not wait for a request."""
 ORDER_READS: Final = ("/api/v3/order", "/api/v3/openOrders", "/api/v3/allOrders")
 
 _ERRORS: Final = (

@@ -24,12 +24,12 @@ if TYPE_CHECKING:
     from raftbook.client.documents import ReadOptions, Trade
 
 GUARD_S: Final = 10
-"""The exchange cancels the maker's orders if it has not heard of it for so long."""
+"""The maker's `cancel_after` timeout: the exchange cancels its orders after this much silence."""
 _STEP_S: Final = 1.0
 _DEPTH: Final = 50
-"""More levels than the maker has."""
+"""How many book levels are read: more than the maker quotes."""
 _TRADES_READ: Final = 200
-"""In each step. If users make more trades in that time, the older ones do not push the price."""
+"""How many trades each step reads. If users make more in one step, the older ones do not push the price."""
 _RACES: Final = (
     "unknown_order",
     "post_only_would_trade",
@@ -38,23 +38,23 @@ _RACES: Final = (
     "instrument_in_auction",
     "instrument_ended",
 )
-"""The market has changed since it was read. The next step sees that."""
+"""Refusals that only mean that the market has changed since it was read. The next step handles them."""
 _LASTING_PROBLEMS: Final = (400, 401, 403, 404)
 
 
 class _Market:
-    """Where the price of one instrument should be."""
+    """The target price of one instrument."""
 
     def __init__(self, instrument: Instrument, price: int, size: int | None, trade_id: int, seed: object) -> None:
         self.instrument, self.size, self.trade_id = instrument, size, trade_id
         self.status: TradingStatus | None = None
         self.first_size: int | None = None
-        """One measure for all pushes, so that a sale undoes the push of an equal purchase."""
+        """The first usual quote size. It scales all price pushes, so a sale undoes an equal purchase."""
         pair = Pair("base", "quote", instrument.tick_size)
         self._prices = Prices({instrument.symbol: pair}, {"base": price, "quote": 1}, f"{seed} {instrument.symbol}")
 
     def next_price(self, trades: Sequence[Trade], view: ClientView, accounts: Sequence[str]) -> int:
-        """`trades` are the latest ones, oldest first."""
+        """Advances the target price by one step, and returns it. `trades` are the latest, oldest first."""
         instrument, prices = self.instrument, self._prices
         prices.wander(_STEP_S)
         new = [trade for trade in trades if trade["trade_id"] > self.trade_id]
@@ -72,7 +72,7 @@ class _Market:
 
 
 class Guests:
-    """`accounts` are the maker, and the taker if there is one.
+    """Runs the traders through a client. `accounts` are the maker's, and optionally the taker's.
 
     `on_status` gets a symbol and its status whenever that changes. `on_trouble` gets a sentence, once for each cause.
     """
@@ -92,9 +92,9 @@ class Guests:
         self._told: set[tuple[str, ...]] = set()
 
     async def join(self, symbols: Sequence[str], price: Decimal | None, quantity: Decimal | None) -> None:
-        """Checks all that was asked for, and enters nothing. Raises a RaftbookError."""
+        """Checks the symbols, price, quantity and accounts, and enters no order. Raises a RaftbookError."""
         for symbol in symbols:
-            listed = await self._instruments(symbol) or await self._instruments(None)  # The others give a near name.
+            listed = await self._instruments(symbol) or await self._instruments(None)  # For a near name in errors.
             check_symbol(symbol, listed)
             instrument = instrument_from(listed[symbol])
             if listed[symbol]["status"] == TradingStatus.ENDED.label:
@@ -125,8 +125,8 @@ class Guests:
                 )
 
     async def run(self) -> None:
-        """Trades until all instruments have ended, or until it is canceled. Then it takes the quotes away."""
-        await self._guard()  # A key that cannot trade fails here, and leaves nothing to take away.
+        """Trades until all instruments have ended, or until the task is canceled. Then it cancels the quotes."""
+        await self._guard()  # A key that cannot trade fails here, before any quote exists.
         try:
             while self._markets:
                 try:
@@ -158,7 +158,7 @@ class Guests:
         await self._guard()
         orders = await client.orders(account=self._accounts[0], symbol=symbol, **self._fresh())
         holdings = {account: await self._holdings(account, instrument) for account in self._accounts}
-        book["log_index"] = client.log_index  # The guard has raised it, so no two steps name their orders alike.
+        book["log_index"] = client.log_index  # `_guard` has raised it, so each step's order ids are new.
         view = ClientView(
             instrument,
             book,
@@ -183,13 +183,13 @@ class Guests:
             market.instrument = instrument_from((await self._instruments(symbol))[symbol])
 
     async def leave(self) -> None:
-        """Cancels the quotes. Where that fails, the guard does it."""
+        """Cancels the quotes. If that fails, `cancel_after` cancels them."""
         client, maker = self._client, self._accounts[0]
         try:
             async with asyncio.timeout(GUARD_S):
                 reports = [await client.cancel_all(maker, symbol=symbol) for symbol in self._markets]
                 is_done = all(one["status"] == "accepted" or one["reason"] == "instrument_ended" for one in reports)
-                await client.cancel_after(maker, 0 if is_done else 1)  # This one works in a closed instrument too.
+                await client.cancel_after(maker, 0 if is_done else 1)  # This works in a closed instrument too.
         except (RaftbookError, TimeoutError) as error:
             cause = str(error) or "the cluster does not answer"
             self._on_trouble(f"the quotes could not be canceled ({cause}); the exchange does it within {GUARD_S} s")
@@ -228,7 +228,7 @@ class Guests:
 
 
 def _price_of(trade: Trade, instrument: Instrument) -> int:
-    """Prices wander by percentages, so a trade at the floor of a contract counts as one tick above it."""
+    """Returns the trade's price, at least one tick above the floor, since prices move by percentages."""
     return max(instrument.tick_size, price_from(trade["price"], instrument))
 
 

@@ -19,7 +19,7 @@ _LONGEST_LINE_BYTES: Final = 16 << 20
 
 
 class Link:
-    """Run `serve` while you use it."""
+    """One end of the connection between the director and a node. `serve` must run while you use it."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader, self._writer = reader, writer
@@ -31,7 +31,7 @@ class Link:
         return cls(*await asyncio.open_connection(sock=connection, limit=_LONGEST_LINE_BYTES))
 
     async def call(self, name: str, *arguments: object) -> Any:
-        """Raises the other side's RaftbookError as a problem, and UnreachableError if its process has ended."""
+        """Calls a remote handler. Raises its RaftbookError as a problem, or UnreachableError if its process ended."""
         kind, content = "ended", []
         if not self._writer.is_closing():
             number = next(self._numbers)

@@ -1,4 +1,4 @@
-"""What a user can ask of a sandbox. plan.py checks it."""
+"""The options of a sandbox. plan.py checks them."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class Options(NamedTuple):
 
 
 def ccxt_addresses(url: str) -> dict[str, object]:
-    """What replaces all of `exchange.urls["api"]`. An address that stayed there would lead to Binance."""
+    """Returns a replacement for all of ccxt's `exchange.urls["api"]`. Any address left there would lead to Binance."""
     stream = url.replace("http", "ws", 1)
     return {
         "public": f"{url}/api/v3",

@@ -1,4 +1,4 @@
-"""What a user asks of a sandbox, and the plan that follows. It checks all options and files."""
+"""Checks a sandbox's options and files, and builds its plan from them."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ from raftbook.trials.processes.local_cluster import are_free
 from raftbook.vocabulary.commands import AddInstrument, SetAccountLimits
 
 MOST_SYMBOLS: Final = 50
-"""The past of each takes about half a second to trade."""
+"""The most symbols in a sandbox. Generating the past trades of each takes about half a second."""
 _FOR_MORE: Final = (
     ". For other symbols, save https://api.binance.com/api/v3/exchangeInfo in a file, and give it to --exchange-info"
 )
@@ -65,7 +65,7 @@ _STAND_INS: Final = {
 
 
 class Plan(NamedTuple):
-    """`config` is that of the nodes. `prices` and `values` are those at the start."""
+    """Everything needed to start a sandbox. `config` is the nodes'. `prices` and `values` are the initial ones."""
 
     config: Config
     pairs: dict[str, Pair]
@@ -80,7 +80,7 @@ class Plan(NamedTuple):
 
 
 def plan_of(options: Options, folder: Path, markets: Markets | None = None) -> Plan:
-    """The sandbox keeps its files in `folder`. `markets` replace the usual ones. Raises a RaftbookError."""
+    """Builds the plan, with its files in `folder`. `markets` replace the usual ones. Raises a RaftbookError."""
     _check(options)
     addresses = _nodes(options)
     wanted = [*dict.fromkeys(symbol.strip().replace("/", "") for symbol in options.symbols)]
@@ -134,7 +134,7 @@ def plan_of(options: Options, folder: Path, markets: Markets | None = None) -> P
 
 
 def _read_config(name: str) -> Config:
-    """A sandbox has its own cluster and nodes, so the file needs none."""
+    """Reads a configuration. It needs no [cluster] or [[nodes]], since a sandbox has its own."""
     text, folder = read_named(name, shipped_configs(), kind="configuration")
     for table, stand_in in _STAND_INS.items():
         if re.search(rf"^\s*(\[+\s*{table}\s*\]|{table}\s*[=.])", text, re.MULTILINE) is None:
@@ -158,7 +158,7 @@ def _check(options: Options) -> None:
 
 
 def _nodes(options: Options) -> tuple[NodeConfig, ...]:
-    """Clients get the ports from `port` on. FIX clients get those 1,000 higher if they are free, or else any."""
+    """Assigns the nodes' ports: API ports from `port` on, and FIX ports 1,000 higher, or any if those are taken."""
     ports = [*range(options.port, options.port + options.nodes)] if options.port else free_ports(options.nodes)
     for port in ports:
         if not are_free([port]):

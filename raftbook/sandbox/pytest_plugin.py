@@ -1,4 +1,4 @@
-"""The fixture `raftbook_sandbox`. Every run of pytest imports this file, so it imports nothing of weight."""
+"""The fixture `raftbook_sandbox`. Every run of pytest imports this file, so it avoids slow imports."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def raftbook_sandbox(_raftbook_sandbox_process: Sandbox) -> Iterator[Sandbox]:
 
 @pytest.hookimpl(hookwrapper=True)  # pluggy 1.0 lacks the newer `wrapper`, and pytest would not start.
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
-    """A test that fails shows what its accounts did."""
+    """Adds the sandbox's last orders and refusals to the report of a failed test."""
     outcome = yield
     sandbox = (getattr(item, "funcargs", None) or {}).get("raftbook_sandbox")
     if outcome.excinfo is not None or not hasattr(sandbox, "report"):

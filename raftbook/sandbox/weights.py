@@ -1,4 +1,4 @@
-"""What each request weighs at Binance, as its documents said in July 2026. Requests have their names on /ws-api."""
+"""Binance's request weights, as documented in July 2026. Requests are named as on /ws-api."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ FREE_IF_DONE: Final = frozenset(
 )
 """These weigh 1 if they fail, and nothing otherwise."""
 CONNECTION_WEIGHT: Final = 2
-"""Of a new connection to /ws-api."""
+"""The weight of a new connection to /ws-api."""
 
 _NAMES: Final = {
     1: "ping time",

@@ -25,7 +25,7 @@ _PASSED_ON: Final = {signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUI
 _BY_SIGNAL: Final = 128
 _SET_SIGNAL_AT_PARENTS_END: Final = 1
 _ADOPT_ORPHANS: Final = 36
-"""Options of prctl(2)."""
+"""This constant and _SET_SIGNAL_AT_PARENTS_END are options of prctl(2)."""
 _MOST_PORTS: Final = 32
 _LAST_PORT: Final = 65_535
 
@@ -77,7 +77,7 @@ def enclosed(
 
 
 def _loopback(port: int) -> list[tuple[str, int]]:
-    """A server that listens on `localhost` may have either address."""
+    """Returns both loopback addresses, since a server that listens on `localhost` may have either."""
     return [("127.0.0.1", port), ("::1", port)]
 
 
@@ -137,7 +137,8 @@ def run_command(command: Sequence[str], environment: Mapping[str, str], tell: Ca
                 for orphan in _children() - own_children - {process.pid}:
                     os.waitpid(orphan, os.WNOHANG)
             elif received.si_code <= 0 or (received.si_signo == signal.SIGHUP and os.getsid(0) == os.getpid()):
-                # The terminal sends its signals to the command too, except a hangup to the leader of a session.
+                # Forward only signals that the command did not get. The terminal sends it all but a session leader's
+                # hangup.
                 process.send_signal(received.si_signo)
         return code if code >= 0 else _BY_SIGNAL - code
     finally:

@@ -38,7 +38,7 @@ def check_system() -> None:
 
 
 def enter(hosts: Iterable[str], folder: Path) -> None:
-    """From now on `hosts` lead to 127.0.0.1, and other names nowhere. The process must have only one thread.
+    """Enters the namespaces, where `hosts` resolve to 127.0.0.1 and outside names fail. Only one thread may run.
 
     Raises ConfigError if the system does not allow it. The process keeps its user and its files.
     """
@@ -107,7 +107,7 @@ def call(function: str, *arguments: int | bytes | None) -> None:
 
 
 def replace_file(file: Path, content: bytes, folder: Path) -> None:
-    """Only this process and its children see the new content. Call it after `enter`. Raises OSError."""
+    """Bind-mounts `content` over `file`, for this process and its children. Call it after `enter`. Raises OSError."""
     with tempfile.NamedTemporaryFile(dir=folder, delete=False) as own:
         own.write(content)
         os.fchmod(own.fileno(), 0o644)
@@ -115,7 +115,7 @@ def replace_file(file: Path, content: bytes, folder: Path) -> None:
 
 
 def _outside_sockets() -> Iterator[Path]:
-    """The socket files that this user can reach. They ignore networks, so Docker or tmux would start a program outside.
+    """Yields the Unix sockets that this user can reach. Through them, Docker or tmux could start a program outside.
 
     The kernel lists those of this network. A container may also have some of its host, usually in /run.
     """
@@ -132,7 +132,7 @@ def _outside_sockets() -> Iterator[Path]:
 
 
 def _files_under(top: str) -> Iterator[str]:
-    """Those of the first levels, without the disks that are mounted there."""
+    """Yields the files in the first levels under `top`, skipping mounted media."""
     for folder, inner, names in os.walk(top):
         if folder.count("/") - top.count("/") >= 3 or folder.endswith(("/media", "/gvfs")):
             inner.clear()

@@ -1,6 +1,6 @@
-"""The process that passes connections from another network on to loopback ports of its own, and nowhere else.
+"""The relay process: forwards connections from another network namespace, and only to its own loopback ports.
 
-It gets listening sockets over its standard input, and ends with that. A socket stays in the network that made it.
+It gets listening sockets over its standard input, and exits when that closes. Sockets keep their own network.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class Way(NamedTuple):
     addresses: list[tuple[str, int]]
     has_tls: bool = False
     if_closed: str = ""
-    """What the user is told if none answers."""
+    """The note for the user if no address answers."""
 
 
 @functools.cache
@@ -61,7 +61,7 @@ async def _pass_on(way: Way, tls: ssl.SSLContext, reader: asyncio.StreamReader, 
 
 
 async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """A side that has finished writing may still wait for its answer, so only this direction ends."""
+    """Copies one direction. At EOF it only half-closes, since the sender may still wait for its answer."""
     with contextlib.suppress(OSError):
         while data := await reader.read(_READ_BYTES):
             writer.write(data)
@@ -73,7 +73,7 @@ async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> N
 
 
 async def _serve(control: socket.socket, folder: str) -> None:
-    """The message has the Way of each socket."""
+    """Receives the listening sockets and their Ways from `control`, and relays until `control` closes."""
     message, descriptors, _, _ = socket.recv_fds(control, _READ_BYTES, _MOST_SOCKETS)
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     ways = [Way(*way) for way in json.loads(message or "[]")]

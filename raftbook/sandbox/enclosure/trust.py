@@ -36,7 +36,7 @@ _USUAL_ENVIRONMENTS: Final = (
     *("~/.cache/pypoetry/virtualenvs/*", "~/.local/share/virtualenvs/*"),
     *("~/.local/share/pipx/venvs/*", "~/.local/share/uv/tools/*"),
 )
-"""Where a start script may find its Python."""
+"""Glob patterns for the usual locations of Python environments."""
 _LIST_OF_CERTIFI: Final = "lib*/python3*/*-packages/certifi/cacert.pem"
 
 
@@ -51,7 +51,7 @@ def write_certificates(hosts: Iterable[str], folder: Path) -> None:
     shutil.copyfile(Path(__file__).with_name("trust_hook.py"), folder / "sitecustomize.py")
     key = server.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
     (folder / "server.pem").write_bytes(server.certificate.public_bytes(Encoding.PEM) + key)
-    # Root's command may go on as another user, who needs all but the key.
+    # A command run as root may switch to another user, who must be able to read all files but the key.
     for file in folder.iterdir():
         file.chmod(0o600 if file.name == "server.pem" else 0o644)
     folder.chmod(0o755)

@@ -1,7 +1,7 @@
 """Any Python under `raftbook sandbox run` imports a copy of this file as `sitecustomize`, so it must suit old ones.
 
-The package certifi ignores SSL_CERT_FILE, and ccxt, httpx and others ask it whom to trust. This serves an environment
-whose list of CAs was not found at the start.
+The package certifi ignores SSL_CERT_FILE, and ccxt, httpx and others ask it whom to trust. This hook covers an
+environment whose list of CAs was not found at the start.
 """
 
 import contextlib

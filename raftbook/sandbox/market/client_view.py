@@ -1,4 +1,4 @@
-"""The view of the traders, from what a client can read. Their money limits their orders. Pure."""
+"""The traders' view of a market, built from what a client can read. Their money limits their orders. Pure."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ if TYPE_CHECKING:
 
 _LEVELS: Final = 10
 _QUOTES_IN_MONEY: Final = 50
-"""A usual quote takes this part of the money that is free for its side."""
+"""The money that is free for a side, divided by this number, gives the size of a usual quote."""
 _MOST_GROWTH: Final = 1.5
 _USUAL_LOTS: Final = 100
-"""In an instrument without assets."""
+"""The size of a usual quote, in lots, in an instrument without assets."""
 
 
 class Holdings(NamedTuple):
@@ -49,9 +49,9 @@ def _units(text: str, decimals: int) -> int:
 
 
 class ClientView:
-    """`orders` are the maker's. The first of the `holdings` is the maker's too.
+    """A `View` built from a client's reads. `orders` are the maker's, and so is the first of the `holdings`.
 
-    `size` is the usual quantity of a quote. Without it, the money decides, which so many `markets` share.
+    `size` is the usual quantity of a quote. Without it, the size follows from the money, split among `markets`.
     `first_size` is the usual quantity at the start. Pushes of the price are measured by it, so quotes stay near it.
     """
 
@@ -71,7 +71,7 @@ class ClientView:
         self.instrument, self.log_index, self.maker = instrument, book["log_index"], next(iter(holdings))
         self.status = TradingStatus[book.get("status", "trading").upper()]
         self.short_of_money: dict[str, str] = {}
-        """For each account that could not pay for an order: the asset."""
+        """The missing asset of each account that could not pay for an order."""
         self._levels = {Side.BUY: book["bids"], Side.SELL: book["asks"]}
         self._quotes = {
             side: [
@@ -104,12 +104,12 @@ class ClientView:
         return None
 
     def quantity(self, account: str, side: Side, price: int, dollars: float) -> int:
-        """Sets the money for this order aside."""
+        """Returns the quantity of a new order, or 0 if the account cannot place it. Reserves its money."""
         instrument, wanted = self.instrument, int(dollars / LEVEL_DOLLARS * self._usual_size(account, side, price))
         if account != self.maker and self._first_size:
             offered = self.best_of_users(Side.SELL if side is Side.BUY else Side.BUY)
             if offered is not None and SIGN[side] * (price - offered) >= 0:
-                wanted = min(wanted, self._first_size)  # The price must follow before a user's order gets more.
+                wanted = min(wanted, self._first_size)  # Fill a user's order slowly, so the price can follow.
         if instrument.quote_asset is None:
             return allowed_quantity(wanted, price, instrument)
         cost, left = self._cost(side, price), self._left[account]
@@ -140,11 +140,11 @@ class ClientView:
         return min(size, (instrument.max_position or MAX_INTEGER) / _LEVELS)
 
     def _asset(self, side: Side) -> str:
-        """What an order of this side needs."""
+        """Returns the asset that an order of this side spends."""
         return (self.instrument.base_asset if side is Side.SELL else None) or self.instrument.quote_asset or ""
 
     def _cost(self, side: Side, price: int) -> int:
-        """Of one unit of quantity, with its fee. Times `MOST_FEE`, in units of a notional or of the base asset."""
+        """Returns the cost of one unit with its fee, times `MOST_FEE`, in notional units or in the base asset."""
         instrument = self.instrument
         fee = max(0, instrument.maker_fee or 0, instrument.taker_fee or 0)
         if instrument.is_contract:

@@ -19,9 +19,9 @@ Values = Mapping[str, float]
 """What one unit of each asset is worth, in dollars."""
 
 PLAY_DOLLARS: Final = 100_000
-"""What an account gets of each asset."""
+"""How many dollars' worth of each asset a new account gets."""
 _SUPPLY_DOLLARS: Final = 10**10
-"""This value of each asset should fit 64 bits."""
+"""An asset's decimals are chosen so that this many dollars of it fit 64 bits."""
 _LEAST_SUPPLY_DOLLARS: Final = 5 * 10**8
 _NO_LIMIT: Final = Decimal(9_000_000_000)
 """The upper limits of a symbol for recorded prices. Some clients cannot read larger numbers."""
@@ -35,12 +35,12 @@ _USUAL_TICKS: Final = 10_000
 
 _DOLLARS: Final[Values] = dict.fromkeys(("USD", "USDT", "USDC", "FDUSD", "TUSD", "BUSD", "DAI"), 1.0)
 CURRENCIES: Final[Values] = {**_DOLLARS, "EUR": 1.1, "GBP": 1.3, "BRL": 0.2, "TRY": 0.025, "JPY": 0.00625}
-"""Their values never wander."""
+"""The assets with a fixed dollar value, which never drifts."""
 _KNOWN: Final[Values] = {**CURRENCIES, "BTC": 60_000.0, "ETH": 3_000.0, "BNB": 600.0, "SOL": 150.0, "SHIB": 0.00002}
 
 
 class Markets(NamedTuple):
-    """What a sandbox is founded with. Instruments without assets are listed, but have no traders."""
+    """A sandbox's initial assets, instruments and deposits. Instruments without assets get no traders."""
 
     assets: tuple[AddAsset, ...]
     instruments: tuple[AddInstrument, ...]
@@ -48,7 +48,7 @@ class Markets(NamedTuple):
 
 
 class Pair(NamedTuple):
-    """The assets of a symbol, and its smallest step of the price."""
+    """A symbol's base asset, quote asset and tick size."""
 
     base: str
     quote: str
@@ -56,7 +56,7 @@ class Pair(NamedTuple):
 
 
 def pairs_of(instruments: Iterable[AddInstrument]) -> dict[str, Pair]:
-    """By symbol, of the instruments that have assets."""
+    """Returns the Pair of each instrument that has assets, by symbol."""
     return {
         one.symbol: Pair(one.base_asset, one.quote_asset, one.tick_size.mantissa / 10**one.tick_size.decimals)
         for one in instruments
@@ -90,7 +90,7 @@ def _decimals_of(step: Decimal) -> int:
 
 
 def instrument_of(rules: SymbolRules) -> AddInstrument:
-    """The instrument accepts all that the rules allow. Raises InvalidCommandError, ArithmeticError or ValueError."""
+    """Returns an instrument at least as lenient as `rules`. Raises InvalidCommandError, ArithmeticError, ValueError."""
     lots, notional = rules.filter("LOT_SIZE"), rules.filter("NOTIONAL", "MIN_NOTIONAL")
     tick, lot = rules.filter("PRICE_FILTER").tick_size, lots.step_size
     if not tick or not lot:
@@ -182,7 +182,7 @@ def usual_instruments() -> list[AddInstrument]:
 
 
 def for_prices(symbol: str, base: str, quote: str, first_price: Decimal, decimals: int) -> SymbolRules:
-    """A symbol for recorded prices with so many decimals. A lot is worth a dollar at most."""
+    """Returns the rules of a new symbol for recorded prices with `decimals`. A lot is worth at most a dollar."""
     tick = Decimal(10) ** max(min(-decimals, first_price.adjusted() - 3), first_price.adjusted() - 7)
     quote_value = _KNOWN.get(quote, 1.0)
     lot = Decimal(10) ** min(0, math.floor(-math.log10(float(first_price) * quote_value)))
@@ -193,7 +193,7 @@ def for_prices(symbol: str, base: str, quote: str, first_price: Decimal, decimal
 
 
 def values_of(pairs: Mapping[str, Pair], prices: Mapping[str, float]) -> dict[str, float]:
-    """The values at the start, at which these symbols have these `prices`."""
+    """Returns each asset's initial dollar value, chosen so that these symbols have these `prices`."""
     assets = dict.fromkeys(asset for pair in pairs.values() for asset in (pair.base, pair.quote))
     values = {asset: _KNOWN[asset] for asset in assets if asset in _KNOWN}
     while open_pairs := [pair for pair in pairs.values() if pair.base not in values or pair.quote not in values]:
@@ -209,7 +209,7 @@ def values_of(pairs: Mapping[str, Pair], prices: Mapping[str, float]) -> dict[st
 def fit_values(values: dict[str, float], pairs: Mapping[str, Pair], prices: Mapping[str, float]) -> None:
     """Changes the values so that these symbols have these prices.
 
-    The base asset gives way, unless it has already, or is a dollar with a price in something else.
+    It adjusts the base asset, or the quote asset if the base is already fitted or is a dollar priced in a non-dollar.
     """
     fitted: set[str] = set()
     for symbol in sorted(prices, key=lambda symbol: pairs[symbol].quote not in CURRENCIES):
@@ -249,7 +249,7 @@ def check_supply(assets: Iterable[AddAsset], values: Values) -> None:
 def deposits_for(
     account: str, assets: Mapping[str, AddAsset | AssetRecord], values: Values, dollars: int = PLAY_DOLLARS
 ) -> list[Deposit]:
-    """About so many dollars of each asset, in round numbers. If they are sent again, they count once."""
+    """Returns deposits worth about `dollars` of each asset, in round numbers. Sending them again has no effect."""
     deposits = []
     for asset, value in values.items():
         decimals = assets[asset].decimals

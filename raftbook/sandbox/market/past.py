@@ -23,12 +23,12 @@ from raftbook.vocabulary.types import Side
 
 _NS: Final = 10**9
 _CANDLES: Final = ((60, 1_000), (300, 1_000), (900, 1_000), (3_600, 1_000), (86_400, 365))
-"""At least so many candles of each length in seconds are not empty, besides the present one."""
+"""Pairs of (length in seconds, count): at least this many past candles of each length have trades."""
 _TRADED_CANDLES: Final = 1_100
-"""The newest candles, whose trades are executed. They cover the window of the 24-hour ticker."""
+"""How many of the newest candles get their trades from the engine. They cover the 24-hour ticker's window."""
 _TRADES_OF_CANDLE: Final = 4
 _DOLLARS_PER_S: Final = (40, 500)
-"""For each of the four trades of a candle: long ago, and lately. Four orders could not carry a whole day of today."""
+"""Dollars per second in each of a candle's four trades: a base rate, and an extra that fades with age."""
 _GROWTH_NS: Final = 10 * 86_400 * _NS
 _ENTRIES_BETWEEN_TRANSFERS: Final = 16
 
@@ -48,7 +48,7 @@ def past(
     now: int,
     keep_candles: Callable[[dict[str, list[Candle]]], None],
 ) -> Iterator[tuple[int, list[Command]]]:
-    """Entries with their times, which end `now` at `prices`, with quotes. Execute each before you ask for the next.
+    """Yields timed log entries that end at `now` with `prices` and quotes. Execute each before you ask for the next.
 
     Before the first entry, `keep_candles` gets the older candles of a minute, by symbol.
     """

@@ -1,4 +1,4 @@
-"""Where the prices should be. Pure.
+"""Computes the target prices: a random walk, or the playback of a recording. Pure.
 
 Each asset has a value. A symbol's price is the value of its base divided by that of its quote, so cross rates agree.
 """
@@ -18,22 +18,22 @@ from raftbook.vocabulary.commands import AddInstrument
 _DAILY_MOVE: Final = 0.025
 """The standard deviation of a usual day."""
 _SHARED: Final = 0.7
-"""How much assets move together."""
+"""The correlation between the moves of different assets."""
 _PHASE_S: Final = 600.0
 """About how long the market stays quiet or wild."""
 _WILDNESS: Final = 0.5
 _WIDEST_MOVE: Final = 1_000
-"""A user can move a price to so many times the first one, or that part of it."""
+"""A user can move a price up or down by at most this factor from the first price."""
 _MOST_POINTS: Final = 16
 """If more recorded prices are due at once, only gaps, extremes and the last are traded."""
 _TINY_GAP: Final = 0.001
-"""A share of the price. The quotes at an open reach further."""
+"""The relative size up to which `_thinned` may drop a gap. The quotes at an open reach further."""
 _MOST_MOVES: Final = 32
 """The most moves in one call of `advance`. The rest of the recording waits for the next call."""
 
 
 class Prices:
-    """The same seed gives the same path. A symbol in `fixed` stays at its price there, until `set` changes that."""
+    """A random walk of all prices, repeatable by seed. A symbol in `fixed` keeps its price until `set` changes it."""
 
     def __init__(self, pairs: Mapping[str, Pair], values: Values, seed: object) -> None:
         self.pairs = pairs
@@ -52,7 +52,7 @@ class Prices:
         return {symbol: self.of(symbol) for symbol in self.pairs}
 
     def set(self, symbol: str, price: float) -> None:
-        """Other symbols with its base asset follow."""
+        """Sets a symbol's price. Other symbols with the same base asset follow."""
         if symbol in self.fixed:
             self.fixed[symbol] = price
         else:

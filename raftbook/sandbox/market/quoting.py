@@ -20,15 +20,15 @@ LEVEL_DOLLARS: Final = 9_000
 TRADE_DOLLARS: Final = 1_500
 SIGN: Final = {Side.BUY: 1, Side.SELL: -1}
 _SPARE_LEVELS: Final = 8
-"""A quote stays until it is so many levels behind the last one."""
+"""A quote is canceled when it is more than this many levels beyond the maker's usual depth."""
 _TAKEN_LEVELS: Final = 3
-"""How far from the fair price a taker trades."""
+"""How many levels from the fair price the taker's limit is."""
 _LONGEST_STEP: Final = 0.1
-"""Of the price, between two trades of a move."""
+"""The largest step between two trades of a move, as a fraction of the price."""
 
 
 class View(Protocol):
-    """What the traders know of an instrument and of themselves. The maker quotes so many `levels` a side."""
+    """What the traders know about an instrument and their own orders. The maker quotes `levels` prices per side."""
 
     instrument: Instrument
     status: TradingStatus
@@ -43,7 +43,7 @@ class View(Protocol):
         """The best price of all other orders."""
 
     def quantity(self, account: str, side: Side, price: int, dollars: float) -> int:
-        """Of a new order. 0 if the account cannot pay for one."""
+        """Returns the quantity for a new order, or 0 if the account cannot pay for one."""
 
 
 def units_of(price: float, instrument: Instrument) -> int:
@@ -61,7 +61,7 @@ def _in_range(price: int, instrument: Instrument) -> int:
 
 
 def step_towards(last: int, target: int, instrument: Instrument) -> int:
-    """How far the next trade may go. It stays well within the price band."""
+    """Returns the next trade's price on the way from `last` to `target`. It stays well within the price band."""
     share = min(_LONGEST_STEP, (instrument.price_band or math.inf) / 20_000)
     most = max(1, int(last * share) // instrument.tick_size) * instrument.tick_size
     return max(last - most, min(target, last + most))
@@ -76,7 +76,7 @@ def pushed(price: float, quotes_bought: float, tick: int) -> float:
 
 
 def allowed_quantity(quantity: int, price: int, instrument: Instrument) -> int:
-    """The nearest one that an order at this price can have."""
+    """Returns the nearest quantity that an order at this price may have."""
     lot = instrument.lot_size
     least = max(instrument.min_quantity or 1, -(-(instrument.min_notional or 0) // price))
     most = min(instrument.max_quantity or MAX_INTEGER, (instrument.max_notional or MAX_INTEGER // 4) // price)
@@ -84,7 +84,7 @@ def allowed_quantity(quantity: int, price: int, instrument: Instrument) -> int:
 
 
 def spacing_at(price: int, tick: int) -> int:
-    """Between two quotes: a round number of ticks, near a ten-thousandth of the price."""
+    """Returns the distance between two quotes: a round number of ticks, near a ten-thousandth of the price."""
     ticks = max(1, price // tick // 10_000)
     power: int = 10 ** (len(str(ticks)) - 1)
     return tick * power * max(factor for factor in (1, 2, 5) if factor * power <= ticks)
@@ -118,7 +118,7 @@ class Quoting:
         return [*commands, *self._sized(taker, side, _in_range(limit, self._instrument), dollars)]
 
     def cancels(self, side: Side, price: int, *, is_taken: bool = False) -> list[Command]:
-        """Of the quotes that are too far from the price. Also of those at it or beyond, unless they are to be taken."""
+        """Returns cancels for quotes too far from `price`, and unless `is_taken`, for those at or through it."""
         farthest = self._reach(price, self._view.levels + _SPARE_LEVELS)
         return [
             CancelOrder(self._view.maker, order_id, None)
@@ -127,7 +127,7 @@ class Quoting:
         ]
 
     def quotes(self, side: Side, price: int) -> list[Command]:
-        """Those that are missing behind the price. The nearest are the smallest."""
+        """Returns orders for the missing quotes on this side of `price`. The nearest are the smallest."""
         spacing, sign = spacing_at(price, self._instrument.tick_size), SIGN[side]
         quoted = {one for _, one in self._view.quotes(side)}
         best = sign * ((sign * price - 1) // spacing) * spacing
@@ -139,7 +139,7 @@ class Quoting:
         return commands
 
     def _reach(self, price: int, levels: int) -> int:
-        """So many levels, or as many as the limit of open orders allows. During a move, old ones count too."""
+        """Returns the price distance of `levels` quotes, capped by the open-order limit, with room for old quotes."""
         most = max(1, (self._instrument.max_open_orders or MAX_INTEGER) // 3 - 1)
         return min(levels, most) * spacing_at(price, self._instrument.tick_size)
 
@@ -148,7 +148,7 @@ class Quoting:
         return [self.order(account, side, price, quantity)] if quantity else []
 
     def order(self, account: str, side: Side, price: int, quantity: int) -> NewOrder:
-        """The maker's order rests, and that of the taker does not."""
+        """Returns a limit order: GTC for the maker, IOC for the taker."""
         instrument, is_maker = self._instrument, account == self._view.maker
         return NewOrder(
             instrument.symbol,

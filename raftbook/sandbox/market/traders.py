@@ -37,7 +37,7 @@ TRADERS: Final = (MAKER, TAKER)
 _RESERVE: Final = "sandbox-reserve"
 _FUNDS_DOLLARS: Final = 10**9
 _LEVELS: Final = 28
-"""Of each side. A taker may take a few before the maker quotes again."""
+"""How many levels the maker quotes on each side. A taker may take a few before the maker quotes again."""
 _FEWEST_LEVELS: Final = 20
 """If users leave fewer on a side, the maker adds quotes at once."""
 _EXACT_ROUNDS: Final = 100
@@ -48,7 +48,7 @@ _MOST_ROUNDS: Final = 1_000
 
 
 class Traders:
-    """`values` are those at the start. They give the sizes of the orders."""
+    """Makes the traders' commands. `values` are the assets' initial dollar values, which set the order sizes."""
 
     def __init__(self, values: Values, seed: object) -> None:
         self._values = values
@@ -56,7 +56,7 @@ class Traders:
         self._random = Random(f"traders {seed}")  # noqa: S311 (repeatable numbers are wanted)
 
     def opening(self, exchange: Exchange) -> list[Command]:
-        """They get money, and pay no fees."""
+        """Returns the commands that fund the traders and set their fees to zero."""
         commands: list[Command] = []
         for account in TRADERS:
             commands += deposits_for(account, exchange.assets, self._values, _FUNDS_DOLLARS)
@@ -109,7 +109,7 @@ class Traders:
     def move(
         self, exchange: Callable[[], Exchange], symbol: str, target: int, *, is_gap: bool = False
     ) -> Iterator[list[Command]]:
-        """Moves the price by trades, until the last one has `target`. Execute each list before you ask for the next.
+        """Yields command lists that move the last trade price to `target`. Execute each before you ask for the next.
 
         It stops at the prices of users' orders, so a stop that is triggered finds quotes near its price.
         In a gap, the traders quote only around the target.
@@ -129,7 +129,7 @@ class Traders:
                 yield [*orders.transfers(), *orders.beyond_band(commands, target, last)]
                 continue
             if not number and book.has_stops and orders.has_quotes_beyond(last):
-                # A refill has left the last price behind. Trades at these quotes would jump over the stops between.
+                # A refill moved the quotes past the last price. Requote, or trades would skip the stops in between.
                 yield orders.step(last, None)
                 continue
             price = step_towards(last, target, book.instrument)
@@ -175,7 +175,7 @@ class _ExchangeView:
         self._notional_of_dollar = 10**notional_decimals / values[instrument.quote_asset]
 
     def quantity(self, account: str, side: Side, price: int, dollars: float) -> int:
-        """Worth no more than so many dollars of either asset at the start, so that the money lasts at any price."""
+        """Returns a quantity worth at most `dollars` of either asset at the start, so the money lasts at any price."""
         del account, side
         wanted = int(dollars * min(self._quantity_of_dollar, self._notional_of_dollar / price))
         if limit := self.instrument.max_position:
@@ -207,7 +207,7 @@ class Orders(Quoting):
         return [self.order(MAKER, side, price, quantity), self.order(TAKER, other, price, quantity)]
 
     def trade_at(self, price: int, last: int) -> list[Command]:
-        """The taker takes all orders up to the price, and last one of the maker's there. The quotes follow.
+        """Returns commands that trade all orders up to `price`, end with a trade there, and move the quotes along.
 
         If stops wait, both sides are quoted before the trade at the price, because a stop may need either side.
         """
@@ -219,7 +219,7 @@ class Orders(Quoting):
         quantity = self._view.quantity(MAKER, side, price, TRADE_DOLLARS * self._random.lognormvariate(0, 1))
         commands = self.cancels(side, price, is_taken=True)
         if self._book.has_stops or self._book.inactive:
-            # The other side can follow only when the way is free. Its old quotes stay until then.
+            # Requote the other side only after the orders on the way are taken. Its old quotes stay until then.
             before = price + SIGN[side] * self._instrument.tick_size
             on_the_way = self.within(side, before)
             commands += [*self.quotes(side, price), *self._takes(other, before, on_the_way)]
@@ -265,7 +265,7 @@ class Orders(Quoting):
         return commands
 
     def refill(self, last: int) -> list[Command]:
-        """A thin side gets more quotes behind those that are left, so the next orders fill as they would have.
+        """Returns quotes that deepen a thin side. They go behind the remaining ones, so the next fills do not change.
 
         If users have opened a gap that is wider than a whole side, the maker quotes anew around its middle.
         """
@@ -306,7 +306,7 @@ class Orders(Quoting):
         return min((one for one in found if low < one < high), key=lambda one: abs(one - last), default=price)
 
     def transfers(self) -> list[Command]:
-        """If one of the two runs short of an asset, the other one shares."""
+        """Returns transfers that even out an asset between maker and taker when one of them runs short."""
         commands = [*self._within_position_limit()]
         for asset in filter(None, (self._instrument.base_asset, self._instrument.quote_asset)):
             free = {
@@ -320,7 +320,7 @@ class Orders(Quoting):
         return commands
 
     def _within_position_limit(self) -> Iterator[Command]:
-        """A balance above `max_position` forbids all buys. So a third account keeps it, and they sell on credit."""
+        """Moves large balances to a reserve account, since `max_position` would block buys. They sell on credit."""
         asset, limit = self._instrument.base_asset, self._instrument.max_position
         if asset is None or limit is None:
             return

@@ -34,11 +34,11 @@ Reply = tuple[int, int | None, Mapping[str, str], bytes]
 """The status, the log index, other headers and the body."""
 
 _TARGETS_KEPT: Final = 1_024
-"""A simulation repeats the same few requests, so their paths and parameters are read once."""
+"""The size of the cache of parsed paths and parameters. A simulation repeats the same few requests."""
 
 
 class _Desk(NodeDesk):
-    """A node holds a single command for one loop iteration, to enter it with those of others. Here are no others."""
+    """Submits a single command at once. A node would wait one loop iteration to batch it with other callers'."""
 
     def submit(
         self,
@@ -69,7 +69,7 @@ class Calls:
         self._service.check_whole()
         try:
             scope, endpoint = self._target(method, path, parameters)
-            if endpoint is None:  # The router says what exists instead.
+            if endpoint is None:  # Let the router write the error.
                 return _reply_of(await _messages_of(self._router, scope))
             handler, query = endpoint
             result = await handler(Request({**scope}, partial(_body_message, body)), query)

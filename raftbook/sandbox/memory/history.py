@@ -19,7 +19,7 @@ from raftbook.vocabulary.execution import EntryResult
 _AnswerT = TypeVar("_AnswerT")
 
 _MOST_WAITING_BYTES: Final = 1 << 20
-"""Events wait until somebody asks, or until they are this large. Many at once cost the store much less."""
+"""Events are buffered until a query comes, or until they reach this size. The store is much faster in batches."""
 
 
 def answer_of(reader: Reader, question: Query) -> object:
@@ -32,7 +32,7 @@ def _terms_in(state: Callable[[], StateMachine], symbols: list[str]) -> TermGrou
 
 
 class MemoryHistory:
-    """Stands where a node has its HistoryKeeper. It opens its store when that is first needed."""
+    """Replaces a node's HistoryKeeper. It opens its store on first use."""
 
     fault: str | None = None
     used_ratio = 0.0
@@ -46,13 +46,13 @@ class MemoryHistory:
         self._open_store = open_store
         self._store: Store | None = None
         self._index: int | None = None
-        """Up to where the store has to catch up."""
+        """The log index up to which the store has to catch up."""
         self._items: list[bytes] = []
         self._size_bytes = 0
 
     @property
     def store(self) -> Store:
-        """It has all that is applied."""
+        """The store, with all applied entries added."""
         return self._caught_up()
 
     def executed(self, result: EntryResult) -> None:

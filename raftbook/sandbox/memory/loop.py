@@ -19,7 +19,7 @@ from raftbook.client.blocking import Runner
 _T = TypeVar("_T")
 
 LONGEST_WAIT_S: Final = 120.0
-"""No request waits as long. A call that does waits for news that only the caller can cause."""
+"""No request takes this long. A call that does is waiting for an event that only the caller can cause."""
 
 
 class _Loop(asyncio.BaseEventLoop):
@@ -63,17 +63,17 @@ class _Loop(asyncio.BaseEventLoop):
             self.stop()
 
     def _process_events(self, _events: None) -> None:
-        """There are no sockets."""
+        """Does nothing: there are no sockets."""
 
     def _write_to_self(self) -> None:
-        """It never sleeps, so nothing has to wake it."""
+        """Does nothing: the loop never sleeps, so nothing has to wake it."""
 
     def __del__(self, *_: object) -> None:
-        """It holds nothing that must be closed."""
+        """Does nothing: the loop holds nothing that must be closed."""
 
 
 class _CtrlCAfterwards:
-    """Ctrl-C waits for the end of the block, so that it leaves no command half done. A second one does not wait."""
+    """Defers Ctrl-C to the end of the block, so that no command is left half done. A second Ctrl-C acts at once."""
 
     _is_pressed = False
 
@@ -97,7 +97,7 @@ class _CtrlCAfterwards:
 
 
 class InlineLoop(Runner):
-    """When a call returns, all its effects are done: feeds have their messages, and local books are current."""
+    """Runs each call until all its effects are done: feeds have their messages, and local books are current."""
 
     def __init__(self) -> None:
         self._loop = _Loop()
@@ -140,7 +140,7 @@ class InlineLoop(Runner):
         return future
 
     def pass_time(self, duration_s: float) -> None:
-        """For timers, such as that of a feed with an interval. Call it on the loop."""
+        """Advances the loop's clock, so that timers such as a feed's interval fire. Call it on the loop."""
         self._loop.now += duration_s
 
     def stop(self) -> None:

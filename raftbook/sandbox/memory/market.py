@@ -1,4 +1,4 @@
-"""The traders of the sandbox, by the clock of an exchange in memory."""
+"""Runs the sandbox's traders on the clock of an exchange in memory."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _MOST_STEPS: Final = 150
 
 
 class Market:
-    """The maker quotes at once. Raises ConfigError if the configuration has no money for the traders.
+    """The traders of an exchange in memory. They quote at once. Raises ConfigError if they cannot be funded.
 
     It holds only plain values and not the service, so it can be copied.
     """
@@ -78,7 +78,7 @@ class Market:
                 service.execute(commands, _ORIGIN)
 
     def set_price(self, service: MemoryService, symbol: str, price: Decimal) -> None:
-        """Other symbols follow, so that cross rates agree. Raises ProblemError."""
+        """Moves the price, and related symbols so that cross rates agree. Raises ProblemError."""
         check_symbol(symbol, service.state.exchange.instruments)
         if symbol not in self._first_prices:
             detail = f"{symbol} has no traders; they trade only the instruments of the configuration with both assets"

@@ -1,4 +1,4 @@
-"""What stands behind the desk in place of a node. Each submission is an entry of the log, and is executed at once."""
+"""The service that replaces a node behind the desk. Each submission is one log entry, and is executed at once."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ from raftbook.vocabulary.readers.encoded_orders import EncodedOrder, Submission
 from raftbook.vocabulary.types import NEWEST_LEVEL
 
 NODE: Final = NodeConfig(id="n1", peer_address="in-memory.invalid:2", api_address="in-memory.invalid:1")
-"""No program that is given these addresses reaches anything."""
+"""The only node. Its addresses are invalid on purpose, so that no program can connect to them."""
 
 _OF_THE_CLUSTER: Final = (AddNode, PromoteNode, RemoveNode, RaiseLevel)
 
@@ -69,7 +69,7 @@ class MemoryService:
     has_joined = ready = reaches_majority = True
 
     def __init__(self, config: Config, now_ns: int, log: Sequence[bytes] = ()) -> None:
-        """With the `log` of another service, it becomes a copy of that."""
+        """Starts a new exchange, or replays the `log` of another service to become a copy of it."""
         self.jobs = Jobs()
         limits = replace(config.limits, key_requests_per_s=0, address_requests_per_s=0)
         self.config = replace(config, nodes=(NODE,), limits=limits, security=SecurityConfig(), binance=BinanceConfig())
@@ -92,13 +92,13 @@ class MemoryService:
         self.nodes = known_nodes(self.config, NODE.id, self.state.exchange.nodes)
 
     def _found(self, config: Config) -> None:
-        # Time may stand still here, and then a used allowance would never come back.
+        # Turn the limits off: time may stand still here, so a used allowance would never refill.
         founding = (*config.founding_commands_at(self.log_time_now), SetAccountLimits(max_open_orders=0, allowance=0))
         key = NODE.to_command()._replace(signing_key=self.signer.logged_key)
         self.execute([RaiseLevel(NEWEST_LEVEL), NODE.to_command(), key, *founding], CONFIGURATION_ORIGIN)
 
     def close(self) -> None:
-        """Frees the past at once. The service is part of cycles, which the garbage collector finds only much later."""
+        """Frees the history and the log now. The service is in reference cycles, which are collected much later."""
         self.history.close()
         self.log.clear()
         self._publisher = Publisher(0)
@@ -107,7 +107,7 @@ class MemoryService:
     # The log.
 
     def execute(self, commands: Iterable[Command], origin: str) -> EntryResult:
-        """Without the checks of the desk. When it returns, all holders of a settled contract are paid."""
+        """Executes commands without the desk's checks. On return, all holders of a settled contract are paid."""
         not_after = self.log_time_now + int(DEFAULT_NOT_AFTER_S * 1e9)
         encoded = tuple([encode_command(command, not_after) for command in commands])
         result = self._apply([RawRun(origin, self._last_sequence(origin) + 1, encoded)])
@@ -116,7 +116,7 @@ class MemoryService:
         return result
 
     def pass_time(self, until_ns: int) -> None:
-        """Each order expires at its own time, by an empty entry. So does each step of a schedule run."""
+        """Advances the clock, with an empty log entry at the time of each order expiry and schedule step."""
         while (due := self.state.exchange.next_expiry) is not None and due <= until_ns:
             self.log_time_now = max(self.log_time_now, due)
             self._apply([])
@@ -210,7 +210,7 @@ class MemoryService:
         raise NotEnabledError("an exchange in memory has no FIX sessions; use the sandbox")
 
     def stop_waiting(self, first_sequence: int) -> None:
-        """Nobody ever waits."""
+        """Does nothing: no submission ever waits."""
 
     async def submission(self, origin: str, first_sequence: int, count: int, *, wait_s: float) -> list[Report]:
         last = self._last_sequence(origin)

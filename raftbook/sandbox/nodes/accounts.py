@@ -1,4 +1,4 @@
-"""Any name or API key is an account, which has its play money before the first read sees it."""
+"""Turns any name or API key into an account, and deposits its play money before the first read."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _ACCOUNTS_PATH: Final = "/v1/accounts/"
 
 
 def account_of_key(key: bytes) -> str:
-    """The key itself, if an account can have this name. Otherwise its beginning, and a digest of all of it."""
+    """Returns the key's account: the key itself if it is a valid name, else its beginning plus a digest."""
     text = key.decode("latin-1")
     if IDENTIFIER_PATTERN.fullmatch(text):
         return text
@@ -29,7 +29,7 @@ def account_of_key(key: bytes) -> str:
 
 
 def accounts_of_request(scope: Scope) -> list[str]:
-    """Those that its key, its query and its path name. The key is replaced by the name of its account."""
+    """Returns the accounts that a request's key, query and path name. Replaces the key header with its account."""
     accounts = parse_qs(scope["query_string"].decode("latin-1")).get("account", [])[:1]
     if scope["path"].startswith(_ACCOUNTS_PATH):
         accounts.append(scope["path"].removeprefix(_ACCOUNTS_PATH))
@@ -41,7 +41,7 @@ def accounts_of_request(scope: Scope) -> list[str]:
 
 
 async def open_accounts(service: SandboxService, accounts: Iterable[str]) -> None:
-    """Returns when they have money. Raises a RaftbookError if the cluster cannot give it now."""
+    """Deposits play money for new accounts, and waits for it. Raises a RaftbookError if the cluster cannot."""
     if not await service.submit_own(service.submissions.play_money(accounts)):
         raise NoQuorumError("the sandbox has no leader to give this account its play money; try again")
 

@@ -17,7 +17,7 @@ _MESSAGES_A_SECOND: Final = 5
 
 
 class ConnectionRules:
-    """Ends the connection when a rule says so. Only a pong with the payload of a ping is an answer."""
+    """Enforces these rules on one connection, by closing it. A pong counts only if it has a ping's payload."""
 
     def __init__(self, socket: PingingSocket, *, limits_messages: bool) -> None:
         self.limits_messages = limits_messages
@@ -53,6 +53,6 @@ class ConnectionRules:
         self._next_ping = self._loop.call_later(_PING_INTERVAL_S, self._ping)
 
     def _hear(self, pong: bytes | None) -> None:
-        """A pong answers the earlier pings too (RFC 6455, section 5.5.3)."""
+        """Counts a ping or pong. A pong also answers all earlier pings (RFC 6455, section 5.5.3)."""
         if self.admits_message() and pong is not None and pong in self._unanswered:
             del self._unanswered[: self._unanswered.index(pong) + 1]

@@ -1,4 +1,4 @@
-"""What stands between a WebSocket and its door: play money for new accounts, limits and faults."""
+"""The layer between a WebSocket and its door: play money for new accounts, limits and faults."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ class Setting(NamedTuple):
 
 
 class SandboxConversation:
-    """A message waits if it names a new account, or if it may meet a fault."""
+    """Passes messages on to the door. It first holds any that names a new account, or that a fault may affect."""
 
     def __init__(self, setting: Setting, begin: Begin, socket: FaultySocket) -> None:
         self._setting = setting
@@ -159,7 +159,7 @@ class FaultySocket:
         self._socket = socket
         self.works: list[Coroutine[None, None, None]] | None = None
         self.changes: list[tuple[object, Change]] = []
-        """Each waits for the answer with this id."""
+        """Pending changes of answers, each with the id of the answer that it waits for."""
         self.silent_until = 0.0
         self.events_to_lose = 0
 

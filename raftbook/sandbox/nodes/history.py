@@ -16,7 +16,7 @@ from raftbook.records.history.worker.process import connected_history, locked_fo
 
 
 class _Thread(threading.Thread):
-    """Stands for the history's process."""
+    """A thread that replaces the history's process."""
 
     def __init__(self, connection: socket.socket, for_terms: socket.socket, settings: Settings) -> None:
         super().__init__(name="history", daemon=True)
@@ -42,7 +42,7 @@ class _Thread(threading.Thread):
             self._connection.shutdown(socket.SHUT_RDWR)
 
     def wait(self) -> int:
-        """Does not block the loop, since the thread may need it to end. `close` waits."""
+        """Returns at once: the thread may need the event loop in order to end. `close` does the waiting."""
         return 0
 
     def close(self) -> None:

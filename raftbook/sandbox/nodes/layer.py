@@ -1,4 +1,4 @@
-"""What a request passes before the doors of a sandbox: it waits for a reset, meets its fault, and opens its account."""
+"""Middleware in front of a sandbox's doors: holds requests during a reset, applies faults, and opens accounts."""
 
 from __future__ import annotations
 
@@ -63,18 +63,18 @@ _GONE_PAGE: Final = (
 
 
 class Layer:
-    """The application of the server. It outlives the services, of which each reset makes a new one."""
+    """The server's ASGI application. It outlives the services, since each reset creates a new service."""
 
     def __init__(self, director: Link) -> None:
         self.has_faults = False
         """If true, the director is asked whether a request meets a fault."""
         self.unknown_requests: Counter[str] = Counter()
-        """How often each was asked for since the last reset."""
+        """How often each unsupported request has come since the last reset."""
         self._director = director
         self._is_open = asyncio.Event()
         self._requests: set[asyncio.Task[object]] = set()
         self._sockets: weakref.WeakKeyDictionary[FaultySocket, str] = weakref.WeakKeyDictionary()
-        """The path of each."""
+        """The WebSockets, each with its path."""
         self._app: ASGIApp
         self._service: SandboxService
         self._limits: BinanceLimits
@@ -86,7 +86,7 @@ class Layer:
         self._is_open.set()
 
     def close(self) -> None:
-        """Ends all that is under way. New requests wait."""
+        """Closes all WebSockets and cancels the requests in progress. New requests wait for `open`."""
         self._is_open.clear()
         self.unknown_requests.clear()
         if self._sockets:
@@ -199,7 +199,7 @@ class Layer:
         await response(scope, receive, send)
 
     async def _fault_of_request(self, scope: Scope) -> Fault | None:
-        """The trading page reads all the time, and would use up every fault."""
+        """Returns the fault for this request. Browser reads get none: the trading page would use up every fault."""
         if scope["method"] in READS and _is_of_browser(scope):
             return None
         is_signed = header_of(scope, KEY_HEADER) is not None
@@ -242,7 +242,7 @@ class Layer:
 
 
 def _take_host_of_binance(scope: Scope) -> None:
-    """A node answers only to its own names, and to its own pages. Some clients send Binance as their origin."""
+    """Rewrites a request to a Binance host as a local one, since a node refuses foreign hosts and origins."""
     host = (header_of(scope, b"host") or "").lower().partition(":")[0]
     if host in HOSTS:
         others = [header for header in scope["headers"] if header[0] not in (b"host", b"origin", b"sec-fetch-site")]
@@ -277,7 +277,7 @@ def _is_of_browser(scope: Scope) -> bool:
 
 
 def _refusal(scope: Scope, problem: ProblemError) -> ASGIApp:
-    """In the words of the request's door."""
+    """Returns the error response in the format of the request's door."""
     return refusal(in_words_of_binance(problem)) if _is_for_binance(scope) else problem_response(problem)
 
 

@@ -15,12 +15,12 @@ from raftbook.serving.doors.binance.common.rate_limits import limit_json, withou
 from raftbook.vocabulary.events import Trade
 
 REFUSALS_UNTIL_BAN: Final = 10
-"""So many requests of one minute get a 429. The next one begins a ban. Binance does not publish its number."""
+"""This many requests in one minute get a 429. The next one starts a ban. Binance does not publish its number."""
 FIRST_BAN_S: Final = 120
 _LONGEST_BAN_S: Final = 3 * 86_400
 _TRADED_KEPT: Final = 100_000
 _CONNECTIONS: Final = Limit("CONNECTIONS", 300, "MINUTE", 5)
-"""It holds unless another is listed."""
+"""The default limit on connections, used unless `rateLimits` lists one."""
 _REFUSALS: Final = Limit("refusals", REFUSALS_UNTIL_BAN, "MINUTE")
 
 
@@ -77,7 +77,7 @@ class BinanceLimits:
         self._counts: dict[tuple[Limit, str], tuple[int, int]] = {}
         """By limit and account: the number of the interval, and the count in it."""
         self._traded: dict[int, None] = {}
-        """The latest orders that have traded."""
+        """The ids of the latest orders that have traded, as an ordered set."""
         self._ban_s = 0
         self._banned_until = 0.0
 
@@ -145,7 +145,7 @@ class BinanceLimits:
             self._add(limit, count, account)
 
     def _give_back_traded(self) -> None:
-        """Only unfilled orders count. So the first trade of an order lowers the counts of its account."""
+        """Lowers an account's order counts at each order's first trade, since only unfilled orders count."""
         for trade in self._new_trades():
             sides = (trade.maker_order_id, trade.maker_account), (trade.taker_order_id, trade.taker_account)
             for order_id, account in sides:

@@ -1,4 +1,4 @@
-"""The process of a sandbox's node. It does what the director calls, and ends when the director does."""
+"""The process of a sandbox's node. It serves the director's calls, and exits when the director does."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ class Node:
         resets: int,
         beginning: str | None,
     ) -> None:
-        """Starts from a copy of its folder in `beginning`, or else from its own. Returns when it answers."""
+        """Starts the node from a copy of its folder in `beginning`, or from its own folder. Returns once it serves."""
         node_id = self._node_id
         self._config = config = parse_config(configuration, file="sandbox", environ={})
         node, path = config.node(node_id), config.node_folder(node_id)
@@ -133,7 +133,7 @@ class Node:
             await asyncio.sleep(_POLL_S)
 
     def _new_trades(self) -> list[Trade]:
-        """Those since the last call. After a very long pause, the feed has forgotten them."""
+        """Returns the trades since the last call, or none if the feed has dropped them after a long pause."""
         entries = self._service.feed.entries_after(self._trades_told_until) or []
         self._trades_told_until = self._service.state.index
         return [event for entry in entries for event in entry.events if isinstance(event, Trade)]
@@ -161,7 +161,7 @@ class Node:
         return pushed, len(commands)
 
     async def move(self, symbol: str, price: float, is_gap: bool = False) -> int:
-        """Returns the log index at which the last trade has this price."""
+        """Moves the price by trades. Returns the log index at which the last trade has this price."""
         service = self._service
         if len(self._config.nodes) > 1:
             await service.submissions.barrier(timeout_s=WAIT_S)  # An order may have come in at another node just now.
@@ -220,7 +220,7 @@ class Node:
 
 
 def _told(order: OrderState, instrument: Instrument) -> str:
-    """Such as `bot sl-1: sell 0.5 BTCUSDT stop, stop price 57000.00, filled (0.5 traded)`."""
+    """Describes an order, such as `bot sl-1: sell 0.5 BTCUSDT stop, stop price 57000.00, filled (0.5 traded)`."""
     quantity = partial(decimal_text, decimals=instrument.quantity_decimals)
     prices = {"price": order.price, "stop price": order.stop_price}
     terms = [f"{name} {price_text(price, instrument)}" for name, price in prices.items() if price]
@@ -239,7 +239,7 @@ async def _serve(node_id: str, connection: socket.socket) -> None:
 
 
 def main() -> None:
-    """The director gives the id of the node, and a socket."""
+    """Runs the node. The director passes the node's id as an argument, and a socket."""
     configure_logs(sys.argv[1], os.environ)
     raise_descriptor_limit()
     peer_routes.install()

@@ -1,4 +1,4 @@
-"""How the service of a sandbox differs from that of other nodes."""
+"""The service of a sandbox's node. It adds play money, book refills and clock faults to that of a normal node."""
 
 from __future__ import annotations
 
@@ -28,15 +28,15 @@ from raftbook.vocabulary.readers.encoded_orders import Submission
 from raftbook.vocabulary.types import IDENTIFIER_PATTERN
 
 WAIT_S: Final = 6.0
-"""For the answer to a command. It is valid for 5 s."""
+"""How long to wait for a command's answer. A command is valid for 5 s."""
 _REFUSALS_KEPT: Final = 20
 
 clock_ahead_ns: Final[ContextVar[Sequence[int]]] = ContextVar("clock_ahead_ns", default=())
-"""For the request at work. It is a list, so that it can be emptied for timers that outlive the request."""
+"""The clock offset of the current request. It is a list, so that it can be emptied for timers that outlive it."""
 
 
 class SandboxSubmissions(Submissions):
-    """It gives new accounts play money, and keeps the latest `refusals` as sentences."""
+    """Gives new accounts play money, and keeps the latest `refusals` as sentences."""
 
     def __init__(self, values: Values, *parts: Any) -> None:
         super().__init__(*parts)
@@ -89,7 +89,7 @@ class SandboxSubmissions(Submissions):
         return super().enter_for_session(account, steps)
 
     async def submit_own(self, commands: Sequence[Command]) -> list[Report]:
-        """For the sandbox's own commands. They open no account, and their refusals are not kept."""
+        """Submits the sandbox's own commands. They open no account, and their refusals are not kept."""
         return await super().submit(commands, wait_s=WAIT_S)
 
     def enter_own(self, commands: Sequence[Submission], on_reports: Callable[[Sequence[Report]], None]) -> None:
@@ -97,7 +97,7 @@ class SandboxSubmissions(Submissions):
         super().enter(commands, on_reports)
 
     def _open_accounts(self, commands: Sequence[Submission | SessionCommand], batch_of: str | None = None) -> None:
-        """The commands of one origin are executed in their order, so the money is there first."""
+        """Enters new accounts' deposits before their commands. One origin's commands are executed in order."""
         if deposits := self.play_money(getattr(command, "account", None) or "" for command in commands):
             self.take(deposits, self._member.encoded(deposits), batch_of)
 
@@ -117,7 +117,7 @@ class SandboxSubmissions(Submissions):
 
 
 class SandboxService(NodeService):
-    """It refills the book.
+    """A node's service that refills the maker's quotes after users have traded.
 
     The node that took an order enters the refill before it reads another request. So a program's next order always
     comes after the refill in the log, and its fills do not depend on timing.
@@ -146,7 +146,7 @@ class SandboxService(NodeService):
 
     @property
     def log_time_now(self) -> int:
-        """Doors see the clock of a fault. Log time itself could never go back again."""
+        """The time that doors see, including a `clock` fault. The log's own time is not shifted: it cannot go back."""
         return super().log_time_now + sum(clock_ahead_ns.get())
 
     async def submit_own(self, commands: Sequence[Command]) -> bool:
@@ -162,7 +162,7 @@ class SandboxService(NodeService):
 
     @contextlib.asynccontextmanager
     async def holding_refills(self) -> AsyncIterator[None]:
-        """For a step or a move. No refill comes between what the traders read and what they submit."""
+        """Holds refills back during a step or a move, so that none comes between the traders' read and their orders."""
         self._refills_are_held = True
         try:
             await self._wait_for_refill()
@@ -173,7 +173,7 @@ class SandboxService(NodeService):
 
     def executed(self, result: EntryResult, watermarks: Mapping[str, int]) -> None:
         if any(run.origin.startswith(self.origin) for run in result.runs):
-            asyncio.get_running_loop().call_soon(self._refill)  # Before the answers, which may wake a program.
+            asyncio.get_running_loop().call_soon(self._refill)  # Before the answers wake a program.
         super().executed(result, watermarks)
 
     def _refill(self) -> None:

@@ -1,4 +1,4 @@
-"""The door /sandbox. It reads a request, and the director does what it asks."""
+"""The door /sandbox. It parses each request, and passes it to the director."""
 
 from __future__ import annotations
 
@@ -93,6 +93,6 @@ def _answer(document: Any) -> Response:
 
 
 async def _die() -> None:
-    """The leader itself was asked. So it is killed when its answer is on the way."""
+    """Kills this node, the leader that was asked to die, once its answer is on the way."""
     await asyncio.sleep(_LAST_WRITE_S)
     os.kill(os.getpid(), KILL)

@@ -1,4 +1,4 @@
-"""What programs for Binance ask beside the spot API: the wallet, and the markets for futures and margin."""
+"""Binance's requests outside the spot API that programs need: the wallet, and the futures and margin markets."""
 
 from __future__ import annotations
 
@@ -103,7 +103,7 @@ def _transfer(one: AnsweredTransfer) -> Json:
 
 
 async def _deposits(call: Call) -> list[Json]:
-    """Play money comes as deposits."""
+    """Lists the account's deposits, which include its play money."""
     return [
         {**_transfer(one), "addressTag": "", "insertTime": at, "completeTime": at, "walletType": 0}
         for one in _transfers(call, TransferType.DEPOSIT)
@@ -124,7 +124,7 @@ async def _status(_: Call) -> Json:
 
 
 async def _permissions(call: Call) -> Json:
-    """A key was created when its account got its first money."""
+    """Returns the key's permissions. Its `createTime` is the time of the account's first transfer."""
     known = call.reads.state.exchange.funds.transfers.get(call.known_signer.account)
     created_at = next(iter(known.values())).time if known else call.reads.log_time_now
     lacking = """ipRestrict enableWithdrawals enableInternalTransfer permitsUniversalTransfer enableMargin enableFutures
