@@ -1,7 +1,7 @@
 """Events of an account: `executionReport`, `listStatus`, `balanceUpdate` and `outboundAccountPosition`.
 
-A trade is told without the state of its orders, and an order without its past. So a subscription keeps both of the
-account's open orders, and the orders of its open lists, from the log index at which it begins.
+A trade event lacks the state of its orders, and an order event lacks the order's past. So a subscription tracks both
+for the account's open orders and open lists, from the log index at which it begins.
 """
 
 from __future__ import annotations
@@ -57,14 +57,14 @@ _LETTERS: Final = {
     "preventedQuantity": "A",
     "expiryReason": "eR",
 }
-"""What a report calls the `shapes.conditional_fields`."""
+"""The short field names in an `executionReport` for `shapes.conditional_fields`."""
 
 
 class _Foresight(NamedTuple):
     """What a report needs to know of the later events of its entry."""
 
     matches: dict[tuple[int, int | None], PreventedMatch]
-    """By the ids of their two orders, in both sequences."""
+    """The prevented matches by the ids of their two orders, in either order."""
     canceled_ids: set[int]
     new_lists: dict[int, list[OrderState]]
 
@@ -89,14 +89,14 @@ class AccountEvents:
         self._names_cancels = names_cancels
         self._orders: dict[int, KnownOrder] = {}
         self._lists: dict[int, list[OrderState]] = {}
-        """Only the names of their orders count. They have those that have ended too."""
+        """The orders of each open list, including ended ones. Only their ids are used, not their state."""
         self._earlier = Packed()
         """The orders that were open at the start, by rising id. Each is unpacked when it is first needed."""
         self._earlier_ids = array("q")
         self._is_unpacked = bytearray()
 
     async def begin(self, reads: Reads, slices: Slices, client: str) -> int:
-        """Finds the orders that are open, with their past. Returns the log index after which it can tell events."""
+        """Loads the open orders with their past. Returns the log index after which events can be sent."""
         index = 0
 
         def open_orders() -> Iterator[bytes]:
@@ -116,7 +116,7 @@ class AccountEvents:
         return index
 
     def _is_open(self, order_id: int) -> bool:
-        """Whether the order is open at the event that is told. If so, it is in `_orders` afterwards."""
+        """Whether the order is open at the current event. If so, it is in `_orders` afterwards."""
         at = bisect_left(self._earlier_ids, order_id)
         if at < len(self._earlier_ids) and self._earlier_ids[at] == order_id and not self._is_unpacked[at]:
             self._is_unpacked[at] = True
@@ -203,7 +203,7 @@ class AccountEvents:
                 yield from (instruments[event.symbol].quote_asset, event.maker_fee_asset, event.taker_fee_asset)
 
     def _balance(self, asset: str, feed: Feed) -> Json:
-        """As it is now, which may be after later entries."""
+        """Returns the current balance, which may already include later log entries."""
         zero = Number(0, assets_of(feed)[asset].decimals)
         (balance,) = balances_of(feed, self.account, asset) or (None,)
         free, held = (zero, zero) if balance is None else (balance.free, balance.held)
@@ -239,13 +239,13 @@ class AccountEvents:
             yield from self._end_of_list(event.order, event.timestamp)
 
     def _end_of_list(self, order: OrderState, time: int) -> Iterator[Json]:
-        """The event, if the order was the last live one of a list."""
+        """Yields a `listStatus` event if the order was the last live one of its list."""
         list_id = order.list_id
         if list_id is not None and not any(self._is_open(one.order_id) for one in self._lists[list_id]):
             yield list_event(self._lists.pop(list_id), time, has_ended=True)
 
     def _traded(self, trade: Trade, order_id: int, foresight: _Foresight) -> KnownOrder:
-        """The order after this trade. One for an amount can trade its whole quantity, and still be canceled."""
+        """Returns the order after this trade. An order by quote amount can fill completely and still be canceled."""
         known = self._known(order_id)
         order = known.order
         leaves = order.leaves_quantity - trade.quantity

@@ -12,7 +12,7 @@ from raftbook.serving.desk.feeds.delivery import EntryChannel, MessageChannel, U
 
 
 def converted(channel: MessageChannel, convert: Callable[[Any], object], name: str) -> MessageChannel:
-    """Readers share the converted messages if they give the same `name`."""
+    """Wraps a channel so that `convert` changes each message. Readers with the same `name` share the results."""
     if isinstance(channel, UpdateChannel):
         return _ConvertedUpdates(channel, convert, name)
     return (_ConvertedEntries if isinstance(channel, EntryChannel) else _Converted)(channel, convert, name)

@@ -1,4 +1,4 @@
-"""Which requests are for this API, and who answers them."""
+"""Routes the requests of this API to its HTTP and WebSocket handlers."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ PATHS: Final = ("/api/", "/sapi/", "/fapi/", "/dapi/", "/ws-api/", *streams.PATH
 
 
 def binance_door(desk: NodeDesk, limits: RateLimits | None = None, more_requests: Iterable[Request] = ()) -> Door:
-    """A sandbox has other `limits` than a node, and more requests."""
+    """Builds the door. A sandbox passes its own `limits`, and `more_requests`."""
     backend = Backend(desk, limits or NodeLimits(desk.clock))
     http_api, market_streams = HttpApi(backend, more_requests), streams.Streams(backend)
 

@@ -94,7 +94,7 @@ class HttpApi:
 
 
 def refusal(error: Exception, headers: dict[str, str] | None = None, *, has_microseconds: bool = False) -> Response:
-    """What a client is told of a failure."""
+    """Returns the HTTP response for an error."""
     fault = fault_of(error)
     headers = dict(headers or {})
     if fault.retry_after_s is not None:
@@ -104,7 +104,7 @@ def refusal(error: Exception, headers: dict[str, str] | None = None, *, has_micr
 
 
 def signed_part(form: bytes) -> bytes:
-    """What a signature covers of a query or a body: all that was sent, as it was sent, but the signature."""
+    """Returns the signed part of a query or a body: everything but the signature, exactly as it was sent."""
     return b"&".join([pair for pair in form.split(b"&") if not pair.startswith(b"signature=")])
 
 

@@ -29,14 +29,14 @@ from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import Side
 
 NOTHING: Final = -1
-"""The position of a new reader, who is told the present state."""
+"""The position of a new reader, who first gets the current state."""
 
 _TRADE: Final = {"t": "id", "p": "price", "q": "qty", "T": "time", "m": "isBuyerMaker", "M": "isBestMatch"}
 """Fields of the event, and what they are called in `GET trades`."""
 
 
 class Stream(ABC):
-    """A reader has been told everything up to its position. What positions count depends on the stream."""
+    """A market stream. A reader's position marks what it has been sent; each stream defines its own positions."""
 
     interval_s = 0.0
     is_combined = False
@@ -53,7 +53,7 @@ class Stream(ABC):
 
     @abstractmethod
     def head(self, feed: Feed) -> int:
-        """The position at which there was something to tell last."""
+        """Returns the position of the latest event."""
 
     @abstractmethod
     def _events_after(self, feed: Feed, position: int) -> Sequence[object]: ...
@@ -78,14 +78,14 @@ class Stream(ABC):
 
 
 class Changes(Stream):
-    """A position is a sequence of the symbol."""
+    """A stream of changes. Its positions are the symbol's sequence numbers."""
 
     def head(self, feed: Feed) -> int:
         return feed.sequence(self.symbol)
 
     @abstractmethod
     def _events_in(self, feed: Feed, position: int, updates: Sequence[FeedUpdate]) -> Sequence[object]:
-        """There are no `updates` if the feed has forgotten some."""
+        """Returns the events for these updates. `updates` is empty if the feed has already dropped some."""
 
     def _events_after(self, feed: Feed, position: int) -> Sequence[object]:
         return self._events_in(feed, position, feed.updates_after(self.symbol, position) or ())
@@ -96,7 +96,7 @@ class Changes(Stream):
 
 class Trades(Changes):
     def _events_in(self, feed: Feed, _position: int, updates: Sequence[FeedUpdate]) -> Sequence[object]:
-        """Trades that the feed has forgotten are missing."""
+        """Returns the trade events. Trades that the feed has dropped are skipped."""
         trades = [trade for held in updates for trade in held.update.trades]
         return self._events_of(trades, instruments_of(feed)[self.symbol])
 
@@ -111,14 +111,14 @@ class AggregateTrades(Trades):
 
 
 class BlockTrades(Changes):
-    """It has no events, since all trades are made in the book."""
+    """A stream without events, since all trades are made in the book."""
 
     def _events_in(self, _feed: Feed, _position: int, _updates: Sequence[FeedUpdate]) -> Sequence[object]:
         return []
 
 
 class BookUpdates(Changes):
-    """The levels that changed. The head moves only if one did, so an event begins where the last ended."""
+    """The changed price levels. The head moves only if a level changed, so each event begins where the last ended."""
 
     def __init__(self, reads: Reads, name: str, symbol: str) -> None:
         super().__init__(reads, name, symbol)

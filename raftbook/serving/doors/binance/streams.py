@@ -44,10 +44,10 @@ from raftbook.serving.server.formats.problems import unexpected
 _RAW: Final = "/ws/"
 _COMBINED: Final = "/stream/"
 PATHS: Final = (_RAW, _COMBINED)
-"""Events come bare at the first, and with the name of their stream at the second."""
+"""Events at /ws are bare. Those at /stream come with the name of their stream."""
 
 MOST_STREAMS: Final = 1_024
-"""Of one connection."""
+"""The most streams on one connection."""
 TICK_S: Final = 1.0
 JOIN_S: Final = 5.0
 _PROPERTY: Final = "combined"
@@ -73,7 +73,7 @@ _values_in: Final = msgspec.json.Decoder(list[object]).decode
 _T = TypeVar("_T")
 
 _ZONE: Final = "+08:00"
-"""The only one that the name of a stream can have."""
+"""The only time zone that a stream's name can have."""
 _KINDS: Final[Mapping[str, Callable[[Reads, str, str], Stream]]] = {
     "trade": Trades,
     "aggTrade": AggregateTrades,
@@ -83,10 +83,10 @@ _KINDS: Final[Mapping[str, Callable[[Reads, str, str], Stream]]] = {
     **{f"kline_{interval}": partial(Klines, interval, 0) for interval in ALL_INTERVALS},
     **{f"kline_{interval}@{_ZONE}": partial(Klines, interval, read_zone(_ZONE)) for interval in ALL_INTERVALS},
 }
-"""By what follows the symbol in a name."""
+"""The stream constructors, by the part of a stream's name after the symbol."""
 _DEPTH: Final = re.compile(r"depth(5|10|20)?(?:@(100|1000)ms)?", re.ASCII)
 _ALL_TICKERS: Final = re.compile(r"!(miniTicker|ticker(?:_\w+)?)@arr(@[0-9]{1,5}ms)?", re.ASCII)
-"""python-binance adds an interval, which Binance does not document. They come each second anyway."""
+"""Matches the all-market ticker streams. python-binance adds an undocumented interval, which is ignored."""
 
 
 def stream_of(reads: Reads, name: str) -> Stream | None:
@@ -120,11 +120,11 @@ class Streams:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self._timed: WeakSet[Timed] = WeakSet()
-        """Those that somebody reads: `Delivery` drops a stream with its last reader."""
+        """The timed streams that have readers. `Delivery` drops a stream with its last reader."""
         self._ticking: asyncio.Task[None] | None = None
 
     def refresh(self, stream: Timed) -> None:
-        """Refresh it each second for as long as somebody reads it."""
+        """Refreshes the stream every second for as long as it has readers."""
         self._timed.add(stream)
         if self._ticking is None:
             self._ticking = asyncio.create_task(self._tick())
@@ -168,7 +168,7 @@ class StreamSession(MessageSession):
             self._socket.end(POLICY_VIOLATION, "the streams in the address are refused; the last message says why")
 
     def _checked(self, names: list[str]) -> tuple[list[str], BinanceError | None]:
-        """The names that are streams, and the error for the others. One wrong name does not cost a client the rest."""
+        """Returns the valid stream names, and an error for the others. One wrong name does not block the rest."""
         is_known = {name: stream_of(self._backend.reads, name) is not None for name in dict.fromkeys(names)}
         known, unknown = ([name for name, found in is_known.items() if found is wanted] for wanted in (True, False))
         return known, _no_such_streams(unknown, has_others=bool(known)) if unknown else None
@@ -191,7 +191,7 @@ class StreamSession(MessageSession):
             self._refuse(message.id, error)
 
     def _carry_out(self, message: Message) -> None:
-        """The answer to a subscription comes before its first event."""
+        """Carries out a request. The answer to a subscription is sent before its first event."""
         match message.method:
             case "SUBSCRIBE":
                 names = _read(_names_in, message.params)
@@ -230,7 +230,7 @@ class StreamSession(MessageSession):
         self._outlet.say({"result": result, "id": message_id})
 
     def _refuse(self, message_id: MessageId, error: Exception) -> None:
-        """Binance documents `code` and `msg` beside the id. Its clients look for them in `error`."""
+        """Sends an error with `code` and `msg` twice: beside the id as documented, and in `error` for clients."""
         fault = fault_of(error).to_json()
         self._outlet.say({**fault, "error": fault, "id": message_id})
 
@@ -248,7 +248,7 @@ class StreamSession(MessageSession):
         return [name for (name,) in self._visit.subscriptions]
 
     async def _subscribe(self, positions: Mapping[str, int]) -> None:
-        """To the streams with these names, from these positions on. Each counts as a request."""
+        """Subscribes to the named streams, from these positions on. Each counts as a request."""
         self._visit.caller.count_more(len(positions))
         for number, (name, position) in enumerate(positions.items(), 1):
             self._subscribe_to(name, position)
@@ -272,7 +272,7 @@ class StreamSession(MessageSession):
         self._follow((name,), stream, SubscriptionOptions(Encoding.JSON, position, stream.interval_s, lambda _: None))
 
     def _unsubscribe(self, name: str) -> int:
-        """Returns the position from which the reader of a stream of changes can go on."""
+        """Unsubscribes, and returns the position at which a stream of changes can resume."""
         position = self._visit.unsubscribe((name,))
         return NOTHING if position is None else position
 

@@ -31,10 +31,10 @@ _AT_ONCE: Final = 64
 
 
 class Timed(Stream):
-    """See `refresh`. A position is the number of events before it."""
+    """A stream whose events `refresh` makes each second. A position is the number of events before it."""
 
     KEPT = 1
-    """How many of the latest events are kept for readers who have not been told yet."""
+    """How many of the latest events are kept for readers that have not got them yet."""
 
     _latest: Sequence[object] = ()
     _count = 0
@@ -54,7 +54,7 @@ class Timed(Stream):
 
 
 class Summary(NamedTuple):
-    """A stream that tells what a request would answer. `event` gets that answer, the symbol and the time in ms."""
+    """A stream that repeats a request's answer. `event` builds the event from it, the symbol and the time in ms."""
 
     source: Source
     event: Callable[[Json, str, int], Json]
@@ -124,18 +124,18 @@ SUMMARIES: Final[Mapping[str, Summary]] = {
 
 
 class Summaries(Timed):
-    """Of one symbol."""
+    """The summary stream of one symbol."""
 
     def __init__(self, summary: Summary, reads: Reads, name: str, symbol: str = "") -> None:
         super().__init__(reads, name, symbol)
         self.summary = summary
 
     def symbols(self) -> Collection[str]:
-        """Those of its next event."""
+        """Returns the symbols that the next event needs."""
         return [self.symbol]
 
     def take(self, answers: Mapping[str, Json], time: int) -> None:
-        """`answers` are those of its source, by symbol."""
+        """Makes the next event from the source's `answers`, which are by symbol."""
         if self.symbol in answers:
             self.tell([self.summary.event(answers[self.symbol], self.symbol, time)])
 
@@ -149,7 +149,7 @@ class AllSummaries(Summaries):
     _traded: Sequence[str] = ()
 
     def symbols(self) -> Collection[str]:
-        """A market that ends is told once more, and then for as long as its window has trades."""
+        """Returns the live symbols. An ended one is included once more, and then while its window has trades."""
         before, self._live = self._live, live_pairs(self._reads.state)
         self._wanted = dict.fromkeys((*self._live, *before, *self._traded))
         return self._wanted
@@ -169,7 +169,7 @@ class AllSummaries(Summaries):
 
 
 async def _summarize(source: Source, streams: Sequence[Summaries], desk: NodeDesk) -> None:
-    """These streams have this source. It is asked once for all."""
+    """Refreshes streams that share `source`, with one query for all of them."""
     known, now = instruments_of(desk.reads.state), desk.reads.log_time_now
     symbols = dict.fromkeys(symbol for stream in streams for symbol in stream.symbols())
     wanted = [known[symbol] for symbol in symbols]
@@ -194,18 +194,18 @@ class Klines(Timed):
 
     KEPT = 32
     SETTLED_NS: Final = 2_000_000_000
-    """So long after an interval, all its trades are known, unless a later entry shows it before."""
+    """This long after an interval ends, all its trades are known. A later log entry can prove that sooner."""
 
     def __init__(self, interval: str, zone_ns: int, reads: Reads, name: str, symbol: str) -> None:
         super().__init__(reads, name, symbol)
         self._chart = Chart(symbol, interval, zone_ns)
         self._interval = self._chart.interval
         self._start = self._interval.start_of(reads.log_time_now)
-        """Of the first candle that has not been told as closed."""
+        """The start of the first candle that has not been sent as closed."""
         self._candles: list[Candle] = []
-        """Those with trades from there on, and the last one before."""
+        """The candles with trades from `_start` on, and the last one before."""
         self._last_id = 0
-        """Of the last trade in them. 0 if the history must be asked."""
+        """The id of the last trade in `_candles`. 0 if the history must be asked."""
 
     async def refresh(self) -> None:
         state, now = self._reads.state, self._reads.log_time_now

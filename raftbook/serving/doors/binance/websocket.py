@@ -31,7 +31,7 @@ MessageId = Annotated[str, Meta(max_length=64)] | int | None
 
 
 class Message(Struct, frozen=True):
-    """What a client sends. Its `id` goes back as it came."""
+    """A client's request. The answer repeats its `id`."""
 
     method: str
     id: MessageId = None
@@ -42,7 +42,7 @@ _decode: Final = msgspec.json.Decoder(Message).decode
 
 
 class Options(NamedTuple):
-    """What the query of a connection's address says."""
+    """The options in the query string of a connection's URL."""
 
     streams: list[str]
     has_microseconds: bool
@@ -50,7 +50,7 @@ class Options(NamedTuple):
 
 
 def options_of(scope: Scope) -> Options:
-    """Raises BinanceError. A plus stays as it is, since the names of some streams have one."""
+    """Parses the query string, or raises BinanceError. A plus is kept, since some stream names have one."""
     streams: list[str] = []
     given: dict[str, str] = {}
     for pair in scope["query_string"].decode("latin-1").split("&"):
@@ -96,10 +96,10 @@ class MessageSession(Session):
         self._visit.follow(place, channel, options)
 
     def _answer_commands(self, requests: Sequence[DeskRequest]) -> None:
-        """Only a session that enters commands gets answers."""
+        """Does nothing. A session that enters commands overrides it."""
 
     def _admit(self) -> Caller:
-        """Each message is a request of its own, which may have a key of its own."""
+        """Admits one message as a separate request, since each may have its own key."""
         return self._backend.desk.admit(self._visit.caller.address)
 
     @abstractmethod
@@ -107,7 +107,7 @@ class MessageSession(Session):
         """Answer a malformed message. ValidationError means that it is JSON, but not a request."""
 
     def _read(self, data: bytes) -> Message | None:
-        """None if it is malformed, which the client is told."""
+        """Parses a message. If it is malformed, tells the client and returns None."""
         try:
             message = _decode(data)
         except (msgspec.DecodeError, UnicodeError, RecursionError) as error:

@@ -70,15 +70,15 @@ class ApiSession(MessageSession):
         self._listening: dict[int, _Listening] = {}
         self._subscription_count = 0
         self._reading: WeakSet[asyncio.Task[object]] = WeakSet()
-        """The tasks that change nothing. They end with the connection, and so do their searches."""
+        """The tasks of read requests. Closing the connection cancels them and their searches."""
         self._submitting: WeakSet[asyncio.Task[object]] = WeakSet()
-        """The tasks that need the visit for their reports. A second command may depend on the first."""
+        """The tasks that submit commands. Closing waits for them, since they need the visit for their reports."""
         if backend.desk.keys is not None:
             backend.desk.keys.watch(self)
 
     @property
     def _time(self) -> int:
-        """In ms."""
+        """The current log time, in ms."""
         return self._backend.reads.log_time_now // MILLISECOND_NS
 
     @property
@@ -96,13 +96,13 @@ class ApiSession(MessageSession):
     # Requests.
 
     def take(self, messages: Sequence[bytes], is_text: bool) -> int:
-        """Orders in a row go to the desk together."""
+        """Takes the messages, and passes consecutive orders to the desk as one batch."""
         taken = super().take(messages, is_text)
         self._enter_orders()
         return taken
 
     def _take(self, data: bytes, _: Encoding, /) -> None:
-        """Requests begin in their order, and none waits for the answer to another."""
+        """Starts one request. Requests start in order, and none waits for the answer to another."""
         message = self._read(data)
         if message is not None and not self._requests.take_at_once(message):
             self._enter_orders()
@@ -159,7 +159,7 @@ class ApiSession(MessageSession):
         return await own.handle(self, signer, given.get(own.parameter)), None
 
     def _check_logon(self, method: str, given: dict[str, str]) -> None:
-        """At Binance, only an Ed25519 key can log on, and a signature does not replace the logon."""
+        """Applies Binance's logon rules: only Ed25519 keys can log on, and a signature does not replace a logon."""
         if method == "session.logon" and is_hmac(given.get("signature", "")):
             raise BinanceError(REFUSED_KEY)
         if method == "userDataStream.subscribe" and self._requests.key is None:
@@ -188,7 +188,7 @@ class ApiSession(MessageSession):
     # The session.
 
     async def log_on(self, signer: Signer | None, _: str | None) -> Json:
-        """Later requests need neither a key nor a signature."""
+        """Logs the connection on, so that later requests need neither a key nor a signature."""
         assert signer is not None
         record = signer.caller.record
         self._requests.key = signer.account if record is None else record.key_id
@@ -217,7 +217,7 @@ class ApiSession(MessageSession):
         return [{"subscriptionId": subscription_id} for subscription_id in self._listening]
 
     async def subscribe(self, signer: Signer | None, _: str | None, *, is_by_logon: bool = False) -> Json:
-        """An account has one subscription. Its first event comes after this answer."""
+        """Subscribes to the account's events, at most once per connection. The first event follows this answer."""
         assert signer is not None
         reads, socket, has_rules = self._backend.reads, self._socket, self._backend.rules is not None
         for subscription_id, known in self._listening.items():
@@ -228,7 +228,7 @@ class ApiSession(MessageSession):
         self._visit.check_room(len(self._listening))
 
         def start_again(*_: object) -> None:
-            """The client has missed something."""
+            """Closes the connection, because the client has missed events."""
             socket.end(FELL_BEHIND, "you have missed events; reconnect, and ask for your orders")
 
         subscription_id = self._subscription_count
@@ -246,7 +246,7 @@ class ApiSession(MessageSession):
         return {"subscriptionId": subscription_id}
 
     async def unsubscribe(self, _: Signer | None, subscription_id: str | None) -> Json:
-        """From this subscription, or from all."""
+        """Ends this subscription, or all if no id is given."""
         try:
             ended = [*self._listening] if subscription_id is None else [NUMBER.read(subscription_id)]
         except ValueError:
@@ -273,7 +273,7 @@ class ApiSession(MessageSession):
 
 
 class _OwnRequest(NamedTuple):
-    """One that is about the connection. `parameter` is the name of the only one that it has, if any."""
+    """A request about the connection itself. `parameter` names its only parameter, if it has one."""
 
     handle: Callable[[ApiSession, Signer | None, str | None], Awaitable[object]]
     role: Role | None = None

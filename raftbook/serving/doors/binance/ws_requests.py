@@ -1,9 +1,9 @@
 # Compiled with mypyc.
 """The open requests of one connection to /ws-api/v3: who signed them, and how they are answered.
 
-`order.place` and `order.cancel` take the desk's short way, without a task, a future or a timer. Every other request has
-a task, which begins in the next loop iteration. Requests must begin in their order, so an order that comes before
-that iteration gets a task too. With or without a task, all commands enter through the connection's visit, in one queue.
+`order.place` and `order.cancel` take the desk's fast path, without a task, a future or a timer. Every other request has
+a task, which begins in the next loop iteration. Requests must begin in their order, so an order that comes before that
+iteration gets a task too. With or without a task, all commands enter through the connection's visit, in one queue.
 """
 
 from __future__ import annotations
@@ -66,7 +66,7 @@ class LongResult:
 
 @final
 class OpenRequests:
-    """An argument `shows_limits` is what a request says of `rateLimits`. None means as the connection says."""
+    """Tracks and answers a connection's requests. `shows_limits=None` means the connection's `returnRateLimits`."""
 
     def __init__(self, backend: Backend, outlet: Outlet, caller: Caller, options: Options) -> None:
         self._backend = backend
@@ -79,12 +79,12 @@ class OpenRequests:
         self.key: str | None = None
         """The key with which the client has logged on."""
         self._orders: list[DeskRequest] = []
-        """Those that were read, and have yet to go to the desk."""
+        """The parsed orders that have not yet gone to the desk."""
         self._state: State | None = None
         self._now = 0
         """The state and the log time, which are looked up once for these orders."""
         self._order_count = 0
-        """Those on the short way that have no answer yet."""
+        """How many orders on the fast path have no answer yet."""
         self._tasks: set[asyncio.Task[None]] = set()
         self._unbegun_count = 0
 
@@ -133,13 +133,13 @@ class OpenRequests:
         return True
 
     def take_orders(self) -> list[DeskRequest]:
-        """Those that were read since the last call. Their answers go to `answer_orders`."""
+        """Returns the orders parsed since the last call. Their answers go to `answer_orders`."""
         orders, self._orders = self._orders, []
         self._state = None
         return orders
 
     def begin_later(self, work: Coroutine[None, None, None]) -> None:
-        """`work` must call `has_begun` first."""
+        """Runs `work` in a task. It must call `has_begun` first."""
         self._unbegun_count += 1
         self._run(work)
 
@@ -152,7 +152,7 @@ class OpenRequests:
         task.add_done_callback(self._tasks.discard)
 
     def signer(self, caller: Caller, given: dict[str, str], role: Role | None, now: int) -> Signer | None:
-        """Who has signed the request, or has logged on. Takes the parameters that all requests have out of `given`."""
+        """Returns the signer, by signature or by logon. Removes the parameters common to all requests from `given`."""
         keys, key, signature = self._backend.keys, given.get("apiKey"), given.get("signature")
         if role is None:
             signer = None
@@ -201,7 +201,7 @@ class OpenRequests:
             self.say(order.message_id, _Raw(result), order.shows_limits, None)
 
     def say(self, message_id: object, result: object, shows_limits: bool | None, account: str | None) -> None:
-        """A result that is `bytes` is JSON whose times have the unit of the connection already."""
+        """Sends a successful answer. A `bytes` result is JSON whose times already have the connection's unit."""
         if isinstance(result, LongResult):
             before = dumps({"id": message_id, "status": 200})[:-1] + b',"result":'
             limits = dumps(self._with_limits({}, shows_limits, account))[1:]

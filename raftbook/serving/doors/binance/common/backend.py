@@ -46,7 +46,7 @@ class Backend:
         *,
         has_microseconds: bool,
     ) -> list[bytes] | AsyncGenerator[bytes]:
-        """The answer as JSON, in pieces. Those of Parts are made later. Raises BinanceError or RaftbookError."""
+        """Returns the answer as JSON pieces, lazily if it has Parts. Raises BinanceError or RaftbookError."""
         call = self.call(request, given, caller, signer)
         call.submit = submit
         document = await (request.handle(call) if self.rules is None else self._handle_by_rules(request, call))

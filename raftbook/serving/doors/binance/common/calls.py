@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""What the declaration of a request consists of, and what its handler gets.
+"""Types that declare a request and its parameters, and the `Call` that its handler gets.
 
 Both ways in, HTTP and /ws-api, give the parameters as texts: numbers and `true` as they were written, lists as JSON.
 """
@@ -38,7 +38,7 @@ from raftbook.vocabulary.types import MAX_INTEGER, Number, Role
 _T = TypeVar("_T")
 
 TIMEOUT_S: Final = 5.0
-"""For the answer of the history."""
+"""How long a handler waits for the history, or for a command's result."""
 
 _MOST_MILLISECONDS: Final = 10**14
 """A larger time is in microseconds."""
@@ -58,7 +58,7 @@ class Signer:
         self.not_after = not_after
         """In ns. The request is not valid any more after this log time."""
         self.order_id = order_id
-        """The client's id for an order or a list of the request that has none. A copy of the request has the same."""
+        """The client id for an order or list that the request does not name. A resent request gets the same id."""
 
 
 Submit = Callable[[Caller, Command], Awaitable[Report]]
@@ -100,12 +100,12 @@ class Call:
 
     @property
     def known_signer(self) -> Signer:
-        """Of a request that needs a key."""
+        """The signer. Use it only in a request that needs a key."""
         assert self.signer is not None, "the request is declared without a role"
         return self.signer
 
     def times(self) -> tuple[int, int]:
-        """The first time of `startTime`, and the first one after `endTime`. In ns."""
+        """Returns `startTime` and `endTime` as a half-open range in ns."""
         from_time, to_time = self.values.get("startTime"), self.values.get("endTime")
         return from_time or 0, MAX_INTEGER if to_time is None else to_time + MILLISECOND_NS
 
@@ -127,12 +127,12 @@ def rules_of(reads: Reads) -> Rules | None:
 
 
 def no_such_symbol(stale_since: int | None) -> BinanceError:
-    """Clients give up after "Invalid symbol". So a node that may be behind its cluster tells them to try again."""
+    """Returns "Invalid symbol", or "try again" if this node may be stale, since clients give up after the former."""
     return BinanceError(INVALID_SYMBOL if stale_since is None else UNAVAILABLE)
 
 
 def is_listed(instrument: Instrument) -> bool:
-    """Whether Binance's clients can trade it: they need its assets, and stream names have it in small letters."""
+    """Whether this API lists the instrument. It needs assets, and an upper-case symbol (streams use lower case)."""
     return instrument.base_asset is not None and is_in_capitals(instrument.symbol)
 
 
@@ -141,11 +141,11 @@ def is_in_capitals(symbol: str) -> bool:
 
 
 Handler = Callable[[Call], Awaitable[object]]
-"""Its answer is a document of plain values, Raw JSON, Items and Parts."""
+"""A request's handler. It returns a document of plain values, Raw JSON, Items and Parts."""
 
 
 class Parameter(NamedTuple):
-    """`read` makes the value of a text. If it raises ValueError, the request is answered with `fault`.
+    """A request parameter. `read` parses its text. A ValueError from it is answered with `fault`.
 
     `form` is the pattern that Binance demands of the text. Only a node with rules demands it too.
     """
@@ -224,18 +224,18 @@ def exact_number(text: str) -> int:
 
 
 def whole_number(text: str) -> int:
-    """An id, a time or a count. One beyond 64 bits finds the same as the largest that fits."""
+    """Parses an id, a time or a count. A value beyond 64 bits is clamped to the largest that fits."""
     return min(exact_number(text), MAX_INTEGER)
 
 
 def read_time(text: str) -> int:
-    """In ns. Clients send milliseconds or microseconds."""
+    """Parses a time in milliseconds or microseconds, and returns it in ns."""
     time = whole_number(text)
     return min(time * (MILLISECOND_NS if time < _MOST_MILLISECONDS else 1_000), _LATEST)
 
 
 def _first_time(text: str) -> int:
-    """Answers show whole milliseconds, so a range of time has whole milliseconds too."""
+    """Parses the start of a range, rounded up to a millisecond, since answers show whole milliseconds."""
     time = read_time(text)
     return time + -time % MILLISECOND_NS
 
@@ -256,7 +256,7 @@ def number(text: str) -> Number:
 
 
 def matching(pattern: str) -> Parameter:
-    """A text of this shape."""
+    """Returns a parameter whose text must match `pattern`."""
     matches = re.compile(pattern, re.ASCII).fullmatch
 
     def read(text: str) -> str:
@@ -268,7 +268,7 @@ def matching(pattern: str) -> Parameter:
 
 
 def up_to(most: int, default: int) -> Parameter:
-    """How many are wanted. More than `most` counts as that many."""
+    """Returns a parameter for a positive count. A value above `most` is clamped."""
 
     def read(text: str) -> int:
         count = whole_number(text)
@@ -280,7 +280,7 @@ def up_to(most: int, default: int) -> Parameter:
 
 
 def word_of(values: Mapping[str, _T]) -> Callable[[str], _T]:
-    """Reads one of these words, and returns its value."""
+    """Returns a parser that maps each of these words to its value."""
 
     def read(text: str) -> _T:
         if text not in values:

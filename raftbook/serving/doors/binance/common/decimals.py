@@ -33,18 +33,18 @@ _OF_EVENTS: Final[Mapping[str, frozenset[str]]] = {
 }
 """The short names of the numbers in each event."""
 _OF_MARKETS: Final = frozenset("pqbBaAochlvwxQr")
-"""The same for all other events, and for aggregates."""
+"""The short names of the numbers in all other events, and in aggregate trades."""
 _OF_KLINES: Final = [name for name in Kline._fields if not name.endswith(("_time", "_count", "unused"))]
 
 
 def decimals_in(state: State) -> int:
-    """Eight, unless an instrument has a finer tick or lot than Binance can have."""
+    """Returns how many decimals answers have: eight, unless an instrument's tick or lot needs more."""
     pairs = pairs_by_decimals(state)
     return max((one for one in pairs if one > PRECISION and any(map(is_in_capitals, pairs[one]))), default=PRECISION)
 
 
 def with_decimals(value: Any, decimals: int, short_names: frozenset[str] = _OF_MARKETS) -> Any:
-    """A copy of a document. It may have plain values, Raw JSON, Items and Parts."""
+    """Returns a copy of a document with its numbers at `decimals`. It may have Raw JSON, Items and Parts."""
     kind = type(value)
     if kind is dict:
         return _of_object(value, decimals, _OF_EVENTS.get(value.get("e"), short_names))

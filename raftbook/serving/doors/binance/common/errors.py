@@ -13,7 +13,7 @@ from raftbook.vocabulary.types import TIPS_BEYOND_ALLOWANCE, Reason
 
 
 class Fault(NamedTuple):
-    """`status` is that of HTTP. `{}` in `msg` stands for the name of a parameter."""
+    """An error as Binance sends it. `status` is the HTTP status. `{}` in `msg` stands for a parameter's name."""
 
     status: int
     code: int
@@ -27,7 +27,7 @@ class Fault(NamedTuple):
 
 
 class BinanceError(Exception):
-    """A request is answered with this fault."""
+    """Raised to answer a request with `fault`."""
 
     def __init__(self, fault: Fault, parameter: str = "") -> None:
         super().__init__(fault.msg)
@@ -35,7 +35,7 @@ class BinanceError(Exception):
         self._form, self._parameter = fault, parameter
 
     def renamed(self, names: Mapping[str, str]) -> BinanceError:
-        """The same error for a request that has these other names for the parameters."""
+        """Returns the same error with its parameter renamed by `names`."""
         return BinanceError(self._form, names.get(self._parameter, self._parameter))
 
 
@@ -165,7 +165,7 @@ _FAULTS: Final[Mapping[str, Fault]] = {
     Reason.WOULD_TRIGGER: Fault(400, -2010, "Order would trigger immediately."),
     Reason.ACCOUNT_BLOCKED: Fault(400, -2010, "This action is disabled on this account."),
 }
-"""By the `code` of an operating failure, or by the reason for which the exchange refused a command."""
+"""Binance's errors, by the `code` of an operating failure or by the reason of the exchange's refusal."""
 
 
 _PRECISION: Final = 8
@@ -179,11 +179,11 @@ _NUMBERS: Final[Mapping[str, Mapping[str, str]]] = {
         "proceeds": "quoteOrderQty",
     },
 }
-"""The fields of a command that such a refusal can be about, with the names of their parameters."""
+"""For each precision refusal, the command fields that can cause it, with Binance's parameter names."""
 
 
 def fault_of_refusal(reason: Reason, detail: str | None, command: Command) -> Fault:
-    """What Binance calls this refusal of the exchange. One that it does not know keeps raftbook's own words."""
+    """Translates a refusal of the exchange into Binance's error. Without an equivalent, it keeps raftbook's text."""
     if (error := too_precise(reason, command)) is not None:
         return error.fault
     if reason is Reason.NO_LIQUIDITY and (isinstance(command, NewList) or getattr(command, "peg", None) is not None):
@@ -208,7 +208,7 @@ def needs_level(what: str, level: int) -> Fault:
 
 
 def fault_of(error: Exception) -> Fault:
-    """What Binance calls this failure. One that it does not know keeps raftbook's own words."""
+    """Translates an exception into Binance's error. Without an equivalent, it keeps raftbook's text."""
     if isinstance(error, BinanceError):
         return error.fault
     if not isinstance(error, RaftbookError):

@@ -1,4 +1,4 @@
-"""What Binance refuses in the parameters of a request. Only a node with `[binance] exchange_info` checks it."""
+"""Checks a request's parameters as strictly as Binance. Only a node with `[binance] exchange_info` does so."""
 
 from __future__ import annotations
 
@@ -95,7 +95,7 @@ def _fault_of_text(name: str, text: str, parameter: Parameter, precision: int) -
 
 
 def _faults_of_combination(name: str, given: dict[str, str]) -> Iterator[Fault]:
-    """Each parameter is valid by itself."""
+    """Yields the faults of parameters that are valid alone, but not in this combination."""
     if name in _EXCLUSIVE and all(given.keys() & names for names in _EXCLUSIVE[name]):
         yield BAD_COMBINATION
     if name == "myPreventedMatches" and "limit" in given and "fromPreventedMatchId" not in given:

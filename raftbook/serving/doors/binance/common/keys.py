@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""Who sends a signed request. It names the API key by its id, and its parameters are signed with the key's secret.
+"""Authenticates signed requests. A request names its API key by id, and signs its parameters with the secret.
 
 A signature covers the parameters alone, so it is valid at every node. A copy of an order is recognized by its client
 order id: an order without one gets an id that is made from the signature, unless the API is strict.
@@ -38,14 +38,14 @@ MOST_AHEAD_NS: Final = 1_000_000_000
 _WINDOW_NS: Final = 5_000_000_000
 _LONGEST_WINDOW_NS: Final = 60_000_000_000
 _MILLISECOND_DECIMALS: Final = 6
-"""A millisecond in ns."""
+"""Milliseconds with this many decimals are whole ns."""
 
 _HMAC: Final = re.compile(r"[0-9A-Fa-f]{64}", re.ASCII)
 _ED25519: Final = re.compile(r"[A-Za-z0-9+/]{86}==", re.ASCII)
 
 
 class Signatures:
-    """The API keys of the cluster. If it requires none, the name of an account is its key."""
+    """Checks requests against the cluster's API keys. If no keys are required, an account's name is its key."""
 
     def __init__(self, desk: NodeDesk) -> None:
         self._desk = desk
@@ -107,7 +107,7 @@ class Signatures:
         return record
 
     def _take_times(self, given: dict[str, str], now: int) -> tuple[int, int | None]:
-        """When the request was sent, and until when it is valid. Without a timestamp, it was sent `now`."""
+        """Pops the signing parameters. Returns when the request was sent (by default `now`), and when it expires."""
         given.pop("signature", None)
         given.pop("apiKey", None)
         window = given.pop("recvWindow", None)
@@ -140,7 +140,7 @@ class Signatures:
         return window_ns
 
     def _checked(self, record: KeyRecord, signed: bytes, signature: str) -> bytes:
-        """The bytes of the signature, which is valid."""
+        """Verifies the signature, and returns its bytes. Raises BinanceError if it is wrong."""
         master = self._desk.hmac_master
         if is_hmac(signature):
             if master is not None and is_signed(secret_of(master, record), signature, signed):
@@ -162,7 +162,7 @@ def id_made_of(data: bytes) -> str:
 
 
 def id_of_cancel(order_id: int) -> str:
-    """The id of a cancel that the client has not named. It is made of the id of the order, so events know it too."""
+    """Returns the id of a cancel that the client did not name. It derives from the order id, so events can show it."""
     return id_made_of(b"cancel %d" % order_id)
 
 
@@ -171,7 +171,7 @@ def is_hmac(signature: str) -> bool:
 
 
 def _has_unnamed_order(given: dict[str, str]) -> bool:
-    """A list counts as one."""
+    """Whether the request places an order or a list, and has no `newClientOrderId`."""
     return "newClientOrderId" not in given and ("side" in given or "workingSide" in given)
 
 

@@ -1,4 +1,4 @@
-"""What Binance repeats of a request and an order does not have. The order keeps it in its `label`."""
+"""Stores in an order's `label` the request parameters that Binance echoes, but that the engine has no field for."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ NO_ECHO: Final = Echo()
 
 
 def label_of(echo: Echo) -> str:
-    """It has at most 63 characters. Equal amounts give the same label, so that a copy of an order is recognized."""
+    """Encodes an Echo in at most 63 characters. Equal amounts give equal labels, so a resent order is recognized."""
     strategy = ["" if number is None else str(number) for number in (echo.strategy_id, echo.strategy_type)]
     amount = "" if echo.amount is None else number_text(echo.amount.in_lowest_terms())
     return ":".join(["bn", *strategy, amount])
 
 
 def echo_in(order: OrderState) -> Echo:
-    """An order that came through another door can have any label."""
+    """Decodes the order's label. Returns NO_ECHO for other labels, as orders from other doors may have."""
     label: str | None = getattr(order, "label", None)  # Type checkers do not see the tail of an order.
     found = None if label is None else _LABEL.fullmatch(label)
     if found is None:

@@ -35,7 +35,7 @@ STATUSES: Final[Mapping[TradingStatus, str]] = {
     TradingStatus.ENDED: "BREAK",
 }
 _NO_LIMIT: Final = 9_000_000_000
-"""For `maxPrice`, `maxQty` and `maxNotional`. Clients read them as numbers, and some have no larger ones."""
+"""Stands for "no limit" in `maxPrice`, `maxQty` and `maxNotional`. Some clients cannot read larger numbers."""
 _PRECISION: Final = 8
 
 
@@ -87,7 +87,7 @@ def instrument_to_json(
 
 
 def filters_to_json(instrument: Instrument, *, has_trailing: bool, is_strict: bool) -> list[Json]:
-    """The price's comes first, and both of the notional are never missing: some clients rely on each."""
+    """Returns a symbol's filters. Some clients need PRICE_FILTER first, and both notional filters present."""
     prices, quantities = instrument.price_decimals, instrument.quantity_decimals
     tick, lot = decimal_text(instrument.tick_size, prices), decimal_text(instrument.lot_size, quantities)
     most = instrument.max_quantity or _NO_LIMIT * 10**quantities
@@ -172,7 +172,7 @@ def trade_to_json(trade: Trade, instrument: Instrument) -> Json:
 
 
 def aggregate_to_json(aggregate: Aggregate, instrument: Instrument) -> Json:
-    """Its id is that of its first trade."""
+    """Returns an aggregate trade. Its id is that of its first trade."""
     return {
         "a": aggregate.first_trade_id,
         "p": decimal_text(aggregate.price, instrument.price_decimals),
@@ -189,7 +189,7 @@ def aggregate_to_json(aggregate: Aggregate, instrument: Instrument) -> Json:
 
 
 def flat_candle(start: int, price: int) -> Candle:
-    """One without trades."""
+    """Returns a candle without trades."""
     return Candle(start, price, price, price, price, 0, 0, 0, 0)
 
 
@@ -230,7 +230,7 @@ def kline_of(candle: Candle, interval: Interval, instrument: Instrument) -> Klin
 
 
 def window_to_json(window: Candle, close_time: int, instrument: Instrument) -> Json:
-    """What all tickers have."""
+    """Returns the fields that all tickers have."""
     prices = instrument.price_decimals
     return {
         "symbol": instrument.symbol,
@@ -249,7 +249,7 @@ def window_to_json(window: Candle, close_time: int, instrument: Instrument) -> J
 
 
 def change_to_json(window: Candle, instrument: Instrument) -> Json:
-    """What all tickers of the type FULL have as well."""
+    """Returns the fields that tickers of the type FULL add."""
     prices, change = instrument.price_decimals, window.close - window.open if window.close else 0
     average = average_price(window.notional, window.volume, prices) if window.volume else decimal_text(0, prices)
     return {

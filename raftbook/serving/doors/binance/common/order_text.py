@@ -1,9 +1,9 @@
 # Compiled with mypyc.
-"""The answers to new orders and cancels as JSON text, straight from the bytes that events have of an order.
+"""A fast path that writes the JSON answers to new orders and cancels straight from an order's encoded bytes.
 
-They are those of `shapes.placed_to_json` and `shapes.canceled_to_json`, which take much longer. Only *plain* orders
-are written here: those without a stop price, a display quantity or a later field. An order that has expired, or has
-met an own order, needs the document too.
+The answers equal those of `shapes.placed_to_json` and `shapes.canceled_to_json`, which take much longer. Only *plain*
+orders are written here: those without a stop price, a display quantity or a later field. An order that has expired, or
+was affected by self-trade prevention, also takes the slow path.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from raftbook.vocabulary.records import Instrument
 
 
 def _words(name: str, words: Mapping[Any, str]) -> dict[int, bytes]:
-    """The text of a field by the number of its value. It ends the text before it, and leaves its own open."""
+    """Returns a field's JSON fragment for each enum value. It closes the previous string, and leaves its own open."""
     return {int(value): f'","{name}":"{word}'.encode() for value, word in words.items()}
 
 
@@ -107,7 +107,7 @@ def canceled_text(order: bytes, name: str | None, time: i64, instrument: Instrum
     return out.getvalue()
 
 
-# Each of these but the last leaves a text open, which the next one ends.
+# Each of these functions but the last leaves a JSON string open, which the next one closes.
 
 
 def _write_names(out: BytesWriter, order_id: i64, name: bytes, instrument: Instrument) -> None:

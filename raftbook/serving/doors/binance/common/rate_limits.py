@@ -14,13 +14,13 @@ _ORDERS_INTERVAL_S: Final = 10
 
 
 class RateLimits(Protocol):
-    """Those of a node, or Binance's own in a sandbox. The methods that count may raise BinanceError."""
+    """The limits of a node, or Binance's own in a sandbox. The methods that count may raise BinanceError."""
 
     def count_request(self, caller: Caller, name: str, given: Mapping[str, str], /) -> None:
-        """`name` is that on /ws-api, or empty. `given` are the parameters, not checked yet."""
+        """Counts a request. `name` is its name on /ws-api, or empty. `given` are its unchecked parameters."""
 
     def count_success(self, name: str, /) -> None:
-        """A command of this name was accepted."""
+        """Records that a request of this name has succeeded."""
 
     def count_orders(self, account: str, count: int, /) -> None: ...
     def listed(self, caller: Caller, /) -> list[Json]:
@@ -33,12 +33,12 @@ class RateLimits(Protocol):
         """The `rateLimits` of an answer on /ws-api. An answer to a command has an `account`."""
 
     def headers(self, caller: Caller, account: str | None, /) -> dict[str, str]:
-        """The same for an answer over HTTP."""
+        """Returns the rate limit headers of an answer over HTTP."""
 
 
 @final
 class _Counts:
-    """How many requests each address has sent in the present interval, or how many orders each account."""
+    """Counts requests per address, or orders per account, in the current interval."""
 
     MOST_NAMES: Final = 20_000
 
@@ -61,9 +61,9 @@ class _Counts:
 
 @final
 class NodeLimits:
-    """The desk limits the requests of each address, and the signed ones of each key, in every second.
+    """Shows the desk's per-second limits, on each address and each key, in Binance's format.
 
-    That limit comes first in each list. The one after it follows from it, for the interval that clients look for.
+    Each list has that limit first, and then the same rate scaled to the interval that clients look for.
     """
 
     def __init__(self, clock: Callable[[], float]) -> None:
@@ -74,7 +74,7 @@ class NodeLimits:
         self._requests.add(caller.address, 1)
 
     def count_success(self, _name: str, /) -> None:
-        """It makes no difference here."""
+        """Does nothing: a node counts successful and failed requests alike."""
 
     def count_orders(self, account: str, count: int, /) -> None:
         self._orders.add(account, count)
@@ -83,7 +83,7 @@ class NodeLimits:
         return without_counts(self.in_answer(caller, None) + self.of_account(caller, ""))
 
     def of_account(self, caller: Caller, account: str, /) -> list[Json]:
-        """A node without keys has no such limit."""
+        """Returns the limits on orders, with their counts. A node without keys has none."""
         limit = caller.rules.of_keys
         if not limit.is_set or caller.rules.current is None:
             return []

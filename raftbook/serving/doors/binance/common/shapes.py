@@ -52,7 +52,7 @@ TAKE_PROFIT_TYPES: Final[Mapping[OrderType, str]] = {
 }
 PROFIT_TRIGGERS: Final[Mapping[Side, Trigger]] = {Side.BUY: Trigger.BELOW, Side.SELL: Trigger.ABOVE}
 TRAILING_DELTAS: Final = range(1, HUNDRED_PERCENT)
-"""In hundredths of a percent."""
+"""The valid values of `trailingDelta`, in hundredths of a percent."""
 PEGS: Final[Mapping[Peg, str]] = {Peg.SAME_SIDE: "PRIMARY_PEG", Peg.OTHER_SIDE: "MARKET_PEG"}
 PEG_OFFSET_TYPE: Final = "PRICE_LEVEL"
 POST_ONLY: Final = "LIMIT_MAKER"
@@ -64,7 +64,7 @@ TIMES_IN_FORCE: Final[Mapping[TimeInForce, str]] = {
     TimeInForce.GTD: "GTC",
 }
 _CANCELED_BY_OWNER: Final = (None, Reason.REQUESTED, Reason.MASS_CANCEL, Reason.REPLACED_TO_ZERO)
-"""None: the reason is not known any more."""
+"""The cancel reasons that show as CANCELED, not EXPIRED. None means that the reason is no longer known."""
 _EXPIRY_REASONS: Final[Mapping[str, str]] = {
     Reason.IOC: "UNFILLED_IOC_QUANTITY_EXPIRED",
     Reason.FOK: "UNFILLED_FOK_ORDER_EXPIRED",
@@ -94,7 +94,7 @@ def notional(instrument: Instrument, amount: int) -> str:
 
 
 def _tail(order: OrderState) -> Any:
-    """The order itself. Type checkers do not see the fields that it has from the tail of a NewOrder."""
+    """Returns the order as Any, since type checkers do not see the fields that it gets from a NewOrder's tail."""
     return order
 
 
@@ -111,12 +111,12 @@ def order_type(order: OrderState) -> str:
 def order_status(known: KnownOrder) -> str:
     order = known.order
     if known.reason == Reason.SELF_TRADE and known.match_id is None and order.list_id is not None:
-        return "EXPIRED"  # Another order of its list has met an own order.
+        return "EXPIRED"  # Self-trade prevention ended another order of its list.
     return status_word(order.status, order.filled_quantity, known.reason)
 
 
 def status_word(status: int, filled_quantity: int, reason: str | None) -> str:
-    """`reason` is why the order was canceled, if it was."""
+    """Returns Binance's word for an order status. `reason` is why the order was canceled, if it was."""
     if status in (OPEN, UNTRIGGERED):
         return "PARTIALLY_FILLED" if filled_quantity else "NEW"
     if status == FILLED:
@@ -178,7 +178,7 @@ def _amount_text(amount: Number | None, decimals: int) -> str:
 
 
 def conditional_fields(known: KnownOrder, instrument: Instrument) -> Json:
-    """What only some orders have, in answers and in events."""
+    """Returns the fields that only some orders have, in answers and in events."""
     order, echo, tail = known.order, echo_in(known.order), _tail(known.order)
     fields: Json = {}
     if echo.strategy_id is not None:
@@ -203,7 +203,7 @@ def conditional_fields(known: KnownOrder, instrument: Instrument) -> Json:
 
 
 def order_to_json(known: KnownOrder, instrument: Instrument) -> Json:
-    """What all answers about an order have in common. order_text.py writes the same for plain orders."""
+    """Returns the fields that all answers about an order share. order_text.py writes the same for plain orders."""
     order, quantities = known.order, instrument.quantity_decimals
     document: Json = {
         "symbol": order.symbol,
@@ -290,7 +290,7 @@ def amendment_to_json(event: OrderEvent, old_quantity: int | None, new_quantity:
 
 
 def match_to_json(match: PreventedMatch, price: int | None, instrument: Instrument) -> Json:
-    """As the answer to its taker has it. `price` is the maker's, if it is known."""
+    """Returns a prevented match as the taker's answer shows it. `price` is the maker's, if it is known."""
     document: Json = {"preventedMatchId": match.ended_order_id, "makerOrderId": match.maker_order_id}
     if price is not None:
         document["price"] = decimal_text(price, instrument.price_decimals)

@@ -19,13 +19,13 @@ from raftbook.serving.server.formats.slices import Items
 
 _MILLISECOND: Final = 1_000
 _SHORT_NAMES: Final = frozenset("ETOCWD")
-"""Where one of these fields is a number, it is a time."""
+"""The short field names whose integer values are times."""
 _OF_EVENTS: Final[Mapping[str, str]] = {"outboundAccountPosition": "u", "referencePrice": "t"}
-"""The field of this event is a time, and an id in other events."""
+"""For these events, a field that is a time there, but an id in other events."""
 
 
 def wants_microseconds(unit: str | None) -> bool:
-    """`unit` is what the client has sent."""
+    """Whether the client's time `unit` asks for microseconds. Raises BinanceError for an unknown unit."""
     if not unit or unit.upper() == "MILLISECOND":
         return False
     if unit.upper() != "MICROSECOND":
@@ -34,7 +34,7 @@ def wants_microseconds(unit: str | None) -> bool:
 
 
 def in_microseconds(value: Any) -> Any:
-    """A copy of a document. It may have plain values, Raw JSON, Items and Parts."""
+    """Returns a copy of a document with its times in microseconds. It may have Raw JSON, Items and Parts."""
     kind = type(value)
     if kind is dict:
         return _of_object(value)
@@ -74,5 +74,5 @@ def _is_time(name: str) -> bool:
 
 
 def _end_of(millisecond: int) -> int:
-    """Its last microsecond."""
+    """Returns the last microsecond of this millisecond."""
     return (millisecond + 1) * _MILLISECOND - 1

@@ -1,1 +1,1 @@
-"""What each request does."""
+"""The handlers of this API's requests."""

@@ -29,9 +29,9 @@ from raftbook.vocabulary.types import AccountStatus, Side
 _COMMISSIONS_IN_ONE: Final = 100
 """`makerCommission` is in hundredths of a percent, and fees are in ten-thousandths."""
 _PATIENCE_S: Final = 0.5
-"""How long the balances wait for the history to say when they changed."""
+"""How long an account request waits for the history to supply `updateTime`."""
 _MOST_OPEN_ORDERS: Final = 1_000
-"""If an account has more, it takes too long to find their last change."""
+"""With more open orders than this, finding an account's last change takes too long, and is skipped."""
 
 
 # --- Trades -----------------------------------------------------------------------------------------------------------
@@ -67,7 +67,7 @@ def _trade(trade: Trade, is_taker: bool, order: OrderState | None, instrument: I
 
 
 async def allocations(call: Call) -> list[Json]:
-    """Only orders that were routed to other books have allocations, and raftbook routes none."""
+    """Returns an empty list. Only orders routed to other books have allocations, and raftbook routes none."""
     call.instrument()
     return []
 

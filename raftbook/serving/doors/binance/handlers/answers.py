@@ -1,4 +1,4 @@
-"""The whole answers to new orders and cancels, made from what the exchange did. Plain orders need none of this."""
+"""Builds the full answers to new orders and cancels from their executions. Plain orders use order_text.py instead."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def placed_document(
 async def copied_documents(
     call: Call, orders: Sequence[OrderState], instrument: Instrument, *, has_fills: bool
 ) -> tuple[list[KnownOrder], list[Json]]:
-    """A copy is answered with the orders as they stand. Returns them with their past, and the document of each."""
+    """Answers a resent request with the orders' current state. Returns them with their past, and their documents."""
     try:
         known = await known_orders(call.reads, orders)
         return known, [

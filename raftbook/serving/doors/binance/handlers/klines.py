@@ -20,7 +20,7 @@ _ZONE: Final = re.compile(r"([-+ ]?)([0-9]{1,2})(?::([0-5][0-9]))?", re.ASCII)
 
 
 def read_zone(text: str) -> int:
-    """How many ns it is ahead of UTC."""
+    """Parses a time zone such as +08:00, and returns its offset from UTC in ns."""
     found = _ZONE.fullmatch(text)
     if found is None:
         raise ValueError(text)
@@ -59,7 +59,7 @@ class Chart(NamedTuple):
 
 
 async def klines(call: Call) -> Items:
-    """The first ones from `startTime` on, or else the latest up to `endTime`."""
+    """Returns the first candles from `startTime` on, or else the latest up to `endTime`."""
     instrument, values = call.instrument(), call.values
     if values["interval"] not in ALL_INTERVALS:
         raise BinanceError(INVALID_INTERVAL)
@@ -78,7 +78,7 @@ async def klines(call: Call) -> Items:
 
 
 def every_candle(candles: Iterable[Candle], interval: Interval, first: int, last: int) -> Iterator[Candle]:
-    """Those that begin from `first` to `last`. Where `candles` has none, it is flat at the price before."""
+    """Yields every candle that begins from `first` to `last`. Gaps get flat candles at the previous close."""
     coming = iter(candles)
     candle = next(coming, None)
     price = None

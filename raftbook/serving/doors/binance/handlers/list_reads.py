@@ -32,7 +32,7 @@ from raftbook.vocabulary.events import OrderState
 from raftbook.vocabulary.types import LIVE_STATUSES, OrderStatus
 
 _GLANCED_AT_ONCE: Final = 20_000
-"""A list is found among so many open orders without waiting. So its request keeps its place among other orders."""
+"""Up to this many open orders are searched without yielding, so that the request keeps its place among orders."""
 
 
 async def live_list(call: Call, list_id: int | None, name: str | None, symbol: str | None = None) -> list[OrderState]:
@@ -86,7 +86,7 @@ async def open_lists(call: Call) -> Items:
 
 
 async def all_lists(call: Call) -> Items:
-    """By rising id: from `fromId` or `startTime` on, or else the latest. Times are those of `status_time`."""
+    """Returns lists by rising id: from `fromId` or `startTime` on, or else the latest. Times are by `status_time`."""
     values, accounts = call.values, (call.known_signer.account,)
     from_id, limit = values["fromId"], values["limit"]
     if values["startTime"] is None and values["endTime"] is None:
@@ -104,7 +104,7 @@ async def all_lists(call: Call) -> Items:
 
 
 async def _by_time(call: Call, times: range, limit: int, *, newest_first: bool) -> list[list[KnownOrder]]:
-    """The lists whose status changed first, or last. So a client that goes on from there misses none."""
+    """Returns the earliest or latest lists by status time, so that a client that pages by time misses none."""
     reads, account = call.reads, call.known_signer.account
 
     def page_of(lists: Iterable[list[KnownOrder]]) -> list[list[KnownOrder]]:

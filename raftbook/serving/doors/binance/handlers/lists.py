@@ -63,10 +63,10 @@ def placing(form: Form) -> Handler:
 
 
 async def _fault_of(call: Call, command: NewList, instrument: Instrument) -> Fault | None:
-    """What Binance refuses, and the exchange would accept."""
+    """Returns the fault if Binance would refuse this list although the exchange would accept it."""
     state = call.reads.state
     if any(_is_in_use(state, order) for order in command.orders):
-        return None  # It may be a copy, which only the exchange can tell.
+        return None  # It may be a resent list, which only the exchange can tell.
     if await live_list(call, None, command.client_list_id):
         return DUPLICATE
     if call.is_strict and command.list_type is not ListType.OTO:
@@ -83,7 +83,7 @@ def _is_in_use(state: State, order: NewOrder) -> bool:
 
 
 def _are_in_sequence(loss: NewOrder, profit: NewOrder, last_price: int | None, decimals: int) -> bool:
-    """Whether the prices of a pair lie on their sides of each other, and of the last trade if it is given."""
+    """Whether a pair's stop and target are in the right order, with `last_price` between them if it is given."""
 
     def units(price: Number | None) -> int | None:
         return None if price is None else price.to_units(decimals)
@@ -119,7 +119,7 @@ async def _answer(call: Call, execution: Execution, instrument: Instrument) -> J
 
 
 async def cancel(call: Call) -> object:
-    """The cancel of any live order ends its list. One of them can end meanwhile, so each is tried."""
+    """Cancels a list by canceling one of its live orders. It tries each, since an order can end meanwhile."""
     instrument, values, signer = call.instrument(), call.values, call.known_signer
     list_id, name = values["orderListId"], values["listClientOrderId"]
     if list_id is None and name is None:

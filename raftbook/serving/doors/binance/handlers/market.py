@@ -50,7 +50,7 @@ from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import TradingStatus
 
 Write = Callable[[Instrument], Json]
-"""Makes what an answer says of one instrument."""
+"""Returns an answer's entry for one instrument."""
 
 
 SYMBOL_STATUS: Final = matching("|".join([*dict.fromkeys(market_shapes.STATUSES.values()), "END_OF_DAY"]))._replace(
@@ -74,7 +74,7 @@ async def system_status(_: Call) -> Json:
 
 
 async def asset_details(call: Call) -> Json:
-    """Money does not come or go through this API. Some clients do not start without this answer."""
+    """Reports deposits and withdrawals as disabled. Some clients do not start without this answer."""
     details = {"minWithdrawAmount": "0", "depositStatus": False, "withdrawFee": "0", "withdrawStatus": False}
     wanted, assets = call.values["asset"], assets_of(call.reads.state)
     return dict.fromkeys(assets if wanted is None else assets.keys() & {wanted}, details)
@@ -119,7 +119,7 @@ async def reference_price(call: Call) -> Json:
 
 
 def reference_of(reads: Reads, instrument: Instrument, now: int) -> Json:
-    """The price band lies around the last price. Without a band or a trade, there is no reference price."""
+    """Returns the reference price: the last price, on which the band is centered. None without a band or a trade."""
     price = None if instrument.price_band is None else last_price_of(reads.state, instrument.symbol)
     return {
         "symbol": instrument.symbol,
@@ -129,13 +129,13 @@ def reference_of(reads: Reads, instrument: Instrument, now: int) -> Json:
 
 
 async def reference_calculation(call: Call) -> Json:
-    """Binance answers so where it calculates no reference price. None of its methods gives the last price."""
+    """Always refuses, as Binance does without a reference price. None of its methods means "the last price"."""
     await named_symbols(call)
     raise BinanceError(NO_REFERENCE_PRICE)
 
 
 async def named_symbols(call: Call) -> list[str]:
-    """Those of the parameters `symbol` and `symbols`, or all, that have the `symbolStatus`. A `symbol` must have it."""
+    """Returns the requested symbols, or all, filtered by `symbolStatus`. Raises if a single `symbol` does not match."""
     found = await _with_status(call)
     if not found and call.values.get("symbol") is not None:
         raise BinanceError(OTHER_STATUS)
@@ -182,7 +182,7 @@ def rows_of(call: Call, symbols: Sequence[str], write: Write) -> Parts:
 
 
 async def _of_each(call: Call, write: Write) -> Json | Parts:
-    """An object if one `symbol` is asked for, and else an array."""
+    """Returns one object if the request names a `symbol`, else an array."""
     symbols = await named_symbols(call)
     return rows_of(call, symbols, write) if call.values["symbol"] is None else write(call.instrument())
 
@@ -191,7 +191,7 @@ async def _of_each(call: Call, write: Write) -> Json | Parts:
 
 
 async def depth(call: Call) -> Json:
-    """`lastUpdateId` is the sequence of the instrument, so it is the same on all nodes."""
+    """Returns the book. `lastUpdateId` is the instrument's sequence, so it is the same on all nodes."""
     limit = call.values["limit"]
     (symbol,) = await named_symbols(call)
     instrument = instruments_of(call.reads.state)[symbol]
@@ -249,19 +249,19 @@ async def _archived_trades(call: Call, symbol: str, limit: int) -> list[Trade]:
 
 
 async def _check_kept(call: Call, symbol: str) -> None:
-    """Binance's lists cannot say that they are incomplete. So it is an error if all trades of a symbol are lost."""
+    """Raises if all of a symbol's trades are lost, since Binance's lists cannot say that they are incomplete."""
     if has_dropped_trades(call.reads.state, symbol):
         await _archived_trades(call, symbol, 1)
 
 
 async def block_trades(call: Call) -> list[Json]:
-    """All trades are made in the book."""
+    """Returns an empty list, since all trades are made in the book."""
     call.instrument()
     return []
 
 
 async def aggregate_trades(call: Call) -> Items:
-    """Oldest first: from an id or a time on, or else the latest."""
+    """Returns aggregate trades, oldest first: from an id or a time on, or else the latest."""
     instrument = call.instrument()
     limit, from_id, from_time, to_time = (call.values[name] for name in ("limit", "fromId", "startTime", "endTime"))
     is_latest = from_id is None and from_time is None
@@ -275,7 +275,7 @@ async def aggregate_trades(call: Call) -> Items:
 
 
 def _recent_aggregates(reads: Reads, symbol: str, limit: int) -> list[Aggregate] | None:
-    """None if the trades that the book keeps are too few. The first of them may continue an aggregate."""
+    """Aggregates the trades that the book keeps. None if they are too few, as the first aggregate may be partial."""
     kept, is_all = kept_trades(reads.state, symbol)
     found = aggregates_of([*map(decode_trade, kept)])
     return found[-limit:] if len(found) > limit or is_all else None
@@ -284,7 +284,7 @@ def _recent_aggregates(reads: Reads, symbol: str, limit: int) -> list[Aggregate]
 async def find_trades(
     call: Call, what: Literal["trades", "fills"], accounts: tuple[str, ...] | None = None
 ) -> list[FoundItem]:
-    """Oldest first: from an id or a time on or of an order, or else the latest."""
+    """Finds trades or fills, oldest first: those from an id or a time on, those of an order, or else the latest."""
     order_id, from_id = call.values.get("orderId"), call.values.get("fromId")
     newest_first = order_id is None and from_id is None and call.values.get("startTime") is None
     from_time, to_time = call.times()

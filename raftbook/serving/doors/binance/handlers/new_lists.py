@@ -1,4 +1,4 @@
-"""What the parameters of a new list mean: they become a command of the exchange.
+"""Translates the parameters of a new order list into a command of the exchange.
 
 Each order of a list has the parameters of a single order under other names, such as `abovePrice` for `price`.
 """
@@ -35,11 +35,11 @@ from raftbook.vocabulary.commands import NewList, NewOrder
 from raftbook.vocabulary.types import IfReached, ListType, OrderType, Side, TimeInForce
 
 Names = Mapping[str, str]
-"""What a request calls the parameters of one of its orders, by their names in a single order."""
+"""Maps the parameter names of a single order to their names in a list request."""
 
 
 class Form(NamedTuple):
-    """A request for a list. Of a pair, the order that is above the other comes first."""
+    """The shape of a list request: its type, and each order's parameter names. In a pair, the upper order is first."""
 
     list_type: ListType
     orders: tuple[Names, ...]
@@ -71,7 +71,7 @@ _OLD_LIMIT: Final = {
 }
 
 OLD_OCO: Final = Form(ListType.OCO, (_OLD_STOP, _OLD_LIMIT))
-"""Binance's first request for a pair. It names no types, and does not say which order is above."""
+"""Binance's original OCO request. It names no types, and does not say which order is above."""
 OCO: Final = Form(ListType.OCO, _pair("above", "below", side="side", quantity="quantity"))
 OTO: Final = Form(ListType.OTO, (_WORKING, _names("pending", f"side quantity {_STOPS}")))
 OTOCO: Final = Form(ListType.OTOCO, (_WORKING, *_pair(*_PENDING, side="pendingSide", quantity="pendingQuantity")))
@@ -143,7 +143,7 @@ def _loss_first(above: _Leg, below: _Leg) -> tuple[_Leg, _Leg]:
 
 
 def _role(kind: Kind) -> str:
-    """In a pair."""
+    """Returns an order's role in a pair: "limit", "profit" or "loss"."""
     if kind.is_post_only:
         return "limit"
     if "stopPrice" not in kind.needs:
@@ -175,7 +175,7 @@ def _check_terms(leg: _Leg) -> None:
 
 
 def _name_of_list(call: Call, legs: list[_Leg]) -> str:
-    """Without `strict`, a list that is sent again has the same name if the client has named it or one of its orders."""
+    """Returns the list's client id. Without `strict`, a resent list gets the same id as the first time."""
     name: str | None = call.values["listClientOrderId"]
     if name is not None:
         return name

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""What the parameters of a new order mean: they become a command of the exchange."""
+"""Translates the parameters of a new order into a command of the exchange."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ KINDS: Final[Mapping[str, Kind]] = {
 }
 TERMS: Final = f"timeInForce quantity quoteOrderQty price stopPrice icebergQty trailingDelta {_PEG}".split()
 _INSTEAD: Final = {"quantity": "quoteOrderQty", "price": "pegPriceType", "stopPrice": "trailingDelta"}
-"""An order needs no such parameter if it has the other one."""
+"""Alternatives to required parameters: an order may omit the key if it has the value."""
 
 LEVEL: Final = 4
 """From this feature level on, there are lists and the fields after `spend`, and the history keeps changes of orders."""
@@ -91,7 +91,7 @@ def new_order(call: Call, state: State) -> NewOrder:
 
 
 def _check_notional(call: Call, state: State, command: NewOrder) -> None:
-    """The exchange checks only orders that have a price. Others count at their stop price, or at the last trade."""
+    """Checks the minimum notional of an order without a price, at its stop price or else at the last trade."""
     instrument = call.instrument_in(state)
     last = last_price_of(state, instrument.symbol)
     price = command.stop_price or (None if last is None else Number(last, instrument.price_decimals))
@@ -132,7 +132,7 @@ def check_terms(values: dict[str, Any], kind: Kind) -> None:
 def order_from(
     values: dict[str, Any], account: str, client_order_id: str, not_after: int | None, level: int
 ) -> NewOrder:
-    """The order of parameters that `check_terms` has passed. `level` is the feature level."""
+    """Builds the order from parameters that `check_terms` has passed. `level` is the feature level."""
     kind: Kind = values["type"]
     side, amount, peg, delta = values["side"], values["quoteOrderQty"], values["pegPriceType"], values["trailingDelta"]
     spend = amount if side is Side.BUY else None
@@ -167,7 +167,7 @@ def order_from(
 
 
 def _what_is_new(values: dict[str, Any]) -> str | None:
-    """What the order asks for that came with LEVEL."""
+    """Names the feature of this order that needs LEVEL, or returns None."""
     kind: Kind = values["type"]
     if kind.takes_profit:
         return "A take-profit order"
@@ -181,12 +181,12 @@ def _what_is_new(values: dict[str, Any]) -> str | None:
 
 
 def below_level(call: Call, what: str) -> BinanceError:
-    """A node that may be behind its cluster tells the client to try again."""
+    """Returns the error for a missing feature level, or "try again" if this node may be stale."""
     return BinanceError(needs_level(what, LEVEL) if call.reads.stale_since is None else UNAVAILABLE)
 
 
 def _made_strict(call: Call, command: NewOrder) -> NewOrder:
-    """The order is never taken for an earlier one, and a stop is not triggered at once."""
+    """Applies `strict`: the order is never treated as a duplicate, and a stop that would trigger at once is refused."""
     if command.stop_price is not None:
         command = command._replace(if_reached=IfReached.REFUSE)
     if call.values["newClientOrderId"] is None:
@@ -195,7 +195,7 @@ def _made_strict(call: Call, command: NewOrder) -> NewOrder:
 
 
 def generation_of(call: Call) -> int:
-    """A later request has a higher one, and a copy of a request the same."""
+    """Returns the request's timestamp in µs as a generation: higher for a later request, equal for a resent one."""
     return call.known_signer.sent_at // _MICROSECOND_NS
 
 

@@ -63,7 +63,7 @@ async def cancel(call: Call) -> Raw:
 
 
 async def _cancel(cancellation: Cancellation) -> Execution:
-    """The exchange has no conditional cancel. So an order can still trade between the check and its cancel."""
+    """Cancels the order if it meets `cancelRestrictions`. It can still trade between the check and the cancel."""
     call, command = cancellation.call, cancellation.command
     status = call.values["cancelRestrictions"]
     if status is not None:
@@ -159,13 +159,13 @@ def _check_name(call: Call, namesake: OrderState | None, old: OrderState | None)
 
 
 def _succeeding(command: NewOrder, namesake: OrderState) -> NewOrder:
-    """The order takes over the client order id of one that has ended."""
+    """Raises the order's generation, so that it can reuse the client order id of the ended `namesake`."""
     generation = max(command.generation or 0, (getattr(namesake, "generation", None) or 0) + 1)
     return command._replace(generation=min(generation, MAX_INTEGER))
 
 
 async def _place(placement: Placement) -> _Part:
-    """Raises if the outcome is unknown."""
+    """Enters the new order, and returns its success or failure. Raises if the outcome is unknown."""
     try:
         return _Part(_DONE, await answer_to(placement, await execute(placement.call, placement.command)))
     except (BinanceError, RaftbookError) as error:
@@ -181,7 +181,7 @@ async def _place(placement: Placement) -> _Part:
 async def amend(call: Call) -> Json:
     """Lowers the quantity of an order, which keeps its place in the book and its client order id."""
     instrument, signer, quantity = call.instrument(), call.known_signer, call.values["newQty"]
-    await catch_up(call)  # The exchange would also raise the quantity, so the check needs the latest one.
+    await catch_up(call)  # The exchange would also allow an increase, so check against the latest quantity.
     known = await find_order(call)
     if call.values["newClientOrderId"] not in (None, known.order.client_order_id):
         raise BinanceError(KEEPS_ITS_ID)

@@ -44,8 +44,8 @@ from raftbook.vocabulary.types import LIVE_STATUSES, EventKind, OrderStatus
 
 
 async def catch_up(call: Call) -> None:
-    """Waits until this node has all that was executed before, and the earlier commands of the connection."""
-    await asyncio.sleep(0)  # Those enter the log first.
+    """Waits until this node has applied all committed commands, including the connection's earlier ones."""
+    await asyncio.sleep(0)  # Let the earlier commands enter the log first.
     await call.desk.catch_up(None, is_linearizable=True, wait_s=TIMEOUT_S)
 
 
@@ -109,7 +109,7 @@ async def open_orders(call: Call) -> Items:
 
 
 async def all_orders(call: Call) -> Items:
-    """By rising id: from `orderId` or `startTime` on, or else the latest. Times are those of the last change."""
+    """Returns orders by rising id: from `orderId` or `startTime` on, or else the latest. Times are last changes."""
     instrument, values = call.instrument(), call.values
     from_id, from_time, to_time, limit = values["orderId"], values["startTime"], values["endTime"], values["limit"]
     symbol, times = instrument.symbol, range(*call.times())
@@ -137,7 +137,7 @@ async def _changed_in(call: Call, orders: Sequence[bytes], times: range) -> list
 
 
 async def _by_time(call: Call, symbol: str, times: range, limit: int, *, newest_first: bool) -> list[KnownOrder]:
-    """The orders that changed first, or last. So a client that goes on from there misses none."""
+    """Returns the earliest or latest orders by last change, so that a client that pages by time misses none."""
 
     def page_of(orders: Iterable[KnownOrder]) -> list[KnownOrder]:
         by_id = {one.order.order_id: one for one in orders}
@@ -160,7 +160,7 @@ async def account_orders(
     choose: Callable[[Iterator[OrderState]], Iterable[OrderState]],
     from_order_id: int = 0,
 ) -> Sequence[bytes]:
-    """What `choose` takes of the account's orders, which it gets by rising id. They are encoded, and may be many."""
+    """Passes the account's orders to `choose` by rising id, and returns its choice, encoded since it may be large."""
     conditions = Conditions((call.known_signer.account,), symbol, None, statuses, from_order_id)
 
     def chosen() -> Iterator[bytes]:
@@ -174,7 +174,7 @@ async def account_orders(
 
 
 async def amendments(call: Call) -> list[Json]:
-    """Each replace counts, also one that came through another door."""
+    """Lists an order's amendments. Every replace counts, including those from other doors."""
     instrument, values = call.instrument(), call.values
     changes = await _changes(call, values["orderId"])
     if changes is None:
@@ -202,7 +202,7 @@ async def amendment_count(call: Call, order_id: int) -> int:
 
 
 async def prevented_matches(call: Call) -> list[Json]:
-    """By rising id. The id of a match is that of the order that it has ended."""
+    """Lists prevented matches by rising id. A match has the id of the order that it ended."""
     instrument, values = call.instrument(), call.values
     match_id, order_id, from_id = values["preventedMatchId"], values["orderId"], values["fromPreventedMatchId"]
     if (match_id is None) == (order_id is None) or (match_id is not None and from_id is not None):
@@ -219,7 +219,7 @@ async def prevented_matches(call: Call) -> list[Json]:
 
 
 async def _changes(call: Call, order_id: int) -> list[Change] | None:
-    """None if the signer has no such order."""
+    """Returns the order's changes from the history, or None if the signer has no such order."""
     if feature_level_of(call.reads.state) < LEVEL:
         raise below_level(call, "This request")
     if named_order(call, order_id, None) is None and await _forgotten_order(call, order_id) is None:

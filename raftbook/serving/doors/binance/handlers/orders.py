@@ -42,7 +42,7 @@ _Raw: Final = Raw
 
 @final
 class Placement:
-    """A new order that was read. With `refuses_copy`, a copy of an earlier order is answered with an error."""
+    """A parsed new order. With `refuses_copy`, a duplicate of an earlier order is answered with an error."""
 
     def __init__(self, call: Call, command: NewOrder, instrument: Instrument, refuses_copy: bool) -> None:
         self.call = call
@@ -86,7 +86,7 @@ class Placement:
 
 @final
 class Cancellation:
-    """A cancel that was read. `name` is the client's id for it."""
+    """A parsed cancel. `name` is the client's id for it."""
 
     def __init__(self, call: Call, command: CancelOrder, instrument: Instrument, name: str | None) -> None:
         self.call = call
@@ -105,7 +105,7 @@ class Cancellation:
         )
 
     async def answer_from_history(self, execution: Execution) -> bytes:
-        """The order is not plain, or its terms have changed. An order of a list is answered with the list."""
+        """Answers on the slow path, for an order that is not plain or has changed. A list's order gets the list."""
         documents = await canceled_documents(self.call, execution, self._name)
         return dumps(documents.write(documents.values[0]))
 
@@ -131,7 +131,7 @@ def read_cancel(call: Call, state: State) -> Cancellation:
 def cancellation_of(
     call: Call, state: State, order_id: int | None, client_order_id: str | None, name: str | None
 ) -> Cancellation:
-    """The cancel of an order that has both ids, if both are given. `name` is that of the cancel."""
+    """Builds a cancel. If both ids are given, the order must match both. `name` is the cancel's own client id."""
     instrument, signer = call.instrument_in(state), call.known_signer
     # If this node does not know the order yet, the exchange decides.
     if order_id is None:

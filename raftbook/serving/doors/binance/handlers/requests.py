@@ -67,7 +67,7 @@ _MOST_PEG_OFFSET: Final = 100
 
 
 def _read_delta(text: str) -> int:
-    """Binance declares some of these parameters as decimals, so clients may send 150.0."""
+    """Parses a whole number, also in the form 150.0, since Binance declares some of these parameters as decimals."""
     whole, _, fraction = text.partition(".")
     if fraction.strip("0"):
         raise ValueError(text)

@@ -36,19 +36,19 @@ from raftbook.vocabulary.types import DAY_NS
 
 AVERAGE_MINUTES: Final = 5
 MOST_SYMBOLS: Final = 100
-"""Of a request that must name them."""
+"""The most symbols in a request for rolling or trading-day tickers."""
 
 _MINUTE: Final = CANDLE_INTERVALS["1m"]
 _WINDOW: Final = re.compile(r"([1-9][0-9]?)([mhd])", re.ASCII)
 _UNITS: Final = {"m": (MINUTE_NS, 59), "h": (HOUR_NS, 23), "d": (DAY_NS, 7)}
-"""The length of each, and how many of it a window can have."""
+"""The units of a window size: each one's length, and the largest count."""
 
 Source = Callable[[Reads, Sequence[Instrument], int], Awaitable[Write]]
-"""Finds the figures of these instruments at this log time, which is now. Equal sources find the same."""
+"""Loads the ticker figures of these instruments at the current log time. Equal sources give equal results."""
 
 
 def read_window(text: str) -> int:
-    """Its length in ns."""
+    """Parses a window size such as 4h, and returns its length in ns."""
     found = _WINDOW.fullmatch(text)
     if found is None or int(found[1]) > _UNITS[found[2]][1]:
         raise ValueError(text)
@@ -62,14 +62,14 @@ WINDOW_SIZE: Final = Parameter(read_window, DAY_NS)
 
 
 class _Window(NamedTuple):
-    """`candle` closes at the last price, and is flat without trades. `price_before` is 0 if there is none."""
+    """A window's trades as one `candle`, flat if there are none. `price_before` is the previous close, or 0."""
 
     candle: Candle
     price_before: int
 
 
 async def _windows(reads: Reads, instruments: Sequence[Instrument], *times: int) -> Callable[[Instrument], _Window]:
-    """`times` are those of FindWindows."""
+    """Queries the history for windows, and returns a lookup by instrument. `times` go to FindWindows."""
     question = FindWindows(tuple(instrument.symbol for instrument in instruments), *times)
     windows = (await reads.history.ask(question, Windows, timeout_s=TIMEOUT_S)).windows
 

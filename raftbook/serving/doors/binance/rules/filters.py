@@ -58,7 +58,7 @@ def broken_by_counts(filters: Iterable[Filter], before: Counts, added: Counts) -
 
 
 def _fits(value: Fraction, least: Decimal | None, most: Decimal | None, step: Decimal | None = None) -> bool:
-    """A limit of 0 does not apply."""
+    """Whether the value is within the limits and a multiple of `step`. A limit of 0 does not apply."""
     is_in_range = value >= Fraction(least or 0) and (not most or value <= Fraction(most))
     return is_in_range and (not step or value % Fraction(step) == 0)
 
@@ -89,7 +89,7 @@ def _market_lot_size(one: Filter, order: Terms, last_price: Fraction | None) -> 
 
 
 def _notional(one: Filter, order: Terms, last_price: Fraction | None) -> bool:
-    """An order without a price counts at its stop price, or else at the last trade."""
+    """Checks the notional. An order without a price is valued at its stop price, or else at the last trade."""
     least, most, prices = one.min_notional, one.max_notional, order.prices
     if not prices:
         least = None if False in (one.apply_to_market, one.apply_min_to_market) else least

@@ -63,7 +63,7 @@ def check_amendment(own: SymbolRules, instrument: Instrument, order: OrderState,
     price = None if order.order_type is OrderType.STOP else _price(order.price, instrument)
     prices = () if price is None else (price,)
     terms = Terms(order.side, _exact(quantity), prices, stop_price=_price(order.stop_price, instrument))
-    _refuse(broken_by_terms(own.filters, [terms], None))  # The price stays, wherever the market is.
+    _refuse(broken_by_terms(own.filters, [terms], None))  # No last price: an amendment keeps its price.
     most = own.filter("MAX_NUM_ORDER_AMENDS").max_num_order_amends
     if most is not None and count >= most:
         raise BinanceError(_TOO_MANY_AMENDMENTS)
@@ -118,7 +118,7 @@ def _type_of(order: NewOrder) -> str:
 
 
 def _exact(number: Number | None) -> Fraction | None:
-    """None stays None, and so does the quantity of an order that has none."""
+    """Converts a Number to a Fraction. Returns None for None, and for 0, which marks a missing quantity."""
     return Fraction(number.mantissa, 10**number.decimals) if number is not None and number.mantissa else None
 
 
@@ -144,7 +144,7 @@ def _terms_of(state: State, instrument: Instrument, order: NewOrder) -> Terms:
 
 
 def _pegged_price(state: State, instrument: Instrument, order: NewOrder) -> Fraction | None:
-    """None if the order has no peg, or if the book lacks its level."""
+    """Returns the price that the peg gives now. None without a peg, or if the book lacks that level."""
     if order.peg is None:
         return None
     side = Side.BUY if (order.side is Side.BUY) == (order.peg is Peg.SAME_SIDE) else Side.SELL
