@@ -26,7 +26,7 @@ class OpenService(Protocol):
         """Accepts or refuses a Logon of a caller that the door has checked, now or in a later `review`."""
 
     def review(self) -> float:
-        """Called before each poll of the session, and when that has ended. Returns when to poll again."""
+        """Called before each poll of the session, and when the session has ended. Returns when to poll again."""
 
     def flush(self) -> None:
         """Called after each poll of the session."""
@@ -49,7 +49,7 @@ class Host(Protocol):
 
 
 class FixConnection(ClientConnection):
-    """`logon` is the latest one that the host was asked about. The host sets `service` when it admits its caller."""
+    """One client's socket. `logon` is the latest Logon passed to the host, which sets `service` on admission."""
 
     def __init__(self, host: Host, state: ServerState, bodies: Share, on_closed: Callable[[], None]) -> None:
         super().__init__(state, bodies, on_closed)
@@ -126,7 +126,7 @@ class FixConnection(ClientConnection):
         if service is not None:
             service.review()
             self.state.run(service.close())
-        else:  # Two events, so that a port scan does not hide a refusal behind the limit of the log.
+        else:  # Two event names, so that a port scan cannot use up the log's rate limit for refused logons.
             event = "FIX logon refused" if self.session.has_refused_logon else "FIX connection without logon"
             _log.warning(event, reason=self.session.end_reason, **self._names())
 
@@ -176,7 +176,7 @@ class FixConnection(ClientConnection):
             self._host.decide(self, logon)
 
     def _count_held_bytes(self) -> str | None:
-        """They count together with the bodies of HTTP requests. Returns the fault if they are too many."""
+        """Charges the held bytes to the memory limit shared with HTTP bodies. Returns a fault if it is exceeded."""
         more_bytes = self.session.held_bytes - self.bodies.held
         if more_bytes < 0:
             self.bodies.release(-more_bytes)

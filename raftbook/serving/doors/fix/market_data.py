@@ -41,7 +41,7 @@ _OPTIONS: Final = SubscriptionOptions(Encoding.JSON, None, 0.0, lambda _: None)
 
 
 class DeskSink:
-    """How the desk writes to a FIX connection, and ends it."""
+    """The adapter through which the desk writes to a FIX connection, and ends it."""
 
     is_busy = False
 
@@ -86,7 +86,7 @@ def log_out_for(error: Exception, what: str, connection: FixConnection) -> None:
 
 
 class MarketData:
-    """A Service (protocol/service.py). A subscription's place is the type of its request, its id, and its symbol."""
+    """A market data Service (protocol/service.py). Subscriptions are keyed by request type, request id and symbol."""
 
     def __init__(self, desk: NodeDesk, caller: Caller, connection: FixConnection) -> None:
         self._reads = desk.reads
@@ -107,7 +107,7 @@ class MarketData:
         return inf
 
     def may_take(self, _message: Message, /) -> bool:
-        """Queued updates, and the snapshots of a request, come before the answers to later requests."""
+        """Whether the next request may be handled. Queued updates and pending snapshots go out first."""
         self._outlet.flush()
         if self._wanted or any(one.lacks_snapshot for one in self._visit.subscriptions.values()):
             return False
@@ -210,7 +210,7 @@ class MarketData:
             raise NotServedError(Obstacle.UNKNOWN_SYMBOL, problem.detail) from None
 
     def _subscribe(self, request: Place, channels: Sequence[BookChannel | StatusChannel]) -> None:
-        """All or none."""
+        """Subscribes to all channels, or to none if they would exceed the limit."""
         try:
             self._visit.check_room(len(self._visit.subscriptions) + len(channels) - 1)
         except ProblemError:

@@ -20,7 +20,7 @@ from raftbook.vocabulary.commands import SessionStep
 
 
 class _DeskLog:
-    """A Log (protocol/service.py)."""
+    """Implements Log (protocol/service.py) through the desk."""
 
     def __init__(self, desk: NodeDesk, visit: NodeVisit, connection: FixConnection) -> None:
         self.origin = desk.origin

@@ -1,8 +1,8 @@
 # Compiled with mypyc.
-"""Makes the ExecutionReports of orders from their bytes, in one pass. Nearly all messages are these.
+"""The fast path for ExecutionReports, which are nearly all messages: one pass over an order's bytes.
 
-The engine has written the bytes (vocabulary/events.py: SessionReport, OrderState and Fill). The tags stand in the
-formats as numbers, since compiled code then joins the pieces in one step.
+The engine has written the bytes (vocabulary/events.py: SessionReport, OrderState and Fill). The format strings have the
+tags as literal numbers, since compiled code then joins the pieces in one step.
 """
 
 from __future__ import annotations
@@ -138,7 +138,7 @@ def _numbers_of(instrument: Instrument) -> _Numbers:
 
 @final
 class _Terms:
-    """What follows from the fields of an order from its account to `post_only`. `type_text` holds without a tail."""
+    """Cached text for an order's fields from `account` to `post_only`. `type_text` is for orders without a tail."""
 
     __slots__ = ("instrument", "numbers", "side_letter", "symbol", "text", "type_text")
 
@@ -178,7 +178,7 @@ def _type_of(order: OrderState) -> list[Field]:
 
 
 def _amount_of(order: OrderState) -> str | None:
-    """Its CashOrderQty (152). A buy has one only if it came through FIX."""
+    """Returns the order's CashOrderQty (152). A buy has one only if it came through FIX."""
     tail: Any = order
     if tail.proceeds is not None:
         return decimal_text(tail.proceeds.mantissa, tail.proceeds.decimals)
@@ -186,13 +186,13 @@ def _amount_of(order: OrderState) -> str | None:
 
 
 def route_of(order: OrderState, routes: Routes) -> str:
-    """The fields that the header of its reports has."""
+    """Returns the routing fields for the headers of this order's reports."""
     tail: Any = order
     return "" if tail.label is None else routes.of_label(tail.label)
 
 
 def is_filled_by_replace(report: SessionReport) -> bool:
-    """Whether a G has lowered the order to what it has traded, or below. The engine cancels it; in FIX it is filled."""
+    """Whether a replace lowered the order to its filled quantity or less. The engine cancels it; FIX shows a fill."""
     has_traded = report.order is not None and report.order.filled_quantity > 0
     return has_traded and report.reason == Reason.REPLACED_TO_ZERO and report.former_name is not None
 
@@ -202,7 +202,7 @@ def as_filled(order: OrderState) -> OrderState:
 
 
 def standing(order: OrderState, taken_back: tuple[int, int], instrument: Instrument) -> OrderState:
-    """The order without its trades that were taken back. It is not reopened, so a filled order counts as canceled."""
+    """Returns the order without its busted trades. It is not reopened, so a filled order counts as canceled."""
     quantity, notional = taken_back
     if not quantity:
         return order
@@ -225,12 +225,12 @@ def _status_text(status: i64, filled: i64) -> bytes:
 
 
 def status_of(order: OrderState) -> str:
-    """Its OrdStatus (39)."""
+    """Returns the order's OrdStatus (39)."""
     return _status_text(int(order.status), order.filled_quantity).decode()
 
 
 def is_execution(report: bytes) -> bool:
-    """Whether this report of an outbox tells that an order has changed or traded. All others have later fields."""
+    """Whether this outbox report is a change or trade of an order. All other reports have more fields."""
     cursor = Cursor()
     cursor.open(report, 0)
     return cursor.field_count <= _FILL + 1
@@ -238,7 +238,7 @@ def is_execution(report: bytes) -> bool:
 
 @final
 class ExecutionText:
-    """Its methods return a message without header and trailer. `time_ns` is the time of the last `report`."""
+    """Writes ExecutionReports without header and trailer. `time_ns` is the time of the last `report`."""
 
     __slots__ = (
         "_fields",
@@ -263,10 +263,10 @@ class ExecutionText:
         self._route = b""
         self._status: i64 = 0
         self._order_id: i64 = 0
-        """These three are of the last order."""
+        """`_route`, `_status` and `_order_id` describe the last order written."""
 
     def report(self, raw: bytes, kept: KeptSession, instruments: Mapping[str, Instrument]) -> bytes:
-        """For a report that `is_execution`."""
+        """Returns the message body for a report that `is_execution`."""
         report = self._report
         report.open(raw, 0)
         kind, log_index = report.integer(_KIND), report.integer(_LOG_INDEX)
@@ -356,7 +356,7 @@ class ExecutionText:
             numbers.average(notional, filled) if filled else b"0",
         )
         if filled == quantity and status != codes.FILLED:
-            # An order for an amount has run out of book. It wanted more than this quantity.
+            # An order by cash amount has exhausted the book. Omit OrderQty, since it wanted more than this.
             text = text.replace(b"\x0138=%b\x01" % numbers.quantity(quantity), b"\x01")
         return text, terms
 
@@ -374,7 +374,7 @@ class ExecutionText:
         return terms
 
     def _tail(self, begin: i64) -> bytes:
-        """The type, the list and the amount of the order that begins there. Few orders have a tail."""
+        """Returns the type, list and amount fields of the order at `begin`. Few orders have such a tail."""
         self._fields.at = begin
         order = decode_order(self._fields.next_values(1))
         self._route = b"" if self._routes is None else encoded(route_of(order, self._routes))

@@ -59,7 +59,7 @@ from raftbook.vocabulary.types import (
 )
 
 LOGOFF_WAIT_S: Final = 0.1
-"""How long a Logon waits for the logoff of the last connection. Only that has the exact numbers, and leaves no gap."""
+"""How long a Logon waits for the previous connection's logoff, which has the exact numbers and so leaves no gap."""
 
 READ_A_POLL: Final = 500
 """How many kept reports a poll reads for a resent request."""
@@ -77,7 +77,7 @@ _AT_ONCE: Final = frozenset(
         kinds.BUSINESS_MESSAGE_REJECT,
     )
 )
-"""All other messages wait for the reports before them, since an own message answers them."""
+"""Message types handled at once. Others wait for earlier reports, since an own message answers them."""
 
 
 class _Answered:
@@ -88,7 +88,7 @@ class _Answered:
 
     def __init__(self) -> None:
         self.names: dict[str, int] = {}
-        """With the number of the last such report."""
+        """The names, each with the number of the last report that answers it."""
         self._found: deque[tuple[int, str]] = deque()
         self._next_report = 1
 
@@ -135,7 +135,7 @@ def _has_known_names(request: OrderRequest, kept: KeptSession) -> bool:
 
 
 class LoggedSession:
-    """A Service (service.py). `ticket` differs from that of every other connection of this origin."""
+    """The Service (service.py) of a logged session. `ticket` is unique among the connections of this origin."""
 
     def __init__(self, session: Session, logon: Logon, log: Log, ticket: int, max_resent_age_s: float) -> None:
         self.due_at_s = inf
@@ -159,7 +159,7 @@ class LoggedSession:
         """Whether the client continues a session of which the log has no message. It may resend executed requests."""
         self._answers_step: int | None = None
         self._answers_end: int | None = None
-        """The message that is next waits for so many steps, and then for the reports before this one."""
+        """The next message waits until `_answers_step` steps are executed, then for the reports before this number."""
         self._answered = _Answered()
         self._has_rejected = False
         """Whether the last message was rejected. Then any message may cause a report."""
@@ -221,7 +221,7 @@ class LoggedSession:
         return find_session(self._log.state, account, suffix, session_type)
 
     def _held(self) -> KeptSession | None:
-        """The session in the exchange, while this connection has it."""
+        """Returns the exchange's record of the session, or None unless this connection holds it."""
         kept = self._find()
         return kept if kept is not None and kept.is_held_by(self._log.origin, self._ticket) else None
 
@@ -257,7 +257,7 @@ class LoggedSession:
         self._session.refuse(f"Logon refused: {reason}", logout_number=logout_number)
 
     def _conclude_logon(self, now: Now) -> None:
-        """If the logon came too late, or another one came first, the next review asks again."""
+        """Accepts or refuses the executed logon. If it was late, or another came first, the next review retries."""
         kept, seen, self._seen = self._held(), self._seen, None
         if kept is None or kept.connection == seen:
             return
@@ -309,7 +309,7 @@ class LoggedSession:
         return True
 
     def _end_of_answers(self) -> int:
-        """The report after the answers to all earlier messages. MAX_INTEGER while some are not executed.
+        """Returns the report number after the answers to all earlier messages, or MAX_INTEGER until all are executed.
 
         Reports that arise later do not count, so a busy session still gets its answers.
         """
@@ -321,7 +321,7 @@ class LoggedSession:
         return MAX_INTEGER if self._answers_end is None else self._answers_end
 
     def _may_be_repeated(self, request: Message) -> bool:
-        """Whether only its ClOrdID can show that the session has had the request before.
+        """Whether the request may be a repeat that only its ClOrdID can reveal.
 
         That holds with PossResend, and for a mass cancel with PossDup, which may be from before a reset. But the
         messages in the gap before a Logon are new for certain, so they may use a ClOrdID again.
@@ -371,7 +371,7 @@ class LoggedSession:
         return True
 
     def _read_orders(self, request: MassStatus) -> None:
-        """Messages and reports wait for the answer. Otherwise an old status could follow a later fill."""
+        """Starts a mass status read, and holds reports back, so that an old status cannot follow a later fill."""
         self._accepted.holds_reports = True
         self._log.read(request.size, request.read, partial(self._send_orders, request))
 
@@ -380,7 +380,7 @@ class LoggedSession:
         self._session.send(request.answers(found))
 
     def reject(self, refused: Reject | Refusal, next_incoming: int, /) -> None:
-        """Through the log. Otherwise the refusal could be lost, or the request be resent and executed."""
+        """Sends a refusal through the log. Otherwise it could be lost, or the request be resent and executed."""
         self._has_rejected = True
         kept, log, reports = self._accepted.kept, self._log, self._accepted.reports
         numbers = kept.session_id, kept.connection, next_incoming

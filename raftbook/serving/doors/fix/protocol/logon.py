@@ -1,4 +1,4 @@
-"""What a Logon asks for. Its two CompIDs name the session."""
+"""Parses a Logon. Its two CompIDs name the session."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ MAX_HEARTBEAT_S: Final = 3_600
 
 
 class Purpose(Enum):
-    """The value is what TargetCompID has after the cluster's `comp_id`."""
+    """The kind of a session. The value is the suffix of TargetCompID after the cluster's `comp_id`."""
 
     TRADING = ""
     DROP_COPY = DROP_COPY_SUFFIX
@@ -23,13 +23,13 @@ class Purpose(Enum):
 
     @property
     def role(self) -> Role:
-        """What a key needs for such a session."""
+        """The role that a key needs for such a session."""
         return Role.TRADE if self is Purpose.TRADING else Role.READ
 
 
 @dataclass(frozen=True, slots=True)
 class Logon:
-    """`sender` and `target` are the CompIDs as the client writes them. Both sides begin at 1 if `number` is 1."""
+    """A parsed Logon. `sender` and `target` are as the client writes them. If `number` is 1, both sides reset."""
 
     sender: str
     target: str
@@ -54,13 +54,13 @@ def purpose_of(target: str, comp_id: str) -> Purpose | None:
 
 
 def account_of(sender: str) -> str | None:
-    """None unless the SenderCompID is ACCOUNT or ACCOUNT@NAME."""
+    """Returns the account in a SenderCompID, or None unless it is ACCOUNT or ACCOUNT@NAME."""
     parts = sender.split("@", 1)
     return parts[0] if all(map(IDENTIFIER_PATTERN.fullmatch, parts)) else None
 
 
 def read_logon(message: Message, comp_id: str) -> Logon:
-    """Raises FieldError."""
+    """Parses and checks a Logon. Raises FieldError."""
     sender, target = message.name(tags.SENDER_COMP_ID), message.name(tags.TARGET_COMP_ID)
     number, purpose, account = message.whole(tags.MSG_SEQ_NUM), purpose_of(target, comp_id), account_of(sender)
     if message.version != VERSION:

@@ -40,10 +40,10 @@ from raftbook.vocabulary.types import Side, TradingStatus
 
 MAX_FULL_REFRESH_DEPTH: Final = 100
 ENTRIES_A_MESSAGE: Final = 1_000
-"""A longer incremental refresh is split."""
+"""The most entries in an incremental refresh. A longer one is split."""
 INSTRUMENTS_A_MESSAGE: Final = 100
 MAX_CUT_DEPTH: Final = 5_000
-"""A subscription to a part of the book has at most so many levels, since each update looks at all of them."""
+"""The greatest depth of a subscription to part of the book, since each update scans all its levels."""
 TOO_DEEP: Final = (
     f"the book has more levels than MarketDepth (264); subscribe with at most {MAX_CUT_DEPTH}, or with 0 for all"
 )
@@ -120,7 +120,7 @@ def request_reject(request_id: str, error: NotServedError) -> Outgoing:
 
 
 def _packed(message: Outgoing) -> bytes:
-    """The desk joins these. No value is empty, so two SOH in a row end a message."""
+    """Encodes a message so that the desk can concatenate it. No value is empty, so two SOH in a row end it."""
     return f"{message.kind}{message.body}{SOH}".encode("latin-1")
 
 
@@ -133,7 +133,7 @@ def unpacked_long(pieces: Sequence[bytes], route: str = "") -> LongMessage:
 
 
 def unpacked(data: bytes) -> list[Outgoing]:
-    """The messages in what the channels have made."""
+    """Splits the channels' concatenated output into messages."""
     return [Outgoing(text[0], text[1:] + SOH) for text in data.decode("latin-1").split(2 * SOH)[:-1]]
 
 
@@ -192,7 +192,7 @@ class BookChannel(OwnFormat):
         return sum(min(count, self.cut or count) for count in counts)
 
     def is_too_deep(self, feed: Feed) -> bool:
-        """Whether it cannot be subscribed to. See MAX_CUT_DEPTH."""
+        """Whether the depth is above MAX_CUT_DEPTH and still cuts the book. Such a subscription is refused."""
         return any(MAX_CUT_DEPTH < self.depth < level_count_of(feed, self.symbol, side) for _, side in self._sides())
 
     def snapshot(self, feed: Feed) -> Iterator[bytes]:
@@ -221,7 +221,7 @@ class BookChannel(OwnFormat):
         return self._messages(feed, updates, ChangedLevels())
 
     def _messages(self, feed: Feed, updates: Sequence[FeedUpdate], changed: ChangedLevels) -> list[bytes]:
-        """The trades of the updates, and the levels that they and `changed` have.
+        """Returns the messages for the trades in `updates`, and for the levels changed by them or in `changed`.
 
         If the channel has a `cut`, the updates must reach up to the present.
         """
@@ -238,7 +238,7 @@ class BookChannel(OwnFormat):
         ]
         if self.is_full_refresh:
             return [*self._incremental(entries), *([b"".join(self.snapshot(feed))] if changes else [])]
-        # Levels go first, so that the client's book is never deeper than it asked for.
+        # Deletions go first, so that the client's book is never deeper than it asked for.
         for action, entry_type, price, quantity in sorted(changes, key=lambda change: change[0] != _DELETE):
             entries.append(self._entry(action, entry_type, None, _amounts(price, quantity, instrument)))
         return [*self._incremental(entries)]
@@ -284,7 +284,7 @@ class BookChannel(OwnFormat):
 
 
 class UncutChannel(BookChannel):
-    """A subscription to the whole book, or to trades alone. It can tell any updates without a look at the book."""
+    """A subscription to the whole book, or to trades alone. Its messages follow from the updates, without the book."""
 
     __slots__ = ()
 
@@ -322,7 +322,7 @@ def _amounts(price: int, quantity: int, instrument: Instrument) -> tuple[Field, 
 
 
 def book_channels(message: Message) -> list[BookChannel]:
-    """One for each symbol of a MarketDataRequest. Raises FieldError and NotServedError."""
+    """Returns a channel for each symbol of a MarketDataRequest. Raises FieldError and NotServedError."""
     request_id, depth = message.name(tags.MD_REQ_ID), message.whole(tags.MARKET_DEPTH)
     types = message.group(tags.NO_MD_ENTRY_TYPES, tags.MD_ENTRY_TYPE)
     entry_types = "".join(sorted({entry.choice(tags.MD_ENTRY_TYPE, _ENTRY_TYPES) for entry in types}))
@@ -350,7 +350,7 @@ def book_channels(message: Message) -> list[BookChannel]:
 
 @dataclass(frozen=True, slots=True)
 class StatusChannel(OwnFormat):
-    """A SecurityStatusRequest."""
+    """The channel that serves a SecurityStatusRequest."""
 
     request_id: str
     symbol: str
@@ -414,7 +414,7 @@ def security_lists(message: Message, state: State) -> Iterator[Outgoing]:
 
 
 def _described(instrument: Instrument) -> list[Field]:
-    """FIX 4.4 has no tags for the tick size, the floor and the cap."""
+    """Returns an instrument's fields. Tick size, floor and cap go into Text (58): FIX 4.4 has no tags for them."""
     prices = {name: getattr(instrument, name) for name in ("tick_size", "floor_price", "cap_price")}
     terms = [
         f"{name}={decimal_text(one, instrument.price_decimals)}" for name, one in prices.items() if one is not None

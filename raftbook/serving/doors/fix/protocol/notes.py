@@ -1,7 +1,7 @@
-"""A refusal that a node has decided on, as the log keeps it: a short ASCII text. Any node can report it.
+"""Encodes a node's refusal as a short ASCII note for the log, so that any node can report it. Any node can report it.
 
-The values stand between SOH, with backslash escapes for all but printable ASCII. Long ones are cut.
-From NOTE_ROUTE_LEVEL on, a label with the route of the request (echoes.py) can stand before them.
+The values are separated by SOH, with backslash escapes for all but printable ASCII. Long ones are cut. From
+NOTE_ROUTE_LEVEL on, a label with the route of the request (echoes.py) can precede them.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from raftbook.serving.doors.fix.protocol.service import Reject
 from raftbook.vocabulary.types import NOTE_PATTERN
 
 _REJECT: Final = "reject"
-"""The first value of a Reject. That of a Refusal is its MsgType."""
+"""The first value in the note of a Reject. A Refusal's note begins with its MsgType."""
 _ESCAPES: Final = "unicode_escape"
 
 

@@ -20,7 +20,7 @@ REPORTS_LOST: Final = (
 )
 
 MARKS_A_WINDOW: Final = 20
-"""A node marks again after this part of the reports that one mark allows. The next mark is then executed in time."""
+"""A node logs a new mark this many times per window of reports, so that the next mark is executed in time."""
 
 
 class LogNumbers:
@@ -98,5 +98,5 @@ class LogNumbers:
         return self.next_outgoing - 1
 
     def _numbered(self, number: int, report_number: int) -> Numbered:
-        """The callers have checked that the report is kept."""
+        """Builds a report's message. The callers have checked that the report is kept."""
         return self.reports.numbered(number, self.kept, report_number, self._instruments)

@@ -139,7 +139,7 @@ class Reports:
         self.routes = Routes()
         self._executions = ExecutionText(self.routes, is_drop_copy=kept.is_drop_copy)
         self._filled: dict[int, int] = {}
-        """The orders that a replace has filled, with the number of that report. It covers those before the next."""
+        """The orders that a replace has filled, with that report's number. It is complete up to `_searched_end`."""
         self._searched_end = 0
         self._refused = _RefusedNames()
 
@@ -221,7 +221,7 @@ class Reports:
         return route, message
 
     def _route_of(self, report: SessionReport, request: str | int) -> str:
-        """That of the request which the report answers. Its note or its new orders have it, or else the connection."""
+        """Returns the route of the answered request: from its note or its new orders, or else from the connection."""
         label = None if report.note is None else label_in(report.note)
         is_copy = report.reason == Reason.DUPLICATE_CLIENT_ORDER_ID  # It has the label of the other order.
         if report.command is not None and report.command.find(_LABEL_PREFIX) >= 0 and not is_copy:
@@ -275,7 +275,7 @@ def _last_report_of(name: str, kept: KeptSession, report_number: int, seen: _Ref
 
 
 def _marks_of(name: str) -> list[bytes]:
-    """How the bytes of a report have this name: as a field, and in a note."""
+    """Returns the byte patterns of this name in a report: as a field, and in a note."""
     return [encode_plain(name), f"{SOH}{name}{SOH}{SOH}".encode()]
 
 
@@ -283,7 +283,7 @@ def _marks_of(name: str) -> list[bytes]:
 
 
 def no_order_report(named: Named, account: str, time_ns: int, reason: str | None, more: Sequence[Field]) -> Outgoing:
-    """The answer to a question that has found no order."""
+    """Returns the answer to a status request that has found no order."""
     code = _NO_SUCH_ORDER if reason == Reason.UNKNOWN_ORDER else _ORDER_REJECT_REASONS.get(reason or "")
     outcome = (tags.EXEC_ID, STATUS_EXEC_ID), (tags.EXEC_TYPE, STATUS)
     end = (tags.ORD_REJ_REASON, code), (tags.TRANSACT_TIME, time_text(time_ns)), (tags.TEXT, reason)
@@ -304,7 +304,7 @@ def _without_order(named: Named, account: str, state: str, more: Sequence[Field]
 def status_report(
     order: OrderState, time_ns: int, instrument: Instrument, name: str, more: Sequence[Field] = (), asked: str = ""
 ) -> Outgoing:
-    """The order as it is, with its current ClOrdID. The request has named it as `asked`, and has the fields `more`."""
+    """Returns an order's status under its current ClOrdID `name`. `asked` is the ClOrdID in the request."""
     names: list[Field] = [(tags.CL_ORD_ID, name), (tags.ORIG_CL_ORD_ID, None if asked == name else asked)]
     start = written([*names, (tags.EXEC_ID, STATUS_EXEC_ID), (tags.EXEC_TYPE, STATUS)])
     end = written([(tags.TRANSACT_TIME, time_text(time_ns)), *more])
@@ -314,7 +314,7 @@ def status_report(
 def _trade_cancel(
     report: SessionReport, raw: bytes, order: OrderState | None, account: str, instruments: Mapping[str, Instrument]
 ) -> Outgoing:
-    """It repeats the fill, and has the order without it. The command has both sides; the message has only one."""
+    """Returns a Trade Cancel for this side of a busted trade. It repeats the fill, and shows the order without it."""
     command, fill = decode_command(report.command or b""), report.fill
     assert isinstance(command, CorrectTrade)
     assert fill is not None
@@ -398,7 +398,7 @@ def _refusal_report(
     order: OrderState | None,
     instruments: Mapping[str, Instrument],
 ) -> Outgoing:
-    """`order` is the one that a cancel or replace names, or that has the ClOrdID of a new order already."""
+    """Returns a refusal's message. `order` is the target of a cancel or replace, or already has the new ClOrdID."""
     detail = refusal.detail or (_NOT_IN_TIME if refusal.reason == Reason.SUBMISSION_EXPIRED else None)
     text = refusal.reason if detail is None else f"{refusal.reason}: {detail}"
     if refusal.kind in _RESPONSE_TO:
@@ -420,7 +420,7 @@ def _refusal_report(
 
 
 def _list_reject(refusal: Refusal, code: Field, time_ns: int, text: str) -> Outgoing:
-    """One ListStatus for all its orders, since a report has one MsgSeqNum."""
+    """Rejects all orders of a list in one ListStatus, since a report has only one MsgSeqNum."""
     zeros = [(tag, 0) for tag in (tags.LEAVES_QTY, tags.CXL_QTY, tags.AVG_PX)]
     of_each: list[Field] = [(tags.CUM_QTY, 0), (tags.ORD_STATUS, REJECTED), *zeros, code]
     return outgoing(
@@ -443,7 +443,7 @@ def id_and_status(order: OrderState) -> tuple[str, str]:
 
 
 def _cancel_reject(refusal: Refusal, order: OrderState | None, account: str, time_ns: int, text: str) -> Outgoing:
-    """Orders often trade while their cancels are on the way. So this message has a format, as an execution has."""
+    """Returns an OrderCancelReject. It uses a fast format string, since orders often fill before their cancels."""
     reason = _DUPLICATE if refusal.reason == Reason.DUPLICATE_CLIENT_ORDER_ID else OTHER
     if refusal.reason == Reason.UNKNOWN_ORDER:
         reason = _UNKNOWN_ORDER if order is None else OTHER if order.leaves_quantity else _TOO_LATE

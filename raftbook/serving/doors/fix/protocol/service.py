@@ -23,7 +23,7 @@ UNSUPPORTED_KIND: Final = 3
 
 
 class Reject(NamedTuple):
-    """The message with this `number` and `kind` is not taken.
+    """The rejection of the message with this `number` and `kind`.
 
     With a `tag`, it gets a Reject, and `reason` is tag 373. Without, it gets a BusinessMessageReject, and that is 380.
     """
@@ -50,13 +50,13 @@ class Service(Protocol):
     """Answers the requests of a session. `next_incoming` is the number that the session expects after this message."""
 
     def may_take(self, message: Message, /) -> bool:
-        """False pauses reading. It is asked for every message after the Logon, and for some more than once."""
+        """Whether the session may handle this message now. Asked at least once for each message after the Logon."""
 
     def take(self, message: Message, next_incoming: int, /) -> bool:
         """Gets each application message once, in order. False if its type is not served. May raise FieldError."""
 
     def reject(self, reject: Reject, next_incoming: int, /) -> None:
-        """Sends it, as a report or as an own message."""
+        """Sends the reject, as a report or as an own message."""
 
 
 class ReportsLostError(Exception):
@@ -92,10 +92,10 @@ class Log(Protocol):
         """The message with which the node refuses new orders, or ""."""
 
     def may_ask(self, outstanding: int, /) -> bool:
-        """Whether the client may send one more message, while so many commands are not executed yet."""
+        """Whether the client may send one more message while `outstanding` commands are not executed yet."""
 
     def enter(self, account: str, steps: Sequence[SessionStep], /) -> range:
-        """Takes some of the first steps, and returns their sequences. It takes none if they must wait."""
+        """Submits a prefix of the steps, and returns their sequences. It submits none if they must wait."""
 
     def read(self, size: int, begin: Callable[[], Iterable[bytes]], then: Callable[[Sequence[bytes]], None], /) -> None:
         """Makes a large read (`values` in slices.py), and calls `then` later. If it fails, it ends the session."""

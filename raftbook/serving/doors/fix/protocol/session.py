@@ -58,9 +58,9 @@ from raftbook.serving.doors.fix.protocol.service import (
 MAX_CLOCK_DIFFERENCE_S: Final = 120
 MAX_EARLY_MESSAGES: Final = 1_000
 MAX_EARLY_BYTES: Final = 1 << 20
-"""Further early messages are dropped. They come again, since the ResendRequest has no end."""
+"""Limits on messages kept after a gap. Further ones are dropped, and the open-ended ResendRequest gets them again."""
 TEST_AFTER_HEARTBEATS: Final = 1.5
-"""A silent client gets a TestRequest after so many intervals, and has one more to answer it."""
+"""A silent client gets a TestRequest after this many heartbeat intervals, and has one more to answer it."""
 RESEND_WAIT_S: Final = 1.0
 """How long new reports wait for a ResendRequest. Some engines would pass them on twice: early, and in the resend.
 
@@ -68,7 +68,7 @@ The answer to the TestRequest after the Logon ends the wait too: a client with a
 """
 STEPS_A_POLL: Final = 128
 BYTES_A_POLL: Final = 64 << 10
-"""A poll ends after either, so that other connections are served."""
+"""A poll ends after STEPS_A_POLL steps or this many bytes, so that other connections are served."""
 
 _MAX_KIND_CHARACTERS: Final = 8
 _ANSWERED: Final = ""
@@ -80,11 +80,11 @@ _PURPOSES: Final = {
     **dict.fromkeys((*ORDER_KINDS, kinds.ORDER_STATUS_REQUEST, kinds.ORDER_MASS_STATUS_REQUEST), Purpose.TRADING),
     **dict.fromkeys((kinds.MARKET_DATA_REQUEST, kinds.SECURITY_STATUS_REQUEST), Purpose.MARKET_DATA),
 }
-"""Which session takes a message that another one does not."""
+"""The kind of session that takes each message type, for the hint in a reject."""
 
 
 class Now(NamedTuple):
-    """Timeouts follow a monotonic clock, and SendingTime the wall clock."""
+    """The current time. Timeouts follow the monotonic clock, and SendingTime the wall clock."""
 
     monotonic_s: float
     wall_ns: int
@@ -92,7 +92,7 @@ class Now(NamedTuple):
     """How far other clocks are ahead of `wall_ns`, if one of them may be right instead."""
 
 
-# The states of a session. To read a member of an enum would take five times as long.
+# The states of a session. They are ints, since reading an enum member takes five times as long.
 _NEW: Final = 0
 _DECIDING: Final = 1
 """A Logon waits for `accept` or `refuse`."""
@@ -103,12 +103,12 @@ _CLOSED: Final = 4
 
 
 def too_low(expected: int, received: int) -> str:
-    """Engines look for these words in a Logout."""
+    """Returns the Logout text for a MsgSeqNum that is too low. FIX engines look for these words."""
     return f"MsgSeqNum too low, expecting {expected} but received {received}"
 
 
 def _sending_time(message: Message, since_ns: int, now_ns: int) -> int:
-    """Of a message that has arrived between these two times. Raises FieldError."""
+    """Returns the SendingTime of a message that arrived between these times. Raises FieldError if it is far off."""
     sent_ns, allowed_ns = message.time(tags.SENDING_TIME), MAX_CLOCK_DIFFERENCE_S * SECOND_NS
     if not since_ns - allowed_ns <= sent_ns <= now_ns + allowed_ns:
         problem = f"is more than {MAX_CLOCK_DIFFERENCE_S} s from {time_text(now_ns)}; correct the clock, and use UTC"
@@ -123,7 +123,7 @@ def _routed(message: Outgoing | Iterator[Outgoing], route: str) -> Outgoing | It
 
 
 def _with_route(route: str, message: Outgoing) -> Outgoing:
-    """Of the messages about the session itself, only a Reject concerns a third party."""
+    """Adds the routing fields to a message. Heartbeats, ResendRequests and Logouts get none."""
     is_of_session = message.kind in (kinds.HEARTBEAT, kinds.RESEND_REQUEST, kinds.LOGOUT)
     return message if is_of_session else Outgoing(message.kind, route + message.body)
 
@@ -133,7 +133,7 @@ def _is_kind(text: str) -> bool:
 
 
 class Session:
-    """`comp_id` is that of the cluster. A Logon must be accepted within `logon_timeout_s`."""
+    """The FIX session of one connection. `comp_id` is the cluster's. A Logon is due within `logon_timeout_s`."""
 
     def __init__(self, comp_id: str, logon_timeout_s: float, now: Now) -> None:
         self.next_incoming = 1
@@ -146,7 +146,7 @@ class Session:
         self.notes: list[str] = []
         """What the operator should know about the client. The owner empties the list."""
         self.backlog_bytes = 0
-        """Of the own messages that wait."""
+        """The size of the own messages that wait to be written."""
         self.route = ""
         """While a message is handled: the fields of the header that take its answers back to a third party."""
         self._comp_id = comp_id
@@ -160,7 +160,7 @@ class Session:
         self._is_logon_taken = True
         self._sender = self._target = ""
         self._comp_ids = b""
-        """The two fields, as the messages of this side have them."""
+        """SenderCompID and TargetCompID, encoded for outgoing messages."""
         self._time_text = b""
         """The SendingTime of this poll, once it has written a message."""
         self._service: Service | None = None
@@ -182,7 +182,7 @@ class Session:
         self._own: deque[Outgoing | LongMessage | Iterator[Outgoing]] = deque()
         self._resend = range(0)
         self._logon_number = 1
-        """That of the answer to the Logon."""
+        """The MsgSeqNum of our answer to the Logon."""
         self._reports_at_s = -inf
         # Silence.
         self._heartbeat_s = inf
@@ -193,7 +193,7 @@ class Session:
 
     @property
     def is_closed(self) -> bool:
-        """Then write what `poll` has returned, and close the connection."""
+        """Whether the session has ended. If so, write what `poll` has returned, and close the connection."""
         return self._state == _CLOSED
 
     @property
@@ -207,7 +207,7 @@ class Session:
 
     @property
     def held_bytes(self) -> int:
-        """What it keeps of the client's bytes."""
+        """How many of the client's bytes the session keeps in memory."""
         return self._reader.unread_bytes + self._early_bytes + (0 if self._held is None else len(self._held.body))
 
     def receive(self, data: bytes) -> None:
@@ -353,7 +353,7 @@ class Session:
         return self._framed(number, own.kind, encoded(own.body))
 
     def _write_piece(self, message: LongMessage) -> bytes:
-        """The message stays first in the queue until it is written, so nothing comes between its pieces."""
+        """Writes the next piece. The message stays first in the queue, so nothing comes between its pieces."""
         if not message.has_begun:
             number = self._numbering.take_own()
             return b"" if number is None else message.begin(self._with_header(number, message.kind, b""))
@@ -381,7 +381,7 @@ class Session:
         self.backlog_bytes += len(message.body)
 
     def _resend_next(self) -> bytes:
-        """One report, or one gap fill."""
+        """Returns the next message of a resend: one report, or one gap fill."""
         first, stop = self._resend.start, self._resend.stop
         try:
             report = self._numbering.first_report(first, stop - 1)
@@ -401,7 +401,7 @@ class Session:
         return self._framed(first, kind, encoded(more_header) + body)
 
     def _end_of_fill(self, first: int, stop: int) -> int:
-        """The Logon of a continued session ends a gap fill, since a ResendRequest may follow it.
+        """Returns where a gap fill ends: at the Logon of a continued session, since a ResendRequest may follow it.
 
         QuickFIX counts an early Logon when its number is next, then ignores the gap fill that begins with it. But it
         does not count an early ResendRequest. It would see a new gap, and the fill of that would skip the next answer.
@@ -424,7 +424,7 @@ class Session:
     # Timers.
 
     def _mind_timers(self) -> bool:
-        """Returns whether one was due."""
+        """Handles one timer that is due. Returns whether there was one."""
         now_s = self._now.monotonic_s
         if self._state in (_NEW, _DECIDING) and now_s >= self._logon_ends_at_s:
             self.close(f"no Logon was accepted within {self._logon_timeout_s:g} s")
@@ -459,7 +459,7 @@ class Session:
     # Reading.
 
     def _read_next(self) -> bool:
-        """Returns whether it got further."""
+        """Reads and handles the next message. Returns whether it made progress."""
         if self._state not in (_NEW, _OPEN):
             return False
         try:
@@ -475,7 +475,7 @@ class Session:
         self._has_read_all = message is None
         if message is None:
             return False
-        self._heard_at_s, self._tested_at_s = self._now.monotonic_s, None  # So a pause is no silence of the client.
+        self._heard_at_s, self._tested_at_s = self._now.monotonic_s, None  # Our pause is not client silence.
         service = self._service
         if service is not None and (self._own or self._resend or not service.may_take(message)):
             return False

@@ -1,4 +1,4 @@
-"""Answers questions about the orders of an account. The answers are own messages, so they are never resent."""
+"""Answers status requests about an account's orders. The answers are own messages, so they are never resent."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ class MassStatus:
     """An OrderMassStatusRequest. Its orders are a large read (server/formats/slices.py) of this `size`."""
 
     def __init__(self, message: Message, log: Log, kept: KeptSession, route: str) -> None:
-        """Raises FieldError."""
+        """Parses the request. Raises FieldError."""
         self._request_id = message.name(tags.MASS_STATUS_REQ_ID)
         scope, side = message.choice(tags.MASS_STATUS_REQ_TYPE, _MASS_STATUS_TYPES), orders.side_of(message)
         symbol = message.name(tags.SYMBOL) if scope == orders.ONE_SYMBOL else None
@@ -75,7 +75,7 @@ class MassStatus:
         self.size = 0 if self._reason else search_size(log.state, self._conditions, MAX_INTEGER)
 
     def read(self) -> Iterator[bytes]:
-        """The current name and the bytes of each order. The work is left to the iterator."""
+        """Returns a lazy iterator over each order's current ClOrdID and bytes."""
         state = self._log.state
         self._time_ns, self._instruments = progress_of(state).time, instruments_of(state)
         found = () if self._reason else found_orders(state, self._conditions)
@@ -100,7 +100,7 @@ class MassStatus:
 
 
 def with_order(refusal: Refusal, state: State, session_id: int, reports: Reports) -> Refusal:
-    """A refused cancel or replace with the order that it names, as that is now. Otherwise it would look rejected."""
+    """Adds the named order's id and status to a refused cancel or replace, or the order would look rejected."""
     kept, name = session_by_id(state, session_id), refusal.reference or ""
     order = None if kept is None else _own_order(state, kept, name)
     if kept is None or order is None or name not in (order.client_order_id, current_name_of(state, order)):
@@ -118,10 +118,10 @@ class Completion:
 
     def __init__(self) -> None:
         self._order_ids: dict[str, int] = {}
-        """By the ClOrdID of a replace. The next replace may come before that one is executed."""
+        """Order ids by the ClOrdID of a replace. The next replace may come before that one is executed."""
 
     def of(self, request: OrderRequest, message: Message, state: State, kept: KeptSession) -> OrderRequest | Refusal:
-        """Raises FieldError."""
+        """Returns the completed request, or its refusal. Raises FieldError."""
         command, fields = request.command, message.fields() if message.has_rare_fields() else []
         if isinstance(command, CancelOrder | ReplaceOrder):
             name = command.client_order_id or ""
@@ -152,7 +152,7 @@ class Completion:
 
 
 def _labeled(order: NewOrder, route: str, state: State, kept: KeptSession) -> NewOrder:
-    """A copy of an order gets the label of that order. So it is still a copy if it comes by another route."""
+    """Adds the label with route and amount. A duplicate gets the original's label, even by another route."""
     known: Any = _own_order(state, kept, order.client_order_id)
     if known is not None:
         return order._replace(label=known.label)
@@ -164,7 +164,7 @@ def _labeled(order: NewOrder, route: str, state: State, kept: KeptSession) -> Ne
 def _without_repeats(
     request: OrderRequest, command: ReplaceOrder, order: OrderState, instrument: Instrument
 ) -> OrderRequest:
-    """A G repeats the fields of the order's reports. This drops those that the engine lets no replace name."""
+    """Drops the fields that a replace merely repeats from the order's reports, and that the engine would refuse."""
 
     def is_same(named: Number | None, price: int | None) -> bool:
         units = None if named is None else named.to_units(instrument.price_decimals)

@@ -11,27 +11,27 @@ from raftbook.serving.doors.fix.protocol.service import Log
 from raftbook.vocabulary.commands import Command, SessionCommand, SessionRequest, SessionStep
 
 LateStep = Callable[[], SessionCommand]
-"""Makes its command from the state, when all steps before it are executed."""
+"""A step that builds its command from the state, once all earlier steps are executed."""
 
 
 class Steps:
-    """Requests enter together, at the next `flush`. While a step waits, a session reads no further message."""
+    """A connection's queue of steps. Requests enter together at `flush`. While a step waits, reading pauses."""
 
     def __init__(self, log: Log, account: str) -> None:
         self.is_waiting = False
         """Whether the next step could not enter."""
         self.outstanding = 0
         self.executed_count = 0
-        """As of the last `review`."""
+        """How many steps were executed, as of the last `review`."""
         self._log = log
         self._account = account
         self._waiting: list[tuple[SessionCommand | LateStep, Command | None]] = []
-        """The node has not taken these yet."""
+        """The steps that the node has not taken yet."""
         self._entered: deque[range] = deque()
-        """The sequences of those that are not executed yet."""
+        """The sequences of the steps that have entered, but are not executed yet."""
 
     def add(self, step: SessionCommand | LateStep) -> int:
-        """Returns the `executed_count` that includes it."""
+        """Adds a step. Returns the value that `executed_count` reaches when the step is executed."""
         self._waiting.append((step, None))
         self.outstanding += 1
         self.flush()
@@ -54,7 +54,7 @@ class Steps:
         self._enter()
 
     def drop_waiting(self) -> bool:
-        """Returns whether there were any."""
+        """Drops the steps that the node has not taken. Returns whether there were any."""
         count = len(self._waiting)
         self.outstanding -= count
         self._waiting.clear()
@@ -66,7 +66,7 @@ class Steps:
             self._enter()
 
     def _enter(self) -> None:
-        """If the node has no room for all, they enter one by one."""
+        """Submits the waiting steps: together, or one by one if the node has no room for all."""
         while self._waiting:
             steps = self._ready(1 if self.is_waiting else len(self._waiting))
             sequences = self._log.enter(self._account, steps) if steps else range(0)
