@@ -28,13 +28,13 @@ SOH: Final = "\x01"
 SECOND_NS: Final = 1_000_000_000
 
 MAX_MESSAGE_BYTES: Final = 64 << 10
-"""Also the limit for the bytes between two valid messages."""
+"""The largest message, and also the most bytes that may be skipped between two valid messages."""
 MAX_NAME_CHARACTERS: Final = 256
-"""For values that answers repeat."""
+"""The longest value that an answer repeats."""
 _MAX_DIGITS: Final = 64
 _WHOLE_DIGITS: Final = 18
 _MOST_KEPT: Final = 16_384
-"""Of each kind of value that is remembered by its text."""
+"""The size limit of each cache of parsed values."""
 
 # The values of SessionRejectReason (373).
 MISSING: Final = 1
@@ -56,18 +56,18 @@ DATA_TAGS: Final = {
 _TAGS: Final[list[int]] = [tag for name, tag in vars(tags).items() if name.isupper()]
 _SLOTS_BY_TEXT: Final = {str(tag): slot for slot, tag in enumerate(_TAGS, 1)}
 _SLOTS: Final = bytes([_SLOTS_BY_TEXT.get(str(tag), 0) for tag in range(10_000)])
-"""The place of each tag in the table of a message. All that tags.py does not name have 0, which stays empty."""
+"""Each tag's slot in a message's table of values. Tags that tags.py does not name get slot 0, which stays empty."""
 _TAG_TEXTS: Final = {tag: str(tag) for tag in _TAGS}
 _RARE_TAGS: Final[frozenset[str]] = frozenset((*CHECKED, *ROUTES))
 _NAMED_RARE_TAGS: Final[list[int]] = [tag for tag in _TAGS if str(tag) in _RARE_TAGS]
 _RARE_SLOT: Final = 1 + len(_TAGS)
-"""It is set if the message has a rare tag that tags.py does not name."""
+"""The slot that is set if the message has a rare tag that tags.py does not name."""
 _SLOT_COUNT: Final = 1 + _RARE_SLOT
 _OF_DATA: Final = 255
 _HIGH_TAG: Final[i64] = 10_000
 _OTHER_SLOTS: Final = {**dict.fromkeys(_RARE_TAGS, _RARE_SLOT), **dict.fromkeys(DATA_TAGS, _OF_DATA)}
 _READ_SLOTS: Final = bytes([slot or _OTHER_SLOTS.get(str(tag), 0) for tag, slot in enumerate(_SLOTS)]) + b"\0"
-"""As _SLOTS, but it also tells the rare tags, and the lengths of data fields. _HIGH_TAG stands for all higher tags."""
+"""Like _SLOTS, but it also marks rare tags and the length tags of data fields. _HIGH_TAG stands for higher tags."""
 
 _START: Final = b"8=FIX"
 _FIRST_FIELD: Final = f"{tags.MSG_TYPE}="
@@ -79,7 +79,7 @@ _WRITTEN_HEADS: Final = [_WRITTEN_HEAD % length for length in range(1_000)]
 _TRAILERS: Final = [b"10=%03d\x01" % checksum for checksum in range(1_000)]
 _CHECKSUMS: Final = {b"\x01" + trailer: checksum for checksum, trailer in enumerate(_TRAILERS)}
 _SUMMED_BYTES: Final = 512
-"""The lower half of an Adler-32 is the exact sum of so many bytes of ASCII."""
+"""For up to this many ASCII bytes, the lower half of an Adler-32 is their exact sum."""
 _EVEN_BYTES: Final = 0x00FF_00FF_00FF_00FF
 _TRAILER_BYTES: Final = 7
 _WHOLE: Final = re.compile(r"-?[0-9]{1,18}")
@@ -99,11 +99,11 @@ class GarbledError(Exception):
 
 
 class TooLongError(Exception):
-    """Reading cannot go on."""
+    """A message, or a run of garbage, exceeds MAX_MESSAGE_BYTES. Reading cannot go on."""
 
 
 class FieldError(Exception):
-    """The message gets a Reject. `reason` is its SessionRejectReason (373)."""
+    """A field is missing or invalid, so the message gets a Reject. `reason` is its SessionRejectReason (373)."""
 
     def __init__(self, tag: int, reason: int, problem: str) -> None:
         super().__init__(f"tag {tag} {problem}")
@@ -122,7 +122,7 @@ class Message:
     __slots__ = ("_known_parts", "_values", "body", "kind", "version")
 
     def __init__(self, parts: list[str] | None, body: str, version: str) -> None:
-        """Without `parts`, it has those of `body`. Raises GarbledError."""
+        """Parses `parts`, or `body` if `parts` is None. Raises GarbledError."""
         self._known_parts = parts
         self.body = body
         self.version = version
@@ -139,7 +139,7 @@ class Message:
         return parts
 
     def get(self, tag: int) -> str | None:
-        """None if the field is missing."""
+        """Returns the field's value, or None if the field is missing."""
         value = self._values[_SLOTS[tag]]
         if value is not None and not value:
             raise self._fault_of(tag)
@@ -171,7 +171,7 @@ class Message:
         return self._values[_SLOTS[tag]] is not None
 
     def first_of(self, wanted: list[int]) -> int:
-        """The first of these tags that it has, or 0."""
+        """Returns the first of these tags that the message has, or 0."""
         values = self._values
         for tag in wanted:
             if values[_SLOTS[tag]] is not None:
@@ -188,7 +188,7 @@ class Message:
         return [(pair[0], pair[2]) for pair in pairs]
 
     def name(self, tag: int) -> str:
-        """A text that is short enough to be repeated."""
+        """Returns a text value that is short enough for an answer to repeat."""
         value = self.text(tag)
         if len(value) > MAX_NAME_CHARACTERS:
             raise FieldError(tag, WRONG_VALUE, f"has more than {MAX_NAME_CHARACTERS} characters")
@@ -202,7 +202,7 @@ class Message:
         return value
 
     def flag(self, tag: int) -> bool:
-        """False if the field is missing."""
+        """Returns a Y/N field as a bool. A missing field is False."""
         value = self.get(tag)
         if value is not None and value not in {"Y", "N"}:
             raise FieldError(tag, WRONG_FORMAT, "must be Y or N")
@@ -217,7 +217,7 @@ class Message:
         return -whole if is_negative else whole
 
     def number(self, tag: int) -> Number:
-        """In lowest terms. It may be too large or too precise for a command."""
+        """Returns a decimal in lowest terms. It may be too large or too precise for a command."""
         value = self.text(tag)
         number = _NUMBERS.get(value)
         if number is None:
@@ -227,7 +227,7 @@ class Message:
         return number
 
     def time(self, tag: int) -> int:
-        """In nanoseconds since the epoch."""
+        """Returns a UTC timestamp in nanoseconds since the epoch."""
         value = self.text(tag)
         second = value[:_SECOND_CHARACTERS]
         second_ns = _SECONDS.get(second) or _start_of_second(second)
@@ -263,14 +263,14 @@ class Message:
 
 
 def parse(body: str, version: str = VERSION) -> Message:
-    """`body` ends with SOH. Raises GarbledError."""
+    """Parses a message body, which must end with SOH. Raises GarbledError."""
     if not body.startswith(_FIRST_FIELD):
         raise GarbledError("MsgType (35) is not the third field")
     return Message(None, body, version)
 
 
 def _table_of(parts: list[str]) -> list[str | None]:
-    """The values by slot. That of a repeated tag is empty. It joins the parts of each data field, in place."""
+    """Returns the values by slot; a repeated tag's is empty. Joins the parts of each data field in `parts`."""
     values: list[str | None] = [None] * _SLOT_COUNT
     for at, part in enumerate(parts):
         tag, equals, value = part.partition("=")
@@ -322,7 +322,7 @@ def _other_tag(parts: list[str], at: int) -> str:
 
 
 def _whole_from(text: str, at: i64) -> i64:
-    """The number in the digits from `at` to the end. It is -1 unless they are 1 to 18 digits."""
+    """Parses the digits from `at` to the end. Returns -1 unless they are 1 to 18 digits."""
     size: i64 = len(text)
     if size <= at or size - at > _WHOLE_DIGITS:
         return -1
@@ -339,7 +339,7 @@ def _whole_from(text: str, at: i64) -> i64:
 
 
 def _join_data(parts: list[str], at: int, length_tag: str, length: str) -> None:
-    """If the data field of this length begins at `at`, it becomes one part."""
+    """Rejoins a data field at `at` that was split at the SOH bytes inside it."""
     tag = DATA_TAGS[length_tag]
     if at == len(parts) or not parts[at].startswith(f"{tag}="):
         return
@@ -365,7 +365,7 @@ class _Head:
 
 
 _HEADS: Final[dict[bytes, _Head]] = {}
-"""By the first bytes of a message."""
+"""A cache of parsed heads, by the first bytes of a message."""
 _NUMBERS: Final[dict[str, Number]] = {}
 _SECONDS: Final[dict[str, int]] = {}
 
@@ -388,7 +388,7 @@ def _head_at(data: bytes, at: int) -> _Head | None:
 
 @final
 class Reader:
-    """Finds the messages in the bytes of one connection. Its work is linear in their number."""
+    """Finds the messages in the bytes of one connection, in time linear in the number of bytes."""
 
     __slots__ = ("_at", "_data", "_skipped_bytes")
 
@@ -396,7 +396,7 @@ class Reader:
         self._data = b""
         self._at = 0
         self._skipped_bytes = 0
-        """Since the last valid message."""
+        """How many bytes were skipped since the last valid message."""
 
     @property
     def unread_bytes(self) -> int:
@@ -407,7 +407,7 @@ class Reader:
         self._at = 0
 
     def read(self) -> Message | None:
-        """None until the next message is complete. Raises GarbledError and TooLongError."""
+        """Returns the next message, or None if it is not complete yet. Raises GarbledError and TooLongError."""
         data, at = self._data, self._at
         if at == len(data):
             self._data, self._at = b"", 0
@@ -458,7 +458,7 @@ class Reader:
 
 
 def _checksum(data: bytes, at: i64, end: i64) -> i64:
-    """Compiled, it adds eight bytes at a time. Interpreted, `sum` takes five times as long as Adler-32."""
+    """Returns the byte sum modulo 256. Compiled, it adds 8 bytes at a time; interpreted, Adler-32 beats `sum`."""
     if not IS_COMPILED:
         part = data[at:end]
         return (adler32(part, 0) if len(part) <= _SUMMED_BYTES and part.isascii() else sum(part)) & 0xFF
@@ -517,7 +517,7 @@ class Outgoing(NamedTuple):
 
 @final
 class LongMessage:
-    """A message without header and trailer, whose body stays in pieces. To copy or sum it whole would hold the loop.
+    """A message without header and trailer, kept in pieces, since copying or summing it whole would block the loop.
 
     `begin` returns its first bytes, and `next_bytes` the others, until it `is_written`.
     """
@@ -529,7 +529,7 @@ class LongMessage:
         self.has_begun = False
         self._pieces = deque([piece for piece in pieces if piece])
         self.unwritten_bytes = sum([len(piece) for piece in self._pieces])
-        """Of its body."""
+        """How many bytes of the body are not written yet."""
         self._sum: int = 0
         assert self._pieces, "a long message has a body"
 
@@ -538,7 +538,7 @@ class LongMessage:
         return self.unwritten_bytes == 0
 
     def begin(self, header: bytes) -> bytes:
-        """`header` begins with MsgType."""
+        """Returns the message's first bytes, up to the end of `header`, which begins with MsgType."""
         data = _WRITTEN_HEAD % (len(header) + self.unwritten_bytes) + header
         self.has_begun, self._sum = True, _checksum(data, 0, len(data))
         return data
@@ -578,19 +578,19 @@ def outgoing(kind: str, *fields: Field) -> Outgoing:
 
 
 def encoded(text: str) -> bytes:
-    """A character that Latin-1 lacks becomes `?`."""
+    """Encodes text as Latin-1. A character that Latin-1 lacks becomes `?`."""
     return text.encode("latin-1", "replace")
 
 
 def digits_of(number: i64) -> bytes:
-    """For a number that is not negative."""
+    """Returns the decimal digits of a number that is not negative."""
     if number < 10_000:
         return _DIGITS[number]
     return digits_of(number // 10_000) + _FOUR_DIGITS[number % 10_000] if IS_COMPILED else b"%d" % number
 
 
 def framed(body: str) -> bytes:
-    """The whole message. `body` begins with MsgType."""
+    """Adds BeginString, BodyLength and CheckSum to `body`, which begins with MsgType."""
     return framed_bytes(encoded(body))
 
 
@@ -602,7 +602,7 @@ def framed_bytes(body: bytes) -> bytes:
 
 @lru_cache(maxsize=16)
 def time_text(time_ns: int) -> str:
-    """In UTC, with milliseconds."""
+    """Formats a FIX timestamp: UTC, with milliseconds."""
     return f"{_second_text(time_ns // SECOND_NS)}.{time_ns // 1_000_000 % 1000:03}"
 
 

@@ -1,4 +1,4 @@
-"""What answers repeat of a request, and an order does not have: its route, and the amount of a buy.
+"""Stores what answers echo from a request, but orders have no field for: the route, and the amount of a buy.
 
 An order keeps them in its `label`, such as `fix:152=1000,115=FIRM`. So every node can write its reports. If a route is
 too long for that, the label has its hash and its CompIDs, such as `fix:#=0123456789ab,115=FIRM`.
@@ -27,14 +27,14 @@ _AMOUNT: Final = re.compile(r"fix:152=([0-9.]+)(?:,|$)")
 
 
 def route_back(fields: Fields) -> str:
-    """The fields of the header of an answer to a message with these fields. Empty if they are too long to keep."""
+    """Returns the routing fields for the answer to a message with these fields. Empty if they are too long."""
     back = {ROUTES[tag]: value for tag, value in fields if tag in ROUTES and value}
     route = "".join([f"{tag}={value}\x01" for tag, value in back.items()])
     return route if len(route) <= _MAX_ROUTE_CHARACTERS else ""
 
 
 def label_of(fields: Fields) -> str | None:
-    """The fields as a label. It may be too long for an order."""
+    """Encodes the fields as a label. It may be too long for an order."""
     texts = [f"{tag}={_TO_ESCAPE.sub(lambda found: f'%{ord(found[0]):02X}', value)}" for tag, value in fields]
     return LABEL_PREFIX + ",".join(texts) if texts else None
 
@@ -64,18 +64,18 @@ def fields_in(label: str | None) -> list[tuple[str, str]]:
 
 
 def amount_in(label: str | None) -> str | None:
-    """The CashOrderQty (152) of a buy."""
+    """Returns a buy's CashOrderQty (152) from its label."""
     found = _AMOUNT.match(label or "")
     return None if found is None else found[1]
 
 
 @final
 class Routes:
-    """The latest routes that one connection has seen. They serve where the log has none, or only a hash."""
+    """The latest routes that one connection has seen. They are used if the log has no route, or only its hash."""
 
     def __init__(self) -> None:
         self.by_request: dict[str | int, str] = {}
-        """By ClOrdID or ListID, and by MsgSeqNum for a Reject."""
+        """The routes by ClOrdID or ListID, and by MsgSeqNum for a Reject."""
         self._by_hash: dict[str | int, str] = {}
 
     def keep(self, request: str | int, route: str) -> None:

@@ -1,6 +1,6 @@
-"""What becomes of each field that FIX 4.4 has in D, E, F, G and q: it is used, harmless, or refused.
+"""Classifies each FIX 4.4 field of the messages D, E, F, G and q as used, harmless, or refused.
 
-A test compares these tables with the dictionary of the standard. Tags stand as text, as in a message.
+A test compares these tables with the dictionary of the standard. Tags are strings, as in a message.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ Fields = Sequence[tuple[str, str]]
 
 
 class Only(NamedTuple):
-    """A field whose `values` say what each order of raftbook means anyway. All its other values are refused."""
+    """A field that is accepted only with `values`, which describe every raftbook order anyway."""
 
     name: str
     values: str
@@ -32,7 +32,7 @@ USED: Final = _tags(
     "66 67 68 69 73 433",  # A list.
     "530",  # A mass cancel.
 )
-"""These make the command."""
+"""The tags from which the command is built."""
 
 COMPARED: Final = ("15", "120", "22", "48", "79")
 """Currencies, the id of a security, and the account of an allocation. They must agree with the order."""
@@ -69,7 +69,7 @@ HARMLESS: Final = _tags(
     "21 100 207 386 394 854",  # There is one venue, it is automatic, and a contract counts one unit.
     "454 455 456 106 348 349 107 350 351 255 470 471 472 543",  # They describe what Symbol (55) names.
 )
-"""Whatever their values, the order trades in the same way."""
+"""The tags that are ignored: whatever their values, the order trades in the same way."""
 
 REFUSED: Final = {
     "names another instrument than Symbol (55) alone": _tags(
@@ -91,12 +91,12 @@ REFUSED: Final = {
         "64 193 233 234 913 914 915 918 788 916 917 919 898"
     ),
 }
-"""By the reason."""
+"""The refused tags, by the reason that the client is given."""
 
 OF_OTHER_VERSIONS: Final = _tags(
     "205 1079",  # The day and the time of maturity.
     "957 1089 1090 1093 1094 1096 1097 1098 1099 1385 1629 2362 2964",  # Strategies, pegs, lists and self-trades.
-    "1083 1084 1085 1086 1087 1088",  # How an iceberg shows its next tip.
+    "1083 1084 1085 1086 1087 1088",  # How an iceberg refreshes its displayed quantity.
     "1100 1101 1102 1103 1104 1107 1109 1110 1111 1112 1113",  # Triggers.
 )
 """Fields of FIX 4.2 and 5.0 that would change an order. They are refused too."""
@@ -111,7 +111,7 @@ CHECKED: Final = frozenset((*COMPARED, *ONLY, *_REASONS))
 
 
 def problem_in(fields: Fields, account: str) -> str | None:
-    """Why a request of this account is refused, whatever its instrument is. An empty field counts as missing."""
+    """Returns why a request is refused whatever its instrument, or None. An empty field counts as missing."""
     values = dict(fields)
     for tag, value in fields:
         if not value or tag not in CHECKED:

@@ -37,7 +37,7 @@ def look_like_ids(cells: Sequence[str]) -> bool:
 
 
 class Words:
-    """Each field has words of which a name needs one, and after a plus those that may stand beside them.
+    """Guesses a column's field from its name. Each field lists its key words, and after a plus its optional words.
 
     Any other word may change the meaning: `Order Price` is a price, but `Average Price` is unknown.
     """
@@ -60,7 +60,7 @@ class Words:
         return None
 
     def recognise(self, names: Mapping[int, str], holds: Callable[[int, str], bool]) -> dict[int, str]:
-        """The fields by place. A column must hold values of its field, and be the only such column."""
+        """Returns the guessed fields by column index. A column must hold its field's values, and be the only one."""
         found = {at: field for at, name in names.items() if (field := self.field_of(name)) and holds(at, field)}
         fields = list(found.values())
         return {at: field for at, field in found.items() if fields.count(field) == 1}
@@ -88,7 +88,7 @@ def given_names(cells: Iterable[str], named: Named) -> int:
 
 
 def place_named(names: Sequence[str], field: str, column: str, counts: Callable[[int], bool] = lambda _: True) -> int:
-    """The column with this name, or else with this number. `counts` chooses among those with one name."""
+    """Returns the index of the column with this name, or else this number. `counts` chooses among equal names."""
     wanted = plain_name(column) or column
     found = [at for at, name in enumerate(names) if name and (plain_name(name) or name) == wanted]
     found = list(filter(counts, found)) or found[:1] or [at for at in range(len(names)) if column == str(at + 1)]
@@ -114,7 +114,7 @@ def listed(names: Sequence[str]) -> str:
 
 
 def options(names: Sequence[str], fields: Mapping[int, str]) -> str:
-    """The options that give these fields to these places, in a form that every shell takes."""
+    """Returns the `--column` options that assign these fields to these columns, quoted for any shell."""
     plain, texts = list(map(plain_name, names)), []
     for at, field in sorted(fields.items()):
         name = names[at] if re.fullmatch(r"[\w .()/#?:-]+", names[at]) else plain[at]
@@ -130,7 +130,7 @@ def examples(cells: Iterable[str]) -> str:
 
 
 def proposal(names: Sequence[str], fields: Mapping[int, str], values: Mapping[int, Sequence[str]]) -> str:
-    """The options, and what they make of the values in each column. Only the user can tell if that is right."""
+    """Returns advice with the options, and what they make of each column's values, for the user to confirm."""
     means = (f"{examples(values[at])} is {'not needed' if to == SKIP else 'the ' + to}" for at, to in fields.items())
     return f"if {' and '.join(means)}, add {options(names, fields)}"
 

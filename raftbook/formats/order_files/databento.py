@@ -26,14 +26,14 @@ from raftbook.formats.order_files.lines import Fields, price_text, whole_number
 COLUMNS: Final = frozenset({"ts_event", "action", "side", "price", "size", "order_id"})
 READ: Final = (COLUMNS - {"ts_event"}) | {"symbol", "instrument_id", "publisher_id", "flags"}
 _NANO_DECIMALS: Final = 9
-"""Of raw prices."""
+"""The decimals of raw prices."""
 _SIDES: Final = {"B": "buy", "A": "sell"}
 _TOP_OF_BOOK: Final = 64
 """The flag of a row that holds a quote instead of an order."""
 
 
 class _Order(msgspec.Struct):
-    """`shown` is its size in the file's book. `left` and `filled` are the engine's, which is ahead after an F."""
+    """An order. `shown` is its size in the file's book. `left` and `filled` are the engine's, ahead after an F."""
 
     name: str
     side: str

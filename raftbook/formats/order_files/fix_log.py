@@ -69,7 +69,7 @@ def _fields_in(text: bytes) -> list[tuple[str, str]]:
 
 
 class _LooseMessage:
-    """The fields of one line. A stand-in takes the place of a value that only the reader of commands can supply."""
+    """The fields of one log line. Placeholders replace values that only the reader of commands can supply."""
 
     def __init__(self, kind: str, fields: Sequence[tuple[str, str]]) -> None:
         self.kind = kind
@@ -94,7 +94,7 @@ class _LooseMessage:
         return " ".join(value.split()) if tag == "18" else value
 
     def _stand_in(self, value: str | None) -> str:
-        """A text that is valid as a number, an id and a symbol. `json_of` puts `value` in its place."""
+        """Returns a placeholder that is valid as number, id and symbol. `json_of` puts `value` in its place."""
         text = str(_FIRST_STAND_IN + len(self._stand_ins))
         self._stand_ins[text] = value
         return text
@@ -103,7 +103,7 @@ class _LooseMessage:
         self.fields = [*(field for field in self.fields if field[0] != tag), (tag, value)]
 
     def request(self) -> OrderRequest:
-        """Raises InvalidCommandError."""
+        """Translates the fields into a request. Raises InvalidCommandError."""
         body = "".join(f"{tag}={value}{SOH}" for tag, value in [("35", self.kind), *self.fields])
         try:
             return translated(parse(body), self.values.get("1", DEFAULT_ACCOUNT))
@@ -127,11 +127,11 @@ class FixLog(LineFormat):
     def __init__(self, notes: list[str], defaults: Mapping[str, str]) -> None:
         super().__init__(notes, defaults)
         self._first_ids: dict[str, dict[str, str]] = {}
-        """By the ClOrdID of a replace, and by its account. That is empty if the message names none."""
+        """First ClOrdIDs, by the ClOrdID of a replace and by its account, which is "" if the message names none."""
         self._terms: dict[tuple[str, str], Terms] = {}
-        """Those of the latest orders, by account and first ClOrdID."""
+        """The terms of the latest orders, by account and first ClOrdID."""
         self._mass_cancels: set[tuple[str, str, str | None]] = set()
-        """Account and ClOrdID of each, with its MsgSeqNum and with None."""
+        """The mass cancels seen, as (account, ClOrdID, MsgSeqNum), and again with None for the number."""
         self._to_compare: tuple[tuple[str, str], ...] = ()
         """The `fix_fields` of the current line."""
 
@@ -169,7 +169,7 @@ class FixLog(LineFormat):
         return known.get(account) or known.get("") or (name if account else next(reversed(known.values()), name))
 
     def _is_resent(self, message: _LooseMessage, account: str, name: str) -> bool:
-        """Whether it is a second copy of a replace or a mass cancel. The exchange recognizes the copies of others."""
+        """Whether the message repeats a replace or a mass cancel. The exchange detects other duplicates itself."""
         values = message.values
         is_duplicate, is_resend = values.get("43") == "Y", values.get("97") == "Y"
         if message.kind == kinds.ORDER_CANCEL_REPLACE_REQUEST:

@@ -20,10 +20,10 @@ from raftbook.formats.order_files.lookalikes import lookalike_in
 from raftbook.vocabulary.commands import COMMANDS, OF_TRADERS
 
 Fields: TypeAlias = Mapping[str, object]
-"""Those of one command."""
+"""The fields of one command."""
 
 MAX_LINE_BYTES: Final = 1 << 16
-"""Far above any command. A longer line counts as one that cannot be read, so that memory stays bounded."""
+"""The longest line, far above any command. A longer one counts as unreadable, so that memory stays bounded."""
 
 
 class Line(NamedTuple):
@@ -45,7 +45,7 @@ class Line(NamedTuple):
     """Whether its table has a column for the account, and this row names none."""
 
     def explained(self, error: InvalidCommandError) -> InvalidCommandError:
-        """Returns this line's refusal. It names a character that only looks right, and only traders' operations."""
+        """Returns the error for this line. It points out lookalike characters, and lists only traders' operations."""
         of_traders = ", ".join(op for op, kind in COMMANDS.items() if kind in OF_TRADERS)
         text = str(error).replace(", ".join(COMMANDS), of_traders)
         cause = lookalike_in(str(error) if error.field or not self.text else self.text.decode(errors="replace"))
@@ -57,7 +57,7 @@ def id_of_line(number: int) -> str:
 
 
 def command_line(number: int, fields: Fields, defaults: Mapping[str, str]) -> Line:
-    """`defaults` fill in what the file lacks. Only new orders get the symbol; others are found by their ids."""
+    """Builds a Line. `defaults` fill in missing fields; only new orders get the symbol, others just the account."""
     if fields["op"] != "new":
         defaults = {name: value for name, value in defaults.items() if name == "account"}
     return Line(number, msgspec.json.encode({**defaults, **fields}))
@@ -77,7 +77,7 @@ def with_checked_assets(line: Line, decimals: Decimals) -> Line:
 
 
 def with_decided_numbers(line: Line, decimals: Decimals) -> Line:
-    """The line without the numbers that its file leaves in doubt, such as `1,500`, as far as `decimals` decide them."""
+    """Resolves ambiguous numbers in the line, such as `1,500`, as far as the instrument's `decimals` decide them."""
     line = with_checked_assets(line, decimals)
     if line.text is None or _MAY_BE_IN_DOUBT.search(line.text) is None:
         return line
@@ -93,7 +93,7 @@ def with_decided_numbers(line: Line, decimals: Decimals) -> Line:
 
 
 def whole_number(column: str, text: str) -> int:
-    """A size or a price of recorded order flow."""
+    """Parses a size or a price of recorded order flow. Raises InvalidCommandError unless it is above zero."""
     if not (text.isascii() and text.isdigit()) or len(text) > MAX_NUMBER_CHARACTERS or int(text) == 0:
         raise InvalidCommandError(f"{column} is {text!r}; expected a whole number above zero")
     return int(text)
@@ -116,11 +116,11 @@ class JsonLines:
         return (_without_repeats(line),) if line.text is None or line.text.strip() else ()
 
     def finish(self) -> None:
-        """Raises InvalidCommandError if there was no command at all."""
+        """Does nothing here. A subclass raises InvalidCommandError if there was no command at all."""
 
 
 class LineFormat(JsonLines, ABC):
-    """Another form in which each line stands for commands, usually for one."""
+    """The base of the other line-based formats. Each line becomes commands, usually one."""
 
     _skipped: str
     """The note about lines without a command."""
@@ -133,7 +133,7 @@ class LineFormat(JsonLines, ABC):
 
     @abstractmethod
     def _commands(self, text: bytes) -> Sequence[Fields]:
-        """Raises InvalidCommandError if the line cannot be read."""
+        """Returns the commands of one line. Raises InvalidCommandError if the line cannot be read."""
 
     def take(self, line: Line) -> Sequence[Line]:
         if line.text is None or not line.text.strip():

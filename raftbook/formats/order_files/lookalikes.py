@@ -9,7 +9,7 @@ from unicodedata import normalize
 
 
 def lookalike_in(text: str) -> str:
-    """Returns the end of a refusal of this text, or "". The text may be a message that quotes a value."""
+    """Returns a hint to append to a refusal if `text` has such a character, else "". `text` may quote a value."""
     text = re.sub(r"\\[xu](a0|00a0|202f|3000)", lambda escape: chr(int(escape[1], 16)), text)
     for character in re.findall("[\xa0\u202f\u3000\uff01-\uff5e]", text):
         kind = "no-break space" if character < "\u3000" else f"full-width {normalize('NFKC', character)!r}"
@@ -18,7 +18,7 @@ def lookalike_in(text: str) -> str:
 
 
 def lookalike_in_names(rows: Sequence[Sequence[str]], fit: Callable[[Sequence[str]], Any]) -> str:
-    """The same for the first row that would `fit` best as the column names if it had plain characters."""
+    """Like `lookalike_in`, for the first row that would `fit` best as the column names with plain characters."""
     best = max(map(fit, rows), default=None)
     for cells in rows:
         text = ",".join(cells)

@@ -1,4 +1,4 @@
-"""Recognises files that tell what a market did: candles, trades and quotes.
+"""Recognises files of market data: candles, trades and quotes.
 
 People take them for order files. Advice on columns would turn past trades into new orders, so they get none.
 """
@@ -19,7 +19,7 @@ TIME_NAMES: Final = (
     *("opentime", "timestamp", "unix", "unixtime", "unixtimestamp", "epoch", "datetime", "transacttime", "tradetime"),
     *("time", "date", "timeopen", "starttime", "closetime", "snappedat", "ts", "t"),
 )
-"""Of columns with the time of a price. The first that a table has counts."""
+"""Names of columns with the time of a price, in order of preference."""
 PRICE_NAMES: Final = ("price", "tradeprice", "lastprice", "last", "close", "closeprice", "closelast", "mid", "midprice")
 _UNIT: Final = re.compile(r"\(.*\)|\[.*\]|[ _](utc|gmt|[mun]?s|usdt?|eur)$", re.IGNORECASE)
 _SANDBOX: Final = "to trade against its prices, run `raftbook sandbox --prices FILE`"
@@ -32,7 +32,7 @@ _KINDS_BY_NAMES: Final = {
     "trdmatchid tickdirection takerside takerormaker localtimestamp tsevent",
     "the description of an exchange": "servertime+symbols",
 }
-"""One of these names, or all that a plus joins, show the kind."""
+"""The column names that identify each kind of data. Names joined by a plus must all be present."""
 _KINDS_BY_BEGINNING: Final = {
     b"ARROW1\0": "a Feather file",
     b"PAR1\x15": "a Parquet file",
@@ -42,7 +42,7 @@ _KINDS_BY_BEGINNING: Final = {
     b"DBN\x03": "a DBN file",
 }
 _PLAYED: Final = ("candles", "a list of trades", "prices", "a Feather file", "a Parquet file")
-"""The beginnings of the kinds that the sandbox reads."""
+"""Prefixes of the kinds of data that the sandbox can play."""
 _BETWEEN_CELLS: Final = re.compile(f"[{DELIMITERS}]")
 _NUMBER: Final = re.compile(r"-?[0-9]+(\.[0-9]*)?([eE][+-]?[0-9]+)?")
 _EPOCH_TIME: Final = re.compile(r"1[0-9]{9}([0-9]{3}){0,3}(\.[0-9]+)?")
@@ -52,12 +52,12 @@ _CANDLE_PRICES: Final = 4
 
 
 def column_name(name: str) -> str:
-    """`time` for `Time (UTC)` and for `time_ms`."""
+    """Normalizes a column name, and drops its unit: `Time (UTC)` and `time_ms` give `time`."""
     return plain_name(_UNIT.sub("", name))
 
 
 def has_sides(names: Iterable[str]) -> bool:
-    """Every table of orders has a column that says what to do."""
+    """Whether a column is named as a side or an op. Every table of orders has one."""
     return any(field_named(name) in ("side", "op") for name in names)
 
 
@@ -67,7 +67,7 @@ def may_be_trades(names: Iterable[str]) -> bool:
 
 
 def advice_on_prices(names: Iterable[str]) -> str:
-    """The end of a refusal. Empty unless these columns have a time and a price."""
+    """Returns a hint about the sandbox to append to a refusal, if these columns have a time and a price. Else ""."""
     columns = set(map(column_name, names))
     return "" if columns.isdisjoint(TIME_NAMES) or columns.isdisjoint(PRICE_NAMES) else f"; {_SANDBOX}"
 
@@ -97,7 +97,7 @@ def refuse_by_names(names: Iterable[str], *, may_have_sides: bool = False) -> No
 
 
 def refuse_by_cells(cells: Sequence[str], *, may_have_sides: bool = False) -> None:
-    """The same for a row that names no columns of orders: it may name others, or hold values."""
+    """Like `refuse_by_names`, for a row that names no columns of orders. It may name others, or hold values."""
     refuse_by_names(cells, may_have_sides=may_have_sides)
     numbers = [cell for cell in cells if _NUMBER.fullmatch(cell)]
     has_time = any(map(_EPOCH_TIME.fullmatch, numbers))
@@ -119,7 +119,7 @@ def refuse_by_cells(cells: Sequence[str], *, may_have_sides: bool = False) -> No
 
 
 def refuse_by_line(line: bytes, *, may_have_sides: bool = False) -> None:
-    """The same for a line of text, or for the first row in a JSON array of arrays."""
+    """Like `refuse_by_cells`, for a line of text, or for the first row in a JSON array of arrays."""
     row = line.decode(errors="replace").partition("]")[0]
     refuse_by_cells([cell.strip(' "[\n') for cell in _BETWEEN_CELLS.split(row)], may_have_sides=may_have_sides)
 

@@ -1,4 +1,4 @@
-"""The words and the values that show the fields of orders in a table."""
+"""Guesses which columns of a table hold the fields of orders, from their names and values."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ WORDS: Final = Words(
     time_in_force="tif timeinforce validity duration",
 )
 AT_MARKET: Final = ("mkt", "market")
-"""In place of a price."""
+"""Words in a price cell that mean a market order."""
 _OF_WORDS: Final = ("side", "order_type", "op", "time_in_force")
 _TRUTHS: Final = {"true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}
 _FEWEST_NAMES: Final = 2
@@ -55,11 +55,11 @@ _TERMS: Final = Words(
 """A column with such a name, or with such a value, may change how an order trades."""
 _LABELS: Final = (None, "account", "symbol", "order_id", "client_order_id")
 Obstacle = Callable[[Mapping[int, str]], str]
-"""Reads a table with these fields by place, and returns its first fault or nothing."""
+"""Tries to read a table with these fields by column index. Returns the first error, or ""."""
 
 
 def usual_names(cells: Sequence[str]) -> int:
-    """0 if they are too few for a row of column names."""
+    """Counts the cells that are usual column names. Returns 0 if they are too few for a header row."""
     count = sum(column_named(cell)[0] is not None for cell in cells)
     return count if count >= _FEWEST_NAMES else 0
 
@@ -74,7 +74,7 @@ def fit(cells: Sequence[str], named: Named = ()) -> tuple[int, ...]:
 
 
 def side_in(name: str, cell: str) -> str:
-    """A word for the side, or nothing. True and 1 say it only under a name such as `is_buy`.
+    """Returns the side that a cell names, or "". True and 1 say it only under a name such as `is_buy`.
 
     Under a bare `Buy`, a no may mean to do nothing.
     """
@@ -96,7 +96,7 @@ def holds(field: str, name: str, cells: Collection[str]) -> bool:
 
 
 def _holds_ids(name: str, cells: Sequence[str]) -> bool:
-    """Whether the name says so, or the cells count up under an unknown name."""
+    """Whether a column holds ids: its name says so, or its cells count up under an unknown name."""
     counts = all(map(str.isdecimal, cells)) and float(cells[-1]) - float(cells[0]) == len(cells) - 1
     return bool(ID_NAME.search(name)) or (counts and look_like_ids(cells) and not WORDS.field_of(name))
 
@@ -130,7 +130,7 @@ def is_doubtful_account(name: str, names: Iterable[str]) -> bool:
 def advice(
     names: Sequence[str], unknown: Mapping[int, Sequence[str]], taken: Collection[str], obstacle: Obstacle
 ) -> str:
-    """The options for the `unknown` columns, by their values. Values cannot tell a price from a quantity."""
+    """Returns advice with `--column` options for the `unknown` columns, guessed from their values."""
     parties = [at for at in unknown if WORDS.field_of(names[at]) == "account"]
     parties = [at for at in parties if holds("account", names[at], unknown[at])]
     parties = parties or [at for at in unknown if _PARTY.match(plain_name(names[at]))]
@@ -167,7 +167,7 @@ def advice(
             fields[best[-1]] = field
             if field in (*amounts, *_OF_WORDS):
                 ties[field] = [at for at in fitting if names[at] and rank(field, at)[:-1] == best[:-1]]
-    for at, cells in unknown.items():  # Of two columns for one field, the first.
+    for at, cells in unknown.items():  # If two columns mean one field, take the first.
         meant = column_named(names[at])[0] or WORDS.field_of(names[at])
         if meant and meant not in (*taken, *fields.values()) and holds(meant, names[at], cells):
             fields.setdefault(at, meant)

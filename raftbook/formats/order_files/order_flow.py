@@ -28,11 +28,11 @@ _LOBSTER_ROW: Final = re.compile(r"[0-9]{1,5}(\.[0-9]*)?,[1-7](,-?[0-9]+){3},-?1
 """Its time is in seconds after midnight."""
 
 PRICE_DECIMALS: Final = 4
-"""Of LOBSTER's and raftbook's own files, whose prices are whole numbers of 1/10000."""
+"""The price decimals in LOBSTER's and raftbook's own files, whose prices are whole numbers of 1/10000."""
 
 _LOBSTER_OPS: Final = {"1": "new", "2": "reduce", "3": "cancel", "4": "ioc"}
 _LOBSTER_OTHERS: Final = ("5", "6", "7")
-"""Hidden orders, cross trades and halts."""
+"""LOBSTER's message types that are skipped: hidden executions, cross trades and halts."""
 
 
 def flow_of(first: bytes, notes: list[str], defaults: Mapping[str, str]) -> OrderFlow | None:

@@ -15,13 +15,13 @@ COLUMNS_OF_RECORDS: Final = re.compile(
     r"timestamp|ts|(accepted|ended|created|updated|closed|executed|filled)(at|time)"
     r"|(trade|fill|exec|execution|transact)(date|time)|(avg|average)(fill)?(price|px)|filled|(filled|executed|cum)qty"
 )
-"""The plain names of columns that tell what has happened."""
+"""Matches the normalized names of columns that record what has happened."""
 ENDED: Final = re.compile(
     r"(fully)?(filled|executed)|.*cancell?ed|rejected|expired|closed|done|doneforday|completed?|deleted|replaced"
 )
-"""The plain statuses of orders that have ended."""
+"""Matches the normalized statuses of orders that have ended."""
 WAITING: Final = re.compile(r"|open|new|untriggered|working|active|live|pending|accepted|(pre)?submitted|ready")
-"""The plain statuses that raise no doubt."""
+"""Matches the normalized statuses of open orders, which need no warning."""
 
 _YEAR_FIRST: Final = re.compile(r"([0-9]{4})[-/.]?([0-9]{2})[-/.]?([0-9]{2})(?![0-9])")
 _YEAR_LAST: Final = re.compile(r"([0-9]{1,2})[-/.]([0-9]{1,2})[-/.]([0-9]{4})(?![0-9])")
@@ -39,7 +39,7 @@ def holds_times(name: str, cells: Sequence[str]) -> bool:
 
 
 def nanoseconds(text: str) -> int:
-    """Reads a time since 1970 in any unit, or in ISO 8601, where no zone means UTC. Returns 0 for other text."""
+    """Parses a Unix time in any unit, or ISO 8601 (UTC by default), into nanoseconds. Returns 0 for other text."""
     if _EPOCH_TIME.fullmatch(text):
         return int(text.replace(".", "").ljust(19, "0")[:19])
     for zone in ("", "Z") if ":" in text else ():

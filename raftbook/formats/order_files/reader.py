@@ -83,7 +83,7 @@ class OrderFileReader:
         self._unpacker = Unpacker()
         self._splitter = LineSplitter()
         self._begun = b""
-        """What came before the format was known."""
+        """The bytes that came before the format was known."""
         self._whole: list[bytes] | None = None
         """The text of a format that is read at its end."""
         self._format: JsonLines | None = None
@@ -233,7 +233,7 @@ class OrderFileReader:
 
 
 def _fault_of(line: Line) -> str:
-    """Empty if the line is a command. Any number passes, since only its instrument can judge it."""
+    """Returns the line's error, or "" for a valid command. Any number passes: only its instrument can judge it."""
     if line.text is None:
         return f"line {line.number}: {line.fault}"
     fields = msgspec.json.decode(line.text, type=dict)

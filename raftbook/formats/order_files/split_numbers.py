@@ -21,24 +21,24 @@ _CENTS: Final = re.compile(r".*,[0-9]{2}")
 
 
 class _Sign(NamedTuple):
-    """A number in the column of text at `place`. For a row that is too long, `place` is its length."""
+    """Evidence of a split: a number in the text column at `place`. For an overlong row, `place` is its length."""
 
     place: int
     is_whole: bool = True
 
 
 class Split(NamedTuple):
-    """`text` may be one number. Unless `is_likely`, two cells may well be meant."""
+    """Two cells that may be the one number `text`. Unless `is_likely`, two cells may well be meant."""
 
     text: str
     is_likely: bool
 
 
 class SplitNumbers:
-    """Give all rows to `learn`, then ask `of`."""
+    """Detects split numbers in one table. Give all rows to `learn`, then call `of` for each."""
 
     def __init__(self, width: int, numbers: Collection[int], prose: Collection[int]) -> None:
-        """Of `width` columns, these places hold numbers and comments."""
+        """The table has `width` columns. `numbers` and `prose` are the indexes of its numeric and free-text ones."""
         self._width = width
         self._prose = prose
         self._text_after = {

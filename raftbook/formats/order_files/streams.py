@@ -1,4 +1,4 @@
-"""From an open stream to lines, and from a line to a command."""
+"""Reads lines from an open stream, and parses a line into a command."""
 
 from __future__ import annotations
 

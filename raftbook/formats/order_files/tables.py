@@ -98,7 +98,7 @@ class Table:
         self._is_replay = is_replay
         self._own = OwnOrders(self._warn, is_replay=is_replay)
         self._warnings: dict[str, tuple[str, list[int]]] = {}
-        """A kind of doubt -> the sentence about its first line, and all its lines."""
+        """The warnings by kind: the sentence about the first line, and all line numbers."""
         self._names_at, self._names = self._find_names(named)
         self._given = places_named(self._names, named)
         self._types_with_ops: list[int] = []
@@ -133,7 +133,7 @@ class Table:
         self._notes += [f"{lines_named(numbers)}: warning: {text}" for text, numbers in self._warnings.values()]
 
     def option(self) -> str:
-        """Returns `--column` for the sides, as they are read already."""
+        """Returns a `--column` option that merely confirms the columns of sides and ops."""
         return options(self._names, {at: self._columns[at] for at in self._sides})
 
     def _line(self, row: Row) -> Line:
@@ -169,7 +169,7 @@ class Table:
         return {field: _typed(field, value_of(field, cells[field])) for field in wanted if cells.get(field)}
 
     def _find_ops(self, closed: Collection[str]) -> None:
-        """`Action`, `Event` or `Type` may say new and cancel. Beside ops or accounts, `id` names an order."""
+        """Finds ops in a column such as `Action`, `Event` or `Type`. Beside ops or accounts, `id` names an order."""
 
         def cells(place: int) -> Iterator[str]:
             rows = (row for row in self._sheet.rows() if row.number > self._names_at and not self._is_comment(row))
@@ -199,7 +199,7 @@ class Table:
         return (place not in self._given and (column_named(name)[0] or WORDS.field_of(name))) or plain_name(name)
 
     def _find_clock(self) -> int | None:
-        """The place of the timestamps. Without ops or ids of orders, the table may be a list of trades."""
+        """Returns the index of the timestamp column, or None. Without ops or ids, notes that rows may be trades."""
         places = self._places(*_CLOCKS)
         if not places or not any(row.cell(places[0]) for row in self._orders()):
             return None
@@ -259,7 +259,7 @@ class Table:
         return next((text for text in map(row.cell, self._times) if self._today and is_old(text, self._today)), "")
 
     def _ended_status(self, row: Row) -> str:
-        """Empty unless the row would enter an order that has ended. In a cancel, `Cancelled` may be the aim."""
+        """Returns the status if the row would enter an order that has ended, else "". A cancel may say `Cancelled`."""
         status = next((text for text in map(row.cell, self._statuses) if ENDED.fullmatch(plain_name(text))), "")
         return status if status and self._op(row) == "new" else ""
 
@@ -395,7 +395,7 @@ class Table:
         return units
 
     def _units_of(self, row: Row, place: int) -> list[str]:
-        """What the name of its column, and a column `Currency`, say about a number."""
+        """Returns a number's units, from the name of its column and from a column `Currency`."""
         units = [self._units[place]] if place in self._units else []
         if self._currencies and self._columns[place].endswith(("price", "spend", "proceeds")):
             units += filter(is_currency, map(row.cell, self._currencies))
@@ -444,7 +444,7 @@ class Table:
                 raise _refusal_of_records(evidence, self._names)
 
     def _skip_labels(self) -> None:
-        """At Interactive Brokers, `OrderRef` is free text that a basket repeats. Elsewhere it is the order's id."""
+        """Skips `OrderRef` if it holds Interactive Brokers' free-text labels. Elsewhere it is the order's id."""
         names = [plain_name(name) for name in self._names]
         for place in self._columns.keys() & self._places("orderref") if not self._has_ops else ():
             labels = [label for row in self._orders() if (label := row.cell(place))]
@@ -488,7 +488,7 @@ class Table:
         return fields
 
     def _side(self, row: Row, place: int) -> str:
-        """The 1 and 2 of FIX count only under a usual name. Elsewhere, 1 may as well mean to sell."""
+        """Reads a side. FIX's 1 and 2 count only under a usual column name, since elsewhere 1 may mean sell."""
         name, text = self._names[place], row.cell(place)
         if not text or (column_named(name)[0] == "side" and not re.match(r"[-\u2212(][0-9]", text)):
             return text
@@ -497,7 +497,7 @@ class Table:
         raise InvalidCommandError(f"{text[:40]!r} does not say the side; write buy or sell", "side")
 
     def _number(self, row: Row, place: int) -> str:
-        """The number as far as the file decides it. The column counts first, then the other columns."""
+        """Reads a number. An ambiguous decimal mark is decided by its own column first, then by the other columns."""
         field, text = self._columns[place], row.cell(place)
         doubt = doubt_about(text)
         if not doubt:
@@ -515,8 +515,8 @@ class Table:
             return value_of(field, text, mark)
         if mark == "." and split_units(text)[1].endswith(".000"):
             mark = ""  # Every instrument would accept 1 where 1000 was meant, so other columns are not enough.
-        # The instrument's decimals can only choose thousands. That is too bold where decimals are the usual reading:
-        # after a point, and after a comma in a file with semicolons or before a unit.
+        # The instrument's decimals can only decide for thousands. That is too risky where decimals are the usual
+        # reading: after a point, and after a comma in a file with semicolons or before a unit.
         is_usually_decimal = "." in text or delimiter == ";" or not text.removesuffix(")")[-1].isdecimal()
         if not mark and (is_usually_decimal or marks):
             raise InvalidCommandError(f"column {self._names[place]!r}: {doubt}", field)

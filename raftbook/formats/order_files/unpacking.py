@@ -31,7 +31,7 @@ def may_be_workbook(data: bytes) -> bool:
 
 
 class Unpacker:
-    """Recognises the encoding by the content, never by the file's name. Waits for enough bytes to do so."""
+    """Unpacks and decodes a stream. It detects the encoding from the first bytes, never from the file's name."""
 
     def __init__(self) -> None:
         self._head = b""

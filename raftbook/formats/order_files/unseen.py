@@ -1,4 +1,4 @@
-"""Finds what calamine does not tell of a sheet: hidden rows, cells without their value, merged cells, and formats.
+"""Reads what calamine does not report about a sheet: hidden rows, cells without a value, merged cells and formats.
 
 Each kind of workbook has one function for that, and one for the name of its active sheet. expat limits the growth of
 XML entities, and ElementTree loads no external ones.
@@ -26,16 +26,16 @@ if TYPE_CHECKING:
     from xlrd.sheet import Sheet
 
 Range: TypeAlias = tuple[tuple[int, int], tuple[int, int]]
-"""The first and the last of some cells, each as row and place from 0."""
+"""A cell range: its first and last cell, each as (row, column) from 0."""
 
 _NO_RESULT: Final = "holds a formula without a result; recalculate the workbook in a spreadsheet program and save it"
 _TRUE: Final = ("1", "true")
 _ERRORS: Final = {0: "#NULL!", 7: "#DIV/0!", 15: "#VALUE!", 23: "#REF!", 29: "#NAME?", 36: "#NUM!", 42: "#N/A"}
-"""By their codes in .xls and .xlsb."""
+"""The texts of cell errors, by their codes in .xls and .xlsb."""
 _FORMAT_OF_NAMES: Final = re.compile(r'(?!0$)(?:"[^"]*"|\\.|[- ])*0(?:"[^"]*"|\\.|[-0 ])*')
 """A format that adds zeros or text to a whole number, such as `00000` or `"A-"000`."""
 _MOST_REPEATS: Final = 1024
-"""In .ods, a few bytes can repeat an error a billion times. Later rows and places are not noted."""
+"""The limit on repeated rows and columns that are recorded. In .ods, a few bytes can repeat an error endlessly."""
 _MOST_CELLS: Final = 100_000_000
 _MOST_COLUMNS: Final = 16_384
 _ROW_OR_CELL: Final = re.compile(
@@ -47,14 +47,14 @@ _ROW_OR_CELL: Final = re.compile(
 
 
 class Unseen:
-    """Rows count from 1, and places in a row from 0. `merged` is filled only where calamine lacks it."""
+    """What calamine misses in a sheet. Rows count from 1, columns from 0. `merged` is set only if calamine lacks it."""
 
     def __init__(self) -> None:
         self.hidden_rows: list[range] = []
         self.faults: dict[int, dict[int, str]] = {}
         self.merged: list[Range] = []
         self.without_height: set[int] = set()
-        """Rows that claim a height of their own, and give none. openpyxl writes a height of 0 so."""
+        """Rows with a custom height but no value for it. openpyxl writes a height of 0 this way."""
         self.formats: dict[int, dict[int, str]] = {}
 
     def add_format(self, number: int, place: int, code: str) -> None:
@@ -94,7 +94,7 @@ class Package:
         return next((name for name in (*named, "xl/workbook.xml", "xl/workbook.bin") if name in self._names), "")
 
     def styles(self) -> bytes:
-        """Empty if the workbook has none."""
+        """Returns the part with the styles, or b"" if the workbook has none."""
         names = [name for link, name in self._links(self.workbook()) if link.get("Type", "").endswith("/styles")]
         return self.read(names[0]) if names and self.has(names[0]) else b""
 
@@ -136,7 +136,7 @@ def refuse_vast_sheets(package: Package) -> None:
 
 
 def _span_of_xlsx(sheet: bytes) -> tuple[int, int]:
-    """How many rows and columns it has, up to its last values. A row or cell that names no place follows the last."""
+    """Returns the rows and columns up to the last values. A row or cell without a position follows the one before."""
     rows = columns = row = column = 0
     column_of = cache(lambda letters: place_of(letters.decode()) + 1)
     for found in _ROW_OR_CELL.finditer(sheet):
@@ -173,7 +173,7 @@ def active_in_xlsx(package: Package) -> str:
 
 
 def _formats_of_xlsx(styles: bytes) -> dict[str, str]:
-    """By the number of the style."""
+    """Returns the number format of each cell style, by the style's index."""
     root = fromstring(styles or b"<none/>")
     codes = {one.get("numFmtId"): one.get("formatCode", "") for one in root.iterfind("{*}numFmts/{*}numFmt")}
     return {str(at): codes.get(one.get("numFmtId"), "") for at, one in enumerate(root.iterfind("{*}cellXfs/{*}xf"))}
@@ -233,7 +233,7 @@ def in_ods(package: Package, sheet_name: str) -> Unseen:
 
 
 def _read_ods_row(row: Element, number: int, unseen: Unseen) -> int:
-    """Returns for how many equal rows it stands."""
+    """Records one row in `unseen`. Returns how many times the row is repeated."""
     of_row = _attributes(row)
     count, place = int(of_row.get("number-rows-repeated", 1)), 0
     if of_row.get("visibility", "visible") != "visible":
@@ -255,7 +255,7 @@ def _read_ods_row(row: Element, number: int, unseen: Unseen) -> int:
 
 
 def _fault_of_ods_cell(cell: Element) -> str:
-    """LibreOffice gives an error a second type. OpenOffice gives it the number 0, and only the text shows it."""
+    """Returns a cell's fault, or "". LibreOffice marks errors by type; OpenOffice shows them only in the text."""
     kinds = [value for name, value in cell.attrib.items() if _local(name) == "value-type"]
     is_formula, paragraph = "formula" in _attributes(cell), cell.find("{*}p")
     text = "" if paragraph is None else "".join(paragraph.itertext())
@@ -318,7 +318,7 @@ _HEAD: Final = re.compile(rb"([\x80-\xff]?[\x00-\x7f])([\x80-\xff]{0,3}[\x00-\x7
 
 
 def _sheets_of_xlsb(package: Package) -> dict[str, str]:
-    """The name of a sheet -> its link."""
+    """Returns each sheet's link id, by the sheet's name."""
     links = {}
     for kind, record in _records(package.read(package.workbook())):
         if kind == _SHEET:
@@ -335,7 +335,7 @@ def active_in_xlsb(package: Package) -> str:
 
 
 def _formats_of_xlsb(styles: bytes) -> dict[int, str]:
-    """By the number of the style."""
+    """Returns the number format of each cell style, by the style's index."""
     codes: dict[bytes, str] = {}
     formats: dict[int, str] = {}
     for kind, record in _records(styles):
@@ -381,7 +381,7 @@ def in_xlsb(package: Package, sheet_name: str) -> Unseen:
 
 
 def _records(data: bytes) -> Iterator[tuple[int, bytes]]:
-    """Each begins with its kind and its size, in seven bits a byte."""
+    """Yields each record's kind and content. Kind and size are varints, with seven bits a byte."""
     at = 0
     while head := _HEAD.match(data, at):
         kind, size = (sum((byte & 0x7F) << 7 * place for place, byte in enumerate(part)) for part in head.groups())

@@ -62,7 +62,7 @@ class _Cells(NamedTuple):
 
 
 def load_sheet(book: CalamineWorkbook, name: str, *, with_merged: bool = False) -> CalamineSheet:
-    """Newer versions of calamine must be told whether to load merged cells. Older ones always load them."""
+    """Loads a sheet. Newer versions of calamine need an option to load merged cells; older ones always do."""
     options = {"load_merged_cells"}.intersection(signature(book.get_sheet_by_name).parameters)
     return book.get_sheet_by_name(name, **dict.fromkeys(options, with_merged))
 
@@ -83,7 +83,7 @@ def sheet_of_workbook(data: bytes, notes: list[str], name: _Choice = None, named
     end = filled[-1] + 1 if filled else 0
     hidden = {number for rows in unseen.hidden_rows for number in range(rows.start, min(rows.stop, end))}
     if (names := sheet.names(named)) and (usual_names(names.cells) or not callable(name)):
-        hidden.discard(names.number)  # They count even if they are hidden.
+        hidden.discard(names.number)  # The column names count even if they are hidden.
         if names.number not in unseen.without_height:  # Otherwise the program writes all rows so.
             for number in unseen.without_height.intersection(range(names.number, len(cells.table) + 1)):
                 for place, value in enumerate(cells.table[number - 1]):
@@ -112,7 +112,7 @@ def _read(data: bytes, notes: list[str], name: _Choice) -> tuple[_Cells, Unseen]
 
 
 def _refusal_of_archive(archive: ZipFile) -> InvalidCommandError:
-    """Raises a better one if the archive holds market data."""
+    """Returns the error for a zip file that is not a workbook. Raises a more specific one for market data."""
     names = [name for name in archive.namelist() if not name.endswith("/")]
     for name in names[:1]:
         with archive.open(name) as file:
@@ -123,7 +123,7 @@ def _refusal_of_archive(archive: ZipFile) -> InvalidCommandError:
 
 
 def _choose_sheet(data: bytes, notes: list[str], name: _Choice, active: Callable[[], str], with_merged: bool) -> _Cells:
-    """`with_merged`: every version of calamine knows the merged cells of this format."""
+    """Loads the chosen sheet. `with_merged` says that every calamine version knows this format's merged cells."""
     book = CalamineWorkbook.from_filelike(BytesIO(data))
     filled: dict[str, _Cells] = {}
     visible: dict[str, Sheet] = {}
@@ -173,7 +173,7 @@ def _sheet_with_orders(visible: dict[str, Sheet], active: Callable[[], str], all
 
 
 def _has_orders(sheet: Sheet) -> bool:
-    """A list of positions or prices has symbols and numbers too, but no side."""
+    """Whether the sheet has orders. A list of positions or prices has symbols and numbers too, but no side."""
     names = sheet.names()
     return names is not None and usual_names(names.cells) > 0 and has_sides(names.cells)
 
@@ -209,7 +209,7 @@ def _sheet(cells: _Cells, unseen: Unseen) -> Sheet:
 
 
 def _formatted(digits: str, code: str) -> str:
-    """42 in the format `"A-"0000` is A-0042."""
+    """Applies a number format: 42 in the format `"A-"0000` is A-0042."""
     parts = re.findall(r'"[^"]*"|\\.|.', code)
     extra = max(len(digits) - parts.count("0"), 0)
     padded = digits.zfill(parts.count("0"))

@@ -1,4 +1,4 @@
-"""Rows as a file has them, some thousand at a time. Work on whole columns is several times as fast as on rows."""
+"""Batches of a few thousand raw rows. Working on whole columns is several times faster than on single rows."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ _MOST_SHOWN: Final = 40
 
 
 class Batch(NamedTuple):
-    """`numbers` are those of the lines in a text. Other files have no `delimiter`, and count their rows.
+    """Rows with their `numbers`: line numbers in a text file, else row numbers. Only text has a `delimiter`.
 
     A cell is text, or a value of JSON, Arrow or a workbook. `may_be_cut`: no line feed ends the last row.
     """
@@ -56,6 +56,6 @@ def text_of(cell: object) -> str:
 
 
 def shown(cell: object) -> str:
-    """A cell in a message."""
+    """Formats a cell for a message: quoted and shortened."""
     text = text_of(cell)
     return repr(text[:_MOST_SHOWN] + "…" * (len(text) > _MOST_SHOWN)) if text else "empty"

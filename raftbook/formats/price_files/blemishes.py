@@ -1,4 +1,4 @@
-"""Downloads have odd rows. They are skipped or mended and counted here, unless most of the file is like that."""
+"""Counts the irregular rows that are skipped or repaired, and refuses a file in which most rows are damaged."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Blemishes:
         self._first: dict[Blemish, list[FaultError]] = {}
 
     def add(self, kind: Blemish, batch: Batch, index: int, sentence: str) -> None:
-        """`sentence` says what is wrong with the row, in case the file is refused."""
+        """Counts an irregular row. `sentence` says what is wrong with it, in case the file is refused."""
         self._counts[kind] += 1
         if self._counts[kind] <= _MOST_NAMED:
             self._first.setdefault(kind, []).append(batch.fault(index, sentence))

@@ -14,7 +14,7 @@ OUT_OF_ORDER: Final = "is out of order; sort the rows by time"
 _NEAR: Final = 1.05
 """Two sources of one price differ by less than this factor."""
 _REMEMBERED: Final = 1024
-"""A candle that comes again is recognised among at least so many before it."""
+"""A repeated candle is recognised if the original is among this many before it."""
 
 
 class Candles:
@@ -28,7 +28,7 @@ class Candles:
     def sound(
         self, batch: Batch, columns: list[list[float]], direction: int, time_at: Callable[[int], str]
     ) -> list[list[float]]:
-        """The columns of times and prices, with only the candles to play. `time_at` shows the time of a row.
+        """Returns the columns of times and prices, with only the candles to play. `time_at` formats a row's time.
 
         Raises FaultError if the rows are not sorted, or are those of several markets.
         """

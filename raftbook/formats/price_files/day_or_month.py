@@ -19,7 +19,7 @@ def full_year(year: int) -> int:
 
 
 def has_year_first(dates: Iterable[tuple[int, ...]]) -> bool | None:
-    """Takes the three numbers of dates such as 24-03-12. Returns None if the year can stand at either end."""
+    """Whether dates such as 24-03-12, given as three numbers, begin with the year. None if either end fits."""
     counts = [(one, sum(1 for _ in rows)) for one, rows in groupby(dates)]
     numbers = [one for one, _ in counts]
     first = _sorted_days(numbers)
@@ -40,7 +40,7 @@ def has_year_first(dates: Iterable[tuple[int, ...]]) -> bool | None:
 
 
 def _sorted_days(dates: Sequence[tuple[int, ...]]) -> list[date]:
-    """Takes year, month and day. Empty if one is not a date, or if they are neither rising nor falling."""
+    """Returns (year, month, day) triples as sorted dates. Empty if one is invalid, or if they are out of order."""
     try:
         days = [date(full_year(year), month, day) for year, month, day in dates]
     except ValueError:
@@ -49,7 +49,7 @@ def _sorted_days(dates: Sequence[tuple[int, ...]]) -> list[date]:
 
 
 def has_day_first(dates: Iterable[tuple[int, int, int]]) -> bool | None:
-    """Takes the year and the two other numbers of each row. Returns None if both readings make sense, or neither."""
+    """Whether the day precedes the month. Takes (year, first, second) of each row. None if both or neither fit."""
     days, is_intraday = [], False
     for (year, one, other), rows in groupby(dates):
         if max(one, other) > _MONTHS:

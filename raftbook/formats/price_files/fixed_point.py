@@ -12,7 +12,7 @@ from raftbook.formats.price_files.columns import CANDLE, Columns
 _LEAN_ROW: Final = re.compile(r"[0-9]{8} [0-9]{2}:00(,[0-9]+){5}")
 _FEWEST_DIGITS: Final = 5
 _FEWEST_OF_DATABENTO: Final = 7
-"""Fewer digits are a usual price, from which a spreadsheet has cut the zeros after the point."""
+"""With fewer digits, the cell is an ordinary price whose zeros after the point a spreadsheet has cut."""
 
 
 def scale_of(head: Batch, columns: Columns, named: Named) -> int:

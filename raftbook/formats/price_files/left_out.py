@@ -19,7 +19,7 @@ from raftbook.formats.price_files.times import is_time_of_day, looks_like_time, 
 _DAY_S: Final = 86_400
 _MOST_HOURS: Final = 25
 _LEAST_JUMP: Final = 0.05
-"""A smaller jump may be the spread of one market."""
+"""The smallest relative price jump between two markets. A smaller one may be the spread of one market."""
 _LEAST_SINGLE_JUMP: Final = log(2)
 """A smaller jump that happens once may be the gap between two sessions or contracts."""
 _CLOCK_UNIT: Final = re.compile("(hour|minute|second|ms)s?(ofday)?")
@@ -28,7 +28,7 @@ _JUMP_RATIO: Final = 5
 """Prices jump at least this many times further between markets than within one."""
 _FEWEST_RETURNS: Final = 2
 _FEWEST_RETURNS_OF_NUMBERS: Final = 8
-"""A number, such as a size, may come again by chance."""
+"""Numeric labels must recur more often, since a number such as a size may recur by chance."""
 
 
 def check_left_out(

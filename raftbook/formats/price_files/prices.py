@@ -18,14 +18,14 @@ from raftbook.formats.price_files.batches import Batch, shown, text_of
 from raftbook.formats.price_files.columns import Columns
 
 _TRUE_DIGITS: Final = 12
-"""Further digits are noise."""
+"""The significant digits that are kept. Further ones are float noise."""
 _LEAST: Final = 1e-18
 _MOST: Final = 1e18
 _MISSING: Final = re.compile(r"|null|nan|none|n/?a|<na>|\\n|[-\u2013\u2014.]+", re.IGNORECASE)
 
 
 def exact(price: float) -> Decimal:
-    """0.00141342 for 0.0014134200000001. A float of 32 bits, as Yahoo has them, gets its shortest form."""
+    """Removes float noise: 0.0014134200000001 gives 0.00141342. A 32-bit float, as Yahoo's, gets its shortest form."""
     text = f"{price:.{_TRUE_DIGITS}g}"
     if float(text) != price and array("f", [price])[0] == price:
         forms = (f"{price:.{digits}g}" for digits in range(1, _TRUE_DIGITS))
@@ -44,12 +44,12 @@ class PriceReader:
         """The signs and codes with which the file writes its prices."""
         self._places = columns.prices
         self._is_of_metatrader = "<DATE>" in columns.names
-        """It writes a decimal point in every country, also between tabs."""
+        """MetaTrader writes a decimal point in every country, even between tabs."""
         self._mark = ""
         """The decimal mark, once the file has shown it."""
 
     def column(self, batch: Batch, place: int, name: str) -> list[float]:
-        """A price that is missing, or not above zero, becomes 0. Raises FaultError if a cell is something else."""
+        """Parses a price column. A missing or non-positive price becomes 0. Raises FaultError for other cells."""
         cells = [row[place] for row in batch.rows]
         if not self._mark:
             self._mark = self._find_mark(batch, cells)
@@ -72,7 +72,7 @@ class PriceReader:
         return list(map(cleaned.get, prices, prices)) if cleaned else prices
 
     def _find_mark(self, batch: Batch, cells: list[Any]) -> str:
-        """Empty if no cell needs one. The prices count first, then the other columns."""
+        """Returns the decimal mark, or "" if no cell needs one. The prices count first, then the other columns."""
         marked = [cell for cell in cells if isinstance(cell, str) and ("." in cell or "," in cell)]
         if not marked:
             return ""
@@ -107,7 +107,7 @@ class PriceReader:
 
 
 def _plain_prices(cells: Sequence[Any]) -> list[float] | None:
-    """None unless each cell is a price that Python reads as it is."""
+    """The fast path: returns the prices if `float` reads every cell as a valid price, else None."""
     try:
         prices = list(map(float, cells))
     except (ValueError, TypeError, OverflowError):

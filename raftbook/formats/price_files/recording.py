@@ -24,12 +24,12 @@ class Recording(NamedTuple):
     """The path of one price. It starts at the file's first price, reaches every high and low, and ends at the last."""
 
     symbol: str | None
-    """From a column, or else from the name of the file. In upper case, without separators."""
+    """The symbol, from a column or else from the file's name. In upper case, without separators."""
     assets: tuple[str, str] | None
     """The base and the quote asset, if the symbol tells them."""
     first_price: Decimal
     decimals: int
-    """The most that a price needs."""
+    """The most decimals that a price needs."""
     spool: Path
     currencies: frozenset[str] = frozenset()
     """The signs and codes with which the file writes its prices."""
@@ -76,7 +76,7 @@ def read_recording(path: Path, spool: Path, columns: Sequence[str] = ()) -> Reco
 
 
 def _tried(advice: str, path: Path, spool: Path, columns: Sequence[str]) -> str:
-    """The end of a refusal: all advice that it takes to read the file, or else the fault that remains."""
+    """Tries the advised options. Returns all advice needed to read the file, or else the remaining error."""
     sentences = ""
     while (more := re.search("`(--column .*?)`", advice)) and more[1] not in columns:
         sentences, columns = f"{sentences}; {advice}", [*columns, more[1]]
@@ -93,7 +93,7 @@ def _tried(advice: str, path: Path, spool: Path, columns: Sequence[str]) -> str:
 
 
 def _spooled(path: Path, spool: Path, columns: Sequence[str]) -> Table:
-    """The table that was read. A spreadsheet rounds the column `unix` of CryptoDataDownload, but keeps its `date`."""
+    """Spools the file, and returns its table. Falls back to a spare time column if the first one was rounded."""
     named = named_columns(columns, lambda name: name.lower() * (name.lower() in FIELDS), ", ".join(FIELDS))
     table = _table_of(path, named)
     try:
@@ -109,7 +109,7 @@ def _spooled(path: Path, spool: Path, columns: Sequence[str]) -> Table:
 
 
 def is_price_file(path: Path) -> bool:
-    """Judges by the first rows. A table with sides counts as orders, unless it has a column that only trades have."""
+    """Whether the first rows look like prices. A table with sides counts only with a column typical of market data."""
     try:
         names = _table_of(path).columns.names
     except (FaultError, OSError, ValueError):

@@ -26,11 +26,11 @@ _PARQUET: Final = b"PAR1"
 _BATCH_ROWS: Final = 4096
 _MAX_ROW_BYTES: Final = 1 << 20
 _DELIMITERS: Final = "\t;|,"
-"""The comma is last, since it may be a decimal mark."""
+"""The delimiters in order of preference. The comma is last, since it may be a decimal mark."""
 _JSON: Final = re.compile(rb'\s*(?:(?P<array>\[)\s*[\[{\]]|\{|\[\s*["0-9])')
 _BETWEEN_VALUES: Final = re.compile(r"[\s,]*")
 _NO_DATA: Final = re.compile(r"(.*/)?\..*|.*/|.*\.CHECKSUM")
-"""In an archive: hidden files, folders, and Binance's checksums."""
+"""Matches the archive entries to ignore: hidden files, folders, and Binance's checksums."""
 _AGAIN: Final = "fetch or copy it again"
 
 
@@ -141,7 +141,7 @@ def _split(text: str, first: int, delimiter: str) -> Batch:
 
 
 def _of_json(chunks: Iterator[bytes], *, is_array: bool) -> Batches:
-    """The fields of the first object are the names of the columns."""
+    """Yields the batches of a JSON file. The keys of the first object are the column names."""
     number = 1
     names: list[str] = []
     for values in _json_values(chunks, is_array=is_array):

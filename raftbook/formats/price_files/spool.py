@@ -1,4 +1,4 @@
-"""The path of a price in a file, so that memory stays bounded.
+"""The spool: a temporary file that holds a price's path, so that memory stays bounded.
 
 A spool has a header, and then records of floats in the order of the rows: a time and a price, or a time and a candle.
 Only the end of a file tells the length of its candles. So they become points when the spool is read.
@@ -24,7 +24,7 @@ _CANDLE: Final = struct.Struct("=5d")
 _BLOCK_RECORDS: Final = 1024
 _POINTS_A_SECOND: Final = 4
 _STEP_S: Final = 1e-6
-"""Between points that have the same time in the file."""
+"""The time put between points that have the same time in the file."""
 _CLOSE_S: Final = 1e-3
 """A candle closes this long before the next one opens."""
 
@@ -93,7 +93,7 @@ def read_points(spool: Path) -> Generator[tuple[float, float, bool], None, None]
 
 
 def _spread(prices: list[float], candle_s: float, has_open: bool) -> Iterable[tuple[float, float]]:
-    """A candle that rises has its low first. Without an open, it rises if it closes in its upper half."""
+    """Returns a candle's points as (offset, price). A rising candle has its low first, a falling one its high."""
     if not candle_s:
         return ((0, prices[0]),)
     first, high, low, last = prices

@@ -18,7 +18,7 @@ _ASSET: Final = re.compile(r"[0-9]*[A-Z]{2}[A-Z0-9]*|[A-Z][A-Z0-9]*")
 
 
 def plain_symbol(symbol: str) -> str:
-    """`XRPETH` for `xrp/eth`."""
+    """Returns a symbol in upper case, without separators: `xrp/eth` gives `XRPETH`."""
     return "".join(_parts(symbol))
 
 
@@ -38,7 +38,7 @@ def assets_of(symbol: str) -> tuple[str, str] | None:
 
 
 def _parts(symbol: str) -> list[str]:
-    """Leaves out the settlement asset of `BTC/USDT:USDT`, and the exchange of `BINANCE:BTCUSDT`."""
+    """Splits a symbol. Drops the settlement asset of `BTC/USDT:USDT`, and the exchange of `BINANCE:BTCUSDT`."""
     before, _, after = symbol.upper().partition(":")
     return _WORD.findall(before if "/" in before or not after else after)
 

@@ -26,20 +26,20 @@ from raftbook.formats.price_files.symbols import plain_symbol
 from raftbook.formats.price_files.times import EXPECTED_TIME, ROUNDED, TimeReader, joined, looks_like_time, plain_times
 
 _JITTER_S: Final = 1
-"""Exchanges stamp trades on several machines. A trade that is less out of order keeps its place in the file."""
+"""A trade less than this far out of order keeps its place, since exchanges stamp trades on several machines."""
 _ROUNDED_S: Final = 10_000
-"""A spreadsheet keeps six digits of a long number."""
+"""Times that are all multiples of this were rounded: a spreadsheet keeps six digits of a long number."""
 _TAIL_ROWS: Final = 64
 _CUT_RATIO: Final = 5
 """A price that has lost a digit before its decimal mark is at least this many times too small."""
 _LABEL: Final = re.compile(r"[^0-9]*|(total|sum|average|highest|lowest|source)\b.*|[^0-9]+:.*", re.IGNORECASE)
-"""What stands in the column of times below the last price."""
+"""Matches a label such as `Total` in the time column, below the last price."""
 _DIVIDEND: Final = re.compile(r"[0-9.,:/ ]+(dividend|stock split)s?", re.IGNORECASE)
-"""Yahoo's page has such rows between the candles."""
+"""Matches the rows of dividends and splits that Yahoo's page has between the candles."""
 
 
 class Table:
-    """All methods raise FaultError. The attributes other than `columns` are complete after `read`."""
+    """A table of prices. Its methods can raise FaultError. Attributes except `columns` are complete after `read`."""
 
     def __init__(self, source: Source, named: Named = (), *, takes_spare_time: bool = False) -> None:
         """Reads only the first rows."""
@@ -62,7 +62,7 @@ class Table:
         self.notes: list[str] = []
         """What was skipped or mended."""
         self.symbol = ""
-        """As its column writes it."""
+        """The symbol as its column writes it."""
         self.prices = PriceReader(self.columns, scale_of(head, self.columns, named))
         self.direction = 0
         """1 if the oldest row is first, -1 if the newest is, and 0 while all have the same time."""
@@ -118,7 +118,7 @@ class Table:
             self.notes.append("times such as 45292 are read as the dates of a spreadsheet, which counts days")
 
     def _check_damage(self, count: int) -> None:
-        """Sound rows look damaged if their columns have another order, or if their opens are empty."""
+        """Raises FaultError if too many rows are damaged, with advice if the column order or empty opens may be why."""
         try:
             self._blemishes.check(count, self.candle_s)
         except FaultError as error:
@@ -195,7 +195,7 @@ class Table:
         return times
 
     def _learn_steps(self, own: list[float]) -> None:
-        """Rows without prices also show the direction, and the length of a candle."""
+        """Learns the rows' direction and the candle length from the times, including those of rows without prices."""
         times = self._last_time + own
         self._last_time = times[-1:]
         if self.direction and not self._is_candles:
@@ -252,7 +252,7 @@ class Table:
                     raise several_markets(fault, self.columns.symbol, text_of(self.symbol))
 
     def _check_left_out(self, batch: Batch, times: list[float], prices: list[float]) -> None:
-        """Includes the last rows before the batch, since another market may begin with its first row."""
+        """Checks the unread columns. It includes the previous batch's end, since another market may begin here."""
         tail, old_times, old_prices = self._tail
         batch = batch._replace(numbers=[*tail.numbers, *batch.numbers], rows=[*tail.rows, *batch.rows])
         times, prices = old_times + times, old_prices + prices

@@ -20,19 +20,19 @@ from raftbook.formats.price_files.batches import shown, text_of
 from raftbook.formats.price_files.day_or_month import full_year, has_day_first, has_year_first
 
 _EARLIEST_S: Final = 3e8
-"""In 1979. Below it, 202105191200 could be milliseconds."""
+"""The earliest accepted Unix time, in 1979. With an earlier one, 202105191200 could be milliseconds."""
 _LATEST_S: Final = 1e10
 _UNITS: Final = (1, 1e3, 1e6, 1e9)
 _DIGITS_OF_SECONDS: Final = 10
 _SERIALS: Final = (10_000, 80_000)
-"""Spreadsheets count days since 1899. These are in 1927 and 2119."""
+"""The accepted range of spreadsheet dates, which count days since 1899: from 1927 to 2119."""
 _SERIAL_OF_1970: Final = 25_569
 _DAY_S: Final = 86_400
 _MONTH_NAMES: Final = (
     "jan|ene|gen feb|fev mar|mrz apr|avr|abr may|mai|mag|mei jun|juin|giu jul|juil|lug aug|aou|ago sep|set "
     "oct|okt|ott|out nov dec|dez|dic"
 )
-"""How they begin in English and in the languages of western Europe."""
+"""The prefixes of month names in English and in the languages of western Europe."""
 _MONTHS: Final = [re.compile(names) for names in _MONTH_NAMES.split()]
 _EXPONENT: Final = re.compile(r"([0-9](?:[.,][0-9]+)?)[eE]\+?[0-9]+")
 _NUMBER: Final = re.compile(r"[0-9]+(\.[0-9]+)?")
@@ -97,7 +97,7 @@ _ZONES: Final = {
     }.items()
     for name in names.split()
 }
-"""Only the time between rows matters. So China's CST, which has no summer time, may count as that of Chicago."""
+"""Fixed zones by name. Only the time between rows matters, so China's CST may count as Chicago's."""
 _PLACES: Final = {"ET": "America/New_York", "CT": "America/Chicago", "PT": "America/Los_Angeles"}
 _DOUBTS: Final = {
     r"[0-9]{1,2}:[0-9]{2}[.,][0-9]": "has only minutes and seconds, since a spreadsheet has cut it; use the file as it "
@@ -115,7 +115,7 @@ ROUNDED: Final = "a spreadsheet has rounded it; use the file as it was downloade
 
 
 def looks_like_time(text: str) -> bool:
-    """Also true for times that `TimeReader` refuses with a reason."""
+    """Whether the text looks like a time. True also for times that `TimeReader` refuses with a reason."""
     number = _bare_number(text)
     if _EXPONENT.fullmatch(text) or _NUMBER.fullmatch(number):
         return bool(_unit(float(number)) or _COMPACT.fullmatch(number))
@@ -132,12 +132,12 @@ def _rewritten(text: str) -> str:
 
 
 def is_time_of_day(text: str) -> bool:
-    """Also true for what a spreadsheet makes of one: 93000 of 093000, 930 of 0930, or 0.5 of 12:00."""
+    """Whether the text is a time of day, also as a spreadsheet changes it: 93000, 930, or 0.5 for 12:00."""
     return bool(_TIME_OF_DAY.fullmatch(_clock(text)) or re.fullmatch("[0-9]{3,4}", text))
 
 
 def joined(date: str, time_of_day: str) -> str:
-    """A time whose date stands in a column of its own."""
+    """Joins a date and a time of day from separate columns."""
     return f"{_MIDNIGHT.sub('', date)} {_clock(time_of_day)}"
 
 
@@ -155,7 +155,7 @@ def _bare_number(text: str, mark: str = "") -> str:
 
 
 def serial_number(text: str) -> str:
-    """The number, if it can be a date of a spreadsheet. Of the two readings of 45,292, only one can."""
+    """Returns the number if it can be a spreadsheet's date, else "". Only one reading of 45,292 can."""
     numbers = (_bare_number(text, mark) for mark in ".,")
     return next((one for one in numbers if _NUMBER.fullmatch(one) and _SERIALS[0] <= float(one) < _SERIALS[1]), "")
 
@@ -204,7 +204,7 @@ class TimeReader:
         """The latest zone of a place, such as US/Eastern, that a date has named."""
 
     def repeated_hour(self, seconds: float) -> str:
-        """The rest of a sentence about a time that the clocks of its zone show twice. Empty for any other time."""
+        """Returns the end of an error message if the zone's clocks show this time twice, else ""."""
         first = datetime.fromtimestamp(seconds, self._zone)
         second = first.replace(fold=1)
         if first.utcoffset() == second.utcoffset():
@@ -248,11 +248,11 @@ class TimeReader:
         raise ValueError(f"the time is {shown(cell)}; {EXPECTED_TIME}")
 
     def _with_marks(self, text: str) -> str:
-        """24/03/12 for 240312, where a number can be a date."""
+        """Turns 240312 into 24/03/12, if this column's numbers can be dates."""
         return _SIX_DIGITS.sub(r"\1/\2/\3", text) if self._takes_serials else text
 
     def _of_date(self, text: str) -> float | None:
-        """None if the text is not a date."""
+        """Parses a date into seconds since 1970. Returns None if the text is not a date."""
         match = next(filter(None, (date.fullmatch(text) for date in _DATES)), None)
         if match is None:
             return None
@@ -306,7 +306,7 @@ class TimeReader:
         return self._is_day_first
 
     def _dates(self) -> Iterator[tuple[int, int, int]]:
-        """Dates with points begin with the day, unless the column also has others.
+        """Yields each date's year and two other numbers. If all dates have points, the day counts as first.
 
         A German spreadsheet turns the American 04/05/2024 into 04.05.2024, and leaves 04/13/2024 as it is.
         """
@@ -323,7 +323,7 @@ def _year(digits: str) -> int:
 
 
 def _month(text: str) -> int:
-    """0 for a word that is not a month."""
+    """Returns a month's number, or 0 for a word that is not a month."""
     if text.isdigit():
         return int(text)
     name = anyascii(text).lower()
