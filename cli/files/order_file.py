@@ -172,7 +172,7 @@ class OrderFile:
     def __init__(
         self, name: str, lines: Iterable[Line], rows: IO[bytes], *, batch: str = "", decimals: Decimals | None = None
     ) -> None:
-        """`rows` is an empty file that holds the commands until they are sent. `decimals` know the contracts.
+        """Reads and checks all lines. `rows` is an empty file that holds the commands until they are sent.
 
         Raises WrongUsageError if a line is not a command, or if the file as a whole has no orders.
         """

@@ -37,7 +37,7 @@ Holding = tuple[str, str]
 
 
 class Table(NamedTuple):
-    """`key` and each of the `indexes` name columns, with spaces between them."""
+    """A table's schema. `key` and each of the `indexes` are column names, separated by spaces."""
 
     columns: Mapping[str, Kind]
     key: str

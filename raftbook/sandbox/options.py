@@ -6,7 +6,7 @@ from typing import Literal, NamedTuple
 
 
 class Options(NamedTuple):
-    """As the options of `raftbook sandbox`. Without a `seed`, one is drawn."""
+    """The options of `raftbook sandbox`. Without a `seed`, a random one is drawn."""
 
     port: int = 0
     seed: int | None = None

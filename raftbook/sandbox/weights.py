@@ -20,7 +20,7 @@ FREE_IF_DONE: Final = frozenset(
         "orderList.cancel",
     ]
 )
-"""These weigh 1 if they fail, and nothing otherwise."""
+"""The requests that weigh 1 if they fail, and nothing otherwise."""
 CONNECTION_WEIGHT: Final = 2
 """The weight of a new connection to /ws-api."""
 

@@ -131,7 +131,7 @@ class Message:
         self.kind = body[3 : body.find(SOH)] if parts is None else parts[0][3:]
 
     def _parts(self) -> list[str]:
-        """Each TAG=VALUE, in their order."""
+        """Returns the fields as TAG=VALUE strings, in their order."""
         parts = self._known_parts
         if parts is None:
             parts = self._known_parts = self.body.split(SOH)

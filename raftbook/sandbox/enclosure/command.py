@@ -137,8 +137,7 @@ def run_command(command: Sequence[str], environment: Mapping[str, str], tell: Ca
                 for orphan in _children() - own_children - {process.pid}:
                     os.waitpid(orphan, os.WNOHANG)
             elif received.si_code <= 0 or (received.si_signo == signal.SIGHUP and os.getsid(0) == os.getpid()):
-                # Forward only signals that the command did not get. The terminal sends it all but a session leader's
-                # hangup.
+                # The command gets terminal signals itself, except a session leader's hangup. Forward the others.
                 process.send_signal(received.si_signo)
         return code if code >= 0 else _BY_SIGNAL - code
     finally:

@@ -41,7 +41,7 @@ _LIST_OF_CERTIFI: Final = "lib*/python3*/*-packages/certifi/cacert.pem"
 
 
 def write_certificates(hosts: Iterable[str], folder: Path) -> None:
-    """`server.pem` gets the certificate and the key for the hosts. The key of the CA is never written."""
+    """Writes the CA's files, and `server.pem` with the hosts' certificate and key. The CA's key is never written."""
     now = datetime.now(UTC)
     authority = new_authority(now=now)
     server = new_node_certificate(authority, "sandbox", hosts, now=now)

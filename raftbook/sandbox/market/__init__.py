@@ -1,1 +1,1 @@
-"""What is traded, and who trades it. A sandbox uses this, and so does an exchange in memory."""
+"""The simulated markets and their traders, shared by the sandbox and the exchange in memory."""

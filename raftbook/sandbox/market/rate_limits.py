@@ -32,4 +32,4 @@ USUAL_LIMITS: Final = (
     Limit("ORDERS", 200_000, "DAY"),
     Limit("RAW_REQUESTS", 300_000, "MINUTE", 5),
 )
-"""As Binance's `exchangeInfo` lists them. The examples in its documents have older numbers for orders."""
+"""Binance's usual limits, as its `exchangeInfo` lists them. Its documentation has older numbers for orders."""

@@ -109,7 +109,7 @@ class InlineLoop(Runner):
         return not self._loop.is_closed()
 
     def run(self, work: Coroutine[Any, Any, _T]) -> _T:
-        """Raises TimeoutError if `work` would wait for ever."""
+        """Runs `work` and returns its result. Raises TimeoutError if it would wait for ever."""
         with self.lock, _CtrlCAfterwards():
             if self._loop.is_closed() or self._loop.is_running():
                 work.close()

@@ -176,7 +176,7 @@ class MemoryService:
         return False
 
     async def wait_for_batch_of(self, _client: str, /, *, timeout_s: float) -> None:
-        """Each batch is executed at once."""
+        """Does nothing: each batch is executed at once."""
 
     async def submit(
         self,

@@ -78,7 +78,7 @@ class AccountEvents:
     def __init__(
         self, account: str, subscription_id: int, on_gap: Callable[[], None], *, names_cancels: bool = False
     ) -> None:
-        """`on_gap` must end the connection. It is called if the feed has forgotten events that are still to be told.
+        """`on_gap` must end the connection. It is called if the feed has forgotten events that are still to be sent.
 
         With `names_cancels`, a cancel has a client order id of its own.
         """
@@ -341,7 +341,7 @@ def _report_to_json(execution: str, known: KnownOrder, event: OrderEvent | Trade
 
 
 def _execution_of(event: OrderEvent, known: KnownOrder) -> str | None:
-    """What happened, or None if the client is not told. `known` is the order after the event."""
+    """Returns the report's execution type, or None for no report. `known` is the order after the event."""
     if event.kind in (EventKind.ORDER_ACCEPTED, EventKind.ORDER_ACTIVATED):
         return "NEW"
     if event.kind is EventKind.ORDER_CANCELED and (status := shapes.order_status(known)) != "EXPIRED_IN_MATCH":

@@ -43,7 +43,7 @@ class HttpApi:
             place: Route(request.path, request.handle, methods=[request.method])
             for place, request in self._requests.items()
         }
-        """For metrics and logs, which know a request by its route."""
+        """The routes, by which metrics and logs name a request."""
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         headers: dict[str, str] = {}

@@ -68,7 +68,7 @@ def options_of(scope: Scope) -> Options:
 
 
 class MessageSession(Session):
-    """One connection, on which every message is a request. Clients of this API know no message about stale prices.
+    """A connection on which every message is a request. This API has no message to warn of stale prices.
 
     Events go out by `_say` and `_follow`, which give their times the unit of the connection.
     """

@@ -54,9 +54,9 @@ class Signer:
         self.caller = caller
         self.account = account
         self.sent_at = sent_at
-        """In ns, by the client's clock."""
+        """The request's timestamp in ns, by the client's clock."""
         self.not_after = not_after
-        """In ns. The request is not valid any more after this log time."""
+        """The log time in ns after which the request is no longer valid."""
         self.order_id = order_id
         """The client id for an order or list that the request does not name. A resent request gets the same id."""
 

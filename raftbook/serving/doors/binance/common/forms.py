@@ -54,7 +54,7 @@ _EITHER_BY_TYPE: Final = {
 
 
 def check_forms(request: Request, given: dict[str, str], rules: Rules, decimals: int) -> None:
-    """Raises BinanceError. `decimals` is the precision of a symbol that has no rules."""
+    """Checks the parameters, or raises BinanceError. `decimals` is the precision of a symbol without rules."""
     own = rules.of(given.get("symbol"))
     base, quote = (decimals, decimals) if own is None else (own.base_asset_precision, own.quote_asset_precision)
     for name, text in given.items():

@@ -13,7 +13,7 @@ _LABEL: Final = re.compile(r"bn:([0-9]*):([0-9]*):(?:([0-9]+)(?:\.([0-9]{1,18}))
 
 
 class Echo(NamedTuple):
-    """`strategyId` and `strategyType`. `amount` is the `quoteOrderQty` of a buy, or the `price` of a pegged order."""
+    """The echoed parameters. `amount` is the `quoteOrderQty` of a buy, or the `price` of a pegged order."""
 
     strategy_id: int | None = None
     strategy_type: int | None = None

@@ -252,7 +252,7 @@ def placed_to_json(known: KnownOrder, fills: list[Json] | None, instrument: Inst
 
 
 def canceled_to_json(known: KnownOrder, name: str | None, time: int, instrument: Instrument) -> Json:
-    """`name` is the client's id for the cancel."""
+    """Returns the answer to a cancel. `name` is the client's id for the cancel."""
     return {
         **order_to_json(known, instrument),
         "clientOrderId": name or known.order.client_order_id,
@@ -274,7 +274,7 @@ def amended_to_json(known: KnownOrder, event: OrderEvent, instrument: Instrument
 
 
 def amendment_to_json(event: OrderEvent, old_quantity: int | None, new_quantity: int, instrument: Instrument) -> Json:
-    """`old_quantity` is None if it is not known."""
+    """Returns one entry of an order's amendments. `old_quantity` is None if it is not known."""
     document: Json = {
         "symbol": event.symbol,
         "orderId": event.order.order_id,

@@ -78,7 +78,7 @@ def name_of_cancel(call: Call, name: str | None, order_id: int) -> str | None:
 
 
 async def canceled_documents(call: Call, execution: Execution, name: str | None) -> Items:
-    """One for each single order and each list that the execution has canceled. `name` is that of the cancel."""
+    """Returns a document for each single order and each list that was canceled. `name` is the cancel's id."""
     reads, time = call.reads, execution.timestamp
     groups: dict[int, list[OrderState]] = {}
     for event in _cancels(execution):

@@ -312,7 +312,7 @@ class ExecutionText:
         ) % (self._route, name, former, digits_of(log_index), event, exec_type, order, self._time_text, more)
 
     def order(self, order: OrderState, instrument: Instrument) -> bytes:
-        """Only the fields that describe the order."""
+        """Returns only the fields that describe the order."""
         return self._order(encode_plain(order), 0, {order.symbol: instrument})[0]
 
     def _order(self, raw: bytes, begin: i64, instruments: Mapping[str, Instrument]) -> tuple[bytes, _Terms]:
@@ -382,7 +382,7 @@ class ExecutionText:
         return encoded(written([*_type_of(order), *more]))
 
     def fill(self, raw: bytes, instrument: Instrument) -> bytes:
-        """Only the fields that describe the fill of this report."""
+        """Returns only the fields that describe the fill of this report."""
         self._report.open(raw, 0)
         return self._fill(_numbers_of(instrument), instrument)
 
