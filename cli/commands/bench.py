@@ -46,7 +46,7 @@ def bench(
         "--repetitions", "How many failovers (default: 5), or runs of engine and cluster (default: 1)."
     ),
     backlog: int | None = options.number(
-        "--backlog", "Commands that a node missed; orders in a snapshot. Default: 100000.", least=1000
+        "--backlog", "How many commands a node missed, or orders a snapshot has. Default: 100000.", least=1000
     ),
     quick: bool = options.flag("--quick", "Only check that it works: one second for each step."),
     against: list[str] | None = options.choice(
@@ -58,9 +58,9 @@ def bench(
     adversarial: bool = options.flag("--adversarial", "With engine: measure attacks on it instead."),
     doubling: bool = options.flag("--doubling", "With engine: measure it as the book grows instead."),
     pauses: bool = options.flag("--pauses", "With engine: measure pauses for garbage collection instead."),
-    subscribers: int | None = options.number("--subscribers", "With feed: how many. Default: 1000."),
-    orders_per_s: int | None = options.number("--orders-per-second", "With feed: how many. Default: 2000."),
-    trades: int | None = options.number("--trades", "With history: how many. Default: 1000000."),
+    subscribers: int | None = options.number("--subscribers", "With feed: how many subscribers. Default: 1000."),
+    orders_per_s: int | None = options.number("--orders-per-second", "With feed: the order rate. Default: 2000."),
+    trades: int | None = options.number("--trades", "With history: how many trades. Default: 1000000."),
     days: int | None = options.number("--days", "With age: how long the venue has traded. Default: 365."),
     database: str | None = options.text(
         "--database", "URL", "With history: copy it into a temporary schema of this PostgreSQL. Default: into SQLite."

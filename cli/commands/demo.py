@@ -55,7 +55,7 @@ def demo(
 
     Example: `raftbook demo --seconds 10`
 
-    The node that is cut off takes an order as pending, while the others trade on. After the healing, that order runs
+    The node that is cut off takes an order as pending, while the others trade on. After reconnecting, that order runs
     once. With --data there is no partition, since its orders would change the recorded market.
 
     One trader uses an instance of its own, which checks every trade. At the end, the demo checks a receipt, and

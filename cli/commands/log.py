@@ -133,7 +133,7 @@ def audit(
     data_dir: DataDir,
     to: int | None = options.number("--to", "The log index. Default: the end of the log.", least=0, metavar="I"),
     movements: bool = options.flag("--movements", "Also print each amount that an account got or paid, and why."),
-    account: str | None = options.text("--account", "ACCOUNT", "With --movements: only those of this account."),
+    account: str | None = options.text("--account", "ACCOUNT", "With --movements: only this account."),
     output: options.Output = None,
 ) -> None:
     """Follows the money through the log: what came in, what went out, and what every account has.

@@ -41,7 +41,7 @@ class Market(NamedTuple):
     """The options that `sandbox` and `sandbox run` share."""
 
     seed: int | None = options.number("--seed", "The same seed gives the same prices. Default: a new one.", least=0)
-    still: bool = options.flag("--still", "Nothing moves and nobody trades, unless you ask for it.")
+    still: bool = options.flag("--still", "Keep prices and simulated traders still until you move them.")
     nodes: int = options.number("--nodes", "How many nodes. Default: 1.", default=1)
     config: str | None = options.text(
         "--config", "FILE", "Take the assets, instruments, deposits and limits of this configuration."
@@ -53,9 +53,9 @@ class Market(NamedTuple):
     prices: list[str] | None = options.text(
         "--prices", "[SYMBOL=]FILE", "Follow recorded candles or trades. Repeat it for more symbols."
     )
-    named: list[str] | None = options.text("--column", "FIELD=COLUMN", "With --prices: such as price=Bid or time=1.")
+    named: list[str] | None = options.text("--column", "FIELD=COLUMN", "A column of --prices, such as price=Bid.")
     speed: float = options.text(
-        "--speed", "N", "How many seconds of the market pass in one. Default: 1.", default=1.0, parser=_speed
+        "--speed", "N", "Market seconds per real second. Default: 1.", default=1.0, parser=_speed
     )
     no_play_money: bool = options.flag("--no-play-money", "A new account has no money until it gets a deposit.")
 
@@ -86,14 +86,14 @@ def sandbox(
     market: Market,
     port: int = options.number(
         "--port",
-        "The port of the first node. FIX gets the one 1,000 higher. 0 takes free ones. Default: 8101.",
+        "The first node's port. Its FIX port is 1,000 higher. 0 picks free ports. Default: 8101.",
         least=0,
         default=8101,
     ),
     limits: str = _limits("none"),
     output: options.Output = None,
 ) -> None:
-    """Runs a market that lives, for testing trading programs: with prices, candles, traders and play money.
+    """Runs a simulated market for testing trading programs, with prices, candles, traders and play money.
 
     It has Binance's API, and any API key works. It listens only on this machine, and runs until Ctrl-C. Then its data
     is deleted.

@@ -48,18 +48,18 @@ TABLE_ENDS: Final = "<!-- end of remedies -->\n"
 @app.command()
 def simulate(
     context: typer.Context,
-    seed: int | None = options.number("--seed", "The seed of the life to run, or of the first one with --seeds."),
+    seed: int | None = options.number("--seed", "The seed to run, or with --seeds the first seed."),
     seeds: int | None = options.number(
-        "--seeds", f"How many lives. Default: 1 with --seed, else {DEFAULT_SEEDS}.", metavar="COUNT"
+        "--seeds", f"How many seeds to run. Default: 1 with --seed, else {DEFAULT_SEEDS}.", metavar="COUNT"
     ),
     nodes: int | None = options.number("--nodes", "How many nodes. Default: 1, 3 or 5, depending on the seed."),
-    steps: int | None = options.number("--steps", "How many steps a life has. Default: 150."),
+    steps: int | None = options.number("--steps", "How many steps per run. Default: 150."),
     jobs: int | None = options.number("--jobs", "How many processes. Default: one per core."),
-    story: bool = options.flag("--story", "Print everything that happens in one life, as lines of text."),
+    story: bool = options.flag("--story", "Print everything that happens in one run, as text."),
     accidents: bool = options.flag("--accidents", "Let an operator make mistakes, such as starting old copies."),
-    remedies: bool = options.flag("--remedies", "Switch each remedy off and find the seed that shows its fault."),
+    remedies: bool = options.flag("--remedies", "Switch each safeguard off in turn, and find a seed that then fails."),
     without: str | None = options.text(
-        "--without", "REMEDY", "Switch one remedy of --remedies off, to see what it prevents."
+        "--without", "REMEDY", "Switch one safeguard of --remedies off, to see what it prevents."
     ),
     write: str | None = options.text(
         "--write", "FILE", "Put the table of --remedies into this file, between its markers."
@@ -73,7 +73,7 @@ def simulate(
     up, and a healed cluster must trade again. It does not check real sockets, TLS, the parsing of requests, or speed.
 
     Engine, intake, Raft, log and snapshots are those of production; network, disks, clocks and processes are simulated.
-    One seed gives one life of a cluster, the same every time. The exit code is 1 if a check fails.
+    The same seed always gives the same run. The exit code is 1 if a check fails.
     """
     from raftbook.engine import is_compiled
     from raftbook.trials.simulation.life import DEFAULT_STEPS

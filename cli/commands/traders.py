@@ -33,18 +33,18 @@ def maker(
     names: Annotated[
         list[str] | None, typer.Argument(metavar="[NAME]...", help="The questions and single contracts.")
     ] = None,
-    takes_all: Annotated[bool, typer.Option("--all", help="Quote all that are open, and new ones.")] = False,
+    takes_all: Annotated[bool, typer.Option("--all", help="Quote all open markets, and new ones.")] = False,
     subsidy: Annotated[
         str,
-        typer.Option(metavar="AMOUNT", parser=options.amount("subsidy"), help="The most that it may lose in each."),
+        typer.Option(metavar="AMOUNT", parser=options.amount("subsidy"), help="The maximum loss per market."),
     ],
-    account: Annotated[str, typer.Option("--account", metavar="ACCOUNT", help="Its account. Use it for nothing else.")],
+    account: Annotated[str, typer.Option("--account", metavar="ACCOUNT", help="The maker's exclusive account.")],
     access: Access,
     output: options.Output = None,
 ) -> None:
     """Quotes questions and contracts, so that people can always bet. Only trades move its prices.
 
-    It loses at most the subsidy in each, but needs more money for stakes, and says how much. It keeps no file, and
+    It loses at most the subsidy per market, but needs more money for stakes, and says how much. It keeps no file, and
     goes on from its positions after a restart. Ctrl-C cancels all orders of its account.
     """
     from raftbook.client import RaftbookClient
@@ -76,7 +76,7 @@ def traders(
         list[str], typer.Argument(metavar="SYMBOL...", autocompletion=completion.symbols, help="The instruments.")
     ],
     price: str | None = options.text(
-        "--price", "PRICE", "Where the price begins. Default: the last trade.", parser=options.amount("price")
+        "--price", "PRICE", "The starting price. Default: the last trade.", parser=options.amount("price")
     ),
     quantity: str | None = options.text(
         "--quantity",
@@ -87,7 +87,7 @@ def traders(
     accounts: str = options.text(
         "--accounts",
         "MAKER[,TAKER]",
-        "Their accounts. With only one, there is no taker. Default: sandbox-maker,sandbox-taker.",
+        "The maker's account, and optionally the taker's. Default: sandbox-maker,sandbox-taker.",
         default="sandbox-maker,sandbox-taker",
     ),
     seed: int | None = options.number("--seed", "The same seed gives the same prices. Default: a new one.", least=0),

@@ -354,7 +354,7 @@ Ended = Annotated[
     typer.Option(
         "--ended",
         metavar="N",
-        help="Of what has ended and has no positions, show only the last N.",
+        help="Show only the last N ended markets without positions.",
         parser=whole_number(0, MAX_ENDED),
     ),
 ]

@@ -41,7 +41,7 @@ def init(
         "--from", "CONFIG", "Take the markets of this built-in configuration, such as prediction.", default="single"
     ),
     hosts: list[str] | None = options.text(
-        "--host", "ADDRESS", "The name or IP address of this machine, or repeated, of each node. Default: loopback."
+        "--host", "ADDRESS", "This machine's name or IP address. For several nodes, give one each. Default: loopback."
     ),
     public_url: str | None = options.text(
         "--public-url", "URL", "In place of --host: write a Caddyfile that serves one node at this https address."

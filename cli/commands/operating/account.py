@@ -217,7 +217,7 @@ def list_(
     access: Access,
     output: options.Output = None,
 ) -> None:
-    """Lists the accounts with what they have, and the API keys, including revoked ones.
+    """Lists the accounts with their holdings, and the API keys, including revoked ones.
 
     It adds up each key's requests of the last minute at all nodes.
     As JSON, it lists the keys, or with --accounts the accounts.

@@ -32,12 +32,10 @@ from raftbook.vocabulary.commands import (
 )
 
 app = typer.Typer()
-correct_app = typer.Typer(
-    help="Bust a trade, enter another result, move money, or list corrections.", no_args_is_help=True
-)
+correct_app = typer.Typer(help="Bust a trade, correct a result, move money, or list corrections.", no_args_is_help=True)
 question_app = typer.Typer(help="Add, edit, settle and list questions.", no_args_is_help=True)
 
-_REASON: Final = "Why, in words that the traders can read."
+_REASON: Final = "The reason, which the traders can read."
 _WINNER: Final = "The answer that wins: its text, or yes or no. Repeat it for winners that share equally."
 Winners = Annotated[list[str] | None, typer.Option("--winner", metavar="WINNER", help=_WINNER)]
 DryRun = Annotated[bool, typer.Option("--dry-run", help="Change nothing. Show what each account would get.")]
@@ -85,7 +83,7 @@ Payment = Annotated[
         without=("reference",),
         explanation=_REASON,
         from_account="The account that pays.",
-        to_account="The account that gets it.",
+        to_account="The receiving account.",
     ),
 ]
 
@@ -186,7 +184,7 @@ def settlement(
     access: Access,
     output: options.Output = None,
 ) -> None:
-    """Enters another result, up to 30 days after a settlement. Each position gets or pays the difference."""
+    """Corrects a settlement's result within 30 days. Each position gets or pays the difference."""
     if [price, winners or None, fields["void"]].count(None) != 2:
         raise WrongUsageError("give exactly one of --price for a contract, and --winner and --void for a question")
     if price is None:
@@ -207,7 +205,7 @@ def settlement(
 def payment(
     *,
     fields: Payment,
-    reference: str = options.text("--reference", "REFERENCE", "Your id for it. It is paid only once.", default=...),
+    reference: str = options.text("--reference", "REFERENCE", "Your payment id. Each id pays only once.", default=...),
     dry_run: DryRun = False,
     yes: Yes = False,
     access: Access,
@@ -233,14 +231,14 @@ def dividend(
     *,
     fields: Dividend,
     reference: str = options.text(
-        "--reference", "REFERENCE", "Your id for it, such as 2027-q1. It is paid only once.", default=...
+        "--reference", "REFERENCE", "Your id for the dividend, such as 2027-q1. Each id pays once.", default=...
     ),
     dry_run: DryRun = False,
     yes: Yes = False,
     access: Access,
     output: options.Output = None,
 ) -> None:
-    """Pays each account an amount for each unit of an asset that it has. A negative balance pays."""
+    """Pays each account an amount per unit that it holds of an asset. Negative balances are charged."""
     if not reference:
         raise WrongUsageError("--reference is empty; give an id for this dividend, such as 2027-q1")
     _carry_out(PayDividend, {**fields, "reference": reference}, access, output, dry_run=dry_run, yes=yes)

@@ -43,7 +43,7 @@ def backup(
     Run it on the machine of the node, which can keep running. The backup is finished when DIR has the file backup.json.
     `raftbook log` reads DIR like the folder of a node.
 
-    It asks the other nodes how far the log is, and refuses a node that lacks entries.
+    It asks the other nodes for their log index, and refuses a node that lacks entries.
     If the others do not answer, it makes the backup with a warning.
     """
     import msgspec
@@ -102,7 +102,7 @@ def restore(
     folder: Annotated[Path, typer.Argument(metavar="DIR", help="The backup. It is not changed.")],
     *,
     same_cluster: bool = options.flag(
-        "--same-cluster", "All machines are lost. Run this on each new one, with the same backup."
+        "--same-cluster", "After losing all machines: run this on each new one, with the same backup."
     ),
     practice: bool = options.flag("--practice", "Make a new cluster of one node, which can run beside the live one."),
     config: str | None = options.text(

@@ -34,7 +34,7 @@ Hosts = Annotated[
     ),
 ]
 Days = Annotated[
-    int | None, options.number("--days", "How many days it is valid. Default: 397, for the CA 3650.", default=...)
+    int | None, options.number("--days", "Days until it expires. Default: 397, for the CA 3650.", default=...)
 ]
 DEFAULT_FOLDER = Path("certs")
 

@@ -93,9 +93,9 @@ def sessions(
     access: Access,
     output: options.Output = None,
 ) -> None:
-    """Lists the trading and drop copy sessions with their numbers, and the node that has each connection.
+    """Lists the trading and drop copy sessions with their sequence numbers, and the node that has each connection.
 
-    The numbers are those of the log. While a session is connected, they lack its latest heartbeats.
+    The numbers come from the log, so they lack a connected session's latest heartbeats.
     """
     found = talk(access, lambda client: client.fix_sessions(account=account, **read._asdict()))
     print_result(found, output, lambda found: FittingTable("FIX sessions", SESSIONS, found))
@@ -125,7 +125,7 @@ def reset(
     access: Access,
     output: options.Output = None,
 ) -> None:
-    """Closes the connection of a session, and sets the numbers of both sides to 1.
+    """Closes the connection of a session, and sets both sequence numbers to 1.
 
     Waiting reports follow the next Logon. Sent ones cannot be resent afterwards, so they need --accept-report-loss.
     """

@@ -37,7 +37,7 @@ Limits = Annotated[
         AddInstrument,
         without=("symbol", "price_decimals", "quantity_decimals", "tick_size", "lot_size"),
         max_open_orders="How many open orders an account may have.",
-        self_trade_prevention="The mode of orders that do not set one. Default: none.",
+        self_trade_prevention="The self-trade prevention of orders that set none. Default: none.",
         base_asset="The asset that is traded, such as BTC.",
     ),
 ]
@@ -46,8 +46,8 @@ Fees = Annotated[
     options.fields_of_command(
         SetFees,
         "symbol",
-        maker_fee="The fee of an order in the book. If it is negative, the order gets it.",
-        taker_fee="The fee of an order that trades with one in the book.",
+        maker_fee="The fee of a resting order. A negative fee is a rebate.",
+        taker_fee="The fee of an order that takes liquidity.",
         account="Only for this account; without fees, it pays the usual ones again.",
     ),
 ]
@@ -61,7 +61,7 @@ app.command("list")(instruments)
 @app.command()
 @options.grouped
 def attention(*, read: options.Read, access: Access, output: options.Output = None) -> None:
-    """Lists the instruments that wait for an operator, and warns of all that the cluster needs.
+    """Lists the instruments that wait for an operator, and prints the cluster's alerts.
 
     For a script, use `raftbook cluster status --check`, which fails if anything needs an operator.
     """
@@ -241,7 +241,7 @@ def resume(
     access: Access,
     output: options.Output = None,
 ) -> None:
-    """Ends halts. An instrument gets the status that it had, or that of a phase that has begun since."""
+    """Ends halts. Each instrument gets its previous status, or that of a scheduled phase that began meanwhile."""
     found = _timetables(_named(symbols, everything, access, lambda one: one["status"] == "halted"), access)
     for one in found:
         if one["status"] != "halted":

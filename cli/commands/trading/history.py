@@ -209,10 +209,10 @@ def export(
 def follow(
     *,
     target: str = typer.Argument(metavar="TARGET", help="A URL postgresql://…, or a file that ends in .sqlite or .db."),
-    once: bool = options.flag("--once", "End when the database has all that was committed at the start."),
+    once: bool = options.flag("--once", "Exit after copying everything that was committed at the start."),
     schema: str | None = options.text("--schema", "NAME", "The schema in PostgreSQL. Default: usually public."),
     accept_gaps: bool = options.flag("--accept-gaps", "Go on without the rows that no node has any more."),
-    metrics: str | None = options.text("--metrics", "HOST:PORT", "Tell Prometheus the lag at this address."),
+    metrics: str | None = options.text("--metrics", "HOST:PORT", "Serve Prometheus lag metrics at this address."),
     access: Access,
     output: options.Output = None,
 ) -> None:

@@ -81,7 +81,7 @@ def trades(
 @options.grouped
 def instruments(
     *,
-    everything: bool = options.flag("--all", "Also list those that have ended and have no positions."),
+    everything: bool = options.flag("--all", "Also list ended instruments without positions."),
     symbol: str | None = typer.Option(
         None, "--symbol", metavar="SYMBOL", help="Only this instrument, even if it has ended."
     ),

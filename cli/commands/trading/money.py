@@ -23,8 +23,8 @@ asset_app = typer.Typer(help="Add an asset, or list all assets.", no_args_is_hel
 
 TRANSFER: Final = {
     "amount": "How much, such as 100.25.",
-    "to_account": "The account that gets it.",
-    "reference": "Your id for it. If the outcome is unknown, repeat the command with the same one: it counts once. "
+    "to_account": "The receiving account.",
+    "reference": "Your transfer id. If the outcome is unknown, repeat the command with the same id: it counts once. "
     "Default: a random one.",
 }
 
@@ -39,7 +39,7 @@ def balances(
     access: Access,
     output: options.OutputOrCsv = None,
 ) -> None:
-    """Lists what accounts have: their balance of each asset, and how much of it is free."""
+    """Lists each account's balance of each asset, and how much of it is free."""
     found = talk(
         access,
         lambda client: of_account(client, account, client.balances(account=account, asset=asset, **read._asdict())),

@@ -77,7 +77,7 @@ def submit(
     ),
     from_line: int = options.number("--from-line", "With --file: skip the lines before this one.", default=1),
     sheet: str | None = options.text("--sheet", "NAME", "With --file: the sheet of the workbook to read."),
-    named: list[str] | None = options.text("--column", "FIELD=COLUMN", "With --file: such as price=Bid or skip=3."),
+    named: list[str] | None = options.text("--column", "FIELD=COLUMN", "A column of --file: price=Bid, or skip=3."),
     access: Access,
     output: options.OutputOrCsv = None,
 ) -> None:
@@ -175,7 +175,7 @@ submits(
 def replace(*, order: Replacement, access: Access, output: options.OutputOrCsv = None) -> None:
     """Changes an open order.
 
-    The order keeps its place in the queue only if nothing but its quantity changes, to a lower one.
+    The order keeps its place in the queue only if the sole change is a lower quantity.
     """
     if all(order[name] is None for name in CHANGES):
         raise WrongUsageError(f"nothing to change; give one or more of {', '.join(map(option_of, CHANGES))}")

@@ -22,7 +22,7 @@ _ACCOUNT: Final = "The account. It may be left out if your key is for only one."
 @app.command()
 @options.grouped
 def fill(
-    trade_id: Annotated[int, typer.Argument(metavar="TRADE_ID", min=1, help="As `raftbook fills` shows it.")],
+    trade_id: Annotated[int, typer.Argument(metavar="TRADE_ID", min=1, help="The trade id, from `raftbook fills`.")],
     *,
     account: str | None = options.text("--account", "ACCOUNT", _ACCOUNT),
     access: Access,
@@ -43,7 +43,7 @@ def balance(
     access: Access,
     output: options.OutputOfNote = None,
 ) -> None:
-    """Prints the receipt of what an account has. The exit code is 3 if no majority of the voters answers."""
+    """Prints the receipt of an account's holdings. The exit code is 3 if no majority of the voters answers."""
     print_note(collect(access, lambda client: client.balance_receipt(account, before=at)), output)
 
 
