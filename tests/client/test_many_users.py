@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import sys
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing
 from itertools import islice
+from threading import RLock
 from unittest.mock import patch
 
 import pytest
@@ -62,7 +65,7 @@ def test_an_unknown_outcome_of_another_account_does_not_pause_a_guard():
 
 
 def test_the_unknown_outcomes_of_too_many_accounts_count_for_all():
-    outcomes = Outcomes()
+    outcomes = Outcomes(RLock())
     for number in range(MOST_ACCOUNTS + 1):
         assert not outcomes.doubts_of("amy")
         outcomes.doubt(None, 1, BID | {"account": f"user-{number}"})
@@ -70,7 +73,7 @@ def test_the_unknown_outcomes_of_too_many_accounts_count_for_all():
 
 
 def test_a_loop_that_starts_after_an_outcome_became_known_waits_for_that_log_index():
-    outcomes = Outcomes()
+    outcomes = Outcomes(RLock())
     outcomes.doubt(None, 1, BID | {"account": "amy"})
     outcomes.settle(outcomes.expired("amy", 2), 7)
     outcomes.add(state := AccountState("amy", None))
@@ -113,3 +116,21 @@ async def test_pydantic_makes_schemas_of_the_documents_and_accepts_real_ones(cli
     for kind, document in documents.items():
         assert TypeAdapter(kind).json_schema()["properties"].keys() >= document.keys()
         assert TypeAdapter(kind).validate_python(document) == document
+
+
+def test_threads_that_open_and_close_loops_of_one_account_lose_no_listener():
+    outcomes, usual_s = Outcomes(RLock()), sys.getswitchinterval()
+
+    def open_and_close(state):
+        for _ in range(50_000):
+            outcomes.add(state)
+            assert state in outcomes.listeners["amy"]
+            outcomes.remove(state)
+
+    sys.setswitchinterval(1e-6)
+    try:
+        with ThreadPoolExecutor(4) as threads:
+            list(threads.map(open_and_close, [AccountState("amy", None) for _ in range(4)]))
+    finally:
+        sys.setswitchinterval(usual_s)
+    assert not outcomes.listeners

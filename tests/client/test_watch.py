@@ -8,6 +8,7 @@ import subprocess
 import sys
 from contextlib import aclosing
 from itertools import islice
+from threading import RLock
 from unittest.mock import patch
 
 import pytest
@@ -107,7 +108,7 @@ async def test_starting_a_watch_with_a_cancel_after_timer_stops_a_lost_order_fro
 
 
 def test_a_command_stays_in_doubt_until_it_is_superseded_or_expires():
-    (outcomes := Outcomes()).add(state := AccountState("amy", None))
+    (outcomes := Outcomes(RLock())).add(state := AccountState("amy", None))
     outcomes.doubt(Stamp(1, 5, 0, 0), 100)
     outcomes.fence(Stamp(1, 4, 0, 0), 10)
     outcomes.fence(Stamp(2, 6, 0, 0), 11)

@@ -6,6 +6,8 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 if TYPE_CHECKING:
+    from contextlib import AbstractContextManager
+
     from raftbook.formats.json.documents.accounts import Report
     from raftbook.vocabulary.stamps import Stamp
 
@@ -47,10 +49,12 @@ class Outcomes:
     """Passes reports to the listeners of their accounts, and remembers which commands without a report may still run.
 
     It remembers them even without a listener, since a program may start a new loop after the error. Threads share this
-    object, so it iterates over copies.
+    object, so it iterates over copies, and holds `lock` while it changes an entry. The lock must be reentrant, since
+    the garbage collector may end a loop.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, lock: AbstractContextManager[object]) -> None:
+        self._lock = lock
         self.listeners: dict[str, list[Listener]] = {}
         self.doubts: dict[int | None, Doubt] = {}
         """The unknown outcomes by sender, with the key None for commands without a stamp."""
@@ -58,13 +62,15 @@ class Outcomes:
         """The highest `settled_index` of any account. A new listener starts with it."""
 
     def add(self, listener: Listener) -> None:
-        self.listeners.setdefault(listener.account, []).append(listener)
-        listener.settled_index = self._settled_index
+        with self._lock:
+            self.listeners.setdefault(listener.account, []).append(listener)
+            listener.settled_index = self._settled_index
 
     def remove(self, listener: Listener) -> None:
-        (listeners := self.listeners[listener.account]).remove(listener)
-        if not listeners:
-            del self.listeners[listener.account]
+        with self._lock:
+            (listeners := self.listeners[listener.account]).remove(listener)
+            if not listeners:
+                del self.listeners[listener.account]
 
     def _listeners_of(self, accounts: Iterable[str]) -> list[Listener]:
         return [listener for account in accounts for listener in tuple(self.listeners.get(account, ()))]
@@ -77,11 +83,12 @@ class Outcomes:
 
     def doubt(self, stamp: Stamp | None, not_after: int, command: Mapping[str, object] | None = None) -> None:
         sender, number = (None, 0) if stamp is None else (stamp.sender, stamp.number)
-        before, accounts = self.doubts.get(sender, _NO_DOUBT), None
         is_own = command and command.get("op") in _OF_OWN_ACCOUNTS and isinstance(command.get("account"), str)
-        if command and is_own and before.accounts is not None and len(before.accounts) < MOST_ACCOUNTS:
-            accounts = before.accounts | accounts_in(command)
-        self.doubts[sender] = Doubt(max(number, before.number), max(not_after, before.not_after), accounts)
+        with self._lock:
+            before, accounts = self.doubts.get(sender, _NO_DOUBT), None
+            if command and is_own and before.accounts is not None and len(before.accounts) < MOST_ACCOUNTS:
+                accounts = before.accounts | accounts_in(command)
+            self.doubts[sender] = Doubt(max(number, before.number), max(not_after, before.not_after), accounts)
 
     def doubts_of(self, account: str) -> dict[int | None, Doubt]:
         doubts = self.doubts.copy().items()
@@ -100,9 +107,10 @@ class Outcomes:
 
         If a sender has had a newer unknown outcome since, its entry stays.
         """
-        self._settled_index = max(self._settled_index, log_index)
-        for sender, doubt in doubts.items():
-            for listener in self._listeners_of(list(self.listeners) if doubt.accounts is None else doubt.accounts):
-                listener.settled_index = max(listener.settled_index, log_index)
-            if self.doubts.get(sender) is doubt:
-                self.doubts.pop(sender, None)
+        with self._lock:
+            self._settled_index = max(self._settled_index, log_index)
+            for sender, doubt in doubts.items():
+                for listener in self._listeners_of(list(self.listeners) if doubt.accounts is None else doubt.accounts):
+                    listener.settled_index = max(listener.settled_index, log_index)
+                if self.doubts.get(sender) is doubt:
+                    self.doubts.pop(sender, None)
