@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 
 import msgspec
@@ -23,8 +24,17 @@ async def _serve(options: Options) -> None:
         await until_parent_ends()
 
 
+def _options_in(text: str) -> Options:
+    """Decodes the options, which arrive as an array. An error names the option instead of its position."""
+    try:
+        return msgspec.json.decode(text, type=Options)
+    except msgspec.ValidationError as error:
+        named = re.sub(r"\$\[(\d+)\]", lambda found: Options._fields[int(found[1])], str(error))
+        raise msgspec.ValidationError(named) from None
+
+
 if __name__ == "__main__":
     try:
-        run_until_ended(_serve(msgspec.json.decode(sys.argv[1], type=Options)))
+        run_until_ended(_serve(_options_in(sys.argv[1])))
     except (RaftbookError, msgspec.ValidationError) as error:
         tell_error(error)

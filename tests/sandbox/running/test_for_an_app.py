@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 import raftbook
+from raftbook.errors import ConfigError
 from raftbook.sandbox import Sandbox
 
 pytestmark = pytest.mark.system
@@ -34,3 +35,8 @@ def test_without_play_money_a_new_account_cannot_buy():
         assert client.buy("BTCUSDT", "0.001", price=60_000, account="amy")["reason"] == "insufficient_funds"
         assert client.balances(account="amy") == []
         assert client.book("BTCUSDT")["asks"]
+
+
+def test_an_option_of_a_wrong_type_is_named_in_the_error():
+    with pytest.raises(ConfigError, match="Expected `bool`, got `str` - at `play_money`"), Sandbox(play_money="no"):
+        pass
