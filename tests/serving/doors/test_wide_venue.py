@@ -237,3 +237,14 @@ async def test_a_long_metric_is_written_in_parts_under_one_heading(monkeypatch):
     (deposited,) = [one for one in text_string_to_metric_families(text) if one.name == "raftbook_deposited"]
     assert [one.value for one in deposited.samples] == [10**6, *[9] * 5]
     assert text.count("# TYPE raftbook_deposited ") == 1
+
+
+async def test_a_market_that_gets_its_assets_after_it_has_traded_prices_them_at_once():
+    shop, value = await shop_of("USD", "A"), "/v1/accounts/ann/value?asset=USD"
+    shop.run("add_instrument", symbol="M", **shop.units)
+    shop.trade("M", "ann", "ben", 7)
+    shop.move("deposit", "ann", "A", 1)
+    shop.run("set_status", symbol="M", status="closed")
+    assert (await shop.get(value))["unpriced"] == ["A"]
+    shop.add_market("M", "A", "USD")
+    assert (await shop.get(value))["value"] == "7.00"
