@@ -16,7 +16,7 @@ from raftbook.sandbox.options import Options
 from raftbook.trials.processes.local_cluster import are_free, funded_market
 
 USUAL_PORTS: Final = (8101, 8102, 8103)
-"""If they are free, all other commands find the market by default."""
+"""Preferred if they are free, since the other commands connect to these ports by default."""
 _ACCOUNTS: Final = ("default", "alice", "bob")
 _DOWN_S: Final = 1.0
 
@@ -48,5 +48,5 @@ async def run_open_market(kill_every_s: float | None, seed: int, rate: int, outp
             print_json({"pages": pages})
         while True:
             await asyncio.sleep(kill_every_s or math.inf)
-            with contextlib.suppress(RaftbookError):  # The last one is not back yet, or there is no leader just now.
+            with contextlib.suppress(RaftbookError):  # The last killed node is not back yet, or there is no leader.
                 await director.kill_leader(_DOWN_S)

@@ -1,4 +1,4 @@
-"""The demo's partition: the leader is cut off, takes an order all the same, and comes back."""
+"""The demo's partition: the leader is cut off, still takes an order, and rejoins the cluster."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from raftbook.vocabulary.types import Number, OrderType, Side, TimeInForce
 ACCOUNTS: Final = ("alice", "bob", "carol")
 DEADLINE_S: Final = 60.0
 PENDING_S: Final = 1.0
-"""The order waits this long before the healing, so that a viewer sees it."""
+"""How long the order stays pending before the partition heals, so that a viewer sees it."""
 LIFETIME_NS: Final = 86_400 * 10**9
 """The orders stay valid even if the demo is suspended."""
 
@@ -48,7 +48,7 @@ class Partition(NamedTuple):
 
 
 async def cut_and_heal(network: PeerNetwork, door: HttpDoor, symbol: str, say: Callable[[str], None]) -> Partition:
-    """Returns when the lone node has the result of its order. `say` gets each phase."""
+    """Cuts the leader off, sends it an order, heals the partition, and waits for the result. `say` gets each phase."""
     cluster, (alice, bob, carol) = door.cluster, ACCOUNTS
 
     def order(account: str, side: Side) -> NewOrder:

@@ -1,4 +1,4 @@
-"""A market of real nodes on this machine, which ends and is checked."""
+"""Runs a market on real local nodes for a limited time, and then checks their logs."""
 
 from __future__ import annotations
 
@@ -36,9 +36,9 @@ from raftbook.vocabulary.types import Number
 NODES: Final = 3
 TRADERS_PER_NODE: Final = 2
 INSTANCE: Final = "instance"
-"""The name of its process and of its folder."""
+"""The name of the instance's process and folder."""
 AT_INSTANCE: Final = NODES * TRADERS_PER_NODE
-"""The number of the trader who uses it."""
+"""The number of the trader who uses the instance."""
 START_DEADLINE_S: Final = 60.0
 RETURN_DEADLINE_S: Final = 60.0
 DOWN_S: Final = 1.0
@@ -51,7 +51,7 @@ RESERVE_BYTES: Final = 1 << 20
 
 
 def money_market() -> dict[str, Any]:
-    """Arguments of LocalCluster: all traders have play money."""
+    """Returns the arguments of LocalCluster for a market in which all traders have play money."""
     return funded_market(itertools.chain(ACCOUNTS, *map(accounts_of, range(AT_INSTANCE + 1))))
 
 
@@ -135,7 +135,7 @@ class Run:
 
     @contextlib.asynccontextmanager
     async def shown(self, show: Callable[[Run], None]) -> AsyncIterator[None]:
-        """While the body runs, asks the nodes for their state again and again, and calls `show`."""
+        """While the block runs, polls the nodes for their state and calls `show`."""
         watching = asyncio.create_task(self._watch(show))
         try:
             yield
@@ -167,7 +167,7 @@ MINIMUM_FAILOVERS: Final = 2
 MAX_COMMANDS: Final = 500_000
 """Keeps the logs small. They are never truncated, since the check at the end needs all entries."""
 SNAPSHOT_ENTRIES: Final = 100
-"""Few, so that a killed node is back soon. The log before a snapshot is kept."""
+"""Log entries between snapshots. They are few, so that a killed node is back soon. The log is still kept whole."""
 KEPT_ENTRIES: Final = 1 << 40
 QUIESCE_DEADLINE_S: Final = 60.0
 RECORDED_LIFETIME_NS: Final = 600 * 10**9
@@ -175,7 +175,7 @@ RECORDED_LIFETIME_NS: Final = 600 * 10**9
 
 
 class Plan(NamedTuple):
-    """`data` is a file of recorded order flow, to replay instead of generated orders. `seconds` may then be inf."""
+    """The demo's options. `data` is a file of recorded order flow to replay; `seconds` may then be inf."""
 
     seconds: float
     kill_leader_every_s: float
@@ -186,7 +186,7 @@ class Plan(NamedTuple):
 
 
 class OwnCheck(NamedTuple):
-    """What a participant has checked: the blocks that its instance had confirmed, and the receipt of a fill."""
+    """A participant's own checks: the blocks that its instance has confirmed, and the receipt of a fill."""
 
     confirmed_blocks: int
     has_same_book: bool
@@ -235,7 +235,7 @@ async def run_scenario(plan: Plan, folder: Path, show: Callable[[Run], None]) ->
         # A file without symbols is named after its symbol, such as AMZN_flow_5.csv.gz.
         symbol = re.sub(r"[^A-Za-z0-9-]", "", plan.data.name.split("_")[0].split(".")[0])[:24] or "ACME"
         recorded = read_commands(plan.data, symbol=symbol, account="recorded", tell=tell)
-    # Nobody recorded how much money there was.
+    # Recorded order flow has no balances, so its market has no money.
     market = {"instruments": _instruments_of(recorded)} if recorded else money_market()
     limits = LimitsConfig(
         snapshot_entries=SNAPSHOT_ENTRIES, log_retain_entries=KEPT_ENTRIES, storage_reserve_bytes=RESERVE_BYTES

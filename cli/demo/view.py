@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 LINE_INTERVAL_S: Final = 2.0
 WHY_REFUSED: Final = ", as expected: the traders are random, and also cancel filled orders"
-"""It holds only for generated orders, which are the runs with a partition."""
+"""Explains the refusals. It is true only of generated orders, so only runs with a partition show it."""
 NODES: Final = (
     Column("node", "node"),
     Column("role", lambda node: node["role"] or ("down", "bold red")),
@@ -152,7 +152,7 @@ def _checks_table(outcome: Outcome) -> Table:
 
 
 def _money_words(asset: Json) -> Cell:
-    """`2,700,000,000.0000 deposited, 2,700,000,000.0000 in accounts, 1,234.5000 paid in fees`."""
+    """Formats an asset's audit, such as `2,700.00 deposited, 2,700.00 in accounts, 1.50 paid in fees`."""
     deposited, found, fees = (Decimal(asset[name]) for name in ("deposits", "balances", "fees"))
     words = f"{deposited:,f} deposited, {found:,f} in accounts, {fees:,f} paid in fees"
     return words, "" if found == deposited else "bold red"
