@@ -13,9 +13,9 @@ from raftbook.trials.processes.local_cluster import LocalCluster
 from raftbook.vocabulary.commands import Command
 
 WAIT_S: Final = 1.5
-"""How long a node may take to execute a command, before the trader goes to another one."""
+"""How long a trader waits for a node to execute a command, before it tries another node."""
 TIMEOUT_S: Final = 1.0
-"""How much longer than that an answer may take."""
+"""Extra time for the answer to arrive, on top of WAIT_S."""
 NO_ANSWER: Final = (UnreachableError, OutcomeUnknownError, ProblemError)
 
 

@@ -18,7 +18,7 @@ Report = Mapping[str, Any]
 
 
 class DefiniteAnswer(NamedTuple):
-    """The parts of a definite answer that the check needs. A door leaves out what it does not tell.
+    """The parts of a definite answer that the check needs. Fields that a protocol lacks are left out.
 
     `submission` is (origin, sequence). `fingerprint` is a hash of the whole report.
     """
@@ -62,7 +62,7 @@ class Record:
 class Ledger:
     """The records of all traders of one cluster.
 
-    `keeps` bounds the memory: only the "answers", or also the whole "reports". `unknown_field` is a field of orders
+    `keeps` says what is stored: only "answers", or also whole "reports". `unknown_field` is a field of orders
     that some nodes do not tell, because they run an earlier release.
     """
 
@@ -78,11 +78,11 @@ class Ledger:
         self.resubmitted = 0
         self.outcomes: Counter[str] = Counter()
         self.barriers: int | None = None
-        """How many linearizable reads were tried, if somebody counts them. Each puts at most one tick into the log."""
+        """The number of linearizable reads tried, or None if not counted. Each logs at most one tick."""
         self.last_index = 0
         """The highest log index that a trader was told."""
         self.growth_times: list[float] = []
-        """When `last_index` grew. Traders see commits in this way."""
+        """The times at which `last_index` grew, which is when the traders saw a commit."""
         self.fix_reports: dict[str, list[Outgoing]] = {}
         """What the FIX trading session of each account has received."""
 
@@ -93,13 +93,13 @@ class Ledger:
         return records
 
     def attempt(self, record: Record, node_id: str | None) -> Attempt:
-        """The command of `record` is sent now."""
+        """Records that the command of `record` is being sent now, and returns the new attempt."""
         self.resubmitted += bool(record.attempts)
         record.attempts.append(Attempt(node_id, time.monotonic()))
         return record.attempts[-1]
 
     def reported(self, attempt: Attempt, report: Report) -> None:
-        """A report has come, which may be pending."""
+        """Records a report. Unless it is pending, it becomes the attempt's definite answer."""
         is_pending = report["status"] == "pending"
         attempt.report = report if is_pending or self._keeps == "reports" else None
         if not is_pending:
@@ -114,7 +114,7 @@ class Ledger:
             self.growth_times.append(attempt.answered_at)
 
     def answer_of(self, report: Report) -> DefiniteAnswer:
-        """The first order of a list stands for it."""
+        """Extracts the definite answer from a report. For a list, it takes the first order."""
         order = report.get("order") or next(iter(report.get("orders", ())), None) or {}
         whole = report if self._unknown_field is None else _without(self._unknown_field, report)
         return DefiniteAnswer(

@@ -46,7 +46,7 @@ from raftbook.vocabulary.types import Number
 
 Found = TypeVar("Found")
 Statuses: TypeAlias = dict[str, dict[str, Any] | None]
-"""What each node says of itself; None if it does not answer."""
+"""Each node's status by node id; None if the node does not answer."""
 
 PROJECT_FOLDER: Final = Path(__file__).resolve().parents[3]
 STOP_TIMEOUT_S: Final = 20.0
@@ -55,13 +55,13 @@ LONGEST_ROUND_S: Final = 3.0
 """If it takes longer to ask all nodes for their status, this process was suspended."""
 LOG_TAIL_LINES: Final = 12
 FOUNDS_AT_ONCE: Final = {"RAFTBOOK_RAFT_FOUNDING_WAIT_S": "0"}
-"""The cluster is new, so its founders need not listen for an older one."""
+"""Skips the founders' wait for an existing cluster, since this cluster is new."""
 
 ACME: Final = AddInstrument("ACME", 2, 0, Number(1, 2), Number(1, 0))
 
 
 def funded_market(accounts: Iterable[str]) -> dict[str, Any]:
-    """Arguments of LocalCluster: ACME is paid in USD, with fees, and these accounts have plenty of both."""
+    """Returns the arguments of LocalCluster for ACME in USD, with fees. The accounts get plenty of both."""
     shares = ACME._replace(base_asset=ACME.symbol, quote_asset="USD", maker_fee=Number(5, 2), taker_fee=Number(1, 1))
     return {
         "assets": [AddAsset(ACME.symbol, 0), AddAsset("USD", 4)],
@@ -92,7 +92,7 @@ def are_free(ports: Iterable[int]) -> bool:
 
 
 class LocalCluster:
-    """`folder` holds everything: configurations, data folders and log files."""
+    """Starts, stops and polls local nodes. `folder` holds their configurations, data folders and log files."""
 
     module = "cli"
     """The program of a node's process. A cluster with a PeerNetwork runs peer_routes instead."""
@@ -113,7 +113,7 @@ class LocalCluster:
         ports: Sequence[int] | None = None,
         history: HistoryConfig | None = None,
     ) -> None:
-        """`ports` holds two for each node: for its peers, and for its clients. By default, free ones are chosen."""
+        """`ports` has two ports for each node: for peers and for clients. By default, free ports are chosen."""
         self.folder = folder
         ports = ports or free_ports(2 * node_count)
         self.config = Config(
@@ -155,7 +155,7 @@ class LocalCluster:
         nodes = tuple(replace(node, fix_address=f"127.0.0.1:{next(ports)}") for node in config.nodes)
         self.config = replace(config, nodes=nodes, fix=replace(config.fix, enabled=True))
 
-    # ---------------------------------------------------------------- what is where
+    # ---------------------------------------------------------------- addresses and paths
 
     def url(self, node_id: str) -> str:
         return self.config.url(node_id)
@@ -175,7 +175,7 @@ class LocalCluster:
         return self.config.node_folder(node_id)
 
     def log_path(self, node_id: str) -> Path:
-        """What the node wrote to standard output and standard error, over all its starts."""
+        """Returns the file with the node's standard output and standard error, from all its starts."""
         return self.folder / f"{node_id}.log"
 
     def config_path(self, node_id: str) -> Path:
@@ -289,11 +289,11 @@ class LocalCluster:
         self.kill(*(node_id for node_id in self._processes if self.is_running(node_id)))
 
     def _config_seen_by(self, node_id: str) -> Config:
-        """Tests override this to give nodes different configurations."""
+        """Returns the node's configuration. Tests override this to give nodes different ones."""
         del node_id
         return self.config
 
-    # ---------------------------------------------------------------- what the nodes say
+    # ---------------------------------------------------------------- status
 
     async def statuses(self, client: httpx.AsyncClient) -> Statuses:
         """Each node's answer to `GET /v1/node`, None if it does not answer within a second."""
@@ -344,7 +344,7 @@ class LocalCluster:
         raise NoQuorumError(f"timed out after {deadline_s:g} s waiting for the instance at {url}; it reports {status}")
 
     async def wait_for_equal_state(self, *, deadline_s: float) -> tuple[int, str]:
-        """Returns (index, digest) as soon as all nodes have the same. Stop all orders first."""
+        """Returns (index, digest) as soon as all nodes agree on them. Stop all orders first."""
 
         def equal(statuses: Statuses) -> tuple[int, str] | None:
             states = {
@@ -412,7 +412,7 @@ def run_until_ended(work: Coroutine[object, object, Result]) -> Result:
 
 @contextlib.contextmanager
 def ended_at_once() -> Iterator[None]:
-    """Inside `run_until_ended`, for long work that never waits and starts no process: a signal interrupts it."""
+    """Lets a signal interrupt the block. Use it in `run_until_ended`, for work that neither awaits nor spawns."""
     usual = {
         number: signal.signal(number, lambda number, _: sys.exit(128 + number))
         for number in (signal.SIGINT, *END_SIGNALS)

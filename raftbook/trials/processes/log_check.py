@@ -43,13 +43,13 @@ from raftbook.vocabulary.types import NO_ORIGIN, SessionType
 
 EXAMPLES_SHOWN: Final = 3
 OF_OPERATORS: Final = (AddInstrument, RaiseLevel, AddNode, PromoteNode, RemoveNode, SetAccountLimits)
-"""The commands of a log that no trader sends."""
+"""The command types that a log may contain although no trader sent them."""
 _Name = tuple[str, str, int | None]
 """The account, the client order id and the generation of an order. It is entered at most once."""
 
 
 class LogCheck(NamedTuple):
-    """`lost`: accepted orders that are not in the log. `duplicated`: orders that are in it more than once.
+    """The check's result. `lost`: accepted orders that the log lacks. `duplicated`: orders in it more than once.
 
     `assets` says of each asset how much there was, and where it went (cluster/offline/audit.py). `problems` has a
     sentence for everything that is wrong, and is empty if all is well.
@@ -158,10 +158,10 @@ class _Check:
         self.found: defaultdict[str, list[object]] = defaultdict(list)
         self.counts: Counter[str] = Counter()
         self.entered: dict[_Name, _Copy] = {}
-        """By account and client order id, the copy that entered the order."""
+        """The copy that entered each order, by the order's `_Name`."""
         self._ledger = ledger
         self._attempts: dict[Command, list[Attempt]] = {}
-        """A flow may have equal commands, such as two cancels of one order. They share their attempts and copies."""
+        """The attempts of each command. Equal commands, such as two cancels of one order, share their attempts."""
         for record in ledger.records:
             self._attempts.setdefault(record.command, []).extend(record.attempts)
         self._copies: dict[Command, list[_Copy]] = {}
@@ -219,7 +219,7 @@ class _Check:
             self._require(ticks <= reads, "excess of ticks", f"{ticks} for {reads} linearizable reads")
 
     def _check_fix_reports(self) -> None:
-        """A session gets its reports once and in order. It may lack those after its last answer."""
+        """Checks that each session got its reports once and in order. Those after its last answer may be missing."""
         for account, got in self._ledger.fix_reports.items():
             kept = reports_of(self.state.exchange, account, SessionType.TRADING)
             logged = (report for report in kept if report.kind != kinds.REJECT)
@@ -227,7 +227,7 @@ class _Check:
             self._require(wrong is None, "FIX sessions got other reports than the log has", (account, wrong))
 
     def _confirmed(self, record: Record) -> Iterator[tuple[Attempt, list[_Copy]]]:
-        """Checks each definite answer, and yields it with the copies that it may tell of."""
+        """Checks each definite answer, and yields its attempt with the executions that match the answer."""
         command = record.command
         if self._ledger.expects_answers:
             self._require(record.is_settled, "commands never got a definite answer", command)
@@ -249,7 +249,7 @@ class _Check:
                 yield attempt, copies
 
     def _check_real_time(self, confirmed: list[tuple[Attempt, list[_Copy]]]) -> None:
-        """What was answered before something else was sent has the lower log index."""
+        """Checks real-time order: a command that was answered before another was sent has the lower log index."""
         answered = sorted((attempt.answered_at, copies[0].log_index) for attempt, copies in confirmed)
         highest = place = 0
         for sent_at, index in sorted((attempt.sent_at, copies[-1].log_index) for attempt, copies in confirmed):
@@ -260,13 +260,13 @@ class _Check:
 
 
 def _name_of(command: Command) -> _Name | None:
-    """Of a new order, or of the first order of a list."""
+    """Returns the `_Name` of a new order or of a list's first order; None for other commands."""
     order = command.orders[0] if isinstance(command, NewList) else command
     return (order.account, order.client_order_id, order.generation) if isinstance(order, NewOrder) else None
 
 
 def _were_sent(copies: Sequence[_Copy], attempts: Sequence[Attempt]) -> bool:
-    """Each attempt may lead to one copy from its node. Without a node, it may lead to many with one `not_after`."""
+    """Whether the attempts explain all copies: one copy each, or without a node id, many with one `not_after`."""
     nodes = [attempt.node_id for attempt in attempts if attempt.outcome != "refused"]
     others = set()
     for copy in copies:
@@ -280,7 +280,7 @@ def _were_sent(copies: Sequence[_Copy], attempts: Sequence[Attempt]) -> bool:
 def _tells_of(attempt: Attempt, answer: DefiniteAnswer, copy: _Copy) -> bool:
     if answer.submission is not None:
         return answer == copy.answer
-    # The door tells only what became of the order.
+    # This protocol reports only the order's outcome.
     is_same = all(told in (None, logged) for told, logged in zip(answer, copy.answer, strict=True))
     return is_same and attempt.node_id in (None, copy.node_id)
 

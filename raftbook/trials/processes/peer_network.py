@@ -12,7 +12,7 @@ from raftbook.trials.processes.tcp_proxy import TcpProxy
 
 
 class PeerNetwork:
-    """Runs until `close`. A node uses it if it starts with its `environment`, and calls `peer_routes.install`."""
+    """A proxy for each link between nodes. A node must start with `environment`, and call `peer_routes.install`."""
 
     def __init__(self, nodes: Sequence[NodeConfig], new_proxy: Callable[..., TcpProxy] = TcpProxy) -> None:
         self.proxies: dict[tuple[str, str], TcpProxy] = {}

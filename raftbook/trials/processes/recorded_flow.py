@@ -16,7 +16,7 @@ from raftbook.vocabulary.commands import Command
 def read_commands(path: Path, *, symbol: str, account: str, tell: Callable[[str], None]) -> list[Command]:
     """All commands of a file. `symbol` and `account` are for commands that name none.
 
-    `tell` gets a sentence about what was skipped. Raises ConfigError.
+    `tell` is called with a note on what was skipped. Raises ConfigError.
     """
     reader = OrderFileReader({"symbol": symbol, "account": account})
     numbers = count(1)

@@ -23,11 +23,11 @@ Direction = Literal["both", "to_target", "from_target"]
 _DEADLINE_S = 60.0
 _CHUNK_SIZE_BYTES = 65_536
 _CHUNKS_ON_THE_WAY = 64
-"""Bounds the bytes between the two ends; beyond it the sender feels the stall, as with a real link."""
+"""Limits the data in flight. Beyond it, the sender blocks, as on a real link."""
 
 
 class TcpProxy:
-    """Everything that `listen_port` accepts is carried to `target_port`, `delay_s` later. Both are on `host`."""
+    """Forwards connections from `listen_port` to `target_port`, with a delay of `delay_s`. Both are on `host`."""
 
     new_loop = staticmethod(asyncio.SelectorEventLoop)  # The same loop on every system.
 
@@ -63,7 +63,7 @@ class TcpProxy:
         self._stop_thread()
 
     def cut(self, direction: Direction = "both", *, refuse: bool = False) -> None:
-        """Lets nothing through in `direction`, not even that an end closed its connection.
+        """Blocks all traffic in `direction`, including the close of a connection.
 
         New connections are accepted and lead nowhere until the link heals. With `refuse`, all connections are
         reset and new ones refused instead.
@@ -71,7 +71,7 @@ class TcpProxy:
         self._run(self._cut(direction, refuse=refuse))
 
     def heal(self) -> None:
-        """Carries all bytes again, beginning with those that have waited."""
+        """Resumes forwarding, beginning with the bytes that were held back."""
         self._run(self._heal())
 
     @property
@@ -140,7 +140,7 @@ class TcpProxy:
                 directions.create_task(self._carry(reader, target_writer, out, back))
                 directions.create_task(self._carry(target_reader, writer, back, out))
         except* OSError:
-            pass  # An end is gone or was never there; the other one is told by a reset, below.
+            pass  # One end closed or never connected. The other end gets a reset below.
         except* asyncio.CancelledError:
             pass  # The link was cut with `refuse`. Nobody awaits this task's result.
         finally:
@@ -151,7 +151,7 @@ class TcpProxy:
     async def _carry(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, gate: asyncio.Event, way_back: asyncio.Event
     ) -> None:
-        """Carries one direction to its end. A broken connection raises OSError once the link is open."""
+        """Forwards one direction until EOF. A broken connection raises OSError once the link is open."""
         on_the_way: asyncio.Queue[tuple[float, bytes | OSError]] = asyncio.Queue(_CHUNKS_ON_THE_WAY)
 
         async def deliver() -> None:
