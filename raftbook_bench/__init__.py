@@ -1,4 +1,4 @@
-"""What `raftbook bench` measures, and how.
+"""The benchmarks of `raftbook bench`.
 
 | module | holds |
 |---|---|

@@ -1,4 +1,4 @@
-"""What its past costs a venue: a market for power after its first month, and after years."""
+"""Measures how a venue's costs grow with age: a power market after its first month, and after years."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ _HOW: Final = (
 
 
 def ages(bench: Bench) -> list[int]:
-    """In days."""
+    """Returns the ages at which the venue is measured, in days."""
     return sorted({min(_MONTH, bench.days), bench.days})
 
 
@@ -75,7 +75,7 @@ async def _measure(folder: Path, days: int) -> dict[str, float]:
 
 
 async def _live_through(cluster: LocalCluster, client: httpx.AsyncClient, days: int) -> None:
-    """Runs the node from so long ago until today, and stops it."""
+    """Simulates `days` days of trading that end today, and then stops the node."""
     cluster.module, cluster.node_environments["n1"] = "raftbook_bench.kit.past_node", {"DAYS_AGO": str(days)}
     cluster.start()
     (node,) = await nodes_of(cluster)

@@ -1,6 +1,6 @@
 """Attacks on the speed of the engine, at any size.
 
-An attack has the commands that come before it, the entries of its blow, and the number of events that the blow must
+An attack has setup commands, the timed entries (its *blow*), and the number of events that the blow must
 cause. If the numbers differ, the benchmark fails. The size is the number of orders, stops or prices that take part.
 
 There are two kinds. The blow of a *growing* attack does something `size` times. The blow of a *flat* one is always the
@@ -49,11 +49,11 @@ from raftbook_bench.kit.measurement import SYMBOL, Bench, BenchmarkFailedError, 
 FEW: Final = 100
 """Commands in the blow of a flat attack."""
 FAR: Final = 10**9
-"""A price that nothing else comes near, or a time."""
+"""A price or a time far beyond all others."""
 TENTH: Final = Number(1, 1)
 """A quantity that the instrument does not allow."""
 TIPS: Final = 100
-"""The most that an iceberg may have."""
+"""The largest number of peaks that an iceberg order may have."""
 BUY, SELL = Side.BUY, Side.SELL
 INSTRUMENT: Final = AddInstrument(SYMBOL, 0, 0, Number(1, 0), Number(1, 0))
 AUCTION: Final = SetStatus(SYMBOL, TradingStatus.AUCTION)
@@ -66,11 +66,11 @@ MONEY: Final[tuple[Command, ...]] = (
     SetStatus(SYMBOL, TradingStatus.TRADING),
     *(SetCredit(account, asset, Number(10**18, 0)) for account in ("maker", "taker") for asset in ("USD", "SHARE")),
 )
-"""From here on, orders are backed by money, and `maker` and `taker` have enough."""
+"""Commands that make orders need money, and give `maker` and `taker` enough of it."""
 
 
 class Attack(NamedTuple):
-    """`blow` has the commands of each entry, and `brings` the number of events of each kind.
+    """One attack. `blow` has the commands of each timed entry, and `brings` the expected events by kind.
 
     Everything `before` happens at log time 0, the first entry of the blow at `time` (ns), the next ones `step` later.
     """
@@ -100,14 +100,14 @@ class Ground:
         self.entries = [entries.make(commands) for commands in attack.blow]
 
     def check(self, events: Counter[EventKind]) -> None:
-        """Raises BenchmarkFailedError if the blow did not lead to what it should."""
+        """Raises BenchmarkFailedError if the blow did not cause the expected events."""
         found = Counter({kind.label: number for kind, number in events.items()})
         if any(found[label] != number for label, number in self._brings.items()):
             raise BenchmarkFailedError(f"an attack led to {dict(found)} instead of {self._brings}")
 
 
 def measure_attacks(bench: Bench) -> list[Measurement]:
-    """Each attack at its size and at half of it: the time of an order if it grows, otherwise that of an entry."""
+    """Times each attack at its size and at half of it: per order if it is growing, otherwise per entry."""
     tune_garbage_collector()  # As a node does.
     measured = []
     for attack_of_size, full_size in (GROWING | FLAT).items():
@@ -121,7 +121,7 @@ def measure_attacks(bench: Bench) -> list[Measurement]:
             parts = struck if attack_of_size in GROWING else len(meter.cpu_s)
             each_us.append(round(1e6 * sum(meter.cpu_s) / parts, 2))
             del ground
-            gc.collect()  # Orders of a queue know each other, so the book is a cycle.
+            gc.collect()  # The orders of a queue form reference cycles, so only the collector frees a book.
         figures = {
             "size": size,
             "cpu_ms": round(1e3 * sum(meter.cpu_s), 2),
@@ -134,22 +134,22 @@ def measure_attacks(bench: Bench) -> list[Measurement]:
 
 
 def each(commands: Iterable[Command]) -> list[tuple[Command, ...]]:
-    """An entry for each command."""
+    """Puts each command into an entry of its own."""
     return [(command,) for command in commands]
 
 
 def queue(size: int, **changes: Any) -> list[NewOrder]:
-    """Sells at one price, 100."""
+    """Returns `size` sell orders at the price 100."""
     return [limit(number, SELL, 100, **changes) for number in range(size)]
 
 
 def ladder(size: int, first: int = 0, **changes: Any) -> list[NewOrder]:
-    """Sells at 100, 101, 102 and so on."""
+    """Returns `size` sell orders at the prices 100, 101, 102 and so on."""
     return [limit(number, SELL, 100 + number - first, **changes) for number in range(first, first + size)]
 
 
 def crossing(size: int) -> list[NewOrder]:
-    """Sells and buys alternately, each at its own price. Every buy crosses every sell."""
+    """Returns alternating sells and buys, each at its own price. Every buy crosses every sell."""
     return [limit(at, BUY, 3 * size + at) if at % 2 else limit(at, SELL, 1 + at) for at in range(size)]
 
 
@@ -158,7 +158,7 @@ def stop(number: int, side: Side, stop_price: int) -> NewOrder:
 
 
 def refused(number: int, **changes: Any) -> NewOrder:
-    """Its quantity is a tenth. The exchange remembers it until `not_after`."""
+    """Returns an order with an invalid quantity. The exchange remembers its refusal until `not_after`."""
     return limit(number, SELL, 100, **({"not_after": 10} | changes))._replace(quantity=TENTH)
 
 

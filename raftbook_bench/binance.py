@@ -1,4 +1,4 @@
-"""The same orders over /v1 and over Binance's API, alternately: what the translation costs the leader."""
+"""Measures what Binance's API costs the leader, by sending the same orders over it and over /v1 in turn."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What an order costs the Python client itself, in each way of sending it."""
+"""Measures the Python client's own cost per order, for each way of sending."""
 
 from __future__ import annotations
 
@@ -46,11 +46,11 @@ WAYS: Final[dict[str, tuple[Callable[[RaftbookClient, Orders], Awaitable[None]],
     "session": (_session, 2_000, f"`Session.send`, {MAX_OUTSTANDING} at a time; binary if compiled"),
     "pipeline": (_pipeline, 2_000, "`pipeline`, over HTTP"),
 }
-"""Each with the number of orders in one of its rounds, and what it calls."""
+"""The ways of sending by name: the function, the orders per round, and the client call that it uses."""
 
 
 async def measure_client(bench: Bench) -> list[Measurement]:
-    """The ways alternate, so that they meet the same load of the machine."""
+    """Measures each way of sending. The ways alternate, so that the machine's load affects them equally."""
     flow = map(as_document, OrderFlow(SEED, client_order_id_prefix=PREFIX.decode()))
     cpu_s, elapsed_s, rounds = dict.fromkeys(WAYS, 0.0), dict.fromkeys(WAYS, 0.0), 0
     async with (

@@ -52,7 +52,7 @@ from raftbook_bench.kit.stock_node import run_node
 PLACES: Final = ("the leader", "a follower", "all nodes", "observers")
 VOTERS: Final = 3
 OBSERVERS: Final = 2
-"""At which orders enter, unless the user wants another number."""
+"""The default number of observers, for loads whose orders enter at observers."""
 STREAMS: Final = 9
 LOADS: Final = {
     "one at a time over HTTP": Load("http"),
@@ -67,12 +67,12 @@ LARGE_BOOK: Final = "512 outstanding with 50,000 resting orders"
 RESTING_ORDERS: Final = 50_000
 LASTING: Final = "a lasting run"
 LONG_RUN: Final = 10
-"""The lasting run, as a multiple of `Bench.seconds`. By default it takes 100 s."""
+"""The duration of the long run, as a multiple of `Bench.seconds`. By default it takes 100 s."""
 RESTARTS: Final = 3
-"""After the lasting run: so many after a kill, and so many after a clean stop."""
+"""The number of restarts after the long run, once for kills and once for clean stops."""
 TO_ETCD: Final = {"rate_to_etcd": ("orders_per_s", "etcd_orders_per_s"), "p50_to_etcd": ("p50_ms", "etcd_p50_ms")}
 IN_ROUNDS: Final = ("orders_per_s", "p50_ms", "p99_ms", "leader_cpu_us_per_order", "follower_cpu_us_per_order")
-"""The figures that a comparison with etcd has of both sides."""
+"""The figures that a comparison with etcd reports for both systems."""
 STOCK_SETTINGS: Final[dict[str, dict[str, Any]]] = {
     "at once": {"appendEntriesUseBatch": False},
     "every 5 ms": {"appendEntriesUseBatch": True, "appendEntriesPeriod": 0.005},
@@ -88,7 +88,7 @@ COMPARED: Final = {
 
 
 class Scenario(NamedTuple):
-    """`place` is where orders enter. For PySyncObj (`stock`), it says when the leader sends them to the others."""
+    """A system and its load. `place` is where orders enter; for PySyncObj (`stock`), when its leader sends them."""
 
     system: str
     place: str
@@ -110,7 +110,7 @@ class Scenario(NamedTuple):
 
 
 def choose_scenarios(against: Sequence[str], words: Sequence[str], rates: Sequence[int]) -> list[Scenario]:
-    """Raises ConfigError if there is nothing to measure or to compare."""
+    """Returns the scenarios that the options select. Raises ConfigError if there is nothing to measure or compare."""
     loads = {f"{rate:,} orders/s": Load("websocket", STREAMS, rate=rate) for rate in rates} or LOADS
     every = [Scenario("raftbook", place, kind, load) for place in PLACES for kind, load in loads.items()]
     every = [one for one in every if one.place == "the leader" or "HTTP" not in one.kind]
@@ -201,7 +201,7 @@ async def measure_lasting(bench: Bench, folder: Path, *, has_short_runs: bool = 
 
 
 def _sizes(nodes: Sequence[Node]) -> dict[str, float]:
-    """Of the node that has most. Its memory is the most that it has had, without that of its child processes."""
+    """Returns the largest sizes among the nodes: peak memory without child processes, log and snapshots, history."""
     folders = [node.log_folder for node in nodes if node.log_folder]
     of_history = [_bytes_in(folder / HISTORY_FOLDER) for folder in folders]
     others = [_bytes_in(folder) - size for folder, size in zip(folders, of_history, strict=True)]
@@ -221,7 +221,7 @@ def _bytes_in(folder: Path) -> int:
 
 
 async def _restarts(cluster: LocalCluster, times: int) -> Measurement:
-    """The kills come first, since a clean stop can leave a snapshot that saves every later start its work."""
+    """Times restarts. Kills come first, since a clean stop can leave a snapshot that speeds up every later start."""
 
     async def start() -> float:
         began_at = time.perf_counter()
@@ -262,14 +262,14 @@ def _rate(*results: Result) -> float:
 
 
 def _sides_with_etcd(scenarios: Sequence[Scenario]) -> dict[Scenario, list[Scenario]]:
-    """Each scenario of etcd, with those at raftbook's leader that have its kind of load."""
+    """Maps each etcd scenario to the scenarios that send the same kind of load to raftbook's leader."""
     at_leader = [one for one in scenarios if (one.system, one.place) == ("raftbook", "the leader")]
     sides = {one: [own for own in at_leader if own.kind == one.kind] for one in scenarios if one.system == "etcd"}
     return {other: own for other, own in sides.items() if own}
 
 
 async def compare_with_etcd(bench: Bench, scenarios: Sequence[Scenario], folder: Path) -> list[Measurement]:
-    """Raftbook and etcd get each load alternately, so that both meet the same changes in the speed of the machine."""
+    """Runs each load on raftbook and on etcd in turn, so that changes in the machine's speed affect both."""
     if not (sides := _sides_with_etcd(scenarios)):
         return []
     measured, how = [], f"raftbook and etcd alternate. {bench.about_rounds}. A ratio is that of two medians"
@@ -320,7 +320,7 @@ async def _measure_loads(bench: Bench, scenarios: Sequence[Scenario], folder: Pa
 
 
 def _figures(result: Result) -> dict[str, float]:
-    """The first process is the leader, and observers come last. The busiest follower and the busiest observer count."""
+    """Returns a load's figures. Of the followers and of the observers, the busiest one counts."""
     leader, *followers = result.usage[:VOTERS]
     observers = result.usage[VOTERS:]
     orders, elapsed_s = max(1, result.commands), result.elapsed_s
@@ -363,7 +363,7 @@ Send = Callable[[Load, Sequence[tuple[str, str]], Sequence[Node]], Awaitable[Res
 async def _raftbook(
     bench: Bench, folder: Path, scenarios: Sequence[Scenario], send: Send | None = None
 ) -> AsyncIterator[Run]:
-    """Each load has its own symbol. In an open loop, a connection may have as many open orders as are due in 20 s.
+    """Runs raftbook, with a symbol for each load. In an open loop, a connection may have 20 s of orders open.
 
     Observers join before the first load that enters there or, if the user wants some, before all loads.
     """
@@ -394,7 +394,7 @@ async def _raftbook(
 
 
 async def _load_and_rest(bench: Bench, load: Load, targets: Sequence[tuple[str, str]], nodes: Sequence[Node]) -> Result:
-    """The next load must not pay for the work that this one leaves."""
+    """Runs a load and waits until the nodes are idle, so that the next load does not pay for leftover work."""
     result = await run_load(bench, load, targets, nodes)
     await until_at_rest(nodes)
     return result
@@ -441,7 +441,7 @@ async def _etcd_leader(addresses: Sequence[str]) -> int:
 
 @contextlib.asynccontextmanager
 async def _stock(bench: Bench, folder: Path, _scenarios: Sequence[Scenario]) -> AsyncIterator[Run]:
-    """Each load has a cluster of its own."""
+    """Runs the original PySyncObj, with a new cluster for each load."""
     payload = [encode_command(command) for command in islice(OrderFlow(SEED), 5_000)]
 
     async def run(scenario: Scenario) -> Result:

@@ -48,7 +48,7 @@ from raftbook_bench.kit.measurement import (
 )
 
 CHUNK: Final = 100 * BATCH
-"""Commands that are made at a time. Few enough to leave the processor's caches to the book."""
+"""The number of commands generated at a time. It is small, so that the book stays in the processor's caches."""
 INSTRUMENT: Final = AddInstrument("ACME", 2, 0, Number(1, 2), Number(1, 0))
 RECORDED: Final = "AMZN, a day at Nasdaq"
 RECORDED_FILE: Final = "AMZN_flow_5.csv.gz"
@@ -77,7 +77,7 @@ class Entries:
 
 
 def entry_bytes(entry: Entry) -> bytes:
-    """As in the log of a node."""
+    """Encodes an entry as a node does for its log."""
     runs = [
         RawRun(run.origin, run.first_sequence, tuple(map(encode_logged, run.commands)))
         for run in entry.runs
@@ -87,7 +87,7 @@ def entry_bytes(entry: Entry) -> bytes:
 
 
 class Meter:
-    """Times entries, and counts what they led to. `cpu_s` has the processor time of each entry."""
+    """Times entries, and counts their events. `cpu_s` has the processor time of each entry."""
 
     def __init__(self) -> None:
         self.cpu_s: list[float] = []
@@ -96,7 +96,7 @@ class Meter:
         self.events: Counter[EventKind] = Counter()
 
     def execute(self, apply: Callable[[int, Any], Any], entries: Iterable[tuple[int, Any]]) -> None:
-        """Only `apply` is timed. What it returns is dropped after each entry, as in a node."""
+        """Applies the entries, and times only `apply`. Each result is dropped at once, as in a node."""
         for index, entry in list(entries):
             began_at, cpu_began_at = time.perf_counter(), time.thread_time()
             result = apply(index, entry)
@@ -119,7 +119,7 @@ class Meter:
 
 
 class Engine:
-    """Executes commands in entries of 100, as they stand in a log: with digests, or the exchange alone."""
+    """Executes commands in log entries of 100: through the state machine with digests, or the exchange alone."""
 
     def __init__(self, *, digests: bool = False) -> None:
         self._digests = digests
@@ -137,7 +137,7 @@ class Engine:
         (meter or Meter()).execute(self._apply, entries)
 
 
-# ---------------------------------------------------------------- what is executed
+# ---------------------------------------------------------------- scenarios
 
 Chunks = Iterator[Sequence[Command]]
 
@@ -269,11 +269,11 @@ def measure_memory(bench: Bench) -> Measurement:
 Call = tuple[Any, Any, Any, int, int, Any, bool]
 """Account, name of the order, side (None to cancel), price (0 at the market), quantity, time in force, post-only."""
 Traded = list[tuple[Any, int, int]]
-"""Of each trade: the name of the maker's order, price, quantity."""
+"""Each trade as (name of the maker's order, price, quantity)."""
 
 
 def measure_plain_calls(bench: Bench) -> list[Measurement]:
-    """Each round begins with empty books. The libraries alternate, so all meet the same load of the machine."""
+    """Times each library on empty books in each round. They alternate, so the machine's load affects all equally."""
     flow = (command for command in OrderFlow(SEED) if isinstance(command, NewOrder | CancelOrder))
     calls = [_call_of(command) for command in islice(flow, bench.resting_orders)]
     kinds: dict[str, type[PlainCalls | MatchingEngine]] = {PLAIN_CALLS: PlainCalls}
@@ -353,7 +353,7 @@ def import_matching_engine() -> Any:
 
 
 class MatchingEngine:
-    """The package `matching-engine`. It names accounts and orders by numbers, which it gets before it is timed."""
+    """Adapts the package `matching-engine`. Its numeric account and order ids are assigned before the timing."""
 
     def __init__(self, calls: Sequence[Call]) -> None:
         self._package = package = import_matching_engine()
@@ -398,7 +398,7 @@ BareCommand = tuple[str, int, int, int, bool]
 
 
 def bare_command(command: Any) -> BareCommand:
-    """Fill-or-kill becomes immediate-or-cancel. Post-only is ignored, and a new quantity counts as what is left."""
+    """Converts a command for BareBook: FOK becomes IOC, post-only is ignored, and a new quantity is the open one."""
     side = {Side.BUY: 1, Side.SELL: -1}.get(getattr(command, "side", None), 0)  # type: ignore[arg-type]
     price, quantity = (getattr(getattr(command, name, None), "mantissa", 0) for name in ("price", "quantity"))
     rests = getattr(command, "time_in_force", TimeInForce.GTC) is TimeInForce.GTC
@@ -406,7 +406,7 @@ def bare_command(command: Any) -> BareCommand:
 
 
 class BareSide:
-    """Levels by key: the price of a sell, the negative price of a buy. So the best key is the lowest."""
+    """One side of a BareBook. A level's key is its price, negated for buys, so the best key is the lowest."""
 
     __slots__ = ("best", "levels")
 
@@ -434,7 +434,7 @@ class BareBook:
         """Side and key of each order."""
 
     def execute(self, commands: Sequence[Command], meter: Meter) -> None:
-        """Times the commands in batches, as those of the engine."""
+        """Executes and times the commands, in batches of the same size as the engine's."""
         bare = list(map(bare_command, commands))
         meter.execute(self.apply, enumerate(bare[at : at + BATCH] for at in range(0, len(bare), BATCH)))
         meter.commands += len(bare)
@@ -458,7 +458,7 @@ class BareBook:
         return ()
 
     def _remove(self, order_id: str) -> int:
-        """Returns the quantity that was left."""
+        """Removes an order, and returns its remaining quantity."""
         side, key = self._orders.pop(order_id)
         level = self._sides[side].levels[key]
         quantity: int = level.pop(order_id)

@@ -1,4 +1,4 @@
-"""A thousand subscribers on one node while orders come in: what each of them gets, and when."""
+"""Measures completeness and delay of the feed for a thousand subscribers at one node, while orders come in."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ from raftbook_bench.kit.measurement import SYMBOL, Bench, BenchmarkFailedError, 
 from raftbook_bench.kit.processes import DEADLINE_S, in_process, memory_bytes, nodes_of, three_nodes
 
 SAMPLED: Final = 50
-"""Subscribers for which every arrival is noted."""
+"""The number of subscribers whose arrival times are recorded."""
 LAST_PRICE: Final = "0.07"
-"""Of the order that ends the measurement. No other order comes near it."""
+"""The price of the order that ends the measurement. No other order comes near it."""
 UPDATE: Final = re.compile(
     rb'"type":"(?:snapshot|update)","symbol":"\w+",(?:"first_sequence":(\d+),)?"sequence":(\d+)'
     rb'(?:,"log_index":(\d+),"timestamp":(\d+))?'
@@ -28,7 +28,7 @@ DROPPED: Final = re.compile(rb"\x88.\x0f\xa8.*", re.DOTALL)
 
 
 def feed_steps(bench: Bench) -> dict[str, int]:
-    """Names, each with the time in ms over which updates are merged."""
+    """Returns each step's name, with the interval in ms over which updates are merged."""
     intervals = (0, 100) if bench.interval_ms is None else (bench.interval_ms,)
     return {f"feed, one update in {ms} ms" if ms else "feed, every update": ms for ms in intervals}
 
@@ -96,7 +96,7 @@ async def _measure(bench: Bench, interval_ms: int) -> dict[str, float]:
 
 
 class Told(NamedTuple):
-    """`complete` subscribers got everything. `cpu` is the share of a processor that all of them used.
+    """The subscribers' result. `complete` counts those that got everything. `cpu` is their total share of a core.
 
     `entries`: log index, log time (ns), and when the entry arrived at each sampled subscriber (ns).
     """
@@ -110,7 +110,7 @@ class Told(NamedTuple):
 
 
 async def follow(address: str, subscribers: int, interval_ms: int) -> Told:
-    """Returns when everybody has heard of the last order."""
+    """Runs the subscribers until all have received the last order."""
     host, _, port = address.rpartition(":")
     stream, everybody = bytearray(), list[Subscriber]()
     for number in range(subscribers):
@@ -121,7 +121,7 @@ async def follow(address: str, subscribers: int, interval_ms: int) -> Told:
     for polls in count():
         if last in stream[-10_000:] and all(one.position == len(stream) or one.is_closed for one in everybody):
             break
-        if polls % 250 == 0:  # Nodes ping clients that say nothing, and pings would be no part of what all get.
+        if polls % 250 == 0:  # Prevents the node's pings to silent clients, which would make the streams differ.
             for one in everybody:
                 one.transport.write(b"\x8a\x80" + bytes(4))
         await asyncio.sleep(0.02)
@@ -142,13 +142,13 @@ async def follow(address: str, subscribers: int, interval_ms: int) -> Told:
 
 
 class Subscriber(asyncio.Protocol):
-    """All subscribers get the same bytes. The first one to get some adds them to `stream`, the others compare."""
+    """One subscriber. All must get the same bytes: the first to get them adds them to `stream`, the others compare."""
 
     def __init__(self, stream: bytearray, interval_ms: int, *, is_sampled: bool) -> None:
         self.position = 0
         self.is_closed = self.is_dropped = False
         self.arrivals: list[tuple[int, int]] = []
-        """If it is sampled, its position after each arrival, with the time in ns."""
+        """For a sampled subscriber: its position in the stream after each arrival, and the time in ns."""
         self.transport: asyncio.Transport
         self._stream = stream
         self._interval = {"interval_ms": interval_ms} if interval_ms else {}

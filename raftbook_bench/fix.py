@@ -1,4 +1,4 @@
-"""The same orders as JSON over /v1/stream and over FIX, alternately: what a session in the log costs."""
+"""Measures what a FIX session costs, by sending the same orders over FIX and as JSON over /v1/stream in turn."""
 
 from __future__ import annotations
 

@@ -42,11 +42,11 @@ from raftbook_bench.kit.processes import (
 
 STEPS: Final = ("a follower copies trades", "a follower under 1,000 orders/s", "the highest rate with a follower")
 SHARE: Final = 10
-"""One in so many of `Bench.trades` is copied."""
+"""The benchmark copies `Bench.trades` divided by this number."""
 STEADY: Final = Load("websocket", 9, rate=1_000)
 HIGHEST: Final = Load("websocket", 9, 512)
 LEAST_ROUNDS: Final = 4
-"""For a standard error."""
+"""The minimum number of rounds, so that a standard error can be computed."""
 _POLL_S: Final = 0.02
 
 Ask = Callable[[str], list[Any]]
@@ -54,7 +54,7 @@ Ask = Callable[[str], list[Any]]
 
 @contextlib.contextmanager
 def _database(bench: Bench) -> Iterator[tuple[list[str], Ask]]:
-    """The arguments for the follower, and a way to ask the copy. Without tables, it has no rows."""
+    """Yields the follower's arguments, and a function that queries the copy. Missing tables give no rows."""
     connection: Any
     if bench.database is None:
         file = bench.folder / "copy.sqlite"
@@ -67,7 +67,7 @@ def _database(bench: Bench) -> Iterator[tuple[list[str], Ask]]:
         schema = f"raftbook_bench_{uuid.uuid4().hex}"
         try:
             connection = psycopg.connect(bench.database, autocommit=True, options=f"-c search_path={schema}")
-        except psycopg.Error:  # Its text may have a part of the password.
+        except psycopg.Error:  # The error's text may contain a part of the password.
             raise BenchmarkFailedError("cannot connect to --database; try its URL with psql") from None
         arguments, no_table = [bench.database, "--schema", schema], psycopg.errors.UndefinedTable  # type: ignore[assignment]
 
@@ -112,7 +112,7 @@ async def measure_following(bench: Bench, *, has_cost: bool = True) -> list[Meas
             command = (*module_command("cli"), "history", "follow", *arguments, "--url", f"http://{other.address}")
             began_at, node_s = time.perf_counter(), cpu_seconds(other.process_id)
             async with started(*command, log=log) as follower:
-                marks = {0: began_at}  # When the copy first had so many trades.
+                marks = {0: began_at}  # The time at which the copy first reached each number of trades.
                 for quarter in (1, 2, 3, 4):
                     marks.setdefault(await until_copied(count * quarter // 4), time.perf_counter())
                     if quarter == 2:
@@ -168,7 +168,7 @@ async def _cost(bench: Bench, leader: Node, follower: int, ask: Ask, into: str) 
     load = asyncio.create_task(run_load(unbroken, HIGHEST, [(leader.address, SYMBOL)]))
 
     async def taken(at_s: float) -> tuple[float, float]:
-        """The commands that the leader has at this time, and when it said so."""
+        """Waits until `at_s`. Returns the number of commands in the leader's entries, and the time of that reading."""
         await asyncio.sleep(at_s - time.perf_counter())
         usage = await asyncio.to_thread(usage_of, leader)
         return usage["entry_submissions_sum"], usage["at_s"]

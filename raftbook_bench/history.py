@@ -1,4 +1,4 @@
-"""The history of a node: how much room many trades take, and how long questions about them take."""
+"""Measures a node's history: the disk space of many trades, and the time of queries about them."""
 
 from __future__ import annotations
 
@@ -22,17 +22,17 @@ ACCOUNTS: Final = [f"account-{number}" for number in range(1_000)]
 SYMBOLS: Final = [f"COIN{number}" for number in range(20)]
 AT_ONCE: Final = 1_000
 PAUSE_NS: Final = 100_000_000
-"""Ten trades a second: 50 million in two months."""
+"""The time between trades. Ten trades a second make 50 million in two months."""
 START_NS: Final = 1_750_000_000_000_000_000
 FEW_TRADES: Final = 200_000
-"""Each question is also put to a history of so many trades in the same period."""
+"""For comparison, each query also runs on a history with this many trades in the same period."""
 ACCOUNT: Final = ACCOUNTS[7]
 REPETITIONS: Final = 20
 SEED: Final = 1
 
 
 def trades(count: int, pause_ns: int = PAUSE_NS) -> Iterator[list[bytes]]:
-    """Items of a deposit and so many trades. Each ends the order of the taker, and every second one the maker's."""
+    """Yields the items of a deposit and `count` trades. Each ends the taker's order, every second one the maker's."""
     numbers = Random(SEED)  # noqa: S311 (repeatable numbers are wanted)
     items = [encode_plain((TRANSFERRED, 1, START_NS, TransferType.DEPOSIT, ACCOUNT, "USD", (1, 0), "r1", None, False))]
     prices = dict.fromkeys(SYMBOLS, 100_000)
@@ -74,7 +74,7 @@ def questions(count: int, pause_ns: int = PAUSE_NS) -> dict[str, Query]:
 
 
 async def measure_history(bench: Bench) -> list[Measurement]:
-    """In this process, and without a node."""
+    """Measures the history's store in this process, without a node."""
     few = min(FEW_TRADES, bench.trades)
     long_pause_ns = PAUSE_NS * bench.trades // few
     with (
@@ -102,7 +102,7 @@ async def measure_history(bench: Bench) -> list[Measurement]:
 
 
 def _fill(store: Store, parts: Iterator[list[bytes]], announce: Callable[[str], None]) -> float:
-    """Returns the processor time of the history."""
+    """Writes the items to the store, and returns the processor time that this took."""
     took_s = 0.0
     for number, items in enumerate(parts):
         if number % 1_000 == 0:
@@ -116,7 +116,7 @@ def _fill(store: Store, parts: Iterator[list[bytes]], announce: Callable[[str], 
 
 
 def _time_s(store: Store, question: Query) -> float:
-    """Processor time. The file was just written, so it is in memory if it fits."""
+    """Returns the query's processor time. The file was just written, so it is in memory if it fits."""
     began_at = time.process_time()
     with closing(store.connect()) as reader:
         for _ in answer(reader, question):

@@ -34,7 +34,7 @@ from raftbook_bench.kit.measurement import (
 from raftbook_bench.kit.processes import in_process
 
 OPERATIONS: Final = 1_000
-"""Of each kind, at each size of the book."""
+"""The number of timed operations of each kind, at each size of the book."""
 SHAPES: Final = {"at 500 prices": 500, "each at its price": 2**22}
 SCATTER: Final = 2_654_435_761
 """Odd, so its multiples reach all 2**22 prices, in an order that looks random (Knuth's hash)."""
@@ -62,7 +62,7 @@ def measure_doubling(bench: Bench) -> list[Measurement]:
             figures = _costs(engine, orders, resting, random)
             measured.append(Measurement(name, how, {"orders": size, **figures}))
         del engine
-        gc.collect()  # Orders of a queue know each other, so the book is a cycle.
+        gc.collect()  # The orders of a queue form reference cycles, so only the collector frees a book.
     return measured
 
 
@@ -73,7 +73,7 @@ def _enter(engine: Engine, orders: Iterator[NewOrder], amount: int) -> list[NewO
 
 
 def _costs(engine: Engine, orders: Iterator[NewOrder], resting: list[NewOrder], random: Random) -> dict[str, float]:
-    """Leaves as many orders as it found."""
+    """Times each kind of operation. The book has as many orders afterwards as before."""
     random.shuffle(resting)
     canceled, resting[:OPERATIONS] = resting[:OPERATIONS], islice(orders, OPERATIONS)
     cancel_us = _cost_us(engine, map(cancel, canceled), EventKind.ORDER_CANCELED)
@@ -90,7 +90,7 @@ def _costs(engine: Engine, orders: Iterator[NewOrder], resting: list[NewOrder], 
 
 
 def _cost_us(engine: Engine, commands: Iterable[Command], expected: EventKind) -> float:
-    """Of one command. Each must lead to an event of the `expected` kind."""
+    """Returns the median cost of one command. Each command must cause an event of the `expected` kind."""
     meter = Meter()
     engine.execute(commands, meter)
     if meter.events[expected] != OPERATIONS:
@@ -130,12 +130,12 @@ async def measure_pauses(bench: Bench) -> list[Measurement]:
 
 
 async def apply_entries(paths: Sequence[Path], is_tuned: bool) -> list[dict[str, float]]:
-    """The figures of each file. It has entries, each after its length."""
+    """Applies each file of length-prefixed entries, and returns the garbage collector's figures for each."""
     if is_tuned:
         tune_garbage_collector()
     state, regular, index, looked_at_s = StateMachine(), RegularLooks(), count(1), time.monotonic()
     looks: list[tuple[int, float]] = []
-    """Generation, and processor time when the look began, then how long it took."""
+    """Each collection's generation and processor time: first its start, and when it has ended, its duration."""
 
     def note(phase: str, about: dict[str, int]) -> None:
         now_s = time.thread_time()

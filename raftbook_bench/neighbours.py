@@ -1,4 +1,4 @@
-"""What one client's large requests, and the operator's large steps, cost the small requests of another client."""
+"""Measures how one client's large requests, and the operator's mass events, delay another client's small requests."""
 
 from __future__ import annotations
 
@@ -62,11 +62,11 @@ BATCH: Final = 10_000
 REPEATS: Final = 500
 """Commands in a request that changes nothing."""
 ABREAST: Final = 8
-"""Reads and subscriptions at a time."""
+"""The number of concurrent reads and subscriptions."""
 FEW: Final = 100
 """Orders in the small book."""
 TIPS: Final = 100
-"""The most that an iceberg may have."""
+"""The largest number of peaks that an iceberg order may have."""
 ACCOUNT_LIMIT: Final = 10_000
 """The open orders and the allowance of an account, as in a venue that requires keys."""
 CRASH_STOPS: Final = 5_000
@@ -84,13 +84,13 @@ _HOW: Final = (
 )
 _LOOK_AGAIN_S: Final = 0.02
 _OTHER_ADDRESS: Final = "127.0.0.2"
-"""Without keys, a node tells clients apart by their addresses. Nobody overtakes a batch of the same client."""
+"""A second client's address. Without keys, a node tells clients apart by address, and keeps each one's order."""
 
 Step = Callable[[], Awaitable[object]]
 
 
 def held_contract(holders: int) -> Iterator[Command]:
-    """So many accounts spend all their money on one unit of RAIN, long or short. Then trading is halted."""
+    """Yields commands with which `holders` accounts spend all on one RAIN, long or short. The last halts trading."""
     half, one = Number(5, 1), Number(1, 0)
     yield AddAsset("USD", 2)
     yield AddInstrument("RAIN", 2, 0, Number(1, 2), one, quote_asset="USD", floor_price=Number(0, 0), cap_price=one)
@@ -102,7 +102,7 @@ def held_contract(holders: int) -> Iterator[Command]:
 
 
 async def measure_neighbours(bench: Bench) -> list[Measurement]:
-    """One large step after the other, on one cluster."""
+    """Measures each large step in turn, on one cluster."""
     async with spot_market(bench.folder / "neighbours", "ACME", _ACCOUNTS, has_fix=True) as cluster:
         venue = _Venue(bench, cluster)
         await venue.find_leader()
@@ -289,7 +289,7 @@ async def _cascades(venue: _Venue) -> None:
 
 
 async def _trades(venue: _Venue) -> None:
-    """Leaves no order in the large book."""
+    """Measures steps that cause many trades. They leave the large book empty."""
     resting = venue.resting
     sweep = market(next(venue.numbers), Side.BUY, resting // 10, symbol="BIG")
     how = f"It makes {resting // 10:,} trades"
@@ -316,7 +316,7 @@ async def _trades(venue: _Venue) -> None:
 
 
 async def _endings(venue: _Venue) -> None:
-    """Each fills a book, and ends all its orders."""
+    """Measures steps that end all orders of a book. Each step gets a newly filled book."""
     steps: dict[str, tuple[str, Command]] = {
         "the cancel of all orders": ("CANCEL", CancelAll("large")),
         "the clearing of a book": ("CLEAR", ClearBook("CLEAR")),
@@ -345,7 +345,7 @@ async def _endings(venue: _Venue) -> None:
 
 
 async def _payout(venue: _Venue, name: str) -> None:
-    """A payout keeps each history busy. So three nodes need more cores than two, or they wait for each other."""
+    """Measures a contract's payout. It keeps each history busy, so on two cores three nodes wait for each other."""
     holders = min(venue.resting, 100_000) // 2 * 2
     await fill(f"http://{venue.address}", held_contract(holders))
 
@@ -378,7 +378,7 @@ class _Venue:
         return self.leader.address
 
     async def find_leader(self) -> int:
-        """Returns its term."""
+        """Finds the leader, and returns its term."""
         self.nodes = await nodes_of(self._cluster)
         return int(json.loads(await ask(self.address, "GET", "/v1/node"))["term"])
 
@@ -387,7 +387,7 @@ class _Venue:
         return await ask(self.address, "POST", "/v1/commands?wait_s=60", documents, expected)
 
     async def add_book(self, symbol: str, size: int, quantity: int = 1, account: str = "large", **changes: Any) -> None:
-        """Sells, each at its own price."""
+        """Adds an instrument with `size` sell orders, each at its own price."""
         one = Number(1, 0)
         await self.send([AddInstrument(symbol, 0, 0, one, one, base_asset="COIN", quote_asset="USD")])
         order, began_at = limit(0, Side.SELL, 0, quantity, account, symbol=symbol, **changes), time.perf_counter()
@@ -449,7 +449,7 @@ class _Venue:
 async def _repeat(
     node: Node, ended: asyncio.Event, method: str, path: str, document: object = None
 ) -> list[tuple[float, float, bool]]:
-    """Time and node's processor time of each small request, and whether it was refused.
+    """Returns each small request's latency, the node's processor time meanwhile, and whether it was refused.
 
     An HTTP library would take more processor time than the node, and that would count as waiting.
     """

@@ -1,4 +1,4 @@
-"""What participants get who use the Python client: their rate, and how soon all their books show an order."""
+"""Measures participants who use the Python client: their order rate, and how soon all their books show an order."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ async def measure_participants(bench: Bench) -> list[Measurement]:
 async def _connected(
     cluster: LocalCluster, accounts: Sequence[str], *, has_books: bool
 ) -> AsyncIterator[tuple[dict[str, Session], list[LiveBook]]]:
-    """A client for each account. One that keeps a book also follows its own orders."""
+    """Opens a client for each account. A client that keeps a book also follows its own orders."""
 
     async def read(feed: Feed) -> None:
         async for _ in feed:
@@ -169,7 +169,7 @@ async def _until_shown(
     name: str, where: str, sessions: Mapping[str, Session], books: Sequence[LiveBook], seconds: float
 ) -> Measurement:
     async def watch(book: LiveBook) -> list[tuple[int, float]]:
-        """When the book had which log index."""
+        """Records each log index that the book reaches, with the time."""
         seen = []
         async for _ in book.changes():
             seen.append((book.log_index, time.perf_counter()))

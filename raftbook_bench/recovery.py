@@ -1,4 +1,4 @@
-"""How long it takes until everything works again: after a leader is lost, restarts, and while a node was away."""
+"""Measures recovery times: after the loss of a leader, after restarts, and for a node that must catch up."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ SNAPSHOT_S: Final = 1_800.0
 
 
 class Batch(NamedTuple):
-    """When it was sent for the first time and the last time, and answered. In seconds."""
+    """The times of a batch, in seconds: its first sending, its last sending, and its answer."""
 
     began_at: float
     sent_at: float
@@ -64,7 +64,7 @@ class Clients:
 
     @contextlib.asynccontextmanager
     async def trading(self) -> AsyncIterator[None]:
-        """At the end, everything is answered."""
+        """Runs the clients during the block, and then waits for all answers."""
         async with self._door, asyncio.TaskGroup() as tasks:
             for number in range(CLIENTS):
                 tasks.create_task(self._trade(number))
@@ -74,14 +74,14 @@ class Clients:
                 self._is_ending = True
 
     async def wait_for(self, batches: int) -> None:
-        """Returns after so many more batches."""
+        """Waits for `batches` more batches."""
         until = len(self.batches) + batches
         async with asyncio.timeout(2 * PATIENCE_S):
             while len(self.batches) < until:
                 await asyncio.sleep(0.005)
 
     def times_s(self, start: float, end: float) -> list[float]:
-        """Of the batches that were answered in this time."""
+        """Returns the latencies of the batches that were answered between `start` and `end`."""
         return [batch.answered_at - batch.began_at for batch in self.batches if start <= batch.answered_at < end]
 
     async def _trade(self, number: int) -> None:
@@ -99,7 +99,7 @@ class Clients:
 
 
 class Recovery:
-    """The steps on one cluster, in their order. Each returns its figures, and its docstring says how."""
+    """The steps on one cluster, in order. Each returns its figures, and its docstring is shown as its description."""
 
     def __init__(self, bench: Bench, cluster: LocalCluster) -> None:
         self._bench, self._cluster, self._ledger = bench, cluster, Ledger()
@@ -309,7 +309,7 @@ class Recovery:
             return {node_id: status for node_id, status in (await self._cluster.statuses(client)).items() if status}
 
     def _logged(self, node_id: str, event: str) -> list[dict[str, Any]]:
-        """All such events in the log of a node."""
+        """Returns all events of this name in the node's log file."""
         with self._cluster.log_path(node_id).open("rb") as file:
             return [json.loads(line) for line in file if f'"{event}"'.encode() in line and line.endswith(b"}\n")]
 
@@ -328,7 +328,7 @@ STEPS: Final[dict[str, Step]] = {
     "restore of a snapshot": Recovery.restore,
 }
 WITH_SNAPSHOTS: Final = 3
-"""The last steps. The first cluster keeps its whole log."""
+"""The number of final steps that need snapshots. The earlier steps run on a cluster that keeps its whole log."""
 
 
 async def measure_recovery(bench: Bench, names: Collection[str] = STEPS) -> list[Measurement]:

@@ -1,4 +1,4 @@
-"""What a call of `raftbook bench` measures, in its order."""
+"""Runs the benchmarks that a call of `raftbook bench` selects, in order."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def count_steps(bench: Bench, subjects: Sequence[str], scenarios: Sequence[Scena
 
 
 def measure(bench: Bench, subjects: Sequence[str], scenarios: Sequence[Scenario]) -> list[Measurement]:
-    """The engine runs outside the event loop, where a signal ends it at once."""
+    """Runs the selected benchmarks. The engine's run outside the event loop, so that a signal ends them at once."""
     measured: list[Measurement] = []
     if "engine" in subjects:
         measured += medians([measure_engine(bench) for _ in range(bench.runs)])
@@ -57,7 +57,7 @@ def measure(bench: Bench, subjects: Sequence[str], scenarios: Sequence[Scenario]
 
 
 async def _measure_clusters(bench: Bench, subjects: Sequence[str], scenarios: Sequence[Scenario]) -> list[Measurement]:
-    """Compared systems alternate in each run, so that they meet the same load of the machine."""
+    """Runs the benchmarks that need processes. Compared systems alternate, so the machine's load affects all."""
     measured: list[Measurement] = []
     if "cluster" in subjects:
         folders = [bench.folder / f"cluster-{run}" for run in range(bench.runs)]

@@ -23,7 +23,7 @@ from raftbook_bench.kit.processes import DEADLINE_S, Node, nodes_of, started, th
 
 SYMBOLS: Final = ("BENCH0", "BENCH1")
 LOAD: Final = Load("websocket", connections=2, rate=1_000, is_resting=True)
-"""Two cores carry it, with six nodes and a gateway."""
+"""A load that two cores can carry, with six nodes and a gateway."""
 
 
 class Way(NamedTuple):
@@ -63,7 +63,7 @@ async def measure_shards(bench: Bench) -> list[Measurement]:
 
 
 def _figures(way: Way, result: Result) -> dict[str, float]:
-    """The busiest node limits the rate if there are enough processors."""
+    """Returns the processor times per order. With enough processors, the busiest node limits the rate."""
     orders = result.commands
     cpu_us = [1e6 * process["cpu_s"] / orders for process in result.usage]
     nodes_us, leaders_us = sum(cpu_us[: 3 * way.shards]), cpu_us[: 3 * way.shards : 3]

@@ -1,1 +1,1 @@
-"""What all benchmarks use: the load generator, processes, and the figures of a result."""
+"""Shared parts of the benchmarks: the load generator, processes, and the figures of a result."""

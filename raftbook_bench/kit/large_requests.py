@@ -35,7 +35,7 @@ Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 @contextlib.asynccontextmanager
 async def connected(address: str, greeting: bytes = b"", source: str | None = None) -> AsyncIterator[Streams]:
-    """With `greeting`, it is a WebSocket. `source` is the address that the node sees."""
+    """Opens a connection from the address `source`. With the handshake `greeting`, it becomes a WebSocket."""
     local = None if source is None else (source, 0)
     reader, writer = await asyncio.open_connection(*address.split(":"), limit=_KEPT_BYTES, local_addr=local)
     try:
@@ -50,7 +50,7 @@ async def connected(address: str, greeting: bytes = b"", source: str | None = No
 
 
 async def _beginning(reader: asyncio.StreamReader, size_bytes: int) -> bytes:
-    """Reads so many bytes, and returns the first of them."""
+    """Reads `size_bytes` bytes, and returns only their beginning."""
     first = await reader.readexactly(min(size_bytes, _KEPT_BYTES))
     for left in range(size_bytes - len(first), 0, -_KEPT_BYTES):
         await reader.readexactly(min(left, _KEPT_BYTES))
@@ -58,13 +58,13 @@ async def _beginning(reader: asyncio.StreamReader, size_bytes: int) -> bytes:
 
 
 async def http_answer(reader: asyncio.StreamReader) -> tuple[int, bytes]:
-    """The status, and the beginning of the body."""
+    """Reads an HTTP answer. Returns its status and the beginning of its body."""
     head = await reader.readuntil(_END_OF_HEAD)
     return int(head[9:12]), await _beginning(reader, int(re.findall(rb"content-length: (\d+)", head.lower())[0]))
 
 
 async def _message(streams: Streams) -> bytes:
-    """The beginning of the next WebSocket message."""
+    """Reads the next WebSocket message, and returns its beginning."""
     reader, writer = streams
     while True:
         kind, size = await reader.readexactly(2)
@@ -82,7 +82,7 @@ def _check(answer: bytes, expected: bytes, request: object) -> bytes:
 
 
 async def ask(address: str, method: str, path: str, document: object = None, expected: bytes = b"") -> bytes:
-    """Returns the beginning of the answer, which must contain `expected`."""
+    """Sends an HTTP request. Returns the beginning of the answer, which must contain `expected`."""
     async with connected(address) as (reader, writer):
         writer.write(_request(method, path, document))
         status, body = await http_answer(reader)
@@ -92,7 +92,7 @@ async def ask(address: str, method: str, path: str, document: object = None, exp
 
 
 async def subscribe(address: str, fields: Mapping[str, object]) -> None:
-    """Returns when the first message of the channel has come."""
+    """Subscribes to a channel, and waits for its first message."""
     async with connected(address, WebSocket.greeting) as streams:
         streams[1].write(client_frame({"op": "subscribe", **fields}))
         _check(await _message(streams), b'"sequence":', fields)
@@ -103,7 +103,7 @@ async def listening(address: str, channels: Sequence[Mapping[str, object]]) -> A
     """Subscribes to each channel on a connection of its own, and reads all that comes after its snapshot."""
 
     async def read_on(streams: Streams) -> None:
-        with contextlib.suppress(asyncio.IncompleteReadError, ConnectionError):  # One that is too slow is closed.
+        with contextlib.suppress(asyncio.IncompleteReadError, ConnectionError):  # The node drops a slow reader.
             while True:
                 await _message(streams)
 
@@ -117,7 +117,7 @@ async def listening(address: str, channels: Sequence[Mapping[str, object]]) -> A
 
 
 async def ask_binance(address: str, account: str, method: str, **parameters: object) -> None:
-    """Where no keys are required, the account is the key, and any signature will do."""
+    """Sends one request to Binance's WebSocket API. Without required keys, the account is the key."""
     signed = {"apiKey": account, "timestamp": time.time_ns() // 10**6, "recvWindow": 60_000, "signature": "anything"}
     async with connected(address, BinanceWebSocket.greeting) as streams:
         streams[1].write(client_frame({"id": 1, "method": method, "params": {**parameters, **signed}}))
@@ -139,7 +139,7 @@ async def ask_fix(address: str, sender: str, target: str, kind: str, fields: str
 
 
 async def fill_quickly(address: str, commands: Iterable[Command]) -> None:
-    """Has the node accept the commands, over binary order entry. They may overtake each other."""
+    """Submits the commands over binary order entry, and expects their acceptance. They may overtake each other."""
     requests = (encode_request(at, MAX_WAIT_MS, encode_command(one)) for at, one in zip(count(), commands))
     await asyncio.gather(*(_fill(address, requests) for _ in range(FILLING_CONNECTIONS)))
 

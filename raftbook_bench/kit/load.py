@@ -47,22 +47,22 @@ from raftbook_bench.kit.measurement import (
 from raftbook_bench.kit.processes import DEADLINE_S, Node, cpu_seconds, history_cpu_seconds, in_process, until_at_rest
 
 PREFIX: Final = b"00000000-0000-0000-0000-"
-"""Of all client order ids, which are as long as UUIDs."""
+"""The prefix of all client order ids. It makes them as long as UUIDs."""
 ROUND: Final = 20_000
-"""Commands that are made. They are sent again and again, each time with new client order ids."""
+"""The minimum number of commands generated. They are sent repeatedly, each time with new client order ids."""
 NOW: Final = b"0" * 13
-"""In requests of Binance's clients: when they are sent, in ms."""
+"""Placeholder for the sending time, in ms, in requests to Binance's API."""
 BINANCE_REFUSALS: Final = (b"-2010", b"-2011")
-"""The exchange has refused an order or a cancel."""
+"""Binance's error codes for a refused order and a refused cancel."""
 _TRANSACT_TIME: Final = "YYYYMMDD-HH:MM:SS.sss"
-"""In FIX requests: when they are sent."""
+"""Placeholder for the sending time in FIX requests."""
 _TEXT, _BINARY = 0x81, 0x82
 """The first byte of a WebSocket frame."""
 METRICS: Final = re.compile(r"^raftbook_((?:log_sync_seconds|entry_submissions)_(?:count|sum)) (\S+)", re.MULTILINE)
 
 
 class Load(NamedTuple):
-    """`outstanding` requests of `batch` orders are open, or `rate` orders a second are due.
+    """A load: either `outstanding` open requests of `batch` orders each, or `rate` orders a second.
 
     Resting orders never trade. With `is_binance`, orders are sent as Binance's clients do. These have no replaces.
     With `is_binary`, a WebSocket has binary order entry, and takes batches too. Each connection has
@@ -84,7 +84,7 @@ class Load(NamedTuple):
 
 @dataclass
 class Result:
-    """`busy` commands were not taken by the node. `usage` has what each node used.
+    """The result of a load. `busy` counts what the node did not take. `usage` has each node's resource usage.
 
     `reported_at` has the time (ns since the epoch) of the first report of each log entry, in an open loop.
     `finishing_s` is the part of a round's `elapsed_s` that came after its last answer.
@@ -115,7 +115,7 @@ async def run_round(seconds: float, load: Load, targets: Sequence[tuple[str, str
 
 
 def cost_beside_v1(name: str, how: str, rounds: Sequence[Result], of_v1: Sequence[Result]) -> Measurement:
-    """What an order costs in these rounds, and in those of /v1 between them. The first node is the leader."""
+    """Compares the cost of an order in these rounds with that in the /v1 rounds. The first node is the leader."""
     ours, theirs = "leader_cpu_us_per_order", "v1_leader_cpu_us_per_order"
     figures = [{**_costs_of(one), theirs: _costs_of(other)[ours]} for one, other in zip(rounds, of_v1, strict=True)]
     return over_rounds(name, how, figures, {"leader_cpu_to_v1": (ours, theirs)})
@@ -136,14 +136,14 @@ def _costs_of(result: Result) -> dict[str, float]:
 
 
 class Connection(asyncio.Protocol):
-    """Sends requests, which have numbers, and finds their answers in what comes back."""
+    """Sends numbered requests, and matches the answers to them."""
 
     greeting = b""
 
     def __init__(self, generator: Generator, requests: Iterator[tuple[int, bytes]]) -> None:
         self.generator = generator
         self.sent_at: dict[int, float] = {}
-        """When each request was sent that has no answer."""
+        """The sending time of each unanswered request, by its number."""
         self.rest = bytearray()
         self.transport: asyncio.Transport
         self._requests = requests
@@ -156,7 +156,7 @@ class Connection(asyncio.Protocol):
         self.generator.failure = BenchmarkFailedError(f"a node closed a connection ({error or 'without an error'})")
 
     def send(self, due: Sequence[float]) -> None:
-        """Sends a request for each moment at which one is due."""
+        """Sends one request for each time in `due`."""
         sent = []
         for moment, (number, request) in zip(due, self._requests, strict=False):
             self.sent_at[number] = moment
@@ -184,7 +184,7 @@ class Connection(asyncio.Protocol):
 
 
 class WebSocket(Connection):
-    """Single orders, of which many may be open."""
+    """Sends single orders as JSON. Many may be open at once."""
 
     greeting = (
         b"GET /v1/stream HTTP/1.1\r\nhost: localhost\r\nupgrade: websocket\r\nconnection: upgrade\r\n"
@@ -212,7 +212,7 @@ class WebSocket(Connection):
 
 
 class _Answer(msgspec.Struct, array_like=True, gc=False):
-    """How every binary answer begins. An instrument has its symbol in place of the id."""
+    """The first fields of every binary answer. An instrument's message has its symbol in place of the id."""
 
     kind: int
     request_id: int | str | None
@@ -263,7 +263,7 @@ class BinaryWebSocket(Connection):
 
 
 class BinanceWebSocket(Connection):
-    """The same over /ws-api/v3."""
+    """Sends single orders over Binance's /ws-api/v3."""
 
     greeting = WebSocket.greeting.replace(b"/v1/stream", b"/ws-api/v3")
     answer = re.compile(rb'\{"id":(\d+),"status":(\d+),"(?:result":|error":\{"code":(-\d+),)')
@@ -280,7 +280,7 @@ class BinanceWebSocket(Connection):
 
 
 class Fix(Connection):
-    """A trading session. Its answers have the order of the requests. Reports of fills stand between them."""
+    """A FIX trading session. Answers come in the order of the requests, with fill reports between them."""
 
     answer = re.compile(rb"\x01(?:35=([^8A])|41=[^\x01]*\x0117=[^\x01]*\x01150=.|150=([08I]))\x01")
     """Any message but a Logon and an ExecutionReport; the report of a cancel or replace; that of a new order."""
@@ -310,7 +310,7 @@ class Fix(Connection):
 
 
 class Http(Connection):
-    """One open request."""
+    """An HTTP connection, with one open request at a time."""
 
     answer = re.compile(rb"HTTP/1.1 (\d+) .*?\r\ncontent-length: (\d+)\r\n.*?\r\n\r\n", re.DOTALL | re.IGNORECASE)
 
@@ -350,7 +350,7 @@ class Grpc(Connection):
     )
 
     def answers(self) -> Iterator[tuple[int, int | None]]:
-        """A put is done when its data comes. A refused one has only headers."""
+        """Yields the answered puts. A successful put gets a DATA frame, and a refused one only headers."""
         at = 0
         while len(self.rest) >= at + _HEAD.size:
             high, low, kind, flags, stream = _HEAD.unpack_from(self.rest, at)
@@ -380,7 +380,7 @@ def binary_frames(requests: Sequence[bytes]) -> bytes:
 
 
 def _client_frame(first_byte: int, payload: bytes) -> bytes:
-    """Clients must mask what they send, and a mask of zeros changes nothing."""
+    """Builds a WebSocket frame. Clients must mask their payload, and a mask of zeros leaves it unchanged."""
     size = bytes((0x80 | len(payload),)) if len(payload) < 126 else b"\xfe" + len(payload).to_bytes(2, "big")
     return bytes((first_byte,)) + size + bytes(4) + payload
 
@@ -400,7 +400,7 @@ def _single_request(command: Command) -> bytes:
 
 
 def _binance_request(load: Load, number: int, symbol: str, command: NewOrder | CancelOrder) -> bytes:
-    """Where no keys are required, the account is the key, and any signature will do."""
+    """Encodes a command for Binance's API. Without required keys, the account is the key, and any signature works."""
     document = as_document(command)
     if isinstance(command, CancelOrder):
         http, method, parameters = "DELETE", "order.cancel", {"origClientOrderId": document["client_order_id"]}
@@ -421,7 +421,7 @@ def _binance_request(load: Load, number: int, symbol: str, command: NewOrder | C
 
 
 def _fix_request(number: int, symbol: str, command: NewOrder | CancelOrder | ReplaceOrder) -> bytes:
-    """Without its header. A cancel or replace names its order by the first ClOrdID."""
+    """Encodes a command as FIX, without the header. A cancel or replace names its order by the first ClOrdID."""
     document = as_document(command)
     fields: dict[int, Any] = {38: document.get("quantity"), 44: document.get("price")}
     fields |= {55: symbol, 60: _TRANSACT_TIME}
@@ -437,7 +437,7 @@ def _fix_request(number: int, symbol: str, command: NewOrder | CancelOrder | Rep
 
 
 def _requests(load: Load, commands: Sequence[Command], symbol: str = "") -> Iterator[tuple[int, bytes]]:
-    """Endless. Requests of Binance's clients and of FIX name the symbol of an order that they cancel."""
+    """Encodes the commands, and repeats them endlessly. Cancels over FIX and Binance's API need `symbol`."""
     if load.is_binance:
         requests = [_binance_request(load, at, symbol, cast("Any", one)) for at, one in enumerate(commands)]
     elif load.protocol == "fix":
@@ -463,7 +463,7 @@ def _requests(load: Load, commands: Sequence[Command], symbol: str = "") -> Iter
 
 
 def _puts(commands: Sequence[Command]) -> Iterator[tuple[int, bytes]]:
-    """Endless. The values are the commands as in raftbook's log (`etcdserverpb.PutRequest`)."""
+    """Endless etcd puts (`etcdserverpb.PutRequest`), whose values are the commands as raftbook logs them."""
     headers = b"\x83\x86\x04\x14/etcdserverpb.KV/Put\x01\x04etcd\x0f\x10\x10application/grpc\0\x02te\x08trailers"
     messages = []
     for command in commands:
@@ -483,7 +483,7 @@ def accounts_of(load: Load) -> list[str]:
 
 
 class Generator:
-    """All connections, and what became of their requests."""
+    """Drives all connections of a load, and collects their results."""
 
     def __init__(self, load: Load, targets: Sequence[tuple[str, str]], nodes: Sequence[Node]) -> None:
         self.failure: BenchmarkFailedError | None = None
@@ -491,7 +491,7 @@ class Generator:
         self._result = Result()
         self._connections: list[Connection] = []
         self._from = self._until = float("inf")
-        """The time that is measured."""
+        """The start and end of the measured period."""
         self._is_ending = False
 
     async def run(self, seconds: float, warm_up_s: float) -> Result:
@@ -533,7 +533,7 @@ class Generator:
             raise BenchmarkFailedError("not all requests were answered; is the machine overloaded?")
 
     def _commands(self, seconds: float) -> list[list[Command]]:
-        """For each connection. All commands of an account use one, so that no cancel overtakes its order."""
+        """Returns each connection's commands. An account keeps to one connection, so no cancel overtakes its order."""
         load, prefix = self.load, PREFIX.decode()
         accounts = accounts_of(load)
         flow: Iterator[Any] = OrderFlow(SEED, accounts=accounts, client_order_id_prefix=prefix)
@@ -566,7 +566,7 @@ class Generator:
             await self._pass(0.01)
 
     async def _send(self) -> None:
-        """In a closed loop only the first requests, since each answer triggers another one."""
+        """Sends requests on schedule. In a closed loop, it sends only the first ones: each answer triggers the next."""
         rate, every = self.load.rate, len(self._connections)
         began_at, sent = time.perf_counter(), 0
         while True:
@@ -580,7 +580,7 @@ class Generator:
             await asyncio.sleep(0.001)
 
     def answered(self, connection: Connection, answers: list[tuple[float, int | None]]) -> None:
-        """In the measured time, orders count that are answered (closed loop) or due (open loop)."""
+        """Records answers. A latency counts if its answer (closed loop) or due time (open loop) is in the period."""
         now, load, result = time.perf_counter(), self.load, self._result
         taken = [(sent_at, refused) for sent_at, refused in answers if refused is not None]
         if self._from <= now < self._until:
@@ -597,7 +597,7 @@ class Generator:
             self._result.reported_at.setdefault(log_index, time.time_ns())
 
     async def _pass(self, seconds: float) -> None:
-        """Raises what a connection failed with. Ends early if all requests are answered at the end."""
+        """Sleeps, and raises a connection's failure. When the load is ending, it returns once all is answered."""
         until = time.perf_counter() + seconds
         while (left_s := until - time.perf_counter()) > 0:
             await asyncio.sleep(min(left_s, 0.02))
@@ -617,7 +617,7 @@ class Generator:
 
 
 def usage_of(node: Node) -> dict[str, float]:
-    """What a node has used so far. The names of log segments begin with `log-`."""
+    """Returns a node's resource usage so far. The names of log segments begin with `log-`."""
     usage = {"cpu_s": cpu_seconds(node.process_id), "at_s": time.perf_counter()}
     if node.log_folder:
         usage["history_cpu_s"] = history_cpu_seconds(node.process_id)

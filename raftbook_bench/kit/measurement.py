@@ -1,4 +1,4 @@
-"""What a benchmark is given, the orders that it sends, and what it returns."""
+"""The inputs and results of a benchmark, and the orders that it sends."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class BenchmarkFailedError(RaftbookError):
 
 
 class Bench(NamedTuple):
-    """One call of `raftbook bench`: how much it measures, where its nodes keep their files, and who hears of each step.
+    """The options of one `raftbook bench` run: its sizes, the nodes' folder, and a callback for progress.
 
     `backlog` is the number of commands that a node has missed, and of orders in a snapshot. Attacks take part of their
     full size (`attack_share`), and the book that doubles grows to `largest_book` orders. The history has so many
@@ -62,7 +62,7 @@ class Bench(NamedTuple):
 
     @property
     def round_s(self) -> float:
-        """The rounds of one side share `seconds`. But a short round would measure only a burst."""
+        """The duration of one round: a share of `seconds`, with a minimum, since a short round measures a burst."""
         return max(self.shortest_round_s, self.seconds / self.rounds)
 
     @property
@@ -118,7 +118,7 @@ class Measurement(NamedTuple):
 
 
 def medians(runs: Sequence[Sequence[Measurement]]) -> list[Measurement]:
-    """Each measurement once, from runs that all measured the same."""
+    """Merges several runs of the same measurements into one list of medians."""
     return [_median(alike) if len(alike) > 1 else alike[0] for alike in zip(*runs, strict=True)]
 
 
@@ -140,7 +140,7 @@ def over_rounds(
 
 
 def with_ratios(figures: Mapping[str, float], ratios: Mapping[str, tuple[str, str]]) -> dict[str, float]:
-    """Adds the ratios. It first rounds their two figures as tables show them, so that a reader gets the same."""
+    """Adds the ratios. It divides the figures as tables round them, so that a reader can check the result."""
     found = dict(figures)
     for name, (ours, theirs) in ratios.items():
         found[ours], found[theirs] = three_digits(found[ours]), three_digits(found[theirs])
@@ -182,7 +182,7 @@ def encoded_histogram(times_s: Sequence[float]) -> str:
 
 
 def describe_machine(folder: Path) -> dict[str, Any]:
-    """The machine that measures, and how long the disk of `folder` takes to store 4 KiB."""
+    """Describes this machine, including how long the disk of `folder` takes to store 4 KiB."""
     times_s = []
     with (folder / "sync_probe").open("wb", buffering=0) as file:
         for _ in range(_SYNCS):
@@ -207,7 +207,7 @@ SEED: Final = 1
 SYMBOL: Final = "ACME"
 ACCOUNTS: Final = tuple(f"account-{number}" for number in range(4))
 LEVELS: Final = 500
-"""Prices of resting orders, on each side."""
+"""The number of price levels of resting orders, on each side."""
 
 
 def limit(number: int, side: Side, price: int, quantity: int = 1, account: str = "maker", **changes: Any) -> NewOrder:
@@ -227,7 +227,7 @@ def cancel(order: NewOrder) -> CancelOrder:
 
 
 def resting_orders(accounts: Sequence[str] = ACCOUNTS, prefix: str = "order-") -> Iterator[NewOrder]:
-    """Endless. They trade neither with each other nor with generated order flow, whose prices are near 100."""
+    """Yields endless orders that trade neither with each other nor with generated flow, whose prices are near 100."""
     for number in count(1):
         side, distance = (Side.BUY, -2_000) if number % 2 else (Side.SELL, 2_000)
         price = Number(10_000 + distance + distance // 2_000 * (number // 2 % LEVELS), 2)

@@ -29,9 +29,9 @@ from raftbook_bench.kit.measurement import BenchmarkFailedError
 DEADLINE_S: Final = 60.0
 _LOOK_S: Final = 0.04
 _REST_S: Final = 0.4
-"""A node begins a snapshot that is due within this time."""
+"""The longest time that a node takes to begin a snapshot that is due."""
 _IDLE_CORES: Final = 0.25
-"""The heartbeats of a cluster take less."""
+"""Below this processor usage, a cluster counts as idle. Its heartbeats take less."""
 
 ResultT = TypeVar("ResultT")
 
@@ -51,7 +51,7 @@ def _run(function: Callable[..., Coroutine[Any, Any, ResultT]], arguments: Seque
 
 @contextlib.asynccontextmanager
 async def started(*command: str, log: Path) -> AsyncIterator[int]:
-    """The process id of a program, which ends with the block."""
+    """Runs a program until the block ends, and yields its process id."""
     # Variables for raftbook and etcd would override our options.
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("RAFTBOOK_", "ETCD_"))}
     with log.open("wb") as output:
@@ -82,7 +82,7 @@ def _children(process_id: int) -> list[int]:
 
 
 def memory_bytes(process_id: int, field: str = "VmRSS") -> int:
-    """Resident memory of a process; with VmHWM the most that it had (`man 5 proc_pid_status`)."""
+    """Resident memory of a process; with VmHWM, its peak (`man 5 proc_pid_status`)."""
     status = Path(f"/proc/{process_id}/status").read_text()
     return 1024 * int(status.partition(f"{field}:")[2].split(maxsplit=1)[0])
 
@@ -100,7 +100,7 @@ def one_node(folder: Path) -> AbstractAsyncContextManager[LocalCluster]:
 def spot_market(
     folder: Path, symbol: str, accounts: Sequence[str], *, has_fix: bool = False
 ) -> AbstractAsyncContextManager[LocalCluster]:
-    """The same with orders that are backed by money, which `accounts` have. Binance's clients can trade there."""
+    """As `three_nodes`, with money for `accounts`. Binance's clients can trade there."""
     cluster = LocalCluster(
         folder,
         name="bench",
@@ -176,7 +176,7 @@ async def until_at_rest(nodes: Sequence[Node]) -> float:
 
 
 async def _until_in_history(node: Node) -> None:
-    """A history answers when it has all that its node has executed. This read waits for the whole log."""
+    """Waits until the node's history has the whole log. A query is answered only once the history has caught up."""
     while True:
         reader, writer = await asyncio.open_connection(*node.address.rsplit(":", 1))
         with contextlib.closing(writer):
@@ -201,7 +201,7 @@ def _activity(nodes: Sequence[Node]) -> tuple[dict[int, float], set[int]]:
 
 
 async def fill(url: str, commands: Iterable[Command]) -> str:
-    """Has a node execute the commands. Returns the origin of their submissions."""
+    """Submits the commands at a node, and waits for their execution. Returns the origin of their submissions."""
     async with RaftbookClient(url) as client:
         return [str(report["origin"]) async for _, report in client.pipeline(commands)][-1]
 

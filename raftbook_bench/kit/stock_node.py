@@ -39,7 +39,7 @@ async def run_node(own: str, plan: dict[str, Any]) -> dict[str, Any]:
     journal = str(plan["folder"] / own)
     settings = {"logCompactionMinEntries": never, "logCompactionMinTime": never, **plan["settings"]}
     node = StockNode(own, others, SyncObjConf(journalFile=journal, **settings))
-    # The name of a file says its node's process id, so there is no moment at which it cannot be read.
+    # The process id is in the file's name, so no reader can find it half written.
     (plan["folder"] / f"{own}.pid.{os.getpid()}").touch()
     while True:
         await asyncio.sleep(0.05)
@@ -50,7 +50,7 @@ async def run_node(own: str, plan: dict[str, Any]) -> dict[str, Any]:
 
 
 def _measure(node: StockNode, plan: dict[str, Any], process_ids: list[int]) -> dict[str, Any] | None:
-    """Keeps calls open. None if one of them failed, such as after a change of leader."""
+    """Measures a closed loop of calls. Returns None if one failed, such as after a change of leader."""
     batches, times_s, failures = cycle(plan["batches"]), list[float](), list[int]()
 
     def send() -> None:
@@ -66,7 +66,7 @@ def _measure(node: StockNode, plan: dict[str, Any], process_ids: list[int]) -> d
         node.execute(next(batches), callback=executed)
 
     def cpu_s() -> list[float]:
-        """Of each node (`man 3 clock_getcpuclockid`)."""
+        """Returns each node's processor time (`man 3 clock_getcpuclockid`)."""
         return [time.clock_gettime(~process_id << 3 | 2) for process_id in process_ids]
 
     for _ in range(plan["outstanding"]):
