@@ -1,1 +1,1 @@
-"""A cluster in virtual time: its nodes, disks and network, and what must hold in it."""
+"""A cluster in virtual time: its nodes, disks, network and invariants."""

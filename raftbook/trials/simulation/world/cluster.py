@@ -25,7 +25,7 @@ from raftbook.trials.simulation.world.surroundings import Surroundings
 
 
 class SimulatedCluster(Surroundings[SimulatedNode]):
-    """Members n1, n2, …; all are started on entering the context, unless `start` is False."""
+    """A cluster of the nodes n1, n2, … Entering the context starts them all, unless `start` is False."""
 
     def __init__(
         self,
@@ -42,13 +42,13 @@ class SimulatedCluster(Surroundings[SimulatedNode]):
             self.add_machine(node_id)
 
     def add_node(self) -> SimulatedNode:
-        """One more node, with an empty disk, which joins the others as an observer."""
+        """Adds a node with an empty disk, which joins the others as an observer."""
         node = self.add_machine(f"n{len({node.node_id for node in self.nodes.values()}) + 1}")
         node.start()
         return node
 
     def add_machine(self, node_id: str) -> SimulatedNode:
-        """With an empty disk, and not started. Another machine may have a node of this id already."""
+        """Adds a machine with an empty disk, without starting it. Another machine may already have this node id."""
         node = SimulatedNode(
             f"{node_id}@{len(self.nodes) + 1}" if node_id in self.nodes else node_id, self, self.checks
         )
@@ -72,7 +72,7 @@ class SimulatedCluster(Surroundings[SimulatedNode]):
         structlog.configure(**self._logs_before)
 
     def _log(self, _logger: object, _level: str, line: EventDict) -> NoReturn:
-        """The log lines of the nodes go into the story. Real processor time is left out, so a story repeats."""
+        """Adds a node's log line to the story. Real processor time is left out, so that the story is repeatable."""
         if self.story is not None and self.entered is not None:
             line.pop("fork_cpu_ms", None)
             self.story.append(f"{self.scheduler.now:.4f} {self.entered.machine} logs {line.pop('event')!r} {line}")
@@ -93,7 +93,7 @@ class SimulatedCluster(Surroundings[SimulatedNode]):
             raise AssertionError(f"not within {timeout_s} virtual seconds (seed {self.seed}):\n{self.describe()}")
 
     def wait_for_leader(self, *among: str, timeout_s: float = 10.0) -> SimulatedNode:
-        """A leader, among those named if any are, that is ready to propose."""
+        """Waits for a leader that is ready to propose, and returns it. `among` limits the candidates."""
         candidates = [self.nodes[node_id] for node_id in among or self.nodes]
 
         def ready() -> list[SimulatedNode]:
@@ -103,20 +103,20 @@ class SimulatedCluster(Surroundings[SimulatedNode]):
         return max(ready(), key=lambda node: node.raft.term)
 
     def wait_applied(self, index: int, *node_ids: str, timeout_s: float = 10.0) -> None:
-        """Until these nodes (all that run, if none is named) have applied `index`."""
+        """Waits until these nodes, by default all running ones, have applied `index`."""
         nodes = [self.nodes[node_id] for node_id in node_ids] or self.running
         self.wait(lambda: all(node.raft.applied_index >= index for node in nodes), timeout_s=timeout_s)
 
     def settle(self) -> SimulatedNode:
-        """All are connected, trusted with a vote, and have applied the same; returns the leader."""
+        """Waits until the cluster is healthy, and returns the leader."""
         self.wait(lambda: self.is_healthy, timeout_s=20.0)
         return self.wait_for_leader()
 
     @property
     def is_healthy(self) -> bool:
-        """Every member runs, connected to all, with the same log applied to its end, and no voter is recovering.
+        """Whether all members run, are connected and have applied the same whole log, and no voter is recovering.
 
-        If the log names the nodes, those vote that it wants to, and those that it has removed have stopped.
+        If the log names the nodes, exactly its voters must vote, and removed nodes must have stopped.
         """
         nodes, table = self.members, self.table
         if not all(node.is_running for node in nodes) or not self.network.is_whole:

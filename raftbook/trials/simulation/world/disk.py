@@ -1,4 +1,4 @@
-"""A disk in memory that keeps what was synced apart from what was not, and fails as real disks do.
+"""A disk in memory that separates synced from unsynced data, and fails as real disks do.
 
 Everything is decided by switches, or by the `Random` that is handed in, so one seed gives one disk:
 
@@ -38,12 +38,12 @@ class PowerLossError(Exception):
 
 
 _Write = tuple[int, bytes | None]
-"""(offset, bytes), or (size, None) for a cut."""
+"""A pending write as (offset, bytes), or a truncation as (size, None)."""
 
 
 @dataclass(slots=True)
 class _File:
-    """`current` is what a reader sees; `durable` is on the disk; `unsynced` is on the way from one to the other.
+    """A file. `current` is what a reader sees, `durable` is on the disk, and `unsynced` has the pending writes.
 
     As a rule `current` is `durable` with `unsynced` written over it. After a failed sync it is not: Linux counts the
     pages as clean, though they never reached the disk, and no later sync brings them there.
@@ -62,17 +62,17 @@ class _File:
         del self.current[size_bytes:]
 
     def sync(self) -> None:
-        """What was written since the last sync, failed or not, is durable. O(bytes written since)."""
+        """Makes the writes since the last sync attempt durable. O(bytes written since)."""
         _replay(self.durable, self.unsynced)
         self.unsynced.clear()
 
     def read_again(self) -> None:
-        """The cache is dropped: a reader sees what is on the disk, and what is still on its way there."""
+        """Drops the cache: a reader then sees the durable data and the pending writes."""
         self.current = bytearray(self.durable)
         _replay(self.current, self.unsynced)
 
     def lose_power(self, random: Random) -> None:
-        """Of each unsynced write survives all, nothing, its beginning, or some of its parts."""
+        """Keeps a random part of each unsynced write: all, nothing, its beginning, or some pieces."""
         for offset, written in self.unsynced:
             if written is None:
                 if random.random() < 0.5:
@@ -115,9 +115,9 @@ class SimulatedDisk:
         self._name_changes: list[_NameChange] = []
         self._reserve_bytes = 0
         self.fail_after: int | None = None
-        """After so many more operations that change something, the next raises PowerLossError, done or not."""
+        """After this many more changing operations, the next raises PowerLossError. It may still take effect."""
         self.capacity_bytes: int | None = None
-        """What all files and the reserve may take up; None for more than anybody needs. May change at any time."""
+        """The space for all files and the reserve; None for no limit. It may change at any time."""
         self.error_after: dict[Operation, int] = {}
         """How many more operations of a kind succeed before one fails with an I/O error, once."""
         self.on_operation: Callable[[Operation, str], None] | None = None
@@ -126,34 +126,34 @@ class SimulatedDisk:
         What it raises passes through, and the operation is not done: this is how a process is killed here.
         """
         self.operation_counts: Counter[str] = Counter()
-        """How many operations were begun, the failed ones among them."""
+        """The number of operations begun, by kind, including failed ones."""
         self.sync_count = 0
         self.is_damaged = False
         """Whether `rot`, `put` or `vanish` has ever changed a file."""
 
-    # What goes wrong.
+    # Faults.
 
     def lose_power(self, random: Random) -> None:
-        """The power is back: `random` decides what of the unsynced work has survived."""
+        """Restarts the disk after a power loss. `random` decides which unsynced work has survived."""
         self.fail_after = None
         files = dict(self._durable_files)
         for change in self._name_changes:
             if random.random() >= 0.5:
                 _rename(files, change)
         self._files, self._durable_files, self._name_changes = files, dict(files), []
-        # In the order of the names, so that one seed tears one way.
+        # Sorted by name, so that the same seed always tears the same writes.
         for name in sorted(files):
             files[name].lose_power(random)
 
     def drop_caches(self) -> None:
-        """What the operating system may do at any time, and shows only after a failed sync: its bytes are gone."""
+        """Drops the page cache, as the system may at any time. This loses the bytes of a failed sync."""
         for file in self._files.values():
             file.read_again()
 
     def rot(
         self, random: Random, names: Iterable[str], extent: Callable[[str, bytes], int] = lambda _name, data: len(data)
     ) -> str | None:
-        """Flips one bit at rest in one of these files, and says which. None where none of them has a durable byte.
+        """Flips one bit at rest in one of these files, and returns its name; None if none has a durable byte.
 
         `extent` says how many of the durable bytes of a file, from its beginning, may be hit.
         """
@@ -171,20 +171,20 @@ class SimulatedDisk:
         return f"bit {bit} of byte {position} of {self.path(name)} flipped"
 
     def put(self, name: str, data: bytes) -> None:
-        """Replaces a file behind everyone's back: damage."""
+        """Damages the disk by replacing a file's content, unnoticed by the node."""
         self.is_damaged = True
         self._files[name] = self._durable_files[name] = _File(bytearray(data), bytearray(data))
 
     def vanish(self, name: str) -> None:
-        """Takes a file away behind everyone's back."""
+        """Deletes a file, unnoticed by the node."""
         self.is_damaged = True
         del self._files[name]
         self._durable_files.pop(name, None)
 
-    # For those who look on.
+    # Inspection.
 
     def clone(self) -> SimulatedDisk:
-        """A disk in the same state, with the same switches, which nobody watches. O(bytes)."""
+        """Returns a copy with the same state and switches, but without `on_operation`. O(bytes)."""
         watcher, self.on_operation = self.on_operation, None
         try:
             return copy.deepcopy(self)
@@ -220,7 +220,7 @@ class SimulatedDisk:
     def create(self, name: str, *, may_use_reserve: bool = False) -> None:
         assert name not in self._files
         self._begin("create", name)
-        # A file as such takes up nothing here, but a disk without any room has none for its name either.
+        # An empty file takes no space here, but a completely full disk has no room for its name.
         if self._room_for(1, may_use_reserve=may_use_reserve) < 1:
             raise self._refusal("create", name, errno.ENOSPC)
         self._files[name] = _File()
@@ -270,7 +270,7 @@ class SimulatedDisk:
         self._change_name(name, None, None)
 
     def sync_directory(self) -> None:
-        # Unlike the bytes of a file, names are in a journal: either they get to the disk later, or nothing does.
+        # Unlike file contents, names are journaled: they reach the disk later, or nothing does.
         self._begin("sync_directory", "", "sync the folder")
         self._spend()
         for change in self._name_changes:
@@ -302,7 +302,7 @@ class SimulatedDisk:
         action: str | None = None,
         if_it_fails: Callable[[], None] = lambda: None,
     ) -> None:
-        """Raises if the operation is to fail; `if_it_fails` is what it does all the same."""
+        """Raises if the operation is due to fail. `if_it_fails` is the effect that it may still have."""
         self.operation_counts[operation] += 1
         if self.on_operation is not None:
             self.on_operation(operation, name)
@@ -324,7 +324,7 @@ class SimulatedDisk:
         self._spend()
 
     def _room_for(self, size_bytes: int, *, may_use_reserve: bool) -> int:
-        """How much there is room for, up to `size_bytes`; the reserve gives up what is missing, if it may."""
+        """Returns the free space, up to `size_bytes`. With `may_use_reserve`, the reserve covers a shortfall."""
         while (missing_bytes := size_bytes - self.free_bytes()) > 0 and may_use_reserve and self._reserve_bytes:
             self._reserve_bytes = max(0, self._reserve_bytes - max(missing_bytes, RESERVE_STEP_BYTES))
         return min(size_bytes, size_bytes - missing_bytes)
@@ -334,7 +334,7 @@ class SimulatedDisk:
 
 
 _NameChange = tuple[str, str | None, _File | None]
-"""(name, new name, file): created, where both names are the same; removed, where there is no new one."""
+"""(name, new name, file). Equal names mean a creation, and no new name means a removal."""
 
 
 def _rename(files: dict[str, _File], change: _NameChange) -> None:

@@ -10,7 +10,7 @@ Later = Callable[[float, Callable[[], object]], None]
 
 
 class ProcessLoop(asyncio.BaseEventLoop):
-    """It has tasks, futures and timers, and no I/O. `true_delay_s` says how long a timer really takes."""
+    """A loop with tasks, futures and timers, but no I/O. `true_delay_s` says how long a timer really takes."""
 
     def __init__(self, later: Later, clock: Callable[[], float], true_delay_s: Callable[[float], float]) -> None:
         super().__init__()
@@ -37,7 +37,7 @@ class ProcessLoop(asyncio.BaseEventLoop):
             self._later(delay_s, lambda: handle.cancelled() or callback(*args))
 
     def create_task(self, coro: Any, **_: Any) -> asyncio.Task[Any]:
-        """The exception of a task is raised in the process."""
+        """Creates a task whose exception is raised in the simulated process."""
         task = asyncio.Task(coro, loop=self)
         task.add_done_callback(lambda _: task.cancelled() or task.result())
         self._tasks.append(task)

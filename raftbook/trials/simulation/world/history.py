@@ -29,7 +29,7 @@ from raftbook.trials.simulation.world.machine import Machine
 
 
 class SimulatedHistory(HistoryKeeper):
-    """The keeper of production. It is also the socket to its process, and the handle of that process."""
+    """The production HistoryKeeper, which here also acts as the socket and the handle of its process."""
 
     def __init__(self, node: Machine, folder: Callable[[], str], pause_s: float, *parts: Any) -> None:
         super().__init__(*parts)
@@ -61,7 +61,7 @@ class SimulatedHistory(HistoryKeeper):
         return self._reader is None
 
     def kill(self) -> None:
-        """The process loses all that is not in its file."""
+        """Kills the history's process, which loses everything that is not in its file."""
         if self._history is not None:
             self._history.close()
         if self._reader is not None:

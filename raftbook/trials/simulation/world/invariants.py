@@ -1,4 +1,4 @@
-"""What must hold at every moment of a simulated cluster's life, and at its end.
+"""The invariants of a simulated cluster, checked at every step of its life and at its end.
 
 An order that is reported as accepted is final, wherever and how often it is entered:
 
@@ -61,9 +61,9 @@ from raftbook.vocabulary.execution import EntryResult, Execution
 from raftbook.vocabulary.types import NEWEST_LEVEL, NO_ORIGIN
 
 UNIQUE_BYTES: Final = 32
-"""An entry of more bytes does not occur in other records by chance."""
+"""An entry longer than this does not occur in other records by chance."""
 STEP_DOWN_SLACK_S: Final = 0.6
-"""How much later than its fallback timeout a leader without a majority may be seen to lead: it ticks now and then."""
+"""How long a leader without a majority may outlast its fallback timeout, since it checks only at each tick."""
 
 
 @dataclass(slots=True)
@@ -71,16 +71,16 @@ class _Seen:
     """The state of a process at the last check."""
 
     heard: dict[str, float]
-    """When it last heard from each member, or could be sure to."""
+    """When the node last heard from each member, or was sure to be able to."""
     durable_ballot: tuple[int, str | None]
-    """Term and vote when last all of its log was on its disk."""
+    """The term and vote at the last moment when the node's whole log was on disk."""
     voters: ListedVoters
     """The newest list of voters in its log."""
     progress: tuple[int, int] = (0, 0)
     """Term and commit index."""
     applied_index: int = 0
     elected: tuple[int, float] = (0, 0.0)
-    """The last term that it has led, and when it began to."""
+    """The last term that the node has led, and when it became leader."""
 
 
 class Invariants:
@@ -95,48 +95,48 @@ class Invariants:
         self._configurations = [*((raised, *after_raise) for raised in raises), (*founding, *founders)]
         """What leaders may enter, as far as is known. An early release leaves the nodes to a later one."""
         self._lost_up_to: Counter[str] = Counter()
-        """By node, the last committed entry on the disk that it has lost."""
+        """By node, the index of the last committed entry on the disk that the node lost."""
         self._highest_term = 0
         self._transfers: set[tuple[str, int]] = set()
         """(node, term): a leader has asked the node to begin this term."""
         self._committed_index = 0
-        """The highest of which a leader has said that it is committed."""
+        """The highest index that a leader has announced as committed."""
         self._clocks_are_outvoted = False
-        """Whether `wrong_clocks` once were half of the voters. Log time never goes back."""
+        """Whether `wrong_clocks` ever made up half of the voters. It stays set, since log time never goes back."""
         self.history: dict[int, list[bytes]] = {}
         """By index, the items that every history must have."""
         self.is_unscripted = False
-        """No test forges messages, or reaches past the loop of a node. Some checks hold only then."""
+        """True if no test forges messages or bypasses a node's loop. Some checks hold only then."""
         self.rules: RaftRules | None = None
         """None until `check_each_step`."""
         self.needs_pre_vote = True
         """Whether a node that reaches no majority must keep its term."""
         self.leaders: dict[int, str] = {}
-        """By term."""
+        """The leader of each term."""
         self.decided: dict[int, Decided] = {}
         """By index, everything that was ever applied anywhere."""
         self.digests: dict[int, bytes] = {}
-        """By index, the chain digest of whoever was there first."""
+        """The chain digest at each index, from the first node that applied it."""
         self.executed: dict[tuple[str, int], int] = {}
         """By (origin, sequence), the index at which the submission was executed."""
         self.refused: set[tuple[str, int]] = set()
         self.skipped: dict[tuple[str, int], str] = {}
         """The stamped copies in `executed` that did nothing, each with the reason."""
         self.answers: list[Execution] = []
-        """What clients were told."""
+        """The executions that were reported to clients."""
         self.events: Counter[str] = Counter()
-        """By kind, and by reason where there is one, what the exchange told. It is counted at the end."""
+        """The exchange's events by kind, and by reason where there is one. They are counted at the end."""
         self.commands: Counter[str] = Counter()
-        """By op, what was executed. It is counted at the end too."""
+        """The executed commands by op. They are counted at the end."""
         self.recoveries: Counter[str] = Counter()
-        """By the names in reach.py."""
+        """How often each kind of recovery happened, by the names in reach.py."""
         self.halts: Counter[str] = Counter()
-        """By code, how often a process ended by itself or would not start."""
+        """How often a process halted or failed to start, by error code."""
         self.submissions = 0
         """How many commands clients have sent to nodes that ran, taken or not."""
         self.checks_made = 0
         self.needs_durability = True
-        """A test of a cluster that was told to forget may switch that check off."""
+        """Whether durability is checked. A test whose cluster is meant to lose data switches it off."""
         self.wrong_clocks: Sequence[str] | None = None
         """Nodes whose wall clocks may be wrong by any amount; None where nothing is known of the clocks."""
         self.tainted: set[str] = set()
@@ -228,7 +228,7 @@ class Invariants:
             require(has_committed, f"{what}, before it has committed an entry of term {term}")
 
     def message_sent(self, node: Machine, peer: str, message: Message) -> None:
-        """It may acknowledge entries, vote, tell others what is committed, or transfer leadership."""
+        """Checks a message that may acknowledge entries, vote, announce a commit, or transfer leadership."""
         if isinstance(message, TimeoutNow):
             self._transfers.add((peer, message.term + 1))
         elif type(message) is AppendReply and message.success:
@@ -266,7 +266,7 @@ class Invariants:
             self._committed_index = index
 
     def node_ticked(self, node: Machine) -> None:
-        """Time has passed."""
+        """Checks a node after a tick of its timer."""
         for peer in self._cluster.network.reaching(node.node_id):
             self.message_received(node, peer)
         if node.raft.leads and self._is_alone(node):
@@ -299,7 +299,7 @@ class Invariants:
         self._seen[node.node_id].heard[peer] = self._cluster.scheduler.now
 
     def node_resumed(self, node: Machine) -> None:
-        """It could do nothing while it was stopped."""
+        """Notes that a node was resumed. The time for which it was paused does not count against it."""
         self._seen[node.node_id].heard = self._all_now(node)
 
     def _all_now(self, node: Machine) -> dict[str, float]:
@@ -307,13 +307,13 @@ class Invariants:
         return dict.fromkeys(peers, self._cluster.scheduler.now)
 
     def taken(self, origin: str, first_sequence: int, raw_commands: Sequence[bytes]) -> None:
-        """A node's intake took these commands."""
+        """Records the commands that a node's intake has taken."""
         for sequence, raw in enumerate(raw_commands, first_sequence):
             require((origin, sequence) not in self._taken, f"{origin} gave the number {sequence} twice")
             self._taken[origin, sequence] = raw
 
     def entry_comes(self, node: Machine, index: int, entry: bytes | None) -> None:
-        """Before an entry is applied."""
+        """Checks an entry just before the node applies it."""
         name, seen = node.node_id, self._seen[node.node_id]
         require(index == seen.applied_index + 1, f"{name} applied {index} after {seen.applied_index}")
         seen.applied_index = index
@@ -343,7 +343,7 @@ class Invariants:
                 require(is_known, f"{run.origin}/{sequence} at {index} is not what anybody submitted")
 
     def entry_applied(self, node: Machine, index: int, result: EntryResult) -> None:
-        """After it was applied."""
+        """Checks the node's state after it has applied an entry."""
         if node.node_id in self.tainted:
             return
         self._check_digest(node, index)
@@ -379,7 +379,7 @@ class Invariants:
         if wrong is None or 2 * len(wrong) >= len(self._cluster.member_ids) or self._clocks_are_outvoted:
             return
         cluster = self._cluster
-        # A clock that is not heard any more goes on at the rate of the monotonic clock of whoever heard it.
+        # The estimate of a silent peer's clock advances with the monotonic clock of the node that last heard it.
         drift_ns = int(cluster.settings.clock_drift * (cluster.scheduler.now - cluster.started_at) * 1e9)
         latest_ns = cluster.scheduler.time_ns + MAX_CLOCK_ERROR_NS + drift_ns
         ahead_ns = node.state.exchange.time - latest_ns
@@ -388,7 +388,7 @@ class Invariants:
     # Final checks.
 
     def finished(self) -> None:
-        """Every member has everything that was ever applied anywhere, and nothing else."""
+        """Checks that every member has all entries that were ever applied anywhere, and no others."""
         members = self._cluster.members
         last = max(self.decided, default=0)
         for node in members:

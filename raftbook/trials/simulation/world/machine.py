@@ -31,14 +31,14 @@ MAX_CLOCK_ERROR_NS: Final = 50_000_000
 
 
 class Machine(ABC):
-    """One member: a disk that outlives it, and while it runs a process. `life` numbers its processes."""
+    """A member's machine: a disk, and at most one running process. `life` numbers its processes."""
 
     def __init__(self, machine: str, seed: int, settings: ClusterSettings, scheduler: Scheduler) -> None:
         """`machine` is the id of the node, or that and a suffix such as `@2` if another machine has the same."""
         self.machine = machine
         self.node_id = node_id = machine.partition("@")[0]
         self.protocol_version = PROTOCOL_VERSION
-        """The newest that it speaks."""
+        """The newest version of the peer protocol that the node speaks."""
         is_early = int(node_id.removeprefix("n")) <= settings.earlier_releases
         self.newest_level = settings.earlier_level if is_early else NEWEST_LEVEL
         """The newest feature level that its program knows."""
@@ -49,11 +49,11 @@ class Machine(ABC):
         self.journals: dict[SimulatedDisk, Journal] = {}
         """For each disk that it had, the journal of the current process, or as the last one left it."""
         self.crash_in: int | None = None
-        """After how many crash points the process is killed. Those of `crash_kinds` count, or all if that is None."""
+        """The number of crash points until the process is killed. Only `crash_kinds` count, unless it is None."""
         self.crash_kinds: frozenset[str] | None = None
         self.crash_loses_power = False
         self.fork_fault: Literal["refused", "killed", "hangs"] | None = None
-        """The fate of the children that would write its snapshots."""
+        """The fault, if any, of the child processes that write snapshots."""
         self.member: Member
         self.raft: RaftNode
         self.intake: Intake
@@ -74,7 +74,7 @@ class Machine(ABC):
         self.is_paused = self.is_stopping = self.owes_flush = False
         self.has_open_doors = True
         self.is_blocked = False
-        """Its loop writes a batch, and does nothing else until that is on the disk."""
+        """Whether the loop is blocked until a batch that it writes is on disk."""
         self.applied: list[tuple[int, bytes]] = []
         """Entries that the current process applied itself. Earlier ones came with its files or a snapshot."""
         self.restored_at: list[int] = []
@@ -82,10 +82,10 @@ class Machine(ABC):
         self.failure: RaftbookError | None = None
         """Why the last process ended by itself, or would not start."""
         self.waiting: dict[tuple[str, int], Callable[[Execution], None]] = {}
-        """Clients that wait for the execution of a dot at the present process."""
+        """The callbacks of clients that wait for an execution at this process, by (origin, sequence)."""
         self._backlog: deque[Callable[[], object]] = deque()
         self.connected_at: dict[str, float] = {}
-        """By peer, when the newest connection came about."""
+        """When the newest connection to each peer was opened."""
         self.foreign: dict[str, tuple[float, str]] = {}
         """By peer: when and why the handshake last refused it."""
         self._is_open = False
@@ -94,7 +94,7 @@ class Machine(ABC):
         self.disk = SimulatedDisk()
         self.disk.on_operation = lambda operation, _name: self.crash_point(operation)
 
-    # How it stands.
+    # State.
 
     @property
     def journal(self) -> Journal:
@@ -106,7 +106,7 @@ class Machine(ABC):
 
     @property
     def state(self) -> StateMachine:
-        """It outlives its process here."""
+        """The node's state machine. In the simulator, it stays readable after the process has ended."""
         return self.member.state if hasattr(self, "member") else StateMachine()
 
     @property
@@ -115,7 +115,7 @@ class Machine(ABC):
 
     @property
     def is_silent(self) -> bool:
-        """Its process is stopped, or its loop waits for a disk that hangs."""
+        """Whether the process is paused, or its loop waits for a disk that hangs."""
         return self.is_paused or (self.is_blocked and self.is_disk_stalled)
 
     @property
@@ -128,12 +128,12 @@ class Machine(ABC):
 
     @property
     def has_kept_its_vote(self) -> bool:
-        """Its process began with a vote, and has never had to recover it."""
+        """Whether the process began with a vote, and has never had to recover it."""
         return self._folder.is_voter and not self.raft.is_old_copy
 
     @property
     def is_durably_trusted(self) -> bool:
-        """It may vote and has a log, and a loss of power would not change that."""
+        """Whether the node may vote and has a log, and a loss of power would not change that."""
         wal = self._folder.wal
         return self.raft.is_trusted and wal.durable_index > 0 and wal.durable_position >= wal.position
 
@@ -150,7 +150,7 @@ class Machine(ABC):
         return any(watermarks.get(origin, 0) + 1 in items for origin, items in pending.items())
 
     def hello(self, peer: Machine) -> Hello:
-        """What it says to `peer`."""
+        """Returns the node's handshake message for `peer`."""
         version = min(self.protocol_version, peer.protocol_version)
         return Hello(version, CLUSTER_NAME, self.node_id, self._start_ns, self.member.identity.is_fresh, 1)
 
@@ -161,10 +161,10 @@ class Machine(ABC):
     def wall_clock_ns(self) -> int:
         return self._scheduler.time_ns + self.wall_clock_ahead_ns
 
-    # What happens to it. node.py says what follows.
+    # Events. node.py implements them.
 
     def run(self, action: Callable[[], object]) -> None:
-        """Something happens to the process, now or when it is resumed."""
+        """Runs `action` in the process: now, or when the process is resumed."""
         if not self.is_running:
             return
         if self.is_paused or self.is_blocked:
@@ -173,7 +173,7 @@ class Machine(ABC):
             self._guard(action)
 
     def later(self, delay_s: float, action: Callable[[], object]) -> None:
-        """An action of the present process."""
+        """Schedules `action` in the current process."""
         life = self.life
 
         def act() -> None:

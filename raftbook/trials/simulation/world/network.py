@@ -30,7 +30,7 @@ REDIAL_S: Final = (0.05, 0.5)
 
 @dataclass(slots=True, eq=False)
 class _Connection:
-    """A connection. `up` holds the ends that consider it open."""
+    """A connection between two machines. `up` holds the ends that consider it open."""
 
     ends: tuple[str, str]
     waiting: dict[str, deque[tuple[float, Message]]]
@@ -43,9 +43,9 @@ class SimulatedNetwork:
     def __init__(self, scheduler: Scheduler, random_source: Random, delay_s: tuple[float, float]) -> None:
         self.delay_s = delay_s
         self.link_delay_s: dict[tuple[str, str], tuple[float, float]] = {}
-        """By (sender, receiver), where a direction is slower than the rest."""
+        """Delay ranges by (sender, receiver), for directions that are slower than the rest."""
         self.max_waiting_messages = 10_000
-        """On the way in one direction; one more, and the connection breaks."""
+        """The most messages in flight in one direction. One more breaks the connection."""
         self.messages_sent = 0
         self.twins_refused = 0
         self.message_filter: Callable[[str, str, Message], bool] | None = None
@@ -70,7 +70,7 @@ class SimulatedNetwork:
     # Calls from nodes.
 
     def connected(self, node_id: str) -> tuple[str, ...]:
-        """The peers that it can send to, sorted."""
+        """Returns the peers that the node can send to, sorted."""
         return tuple(sorted(self._links[node_id]))
 
     def machine_of(self, peer: str, seen_from: str) -> str:
@@ -210,7 +210,7 @@ class SimulatedNetwork:
             self._deliver(connection, _other(connection.ends, node.machine), node.machine)
 
     def _deliver(self, connection: _Connection, sender: str, receiver: str) -> None:
-        """Hand over what has arrived."""
+        """Delivers the messages whose arrival time has come."""
         if (sender, receiver) in self._cut or receiver not in connection.up:
             return
         waiting = connection.waiting[receiver]

@@ -57,14 +57,14 @@ class SimulatedNode(Machine):
         self.checks = checks
         self._cluster = cluster
         self._hangs = False
-        """It is blocked until `resume_disk`."""
+        """Whether the loop is blocked until `resume_disk`."""
         self._loops: list[ProcessLoop] = []
         self._history_folder: TemporaryDirectory[str] | None = None
 
     # Its process.
 
     def start(self) -> bool:
-        """Start a process on what the disk holds; False if it would not start, and `failure` says why."""
+        """Starts a process from the disk. Returns False if it fails to start; `failure` then says why."""
         assert not self.is_running
         self.life += 1
         self.is_running = True
@@ -153,7 +153,7 @@ class SimulatedNode(Machine):
             self._history_folder = None
 
     def close(self) -> None:
-        """The simulation is over."""
+        """Releases the node's resources at the end of the simulation."""
         for loop in self._loops:
             loop.close()
             loop.discard_tasks()
@@ -167,11 +167,11 @@ class SimulatedNode(Machine):
         return settings._replace(release=Release("earlier", self.newest_level), founders=founders)
 
     def kill(self) -> None:
-        """SIGKILL: the process is gone, what it wrote stays."""
+        """Kills the process as SIGKILL does. What it has written stays."""
         self._die(silently=False)
 
     def lose_power(self) -> None:
-        """What was not synced is lost, torn or kept, as the seed says."""
+        """Cuts the power. The seed decides whether unsynced data is lost, torn or kept."""
         self._die(silently=True)
         self.disk.lose_power(self.random)
 
@@ -193,19 +193,19 @@ class SimulatedNode(Machine):
         raise ProcessEnded
 
     def wipe(self) -> None:
-        """A new, empty disk."""
+        """Gives the machine a new, empty disk."""
         self.checks.disk_replaced(self)
         assert not self.is_running
         self._renew_disk()
         self.kill_history(loses_file=True)
 
     def restart(self) -> None:
-        """Killed and started at once."""
+        """Kills the process, and starts a new one at once."""
         self.kill()
         self.start()
 
     def pause(self) -> None:
-        """SIGSTOP."""
+        """Pauses the process, as SIGSTOP does."""
         self.is_paused = True
         self._fall_silent()
 
@@ -219,7 +219,7 @@ class SimulatedNode(Machine):
         self._cluster.scheduler.after(IDLE_TIMEOUT_S, give_up)
 
     def resume(self) -> None:
-        """SIGCONT: whatever came meanwhile is waiting."""
+        """Resumes the process, as SIGCONT does. It then handles what arrived meanwhile."""
         if not self.is_paused:
             return
         self.is_paused = False
@@ -227,7 +227,7 @@ class SimulatedNode(Machine):
         self._work_off_backlog()
 
     def block(self, duration_s: float, then: Callable[[], None]) -> None:
-        """The loop waits so long for the disk, or until `resume_disk`. Then it calls `then` before anything else."""
+        """Blocks the loop on the disk for `duration_s`, or until `resume_disk`. Then calls `then` first of all."""
         self.is_blocked = True
         self._backlog.appendleft(then)
         life = self.life
@@ -296,7 +296,7 @@ class SimulatedNode(Machine):
         self.crash_in -= 1
 
     def stall_disk(self) -> None:
-        """No batch is finished until `resume_disk`."""
+        """Makes the disk hang: no batch finishes until `resume_disk`."""
         self.is_disk_stalled = True
 
     def resume_disk(self) -> None:
@@ -312,7 +312,7 @@ class SimulatedNode(Machine):
     def enter(
         self, commands: Sequence[Command | DoorRefusal], origin: str | None = None, stamps: Sequence[bytes] = ()
     ) -> int:
-        """A client's commands; returns the sequence of the first. `origin` may be that of batches."""
+        """Submits a client's commands, and returns the first sequence. `origin` may be the origin for batches."""
         if not self.has_open_doors:
             raise BusyError("the node stops")
         encoded = self.member.encoded(commands)
@@ -330,7 +330,7 @@ class SimulatedNode(Machine):
         return self._taken(self.service.submissions.take((), encoded), [raw for _, raw in encoded])
 
     def submit(self, raw_commands: Sequence[bytes]) -> tuple[str, int]:
-        """Encoded commands straight into the intake; returns the first dot."""
+        """Adds encoded commands straight to the intake. Returns the (origin, sequence) of the first."""
         first_sequence = self.intake.submit([("account", raw) for raw in raw_commands])
         self.service.loop.on_taken()
         return self.member.origin, self._taken(first_sequence, raw_commands)
@@ -341,7 +341,7 @@ class SimulatedNode(Machine):
         return first_sequence
 
     def propose(self, entry: bytes) -> int:
-        """Straight into the log, past intake and sequencer."""
+        """Appends an entry straight to the log, bypassing the intake and the sequencer."""
         index = self.raft.propose(entry)
         self.service.loop.schedule_step()
         return index
@@ -351,7 +351,7 @@ class SimulatedNode(Machine):
         self.service.loop.schedule_step()
 
     def stop(self, then: Callable[[], None] = lambda: None) -> None:
-        """SIGTERM. It calls `then` when the process has ended cleanly."""
+        """Stops the process as SIGTERM does. Calls `then` when it has ended cleanly."""
 
         async def close_doors() -> None:
             self.has_open_doors = False

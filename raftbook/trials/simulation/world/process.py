@@ -1,4 +1,4 @@
-"""The surroundings of a simulated node: its transport, its thread and its children. They decide nothing for it."""
+"""The simulated transport, writer thread and child processes of a node. They hold none of the node's logic."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ class SimulatedTransport:
         return tuple(peer for peer in peers if self.send(peer, message))
 
     def expect_flush(self) -> None:
-        """Messages leave at once here. The real transport holds them back until `flush`, so that must follow."""
+        """Notes that a `flush` must follow. Messages leave at once here, but the real transport holds them back."""
         self._node.owes_flush = True
 
     def flush(self) -> None:
@@ -80,7 +80,7 @@ class SimulatedTransport:
 
 
 class WatchedService(NodeService):
-    """The node of production. It only lets the checks look on."""
+    """The production NodeService, with hooks for the checks."""
 
     last_result: EntryResult
     has_stepped = False
@@ -156,14 +156,14 @@ def _raises_level(entry: bytes) -> bool:
 
 
 def check_level(node: Machine, state: StateMachine) -> None:
-    """What the engine of the release that the node runs would do."""
+    """Fails as the engine of the node's release would, if the state has a feature level that it does not know."""
     if state.exchange.feature_level > node.newest_level:
         raise LevelUnknownError(f"{node.node_id} knows only the levels up to {node.newest_level}")
 
 
 @dataclass(eq=False)
 class SimulatedWorker:
-    """The thread of the log writer. Each piece of work is done in one moment, when the disk's time has passed."""
+    """The simulated thread of the log writer. Each job runs in one instant, after the disk's delay."""
 
     _node: Machine
     _wal: WriteAheadLog
@@ -208,7 +208,7 @@ class SimulatedWorker:
             self._finish()
 
     def break_off(self) -> None:
-        """The process dies: often in the middle of its work, which is then done in part."""
+        """Ends the thread when its process dies. Often, the current job is then done only in part."""
         if self._work is not None and self._node.random.random() < 0.7:
             self._node.disk.fail_after = self._node.random.randrange(4)
             with contextlib.suppress(PowerLossError, StorageError):

@@ -130,7 +130,7 @@ class RaftRules:
             require(first == peer, f"{name} votes for {first} and for {peer} in term {message.term}")
 
     def check(self, node: Machine) -> None:
-        """Judges what the node has changed since the last check."""
+        """Checks the node's changes since the last check."""
         process, journal = self._processes[node], node.journal
         if (journal.term, journal.voted_for) != process.ballot:
             self._check_ballot(node, process)

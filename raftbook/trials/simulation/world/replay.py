@@ -1,4 +1,4 @@
-"""Executes the whole log of a cluster again, and judges by it what the nodes and their clients were told.
+"""Executes the whole log of a cluster again, and compares the result with the nodes' states and answers.
 
 The log goes through the engine, which must give the digests and states of the nodes again, and the answers of their
 clients. One command after the other, it also goes through the naive engine, which follows the matching rules alone.
@@ -34,7 +34,7 @@ PAUSED_STOPS: Final = "trade_broken: stops are paused"
 
 
 class InvariantError(AssertionError):
-    """Something that must always hold does not."""
+    """An invariant was violated."""
 
 
 def require(holds: object, message: str) -> None:
@@ -58,7 +58,7 @@ def replay(
     states: Mapping[str, StateMachine],
     settings: ClusterSettings,
 ) -> tuple[Counter[str], Counter[str]]:
-    """How often each command was executed; how often each event happened, and each kind of step of a schedule.
+    """Replays and checks the log. Returns the counts of commands, and those of events and schedule steps.
 
     `digests` are by index; `states` are those of the nodes at the end of the log.
 
@@ -104,7 +104,7 @@ def replay(
 
 
 def _executed_part(entry: Entry, result: EntryResult) -> Entry:
-    """The entry with only the commands that it has executed."""
+    """Returns the entry without the commands that were not executed."""
     logged = {
         (run.origin, sequence): command
         for run in entry.runs
@@ -125,7 +125,7 @@ def _ops_of(logged: LoggedCommand) -> list[str]:
 
 
 def followed(mirror: Mirror | None, exchange: Exchange, result: EntryResult) -> Mirror | None:
-    """The mirror after the exchange's latest entry. It begins as soon as the exchange has a tape."""
+    """Returns the mirror, updated with the exchange's latest entry. It is created once the exchange has a tape."""
     try:
         if mirror is None and exchange.feature_level >= TAPE_LEVEL:
             return Mirror(encode_books(exchange), exchange.log_index, exchange.time)
@@ -137,7 +137,7 @@ def followed(mirror: Mirror | None, exchange: Exchange, result: EntryResult) -> 
 
 
 def _without_words(execution: Execution) -> Execution:
-    """The naive engine explains nothing."""
+    """Removes the explanatory texts, since the naive engine writes none."""
     events = (replace(event, detail=None) if isinstance(event, Rejection) else event for event in execution.events)
     return execution.replaced(events=tuple(events))
 

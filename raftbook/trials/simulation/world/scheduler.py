@@ -1,4 +1,4 @@
-"""Virtual time: actions at moments, in one thread."""
+"""Schedules actions in virtual time, in one thread."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class Scheduler:
     def __init__(self) -> None:
         self.now = 1000.0
         self.skipped_ns = 0
-        """Time that has passed on all wall clocks, and on no other."""
+        """Time that was skipped: it has passed on all wall clocks, but not on the monotonic clocks."""
         self._queue: list[tuple[float, int, Callable[[], None]]] = []
         self._tickets = count()
 

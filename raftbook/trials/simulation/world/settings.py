@@ -21,9 +21,9 @@ class ClusterSettings(NamedTuple):
     member_count: int = 3
     raft: RaftSettings = RaftSettings()
     delay_s: tuple[float, float] = (0.0005, 0.003)
-    """Of a message, from one node to another."""
+    """The range of a message's delay between two nodes."""
     sync_s: tuple[float, float] = (0.001, 0.006)
-    """Of writing and syncing a batch."""
+    """The range of the time to write and sync a batch."""
     longest_installation_s: float = 0.0
     """The longest time that it takes to prepare a snapshot from a peer."""
     snapshot_entries: int = 10**9
@@ -32,7 +32,7 @@ class ClusterSettings(NamedTuple):
     stop_snapshot_log_bytes: int = 0
     retain_log_bytes: int = 1 << 50
     timers_late_s: float = 0.01
-    """Timers come late by up to so much."""
+    """The longest delay of a timer."""
     sequencer: SequencerLimits = SequencerLimits()
     intake: IntakeLimits = IntakeLimits()
     founding_commands: tuple[bytes, ...] = ()
@@ -45,16 +45,16 @@ class ClusterSettings(NamedTuple):
     cluster_id: str | None = None
     zeros_bytes: int = 0
     earlier_releases: int = 0
-    """So many nodes begin with a release that does not know the newest feature level."""
+    """The number of nodes that begin with a release that does not know the newest feature level."""
     earlier_level: int = 1
-    """The newest that this release knows."""
+    """The newest feature level that the earlier release knows."""
     closed_orders_kept: int = CLOSED_ORDERS_KEPT
-    """The limits on the reports of FIX sessions are multiples of it."""
+    """The number of closed orders kept. The limits on the reports of FIX sessions are multiples of it."""
     clock_drift: float = 0.0
     """Monotonic clocks run too fast or too slow by up to this share."""
     reports_kept: int = 50_000
     history_pause_s: float = 60.0
-    """The process of a history rests so long between its steps, unless the node waits for it."""
+    """The pause between two steps of a history's process, unless the node waits for that process."""
 
 
 def add_node(node_id: str, port: int = 0, *, is_voter: bool = False) -> AddNode:

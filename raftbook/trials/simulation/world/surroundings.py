@@ -24,23 +24,23 @@ class Surroundings(Generic[Node_co]):
         self.scheduler = Scheduler()
         self.started_at = self.scheduler.now
         self.member_ids = tuple(f"n{number}" for number in range(1, self.settings.member_count + 1))
-        """The founders."""
+        """The ids of the founders."""
         self.random = random.Random(f"{seed}/cluster")  # noqa: S311 (repeatable numbers are wanted, not secret ones)
         network_random = random.Random(f"{seed}/network")  # noqa: S311
         self.network = SimulatedNetwork(self.scheduler, network_random, self.settings.delay_s)
         self.crash_points: Counter[str] = Counter()
-        """By kind, how often a process was killed just before such a thing."""
+        """How often a process was killed at each kind of crash point."""
         self.protocol_errors = 0
         self.refused_handshakes = 0
         self.entered: Node_co | None = None
-        """Whose process runs now."""
+        """The node whose process is running now."""
         self.nodes: dict[str, Node_co] = {}
-        """By machine."""
+        """The nodes by the name of their machine."""
         self._trace = hashlib.blake2b(digest_size=16)
         self.story: list[str] | None = None
-        """What happened, in words, where a test sets this to a list."""
+        """A readable record of what happened. It is kept only if a test sets this to a list."""
 
-    # How everyone stands.
+    # State.
 
     @property
     def running(self) -> list[Node_co]:
@@ -59,7 +59,7 @@ class Surroundings(Generic[Node_co]):
 
     @property
     def table(self) -> dict[str, NodeRecord]:
-        """The nodes that the log names, by that state."""
+        """Returns the nodes that the log names, in the newest state that any node has."""
         return max((node.state for node in self.nodes.values()), key=lambda state: state.index).exchange.nodes
 
     def others(self, *nodes: Machine) -> list[Node_co]:
@@ -79,5 +79,5 @@ class Surroundings(Generic[Node_co]):
 
     @property
     def trace_digest(self) -> str:
-        """Of every message and event so far, with its time."""
+        """Returns a hash of all messages and events so far, with their times."""
         return self._trace.hexdigest()
