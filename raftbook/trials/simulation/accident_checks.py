@@ -1,4 +1,4 @@
-"""What must hold even if the operator makes mistakes: nothing that was acknowledged is lost or forked in silence.
+"""Invariants under operator mistakes: nothing that was acknowledged is silently lost or forked.
 
 After an accident there may be several clusters and several logs, so most checks of invariants.py do not apply.
 These do:
@@ -8,9 +8,9 @@ These do:
   entry to compare. If it goes wrong there, some node has to say so in the end.
 - **Stored**: an entry is on the disks of a majority when its leader executes it.
 - **Apart**: a command that was entered in one cluster is not executed in another. Nodes of other clusters stop no node
-  that has an id, unless that votes alone.
+  that has a cluster id, unless it is the only voter.
 - **No second founding**: no node founds a cluster while it could reach a member.
-- **No vote from an old copy**: not for a peer that has seen the node with more.
+- **No vote from an old copy**: a node does not vote for a peer that has seen it with a longer log.
 - **Loud**: at the end, every cluster that works has all that was acknowledged under its id, or some node has said that
   the logs differ, or that a node runs twice.
 
@@ -37,7 +37,7 @@ from raftbook.trials.simulation.world.surroundings import Surroundings
 from raftbook.vocabulary.execution import EntryResult
 
 WRITTEN_DOWN_S: Final = 1.0
-"""A node has written down what it knew to be committed so long ago."""
+"""The time within which a node must store a commit index that it knows."""
 CONNECTING_S: Final = 0.01
 """The two ends learn of a connection within this time of each other."""
 
@@ -63,20 +63,20 @@ class AccidentChecks(Invariants):
     def __init__(self, cluster: Surroundings[Machine]) -> None:
         super().__init__(cluster)
         self.has_copies = False
-        """Some node has run from a copy of its folder, or on two machines."""
+        """Whether some node has run from a copy of its folder, or on two machines."""
         self.beyond_help: set[str] = set()
-        """How acknowledged commands were lost, where no node could notice it."""
+        """The causes by which acknowledged commands were lost in a way that no node could notice."""
         self.acknowledged: list[_Acknowledged] = []
         self._is_loud = False
         self._is_mixed = False
-        """A node has continued its snapshot with the entries of another log."""
+        """Whether a node has continued its snapshot with the entries of another log."""
         self._machines: dict[tuple[str, str], Machine] = {}
-        """By the ids of cluster and node, the first that had them."""
+        """The first machine that had each (cluster id, node id)."""
         self._executed: dict[str, _Known] = {}
-        """By machine, for its present process."""
+        """The last state that each machine's current process has reached."""
         self._known: dict[SimulatedDisk, _Known] = {}
         self._digests_before: dict[bytes, bytes] = {}
-        """By entry."""
+        """The digest of the state before each entry."""
         self._entered_in: dict[tuple[str, int], str | None] = {}
         self._within_reach: dict[str, dict[Machine, int]] = {}
         """By machine that may found a cluster: the members that it could reach since its start, with their `life`."""
@@ -84,7 +84,7 @@ class AccidentChecks(Invariants):
 
     @property
     def entry_count(self) -> int:
-        """Of those with commands, in all logs."""
+        """The number of entries with commands, in all logs."""
         return len(self._digests_before)
 
     # What the operator does.
@@ -93,7 +93,7 @@ class AccidentChecks(Invariants):
         self._known.pop(node.disk, None)
 
     def power_lost(self, node: Machine) -> None:
-        """Its peers need seconds to notice, and do not dial it before."""
+        """Notes a power loss. The node's peers need seconds to notice it, and do not redial before then."""
         self.network_changed()
         self._unreachable_until[node.machine] = self._cluster.scheduler.now + IDLE_TIMEOUT_S
 
@@ -204,7 +204,7 @@ class AccidentChecks(Invariants):
     def node_ticked(self, node: Machine) -> None: ...
     def message_received(self, node: Machine, peer: str) -> None: ...
 
-    # What must hold when all is over.
+    # Final checks.
 
     def finished(self) -> None:
         cluster = self._cluster

@@ -1,4 +1,4 @@
-"""The life of a cluster whose operator makes mistakes, at any moment. accident_checks.py says what must hold.
+"""The life of a cluster whose operator makes mistakes, at any moment. accident_checks.py has the invariants.
 
 Any two machines can meet here, whatever cluster they belong to. So it is worse than a real network, where a node is
 only found at addresses that somebody knows.
@@ -29,13 +29,13 @@ MOST_MACHINES: Final = 8
 PACE_S: Final = 0.15
 """Mean time between two steps of the operator, and between two commands of clients."""
 AFTERMATH_S: Final = 4.0
-"""At the end, all machines run and reach each other for so long."""
+"""The length of the final period, in which all machines run and reach each other."""
 
 Files = dict[str, bytes]
 
 
 class Operator:
-    """Each seed has some of the accidents, and some ordinary work and faults between them."""
+    """A careless operator. Each seed has some of the accidents, with ordinary work and faults between them."""
 
     def __init__(self, cluster: SimulatedCluster, checks: AccidentChecks, only: tuple[str, ...] | None = None) -> None:
         self._cluster = cluster
@@ -79,7 +79,7 @@ class Operator:
             self._cluster.run_for(self._random.expovariate(1 / PACE_S))
 
     def start_everything(self) -> None:
-        """Also the machines that were removed, or have stopped by themselves."""
+        """Heals the network and starts all machines, including those that were removed or have halted."""
         self._cluster.note("everything runs")
         self._cluster.network.heal_all()
         for node in self._cluster.nodes.values():
@@ -142,7 +142,7 @@ class Operator:
     # Accidents.
 
     def _found_second_cluster(self) -> bool:
-        """With the same name and node ids, out of reach of the first one for now."""
+        """Founds a second cluster with the same name and node ids, cut off from the first for now."""
         cluster = self._cluster
         if len(cluster.nodes) + len(cluster.member_ids) > MOST_MACHINES:
             return False
@@ -161,7 +161,7 @@ class Operator:
         node.start()
 
     def _empty_majority(self) -> None:
-        """In half of the cases, they cannot reach the others until they have founded a cluster."""
+        """Empties the disks of a majority. Half of the time, these nodes are also cut off, and found a new cluster."""
         cluster, founders = self._cluster, self._cluster.member_ids
         nodes = [cluster.nodes[node_id] for node_id in self._random.sample(founders, len(founders) // 2 + 1)]
         if self._toss():
@@ -171,7 +171,7 @@ class Operator:
         cluster.run_for(cluster.settings.raft.founding_wait_s + 1.0)
 
     def _recover(self, node: SimulatedNode) -> bool:
-        """As `raftbook node recover` does if it reaches no majority, though that may run."""
+        """Recovers a node as `raftbook node recover` does when it reaches no majority, though one may be running."""
         self._stop(node)
         if EVIDENCE_NAME in node.disk.names() or CONFLICT_NAME in node.disk.names():
             return False
@@ -182,7 +182,7 @@ class Operator:
         return folder.is_voter
 
     def _start_twice(self, *, recovers: bool) -> bool:
-        """A copy of a folder runs on another machine."""
+        """Starts a copy of a node's folder on another machine."""
         original = self._node()
         if len(self._cluster.nodes) == MOST_MACHINES:
             return False
@@ -204,7 +204,7 @@ class Operator:
 
 
 def draw_settings(seed: int, member_count: int | None) -> ClusterSettings:
-    """In two of five lives, the cluster begins at a feature level without ids."""
+    """Draws a cluster's settings. In two of five lives, it begins at a feature level without cluster ids."""
     draw = random_of(seed, "settings")
     count = draw.choice((3, 3, 3, 3, 5, 1))
     count = member_count or count

@@ -17,7 +17,7 @@ from raftbook.trials.simulation.life import Figures, Life, Outcome, live
 from raftbook.trials.simulation.mix import Focus
 
 SEEDS_AT_ONCE = 5
-"""A process gets so many at a time. That keeps its overhead low, and still shows progress often."""
+"""The number of seeds per task of a process. It keeps the overhead low, and still shows progress often."""
 
 
 class Violation(NamedTuple):
@@ -30,7 +30,7 @@ class Violation(NamedTuple):
 
 @dataclass(slots=True, kw_only=True)
 class Summary(Figures):
-    """Lives added up."""
+    """The totals of many lives."""
 
     lives: int = 0
     recoveries_s: list[float] = field(default_factory=list)
@@ -75,7 +75,7 @@ def run_campaign(
     life: Life = live,
     on_life: Callable[[Outcome | Violation], None] = lambda _outcome: None,
 ) -> Summary:
-    """Live all `seeds`, on `processes` processes at once; `on_life` is called after each, in their order."""
+    """Runs all `seeds` in `processes` processes. Calls `on_life` after each life, in the order of the seeds."""
     summary = Summary()
     run = partial(live_or_tell, steps=steps, focus=focus, life=life)
     # Spawned, since a fork would share the caller's threads and open files.

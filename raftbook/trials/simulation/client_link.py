@@ -64,7 +64,7 @@ class Message:
     is_answered: bool = False
 
     def answer(self, answer: list[Report] | RaftbookError) -> None:
-        """Only the first answer counts."""
+        """Sets the message's answer. Later answers are ignored."""
         if not self.is_answered:
             self.is_answered = True
             self.on_answer(answer)
@@ -77,7 +77,7 @@ class ClientLink:
         self.random = random_of(cluster.seed, f"{name}/link")
         self.after = cluster.scheduler.after
         self.fault_share = 0.0
-        """The chance of each common fault."""
+        """The probability of each common fault."""
         self.loses_next_reports = False
         self._cluster = cluster
         self._last_stamped: Message | None = None
@@ -125,7 +125,7 @@ class ClientLink:
             self.after(WATCH_S, lambda: self._watch(node, life, messages, waited_s + WATCH_S))
 
     def _go_astray(self, node: SimulatedNode, messages: Sequence[Message]) -> None:
-        """The connection breaks, and the messages come late or never. A proxy may repeat stamped ones at any node."""
+        """Breaks the connection, so the messages come late or never. A proxy may repeat stamped ones at any node."""
         for message in messages:
             self.after(self._delay_s, partial(message.answer, _lost(node)))
         strays, targets = [replace(message, is_answered=True) for message in messages], [node]
@@ -198,7 +198,7 @@ class ClientLink:
         return (origin, first), errors
 
     def _refusal(self, node: SimulatedNode, command: Command) -> RaftbookError | None:
-        """Nodes differ in what they know of levels, keys and orders. So one may refuse what another has taken."""
+        """Returns this node's error for the command, if any. Nodes know different levels, keys and orders."""
         try:
             node.service.submissions.check_level(command)
         except NotEnabledError as error:

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from raftbook.client.documents import Report
 
 TIMER_S: Final = 0.001
-"""Timers come this late."""
+"""The delay of every timer."""
 
 
 class BatchShell:
@@ -37,7 +37,7 @@ class BatchShell:
         self._step()
 
     def cancel(self) -> None:
-        """The caller goes away, and the sender is not told."""
+        """Abandons the call, without telling the sender."""
         self._is_canceled = True
         self._step()
 
@@ -95,7 +95,7 @@ class SessionShell:
         self._step()
 
     def cancel(self) -> None:
-        """The caller cancels about half of the open commands."""
+        """Cancels about half of the open commands, as a caller may."""
         self._give_up([one for one in self._sender.open_commands if self._link.random.random() < 0.5])
 
     def _give_up(self, commands: Sequence[Outgoing]) -> None:

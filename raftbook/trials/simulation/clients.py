@@ -65,17 +65,17 @@ _USES: Final = {
 WAIT_S: Final = 6.0
 TIMEOUT_S: Final = 1.5
 MODES: Final = (*(Mode.CALL, Mode.PIPELINE, None) * 3, Mode.ONCE)
-"""None stands for a session."""
+"""The ways of sending, repeated by weight. None stands for a session."""
 FAULT_SHARES: Final = (0.0, 0.02, 0.1)
 UNSTAMPED_SHARE: Final = 0.2
 """The share of clients that use no stamps at any level."""
 MOMENTS_S: Final = (0.0, 0.002, 0.03, 0.3)
-"""After one of these times, a caller adds the rest of its commands, or cancels."""
+"""The delays after which a caller adds the rest of its commands, or cancels."""
 BATCH_SIZES: Final = (1, 1, 2, 5, 20)
 CARELESS_SHARE: Final = 0.03
 """The share of orders, cancels and replaces that a client sends without a look at the market."""
 ODD_SHARE: Final = 0.03
-"""Of commands other than an order flow's: new instruments, mass cancels, ticks."""
+"""The share of commands from outside the order flow: new instruments, mass cancels and ticks."""
 
 
 class SimulatedClient:
@@ -210,7 +210,7 @@ class SimulatedClient:
 
 
 def careful(commands: Iterable[Command], node: SimulatedNode, draw: Random) -> Iterator[Command]:
-    """These commands, without most of those that the node would refuse now. A refused command tests little.
+    """Yields the commands, but drops most that the node would refuse now, since a refusal tests little.
 
     A cancel of an order that is gone becomes one of an open order, so that the books stay small.
     """
@@ -242,7 +242,7 @@ def hand_in(node: SimulatedNode, commands: list[Command]) -> int | None:
 
 
 def flood(cluster: SimulatedCluster, node: SimulatedNode, size: int, number: int, mix: Mix) -> None:
-    """In the node's process: someone enters `size` commands at once, and goes away without the answers.
+    """Submits `size` commands at once, and ignores the answers. Runs in the node's process.
 
     `number` keeps the ids of several floods apart.
     """

@@ -39,7 +39,7 @@ SELDOM: Final = frozenset({"create", "rename", "remove", "sync_directory", "trun
 
 
 class Fault(NamedTuple):
-    """`do` returns False if there was nothing to do. Every seed has the faults with `always`, which let others end."""
+    """A kind of fault. `do` returns False if it did nothing. Every seed has the `always` faults, which end others."""
 
     weight: float
     do: Callable[[], bool | None]
@@ -52,16 +52,16 @@ class Nemesis:
         self._mix = mix
         self._random = cluster.random
         self._trusted: set[SimulatedNode] = set()
-        """Nodes whose disks hold a log and all that they ever promised."""
+        """The nodes whose disks hold a log, and everything that they have acknowledged or voted for."""
         self._promoted_at: dict[str, float] = {}
         self._removed_at: dict[str, float] = {}
-        """By node: when somebody last did that. The log may say so some seconds later."""
+        """When each node's removal was last requested. The command may reach the log some seconds later."""
         self._rotten: set[SimulatedNode] = set()
         """Members with flipped bits on their disks that have not started since."""
         self._times_healed = 0
         self._floods = 0
         self.wrong_clocks = self._draw_wrong_clocks()
-        """Whose wall clocks jump."""
+        """The nodes whose wall clocks may jump."""
         self.pace_s = self._random.choice(PACES_S)
         self.counts: Counter[str] = Counter()
         network = cluster.network
@@ -153,7 +153,7 @@ class Nemesis:
         self._later(LOOK_AGAIN_S, self._mind_members)
 
     def _mind_members(self) -> None:
-        """Somebody brings back what has stopped by itself: a node that was added again, or that can be rebuilt now."""
+        """Periodically restarts members that have halted: a node that was added again, or can be rebuilt now."""
         for node in self._cluster.members:
             if not node.is_running and node.failure is not None:
                 self.bring_back(node)
@@ -173,7 +173,7 @@ class Nemesis:
             node.start()
 
     def _may_lose_disk(self, node: SimulatedNode) -> bool:
-        """Whether the others that have lost nothing are still a majority, also when those have left that are to go.
+        """Whether the other nodes with intact disks are a majority, even after all pending removals.
 
         Most founders must keep a log, since those with empty disks found a cluster.
         """
@@ -197,7 +197,7 @@ class Nemesis:
         return all(2 * len({*voters} - intact) < len({*voters} - leaving) for voters in lists if name in voters)
 
     def _recent(self, entered_at: dict[str, float]) -> set[str]:
-        """The nodes whose command may still come into the log."""
+        """Returns the nodes whose entry in `entered_at` is so recent that its command may still reach the log."""
         earliest = self._cluster.scheduler.now - 2 * DEFAULT_NOT_AFTER_S
         return {node_id for node_id, moment in entered_at.items() if moment >= earliest}
 
@@ -207,7 +207,7 @@ class Nemesis:
     def _lists(self, *besides: SimulatedNode) -> list[ListedVoters]:
         return [node.journal.newest_list for node in self._cluster.others(*besides) if node.disk in node.journals]
 
-    # Whom it hits.
+    # Targets.
 
     def _node(self) -> SimulatedNode:
         return self._random.choice(list(self._cluster.nodes.values()))
@@ -254,7 +254,7 @@ class Nemesis:
     # The network.
 
     def _split(self) -> bool:
-        """In two parts, neither of which hears the other."""
+        """Splits the network into two parts that cannot hear each other."""
         ids = list(self._cluster.nodes)
         self._random.shuffle(ids)
         cut = self._random.randrange(len(ids))
@@ -263,7 +263,7 @@ class Nemesis:
         return cut > 0
 
     def _calm(self) -> None:
-        """Everything heals, and for a moment nothing else happens."""
+        """Heals all faults, and causes no new ones for a moment."""
         self.heal_everything()
         self._cluster.scheduler.run_until(lambda: self._cluster.is_healthy, self._cluster.scheduler.now + 2.0)
 
@@ -281,7 +281,7 @@ class Nemesis:
             self.bring_back(node)
 
     def _stop_cleanly(self) -> bool:
-        """SIGTERM for one node, or for all. Afterwards, its machine may lose power."""
+        """Sends SIGTERM to one node, or to all. Afterwards, the machine may lose power."""
         nodes = [node for node in self._awake() if not node.is_stopping]
         if nodes and self._random.random() < 0.5:
             nodes = [self._random.choice(nodes)]
@@ -298,7 +298,7 @@ class Nemesis:
             self._random.choice((node.kill, node.lose_power))()
 
     def _crash_point(self, node: SimulatedNode) -> None:
-        """Killed before one of its next writes, syncs, renames, removals, sends or applied entries."""
+        """Has the node killed before one of its next writes, syncs, renames, removals, sends or applied entries."""
         node.crash_loses_power = self._random.random() < 0.5
         node.crash_kinds = self._random.choice((None, SELDOM))
         node.crash_in = int(self._random.expovariate(1 / 30 if node.crash_kinds is None else 1 / 2))
@@ -310,7 +310,7 @@ class Nemesis:
             self.bring_back(node)
 
     def _restart_storm(self) -> None:
-        """Some nodes are restarted again and again, faster than anybody can be elected."""
+        """Restarts some nodes repeatedly, faster than an election can finish."""
         everyone = list(self._cluster.nodes.values())
         nodes = self._random.sample(everyone, self._random.randint(1, len(everyone)))
         for number in range(self._random.randint(3, 12)):
@@ -344,7 +344,7 @@ class Nemesis:
         self._later(self._random.uniform(0.05, 3.0), node.resume)
 
     def _transfer(self) -> bool:
-        """As when a leader gets SIGTERM."""
+        """Makes a leader transfer its leadership, as it does on SIGTERM."""
         leaders = [node for node in self._awake() if node.leads]
         if leaders:
             node = self._random.choice(leaders)
@@ -356,7 +356,7 @@ class Nemesis:
         self._later(self._random.uniform(0.5, 4.0), partial(setattr, node, "fork_fault", None))
 
     def _lose_all_histories(self) -> None:
-        """Only the logs can bring them back."""
+        """Destroys all histories, so that they must be rebuilt from the logs."""
         for node in self._cluster.nodes.values():
             node.kill_history(loses_file=True)
 
@@ -373,7 +373,7 @@ class Nemesis:
         node.disk.error_after["append"] = node.disk.error_after["overwrite"] = self._random.randrange(10)
 
     def _sync_error(self, node: SimulatedNode) -> None:
-        """The data of this sync is lost, although a later sync succeeds."""
+        """Makes a sync fail. Its data is lost, although a later sync succeeds."""
         node.disk.error_after[self._random.choice(("sync", "sync", "sync_directory"))] = self._random.randrange(10)
 
     def _disk_full(self) -> None:
@@ -401,12 +401,12 @@ class Nemesis:
     # Commands.
 
     def _flood(self, node: SimulatedNode) -> None:
-        """More commands than it can take."""
+        """Sends the node more commands than it can take."""
         self._floods += 1
         flood(self._cluster, node, self._random.choice((50, 300)), self._floods, self._mix)
 
     def _enter(self, command: Command) -> bool:
-        """An operator enters it at some node, and does not wait for the answer."""
+        """Submits an operator's command at some node, without waiting for the answer."""
         sequences: list[int | None] = []
 
         def enter(node: SimulatedNode) -> None:
@@ -418,7 +418,7 @@ class Nemesis:
         return any(sequences)
 
     def _add_node(self) -> bool:
-        """A new machine, or one that was removed, with its old files or with an empty disk."""
+        """Adds a node: a new machine, or a removed one with its old files or an empty disk."""
         cluster = self._cluster
         removed = [cluster.nodes[record.node_id] for record in cluster.table.values() if record.removed_at is not None]
         if removed and self._random.random() < 0.5:
@@ -441,7 +441,7 @@ class Nemesis:
         return self._enter(PromoteNode(node_id))
 
     def _remove_node(self) -> bool:
-        """Not while another voter has lost its disk, and perhaps nobody knows yet: fewer voters survive less."""
+        """Removes a node, unless another voter has lost its disk: fewer voters might not survive that loss."""
         node = self._node()
         voters = max(self._lists(), key=lambda listed: listed.index).voters or self._cluster.member_ids
         if not {*voters} - {node.node_id} <= {other.node_id for other in self._trusted}:
@@ -450,7 +450,7 @@ class Nemesis:
         return self._enter(RemoveNode(node.node_id))
 
     def _install(self) -> bool:
-        """A node runs another release from now on. The earlier one does not know the newest feature level."""
+        """Switches a node to another release. The earlier release does not know the newest feature level."""
         node = self._node()
         if node.is_running:
             node.kill()
@@ -469,17 +469,17 @@ class Nemesis:
         self._restart(node)
         return True
 
-    # The rest.
+    # Clocks and helpers.
 
     def _draw_wrong_clocks(self) -> tuple[str, ...]:
-        """In three of four lives a minority, which must not change log time. In the others, all nodes."""
+        """Picks the nodes with wrong clocks: in 3 of 4 lives a minority, which must not move log time; else all."""
         member_ids = self._cluster.member_ids
         if self._random.random() < 0.25:
             return member_ids
         return tuple(self._random.sample(member_ids, (len(member_ids) - 1) // 2))
 
     def _clock_jump(self) -> bool:
-        """The wall clock of one node; the monotonic clocks have their rates from the beginning."""
+        """Makes one node's wall clock jump. Monotonic clocks only drift, at rates that are fixed at the start."""
         if not self.wrong_clocks:
             return False
         jump_s = self._random.choice((0.05, 1.0, 6.0, 60.0, 3600.0)) * self._random.choice((-1, 1))
@@ -488,7 +488,7 @@ class Nemesis:
 
 
 def _vouched_bytes(name: str, data: bytes) -> int:
-    """Of a log, as much as a later record says to have been durable. Damage after that may look like a torn tail."""
+    """Returns how many bytes are known to be durable. In a log, damage after them may look like a torn tail."""
     if not is_segment_name(name):
         return len(data)
     reader = SegmentReader(data, None)

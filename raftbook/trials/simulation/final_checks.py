@@ -17,20 +17,20 @@ _AnswerT = TypeVar("_AnswerT")
 
 PROBE: Final = CancelAll("probe")
 PENDING_AT_STOP: Final = 36
-"""Every intake has room for so many commands, but not every leader or entry."""
+"""The number of commands pending at a clean stop. They fit every intake, but not every leader or entry."""
 GAP_S: Final = 90.0
 """A history must fill a gap within this time. It pauses for a minute after a failed attempt."""
 
 
 def check_idle(cluster: SimulatedCluster) -> None:
-    """An idle cluster lets no command expire, also after a pause that is longer than the life of a command."""
+    """Checks that an idle cluster lets no command expire, even after a pause longer than a command's time limit."""
     cluster.run_for(cluster.random.choice((1.0, 1.0, 1.0, 6.0)))
     dots = [(node.member.origin, node.enter([PROBE])) for node in cluster.members]
     _require_accepted(cluster, dots, "an idle cluster")
 
 
 def check_clean_stop(cluster: SimulatedCluster) -> None:
-    """A node that stops cleanly loses nothing that it has taken."""
+    """Checks that a node that stops cleanly loses no command that it has taken."""
     node = cluster.random.choice(cluster.members)
     origin = cluster.random.choice((None, node.intake.batch_origin))
     first = node.enter([PROBE] * PENDING_AT_STOP, origin)
@@ -50,7 +50,7 @@ def _require_accepted(cluster: SimulatedCluster, dots: list[tuple[str, int]], wh
 
 
 def check_histories(cluster: SimulatedCluster) -> None:
-    """Each history has the items of the log, and no lasting gap where some node can still execute the entries."""
+    """Checks that each history has the log's items, and no lasting gap that some node's replay could fill."""
     deadline, up_to = cluster.scheduler.now + GAP_S, min(node.state.index for node in cluster.members)
     candles_at: dict[int, Candles] = {}
     for node in cluster.members:
@@ -65,7 +65,7 @@ def check_histories(cluster: SimulatedCluster) -> None:
 
 
 def _replay_begins_at(node: SimulatedNode) -> int:
-    """A flipped bit may be left in an older snapshot, so such a node does not count."""
+    """Returns where a replay of the node's files can begin. A damaged disk is ruled out: old snapshots may be bad."""
     return MAX_INTEGER if node.disk.is_damaged else node.stored().rebuildable_indexes()[-1][0]
 
 

@@ -29,7 +29,7 @@ from raftbook.vocabulary.commands import AddInstrument, NewOrder, SessionLogon, 
 from raftbook.vocabulary.types import MAX_INTEGER, SESSIONS_LEVEL, Number, OrderType, SessionType, Side, TimeInForce
 
 IDLE_SESSIONS: Final = 60
-"""With these, an equal share is 32 reports."""
+"""The number of idle sessions in a burst. With them, each session's equal share is 32 reports."""
 BURST: Final = 40
 SOCKET_BYTES: Final = 2_000
 POLL_S: Final = 0.02
@@ -51,7 +51,7 @@ class _Socket:
         self.inbound, self.outbound = bytearray(), bytearray()
         self.is_closed = False
         self._unanswered = 0
-        """Requests that it has entered, less the reports that it has written."""
+        """The number of requests submitted, minus the number of reports written."""
         self.origin = node.member.origin
         self._cluster, self.node, self._life, self._ticket, self._meanings = cluster, node, node.life, ticket, meanings
         self._session = Session("X", 10.0, self._now())
@@ -161,7 +161,7 @@ def _lasting_part(report: Outgoing, cluster: SimulatedCluster) -> Outgoing:
 
 
 class FixClient:
-    """It never resets its numbers. Like an engine, it ignores early messages, and asks for them again."""
+    """A FIX client that never resets its numbers. Like a FIX engine, it drops early messages and asks for a resend."""
 
     def __init__(self, cluster: SimulatedCluster, account: str, session_type: SessionType, *, is_crowded: bool) -> None:
         self._is_crowded = is_crowded
@@ -188,7 +188,7 @@ class FixClient:
         self._is_stopped = True
 
     def _outbox(self) -> list[Outgoing]:
-        """The reports that are no longer kept are taken from those that the client has."""
+        """Returns the session's reports. Those that the cluster no longer keeps come from the client's own list."""
         state = max((node.state for node in self._cluster.members), key=lambda state: state.index)
         kept = find_session(state, self._account, None, self._type)
         if kept is None:
@@ -197,7 +197,7 @@ class FixClient:
         return [*self.reports[: kept.first_report - 1], *reports]
 
     def finish(self) -> None:
-        """In a healthy cluster: waits for the rest, checks all, and hangs up."""
+        """Waits for the remaining reports, checks them all, and disconnects. The cluster must be healthy."""
         for _ in range(20):
             if self._answers.total() >= len(self._requests) and len(self.reports) >= len(self._outbox()):
                 break
@@ -313,7 +313,7 @@ class FixClient:
                     self._answers[message.text(11)] += 1
 
     def _check_mass_cancel(self, name: str, *, is_executed: bool) -> None:
-        """A session recognizes a resent mass cancel for as long as it keeps an answer to it."""
+        """Checks that the session recognizes a resent mass cancel for as long as it keeps an answer to it."""
         earlier, self._answered_at[name] = self._answered_at.get(name), len(self.reports)
         if is_executed and earlier is not None:
             assert self._socket is not None

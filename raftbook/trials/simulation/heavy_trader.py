@@ -1,4 +1,4 @@
-"""A trader who piles up all that the venue accepts and sets it off, and the check that others are still served."""
+"""A trader who builds the heaviest load that the venue accepts, and the check that others are still served."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from raftbook.vocabulary.types import MAX_INTEGER, MOST_TIPS, NEWEST_LEVEL, Numb
 MOST_ENTRIES: Final = 40
 """The longest wait of an honest order in a healthy cluster. The time for its message to the leader does not count."""
 MEAN_PAUSE_S: Final = 15.0
-"""Between two piles, while faults happen."""
+"""The mean pause between two rounds, while faults happen."""
 
 _NAME: Final = "heavy"
 _SYMBOL: Final = "PILE"
@@ -29,7 +29,7 @@ _PRICE: Final = 100
 
 
 class HeavyTrader:
-    """It has an instrument of its own. Each of its rounds is one batch, which alternates with the node's commands."""
+    """Trades in an instrument of its own. Each round is one batch, which alternates with the node's other commands."""
 
     def __init__(self, cluster: SimulatedCluster) -> None:
         self._cluster = cluster
@@ -62,7 +62,7 @@ class HeavyTrader:
         return NewOrder(_SYMBOL, account, f"{account}-{next(self._ids)}", side, *terms)
 
     def _round(self) -> list[Command]:
-        """Icebergs, stops and plain orders, each until some are refused. Then one order meets them all."""
+        """Returns icebergs, stops and plain orders beyond the limits, and then one order that trades with them all."""
         order, most = partial(self._order, _NAME), self._most_orders
         low = [order(side, 1, _PRICE - 1) for side in Side]
         icebergs = [
@@ -80,10 +80,10 @@ class HeavyTrader:
         return [instrument, limits, *low, *icebergs, *stops, *plain, blow, CancelAll(_NAME)]
 
     def contest(self) -> int:
-        """In a healthy cluster: a round, while others trade at each node. Returns their longest wait in entries.
+        """Runs a round in a healthy cluster, while others trade at each node. Returns their longest wait in entries.
 
-        That their results are those without any limit of work is checked with the whole log (world/replay.py):
-        from feature level 6 on, the oracle has none for a command.
+        The replay of the whole log (world/replay.py) checks that no limit of work has changed their results:
+        from feature level 6 on, the oracle has no such limit for a command.
         """
         cluster = self._cluster
         leader = cluster.settle()

@@ -59,9 +59,9 @@ class Figures:
     """By cause, the lives in which an accident lost a command where no node could notice it (accident_checks.py)."""
     disk_operations: Counter[str] = field(default_factory=Counter)
     commands: Counter[str] = field(default_factory=Counter)
-    """By op, what was executed. A request of a FIX session counts for its command too."""
+    """The executed commands by op. A request of a FIX session counts for its command too."""
     events: Counter[str] = field(default_factory=Counter)
-    """By kind, and by reason where there is one, what the exchange told."""
+    """The exchange's events by kind, and by reason where there is one."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -72,7 +72,7 @@ class Outcome(Figures):
     recovery_s: float = 0.0
     convergence_s: float = 0.0
     honest_wait: int = 0
-    """In entries: the longest wait of another trader behind a heavy one."""
+    """The longest wait of another trader behind the heavy trader, in entries."""
     trace_digest: str
 
 
@@ -172,7 +172,7 @@ def _act(cluster: SimulatedCluster, nemesis: Nemesis, steps: int, *, has_pre_vot
 
 
 def _live_for_months(cluster: SimulatedCluster, nemesis: Nemesis, clients: list[SimulatedClient], steps: int) -> None:
-    """Weeks pass in a moment, between spells of trading and faults. Then no book may be overdue for the archive."""
+    """Skips weeks between periods of trading and faults. Afterwards, no book may be overdue for the archive."""
     for client in clients:
         client.start()
     for _ in range(3):
@@ -207,7 +207,7 @@ def _let_stamps_expire(cluster: SimulatedCluster, clients: list[SimulatedClient]
 
 
 def recover(cluster: SimulatedCluster, clients: list[SimulatedClient]) -> tuple[float, float]:
-    """How long it takes until an order is executed again, and until all nodes are at rest with the same state."""
+    """Returns the times until an order is executed again, and until all nodes are idle with the same state."""
     healed_at, executed_before = cluster.scheduler.now, len(cluster.checks.executed)
     for node in cluster.running:
         _probe(cluster, node)
@@ -241,13 +241,13 @@ def _appends_s(cluster: SimulatedCluster) -> float:
 
 
 def come_to_rest(cluster: SimulatedCluster) -> None:
-    """A last command may be entered while the cluster settles."""
+    """Waits until the cluster is healthy and has no work left. A last command may arrive while it settles."""
     cluster.settle()
     cluster.wait(lambda: cluster.is_healthy and not any(node.has_work_left for node in cluster.members))
 
 
 def _knows_full_disk(cluster: SimulatedCluster, node: SimulatedNode) -> bool:
-    """A node refuses orders until the next report of a peer says that its disk has room again."""
+    """Whether the node knows of a full disk. It refuses orders until that peer reports free space again."""
     heard = [node.member.heard.get(peer.node_id) for peer in cluster.members]
     return node.member.storage_full or any(one is not None and one.report.storage_full for one in heard)
 

@@ -1,6 +1,6 @@
-"""What a seed draws for its life: features, faults and sizes. The number of a seed means nothing.
+"""Draws the features, faults and sizes of a life from its seed. The number of a seed means nothing.
 
-Each life has only some of all there is, since one feature or fault can hide a bug that another one shows (Groce and
+Each life has only some of them, since one feature or fault can hide a bug that another one shows (Groce and
 others, "Swarm testing", 2012).
 """
 
@@ -53,7 +53,7 @@ SHARES: Final = dict.fromkeys(Feature, 0.5) | {Feature.HEAVY_TRADER: 0.2}
 
 
 class Mix(NamedTuple):
-    """`exotic_share` is as in OrderFlow. `faults` limits the faults to these names. Without it, they are drawn."""
+    """The choices for one life. `exotic_share` is as in OrderFlow. `faults` names the faults; by default, drawn."""
 
     settings: ClusterSettings
     features: frozenset[Feature]
@@ -103,7 +103,7 @@ def draw_mix(seed: int, focus: Focus = NO_FOCUS) -> Mix:
 
 
 def _draw_speeds(draw: Random, settings: ClusterSettings) -> ClusterSettings:
-    """The nodes share a rack, a town, a continent or only the planet. Some have slow disks, or slow histories."""
+    """Draws delays, from those within a rack to those around the world. Some clusters get slow disks or histories."""
     delay_s = draw.choices(((0.00005, 0.0002), settings.delay_s, (0.01, 0.02), (0.05, 0.07)), (2, 5, 2, 1))[0]
     sync_s = draw.choices((settings.sync_s, (0.01, 0.04)), (5, 1))[0]
     if max(delay_s[0], sync_s[0]) >= 0.01:  # With tiny entries, such a cluster would be too slow for its clients.
@@ -112,7 +112,7 @@ def _draw_speeds(draw: Random, settings: ClusterSettings) -> ClusterSettings:
 
 
 def _draw_cluster(draw: Random, count: int, earlier_level: int) -> ClusterSettings:
-    """Some clusters begin with the first release on one node or on all, and some with level 5 or a later one on all."""
+    """Draws the cluster's settings. Some begin with the first release on one or all nodes, some at level 5 or later."""
     beginnings = ((0, 1), (1, 1), (count, 1), (count, earlier_level))
     earlier_releases, earlier_level = draw.choices(beginnings, (9, 1, 1, 2))[0]
     return ClusterSettings(
@@ -146,7 +146,7 @@ def _draw_cluster(draw: Random, count: int, earlier_level: int) -> ClusterSettin
 
 
 def draw_writing(draw: Random, settings: ClusterSettings) -> ClusterSettings:
-    """How the nodes write their logs.
+    """Draws the settings with which the nodes write their logs.
 
     In a third of the lives, they do as earlier releases: they write no zeros, and no commit notice waits. In half of
     the others, the disks are so fast that a node's loop writes small batches itself.

@@ -1,4 +1,4 @@
-"""What a search has reached, and what it has never seen."""
+"""Reports which commands, refusals, events and recoveries a campaign has reached, and which it has missed."""
 
 from __future__ import annotations
 

@@ -61,15 +61,15 @@ REMEDY_STEPS: Final = 150
 MAX_SEEDS: Final = 300
 
 PYSYNCOBJ: Final = "PySyncObj"
-"""The remedy is for one of its faults; replication/PYSYNCOBJ.md has them."""
+"""Marks a remedy for a bug of PySyncObj; replication/PYSYNCOBJ.md lists these bugs."""
 OWN: Final = "own"
-"""The remedy is for something that raftbook itself must get right."""
+"""Marks a remedy for something that raftbook itself must get right."""
 ACCIDENT: Final = "accident"
-"""The remedy is for a mistake of the operator. Only lives with accidents need it."""
+"""Marks a remedy for an operator's mistake. Only lives with accidents need it."""
 
 
 class Remedy(NamedTuple):
-    """`fault` replaces `owner.attribute`. `besides` is switched off too, since it would hide the fault."""
+    """A safeguard. To switch it off, `fault` replaces `owner.attribute`. `besides` would hide that, so it goes too."""
 
     name: str
     source: str
@@ -89,7 +89,7 @@ class Remedy(NamedTuple):
 
 
 class Finding(NamedTuple):
-    """The first seed that shows the fault, and what the simulator said; `seed` None where none of `tried` did."""
+    """The first seed that shows the fault, and the simulator's message. `seed` is None if none of `tried` did."""
 
     remedy: Remedy
     seed: int | None
@@ -99,7 +99,7 @@ class Finding(NamedTuple):
 
 @contextmanager
 def without(remedy: Remedy) -> Iterator[None]:
-    """The whole process runs without this remedy."""
+    """Switches the remedy off in the whole process, until the block ends."""
     present = vars(remedy.owner)[remedy.attribute]
     with nullcontext() if remedy.besides is None else without(remedy.besides):
         setattr(remedy.owner, remedy.attribute, remedy.fault)
@@ -136,7 +136,7 @@ def find(remedy: Remedy, max_seeds: int = MAX_SEEDS, *, hint: int = 1) -> Findin
 def find_all(processes: int, on_finding: Callable[[Finding], None]) -> list[Finding]:
     """One finding for each of REMEDIES, in their order; `on_finding` is called with each."""
     findings: list[Finding] = []
-    # Spawned, so that each process has the remedies that it does not switch off.
+    # Spawned, so that each process starts with all remedies switched on.
     with spawning() as context, ProcessPoolExecutor(processes, mp_context=context) as pool:
         for remedy, found in zip(REMEDIES, pool.map(_find_numbered, range(len(REMEDIES))), strict=True):
             findings.append(Finding(remedy, *found))
@@ -166,7 +166,7 @@ REMEDIES: Final[list[Remedy]] = []
 def _remedy(
     name: str, source: str, owner: Any, attribute: str, besides: Remedy | None = None
 ) -> Callable[[Callable[..., Any]], Remedy]:
-    """The function below is the fault. Its first argument is what it replaces. Only a remedy with a name is listed."""
+    """Makes a Remedy of a faulty function, whose first argument is the original. Only named remedies are listed."""
     present = vars(owner)[attribute]
 
     def register(fault: Callable[..., Any]) -> Remedy:
@@ -195,7 +195,7 @@ def _truncating_review(review_append: Any, comparison: Comparison, *arguments: A
 
 @_remedy("nothing is committed that was not compared", PYSYNCOBJ, Comparison, "review_append")
 def _committing_review(review_append: Any, comparison: Comparison, *arguments: Any) -> Any:
-    """Believes the leader's commit index over entries that nobody compared."""
+    """Accepts the leader's commit index even for entries that were not compared."""
     review = review_append(comparison, *arguments)
     _, leader_commit_index, _ = arguments
     if not isinstance(review, Verified):
@@ -282,7 +282,7 @@ def _stubborn_core(begin: Any, core: RaftCore, **arguments: Any) -> None:
 
 @_remedy("a vote needs an up-to-date log", OWN, RaftCore, "vote_requested")
 def _vote_for_any_log(vote_requested: Any, core: RaftCore, peer: str, term: int, last_index: int, _: int) -> None:
-    """Takes the candidate's term for that of its last entry."""
+    """Uses the candidate's current term as the term of its last entry."""
     vote_requested(core, peer, term, last_index, term)
 
 
@@ -313,13 +313,13 @@ def _repeated_origin(
 
 @_remedy("a leader proposes when it has applied what it found", OWN, LeaderSide, "ready_to_propose")
 def _leads_and_means_to_stay(_: Any, node: LeaderSide) -> bool:
-    """It proposes at once, before it knows which of its entries have been executed."""
+    """Lets a new leader propose at once, before it knows which of its entries have been executed."""
     return node._leads and node._core.noop_index is not None and not node.is_transferring
 
 
 @_remedy("a dot that such a leader repeats is executed once", OWN, Exchange, "execute", _leads_and_means_to_stay)
 def _execute_everything(execute: Any, exchange: Exchange, log_index: int, raw_entry: bytes) -> Any:
-    """Whatever stands in the log is executed, as often as it stands there."""
+    """Executes every command in the log, including duplicates."""
     before = dict(exchange.watermarks)
     _, runs = split_entry(raw_entry) or (0, ())
     for run in runs:
@@ -332,7 +332,7 @@ def _execute_everything(execute: Any, exchange: Exchange, log_index: int, raw_en
 
 @_remedy("a client order id is one order", OWN, order_commands, "_repeated_order")
 def _another_order(_: Any, state: Any, request: EngineRequest, _known: Any) -> Any:
-    """A repeated order is one more order."""
+    """Enters a repeated order as a new one."""
     request.client_order_id += b"-again"
     name, registry = request.client_order_id, state.registry
     request.known_order = registry.find(request.account, name.decode()) or registry.closed.find(request.account, name)
@@ -363,14 +363,14 @@ def _propose_any(_: Any, node: LeaderSide, voters: Voters) -> int:
 
 @_remedy("the voters change one by one", OWN, proposer, "next_step", _propose_any)
 def _all_at_once(next_step: Any, leader: str, voters: Voters, wanted: Sequence[str], followers: Any) -> VoterStep:
-    """All changes of the voters in one entry."""
+    """Makes all changes of the voters in one entry."""
     step: VoterStep = next_step(leader, voters, wanted, followers)
     return step if step.voters is None else VoterStep(tuple(sorted({*wanted, leader})))
 
 
 @_remedy("a node gets its vote last", OWN, proposer, "next_step")
 def _vote_first(next_step: Any, leader: str, voters: Voters, wanted: Sequence[str], _followers: Any) -> Any:
-    """A node gets its vote at once, whatever it holds."""
+    """Gives a node its vote at once, however far its log is behind."""
     able = Follower(answers=True, is_trusted=True, missing_entries=0)
     return next_step(leader, voters, wanted, dict.fromkeys({*voters, *wanted}, able))
 
@@ -443,7 +443,7 @@ def _greets_only_empty_peers(greeted: Any, standing: Standing, peer: str, *, pee
 
 @_remedy("the commands are compared, not only their terms", ACCIDENT, Comparison, "review_append")
 def _believing_review(review_append: Any, comparison: Comparison, previous: tuple[int, int], *rest: Any) -> Any:
-    """As Raft has it: two logs that have the same term at an index are the same up to there."""
+    """Assumes, as plain Raft does, that two logs with the same term at an index are equal up to there."""
     log = comparison._log
     if log.term_at(previous[0]) == previous[1]:
         comparison.index = max(comparison.index, previous[0])
@@ -467,7 +467,7 @@ _remedy("an old copy has no vote", ACCIDENT, RaftNode, "reminded")(lambda *_: No
 
 
 def _focus(*faults: str, features: tuple[Feature, ...] = (), member_count: int = 3) -> Focus:
-    """Without faults, the seed draws them."""
+    """Returns a Focus. If no faults are named, the seed draws them."""
     return Focus(member_count, features, faults or None)
 
 
@@ -512,5 +512,5 @@ _FOCUS: Final = {
     "a snapshot has to continue the state": _focus("found a second cluster"),
     "an old copy has no vote": _focus("start from an old copy"),
 }
-"""By the name of a remedy: the lives that show it soonest."""
+"""The lives that show each remedy's fault soonest, by the name of the remedy."""
 assert _FOCUS.keys() <= {remedy.name for remedy in REMEDIES}

@@ -88,7 +88,7 @@ def _has_restarted(earlier: Traced, later: _Run) -> bool:
 
 
 def _check_order(checks: Invariants, call: Call, firsts: Mapping[Traced, _Run]) -> None:
-    """Nothing overtakes a command that its caller waits for. A stamped batch also has no holes."""
+    """Checks that nothing overtakes a command that its caller waits for, and that a stamped batch has no holes."""
     for earlier, later in combinations(firsts, 2):
         keeps_order = call.mode and not earlier.was_left_out and not _has_restarted(earlier, firsts[later])
         is_promised = firsts[earlier].stamp or firsts[later].stamp or keeps_order
