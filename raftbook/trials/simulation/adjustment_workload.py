@@ -33,7 +33,7 @@ _WHY: Final = "It was a mistake."
 
 
 class AdjustmentFlow:
-    """It needs feature level 6. It trades for `account`, which also pays the dividends."""
+    """Generates these commands, from feature level 6 on. It trades for `account`, which also pays the dividends."""
 
     def __init__(self, draw: Random, account: str) -> None:
         self._draw, self._account = draw, account
@@ -44,7 +44,7 @@ class AdjustmentFlow:
         ]
 
     def command(self, exchange: Exchange) -> Command:
-        """The next one. `exchange` is that of the client's node."""
+        """Returns the next command. `exchange` is the state of the client's node."""
         if self._opening:
             return self._opening.pop(0)
         draw, statuses = self._draw, exchange.statuses
@@ -78,7 +78,7 @@ class AdjustmentFlow:
         return cast("Command", command)
 
     def _worded(self, exchange: Exchange, number: int) -> Command:
-        """A command about a question with rules and a deadline. Every second one is yes/no."""
+        """Returns a command about a question with rules and a deadline. Every second such question is yes/no."""
         draw, name, texts = self._draw, f"POLL{number}", None if number % 2 else ("New York", "東京")
         if name not in exchange.catalog.questions:
             end_time = exchange.writer.time + draw.randint(1, 60) * SECOND_NS
@@ -93,7 +93,7 @@ class AdjustmentFlow:
         return draw.choices(kinds, (3, 3, 1, 1))[0]
 
     def _payment(self, exchange: Exchange) -> commands.CorrectPayment:
-        """Takes a little more than the account has free. A debtor gets its money back."""
+        """Returns a payment of a little more than the account has free, or one that repays the account's debt."""
         free = sum(one.free.mantissa for one in exchange.balances(self._account, MONEY))
         payer, payee = (self._account, "bank") if free >= 0 else ("bank", self._account)
         amount = Number(abs(free) + (1 if free >= 0 else 100 * 10**MONEY_DECIMALS), MONEY_DECIMALS)
@@ -106,14 +106,14 @@ class AdjustmentFlow:
         return commands.NewOrder(*names, draw.choice(tuple(Side)), OrderType.LIMIT, TimeInForce.GTC, *terms)
 
     def _stop(self, symbol: str) -> commands.NewOrder:
-        """A stop that may still wait when a trade is taken back."""
+        """Returns a stop order that may still be waiting when a trade is busted."""
         order = self._order(symbol)._replace(order_type=OrderType.STOP_LIMIT)
         if self._draw.random() < 0.5:
             return order._replace(trailing_percent=Number(self._draw.choice((5, 20)), 0))
         return order._replace(stop_price=Number(self._draw.randint(29, 33), 2))
 
     def _take_back(self, exchange: Exchange) -> commands.CorrectTrade:
-        """One of the last trades of an instrument. Now and then, it is a trade that the node does not know."""
+        """Returns a bust of one of an instrument's last trades, or sometimes of a trade that the node does not know."""
         traded = [book for book in exchange.books.values() if book.trades]
         if not traded or self._draw.random() < 0.1:
             return commands.CorrectTrade(exchange.writer.last_trade_id + 1, _WHY)

@@ -1,4 +1,4 @@
-"""Commands that an order flow never has: the mistakes of traders and operators, and those about keys."""
+"""Commands that the order flow never generates: mistakes of traders and operators, and commands about keys."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from raftbook.vocabulary.types import MAX_INTEGER, IfReached, Number, OrderType,
 
 _ONE: Final = Number(1, 0)
 _ODD: Final = commands.AddInstrument("ODD", 2, 1, Number(5, 2), _ONE, max_notional=Number(1_000, 0))
-"""Its tick and its lot are more than its last decimal place."""
+"""An instrument whose tick and lot are larger than one unit of their last decimal place."""
 _CONTRACTS: Final = ("POWER-1", "POWER-2", "POWER-3")
-"""The first ones of venue_workload.py."""
+"""The first contracts of venue_workload.py."""
 
 
 def mistake(draw: Random, account: str, name: str) -> Command:

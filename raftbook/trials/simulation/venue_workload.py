@@ -15,16 +15,16 @@ from raftbook.vocabulary.fields import Offset, Phase
 from raftbook.vocabulary.types import DAY_S, SECOND_NS, ListType, Number, Side, TimeInForce, TradingStatus
 
 PLAIN_SYMBOL: Final = "ACME"
-"""It gets schedules too, but never ends."""
+"""An instrument without money. It gets schedules too, but never ends."""
 FLOOR_TICKS: Final = -60
 CAP_TICKS: Final = 40
-"""Orders gather around the price 0. A few are beyond the floor or the cap."""
+"""The contracts' cap, in ticks. Orders cluster around the price 0, and a few are beyond the floor or the cap."""
 FIRST_DEPOSIT: Final = Number(600, 0)
 """Enough for a few orders."""
 
 
 class VenueFlow(OrderFlow):
-    """It needs feature level 4. The arguments are those of OrderFlow."""
+    """An OrderFlow with schedules and contracts. It needs feature level 4."""
 
     def __init__(
         self, seed: int, accounts: Sequence[str], prefix: str, exotic_share: float, clock: Callable[[], int]
@@ -35,7 +35,7 @@ class VenueFlow(OrderFlow):
         self._opening = self._fund()
 
     def command(self, statuses: Mapping[str, TradingStatus]) -> Command:
-        """The next one. `statuses` are those that the client's node knows."""
+        """Returns the next command. `statuses` are the instruments' statuses at the client's node."""
         first = next(self._opening, None)
         if first is not None:
             return first
@@ -71,7 +71,7 @@ class VenueFlow(OrderFlow):
         yield from self._add_contract({})
 
     def _add_contract(self, statuses: Mapping[str, TradingStatus]) -> Iterator[Command]:
-        """Another flow may have added it already."""
+        """Yields the commands that add the next contract. Another flow may have added it already."""
         self._contract_count += 1
         while statuses.get(symbol := f"POWER-{self._contract_count}") is TradingStatus.ENDED:
             self._contract_count += 1
@@ -93,7 +93,7 @@ class VenueFlow(OrderFlow):
             yield self._schedule(symbol)
 
     def _settle(self, statuses: Mapping[str, TradingStatus]) -> Iterator[Command]:
-        """Flows may disagree about the result, and some enter one too early."""
+        """Settles the contract, and adds the next. Flows may disagree about the result, and some enter it too early."""
         symbol = self._market.symbol
         if self._random.random() < 0.2:
             yield commands.Settle(symbol, Number(0, 0))

@@ -59,18 +59,18 @@ MARKET_SHARE: Final = 0.03
 IOC_SHARE: Final = 0.06
 FOK_SHARE: Final = 0.01
 POST_ONLY_SHARE: Final = 0.10
-"""Of the limit orders that may rest; the shares before it are of all commands."""
+"""The share of post-only orders among limit orders that may rest. The shares above are of all commands."""
 RETURN_SHARE: Final = 0.05
-"""Of the commands in a market that the flow has stopped: it goes on trading."""
+"""The share of commands that resume trading, in a market that the flow has stopped."""
 
 BURST_GOES_ON: Final = 0.85
 SIDE_PERSISTS: Final = 0.60
 DRIFT_SHARE: Final = 0.05
 MEAN_DISTANCE_TICKS: Final = 12
 MEAN_AGE_OF_CANCELED: Final = 60
-"""Orders of the same symbol entered since, on average, when an order is canceled."""
+"""The mean age of an order at its cancel, counted in later orders of the same symbol."""
 MEAN_LIFETIME_NS: Final = 1_500_000_000
-"""Of orders with an `expire_time`; some are so short that the order is never accepted."""
+"""The mean lifetime of orders with an `expire_time`. Some are so short that the order is never accepted."""
 
 START_PRICE_TICKS: Final = 10_000
 LOWEST_MIDDLE_TICKS: Final = 1_000
@@ -84,7 +84,7 @@ FIRST_DEPOSIT_ORDERS: Final = 10
 
 @dataclass(slots=True)
 class Market:
-    """One symbol as the flow sees it: where its middle has drifted to, and the orders placed, oldest first.
+    """The flow's view of one symbol: its drifting middle price, and the orders placed, oldest first.
 
     `placed` are those that may still rest. `status` is what the flow has made it: others, and volatility, may have
     changed it.
@@ -249,7 +249,7 @@ class OrderFlow:
         return CancelOrder(placed.account, None, placed.client_order_id)
 
     def _replace(self, market: Market) -> ReplaceOrder:
-        """Half of the replaces take something off the quantity, half follow the middle to a new price."""
+        """Returns a replace. Half of them lower the quantity, and half follow the middle to a new price."""
         position = self._young_position(market)
         placed = market.placed[position]
         if self._random.random() < 0.5:
@@ -264,11 +264,11 @@ class OrderFlow:
         return max(0, len(market.placed) - 1 - age)
 
     def _distance_ticks(self) -> int:
-        """From the middle to the price, away from the other side; a few orders reach across it."""
+        """Draws a price's distance from the middle, away from the other side. A few are negative, and so cross it."""
         return int(self._random.expovariate(1 / MEAN_DISTANCE_TICKS)) - 1
 
     def _beyond(self, market: Market, side: Side, distance_ticks: int) -> int:
-        """The price that is so far from the middle, on this side of it."""
+        """Returns the price that is `distance_ticks` from the middle: above it for a sell, below it for a buy."""
         return market.middle_ticks + (distance_ticks if side is Side.SELL else -distance_ticks)
 
     def _quantity(self) -> int:
@@ -279,7 +279,7 @@ class OrderFlow:
     # The other kinds.
 
     def _stop(self, market: Market) -> NewOrder:
-        """Beyond the middle, where a price that runs away elects it; a few are elected as they arrive."""
+        """Returns a stop beyond the middle, which a price move triggers. A few are triggered on arrival."""
         time_in_force = self._random.choice((TimeInForce.GTC, TimeInForce.IOC, TimeInForce.DAY, TimeInForce.GTD))
         order_type = self._random.choice((OrderType.STOP, OrderType.STOP_LIMIT))
         stop_ticks = self._beyond(market, market.side, -self._distance_ticks())
@@ -301,14 +301,14 @@ class OrderFlow:
         return self._place(market, self._timed(self._limit(market, time_in_force)))
 
     def _sweep(self, market: Market) -> NewOrder:
-        """At the market, for more than the best levels hold; in an auction it waits."""
+        """Returns a market order for more than the best levels hold. In an auction, it waits."""
         order = self._enter(market, OrderType.MARKET, self._random.choice(tuple(TimeInForce)), None)
         if order.spend is None:
             order = order._replace(quantity=Number(100 * self._random.randint(3, 9), 0))
         return self._place(market, self._timed(order))
 
     def _timed(self, order: NewOrder) -> NewOrder:
-        """With an expiry, where it is to have one."""
+        """Gives a `gtd` order an expiry time. Without a clock, it becomes a `day` order."""
         if order.time_in_force is not TimeInForce.GTD:
             return order
         if self._clock is None:
@@ -319,12 +319,12 @@ class OrderFlow:
         return now + int(self._random.expovariate(1 / MEAN_LIFETIME_NS))
 
     def _hide(self, order: NewOrder) -> NewOrder:
-        """Most of its quantity; some show so little that they are refused."""
+        """Makes the order an iceberg. Some display so little that they are refused."""
         tips = self._random.choice((2, 2, 3, 5, 8, 20, 120))
         return order._replace(display_quantity=Number(max(1, order.quantity.mantissa // tips), 0))
 
     def _change(self, market: Market) -> Command:
-        """A replace of what only these orders have; a plain order gets something to hide."""
+        """Returns a replace of a stop price, an expiry time or a displayed quantity."""
         if not market.placed:
             return self._expiring(market)
         placed = market.placed[self._young_position(market)]
@@ -339,14 +339,14 @@ class OrderFlow:
         return replace._replace(display_quantity=Number(display_quantity, 0))
 
     def _change_status(self, market: Market) -> Command:
-        """An auction, a halt, or the end of an auction that somebody else, or volatility, may have begun."""
+        """Begins an auction or a halt, or ends an auction that another flow or volatility may have begun."""
         if market.status is not TradingStatus.TRADING or self._random.random() < 0.5:
             return self._go_on_trading(market)
         market.status = self._random.choices((TradingStatus.AUCTION, TradingStatus.HALTED), (4, 1))[0]
         return commands.SetStatus(market.symbol, market.status)
 
     def _go_on_trading(self, market: Market) -> Command:
-        """By an uncross mostly, and now and then through `closed`."""
+        """Resumes trading: mostly by an uncross, and sometimes by way of `closed`."""
         if market.status in (TradingStatus.HALTED, TradingStatus.CLOSED) or self._random.random() < 0.15:
             market.status = TradingStatus.TRADING
             return commands.SetStatus(market.symbol, market.status)
@@ -393,7 +393,7 @@ class OrderFlow:
         )
 
     def _list(self, market: Market, list_type: ListType) -> NewList:
-        """An entry is close to the middle, so that many exits start."""
+        """Returns an order list. Its entry is close to the middle, so that many exits start."""
         orders: list[NewOrder] = []
         placed_before = len(market.placed)
         if list_type is not ListType.OCO:
@@ -426,12 +426,12 @@ class OrderFlow:
                 yield commands.Deposit(account, asset, amount, f"{self._prefix}first-{asset}")
 
     def _amount(self, asset: str) -> Number:
-        """About what one order needs."""
+        """Returns about the amount of the asset that one order needs."""
         quantity = self._quantity()
         return Number(quantity * START_PRICE_TICKS, PRICE_DECIMALS) if asset == MONEY else Number(quantity, 0)
 
     def _transfer(self, _market: Market) -> Command:
-        """Some references are used again, mostly for something else."""
+        """Returns a deposit, withdrawal or transfer. Some reuse a reference, mostly with other terms."""
         if self._random.random() < 0.9:
             self._transfer_count += 1
         account, asset = self._random.choice(self._accounts), self._random.choice(self._assets)
@@ -444,7 +444,7 @@ class OrderFlow:
         return commands.Transfer(account, asset, amount, reference, self._random.choice(self._accounts))
 
     def _change_account(self, _market: Market) -> Command:
-        """Fees, credit, and what cancels all orders of an account. A blocked one is soon active again."""
+        """Changes fees or credit, or cancels all orders of an account. A blocked account is soon unblocked."""
         if self._blocked is not None:
             account, self._blocked = self._blocked, None
             return commands.SetAccountStatus(account, AccountStatus.ACTIVE)
