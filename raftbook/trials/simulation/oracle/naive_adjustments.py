@@ -45,7 +45,7 @@ class _Movement(NamedTuple):
 
 
 class NaiveAdjustments:
-    """`records` has all adjustments."""
+    """Executes questions and adjustments. `records` has all adjustments."""
 
     def __init__(self, exchange: FundedRecords) -> None:
         self._exchange, self._money = exchange, exchange.money
@@ -59,7 +59,7 @@ class NaiveAdjustments:
     # Settling, and questions.
 
     def settle_at(self, symbol: str, price: int) -> None:
-        """A contract that was settled before only gets the price."""
+        """Ends and settles a contract. If it was settled before, only its price changes."""
         exchange, contract = self._exchange, self._money.contracts[symbol]
         if exchange.books[symbol].status is not TradingStatus.ENDED:
             set_status(exchange, exchange.books[symbol], TradingStatus.ENDED)
@@ -79,7 +79,7 @@ class NaiveAdjustments:
         return question in self.questions and self.questions[question].answers is None
 
     def _names(self, command: AddQuestion) -> dict[str, str]:
-        """By the text of each answer."""
+        """Returns each answer's name, by its text."""
         texts, room = command.answers or (), max(0, 23 - len(command.question))
         names: dict[str, str] = {}
         for place, text in enumerate(texts, 1):
@@ -107,7 +107,7 @@ class NaiveAdjustments:
         self._exchange.tell(QuestionEvent, EventKind.QUESTION_EDITED, new.question, new.title, new.rules)
 
     def _by_names(self, command: Any) -> Any:
-        """The same result, with the names of the winners in place of their texts."""
+        """Returns the command with the winners' names in place of their texts."""
         refuse_unless(command.question in self.questions, Reason.UNKNOWN_QUESTION)
         self.refuse_refunded(next(iter(self.answers(command.question))))
         names = self._names(self.questions[command.question]) or {
@@ -135,7 +135,7 @@ class NaiveAdjustments:
         return instruments
 
     def _named_answers(self, command: SettleQuestion | CorrectQuestion) -> dict[str, int | None]:
-        """The result of each answer so far."""
+        """Checks the command's winners. Returns each answer's settlement price so far, or None."""
         answers = self.answers(command.question)
         if self._is_yes_no(command.question):
             answers = {f"{command.question}-{name}": answers[command.question] for name in ("YES", "NO")}
@@ -188,7 +188,7 @@ class NaiveAdjustments:
         contract: NaiveContract | None = None,
         ending: dict[str, int] | None = None,
     ) -> None:
-        """`contract` takes the place of the one of its symbol. `ending` has first results, by symbol."""
+        """Checks and applies an adjustment. `contract` replaces its symbol's. `ending` has first results, by symbol."""
         money = self._money
         refuse_unless(len(self.records) < 50 * self._exchange.closed_orders_kept, Reason.TOO_MANY_ADJUSTMENTS)
         refuse_unless(all(abs(one.amount) <= LARGEST for one in movements), Reason.OUT_OF_RANGE)
@@ -310,7 +310,7 @@ class NaiveAdjustments:
         *,
         buys: bool,
     ) -> list[_Movement]:
-        """One side of the opposite trade, and its fee."""
+        """Returns the movements that reverse one side of a trade, with its fee."""
         instrument, money, (price, quantity) = book.instrument, self._money, terms
         account, order_id, fee = (getattr(command, f"{role}_{name}") for name in ("account", "order_id", "fee"))
         base, quote, sign = instrument.base_asset or "", instrument.quote_asset or "", 1 if buys else -1
@@ -475,7 +475,7 @@ def _winners(command: SettleQuestion | CorrectQuestion) -> list[str]:
 
 
 def _shares(symbols: list[str], command: SettleQuestion | CorrectQuestion) -> dict[str, int]:
-    """The hundred ticks are dealt out one by one, to the winners or to all in turn."""
+    """Returns each answer's price: 100 ticks are dealt in turn to the winners, or to all if the question is void."""
     takers = [symbol for symbol in symbols if command.void or symbol in _winners(command)]
     dealt = [takers[tick % len(takers)] for tick in range(100)]
     return {symbol: dealt.count(symbol) for symbol in symbols}

@@ -1,4 +1,4 @@
-"""What the naive engine does to the last price and the stops when a trade is taken back (rule 66)."""
+"""The naive engine's changes to the last price and the stops when a trade is busted (rule 66)."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _Named = tuple[int, int] | None
 
 
 def other_trades(records: NaiveRecords, book: NaiveBook, command: CorrectTrade) -> list[_Named]:
-    """The previous trade and the latest one. It refuses those that the instrument cannot have had."""
+    """Returns the previous and the latest trade that the command names. Refuses impossible ones."""
     instrument = book.instrument
     prices = range(width_of(instrument) + 1) if instrument.is_contract else range(1, LARGEST + 1)
     found: list[_Named] = []
@@ -38,7 +38,7 @@ def other_trades(records: NaiveRecords, book: NaiveBook, command: CorrectTrade) 
 def break_trade(
     records: NaiveRecords, book: NaiveBook, terms: tuple[int, int, int], latest: _Named, previous: dict[int, _Named]
 ) -> None:
-    """`terms` are its id, price and quantity. `previous` has an item for each trade that was ever taken back."""
+    """Busts the trade with these `terms`: id, price and quantity. `previous` has an item for each busted trade."""
     trade_id, price, _ = terms
     before = book.last_price, [stop.best for stop in book.untriggered]
     known = book.standing[-10:] if book.status is TradingStatus.ENDED else book.standing

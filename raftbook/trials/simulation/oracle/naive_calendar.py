@@ -13,11 +13,11 @@ from raftbook.vocabulary.types import TradingStatus
 SECOND: Final = 10**9
 DAY: Final = 24 * 60 * 60
 _THURSDAY: Final = 4
-"""The weekday of the first day."""
+"""The weekday of 1 January 1970."""
 
 
 def _periods(schedule: Schedule) -> list[tuple[int, int, int]]:
-    """Each offset, after the second at which it begins and the second at which it ends."""
+    """Returns the periods of the time zone, each as (first second, end second, offset)."""
     offsets = schedule.offsets or (Offset(0, 0),)
     changes = [offset.from_s for offset in offsets[1:]]
     return list(zip([-LARGEST, *changes], [*changes, LARGEST], [one.offset_s for one in offsets], strict=True))
@@ -57,7 +57,7 @@ def seconds_of(phases: Sequence[Phase]) -> list[int]:
 
 
 def _phases_of(schedule: Schedule, day: int) -> dict[int, Phase]:
-    """By the local second at which they begin."""
+    """Returns the phases of a day, by the local second at which they begin."""
     weekday = (day + _THURSDAY - 1) % 7 + 1
     is_open = weekday in (schedule.days or (weekday,)) and day not in (schedule.holidays or ())
     phases = schedule.phases or () if is_open else ()

@@ -27,7 +27,7 @@ def capped(amount: int) -> int:
 
 
 def _of_one_side(orders: list[NaiveOrder], *, buys: bool) -> list[list[NaiveOrder]]:
-    """Each order alone, or with the other of its pair."""
+    """Groups the orders of one side: each order alone, or with the other order of its pair."""
     groups: dict[tuple[int, bool], list[NaiveOrder]] = {}
     for order in orders:
         if order.buys == buys:
@@ -78,7 +78,7 @@ class NaiveContract:
         return self.stake(price, leaves, buys=order.buys) + highest_fee(order, self.smaller_stake(price, leaves))
 
     def hold(self, account: str, orders: list[NaiveOrder]) -> int:
-        """`orders` are all live orders of the account in this contract."""
+        """Returns the money held for `orders`, which are all live orders of the account in this contract."""
         position = self.positions.get(account, 0)
         buys, sells = (
             sum(max(map(self._cost, group)) for group in _of_one_side(orders, buys=buys)) for buys in (True, False)
@@ -95,7 +95,7 @@ class NaiveContract:
         return min(quantity, max(0, -position if order.buys else position))
 
     def trade(self, order: NaiveOrder, price: int, quantity: int, fee: int) -> int:
-        """One side of a trade. Returns what its account pays, less what it gets back."""
+        """Books one side of a trade. Returns what its account pays, less what it gets back."""
         account, direction = order.command.account, 1 if order.buys else -1
         position = self.positions.get(account, 0)
         closed = self.closed_by(order, quantity)

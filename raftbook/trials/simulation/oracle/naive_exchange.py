@@ -120,9 +120,9 @@ class NaiveExchange(FundedRecords):
     # The log.
 
     def apply(self, log_index: int, entry: Entry) -> list[Execution]:
-        """Execute what is the next of its origin; pass over what was executed before, or leaves a gap.
+        """Executes each submission that is the next of its origin. Skips duplicates, and those after a gap.
 
-        Steps and expired orders go before. Payouts and the indications of auctions follow.
+        Schedule steps and expiries come first. Payouts and the indications of auctions follow.
         """
         self.log_index, self.event_count, self.looks = log_index, 0, 0
         self.tape, self.touched = [], set()
@@ -184,14 +184,14 @@ class NaiveExchange(FundedRecords):
         self.sessions.forget_idle()
 
     def _catch_up(self) -> None:
-        """The stops of instruments that are behind go on (A3)."""
+        """Runs the waiting stops of instruments that are behind (A3)."""
         for book in self.books.values():
             if book.is_behind and self.budget > 0:
                 book.is_behind = False
                 run_queue(self, book)
 
     def _end_left_over(self) -> None:
-        """The orders that cancels have left over end (A2)."""
+        """Ends the orders that earlier cancels had no budget for (A2)."""
         for order in self.live():
             if order.ends_with is not None and self.budget > 0:
                 self.cancel(order, order.ends_with)
@@ -273,7 +273,7 @@ class NaiveExchange(FundedRecords):
         return command
 
     def _of_this_level(self, command: Command) -> Command:
-        """What the command is at the feature level."""
+        """Returns the command as the current feature level reads it, which may be as unknown or malformed."""
         if self.feature_level < commands.FIRST_LEVELS.get(type(command), 1):
             return commands.UNKNOWN_TYPE
         fields_known = commands.field_counts(type(command), self.feature_level)[-1]
@@ -454,7 +454,7 @@ class NaiveExchange(FundedRecords):
         return orders
 
     def _repeat(self, command: NewOrder | NewList, used: dict[int, NaiveOrder]) -> list[NaiveOrder]:
-        """`used` has the orders that have its client order ids, by the places of these ids in the command."""
+        """Handles a command that reuses client order ids. `used` has their orders, by position in the command."""
         entered, first = _orders_of(command), used[min(used)]
         is_copy = all(self._is_same(entered[place], known) for place, known in used.items())
         if isinstance(command, NewList):
@@ -480,7 +480,7 @@ class NaiveExchange(FundedRecords):
         return again == first and mode is known.self_trade_prevention
 
     def _refuse_again(self, command: NewOrder | NewList) -> None:
-        """A copy of an order that was refused, while the time of any copy answered so far has not passed."""
+        """Refuses a copy of a refused order again, until the latest `not_after` of its answered copies has passed."""
         for place, (refused, reason, last_moment) in enumerate(self._refusals):
             if _id_of(refused) == _id_of(command) and content_of(refused) == content_of(command):
                 if last_moment < self.time:
@@ -536,7 +536,7 @@ class NaiveExchange(FundedRecords):
         return order
 
     def _change(self, order: NaiveOrder, wanted: NaiveOrder) -> bool:
-        """Returns whether the order has lost its place."""
+        """Gives the order the terms of `wanted`. Returns whether it has lost its priority."""
         order.fees = wanted.fees
         terms = (wanted.price, wanted.stop_price, wanted.display_quantity, wanted.expire_time)
         is_lower = terms == (order.price, order.stop_price, order.display_quantity, order.expire_time) and (
@@ -681,7 +681,7 @@ class NaiveExchange(FundedRecords):
         return order
 
     def all_orders(self, *, open_only: bool) -> list[OrderState]:
-        """Of every account, by order id; every live order counts as open."""
+        """Returns the orders of all accounts, in order-id order. Every live order counts as open."""
         return [order.state() for order in (self.live() if open_only else self.orders)]
 
 

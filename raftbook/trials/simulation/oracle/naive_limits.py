@@ -10,7 +10,7 @@ from raftbook.vocabulary.types import MAX_INTEGER
 
 
 class NaiveLimits:
-    """`named` has the limits that commands have set, by account. The venue's are under None.
+    """The limits of accounts. `named` has those that commands have set, by account; the venue's are under None.
 
     `used_until` is the time U of rule 60, by account.
     """

@@ -21,7 +21,7 @@ from raftbook.vocabulary.types import (
 
 
 def start(records: NaiveRecords, orders: list[NaiveOrder]) -> None:
-    """An order or a pair, which is nowhere yet: stops begin to wait, and then the other order arrives."""
+    """Starts a new order or pair: stops begin to wait first, and then the other order arrives."""
     for order in sorted(orders, key=lambda order: order.status is OrderStatus.OPEN):
         if order.status is OrderStatus.UNTRIGGERED:
             records.note_arrival(order)
@@ -32,7 +32,7 @@ def start(records: NaiveRecords, orders: list[NaiveOrder]) -> None:
 
 
 def arrive(records: NaiveRecords, order: NaiveOrder) -> None:
-    """An order that is in no book comes to it: trades, then rests or is canceled; in an auction it joins the others."""
+    """Handles an incoming order: it trades, and then rests or is canceled. In an auction, it joins the book."""
     book = records.book_of(order)
     records.note_arrival(order)
     if book.status is TradingStatus.AUCTION:
@@ -96,7 +96,7 @@ def _why_it_cannot_stay(order: NaiveOrder) -> Reason:
 
 
 def _why_it_cannot_fill(records: NaiveRecords, order: NaiveOrder) -> Reason | None:
-    """None if all of a `fok` order would trade. Counts the looks of its search."""
+    """Returns why a `fok` order cannot fill, or None if it can. Counts the looks of its search."""
     book = records.book_of(order)
     makers, protection = book.makers_for(order), book.instrument.market_protection
     makers = [maker for maker in makers if order.price or is_inside(maker.limit, makers[0].limit, protection)]
@@ -136,7 +136,7 @@ def _skips(taker: NaiveOrder, stopped_by: Reason | None) -> bool:
 
 
 def _play(records: NaiveRecords, order: NaiveOrder, makers: list[NaiveOrder]) -> tuple[Reason | None, list[int]]:
-    """Does what `_take` does, with copies. Returns why the order is not filled, and the maker's id for each match."""
+    """Simulates `_take` on copies. Returns why the order is not filled, and the maker's id for each match."""
     book, taker, queue = records.book_of(order), replace(order), [replace(maker) for maker in makers]
     met: list[int] = []
     while queue and taker.leaves_quantity > 0:
@@ -162,7 +162,7 @@ def _play(records: NaiveRecords, order: NaiveOrder, makers: list[NaiveOrder]) ->
 def within_reach(
     records: NaiveRecords, order: NaiveOrder, is_enough: Callable[[list[NaiveOrder]], bool]
 ) -> tuple[list[NaiveOrder], Reason]:
-    """Those that a market order could trade with, the best first, until they are enough; and why there are no more."""
+    """Returns the makers that a market order could trade with, best first, until `is_enough`; and why no more."""
     book = records.book_of(order)
     found: list[NaiveOrder] = []
     makers = book.makers_for(order)
@@ -186,7 +186,7 @@ def within_reach(
 def obstacle(
     book: NaiveBook, taker: NaiveOrder, maker: NaiveOrder, best_price: int, last_price: int | None
 ) -> Reason | None:
-    """Why the two do not trade. `best_price` is the first that the taker met, `last_price` that of before it came."""
+    """Returns why the two cannot trade. `best_price` is the taker's first price; `last_price` is from before it."""
     band, protection = book.instrument.price_band, book.instrument.market_protection
     if taker.price is None and not is_inside(maker.limit, best_price, protection):
         return Reason.MARKET_PROTECTION
@@ -196,7 +196,7 @@ def obstacle(
 
 
 def is_inside(price: int, reference: int | None, band: int | None) -> bool:
-    """Whether a price is no further than `band`, in hundredths of a percent, from another, if there are both.
+    """Whether `price` is within `band` (hundredths of a percent) of `reference`. True if either is None.
 
     There is no band around the floor of a contract.
     """
@@ -224,7 +224,7 @@ def _prevent(records: NaiveRecords, maker: NaiveOrder, taker: NaiveOrder) -> Non
 
 
 def _after_trade(records: NaiveRecords, order: NaiveOrder) -> None:
-    """A waiting order that has traded is filled, or was paid too much to wait on, or shows its next tip, or stays."""
+    """Updates a resting order after a trade: closes it if filled, cancels it on overflow, or shows its next peak."""
     if order.leaves_quantity == 0:
         records.close(order, OrderStatus.FILLED)
     elif order.largest_notional() > LARGEST:
@@ -257,7 +257,7 @@ def _meet_own_orders(records: NaiveRecords, book: NaiveBook, order: NaiveOrder) 
 
 
 def _rest(records: NaiveRecords, order: NaiveOrder) -> None:
-    """What cannot rest is canceled: a sell that was paid more than it asked for, a stop that finds too much there."""
+    """Adds the order to the book, or cancels it if its notional or its price level's quantity would overflow."""
     book = records.book_of(order)
     if book.status is TradingStatus.AUCTION and book.instrument.self_trades is not None:
         _meet_own_orders(records, book, order)
@@ -323,7 +323,7 @@ def _run_due_order(records: NaiveRecords, order: NaiveOrder) -> None:
 
 
 def _triggered(records: NaiveRecords, book: NaiveBook, places: int) -> tuple[list[NaiveOrder], int]:
-    """Every stop looks at the last trade. Those that are triggered leave the others, in the order in which they run.
+    """Removes and returns the stops that the last trade triggers, in the order in which they run.
 
     Each of them takes one of the places, and so does each that starts to trail. Also returns the places that are left.
     """
@@ -446,14 +446,14 @@ def _choose(book: NaiveBook, prices: list[int], lowest: int, highest: int, *, ha
 
 
 def _demand_and_supply(orders: Sequence[NaiveOrder], price: int) -> tuple[int, int]:
-    """What would be bought and sold at this price, were there enough of the other side."""
+    """Returns the demand and the supply at this price."""
     accepting = [order for order in orders if order.accepts(price)]
     demand = sum(order.leaves_quantity for order in accepting if order.buys)
     return demand, sum(order.leaves_quantity for order in accepting if not order.buys)
 
 
 def uncross(records: NaiveRecords, book: NaiveBook) -> None:
-    """Whatever can trade at one price does; those that waited for this alone are canceled."""
+    """Trades all that can trade at one price. Then cancels the orders that were valid only for the auction."""
     for order in records.live() if has_work(book) else ():
         if order.is_live and records.book_of(order) is book:
             records.end_if_ending(order)
@@ -479,7 +479,7 @@ def _tell_uncrossed(records: NaiveRecords, book: NaiveBook, auction: Indication)
 
 
 def _trade_at(records: NaiveRecords, book: NaiveBook, price: int) -> int:
-    """All that trades at this price, head with head. Returns how much."""
+    """Matches the best buy with the best sell for as long as both accept this price. Returns the quantity traded."""
     traded = 0
     while True:
         accepting = sorted((order for order in book.resting if order.accepts(price)), key=attrgetter("priority"))

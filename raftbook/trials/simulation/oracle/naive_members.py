@@ -14,7 +14,7 @@ NS_PER_DAY: Final = 24 * 60 * 60 * 10**9
 
 
 class NaiveKeys:
-    """`keys` as they stand."""
+    """The API keys. `keys` has their current records."""
 
     def __init__(self, records: NaiveRecords, most_keys: int) -> None:
         self._records = records
@@ -48,7 +48,7 @@ class NaiveKeys:
 
 
 class NaiveNodes:
-    """`nodes` as they stand."""
+    """The cluster's nodes. `nodes` has their current records."""
 
     def __init__(self, records: NaiveRecords) -> None:
         self._records = records

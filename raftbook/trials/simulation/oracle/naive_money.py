@@ -37,7 +37,7 @@ class FundedRecords(NaiveRecords):
 
 
 class NaiveMoney:
-    """All amounts are in units of their asset, whose decimals `assets` has."""
+    """Assets, balances and transfers. Amounts are in units of their asset, whose decimals are in `assets`."""
 
     def __init__(self, records: NaiveRecords) -> None:
         self._records = records
@@ -61,11 +61,11 @@ class NaiveMoney:
         return self.balances[key] + self._credit_limits[key] - self._held(account, asset)
 
     def debts(self) -> Counter[tuple[str, str]]:
-        """By account and asset."""
+        """Returns the debts, by account and asset."""
         return +Counter({key: -self.free(*key) for key in [*self.balances]}) if self.has_adjusted else Counter()
 
     def told_balances(self) -> list[BalanceRecord]:
-        """Of every account and asset where something is not zero."""
+        """Returns a record for each account and asset with a nonzero balance, credit limit or held amount."""
         told: list[BalanceRecord] = []
         for key in sorted({*self.balances, *self._credit_limits}):
             balance, limit = self.balances[key], self._credit_limits[key]
@@ -75,7 +75,7 @@ class NaiveMoney:
         return told
 
     def told_positions(self) -> list[PositionRecord]:
-        """By account, then by symbol."""
+        """Returns the positions, sorted by account and then by symbol."""
         return sorted(
             contract.told_position(account, self._records.books[symbol].last_price)
             for symbol, contract in self.contracts.items()
@@ -85,7 +85,7 @@ class NaiveMoney:
     # What orders hold, and what trades cost.
 
     def _exact(self, units: int, decimals: int, asset: str | None) -> int:
-        """Never rounded, since the ticks and lots of an instrument go with its assets."""
+        """Converts to units of the asset. No rounding is needed, since ticks and lots fit an instrument's assets."""
         return in_units(Number(units, decimals), self.assets[asset or ""], Reason.INVALID_INSTRUMENT)
 
     def cost(self, book: NaiveBook, price: int, quantity: int) -> int:
@@ -121,7 +121,7 @@ class NaiveMoney:
         return cost if book.instrument.fee_asset else cost + highest_fee(order, cost)
 
     def sure_to_bring(self, entry: NaiveOrder) -> int:
-        """Of the base asset if it buys, else of the quote asset."""
+        """Returns the least that an entry order brings after fees: base asset for a buy, quote asset for a sell."""
         book = self._records.book_of(entry)
         if entry.buys:
             amount = self.in_base(book, entry.leaves_quantity)
@@ -157,7 +157,7 @@ class NaiveMoney:
         return held
 
     def refuse_without_funds(self, orders: list[NaiveOrder]) -> None:
-        """These orders are new, or stand for the live ones that have their ids."""
+        """Refuses orders that the account cannot fund. They are new, or replace the live orders with their ids."""
         if orders[0].fees is None:
             return
         account, ids = orders[0].command.account, [order.order_id for order in orders]
@@ -190,7 +190,7 @@ class NaiveMoney:
                 refuse_unless(leaves_of(after, buys=order.buys) <= most, Reason.INSUFFICIENT_FUNDS)
 
     def refuse_beyond_position(self, orders: list[NaiveOrder]) -> None:
-        """These orders are new, or stand for the live ones that have their ids."""
+        """Refuses orders that could exceed `max_position`. They are new, or replace the live orders with their ids."""
         book, account = self._records.book_of(orders[0]), orders[0].command.account
         instrument, ids = book.instrument, [order.order_id for order in orders]
         if instrument.max_position is None:
@@ -209,7 +209,7 @@ class NaiveMoney:
             refuse_unless(not grows or own + leaves <= instrument.max_position, Reason.POSITION_LIMIT)
 
     def settle(self, maker: NaiveOrder, taker: NaiveOrder, price: int, quantity: int) -> tuple[object, ...]:
-        """Both have traded. Returns the fields of the trade from the fee of the maker on."""
+        """Moves the money of a trade. Returns the trade event's fields from the maker's fee on."""
         book = self._records.book_of(taker)
         instrument = book.instrument
         base, quote, fee_account = instrument.base_asset, instrument.quote_asset, instrument.fee_account
@@ -244,7 +244,7 @@ class NaiveMoney:
         return (*fees, of_maker, of_taker) if instrument.fee_asset else fees
 
     def unpaid(self) -> list[tuple[NaiveContract, str]]:
-        """The accounts of settled contracts, in the order of payment."""
+        """Returns the holders of settled contracts that are still to be paid, in the order of payment."""
         return [(contract, account) for contract in self.settled for account in contract.positions]
 
     def pay_holders(self) -> None:
@@ -285,7 +285,7 @@ class NaiveMoney:
         return amount
 
     def _refuse_too_much(self, asset: str, more: int) -> None:
-        """All balances, credit limits and debts of an asset together fit 64 bits."""
+        """Refuses `more` unless the asset's balances, credit limits and debts together still fit 64 bits."""
         credit = sum(limit for (_, other), limit in self._credit_limits.items() if other == asset)
         owed = sum(debt for (_, other), debt in self.debts().items() if other == asset)
         refuse_unless(self._came_in[asset] + credit + owed + more <= LARGEST, Reason.OUT_OF_RANGE)
@@ -356,7 +356,7 @@ class NaiveMoney:
             self._came_in[asset] -= amount
 
     def _tell_transfer(self, command: Deposit | Withdraw | Transfer, *, duplicate: bool) -> None:
-        """The amount is told in units of the asset, however it was written."""
+        """Emits the event of a transfer. Its amount has the asset's decimals, however the command wrote it."""
         amount = Number(self.units(command.asset, command.amount), self.assets[command.asset])
         to_account = command.to_account if isinstance(command, Transfer) else None
         terms = (

@@ -1,4 +1,4 @@
-"""What the naive engine remembers, in lists that are searched from end to end, and what it tells."""
+"""The naive engine's state, in lists that are searched from end to end, and its events."""
 
 from __future__ import annotations
 
@@ -57,9 +57,9 @@ LASTING: Final = (TimeInForce.GTC, TimeInForce.DAY, TimeInForce.GTD)
 
 
 class RefusedError(Exception):
-    """Why a command is refused; `duplicate` where it is the copy of one that was refused before.
+    """A command's refusal. `duplicate` is set if it is a copy of a command that was refused before.
 
-    `order` is the one that has its client order id.
+    `order` is the order that already has its client order id.
     """
 
     def __init__(self, reason: Reason, order: NaiveOrder | None = None, *, duplicate: bool = False) -> None:
@@ -87,7 +87,7 @@ def value_of(field: object) -> object:
 
 
 def content_of(command: Any) -> tuple[object, ...]:
-    """What must be the same in two commands for the later to be a copy: all but `not_after`, numbers by their value."""
+    """Returns the fields that a copy must repeat: all but `not_after`, with numbers compared by value."""
     fields = command._replace(not_after=None)
     if isinstance(command, NewList):
         fields = fields._replace(orders=tuple(map(content_of, command.orders)))
@@ -168,7 +168,7 @@ class NaiveOrder:
 
     @property
     def visible_quantity(self) -> int:
-        """What the order offers at its place: one trade takes no more of it."""
+        """The quantity that the order offers at its place in the queue. One trade takes no more."""
         return self.leaves_quantity if self.tip is None else self.tip
 
     @property
@@ -192,7 +192,7 @@ class NaiveOrder:
 
     @property
     def priority(self) -> tuple[int, int]:
-        """The lower the earlier: orders without a price, then the higher bid and the lower ask, then the first come."""
+        """A sort key, lowest first: orders without a price, then the better price, then the earlier arrival."""
         if self.price is None:
             return -LARGEST - 1, self.arrival
         return (-self.price if self.buys else self.price), self.arrival
@@ -211,20 +211,20 @@ class NaiveOrder:
         return self.notional + (self.price or 0) * self.leaves_quantity
 
     def take(self, quantity: int, price: int) -> None:
-        """It trades."""
+        """Records a fill."""
         self.filled_quantity += quantity
         self.notional += quantity * price
         if self.tip is not None:
             self.tip -= quantity
 
     def lower_to(self, quantity: int) -> None:
-        """Its quantity becomes lower, its place stays: an iceberg gives up its hidden part first."""
+        """Lowers the quantity and keeps the priority. An iceberg gives up its hidden part first."""
         self.quantity = quantity
         if self.tip is not None:
             self.tip = min(self.tip, self.leaves_quantity)
 
     def state(self) -> OrderState:
-        """What nothing changes is as in the command."""
+        """Returns the order's state. Fields that never change come from its command."""
         tail = [
             value.in_lowest_terms() if isinstance(value, Number) else value for value in self.command[FROZEN_FIELDS:]
         ]
@@ -283,7 +283,7 @@ class NaiveBook:
         return not order.may_rest or (self.instrument.is_contract and order.price in (0, self.instrument.width))
 
     def trigger_price(self, stop: NaiveOrder) -> int:
-        """Of a stop that trails."""
+        """Returns the trigger price of a trailing stop."""
         tick = self.instrument.tick_size
         if stop.best == 0:
             return tick if stop.buys else -tick
@@ -292,7 +292,7 @@ class NaiveBook:
         return stop.best * (10_000 - stop.trailing) // (10_000 * tick) * tick
 
     def makers_for(self, taker: NaiveOrder) -> list[NaiveOrder]:
-        """Those that the order may trade with while trading, in the order in which it must: best price, first come."""
+        """Returns the resting orders that `taker` may trade with in continuous trading, in price-time priority."""
         makers = [maker for maker in self.resting if maker.buys != taker.buys and taker.accepts(maker.limit)]
         return sorted(makers, key=attrgetter("priority"))
 
@@ -369,7 +369,7 @@ class NaiveRecords(ABC):
     # Orders.
 
     def known(self, account: str, order_id: int | None, client_order_id: str | None) -> NaiveOrder | None:
-        """The account's order of this id, or its latest of this client order id; one of the two is given."""
+        """Returns the account's order with this id, or its latest with this client order id. Exactly one is given."""
         for order in reversed(self.orders):
             is_named = order.order_id == order_id or order.command.client_order_id == client_order_id
             if order.command.account == account and is_named:
@@ -377,7 +377,7 @@ class NaiveRecords(ABC):
         return None
 
     def live(self, account: str | None = None) -> list[NaiveOrder]:
-        """Of this account, or of all."""
+        """Returns the live orders of this account, or of all accounts."""
         live = [order for order in self.orders if order.status in LIVE_STATUSES]
         return [order for order in live if account in (None, order.command.account)]
 
@@ -388,14 +388,14 @@ class NaiveRecords(ABC):
         return [other for other in self.live() if other.list_id == order.list_id and other.order_id != order.order_id]
 
     def other_of_pair(self, order: NaiveOrder) -> list[NaiveOrder]:
-        """Empty if the order is in no pair, or the other has ended."""
+        """Returns the other order of the pair in a list, which is empty if there is no pair or that order has ended."""
         return [] if order.is_entry else [other for other in self.others(order) if not other.is_entry]
 
     def book_of(self, order: NaiveOrder) -> NaiveBook:
         return self.books[order.command.symbol]
 
     def note_arrival(self, order: NaiveOrder) -> None:
-        """It is the last in the queue of its price from now on."""
+        """Moves the order to the end of the queue at its price."""
         self.arrival_count += 1
         order.arrival = self.arrival_count
 
@@ -425,7 +425,7 @@ class NaiveRecords(ABC):
         prevented_by: NaiveOrder | None = None,
         status: OrderStatus = OrderStatus.CANCELED,
     ) -> None:
-        """The order ends, unless it has, and the others of its list with it."""
+        """Cancels the order, unless it has ended, and the other orders of its list with it."""
         if order.is_live:
             self.end([order, *self.others(order)], reason, prevented_by, status)
 
@@ -433,7 +433,7 @@ class NaiveRecords(ABC):
         return self.cancel_many([order for order in self.live() if self.book_of(order) is book], reason)
 
     def cancel_many(self, orders: list[NaiveOrder], reason: Reason) -> int:
-        """Those that exceed the budget end later. Returns how many have ended, or will."""
+        """Cancels orders within the budget, and marks the rest to end later. Returns how many have ended, or will."""
         before = sum(order.ends_with is None for order in self.live())
         for order in [order for order in orders if order.ends_with is None]:
             if self.budget > 0:
@@ -443,7 +443,7 @@ class NaiveRecords(ABC):
         return before - sum(order.ends_with is None for order in self.live())
 
     def why_ending(self, order: NaiveOrder) -> Reason | None:
-        """Of a live order. The first order of its list that has a reason decides."""
+        """Returns why a live order is due to end, or None. The first order of its list that has a reason decides."""
         for one in sorted([order, *self.others(order)], key=attrgetter("order_id")):
             if one.expire_time is not None and one.expire_time <= self.expired_until:
                 return Reason.EXPIRED
@@ -464,13 +464,13 @@ class NaiveRecords(ABC):
         prevented_by: NaiveOrder | None = None,
         status: OrderStatus = OrderStatus.CANCELED,
     ) -> None:
-        """These orders end, and no others."""
+        """Ends exactly these orders, without the others of their lists."""
         for order in orders:
             self.close(order, status)
             self.tell_order(EventKind.ORDER_CANCELED, order, reason, prevented_by)
 
     def trade(self, maker: NaiveOrder, taker: NaiveOrder, price: int, quantity: int, *, auction: bool = False) -> None:
-        """Both trade, and the last trade's price is this one."""
+        """Executes a trade between the two orders, and sets the last price."""
         book = self.book_of(taker)
         book.last_price, book.has_traded = price, True
         if self.feature_level >= 7:
@@ -495,7 +495,7 @@ class NaiveRecords(ABC):
             self.tape.append(record)
 
     def show(self, order: NaiveOrder) -> None:
-        """The tape tells it if the book shows more or less of the order than before."""
+        """Adds a record to the tape if the order's displayed quantity has changed."""
         book = self.book_of(order)
         shown = order.visible_quantity if order.price is not None and order in book.resting else 0
         if shown != order.shown:
@@ -519,13 +519,13 @@ class NaiveRecords(ABC):
         self.event_count += 1
 
     def tell(self, event: Callable[..., Event], kind: EventKind, *fields: object, **more: object) -> None:
-        """An event that belongs to no instrument."""
+        """Emits an event that belongs to no instrument."""
         self.add_event(event(kind, self.log_index, self.time, *fields, **more))
 
     def tell_of(
         self, symbol: str | None, event: Callable[..., Event], kind: EventKind, *fields: Any, **more: Any
     ) -> None:
-        """An event of an instrument. A `duplicate` tells again what was told, and has no place among the others."""
+        """Emits an event of an instrument. A `duplicate` repeats an earlier event, and uses up no sequence."""
         sequence = None
         if symbol is not None and not more.get("duplicate"):
             self.books[symbol].sequence += 1

@@ -15,7 +15,7 @@ from raftbook.vocabulary.types import EventKind, Reason, TradingStatus
 
 
 class StepKind(IntEnum):
-    """In the sequence in which steps of one time run."""
+    """The kinds of steps, in the order in which simultaneous steps run."""
 
     PHASE = auto()
     BATCH = auto()
@@ -54,13 +54,13 @@ def set_schedule(records: NaiveRecords, book: NaiveBook, command: SetSchedule) -
 
 
 def next_step(records: NaiveRecords) -> tuple[int, StepKind, NaiveBook] | None:
-    """Of all instruments, with its time."""
+    """Returns the earliest step of all instruments, as (time, kind, book)."""
     steps = [(time, step, book) for book in records.books.values() for time, step in sorted(_steps_of(book))]
     return min((step for step in steps if step[0] <= LARGEST), key=lambda step: step[0], default=None)
 
 
 def times_of_steps(records: NaiveRecords) -> list[int]:
-    """Those that need an entry. A phase that begins during a halt does not."""
+    """Returns the times of the steps that need a log entry. A phase that begins during a halt needs none."""
     return [
         time
         for book in records.books.values()
@@ -70,7 +70,7 @@ def times_of_steps(records: NaiveRecords) -> list[int]:
 
 
 def _steps_of(book: NaiveBook) -> list[tuple[int, StepKind]]:
-    """The next one of each kind."""
+    """Returns the instrument's next step of each kind, with its time."""
     schedule = book.schedule
     if book.status is TradingStatus.ENDED:
         return []
@@ -91,7 +91,7 @@ def _end_of_volatility_auction(book: NaiveBook) -> int | None:
 
 
 def take_step(records: NaiveRecords, book: NaiveBook, step: StepKind) -> None:
-    """Log time is the time of the step."""
+    """Runs a step. Log time must already be the time of the step."""
     book.stepped_until = records.time
     match step:
         case StepKind.PHASE:
@@ -110,7 +110,7 @@ def take_step(records: NaiveRecords, book: NaiveBook, step: StepKind) -> None:
 
 
 def note_work(book: NaiveBook) -> None:
-    """Its next batch stays a step, even if these orders expire before (rule 45)."""
+    """Notes whether an uncross has work. The next batch then runs even if these orders expire first (rule 45)."""
     book.had_work = book.status is TradingStatus.AUCTION and has_work(book)
 
 

@@ -69,7 +69,7 @@ class NaiveSession:
 
     @property
     def names(self) -> list[NaiveName]:
-        """Those that it remembers."""
+        """The names that the session still remembers."""
         return [one for one in self.all_names if one.until is None or one.until > self.dropped]
 
     def current_name(self, order_id: int) -> str | None:
@@ -116,7 +116,7 @@ class NaiveSession:
 
 
 class NaiveSessions:
-    """`sessions` as they stand, by id. `asked` is the request under way, with its session."""
+    """All sessions. `sessions` is in the order of their ids. `asked` is the request under way, with its session."""
 
     def __init__(self, records: NaiveRecords) -> None:
         self._records = records
@@ -128,7 +128,7 @@ class NaiveSessions:
     # Commands.
 
     def carry_out(self, command: commands.SessionCommand) -> None:
-        """Of a request, this does all but its command, which is `asked` then."""
+        """Executes a session's command. The command inside a request is not executed here, but stored in `asked`."""
         not_after = getattr(command, "not_after", None)
         refuse_unless(not_after is None or self._records.time <= not_after, Reason.SUBMISSION_EXPIRED)
         if isinstance(command, commands.SessionLogon):
@@ -297,7 +297,7 @@ class NaiveSessions:
     # Reports.
 
     def hear(self, event: Event) -> None:
-        """The event has just happened."""
+        """Updates the sessions with an event that has just happened."""
         if not self.sessions:
             return
         number = self._records.event_count
@@ -373,7 +373,7 @@ class NaiveSessions:
         return next((order for order in reversed(self._records.orders) if order.order_id == order_id), None)
 
     def _give_name(self, event: OrderEvent, order: NaiveOrder | None) -> str | None:
-        """Returns the name that the order has lost."""
+        """Records the name that the current request gives an order. Returns the order's former name, if it lost one."""
         if self.asked is None or order is None:
             return None
         session, request = self.asked

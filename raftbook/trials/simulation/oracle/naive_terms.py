@@ -1,4 +1,4 @@
-"""What the naive engine makes of a new or replaced order and of an instrument, and why it refuses them."""
+"""The naive engine's validation of new and replaced orders, lists and instruments."""
 
 from __future__ import annotations
 
@@ -223,7 +223,7 @@ def _refuse_bad_changes(instrument: Instrument, order: NaiveOrder, command: Repl
 
 
 def _set_terms(records: FundedRecords, book: NaiveBook, order: NaiveOrder, command: NewOrder | ReplaceOrder) -> None:
-    """What the command names, in the units of the instrument."""
+    """Copies the terms that the command names into the order, in the units of the instrument."""
     instrument = book.instrument
     joins_auction = book.status is TradingStatus.AUCTION and order.status is OrderStatus.OPEN
     if command.price is not None:
@@ -270,7 +270,7 @@ def _quantity(instrument: Instrument, number: Number) -> int:
 def _refuse_bad_terms(
     records: FundedRecords, order: NaiveOrder, before: NaiveOrder | None, earlier: Sequence[NaiveOrder] | None
 ) -> None:
-    """`before` is the order that this one replaces. `earlier` are the orders before it in a new list."""
+    """Checks an order's terms. `before` is the order that it replaces, `earlier` those before it in a new list."""
     book, price, quantity = records.book_of(order), order.price, order.quantity
     instrument, is_trading = book.instrument, book.status is TradingStatus.TRADING
     arrives_later = order.status is not OrderStatus.OPEN
@@ -322,7 +322,7 @@ def refuse_more_tips(records: FundedRecords, changes: Mapping[NaiveOrder, NaiveO
 
 
 def _refuse_beyond_allowance(records: FundedRecords, orders: list[NaiveOrder]) -> None:
-    """These orders are new, or stand for the live ones that have their ids."""
+    """Refuses orders beyond the account's allowance. They are new, or replace the live orders with their ids."""
     limits, account = records.account_limits, orders[0].command.account
     by_id = {order.order_id: order for order in records.live(account) + orders}
     needed = sum(order.allowance_held for order in by_id.values()) + limits.used(account, records.time)
@@ -330,7 +330,7 @@ def _refuse_beyond_allowance(records: FundedRecords, orders: list[NaiveOrder]) -
 
 
 def _price_of_stop(book: NaiveBook, order: NaiveOrder) -> int:
-    """Of a `stop` that buys with money."""
+    """Returns the limit price of a buy `stop` that is backed by money."""
     start, tick = order.stop_price or book.last_price or 0, book.instrument.tick_size
     price = start * (10_000 + (book.instrument.market_protection or 500) + order.trailing) // (10_000 * tick) * tick
     refuse_unless(price <= LARGEST, Reason.OUT_OF_RANGE)
@@ -338,7 +338,7 @@ def _price_of_stop(book: NaiveBook, order: NaiveOrder) -> int:
 
 
 def _set_quantity_for(records: FundedRecords, order: NaiveOrder, amount: int) -> None:
-    """The largest quantity that costs or brings at most this amount, found by halves."""
+    """Sets the largest quantity that costs or brings at most this amount, found by bisection."""
     book = records.book_of(order)
     lot = book.instrument.lot_size
 
@@ -370,7 +370,7 @@ def _set_quantity_for(records: FundedRecords, order: NaiveOrder, amount: int) ->
 
 
 def refuse_without_funds(records: FundedRecords, orders: list[NaiveOrder]) -> None:
-    """Of a new order or list. A market order that buys looks ahead only until it lacks money."""
+    """Checks the funds for a new order or list. A market buy looks ahead only until it lacks money."""
     first = orders[0]
     is_spot = records.book_of(first).instrument.base_asset is not None
     if is_spot and first.buys and first.command.order_type is OrderType.MARKET and first.command.spend is None:
