@@ -266,7 +266,7 @@ class FixClient:
         return has_pools and self._answers.total() == len(self._requests) and self._random.random() < 0.1
 
     def _burst(self, socket: _Socket) -> None:
-        """Idle sessions come. The client rests many orders, others take them at once, and it reads late."""
+        """Adds idle sessions, and rests many orders. Others take these at once, and the client reads late."""
         socket.prepare_burst()
         for _ in range(BURST):
             self._ask(f"35=D|55={_BURST_SYMBOL}|54=2|38=1|40=2|44=100|59=1")

@@ -53,7 +53,7 @@ SHARES: Final = dict.fromkeys(Feature, 0.5) | {Feature.HEAVY_TRADER: 0.2}
 
 
 class Mix(NamedTuple):
-    """The choices for one life. `exotic_share` is as in OrderFlow. `faults` names the faults; by default, drawn."""
+    """The choices for one life. `exotic_share` is as in OrderFlow. Without `faults`, the seed draws them."""
 
     settings: ClusterSettings
     features: frozenset[Feature]

@@ -175,7 +175,7 @@ class NaiveMoney:
             self._refuse_debtor(orders, [order for order in kept + orders if order.command.symbol == symbol])
 
     def _refuse_debtor(self, orders: list[NaiveOrder], after: list[NaiveOrder]) -> None:
-        """`after` are all orders that the account would have in the instrument."""
+        """Refuses orders that a debtor may not have. `after` are all orders that it would have in the instrument."""
         instrument, account = self._records.book_of(orders[0]).instrument, orders[0].command.account
         before = [order for order in self._records.live(account) if order.command.symbol == instrument.symbol]
         for order in orders:

@@ -400,7 +400,7 @@ class NaiveRecords(ABC):
         order.arrival = self.arrival_count
 
     def close(self, order: NaiveOrder, status: OrderStatus) -> None:
-        """The order leaves its book. If there are too many closed ones, the first of them are forgotten."""
+        """Closes the order and removes it from its book. Beyond a limit, the oldest closed orders are forgotten."""
         order.status = status
         order.tip = None
         book = self.book_of(order)
