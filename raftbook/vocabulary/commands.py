@@ -273,7 +273,7 @@ class AddInstrument(NamedTuple):
     fee_asset: Annotated[FeeAsset, Word(FeeAsset), _FEE_ASSET] | None = None
     floor_price: Annotated[Number, _FLOOR_PRICE, Added(4)] | None = None
     cap_price: Annotated[Number, _CAP_PRICE, Added(4)] | None = None
-    title: Annotated[str, TITLE, Added(4, "What it is, in words for people.")] | None = None
+    title: Annotated[str, TITLE, Added(4, "The instrument's display name.")] | None = None
     self_trades: Annotated[SelfTrades, Word(SelfTrades), _SELF_TRADES] | None = None
     max_position: Annotated[Number, _MAX_POSITION, Added(6)] | None = None
 
@@ -535,7 +535,7 @@ class EditQuestion(NamedTuple):
 
 _VOID: Final = Added(6, "Instead of a winner: the answers share equally.")
 Winners = Annotated[AnswerTexts, Added(7, "Instead of one winner: these answers share equally.")]
-AllowDebt = Annotated[bool, Flag(), Added(7, "Lets an account fall below its credit. It then owes what it lacks.")]
+AllowDebt = Annotated[bool, Flag(), Added(7, "Lets an account exceed its credit limit. The excess becomes a debt.")]
 
 
 class SettleQuestion(NamedTuple):
@@ -619,7 +619,7 @@ class PayDividend(NamedTuple):
     """
 
     asset: Asset
-    amount: Annotated[Number, Amount("What one whole unit of the asset brings.", "0.50")]
+    amount: Annotated[Number, Amount("The dividend per whole unit of the asset.", "0.50")]
     paid_asset: Asset
     from_account: Account
     reference: Reference

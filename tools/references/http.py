@@ -27,6 +27,8 @@ _COMMON_STATUSES: Final = ("400", "401", "403", "406", "500")
 _COMMON_CODES: Final = ("rate_limited",)
 _SHARED_BY: Final = 6
 """A parameter of so many endpoints is explained once for all of them."""
+_EXPLAINED_ABOVE: Final = {"valid_for_s": "The [time limit](#time-limit-of-a-command), in seconds."}
+"""Fields of every command that the page explains once, before the generated part."""
 
 
 @functools.cache
@@ -185,7 +187,8 @@ def _properties(schema: Json) -> list[str]:
     lines = ["| field | type | |", "|---|---|---|"]
     for name, field in schema["properties"].items():
         mark = "" if name in required or not required else " ?"
-        lines.append(f"| `{name}`{mark} | {_type(field)} | {_explained(field, field.get('description', ''))} |")
+        words = _explained(field, _EXPLAINED_ABOVE.get(name, field.get("description", "")))
+        lines.append(f"| `{name}`{mark} | {_type(field)} | {words} |")
     return [*lines, ""]
 
 
@@ -198,6 +201,8 @@ def _type(schema: Json) -> str:
         return f"`{_text(schema['const'])}`"
     if "enum" in schema:
         values = [f"`{_text(value)}`" for value in schema["enum"] if value != ""]
+        if values == [f"`{reason.value}`" for reason in Reason]:
+            return "a [reason](errors.md#refusals)"
         return ", ".join(values[:_SHOWN_ENUM_SIZE]) + (", …" if len(values) > _SHOWN_ENUM_SIZE else "")
     for union in ("anyOf", "oneOf"):
         if union in schema:
