@@ -72,6 +72,19 @@ def test_each_search_without_a_move_doubles_the_next_wait():
     assert times == [1.5, 4.5, 10.5, 22.5]
 
 
+@pytest.mark.parametrize("earlier", Trouble)
+@pytest.mark.parametrize("trouble", Trouble)
+def test_a_trouble_that_has_passed_does_not_delay_the_search_for_the_next_one(earlier, trouble):
+    stay = troubled(earlier)
+    for now in (10, 20, 30):
+        if earlier is not STALE:  # A search always leaves a stale node.
+            assert stay.decide(Probes(1, 1), 1, now) is None
+    stay.note(earlier, 30, is_present=False)
+    stay.note(trouble, 50, is_present=True)
+    assert due_at(stay) == 50 + due_at(troubled(trouble))
+    assert stay.decide(Probes(0.01, is_own_behind=True), 5, due_at(stay)) is trouble
+
+
 @pytest.mark.parametrize(("calm_s", "wait_s"), [(CALM_S - 1, 12), (CALM_S, 1.5)])
 def test_a_move_has_helped_once_the_new_connection_was_calm_for_long_enough(calm_s, wait_s):
     moves = Counter({SLOW: 3})
