@@ -57,7 +57,7 @@ async def next_stretch(client: Client, cursor: str | None) -> Answer:
     if failure is not None and resumes_at(answers[-1]):
         raise NotReadyError(
             f"no node that answers has log index {_log_index_of(cursor):,}, and {failure}. Start that node, or remove "
-            "it from the cluster and from --url"
+            "it from the cluster and from your URLs"
         )
     return min(answers, key=resumes_at)
 
