@@ -6,6 +6,8 @@ Every second life has lists and conditional orders. With `--lists`, every life h
 With `--sessions`, every life has them too, and most orders come through sessions.
 With `--venue`, every life has schedules and contracts.
 With `--adjustments`, every life has questions, corrections, dividends, limits on positions, and sessions.
+With `--phases`, every life sends each type of order and list in each phase of trading.
+With `--shortfalls`, every life has corrections and refunds that its accounts can barely pay.
 With `--tight`, the limits of work are so low that small books meet them, and many commands are drawn to meet them.
 The seed chooses the feature level of a life, unless `--level` names it. `upgrade` raises 5 to 6 while work is left.
 A life that fails prints the command that repeats it. Exit code 1 if any did.
@@ -28,7 +30,7 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, T
 
 from raftbook.engine import ClearBook, Number, RaiseLevel, Settle
 from raftbook.vocabulary.event_bytes import decode_trade
-from raftbook.vocabulary.types import NEWEST_LEVEL, WorkLimits
+from raftbook.vocabulary.types import ADJUSTMENTS_LEVEL, NEWEST_LEVEL, WorkLimits
 from tests.engine.adjustment_flow import AdjustmentFlow
 from tests.engine.dense_flow import SYMBOLS, DenseFlow
 from tests.engine.key_flow import MOST_KEYS, KeyFlow
@@ -36,7 +38,9 @@ from tests.engine.limit_flow import LimitFlow
 from tests.engine.list_flow import ListFlow, ListMoneyFlow
 from tests.engine.money_flow import MoneyFlow
 from tests.engine.node_flow import NODE_IDS, NodeFlow, a_crowd
+from tests.engine.phase_flow import PhaseFlow
 from tests.engine.session_flow import SessionFlow
+from tests.engine.shortfall_flow import ShortfallFlow
 from tests.engine.side_by_side import SideBySide
 from tests.engine.venue_flow import VenueFlow
 
@@ -211,6 +215,42 @@ def live_with_adjustments(
     return Life(seed, both.next_sequence - 1, both.reached, both.digest.hexdigest())
 
 
+def live_through_phases(
+    seed: int, *, tight: bool = False, level: str | None = None, entries_per_check: int = ENTRIES_PER_CHECK
+) -> Life:
+    """A life in which each type of order and list meets each phase of trading. It makes no upgrade."""
+    work = _work(seed, tight, level or ("4", "5", *[str(NEWEST_LEVEL)] * 3)[seed % 5])
+    flow, both = PhaseFlow(Random(seed), work.level), SideBySide(8, limits=work.limits if tight else None)
+    both.apply(1, flow.begin())
+    while both.next_sequence <= COMMANDS_PER_LIFE:
+        command = flow.command(both.exchange)
+        flow.count(command, both.apply(both.exchange.time + flow.elapsed(), [command]))
+        if both.exchange.log_index % (8 * entries_per_check) == 0:
+            both.exchange.check()
+            both.assert_equal_state()
+        if both.exchange.log_index % (32 * entries_per_check) == 0:
+            both.restore()
+    both.exchange.check()
+    both.assert_equal_state()
+    return Life(seed, both.next_sequence - 1, both.reached + flow.reached, both.digest.hexdigest())
+
+
+def live_with_shortfalls(
+    seed: int, *, tight: bool = False, level: str | None = None, entries_per_check: int = ENTRIES_PER_CHECK
+) -> Life:
+    """A life of corrections and refunds at the edge of the accounts' funds. It is checked after each question."""
+    del entries_per_check
+    work = _work(seed, tight, level or ("6", "7", *[str(NEWEST_LEVEL)] * 6)[seed % 8])
+    both = SideBySide(8, through_bytes=seed % 2 == 1, limits=work.limits if tight else None)
+    flow = ShortfallFlow(Random(seed), both, max(work.level, ADJUSTMENTS_LEVEL))
+    flow.play_contract()
+    while both.next_sequence <= COMMANDS_PER_LIFE:
+        flow.play_question()
+        both.exchange.check()
+        both.assert_equal_state()
+    return Life(seed, both.next_sequence - 1, both.reached + flow.reached, both.digest.hexdigest())
+
+
 def _work(seed: int, tight: bool, level: str | None) -> Work:
     level = level or LEVELS[seed % len(LEVELS)]
     numbers = Random(f"limits of {seed}")
@@ -260,6 +300,8 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("--sessions", action="store_true", help="every life has lists and sessions")
     parser.add_argument("--venue", action="store_true", help="every life has schedules and contracts")
     parser.add_argument("--adjustments", action="store_true", help="every life has corrections and dividends")
+    parser.add_argument("--phases", action="store_true", help="every life has each type of order in each phase")
+    parser.add_argument("--shortfalls", action="store_true", help="every life has corrections with little free money")
     parser.add_argument("--tight", action="store_true", help="the limits of work are low")
     parser.add_argument("--level", choices=sorted(set(LEVELS)), help="the feature level of every life")
     parser.add_argument("--check-every", type=int, default=ENTRIES_PER_CHECK, help="entries between two checks")
@@ -267,6 +309,8 @@ def main(arguments: Sequence[str]) -> int:
     kind = live_with_sessions if options.sessions else partial(live, lists=options.lists)
     kind = live_at_a_venue if options.venue else kind
     kind = live_with_adjustments if options.adjustments else kind
+    kind = live_through_phases if options.phases else kind
+    kind = live_with_shortfalls if options.shortfalls else kind
     life = partial(kind, tight=options.tight, level=options.level, entries_per_check=options.check_every)
 
     screen = Console(stderr=True)
@@ -289,6 +333,8 @@ def main(arguments: Sequence[str]) -> int:
                 again += f" --level {options.level}" if options.level else ""
                 again += " --venue" if options.venue else ""
                 again += " --adjustments" if options.adjustments else ""
+                again += " --phases" if options.phases else ""
+                again += " --shortfalls" if options.shortfalls else ""
                 print(f"{outcome.story}\nseed {outcome.seed} FAILED; again: {again}", flush=True)
                 continue
             commands += outcome.commands

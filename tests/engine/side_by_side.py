@@ -59,6 +59,8 @@ class SideBySide:
         self.next_sequence = 1
         self.reached: Counter[str] = Counter()
         self.digest = blake2b(digest_size=32)
+        self.refusals: list[Rejection] = []
+        """Those of the last entry, with the engine's words."""
         self._told: dict[int, OrderState] = {}
 
     @property
@@ -104,6 +106,7 @@ class SideBySide:
         self._assert_equal_usage()
         self.digest.update(encoded)
         self._count(executions)
+        self.refusals = [event for event in _events(of_engine) if isinstance(event, Rejection)]
         self.reached.update(_limits_met(of_engine))
         if of_engine.tape != self.naive.tape_bytes():
             _assert_equal("tape", *(decode_tape(tape or b"\x90") for tape in (of_engine.tape, self.naive.tape_bytes())))
