@@ -7,8 +7,12 @@
     python -m tools.mutants 'sequencer.Sequencer.pack:*'        # by name
     python -m tools.mutants 'raft_node.*' --count 50 > first    # a sample of one file
     python -m tools.mutants --seed 2 --count 100 --not-in first # none that an earlier run has tried
+    python -m tools.mutants --parts engine member desk --drops  # whole folders, and only dropped conditions and terms
 
-mutmut makes the faults, which are called mutants. The tests run once to show which statements each of them reaches.
+The faults are called mutants. mutmut makes most of them: it swaps operators and changes values. This file adds the
+drops, which leave out one condition or one term. A drop often shows only where two features meet.
+
+The tests run once to show which statements each of them reaches.
 Then each mutant gets a forked process, and runs only the tests that reach its statement: those of its own part first,
 and cheapest first. No file is changed, so a mutant does not reach the programs that a test starts. Only quick and wide
 tests count. The limits count processor time, except HANGS_S, so a busy machine catches no more mutants than an idle
@@ -42,7 +46,11 @@ import libcst
 import pytest
 from _pytest.runner import runtestprotocol
 from _pytest.warnings import catch_warnings_for_item
-from mutmut.mutation.file_mutation import create_mutations, deep_replace
+from libcst import matchers
+from libcst.metadata import ExpressionContext, ExpressionContextProvider, MetadataWrapper
+from mutmut.mutation.file_mutation import Mutation, MutationVisitor, create_mutations, deep_replace
+from mutmut.mutation.mutators import OPERATORS_TYPE
+from mutmut.mutation.pragma_handling import get_ignored_lines
 
 
 class Part(NamedTuple):
@@ -57,6 +65,14 @@ class Part(NamedTuple):
 
 def whole(package: str, modules: str) -> dict[str, str]:
     return {f"{package}.{module}": "*" for module in modules.split()}
+
+
+def folder(package: str, *, without: str = "") -> dict[str, str]:
+    """Returns all modules of a package that have functions, except those that match the pattern `without`."""
+    root = Path(__file__).parent.parent / "raftbook"
+    files = sorted(path for path in (root / package.replace(".", "/")).rglob("*.py") if "def " in path.read_text())
+    modules = (".".join(path.relative_to(root).with_suffix("").parts) for path in files if path.stem != "__init__")
+    return {module: "*" for module in modules if not fnmatchcase(module, without)}
 
 
 ORDERS: Final = Part(
@@ -180,6 +196,22 @@ PARTS: Final = {
     "stop": STOP,
     "backoff": BACKOFF,
 }
+FOLDERS: Final = {
+    "engine": Part(folder("engine", without="*invariants"), ("tests/engine/test_*.py",)),
+    "member": Part(folder("cluster.member"), ("tests/cluster/member/test_*.py", "tests/cluster/node/test_*.py")),
+    "desk": Part(
+        folder("serving.desk"),
+        (
+            "tests/serving/desk/test_*.py",
+            "tests/serving/test_*.py",
+            "tests/serving/doors/test_*.py",
+            "tests/serving/doors/v1/test_*.py",
+            "tests/serving/doors/v1/*/test_*.py",
+            "tests/security/test_*.py",
+        ),
+    ),
+}
+"""These parts are tried only if `--parts` names them, since their many mutants would fill any sample."""
 HANGS_S: Final = 60
 """A test hangs if it takes this much real time."""
 
@@ -218,6 +250,82 @@ class Mutant(NamedTuple):
     name: str
     function: Function
     make_text: Callable[[], str]
+    is_drop: bool
+
+
+def _enclosed(node: libcst.BaseExpression) -> libcst.BaseExpression:
+    return node.with_changes(lpar=[libcst.LeftParen()], rpar=[libcst.RightParen()])
+
+
+def drop_condition(node: libcst.BooleanOperation) -> Iterator[libcst.BaseExpression]:
+    """Drops one side of `and` or `or`. In `a and b and c`, the inner node `a and b` drops `a` and `b`."""
+    yield _enclosed(node.left)
+    if not (isinstance(node.left, libcst.BooleanOperation) and type(node.left.operator) is type(node.operator)):
+        yield _enclosed(node.right)
+
+
+def drop_bound(node: libcst.Comparison) -> Iterator[libcst.BaseExpression]:
+    """Drops one end of a chain such as `low <= value < high`."""
+    if len(node.comparisons) > 1:
+        yield _enclosed(node.with_changes(comparisons=node.comparisons[:-1]))
+        yield _enclosed(node.with_changes(left=node.comparisons[0].comparator, comparisons=node.comparisons[1:]))
+
+
+def drop_filter(node: libcst.CompFor) -> Iterator[libcst.CompFor]:
+    """Drops one `if` of a comprehension."""
+    for dropped in node.ifs:
+        yield node.with_changes(ifs=[one for one in node.ifs if one is not dropped])
+
+
+def _is_sum(node: libcst.BaseExpression) -> bool:
+    return isinstance(node, libcst.BinaryOperation) and isinstance(node.operator, libcst.Add | libcst.Subtract)
+
+
+def drop_term(node: libcst.BinaryOperation) -> Iterator[libcst.BaseExpression]:
+    """Drops one term of a sum or a difference. The other terms keep their signs."""
+    if _is_sum(node):
+        yield _enclosed(node.left)
+        if not _is_sum(node.left):
+            right = _enclosed(node.right)
+            is_added = isinstance(node.operator, libcst.Add)
+            yield right if is_added else _enclosed(libcst.UnaryOperation(libcst.Minus(), right))
+
+
+def drop_limit(node: libcst.Call) -> Iterator[libcst.BaseExpression]:
+    """Replaces `min(a, b)` or `max(a, b)` by one argument. mutmut's `min(a)` only raises a TypeError."""
+    is_limit = isinstance(node.func, libcst.Name) and node.func.value in ("min", "max")
+    if is_limit and len(node.args) == 2 and not any(one.star or one.keyword for one in node.args):
+        yield from (_enclosed(one.value) for one in node.args)
+
+
+def drop_element(node: libcst.Tuple | libcst.List | libcst.Set) -> Iterator[libcst.BaseExpression]:
+    """Drops one element of a tuple, a list or a set."""
+    if len(node.elements) > 1:
+        for dropped in node.elements:
+            kept = [one.with_changes(comma=libcst.MaybeSentinel.DEFAULT) for one in node.elements if one is not dropped]
+            yield node.with_changes(elements=kept)
+
+
+DROPS: Final[OPERATORS_TYPE] = (
+    (libcst.BooleanOperation, drop_condition),
+    (libcst.Comparison, drop_bound),
+    (libcst.CompFor, drop_filter),
+    (libcst.BinaryOperation, drop_term),
+    (libcst.Call, drop_limit),
+    *((kind, drop_element) for kind in (libcst.Tuple, libcst.List, libcst.Set)),
+)
+
+
+def drops_in(tree: libcst.Module, path: Path) -> list[Mutation]:
+    """Returns the drops. It skips what mutmut skips, such as assertions, and both sides of `a, b = c, d`."""
+    wrapper = MetadataWrapper(tree, unsafe_skip_copy=True)
+    visitor = MutationVisitor(DROPS, get_ignored_lines(str(path), tree.code, wrapper))
+    wrapper.visit(visitor)
+    contexts = wrapper.resolve(ExpressionContextProvider)
+    skipped = {node for node, context in contexts.items() if context is ExpressionContext.STORE}
+    unpackings = matchers.findall(tree, matchers.Assign([matchers.AssignTarget(matchers.Tuple())], matchers.Tuple()))
+    skipped |= {libcst.ensure_type(one, libcst.Assign).value for one in unpackings}
+    return [one for one in visitor.mutations if one.original_node not in skipped]
 
 
 def mutants_of(module: str, patterns: list[str]) -> Iterator[Mutant]:
@@ -232,7 +340,7 @@ def mutants_of(module: str, patterns: list[str]) -> Iterator[Mutant]:
     tree, mutations, _, _ = create_mutations(str(path), source)
     owners = {one: f"{top.name.value}." for top in tree.body if type(top) is libcst.ClassDef for one in top.body.body}
     functions, counts = {}, Counter[str]()
-    for mutation in mutations:
+    for number, mutation in enumerate([*mutations, *drops_in(tree, path)]):
         node = mutation.contained_by_top_level_function
         if isinstance(node, libcst.FunctionDef) and node.name.value in wanted:
             name = owners.get(node, "") + node.name.value
@@ -244,7 +352,14 @@ def mutants_of(module: str, patterns: list[str]) -> Iterator[Mutant]:
                 f"{path.stem}.{name}:{counts[name]}",
                 functions[name],
                 lambda change=change: tree.code_for_node(deep_replace(*change)),
+                is_drop=number >= len(mutations),
             )
+
+
+def may_be_named(module: str, names: list[str]) -> bool:
+    """Whether one of the names or patterns can fit a mutant of this module. Other modules need not be parsed."""
+    stems = [name.partition(".")[0] for name in names]
+    return not names or any(stem == module.rpartition(".")[2] or not stem.isidentifier() for stem in stems)
 
 
 def changed_statement(old: str, new: str) -> int:
@@ -299,7 +414,7 @@ class Trial:
         costs = {test: cost for test, (cost, _) in zip(session.items, survey, strict=True)}
         print(f"{len(costs)} tests of {sys.modules['raftbook'].__path__[0]} take {sum(costs.values()):.0f} s.")
         survivors = 0
-        for (name, function, make_text), part in self._mutants.items():
+        for (name, function, make_text, _), part in self._mutants.items():
             text = make_text()
             place = function.module, function.name, changed_statement(function.text, text)
             tests = [test for test, (_, reached) in zip(session.items, survey, strict=True) if place in reached]
@@ -351,7 +466,9 @@ class Trial:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("names", nargs="*", help="try only the mutants with these names or patterns")
-    parser.add_argument("--parts", nargs="+", choices=PARTS, default=PARTS, help="try only these parts of the code")
+    parts = PARTS | FOLDERS
+    parser.add_argument("--parts", nargs="+", choices=parts, default=PARTS, help="try only these parts of the code")
+    parser.add_argument("--drops", action="store_true", help="try only the mutants that drop a condition or a term")
     parser.add_argument("--seed", type=int, default=1, help="shuffles the mutants")
     parser.add_argument("--skip", type=int, default=0, help="leave out so many of the shuffled mutants")
     parser.add_argument("--count", type=int, help="the size of the sample; the default is 300, or all that are named")
@@ -360,10 +477,12 @@ def main() -> int:
     parser.add_argument("--tests", nargs="+", help="the files of tests to use in place of the usual ones")
     options = parser.parse_args()
     mutants = {
-        mutant: PARTS[name]
+        mutant: parts[name]
         for name in dict.fromkeys(options.parts)
-        for module, patterns in PARTS[name].code.items()
+        for module, patterns in parts[name].code.items()
+        if may_be_named(module, options.names)
         for mutant in mutants_of(f"raftbook.{module}", patterns.split())
+        if mutant.is_drop or not options.drops
     }
     tried = {word for path in options.not_in for word in path.read_text().split()}
     chosen = [mutant for mutant in mutants if mutant.name not in tried]
@@ -373,7 +492,7 @@ def main() -> int:
         Random(options.seed).shuffle(chosen)  # noqa: S311
         chosen = chosen[options.skip :][: 300 if options.count is None else options.count]
     if not chosen:
-        parser.error(f"none of the {len(mutants)} mutants is chosen; a name looks like {next(iter(mutants)).name}")
+        parser.error("no mutant is chosen; check --parts, and give names like sequencer.Sequencer.pack:1")
     print(f"Trying {len(chosen)} of {len(mutants)} mutants.")
     patterns = {pattern for mutant in chosen for pattern in mutants[mutant].tests}
     tests = options.tests or sorted({str(path) for pattern in patterns for path in Path().glob(pattern)})
