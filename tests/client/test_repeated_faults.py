@@ -6,6 +6,7 @@ import asyncio
 import random
 from contextlib import contextmanager, suppress
 from itertools import product
+from unittest.mock import patch
 
 import pytest
 
@@ -199,6 +200,21 @@ async def test_a_feed_outlasts_the_same_fault_again_and_again(venue, client, boo
         await client.at(venue.urls[1]).submit(new(f"a{count}", price=str(count)))
         await asyncio.sleep(12)
         assert (book.url, book.resumptions, book.stale_since, len(book.bids)) == (venue.urls[0], 0, None, count)
+    async with client.local_book("ACME", level=3):
+        assert len(client._http.streams) == 1, "a new feed shares the connection"
+
+
+@pytest.mark.parametrize("fault", LEAVES_WITHIN_S)
+async def test_a_feed_stops_probing_other_nodes_each_time_that_a_fault_ends(venue, client, book, fault):
+    venue.second.ready = False
+    with patch.object(client._http, "ask_ready", wraps=client._http.ask_ready) as probe:
+        for _ in range(2):
+            await lasting(getattr(venue.link, fault), 6)
+            await asyncio.sleep(4)
+            assert probe.called
+            probe.reset_mock()
+            await asyncio.sleep(10)
+            assert (probe.called, book.resumptions) == (False, 0)
 
 
 @pytest.mark.parametrize("faults", list(product(["hung", "dead", "stale"], repeat=2)), ids=", then ".join)
