@@ -75,7 +75,8 @@ def test_a_module_is_skipped_only_if_no_name_can_fit_it():
 @pytest.mark.interpreted
 def test_a_run_names_the_test_that_catches_a_drop():
     needs_linux("forks and limits of memory")
-    options = ["triggers.start:*", "--parts", "engine", "--drops", "--tests", "tests/engine/test_first_lives.py"]
-    command = [sys.executable, "-m", "tools.mutants", *options, "--count", "1"]
+    test = "tests/engine/test_first_lives.py::test_engine_matches_oracle_where_two_features_meet[1-live_through_phases]"
+    options = ["triggers.first_reached:*", "--parts", "engine", "--drops", "--count", "1", "--tests", test]
+    command = [sys.executable, "-m", "tools.mutants", *options]
     result = subprocess.run(command, cwd=PROJECT_FOLDER, capture_output=True, text=True, check=True)
-    assert "caught by tests/engine/test_first_lives.py" in result.stdout
+    assert f"caught by {test}" in result.stdout
