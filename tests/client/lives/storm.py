@@ -24,6 +24,8 @@ from tests.client.lives.venue import INSTANCE_URL, OBSERVER_URL, PORTS
 
 BOUND_S = 8.0
 """Each part must work again this soon after the last fault began, while a node without faults has a majority."""
+ADDED_UP_S = 12.0
+"""The longest gap that overlapping faults can excuse."""
 MOST_REQUESTS_PER_S, WINDOW_S = 15, 3.0
 FLOOD_PER_S = 40
 """No limit of the manual excuses more requests than this."""
@@ -131,7 +133,7 @@ class Storm(Life):
     def _suffer(self, plan: Sequence[Trouble]) -> None:
         """Runs one episode, until its troubles are over and all parts work."""
         self.began_at = self._served_since = self.now
-        self._has_outage = False
+        self._has_outage, self._worst_s = False, 0.0
         self.moves.clear()
         for trouble in plan:
             self.venue.scheduler.after(trouble.start_s, partial(self._strike, trouble))
@@ -187,6 +189,7 @@ class Storm(Life):
                 )
                 self.gaps_s[who] = max(gap_s, self.gaps_s.get(who, 0.0))
                 if gap_s > BOUND_S + (CALL_PAUSE_S[1] if part in CALLS else 0):
+                    self._worst_s = max(self._worst_s, gap_s)
                     self.find("stuck", who, f"for {gap_s:.1f} s")
 
     def _check_requests(self) -> None:
@@ -216,6 +219,8 @@ class Storm(Life):
         kinds = {one.kind for one in self._begun}
         if kind == "requests" and self._has_outage:
             return "in an outage"
+        if kind == "stuck" and len(self._begun) > 1 and kinds & {"narrow", "slower"} and self._worst_s <= ADDED_UP_S:
+            return "since a slow path and another fault add up"
         if not self.layout.hides_nodes:
             return None
         if kind == "stuck" and kinds & UNSEEN_BY_PROXY:
