@@ -203,7 +203,7 @@ def young_orders_in_a_large_book(size: int = 100_000) -> Flat:
 
 
 def takers_in_a_large_book(size: int = 100_000) -> Flat:
-    """Each of a few orders takes one price away from a book of as many"""
+    """A few market orders each empty one price level of a large book"""
     return Attack(ladder(size), each(market(size + number, BUY, 1) for number in range(FEW)), {"trade": FEW})
 
 

@@ -61,12 +61,12 @@ def bench(
     subscribers: int | None = options.number("--subscribers", "With feed: how many subscribers. Default: 1000."),
     orders_per_s: int | None = options.number("--orders-per-second", "With feed: the order rate. Default: 2000."),
     trades: int | None = options.number("--trades", "With history: how many trades. Default: 1000000."),
-    days: int | None = options.number("--days", "With age: how long the venue has traded. Default: 365."),
+    days: int | None = options.number("--days", "With age: how many days of trading to simulate. Default: 365."),
     database: str | None = options.text(
         "--database", "URL", "With history: copy it into a temporary schema of this PostgreSQL. Default: into SQLite."
     ),
     resting_orders: int | None = options.number(
-        "--resting-orders", "With neighbours: how many orders a book has. Default: 100000.", least=1000
+        "--resting-orders", "With neighbours: how many resting orders a book has. Default: 100000.", least=1000
     ),
     interval_ms: int | None = options.number(
         "--interval-ms", "With feed: combine the updates of each interval. Default: 0, then 100.", least=0
@@ -78,7 +78,7 @@ def bench(
         "--rate", "With cluster: orders a second, sent on schedule. Can be repeated."
     ),
     observers: int | None = options.number(
-        "--observers", "With cluster: how many observers follow it. Default: 2, if orders enter there."
+        "--observers", "With cluster: how many non-voting nodes. Default: 2, if orders enter there."
     ),
     plot: Path | None = options.text(
         "--plot", "FILE", "With engine or cluster: draw the results into a .png or .svg file."
@@ -88,7 +88,7 @@ def bench(
     ),
     output: options.Output = None,
 ) -> None:
-    """Measures this machine: the engine, a cluster, its feeds and doors, instances, the client and the history.
+    """Runs benchmarks on this machine: the matching engine, a cluster, market data feeds, the APIs and more.
 
     Every figure comes with how it was measured.
     """

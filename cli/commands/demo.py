@@ -56,11 +56,11 @@ def demo(
     Example: `raftbook demo --seconds 10`
 
     The node that is cut off takes an order as pending, while the others trade on. After reconnecting, that order runs
-    once. With --data there is no partition, since its orders would change the recorded market.
+    once. With --data no node is cut off, since the extra orders would change the recorded market.
 
-    One trader uses an instance of its own, which checks every trade. At the end, the demo checks a receipt, and
-    compares the answers that the clients got with the logs of all nodes. The exit code is 1 if an order was lost or
-    entered twice, if the nodes or the instance differ, or if the partition did not go as described.
+    One trader runs a local copy of the order book, which checks every trade. At the end, the demo checks a signed
+    receipt, and compares the answers that the clients got with the logs of all nodes. The exit code is 1 if an order
+    was lost or entered twice, if the nodes or that copy differ, or if the partition did not go as described.
 
     With --keep it is a sandbox of three nodes, which also trades ACME. It prints the addresses of the trading pages,
     and a command that causes a partition. It stays open until Ctrl-C.

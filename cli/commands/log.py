@@ -136,10 +136,10 @@ def audit(
     account: str | None = options.text("--account", "ACCOUNT", "With --movements: only this account."),
     output: options.Output = None,
 ) -> None:
-    """Follows the money through the log: what came in, what went out, and what every account has.
+    """Audits the money in a node's log: what came in, what went out, and what every account has.
 
-    It adds up what the events say, and compares this with the balances and the collateral after each entry. If they
-    differ, or if anything but a correction or a dividend made or raised a debt, the exit code is 1.
+    After each entry, it compares the sum of all movements with the balances and the collateral. The exit code is 1 if
+    they differ. It is also 1 if a debt grew without a correction or a dividend.
     """
     from raftbook.cluster.offline import Audit, audit_to_json, movement_to_json
 

@@ -44,8 +44,8 @@ def match(
     Each command gets the next log index. The default `account` is "default", the default `client_order_id` on line N
     "line-N".
 
-    The clock begins in 1970. A line's `timestamp`, in nanoseconds or ISO 8601, moves it: orders expire and schedules
-    take their steps first. {"op":"tick","timestamp":"2027-03-25T08:00:00Z"} does nothing else.
+    The clock begins in 1970. A line's `timestamp`, in nanoseconds or ISO 8601, advances it. Expiries and scheduled
+    steps that are due run before that line. {"op":"tick","timestamp":"2027-03-25T08:00:00Z"} only advances the clock.
 
     {"op":"book","symbol":"ACME","depth":5} prints the book. {"op":"positions"} and {"op":"balances"} print those. A
     line that cannot be read is answered with `command_rejected` and changes nothing.

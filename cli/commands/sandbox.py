@@ -120,10 +120,11 @@ def run(
     ),
     publish: list[int] | None = _ports("--publish", "Open this port of the program on 127.0.0.1, such as its page's."),
 ) -> None:
-    """Runs a program for Binance against a new sandbox, unchanged, and exits with the program's code.
+    """Runs your unmodified Binance trading program against a new simulated market.
 
-    Binance's host names lead to the sandbox. The program reaches nothing else but the ports of --reach, so it cannot
-    trade at the real Binance, even with a real key. This needs Linux.
+    Binance's host names resolve to this sandbox. The program has no other network access, except to the ports of
+    --reach. So it cannot trade at the real Binance, even with a real key. The exit code is the program's. This needs
+    Linux.
     """
     from raftbook.sandbox.enclosure import namespace
     from raftbook.sandbox.enclosure.command import check_ports, enclosed, run_command

@@ -56,13 +56,13 @@ def simulate(
     steps: int | None = options.number("--steps", "How many steps per run. Default: 150."),
     jobs: int | None = options.number("--jobs", "How many processes. Default: one per core."),
     story: bool = options.flag("--story", "Print everything that happens in one run, as text."),
-    accidents: bool = options.flag("--accidents", "Let an operator make mistakes, such as starting old copies."),
+    accidents: bool = options.flag("--accidents", "Simulate operator mistakes, such as starting a node from old data."),
     remedies: bool = options.flag("--remedies", "Switch each safeguard off in turn, and find a seed that then fails."),
     without: str | None = options.text(
         "--without", "REMEDY", "Switch one safeguard of --remedies off, to see what it prevents."
     ),
     write: str | None = options.text(
-        "--write", "FILE", "Put the table of --remedies into this file, between its markers."
+        "--write", "FILE", "Write the results of --remedies into this file, between its marker comments."
     ),
     output: options.Output = None,
 ) -> None:
@@ -72,8 +72,8 @@ def simulate(
     linearizable reads are not stale. Nodes must agree with each other and with a simple second engine, money must add
     up, and a healed cluster must trade again. It does not check real sockets, TLS, the parsing of requests, or speed.
 
-    Engine, intake, Raft, log and snapshots are those of production; network, disks, clocks and processes are simulated.
-    The same seed always gives the same run. The exit code is 1 if a check fails.
+    The engine, order intake, Raft, log and snapshots run the production code. Network, disks, clocks and processes are
+    simulated. The same seed always gives the same run. The exit code is 1 if a check fails.
     """
     from raftbook.engine import is_compiled
     from raftbook.trials.simulation.life import DEFAULT_STEPS

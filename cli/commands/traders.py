@@ -31,21 +31,24 @@ _DOINGS = {
 def maker(
     *,
     names: Annotated[
-        list[str] | None, typer.Argument(metavar="[NAME]...", help="The questions and single contracts.")
+        list[str] | None,
+        typer.Argument(metavar="[NAME]...", help="The prediction market questions or contracts to quote."),
     ] = None,
     takes_all: Annotated[bool, typer.Option("--all", help="Quote all open markets, and new ones.")] = False,
     subsidy: Annotated[
         str,
         typer.Option(metavar="AMOUNT", parser=options.amount("subsidy"), help="The maximum loss per market."),
     ],
-    account: Annotated[str, typer.Option("--account", metavar="ACCOUNT", help="The maker's exclusive account.")],
+    account: Annotated[
+        str, typer.Option("--account", metavar="ACCOUNT", help="The market maker's account. Nobody else should use it.")
+    ],
     access: Access,
     output: options.Output = None,
 ) -> None:
-    """Quotes questions and contracts, so that people can always bet. Only trades move its prices.
+    """Runs a market maker for prediction markets, so that people can always bet. Only trades move its prices.
 
-    It loses at most the subsidy per market, but needs more money for stakes, and says how much. It keeps no file, and
-    goes on from its positions after a restart. Ctrl-C cancels all orders of its account.
+    It loses at most --subsidy per market. It needs more money than that as collateral, and prints how much. After a
+    restart, it continues from its positions. Ctrl-C cancels all orders of its account.
     """
     from raftbook.client import RaftbookClient
     from raftbook.maker.maker import Maker
@@ -94,7 +97,7 @@ def traders(
     access: Access,
     output: options.Output = None,
 ) -> None:
-    """Lets the sandbox's traders trade in any cluster: a maker quotes, and a taker trades once a second.
+    """Runs simulated traders against any cluster: a maker quotes, and a taker trades once a second.
 
     They use only the money that their accounts have. They run until Ctrl-C or until all instruments have ended, and
     then cancel the quotes. If they are cut off, the exchange cancels all orders of the maker's account.

@@ -27,10 +27,10 @@ def _price(name: str, explanation: str) -> Any:
 
 class Links(NamedTuple):
     take_profit: Annotated[
-        str | None, _price("--take-profit", "When the order is filled, enter a limit order on the other side.")
+        str | None, _price("--take-profit", "When the order is filled, enter an opposite limit order at this price.")
     ] = None
     stop_loss: Annotated[
-        str | None, _price("--stop-loss", "When the order is filled, enter a stop on the other side.")
+        str | None, _price("--stop-loss", "When the order is filled, enter an opposite stop order at this price.")
     ] = None
     or_stop: Annotated[
         str | None, _price("--or-stop", "Also enter a stop on the same side. One of the two cancels the other.")

@@ -354,7 +354,7 @@ Ended = Annotated[
     typer.Option(
         "--ended",
         metavar="N",
-        help="Show only the last N ended markets without positions.",
+        help="Of the ended markets without positions, show only the last N.",
         parser=whole_number(0, MAX_ENDED),
     ),
 ]
@@ -362,7 +362,7 @@ Output = Annotated[OutputFormat | None, _output_of(OutputFormat.TABLE, OutputFor
 OutputOrCsv = Annotated[OutputFormat | None, _output_of(*OutputFormat)]
 """For commands whose answer is a list."""
 OutputOfNote = Annotated[
-    OutputFormat | None, _output_of(OutputFormat.TABLE, OutputFormat.JSON, default="the text itself, also in a pipe")
+    OutputFormat | None, _output_of(OutputFormat.TABLE, OutputFormat.JSON, default="plain text, even when piped")
 ]
 ValidFor = Annotated[
     float | None,

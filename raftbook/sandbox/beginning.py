@@ -47,8 +47,8 @@ def write_beginning(plan: Plan, folder: Path) -> None:
             founding.append(node.to_command()._replace(signing_key=signer_of(disk, node.id).logged_key))
     results = [_accepted(_apply(state, earliest(now), founding))]
     results.append(_accepted(_apply(state, earliest(now), Traders(plan.values, plan.seed).opening(exchange))))
-    # Keep few closed orders: nobody asks for past ones, and each reset would load them. The same limit applies to the
-    # references of transfers, so leave room for those.
+    # Keep few closed orders of the generated past, since each sandbox reset would load them. The engine remembers
+    # at most KEPT_IN_ALL * `kept` transfer ids, so `kept` must be large enough for the deposits made so far.
     exchange.registry.closed.kept = len(exchange.funds.queue or ()) // KEPT_IN_ALL + 1 + len(plan.pairs)
     histories = [config.node_folder(node.id, folder) / HISTORY_PATH for node in config.nodes]
     for history in histories:

@@ -91,9 +91,9 @@ _PRICE: Final = Amount("The limit price, a multiple of the tick size.", "100.25"
 _STOP_PRICE: Final = Amount("A trade at or through this price triggers the stop.", "99.50", is_price=True)
 _FLOOR_PRICE: Final = Amount("Makes a contract: the lowest price at which it can be settled.", "0", lowest=ANY_NUMBER)
 _CAP_PRICE: Final = Amount("The highest price at which a contract can be settled.", "1", lowest=ANY_NUMBER)
-_FEE: Final = "In percent of what a trade costs; in a contract, of the smaller stake. Default: 0."
+_FEE: Final = "In percent of a trade's value; for contracts, of the smaller side's collateral. Default: 0."
 _MAKER_FEE: Final = Amount(
-    f"{_FEE} The maker gets a negative fee.",
+    f"{_FEE} A negative fee is a rebate.",
     "0.05",
     lowest=ANY_NUMBER,
     unit="percent as a decimal number",
@@ -107,7 +107,7 @@ _MIN_QUANTITY: Final = Amount("The smallest quantity of an order.", "1")
 _MAX_QUANTITY: Final = Amount("The largest quantity of an order.", "10000")
 _MIN_NOTIONAL: Final = Amount("The smallest price times quantity.", "10")
 _MAX_NOTIONAL: Final = Amount("The largest price times quantity.", "100000")
-_MAX_POSITION: Final = Amount("The largest position of an account, long or short, with its live orders.", "100")
+_MAX_POSITION: Final = Amount("The largest position of an account, long or short, counting open orders.", "100")
 _PRICE_BAND: Final = Amount(
     "How far an order's price may be from the last trade, in percent. A trade outside the band starts an auction.",
     "5",
@@ -120,13 +120,13 @@ _TRIGGER: Final = Added(
     4, "Trigger the stop by a trade above or below its stop price. Default: above for a buy, below for a sell."
 )
 _TRAILING_PERCENT: Final = Amount(
-    "Makes a stop trail: it is triggered so many percent behind the best trade, from 0.01 to 99.99.",
+    "Makes a trailing stop: its distance from the best trade price, in percent, from 0.01 to 99.99.",
     "1.5",
     unit="percent as a decimal number",
 )
 _PROCEEDS: Final = Amount("Instead of a quantity: how much to sell for, before the fee.", "100.00")
-_IF_REACHED: Final = Added(4, "What to do if the condition of the stop holds already. Default: trigger.")
-_GENERATION: Final = Added(4, "Use the client order id again, if its order has ended and had a lower generation.")
+_IF_REACHED: Final = Added(4, "What to do if the stop price is already reached. Default: trigger.")
+_GENERATION: Final = Added(4, "To reuse an ended order's client order id, give a higher number than it had.")
 
 
 class NewOrder(NamedTuple):
@@ -152,13 +152,13 @@ class NewOrder(NamedTuple):
     ) = None
     expire_time: Time | None = None
     self_trade_prevention: SelfTradePrevention | None = None
-    spend: Annotated[Number, Amount("Instead of a quantity: how much to buy for, with the fee.", "100.00")] | None = (
-        None
-    )
+    spend: (
+        Annotated[Number, Amount("Instead of a quantity: how much to spend, including the fee.", "100.00")] | None
+    ) = None
     # The *tail*: the optional fields from here on. Add a new field at its end, and also to each order type in
     # types.ORDER_TYPES that allows it.
     peg: (
-        Annotated[Peg, Word(Peg), Added(4, "Take the best price of this side of the book, once. A price is a limit.")]
+        Annotated[Peg, Word(Peg), Added(4, "Use this side's best price at entry. A given price acts as the limit.")]
         | None
     ) = None
     peg_offset: Annotated[int, Whole(0, 100), Added(4, "With a peg: how many price levels to skip.")] | None = None
@@ -233,7 +233,7 @@ class ReplaceOrder(NamedTuple):
     order_id: OrderId | None
     client_order_id: ClientOrderId | None
     price: Annotated[Number, _PRICE] | None
-    quantity: Annotated[Number, Amount("The new quantity, with what has traded. 0 cancels it.", "5", lowest=0)] | None
+    quantity: Annotated[Number, Amount("The new quantity, including fills. 0 cancels it.", "5", lowest=0)] | None
     not_after: Time | None = None
     stop_price: Annotated[Number, _STOP_PRICE] | None = None
     display_quantity: (
@@ -525,7 +525,7 @@ class AddQuestion(NamedTuple):
 
 
 class EditQuestion(NamedTuple):
-    """Replaces the title or the rules of a question that has no result yet. Everybody sees when it was edited."""
+    """Changes the title or rules of an unsettled prediction market question. Everybody sees when it was edited."""
 
     question: Question
     title: Title | None = None
@@ -533,7 +533,7 @@ class EditQuestion(NamedTuple):
     not_after: Time | None = None
 
 
-_VOID: Final = Added(6, "Instead of a winner: the answers share equally.")
+_VOID: Final = Added(6, "No winner: the answers share the payout equally.")
 Winners = Annotated[AnswerTexts, Added(7, "Instead of one winner: these answers share equally.")]
 AllowDebt = Annotated[bool, Flag(), Added(7, "Lets an account exceed its credit limit. The excess becomes a debt.")]
 

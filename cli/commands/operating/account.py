@@ -219,7 +219,7 @@ def list_(
 ) -> None:
     """Lists the accounts with their holdings, and the API keys, including revoked ones.
 
-    It adds up each key's requests of the last minute at all nodes.
+    For each key, it shows the requests of the last minute, summed over all nodes.
     As JSON, it lists the keys, or with --accounts the accounts.
     """
 
@@ -293,9 +293,11 @@ def limits(
         "--max-open-orders", "Set how many open orders an account may have in all instruments; 0 for no limit.", least=0
     ),
     allowance: int | None = options.number(
-        "--allowance", "Set the allowance for icebergs and for searches; 0 for no limit.", least=0
+        "--allowance",
+        "Set the work budget, in points, for iceberg refills and orders that scan the book; 0 for no limit.",
+        least=0,
     ),
-    reset: bool = options.flag("--reset", "Give the account the limits of the venue again."),
+    reset: bool = options.flag("--reset", "Give the account the default limits again."),
     read: options.Read,
     access: Access,
     output: options.Output = None,

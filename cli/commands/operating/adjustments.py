@@ -33,7 +33,9 @@ from raftbook.vocabulary.commands import (
 
 app = typer.Typer()
 correct_app = typer.Typer(help="Bust a trade, correct a result, move money, or list corrections.", no_args_is_help=True)
-question_app = typer.Typer(help="Add, edit, settle and list questions.", no_args_is_help=True)
+question_app = typer.Typer(
+    help="Add, edit, settle and list the questions of a prediction market.", no_args_is_help=True
+)
 
 _REASON: Final = "The reason, which the traders can read."
 _WINNER: Final = "The answer that wins: its text, or yes or no. Repeat it for winners that share equally."
@@ -175,7 +177,7 @@ def trade(
 @options.grouped
 def settlement(
     *,
-    name: str = typer.Argument(metavar="SYMBOL", help="The contract, or the name of the question."),
+    name: str = typer.Argument(metavar="SYMBOL", help="The contract, or the prediction market question."),
     fields: Result,
     winners: Winners = None,
     price: str | None = options.text("--price", "PRICE", "The result of a contract.", parser=options.amount("price")),
@@ -253,7 +255,7 @@ def add(
     access: Access,
     output: options.Output = None,
 ) -> None:
-    """Adds a question. Each answer is a contract from 0 to 1, with the symbol QUESTION-ANSWER.
+    """Adds a prediction market question. Each answer is a contract from 0 to 1, with the symbol QUESTION-ANSWER.
 
     A yes/no question is one contract, with the symbol QUESTION.
     """
@@ -266,7 +268,7 @@ def add(
 @question_app.command()
 @options.grouped
 def edit(*, fields: Edited, access: Access, output: options.Output = None) -> None:
-    """Replaces the title or the rules of a question that has no result yet. Everybody sees when it was edited."""
+    """Changes the title or rules of an unsettled prediction market question. Everybody sees when it was edited."""
     if fields["title"] is None and fields["rules"] is None:
         raise WrongUsageError("give --title, --rules or both")
     submit_and_report(EditQuestion, _with_line_feeds(fields), access=access, output=output)
@@ -279,15 +281,17 @@ def settle(
     fields: Settled,
     winners: Winners = None,
     refund: bool = options.flag("--refund", "Instead of a winner: all stakes, gains and fees go back. This is final."),
-    allow_debt: bool = options.flag("--allow-debt", "With --refund: an account that has spent its gain owes it."),
+    allow_debt: bool = options.flag(
+        "--allow-debt", "With --refund: take back gains that were already spent, leaving a debt."
+    ),
     dry_run: DryRun = False,
     yes: Yes = False,
     access: Access,
     output: options.Output = None,
 ) -> None:
-    """Ends the trading in all answers, and settles them in one step. The winners share 1, and the others get 0.
+    """Ends trading in a prediction market question, and pays out. Winning answers share a price of 1; others get 0.
 
-    A refund cannot be corrected. So without a terminal, it needs --yes.
+    --refund cannot be undone, so in a script it needs --yes.
     """
     if sum(map(bool, (winners, fields["void"], refund))) != 1:
         raise WrongUsageError("give exactly one of --winner, --void and --refund")
@@ -316,7 +320,7 @@ def list_questions(
     access: Access,
     output: options.Output = None,
 ) -> None:
-    """Lists the questions, with the prices and the results of their answers."""
+    """Lists the prediction market questions, with the prices and the results of their answers."""
     if name is None:
         found = list(talk(access, lambda client: client.questions(ended=ended, **read._asdict())))
     elif ended is not None:

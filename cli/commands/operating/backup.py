@@ -124,10 +124,11 @@ def restore(
     ),
     output: options.Output = None,
 ) -> None:
-    """Checks a backup, and makes the folder of a node from it: for the same cluster, or for practice.
+    """Checks a backup, and restores a node's data folder from it.
 
-    The cluster gets a new id, so old machines stay out and clients notice. A folder that has files is never
-    overwritten. --same-cluster is refused while a node of the old cluster answers.
+    Choose --same-cluster after losing all machines, or --practice for a separate test copy. The restored cluster gets a
+    new id, so nodes with old data cannot join. Clients can detect the restore by that id. A folder that has files is
+    never overwritten. --same-cluster is refused while a node of the old cluster answers.
     """
     import msgspec
 

@@ -21,7 +21,9 @@ app = typer.Typer(help="Work with FIX sessions.", no_args_is_help=True)
 
 Sender = Annotated[str, typer.Argument(metavar="SENDER", help="The client's SenderCompID: alice, or alice@desk2.")]
 Target = Annotated[str, typer.Argument(metavar="TARGET", help="The client's TargetCompID: RAFTBOOK or RAFTBOOK-DC.")]
-AcceptLoss = Annotated[bool, typer.Option("--accept-report-loss", help="Do it even if the client may miss reports.")]
+AcceptLoss = Annotated[
+    bool, typer.Option("--accept-report-loss", help="Proceed even if the client may miss execution reports.")
+]
 
 
 @app.command()
@@ -106,7 +108,7 @@ def sessions(
 def end(*, sender: Sender, target: Target, yes: Yes = False, access: Access, output: options.Output = None) -> None:
     """Closes the connection of a session. Its client can log on again, and loses no report.
 
-    If its Logon had 8013=Y, its orders are canceled. To keep the client out, revoke its key.
+    If its Logon had 8013=Y (cancel on disconnect), its orders are canceled. To keep the client out, revoke its key.
     """
     _check_names(sender, target)
     ask_first(partial(consequences.of_disconnecting, sender, target), access, yes=yes)
@@ -127,7 +129,8 @@ def reset(
 ) -> None:
     """Closes the connection of a session, and sets both sequence numbers to 1.
 
-    Waiting reports follow the next Logon. Sent ones cannot be resent afterwards, so they need --accept-report-loss.
+    Unsent execution reports follow the next Logon. Reports already sent can no longer be resent. If there are any, or
+    the client is connected, you need --accept-report-loss.
     """
     _check_names(sender, target)
     ask_first(partial(consequences.of_disconnecting, sender, target), access, yes=yes)
@@ -146,7 +149,7 @@ def forget(
     access: Access,
     output: options.Output = None,
 ) -> None:
-    """Closes the connection of a session, and drops the session with its reports.
+    """Disconnects a FIX session, and deletes it with its execution reports.
 
     Its open orders stay, and belong to no session. A later Logon creates a new session, so it needs MsgSeqNum 1.
     """

@@ -9,7 +9,9 @@ import typer
 from cli.common import completion, options
 from cli.common.access import api_key_option
 
-app = typer.Typer(help="Run one address for several clusters, each with its own instruments.", no_args_is_help=True)
+app = typer.Typer(
+    help="Run a gateway: a proxy that routes each request to the cluster that trades its symbol.", no_args_is_help=True
+)
 
 
 @app.command()

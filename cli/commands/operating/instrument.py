@@ -48,7 +48,7 @@ Fees = Annotated[
         "symbol",
         maker_fee="The fee of a resting order. A negative fee is a rebate.",
         taker_fee="The fee of an order that takes liquidity.",
-        account="Only for this account; without fees, it pays the usual ones again.",
+        account="Set fees for this account only. Omit --maker and --taker to restore its default fees.",
     ),
 ]
 Result = Annotated[Any, options.fields_of_command(Settle, "symbol")]
@@ -93,7 +93,7 @@ def add(
 ) -> None:
     """Adds an instrument on all nodes. Limits can be part of SPEC or given as options.
 
-    With --floor-price, --cap-price and --quote-asset, it is a contract.
+    With --floor-price, --cap-price and --quote-asset, it is a cash-settled contract.
     """
     from raftbook.formats.json import command_to_json
 
@@ -142,10 +142,12 @@ def status(
     new_status: str = options.choice_argument(
         "STATUS",
         [status.label for status in TradingStatus],
-        "trading; auction: orders collect until the uncross; halted: only cancels; closed: no orders; "
+        "trading; auction: orders collect without trading; halted: only cancels; closed: no orders; "
         "ended: all orders are canceled, and it never trades again.",
     ),
-    skip_auction: bool = options.flag("--skip-auction", "Do not check for orders that an uncross would trade."),
+    skip_auction: bool = options.flag(
+        "--skip-auction", "Skip the check for auction orders that match but have not traded yet."
+    ),
     yes: Yes = False,
     access: Access,
     output: options.Output = None,
@@ -291,8 +293,8 @@ def schedule(
 ) -> None:
     """Shows the schedules of instruments with their next steps, or changes them.
 
-    The file can have time_zone, days, holidays, phases, volatility_auction_s and end_time. The phase that the new
-    schedule has for this moment begins at once, and that can end an auction.
+    The file can have time_zone, days, holidays, phases, volatility_auction_s and end_time. The new schedule applies at
+    once, which can end a running auction.
     """
     if remove and (file, end_time) != (None, None):
         raise WrongUsageError("--remove goes with neither --file nor --end-time; leave one of them out")
@@ -367,7 +369,7 @@ def settle(
 ) -> None:
     """Settles a contract that has stopped trading, and so pays its holders. It never trades again.
 
-    For a question from 0 to 1, YES is --price 1, and NO is --price 0. To void it, use a price between them.
+    For a yes/no contract from 0 to 1, YES is --price 1, and NO is --price 0. To void it, use a price between them.
     For 30 days, `raftbook correct settlement` can change the result.
     """
     if dry_run or will_ask(yes):

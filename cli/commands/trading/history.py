@@ -149,7 +149,7 @@ def export(
     access: Access,
     output: options.Output = None,
 ) -> None:
-    """Writes the history to a file for pandas, a spreadsheet or a database, the oldest first."""
+    """Writes the trading history to a file for pandas, a spreadsheet or a database, oldest first."""
     from cli.display.output import progress_bar
 
     if what == "transfers" and symbol is not None:
@@ -211,12 +211,12 @@ def follow(
     target: str = typer.Argument(metavar="TARGET", help="A URL postgresql://…, or a file that ends in .sqlite or .db."),
     once: bool = options.flag("--once", "Exit after copying everything that was committed at the start."),
     schema: str | None = options.text("--schema", "NAME", "The schema in PostgreSQL. Default: usually public."),
-    accept_gaps: bool = options.flag("--accept-gaps", "Go on without the rows that no node has any more."),
+    accept_gaps: bool = options.flag("--accept-gaps", "Continue even if some rows are missing at all nodes."),
     metrics: str | None = options.text("--metrics", "HOST:PORT", "Serve Prometheus lag metrics at this address."),
     access: Access,
     output: options.Output = None,
 ) -> None:
-    """Copies the history into PostgreSQL or SQLite, and keeps it up to date. Each row arrives exactly once.
+    """Copies the trading history into PostgreSQL or SQLite, and keeps it up to date. Each row arrives exactly once.
 
     It makes the tables trades, fills, orders, transfers, settlements, ledger and balances. You can stop it at any
     moment; it goes on where it was.

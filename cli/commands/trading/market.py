@@ -81,7 +81,7 @@ def trades(
 @options.grouped
 def instruments(
     *,
-    everything: bool = options.flag("--all", "Also list ended instruments without positions."),
+    everything: bool = options.flag("--all", "Also list ended instruments in which nobody has a position."),
     symbol: str | None = typer.Option(
         None, "--symbol", metavar="SYMBOL", help="Only this instrument, even if it has ended."
     ),

@@ -85,14 +85,14 @@ submits(
     app,
     "withdraw amount asset",
     Withdraw,
-    "Takes money out of the balance of an account. Only what is free can leave.",
+    "Takes money out of an account. Money reserved for open orders cannot be withdrawn.",
     **TRANSFER,
 )
 submits(
     app,
     "transfer amount asset",
     Transfer,
-    "Moves money from one account to another. Only what is free can leave.",
+    "Moves money from one account to another. Money reserved for open orders cannot be moved.",
     **TRANSFER,
 )
 submits(

@@ -33,19 +33,19 @@ ORDER_NAME: Final = {
     "symbol": "The order's instrument. Needed if several shards have an order with this id.",
     "account": "The order's account. Default: the only account of your key, or else `default`.",
 }
-OWN_ACCOUNT: Final = "The account. It may be left out if your key is for only one."
+OWN_ACCOUNT: Final = "The account. It may be left out if your API key has only one account."
 
 Order = Annotated[
     Any,
     options.fields_of_command(
         NewOrder,
         account=ORDER_NAME["account"],
-        client_order_id="Your id for the order or its list. If a submission fails, repeat it with the same id.",
+        client_order_id="Your id for the order or linked group. If a submission fails, repeat it with the same id.",
         order_type="Default: limit. limit and stop_limit need --price; stop and stop_limit need --stop-price or "
         "--trailing-percent.",
         time_in_force="Time in force. Default: gtc; ioc for a market order, gtd with --expire-time.",
         post_only="Refuse the order if it would trade at once.",
-        self_trade_prevention="What to do instead of trading with an own order. Default: the instrument's mode.",
+        self_trade_prevention="What to do instead of trading with your own order. Default: the instrument's mode.",
     ),
 ]
 Replacement = Annotated[Any, options.fields_of_command(ReplaceOrder, **ORDER_NAME)]
@@ -145,14 +145,14 @@ submits(
     app,
     "cancel",
     CancelOrder,
-    "Cancels one order, given by --client-order-id or --order-id, and the other orders of its list.",
+    "Cancels one order, given by --client-order-id or --order-id, and any orders linked to it.",
     **ORDER_NAME,
 )
 submits(
     app,
     "cancel-all",
     CancelAll,
-    "Cancels all open orders of an account, also stops and exits that wait.",
+    "Cancels all open orders of an account, including stop, take-profit and stop-loss orders.",
     account=OWN_ACCOUNT,
     symbol="Only this instrument.",
     side="Only this side.",
@@ -161,7 +161,7 @@ submits(
     app,
     "cancel-after timeout_s",
     CancelAfter,
-    """Cancels all orders of an account after some seconds, unless you repeat the command before.
+    """Cancels all orders of an account after some seconds, unless you repeat the command in time.
 
     A trading program that repeats it leaves no orders behind when it fails.
     """,
@@ -192,7 +192,7 @@ def orders(
     status: str = options.choice(
         "--status",
         [*(status.label for status in OrderStatus), "all"],
-        "Only orders with this status. open includes untriggered stops and inactive exits.",
+        "Only orders with this status. open includes untriggered stops, and inactive take-profit and stop-loss orders.",
         default="open",
     ),
     read: options.Read,

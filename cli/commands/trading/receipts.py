@@ -14,9 +14,9 @@ from cli.display.errors import ExitCode, tell
 from cli.display.output import print_result
 from raftbook.errors import FormerVotersError
 
-app = typer.Typer(help="Get a fill or a balance signed by the voters, and check it offline.", no_args_is_help=True)
+app = typer.Typer(help="Get a signed receipt for a fill or a balance, and check it offline.", no_args_is_help=True)
 
-_ACCOUNT: Final = "The account. It may be left out if your key is for only one."
+_ACCOUNT: Final = "The account. It may be left out if your API key has only one account."
 
 
 @app.command()
@@ -28,7 +28,7 @@ def fill(
     access: Access,
     output: options.OutputOfNote = None,
 ) -> None:
-    """Prints the receipt of your fill in a trade. The exit code is 3 if no majority of the voters answers."""
+    """Prints a signed receipt for your fill. The exit code is 3 if no majority of the voting nodes answers."""
     print_note(collect(access, lambda client: client.fill_receipt(trade_id, account)), output)
 
 
@@ -43,7 +43,7 @@ def balance(
     access: Access,
     output: options.OutputOfNote = None,
 ) -> None:
-    """Prints the receipt of an account's holdings. The exit code is 3 if no majority of the voters answers."""
+    """Prints a signed receipt for an account's holdings. The exit code is 3 if no majority of voting nodes answers."""
     print_note(collect(access, lambda client: client.balance_receipt(account, before=at)), output)
 
 
@@ -53,14 +53,17 @@ def check(
     voters: Annotated[
         Path,
         typer.Option(
-            "--voters", metavar="FILE", parser=Path, help="The list of voters that the operator has published."
+            "--voters",
+            metavar="FILE",
+            parser=Path,
+            help="The operator's published list of voting nodes and their keys.",
         ),
     ],
     output: options.Output = None,
 ) -> None:
     """Checks a receipt offline, and prints what is signed.
 
-    The exit code is 1 if it is not valid, and 3 if former voters have signed it, so that this list cannot decide.
+    The exit code is 1 if it is not valid. It is 3 if former voting nodes signed it, and --voters cannot verify them.
     """
     from raftbook.notary.notes import Note
     from raftbook.notary.receipts import list_that_signed

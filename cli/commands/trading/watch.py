@@ -43,7 +43,7 @@ def watch(
     symbol: str | None = typer.Argument(
         metavar="[SYMBOL]",
         autocompletion=completion.symbols,
-        help="The instrument, such as ACME. Optional with --channel orders, and not for balances and positions.",
+        help="The instrument, such as ACME. Optional with --channel orders. Omit it for balances and positions.",
         default=None,
     ),
     channel: str = options.choice(

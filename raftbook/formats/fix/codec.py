@@ -283,9 +283,9 @@ def _table_of(parts: list[str]) -> list[str | None]:
 
 
 def _table_of_plain(body: str) -> list[str | None] | None:
-    """As `_table_of`, but it makes no parts. Compiled, that is faster.
+    """Returns the values by slot, like `_table_of`, without splitting the body first. This is faster when compiled.
 
-    None if the message has a data field, or a field that does not begin with a tag. A tag has no leading zero here.
+    Returns None if the message has a raw data field, or a tag that is malformed or has a leading zero.
     """
     values: list[str | None] = [None] * _SLOT_COUNT
     at: i64 = 0

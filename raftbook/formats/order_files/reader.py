@@ -132,7 +132,7 @@ class OrderFileReader:
     def _recognise(self, is_all: bool) -> bool:
         """Chooses the format. Returns False if that needs more lines."""
         found = list(islice(_FILLED_LINE.finditer(self._begun), MOST_ROWS_BEFORE_NAMES))
-        # A line that is too long for a command need not be whole, so that memory stays bounded.
+        # Skip an unfinished line, unless it exceeds MAX_LINE_BYTES: waiting for its end could use unbounded memory.
         lines = [line[1].rstrip() for line in found if line[2] or is_all or len(line[1]) > MAX_LINE_BYTES]
         if any(map(self._begins_document, lines[1:2] if _FENCE.match(self._begun) else lines[:1])):
             self._whole = []

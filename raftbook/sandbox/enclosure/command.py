@@ -31,7 +31,7 @@ _LAST_PORT: Final = 65_535
 
 
 def check_ports(reached: Collection[int], published: Collection[int], taken: Collection[int] = PORTS) -> None:
-    """Raises ConfigError unless these ports can be passed on. The sandbox has the `taken` ones."""
+    """Raises ConfigError if a --reach or --publish port cannot be forwarded. `taken` lists the sandbox's own ports."""
     for option, ports in (("--reach", reached), ("--publish", published)):
         if len(ports) > _MOST_PORTS:
             raise ConfigError(f"{option}: give at most {_MOST_PORTS} ports, not {len(ports)}")

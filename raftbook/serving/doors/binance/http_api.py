@@ -1,8 +1,8 @@
 # Compiled with mypyc.
-"""Requests over HTTP.
+"""Serves the HTTP requests of the Binance-compatible API.
 
-Their parameters come from the query and from a form in the body. Many clients name another type than that of a form, or
-name one without a body, so the type is not read.
+Parameters come from the query string and from a form-encoded body. The Content-Type header is ignored, because many
+clients send a wrong one, or send one without a body.
 """
 
 from __future__ import annotations

@@ -250,7 +250,7 @@ class Klines(Timed):
 
 
 async def refresh(streams: Collection[Timed], desk: NodeDesk) -> None:
-    """Makes the next events. Raises NotReadyError if the history does not know yet what has happened."""
+    """Computes the next ticker and candle events. Raises NotReadyError while the trade history is catching up."""
     summaries = [stream for stream in streams if isinstance(stream, Summaries)]
     for source in dict.fromkeys(summary.source for summary in SUMMARIES.values()):
         if sharing := [stream for stream in summaries if stream.summary.source == source]:

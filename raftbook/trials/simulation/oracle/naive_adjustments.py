@@ -52,7 +52,7 @@ class NaiveAdjustments:
         self.records: list[AdjustmentRecord] = []
         self.questions: dict[str, AddQuestion] = {}
         self.ruled_out: dict[str, int] = {}
-        """The feature level at which each of these answers was ruled out."""
+        """Maps the symbol of each answer that was settled early at 0 to the cluster's feature level at that time."""
         self._refunded: list[str] = []
         self._previous_trades: dict[int, tuple[int, int] | None] = {}
 

@@ -34,7 +34,7 @@ def wants_microseconds(unit: str | None) -> bool:
 
 
 def in_microseconds(value: Any) -> Any:
-    """Returns a copy of a document with its times in microseconds. It may have Raw JSON, Items and Parts."""
+    """Returns a copy of a JSON response with its timestamps converted from milliseconds to microseconds."""
     kind = type(value)
     if kind is dict:
         return _of_object(value)

@@ -221,9 +221,9 @@ class BookChannel(OwnFormat):
         return self._messages(feed, updates, ChangedLevels())
 
     def _messages(self, feed: Feed, updates: Sequence[FeedUpdate], changed: ChangedLevels) -> list[bytes]:
-        """Returns the messages for the trades in `updates`, and for the levels changed by them or in `changed`.
+        """Returns FIX market data messages for `updates`, plus the earlier price level changes in `changed`.
 
-        If the channel has a `cut`, the updates must reach up to the present.
+        With a depth limit (`cut`), `updates` must end with the latest update, since the current book is read too.
         """
         if self.is_too_deep(feed):
             return [_packed(outgoing(kinds.LOGOUT, (tags.TEXT, f"{self.symbol}: {TOO_DEEP}")))]
