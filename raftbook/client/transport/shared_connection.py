@@ -150,15 +150,19 @@ class SharedConnection:
         return self._silence is not None and self._silence.may_leave
 
     @property
+    def is_blind(self) -> bool:
+        return self._silence is not None and self._silence.is_blind
+
+    @property
     def is_stale(self) -> bool:
         """Whether the connection lasts, and its node is cut off from the majority."""
         return bool(self._stale) and not self.has_ended
 
     async def wait_for_change(self, timeout_s: float) -> None:
-        """Waits until the connection is no longer stale, for at most `timeout_s`."""
+        """Waits until the connection is no longer stale, or `is_blind`, for at most `timeout_s`."""
         with suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
-                while self.is_stale:  # noqa: ASYNC110 (rare and brief)
+                while self.is_stale and not self.is_blind:  # noqa: ASYNC110 (rare and brief)
                     await asyncio.sleep(timeout_s / 50)
 
     def _log_index(self) -> int:

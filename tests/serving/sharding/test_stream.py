@@ -17,9 +17,10 @@ from raftbook.serving.process.gateway import ShardGateway
 from raftbook.serving.process.node_app import NodeApp
 from raftbook.serving.sharding.map_file import GatewayFile
 from raftbook.serving.sharding.shard_map import Shard, ShardMap
+from tests.client.two_nodes import NodeView
 from tests.serving.sharding.conftest import SYMBOLS, add_instruments
 from tests.support.memory_node import MemoryNode, make_config
-from tests.support.sample_orders import bracket, order, sell
+from tests.support.sample_orders import ACME, bracket, order, sell
 from tests.support.server import free_listener, serve, url_of
 from tests.support.stream_client import open_stream
 
@@ -273,6 +274,31 @@ async def test_only_the_symbols_of_a_shard_without_a_majority_are_marked_stale(s
 
         south.stale_since = None
         assert await client.hear() == {"type": "fresh", "symbol": "BETA"}
+
+
+async def test_a_book_leaves_a_gateway_whose_shard_is_stale_and_stays_if_all_are():
+    service, views, urls = MemoryNode(make_config()), [], []
+    async with AsyncExitStack() as opened:
+        for _ in range(2):
+            views.append(NodeView(service))
+            shard = Shard("north", (await opened.enter_async_context(serve(NodeApp(views[-1]))),), SYMBOLS["north"])
+            app = ShardGateway(
+                GatewayFile(ShardMap("test", [shard]), LimitsConfig(), SecurityConfig()), "127.0.0.1:8100"
+            )
+            opened.push_async_callback(app.aclose)
+            urls.append(await opened.enter_async_context(serve(app)))
+        client = await opened.enter_async_context(RaftbookClient(*urls))
+        await client.add_instrument(ACME)
+        book = await opened.enter_async_context(client.local_book("ACME"))
+        views[0].stale_since = 1_800_000_000_000_000_000
+        await asyncio.sleep(5)
+        assert (book.url, book.stale_since) == (urls[1], None)
+
+        views[1].stale_since = views[0].stale_since
+        await asyncio.sleep(30)  # It tries both gateways a few times, and backs off between the tries.
+        resumptions = book.resumptions
+        await asyncio.sleep(30)
+        assert (book.resumptions, book.stale_since) == (resumptions, views[0].stale_since)
 
 
 async def test_feeds_and_orders_of_a_restored_shard_end_with_an_error(streams):
