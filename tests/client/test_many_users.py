@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing
 from itertools import islice
 from threading import RLock
+from typing import TypedDict, is_typeddict
 from unittest.mock import patch
 
 import pytest
@@ -134,3 +135,20 @@ def test_threads_that_open_and_close_loops_of_one_account_lose_no_listener():
     finally:
         sys.setswitchinterval(usual_s)
     assert not outcomes.listeners
+
+
+def test_a_program_can_combine_a_document_with_its_own_typed_dict():
+    class Note(TypedDict):
+        note: str
+
+    class Mine(Order, Note):
+        pass
+
+    assert is_typeddict(Order)
+    assert Mine.__annotations__.keys() == {*Order.__annotations__, "note"}
+
+
+def test_pydantic_takes_each_public_document():
+    for name in raftbook.client.__all__:
+        if is_typeddict(kind := getattr(raftbook.client, name)):
+            assert TypeAdapter(kind).json_schema()["title"] == name

@@ -1,7 +1,6 @@
 """The documents that nodes return. The Python client and the OpenAPI document both use these types.
 
 At run time they are plain dicts. Prices and quantities are decimal strings. Times are nanoseconds since the epoch.
-They use the TypedDict of typing_extensions, since pydantic refuses that of Python 3.11.
 
     values.py       the types of single fields, with their JSON Schema
     records.py      orders, events and other types that are generated, and their parts
@@ -9,12 +8,16 @@ They use the TypedDict of typing_extensions, since pydantic refuses that of Pyth
     accounts.py     reports, fills and money of accounts, and their ranking
     settlements.py  questions, payouts and dry runs
     operations.py   the cluster, its FIX sessions and its alerts
+    for_pydantic.py lets pydantic take these types on Python 3.11
 """
 
 # ruff: noqa: F403
 from raftbook.formats.json.documents.accounts import *
+from raftbook.formats.json.documents.for_pydantic import offer_to_pydantic
 from raftbook.formats.json.documents.markets import *
 from raftbook.formats.json.documents.operations import *
 from raftbook.formats.json.documents.records import *
 from raftbook.formats.json.documents.settlements import *
 from raftbook.formats.json.documents.values import *
+
+offer_to_pydantic(list(globals().values()))

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from typing import NotRequired
-
-from typing_extensions import TypedDict
+from typing import NotRequired, TypedDict
 
 from raftbook.formats.json.documents.records import Schedule, SideName, TradingStatusName
 from raftbook.formats.json.documents.values import DecimalText, PriceLevel, SignedDecimalText

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Literal, NotRequired, TypeAlias
-
-from typing_extensions import TypedDict
+from typing import Any, Literal, NotRequired, TypeAlias, TypedDict
 
 from raftbook.formats.json.documents.values import DecimalText, Digest, SignedDecimalText
 from raftbook.vocabulary.fields import Index, Symbol, Time

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Literal, NotRequired
-
-from typing_extensions import TypedDict
+from typing import Literal, NotRequired, TypedDict
 
 from raftbook.formats.json.documents.accounts import AccountAmount
 from raftbook.formats.json.documents.records import Event, Order, TradingStatusName
