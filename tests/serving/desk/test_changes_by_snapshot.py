@@ -142,6 +142,7 @@ def test_the_changes_include_every_command():
     [(learn_by_snapshot,), (learn_by_snapshot, learn_by_log), (learn_by_log, learn_by_snapshot)],
     ids=["all by snapshot", "even ones by snapshot", "odd ones by snapshot"],
 )
+@pytest.mark.interpreted  # It watches a method of the member.
 async def test_reads_and_feeds_show_each_change_that_comes_in_a_snapshot(ways):
     model, venue = [await venue_of(config_with_keys(), is_upgraded=False) for _ in range(2)]
     async with AsyncExitStack() as stack:
