@@ -13,6 +13,7 @@ from decimal import Decimal
 from typing import Annotated, Literal
 
 from fastapi import Body, Depends, FastAPI, HTTPException, Path, Query
+from fastapi.exceptions import RequestValidationError
 from fastapi.responses import JSONResponse, StreamingResponse
 from fastapi.security import HTTPAuthorizationCredentials, HTTPBearer
 
@@ -79,6 +80,11 @@ async def answer_failure(_request, error):
     if isinstance(error, OutcomeUnknownError):
         return JSONResponse({"detail": "outcome_unknown"}, 504)
     return JSONResponse({"detail": "try_again"}, 503)  # This try did nothing. An earlier one may have run.
+
+
+@app.exception_handler(RequestValidationError)
+async def answer_bad_input(_request, error):  # FastAPI's own answer repeats the input, and fails on NaN.
+    return JSONResponse({"detail": [{"loc": one["loc"], "msg": one["msg"]} for one in error.errors()]}, 422)
 
 
 def check(report: Report, harmless=None):

@@ -125,10 +125,12 @@ def test_a_user_reaches_neither_another_account_nor_the_money(market, worker, ve
     assert balances(venue) == ["1", "110.00", "4", "5", "90.00"]
 
 
-@pytest.mark.parametrize("price", ["0", "1.001", "NaN", "1e30"])
+@pytest.mark.parametrize("price", ['"0"', '"1.001"', '"NaN"', '"1e30"', "NaN", "1e999"])
 def test_an_invalid_price_gets_422(market, price):
     ann, _, hat = market
-    assert ann.order("a", "sell", hat, price).status_code == 422
+    body = f'{{"side": "sell", "symbol": "{hat}", "price": {price}, "quantity": 1}}'
+    answer = ann.http.put("/orders/a", content=body, headers=ann.headers | {"Content-Type": "application/json"})
+    assert (answer.status_code, [one["loc"] for one in answer.json()["detail"]]) == (422, [["body", "price"]])
 
 
 @pytest.mark.parametrize(
