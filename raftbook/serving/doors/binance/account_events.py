@@ -1,7 +1,7 @@
-"""Events of an account: `executionReport`, `listStatus`, `balanceUpdate` and `outboundAccountPosition`.
+"""Builds the user data events `executionReport`, `listStatus`, `balanceUpdate` and `outboundAccountPosition`.
 
-A trade event lacks the state of its orders, and an order event lacks the order's past. So a subscription tracks both
-for the account's open orders and open lists, from the log index at which it begins.
+A report needs an order's state and its past (such as when it was accepted), but the engine's events lack these. So a
+subscription tracks both for the account's open orders and lists, from the log index at which it begins.
 """
 
 from __future__ import annotations
@@ -57,30 +57,30 @@ _LETTERS: Final = {
     "preventedQuantity": "A",
     "expiryReason": "eR",
 }
-"""The short field names in an `executionReport` for `shapes.conditional_fields`."""
+"""Maps the field names of `shapes.conditional_fields` to their short names in an `executionReport`."""
 
 
 class _Foresight(NamedTuple):
-    """What a report needs to know of the later events of its entry."""
+    """Facts collected ahead from all events of a log entry, since an execution report can depend on later events."""
 
     matches: dict[tuple[int, int | None], PreventedMatch]
-    """The prevented matches by the ids of their two orders, in either order."""
+    """Prevented self-trades, keyed by both (taker order id, maker order id) and (maker order id, taker order id)."""
     canceled_ids: set[int]
     new_lists: dict[int, list[OrderState]]
 
 
 class AccountEvents:
-    """The events of one account for one subscription, as a channel of `Delivery`.
+    """One subscription to an account's events. It is a channel: `Delivery` polls it for messages to send.
 
-    Each message is made once and in its order, since it follows from the orders as they were before it.
+    Each message must be built exactly once and in order, because building it updates the tracked orders.
     """
 
     def __init__(
         self, account: str, subscription_id: int, on_gap: Callable[[], None], *, names_cancels: bool = False
     ) -> None:
-        """`on_gap` must end the connection. It is called if the feed has forgotten events that are still to be sent.
+        """`on_gap` is called if the node's event feed has dropped unsent events. It must close the connection.
 
-        With `names_cancels`, a cancel has a client order id of its own.
+        With `names_cancels`, the report of a cancel shows a generated client order id instead of the order's.
         """
         self.account = account
         self.key = ("account_events", account, str(id(self)))
@@ -89,14 +89,14 @@ class AccountEvents:
         self._names_cancels = names_cancels
         self._orders: dict[int, KnownOrder] = {}
         self._lists: dict[int, list[OrderState]] = {}
-        """The orders of each open list, including ended ones. Only their ids are used, not their state."""
+        """Maps the id of each open order list to its orders, including ended ones. Only the orders' ids stay valid."""
         self._earlier = Packed()
         """The orders that were open at the start, by rising id. Each is unpacked when it is first needed."""
         self._earlier_ids = array("q")
         self._is_unpacked = bytearray()
 
     async def begin(self, reads: Reads, slices: Slices, client: str) -> int:
-        """Loads the open orders with their past. Returns the log index after which events can be sent."""
+        """Loads the account's open orders. Returns the log index of that state; events start after this index."""
         index = 0
 
         def open_orders() -> Iterator[bytes]:
@@ -116,7 +116,7 @@ class AccountEvents:
         return index
 
     def _is_open(self, order_id: int) -> bool:
-        """Whether the order is open at the current event. If so, it is in `_orders` afterwards."""
+        """Whether the order is open as of the event being processed. Unpacks the order into `_orders` if needed."""
         at = bisect_left(self._earlier_ids, order_id)
         if at < len(self._earlier_ids) and self._earlier_ids[at] == order_id and not self._is_unpacked[at]:
             self._is_unpacked[at] = True
@@ -136,7 +136,7 @@ class AccountEvents:
     def terminated(self, time: int) -> Message:
         return self.message({"e": "eventStreamTerminated", "E": time // MILLISECOND_NS})
 
-    # What Delivery asks for.
+    # The channel interface, which `Delivery` calls to get the messages to send.
 
     def head(self, feed: Feed) -> int:
         return feed.index
@@ -181,7 +181,7 @@ class AccountEvents:
             yield {"e": "outboundAccountPosition", "E": time, "u": time, "B": balances}
 
     def _transfers(self, events: Iterable[Event]) -> Iterator[tuple[str, str]]:
-        """The asset of each transfer, correction and dividend of this account, and the change of its balance."""
+        """Yields (asset, balance change) for each transfer, correction and dividend of this account."""
         for event in events:
             if isinstance(event, MovementEvent) and event.account == self.account:
                 yield event.asset, number_text(event.amount)
@@ -193,7 +193,7 @@ class AccountEvents:
                     yield event.asset, amount
 
     def _received(self, events: Iterable[Event], instruments: Mapping[str, Instrument]) -> Iterator[str | None]:
-        """The assets that changed by transfers, by credit, and by fees that others paid to this account."""
+        """Yields the assets whose balance changed through transfers, credit, or fees paid to this account."""
         for event in events:
             if (isinstance(event, TransferEvent) and self.account in (event.account, event.to_account)) or (
                 isinstance(event, AccountEvent) and event.account.account == self.account
@@ -245,7 +245,7 @@ class AccountEvents:
             yield list_event(self._lists.pop(list_id), time, has_ended=True)
 
     def _traded(self, trade: Trade, order_id: int, foresight: _Foresight) -> KnownOrder:
-        """Returns the order after this trade. An order by quote amount can fill completely and still be canceled."""
+        """Applies a trade to the tracked order. An order by quote amount can fill completely and still be canceled."""
         known = self._known(order_id)
         order = known.order
         leaves = order.leaves_quantity - trade.quantity
@@ -266,7 +266,7 @@ class AccountEvents:
         return known
 
     def _match_to_json(self, match: PreventedMatch, order_id: int, instrument: Instrument) -> Json:
-        """The fields of a report that are about its prevented match. An order that has lost nothing is still open."""
+        """Returns a report's self-trade prevention fields. An order that lost no quantity is still in `_orders`."""
         other_id = match.maker_order_id if order_id == match.taker_order_id else match.taker_order_id
         lost, quantities = match.quantity_of(order_id), instrument.quantity_decimals
         quantity = min(lost, match.quantity_of(other_id) or self._known(other_id).order.leaves_quantity)
@@ -297,7 +297,7 @@ def _foresight(events: Sequence[Event]) -> _Foresight:
 
 
 def _report_to_json(execution: str, known: KnownOrder, event: OrderEvent | Trade, instrument: Instrument) -> Json:
-    """An `executionReport`, as it is without a trade."""
+    """Builds an `executionReport` with empty trade fields. For a fill, the caller overwrites them."""
     order, prices, quantities = known.order, instrument.price_decimals, instrument.quantity_decimals
     time = event.timestamp // MILLISECOND_NS
     report: Json = {
@@ -352,7 +352,6 @@ def _execution_of(event: OrderEvent, known: KnownOrder) -> str | None:
 
 
 def _trade_to_json(trade: Trade, instrument: Instrument, is_maker: bool) -> Json:
-    """The fields of a report that are about its trade."""
     fill = shapes.fill_to_json(trade, instrument, is_maker=is_maker)
     return {
         "l": fill["qty"],

@@ -1,4 +1,4 @@
-"""Channels whose messages are converted as they leave, such as to times in microseconds."""
+"""Wraps a subscription channel to convert its messages before sending, for example to microsecond times."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from raftbook.serving.desk.feeds.delivery import EntryChannel, MessageChannel, U
 
 
 def converted(channel: MessageChannel, convert: Callable[[Any], object], name: str) -> MessageChannel:
-    """Wraps a channel so that `convert` changes each message. Readers with the same `name` share the results."""
+    """Wraps a channel so that `convert` changes each message. Subscribers with the same `name` share the results."""
     if isinstance(channel, UpdateChannel):
         return _ConvertedUpdates(channel, convert, name)
     return (_ConvertedEntries if isinstance(channel, EntryChannel) else _Converted)(channel, convert, name)
 
 
 class _Converted:
-    """A channel of `Delivery` with the messages of another. They are converted once for all who read it."""
+    """A channel that converts another channel's messages. Each message is converted once for all subscribers."""
 
     def __init__(self, channel: MessageChannel, convert: Callable[[Any], object], name: str) -> None:
         self._channel = channel

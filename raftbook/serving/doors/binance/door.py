@@ -24,7 +24,7 @@ PATHS: Final = ("/api/", "/sapi/", "/fapi/", "/dapi/", "/ws-api/", *streams.PATH
 
 
 def binance_door(desk: NodeDesk, limits: RateLimits | None = None, more_requests: Iterable[Request] = ()) -> Door:
-    """Builds the door. A sandbox passes its own `limits`, and `more_requests`."""
+    """Builds the Binance API for the node's HTTP server. A sandbox passes its own `limits` and extra endpoints."""
     backend = Backend(desk, limits or NodeLimits(desk.clock))
     http_api, market_streams = HttpApi(backend, more_requests), streams.Streams(backend)
 

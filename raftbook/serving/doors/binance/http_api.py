@@ -43,7 +43,7 @@ class HttpApi:
             place: Route(request.path, request.handle, methods=[request.method])
             for place, request in self._requests.items()
         }
-        """The routes, by which metrics and logs name a request."""
+        """Maps (method, path) to its Route. Metrics and logs use the Route to name a request."""
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         headers: dict[str, str] = {}
@@ -54,7 +54,7 @@ class HttpApi:
             has_microseconds = wants_microseconds(header_of(scope, _TIME_UNIT))
             response = await self._answer(scope, receive, headers, has_microseconds)
         except ClientDisconnect:
-            return  # Nothing was done, and nobody reads an answer.
+            return  # The request was not run, and the client is gone.
         except Exception as error:  # noqa: BLE001 (told by `refusal`)
             headers |= self._backend.limits.headers(caller_of(scope), None)
             response = refusal(error, headers, has_microseconds=has_microseconds)
@@ -109,7 +109,7 @@ def signed_part(form: bytes) -> bytes:
 
 
 def fields_of(form: bytes) -> dict[str, str]:
-    """The fields of a query, or of a form in a body."""
+    """Parses a query string or a form-encoded body. Raises BinanceError for a repeated field."""
     fields: dict[str, str] = {}
     for pair in form.decode(errors="replace").split("&"):
         if not pair:

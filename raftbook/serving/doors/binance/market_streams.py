@@ -1,7 +1,7 @@
-"""The market streams that follow the book: the events of each one, and when they come.
+"""The market streams that follow the order book: trades, depth and best prices.
 
-A stream is a channel of desk/feeds/delivery.py, so its events are encoded once for all who read it. Streams of
-changes (trades, book updates) begin with the next event. The others begin with the present state.
+Each stream is a channel of desk/feeds/delivery.py, which encodes an event once for all subscribers. Streams of changes
+(trades, depth updates) begin with the next event. The other streams begin with the current state.
 """
 
 from __future__ import annotations
@@ -29,14 +29,14 @@ from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import Side
 
 NOTHING: Final = -1
-"""The position of a new reader, who first gets the current state."""
+"""The stream position of a new subscriber, who has received nothing yet."""
 
 _TRADE: Final = {"t": "id", "p": "price", "q": "qty", "T": "time", "m": "isBuyerMaker", "M": "isBestMatch"}
-"""Fields of the event, and what they are called in `GET trades`."""
+"""Maps each field of a `trade` event to its name in the answer to `GET /api/v3/trades`."""
 
 
 class Stream(ABC):
-    """A market stream. A reader's position marks what it has been sent; each stream defines its own positions."""
+    """A market stream. A position is a number that marks how far a subscriber has read; subclasses define it."""
 
     interval_s = 0.0
     is_combined = False
@@ -78,14 +78,14 @@ class Stream(ABC):
 
 
 class Changes(Stream):
-    """A stream of changes. Its positions are the symbol's sequence numbers."""
+    """A stream of trades or depth updates. A subscriber's position is a sequence number of the symbol."""
 
     def head(self, feed: Feed) -> int:
         return feed.sequence(self.symbol)
 
     @abstractmethod
     def _events_in(self, feed: Feed, position: int, updates: Sequence[FeedUpdate]) -> Sequence[object]:
-        """Returns the events for these updates. `updates` is empty if the feed has already dropped some."""
+        """Returns the events for these updates. `updates` is empty if the node no longer buffers all of them."""
 
     def _events_after(self, feed: Feed, position: int) -> Sequence[object]:
         return self._events_in(feed, position, feed.updates_after(self.symbol, position) or ())
@@ -96,7 +96,7 @@ class Changes(Stream):
 
 class Trades(Changes):
     def _events_in(self, feed: Feed, _position: int, updates: Sequence[FeedUpdate]) -> Sequence[object]:
-        """Returns the trade events. Trades that the feed has dropped are skipped."""
+        """Returns the trade events. Trades that the node no longer buffers are skipped."""
         trades = [trade for held in updates for trade in held.update.trades]
         return self._events_of(trades, instruments_of(feed)[self.symbol])
 
@@ -118,7 +118,7 @@ class BlockTrades(Changes):
 
 
 class BookUpdates(Changes):
-    """The changed price levels. The head moves only if a level changed, so each event begins where the last ended."""
+    """The diff depth stream. `head` advances only when a price level changes, so update ids have no gaps."""
 
     def __init__(self, reads: Reads, name: str, symbol: str) -> None:
         super().__init__(reads, name, symbol)
@@ -136,7 +136,7 @@ class BookUpdates(Changes):
     def _events_in(self, feed: Feed, position: int, updates: Sequence[FeedUpdate]) -> Sequence[object]:
         last = min(self._head, updates[-1].touched.last_sequence) if updates else self._head
         if not updates:
-            # The feed has forgotten some. An event after a gap tells clients to load the book again.
+            # The updates are no longer buffered. Leave a gap in the update ids, so that clients reload the book.
             position = last - 1
         instrument = instruments_of(feed)[self.symbol]
         quantities = {(side, price): quantity for held in updates for side, price, quantity, _ in held.update.levels}
@@ -151,7 +151,7 @@ class BookUpdates(Changes):
 
 
 class PartialBook(Stream):
-    """The best levels, whenever they have changed. A position is the sequence at which they did."""
+    """Sends the best price levels whenever they change. A position is the sequence number of such a change."""
 
     def __init__(self, reads: Reads, name: str, symbol: str, levels: int = 1) -> None:
         super().__init__(reads, name, symbol)

@@ -1,4 +1,4 @@
-"""Connections to the market streams: /ws and /stream, and the names of the streams."""
+"""Serves the market stream WebSockets /ws and /stream, and parses stream names."""
 
 from __future__ import annotations
 
@@ -83,14 +83,13 @@ _KINDS: Final[Mapping[str, Callable[[Reads, str, str], Stream]]] = {
     **{f"kline_{interval}": partial(Klines, interval, 0) for interval in ALL_INTERVALS},
     **{f"kline_{interval}@{_ZONE}": partial(Klines, interval, read_zone(_ZONE)) for interval in ALL_INTERVALS},
 }
-"""The stream constructors, by the part of a stream's name after the symbol."""
+"""Maps the part of a stream's name after the symbol (`trade` in `btcusdt@trade`) to the stream's constructor."""
 _DEPTH: Final = re.compile(r"depth(5|10|20)?(?:@(100|1000)ms)?", re.ASCII)
 _ALL_TICKERS: Final = re.compile(r"!(miniTicker|ticker(?:_\w+)?)@arr(@[0-9]{1,5}ms)?", re.ASCII)
 """Matches the all-market ticker streams. python-binance adds an undocumented interval, which is ignored."""
 
 
 def stream_of(reads: Reads, name: str) -> Stream | None:
-    """The stream with this name, or None if there is none."""
     if (tickers := _ALL_TICKERS.fullmatch(name)) and tickers[1] in SUMMARIES:
         return AllSummaries(SUMMARIES[tickers[1]], reads, name)
     small_symbol, _, kind = name.partition("@")
@@ -120,7 +119,7 @@ class Streams:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self._timed: WeakSet[Timed] = WeakSet()
-        """The timed streams that have readers. `Delivery` drops a stream with its last reader."""
+        """The streams to refresh every second. Weak, so that a stream disappears with its last subscriber."""
         self._ticking: asyncio.Task[None] | None = None
 
     def refresh(self, stream: Timed) -> None:
@@ -134,7 +133,7 @@ class Streams:
             try:
                 await refresh(streams, self._backend.desk)
             except NotReadyError:
-                pass  # The history is catching up.
+                pass  # The history database is catching up.
             except Exception as error:  # noqa: BLE001 (the next second may do better)
                 unexpected(error)
             self._backend.desk.delivery.changed()
@@ -230,7 +229,7 @@ class StreamSession(MessageSession):
         self._outlet.say({"result": result, "id": message_id})
 
     def _refuse(self, message_id: MessageId, error: Exception) -> None:
-        """Sends an error with `code` and `msg` twice: beside the id as documented, and in `error` for clients."""
+        """Sends an error. `code` and `msg` go at the top level, as documented, and in `error`, where clients look."""
         fault = fault_of(error).to_json()
         self._outlet.say({**fault, "error": fault, "id": message_id})
 
@@ -248,7 +247,7 @@ class StreamSession(MessageSession):
         return [name for (name,) in self._visit.subscriptions]
 
     async def _subscribe(self, positions: Mapping[str, int]) -> None:
-        """Subscribes to the named streams, from these positions on. Each counts as a request."""
+        """Subscribes to each named stream from its position. Each subscription counts against the rate limit."""
         self._visit.caller.count_more(len(positions))
         for number, (name, position) in enumerate(positions.items(), 1):
             self._subscribe_to(name, position)
@@ -268,7 +267,7 @@ class StreamSession(MessageSession):
             position = NOTHING
             if isinstance(stream, Timed):
                 self._streams.refresh(stream)
-        # The position may be ahead of the stream, if the latest events did not change it. That is no failure.
+        # Ignore the "position ahead of the stream" callback. That is normal if the latest events changed nothing here.
         self._follow((name,), stream, SubscriptionOptions(Encoding.JSON, position, stream.interval_s, lambda _: None))
 
     def _unsubscribe(self, name: str) -> int:

@@ -31,10 +31,10 @@ _AT_ONCE: Final = 64
 
 
 class Timed(Stream):
-    """A stream whose events `refresh` makes each second. A position is the number of events before it."""
+    """A stream that is refreshed every second. A subscriber's position is the count of events published so far."""
 
     KEPT = 1
-    """How many of the latest events are kept for readers that have not got them yet."""
+    """How many of the latest events are kept for subscribers that lag behind."""
 
     _latest: Sequence[object] = ()
     _count = 0
@@ -54,7 +54,7 @@ class Timed(Stream):
 
 
 class Summary(NamedTuple):
-    """A stream that repeats a request's answer. `event` builds the event from it, the symbol and the time in ms."""
+    """Defines a ticker or price stream. `source` loads the data, and `event(data, symbol, time_ms)` formats it."""
 
     source: Source
     event: Callable[[Json, str, int], Json]
@@ -86,9 +86,9 @@ _TICKER: Final = _ROLLING_TICKER | {
     "a": "askPrice",
     "A": "askQty",
 }
-"""Fields of the events, and what they are called in the answers to requests."""
+"""Maps each field of a ticker event to its name in the ticker endpoints' answers."""
 _TIMES: Final = dict.fromkeys("EOC")
-"""A ticker has not changed if only these fields have."""
+"""The time fields of a ticker event. They are ignored when checking whether a ticker has changed."""
 
 
 def _ticker(source: Source, kind: str, fields: Mapping[str, str]) -> Summary:
@@ -112,7 +112,7 @@ def _reference(reference: Json, symbol: str, time: int) -> Json:
 
 
 SUMMARIES: Final[Mapping[str, Summary]] = {
-    "referencePrice": Summary(_references, _reference),  # It comes first, since it needs no history.
+    "referencePrice": Summary(_references, _reference),  # First, as it works without the history database.
     "avgPrice": Summary(averages, _average),
     "ticker": _ticker(LastDay(), "24hrTicker", _TICKER),
     "miniTicker": _ticker(LastDay(), "24hrMiniTicker", _MINI_TICKER),
@@ -124,7 +124,7 @@ SUMMARIES: Final[Mapping[str, Summary]] = {
 
 
 class Summaries(Timed):
-    """The summary stream of one symbol."""
+    """A ticker or price stream for one symbol."""
 
     def __init__(self, summary: Summary, reads: Reads, name: str, symbol: str = "") -> None:
         super().__init__(reads, name, symbol)
@@ -135,13 +135,13 @@ class Summaries(Timed):
         return [self.symbol]
 
     def take(self, answers: Mapping[str, Json], time: int) -> None:
-        """Makes the next event from the source's `answers`, which are by symbol."""
+        """Publishes the next event. `answers` maps each symbol to its freshly loaded data."""
         if self.symbol in answers:
             self.tell([self.summary.event(answers[self.symbol], self.symbol, time)])
 
 
 class AllSummaries(Summaries):
-    """The tickers that have changed, in an array. New readers get all."""
+    """The all-market ticker stream. Each event is an array of the changed tickers; a new subscriber gets them all."""
 
     _all: Mapping[str, Json] = {}
     _live: Sequence[str] = ()
@@ -149,7 +149,7 @@ class AllSummaries(Summaries):
     _traded: Sequence[str] = ()
 
     def symbols(self) -> Collection[str]:
-        """Returns the live symbols. An ended one is included once more, and then while its window has trades."""
+        """Returns the live symbols, those that just ended, and ended ones whose ticker window still has trades."""
         before, self._live = self._live, live_pairs(self._reads.state)
         self._wanted = dict.fromkeys((*self._live, *before, *self._traded))
         return self._wanted
@@ -187,9 +187,9 @@ async def _summarize(source: Source, streams: Sequence[Summaries], desk: NodeDes
 
 
 class Klines(Timed):
-    """The present candle, if somebody has traded, and every candle once more when its interval has ended.
+    """The candle stream. Sends the current candle after new trades, and each candle again when it closes.
 
-    The history is asked at the beginning. Then the trades that the book keeps are added.
+    It loads the candles from the history database at first, and then adds the recent trades that the book keeps.
     """
 
     KEPT = 32
@@ -203,9 +203,9 @@ class Klines(Timed):
         self._start = self._interval.start_of(reads.log_time_now)
         """The start of the first candle that has not been sent as closed."""
         self._candles: list[Candle] = []
-        """The candles with trades from `_start` on, and the last one before."""
+        """The non-empty candles from `_start` on, preceded by the last earlier candle (for its close)."""
         self._last_id = 0
-        """The id of the last trade in `_candles`. 0 if the history must be asked."""
+        """The id of the last trade in `_candles`, or 0 if they must be loaded from the history database."""
 
     async def refresh(self) -> None:
         state, now = self._reads.state, self._reads.log_time_now
@@ -221,7 +221,7 @@ class Klines(Timed):
             self._last_id = max(self._last_id, trade_id_of(trades[-1]))
         else:
             self._candles = await self._chart.traded(self._reads, self._start, now, self.KEPT)
-            # The history may know later trades than these. If the answer is full, it may lack some of them.
+            # The history database may be ahead of `trades`. A full page may be incomplete, so reload next time.
             last_id = max([0, *map(trade_id_of, trades[-1:]), *(candle.last_trade_id for candle in self._candles)])
             self._last_id = last_id if len(self._candles) < self.KEPT else 0
         events: list[object] = []
@@ -250,7 +250,7 @@ class Klines(Timed):
 
 
 async def refresh(streams: Collection[Timed], desk: NodeDesk) -> None:
-    """Computes the next ticker and candle events. Raises NotReadyError while the trade history is catching up."""
+    """Computes the next ticker and candle events. Raises NotReadyError while the history database is catching up."""
     summaries = [stream for stream in streams if isinstance(stream, Summaries)]
     for source in dict.fromkeys(summary.source for summary in SUMMARIES.values()):
         if sharing := [stream for stream in summaries if stream.summary.source == source]:

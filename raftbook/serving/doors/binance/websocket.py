@@ -50,7 +50,7 @@ class Options(NamedTuple):
 
 
 def options_of(scope: Scope) -> Options:
-    """Parses the query string, or raises BinanceError. A plus is kept, since some stream names have one."""
+    """Parses the query string, or raises BinanceError. A "+" is not decoded as a space, since stream names use it."""
     streams: list[str] = []
     given: dict[str, str] = {}
     for pair in scope["query_string"].decode("latin-1").split("&"):
@@ -68,9 +68,9 @@ def options_of(scope: Scope) -> Options:
 
 
 class MessageSession(Session):
-    """A connection on which every message is a request. This API has no message to warn of stale prices.
+    """Base class of the Binance WebSocket connections. The protocol has no message that warns of stale prices.
 
-    Events go out by `_say` and `_follow`, which give their times the unit of the connection.
+    Send events through `_say` and `_follow`, which convert times to the unit that the client asked for.
     """
 
     _visit: NodeVisit
@@ -99,7 +99,7 @@ class MessageSession(Session):
         """Does nothing. A session that enters commands overrides it."""
 
     def _admit(self) -> Caller:
-        """Admits one message as a separate request, since each may have its own key."""
+        """Applies the rate limit to one message, and returns a new `Caller`, since each message may use its own key."""
         return self._backend.desk.admit(self._visit.caller.address)
 
     @abstractmethod

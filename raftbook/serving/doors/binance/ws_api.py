@@ -1,6 +1,6 @@
-"""Requests over the WebSocket /ws-api/v3: the same as over HTTP, many at a time.
+"""Serves the WebSocket API /ws-api/v3. It has the same requests as HTTP, and many can be in flight at once.
 
-A connection can log on with a key, so that later requests need none, and subscribe to the events of accounts.
+A connection can log on with an API key, so that later requests need no signature. It can also subscribe to accounts.
 """
 
 from __future__ import annotations
@@ -72,7 +72,7 @@ class ApiSession(MessageSession):
         self._reading: WeakSet[asyncio.Task[object]] = WeakSet()
         """The tasks of read requests. Closing the connection cancels them and their searches."""
         self._submitting: WeakSet[asyncio.Task[object]] = WeakSet()
-        """The tasks that submit commands. Closing waits for them, since they need the visit for their reports."""
+        """The tasks that submit commands. Closing waits for them, since their results arrive through `_visit`."""
         if backend.desk.keys is not None:
             backend.desk.keys.watch(self)
 
@@ -96,7 +96,7 @@ class ApiSession(MessageSession):
     # Requests.
 
     def take(self, messages: Sequence[bytes], is_text: bool) -> int:
-        """Takes the messages, and passes consecutive orders to the desk as one batch."""
+        """Processes incoming messages, and submits consecutive orders to the node as one batch."""
         taken = super().take(messages, is_text)
         self._enter_orders()
         return taken
@@ -126,7 +126,7 @@ class ApiSession(MessageSession):
                 given = texts_of(message.params)
             finally:
                 self._backend.limits.count_request(self._visit.caller, method, given)
-            del message  # It may be long, and the answer may take seconds.
+            del message  # Free the message now: it may be large, and the answer may take seconds.
             shows_limits = shows_limits_in(given)
             result, account = await self._carry_out(caller, method, given)
         except Exception as error:  # noqa: BLE001 (told by `refuse`)
@@ -135,7 +135,7 @@ class ApiSession(MessageSession):
             requests.say(message_id, result, shows_limits, account)
 
     async def _carry_out(self, caller: Caller, method: str, given: dict[str, str]) -> tuple[object, str | None]:
-        """Returns the result, and the account if the request is a command."""
+        """Runs a request. Returns (result, account), where the account is None unless it is a trading request."""
         request, own = REQUESTS_BY_NAME.get(method), OWN_REQUESTS.get(method)
         known = request or own
         if known is None:
@@ -149,7 +149,7 @@ class ApiSession(MessageSession):
             pieces = await self._backend.answer(
                 request, given, caller, signer, self._submit, has_microseconds=self._has_microseconds
             )
-            if not isinstance(pieces, list):  # A frame begins with its length.
+            if not isinstance(pieces, list):  # Collect all pieces: the frame header needs the total length.
                 pieces = [piece async for piece in pieces]
             account = signer.account if signer is not None and request.role is Role.TRADE else None
             return pieces[0] if len(pieces) == 1 else LongResult(pieces), account
@@ -172,7 +172,7 @@ class ApiSession(MessageSession):
         return await awaited(self._visit.enter, caller, command, TIMEOUT_S)
 
     def refuse(self, message: Message, error: BinanceError) -> None:
-        """Answers a request with this error, and does not carry it out. A sandbox does so for its faults."""
+        """Answers a request with this error without running it. A sandbox uses this to inject faults."""
         try:
             shows_limits = shows_limits_in(texts_of(message.params))
         except BinanceError:
@@ -239,10 +239,10 @@ class ApiSession(MessageSession):
 
         def begin() -> None:
             if subscription_id not in self._listening or not socket.is_open:
-                return  # It has ended meanwhile.
+                return  # The subscription or the connection ended meanwhile.
             self._follow(events.key, events, SubscriptionOptions(Encoding.JSON, index, 0.0, start_again))
 
-        asyncio.get_running_loop().call_soon(begin)  # When the answer is written.
+        asyncio.get_running_loop().call_soon(begin)  # Start the events after the answer has been written.
         return {"subscriptionId": subscription_id}
 
     async def unsubscribe(self, _: Signer | None, subscription_id: str | None) -> Json:

@@ -1,9 +1,9 @@
 # Compiled with mypyc.
-"""The open requests of one connection to /ws-api/v3: who signed them, and how they are answered.
+"""Tracks, authenticates and answers the requests in flight on one connection to /ws-api/v3.
 
-`order.place` and `order.cancel` take the desk's fast path, without a task, a future or a timer. Every other request has
-a task, which begins in the next loop iteration. Requests must begin in their order, so an order that comes before that
-iteration gets a task too. With or without a task, all commands enter through the connection's visit, in one queue.
+`order.place` and `order.cancel` take a fast path, without a task, a future or a timer. Every other request gets a task,
+which starts in the next loop iteration. Requests must start in order, so while a task is waiting to start, orders get a
+task too. Either way, all commands of a connection go through one queue.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ _QUOTE: Final = ord('"')
 
 @final
 class _Order:
-    """What an order or a cancel keeps of its message for the answer."""
+    """The context needed to answer an order or cancel that took the fast path."""
 
     def __init__(self, message_id: object, shows_limits: bool | None, submission: Submission) -> None:
         self.message_id = message_id
@@ -58,7 +58,7 @@ class _Order:
 
 @final
 class LongResult:
-    """JSON in pieces, whose times have the unit of the connection already."""
+    """A large JSON result in several pieces. Its times are already in the unit that the client asked for."""
 
     def __init__(self, pieces: list[bytes]) -> None:
         self.pieces = pieces
@@ -79,10 +79,10 @@ class OpenRequests:
         self.key: str | None = None
         """The key with which the client has logged on."""
         self._orders: list[DeskRequest] = []
-        """The parsed orders that have not yet gone to the desk."""
+        """The parsed orders that have not been submitted yet."""
         self._state: State | None = None
         self._now = 0
-        """The state and the log time, which are looked up once for these orders."""
+        """The engine state and the current time are looked up once for each batch of orders."""
         self._order_count = 0
         """How many orders on the fast path have no answer yet."""
         self._tasks: set[asyncio.Task[None]] = set()
@@ -96,7 +96,7 @@ class OpenRequests:
     # Requests.
 
     def take_at_once(self, message: Message) -> bool:
-        """Reads an order, or refuses a request. Returns False if the request needs `begin_later`."""
+        """Queues an order or cancel, or rejects the request. Returns False if it needs a task (`begin_later`)."""
         message_id: object = message.id
         if self.count >= self._most:
             self.refuse(message_id, BusyError("too many requests of this connection have no answer yet"), None)
@@ -110,7 +110,7 @@ class OpenRequests:
             given = texts_of(message.params)
         except BinanceError:
             return False
-        if "cancelRestrictions" in given:  # It takes two steps.
+        if "cancelRestrictions" in given:  # This needs a status check before the cancel.
             return False
         shows_limits: bool | None = None
         try:
@@ -139,7 +139,7 @@ class OpenRequests:
         return orders
 
     def begin_later(self, work: Coroutine[None, None, None]) -> None:
-        """Runs `work` in a task. It must call `has_begun` first."""
+        """Runs the coroutine in a task. The coroutine must call `has_begun` before anything else."""
         self._unbegun_count += 1
         self._run(work)
 
@@ -164,7 +164,7 @@ class OpenRequests:
         given.pop("returnRateLimits", None)
         return signer
 
-    # Answers. Those of one loop iteration are written at once.
+    # Answers. All answers from one loop iteration go out in one write.
 
     def answer_orders(self, requests: Sequence[DeskRequest]) -> None:
         for request in requests:
@@ -239,7 +239,7 @@ def method_of(message: Message) -> str:
 
 
 def shows_limits_in(given: dict[str, str]) -> bool | None:
-    """Whether the answer has `rateLimits`, if the request says so."""
+    """Parses the request's `returnRateLimits` flag. Returns None if the request has none."""
     text = given.get("returnRateLimits")
     try:
         return None if text is None else bool(FLAG.read(text))
@@ -248,7 +248,7 @@ def shows_limits_in(given: dict[str, str]) -> bool | None:
 
 
 def texts_of(params: Raw) -> dict[str, str]:
-    """The parameters as they would be sent over HTTP."""
+    """Converts JSON `params` to a dict of strings, the form in which HTTP delivers them."""
     try:
         values: dict[str, Any] = _usual_values_of(params)
     except (msgspec.MsgspecError, UnicodeError):
@@ -256,13 +256,13 @@ def texts_of(params: Raw) -> dict[str, str]:
     for name, value in values.items():
         if not isinstance(value, str):
             if not value:
-                return _as_written(params)  # It may be -0.
+                return _as_written(params)  # The client may have written -0, which `str` would turn into 0.
             values[name] = str(value)
     return values
 
 
 def _as_written(params: Raw) -> dict[str, str]:
-    """As `texts_of`, for values of any type. It takes three times as long."""
+    """Converts JSON `params` of any type to strings, exactly as written. Three times slower than `texts_of`."""
     texts: dict[str, str] = {}
     try:
         values: dict[str, Any] = _values_of(params) or {}

@@ -21,7 +21,7 @@ from raftbook.vocabulary.types import Role
 
 
 class Backend:
-    """The node's desk, and the counts that only this API has."""
+    """Runs the Binance API's requests. `desk` is the node's service for commands and reads, which all APIs share."""
 
     def __init__(self, desk: NodeDesk, limits: RateLimits) -> None:
         self.desk = desk
@@ -46,7 +46,7 @@ class Backend:
         *,
         has_microseconds: bool,
     ) -> list[bytes] | AsyncGenerator[bytes]:
-        """Returns the answer as JSON pieces, lazily if it has Parts. Raises BinanceError or RaftbookError."""
+        """Runs the request and returns its JSON in pieces, lazily if large. Raises BinanceError or RaftbookError."""
         call = self.call(request, given, caller, signer)
         call.submit = submit
         document = await (request.handle(call) if self.rules is None else self._handle_by_rules(request, call))
@@ -58,7 +58,7 @@ class Backend:
         return await self.desk.encoded(caller, document, JSON)
 
     async def _handle_by_rules(self, request: Request, call: Call) -> object:
-        """An account's commands run one at a time, so that the filters count the orders sent just before."""
+        """Runs a handler in sandbox mode. An account's commands run one at a time, so filters see earlier orders."""
         if request.role is Role.TRADE:
             async with self._account_locks.setdefault(call.known_signer.account, asyncio.Lock()):
                 document = await request.handle(call)

@@ -1,7 +1,7 @@
 # Compiled with mypyc.
 """Types that declare a request and its parameters, and the `Call` that its handler gets.
 
-Both ways in, HTTP and /ws-api, give the parameters as texts: numbers and `true` as they were written, lists as JSON.
+HTTP and /ws-api both pass the parameters as strings: numbers and `true` as the client wrote them, lists as JSON.
 """
 
 from __future__ import annotations
@@ -38,17 +38,17 @@ from raftbook.vocabulary.types import MAX_INTEGER, Number, Role
 _T = TypeVar("_T")
 
 TIMEOUT_S: Final = 5.0
-"""How long a handler waits for the history, or for a command's result."""
+"""How long a handler waits for the history database, or for a command's result."""
 
 _MOST_MILLISECONDS: Final = 10**14
-"""A larger time is in microseconds."""
+"""Timestamps below this value are read as milliseconds, and the others as microseconds."""
 _LATEST: Final = MAX_INTEGER // 2
-"""Later times count as this one, in the year 2116, so that what is added to them still fits 64 bits."""
+"""Times are clamped to this value (in the year 2116), so that adding a duration still fits in 64 bits."""
 
 
 @final
 class Signer:
-    """Who sent a request. `account` is the one that its key is for."""
+    """The authenticated sender of a request. `account` is the account that the sender's API key belongs to."""
 
     def __init__(self, caller: Caller, account: str, sent_at: int, not_after: int | None, order_id: str) -> None:
         self.caller = caller
@@ -56,9 +56,9 @@ class Signer:
         self.sent_at = sent_at
         """The request's timestamp in ns, by the client's clock."""
         self.not_after = not_after
-        """The log time in ns after which the request is no longer valid."""
+        """When the request expires, in ns by the clock that timestamps the Raft log."""
         self.order_id = order_id
-        """The client id for an order or list that the request does not name. A resent request gets the same id."""
+        """The client order id to use if the request gives none. Resending a signed request yields the same id."""
 
 
 Submit = Callable[[Caller, Command], Awaitable[Report]]
@@ -66,7 +66,7 @@ Submit = Callable[[Caller, Command], Awaitable[Report]]
 
 @final
 class Call:
-    """A request with the values of its parameters by name: what was sent, the default, or None."""
+    """A parsed request for a handler. `values` maps each parameter name to the value sent, its default, or None."""
 
     def __init__(
         self, desk: NodeDesk, caller: Caller, values: dict[str, Any], limits: RateLimits, signer: Signer | None = None
@@ -76,9 +76,9 @@ class Call:
         self.values = values
         self.limits = limits
         self.signer = signer
-        """Who sent it, if the request needs a key."""
+        """The authenticated sender, or None if the request needs no API key."""
         self.submit: Submit | None = None
-        """Enters a command after the earlier ones of its connection. None if the request came by itself."""
+        """Submits a command in order with the WebSocket's earlier commands. None for an HTTP request."""
 
     @property
     def reads(self) -> Reads:
@@ -94,13 +94,13 @@ class Call:
 
     @property
     def symbol_rules(self) -> SymbolRules | None:
-        """The rules of the parameter `symbol`, if it has any."""
+        """The `[binance] exchange_info` rules for the request's `symbol`, or None if it has none."""
         rules = self.rules
         return None if rules is None else rules.of(self.values["symbol"])
 
     @property
     def known_signer(self) -> Signer:
-        """The signer. Use it only in a request that needs a key."""
+        """The authenticated sender. Use it only in a request that needs an API key."""
         assert self.signer is not None, "the request is declared without a role"
         return self.signer
 
@@ -110,7 +110,6 @@ class Call:
         return from_time or 0, MAX_INTEGER if to_time is None else to_time + MILLISECOND_NS
 
     def instrument(self) -> Instrument:
-        """The instrument that the parameter `symbol` names."""
         return self.instrument_in(self.reads.state)
 
     def instrument_in(self, state: State) -> Instrument:
@@ -121,13 +120,13 @@ class Call:
 
 
 def rules_of(reads: Reads) -> Rules | None:
-    """The rules of `[binance] exchange_info`, if it is set. A node with rules checks requests as Binance does."""
+    """Returns the trading rules in the setting `[binance] exchange_info`. If set, requests get Binance's checks."""
     text = reads.config.binance.exchange_info
     return None if text is None else cached_rules(text)
 
 
 def no_such_symbol(stale_since: int | None) -> BinanceError:
-    """Returns "Invalid symbol", or "try again" if this node may be stale, since clients give up after the former."""
+    """Returns "Invalid symbol", or "try again" if this node may be stale. Clients do not retry an invalid symbol."""
     return BinanceError(INVALID_SYMBOL if stale_since is None else UNAVAILABLE)
 
 
@@ -141,13 +140,13 @@ def is_in_capitals(symbol: str) -> bool:
 
 
 Handler = Callable[[Call], Awaitable[object]]
-"""A request's handler. It returns a document of plain values, Raw JSON, Items and Parts."""
+"""A request's handler. It returns a JSON document, which may contain `Raw` JSON and lazy arrays (`Items`, `Parts`)."""
 
 
 class Parameter(NamedTuple):
-    """A request parameter. `read` parses its text. A ValueError from it is answered with `fault`.
+    """A request parameter. `read` parses its text; if that raises ValueError, the client gets the error `fault`.
 
-    `form` is the pattern that Binance demands of the text. Only a node with rules demands it too.
+    `form` is Binance's regular expression for the text. It is enforced only if `[binance] exchange_info` is set.
     """
 
     read: Callable[[str], Any]
@@ -159,9 +158,9 @@ class Parameter(NamedTuple):
 
 @final
 class Request:
-    """A request, such as `GET /api/v3/depth`. On /ws-api it is called `name`, or is not there if it has none.
+    """Declares an endpoint, such as `GET /api/v3/depth`. `name` is its method on /ws-api, or "" if it is HTTP only.
 
-    `role` is what the key that signs it must have at least. Public requests have none.
+    `role` is the minimum role of the API key that signs the request. It is None for public requests.
     """
 
     __slots__ = ("_defaults", "_required", "handle", "method", "name", "parameters", "path", "role")
@@ -178,7 +177,7 @@ class Request:
         self._required = [name for name, parameter in parameters.items() if parameter.is_required]
 
     def read(self, given: dict[str, str]) -> dict[str, Any]:
-        """The values of all its parameters. Raises BinanceError for what is unknown, missing or malformed."""
+        """Parses the parameters and adds defaults. Raises BinanceError if one is unknown, missing or malformed."""
         values = self._defaults.copy()
         for name, text in given.items():
             parameter = self.parameters.get(name)
@@ -207,7 +206,7 @@ def _text(text: str) -> str:
 
 
 def _texts(text: str) -> list[str]:
-    """A JSON array of texts, or one text."""
+    """Parses a JSON array of strings. Text that does not start with "[" becomes a list of one."""
     if text[:1] != "[":
         return [_text(text)]
     try:
@@ -217,7 +216,7 @@ def _texts(text: str) -> list[str]:
 
 
 def exact_number(text: str) -> int:
-    """A whole number of at most 19 digits."""
+    """Parses a whole number of at most 19 digits."""
     if not (text.isascii() and text.isdigit() and len(text) < 20):
         raise ValueError
     return int(text)
@@ -241,14 +240,14 @@ def _first_time(text: str) -> int:
 
 
 def _last_time(text: str) -> int:
-    """The beginning of the last millisecond of a range."""
+    """Parses the end of a time range, rounded down to a millisecond."""
     time = read_time(text)
     return time - time % MILLISECOND_NS
 
 
 @lru_cache(maxsize=4096)
 def number(text: str) -> Number:
-    """An exact number above zero. Cached, as prices and quantities repeat."""
+    """Parses a positive decimal number exactly. Cached, as prices and quantities repeat."""
     found = parse_number(text.encode(), 1) if len(text) <= MAX_NUMBER_CHARACTERS else None
     if isinstance(found, Number):
         return found

@@ -1,7 +1,7 @@
-"""Numbers with eight decimals, as Binance writes them. Only a node with `[binance] exchange_info` does so.
+"""Formats numbers with eight decimals, as Binance does. Used only if `[binance] exchange_info` is set.
 
-All answers and events are made with the decimals of their instrument or asset. `with_decimals` converts each one as it
-leaves, and finds its numbers by the names of their fields. It cuts further decimals, so no balance looks too high.
+Answers and events are built with the decimals of their instrument or asset. `with_decimals` converts them just before
+sending, and finds the numbers by field name. It truncates extra decimals, so that no balance looks too high.
 """
 
 from __future__ import annotations
@@ -31,9 +31,9 @@ _OF_EVENTS: Final[Mapping[str, frozenset[str]]] = {
     "balanceUpdate": frozenset("d"),
     "kline": frozenset("ochlvqVQ"),
 }
-"""The short names of the numbers in each event."""
+"""Maps an event type to the names of its fields that hold decimal numbers."""
 _OF_MARKETS: Final = frozenset("pqbBaAochlvwxQr")
-"""The short names of the numbers in all other events, and in aggregate trades."""
+"""The fields that hold decimal numbers in market events not listed in `_OF_EVENTS`, and in aggregate trades."""
 _OF_KLINES: Final = [name for name in Kline._fields if not name.endswith(("_time", "_count", "unused"))]
 
 
@@ -44,7 +44,7 @@ def decimals_in(state: State) -> int:
 
 
 def with_decimals(value: Any, decimals: int, short_names: frozenset[str] = _OF_MARKETS) -> Any:
-    """Returns a copy of a document with its numbers at `decimals`. It may have Raw JSON, Items and Parts."""
+    """Returns a copy of a JSON document with its prices and quantities padded or truncated to `decimals` places."""
     kind = type(value)
     if kind is dict:
         return _of_object(value, decimals, _OF_EVENTS.get(value.get("e"), short_names))
@@ -74,7 +74,7 @@ def _of_object(fields: dict[str, Any], decimals: int, short_names: frozenset[str
 
 
 def _of_numbers(value: Any, decimals: int) -> Any:
-    """Converts a number, or the levels of a book."""
+    """Pads or truncates a number string, or each number in nested arrays such as a book's price levels."""
     kind = type(value)
     if kind is str:
         whole, _, fraction = value.partition(".")

@@ -1,4 +1,4 @@
-"""Errors with Binance's codes. Clients compare the texts, so they are Binance's too, where it has one."""
+"""Errors with Binance's codes. Clients compare the messages, so we use Binance's wording wherever it exists."""
 
 from __future__ import annotations
 
@@ -121,7 +121,7 @@ _TOO_MANY_TIPS: Final = Fault(400, -1013, "Filter failure: MAX_NUM_ICEBERG_ORDER
 _NO_MARKET: Final = Fault(400, -2010, "Market is closed.")
 
 _FAULTS: Final[Mapping[str, Fault]] = {
-    # The command was not taken.
+    # The command was not accepted, and will not run.
     "rate_limited": _BUSY,
     "busy": _BUSY,
     "draining": UNAVAILABLE,
@@ -129,14 +129,14 @@ _FAULTS: Final[Mapping[str, Fault]] = {
     "not_caught_up": UNAVAILABLE,
     "storage_full": UNAVAILABLE,
     "key_revoked": REFUSED_KEY,
-    # Perhaps the command was taken.
+    # The command may or may not have run.
     "outcome_unknown": _UNKNOWN_OUTCOME,
     "not_held": _UNKNOWN_OUTCOME,
-    # The exchange has refused it.
+    # The matching engine rejected the command.
     Reason.SUBMISSION_EXPIRED: LATE,
     Reason.UNKNOWN_SYMBOL: INVALID_SYMBOL,
     Reason.UNKNOWN_ORDER: NOT_CANCELED,
-    Reason.MALFORMED: NOT_CANCELED,  # Only an order id that no order can have leads to it.
+    Reason.MALFORMED: NOT_CANCELED,  # Only an impossible order id can cause this.
     Reason.INVALID_ORDER: INVALID_ORDER,
     Reason.PRICE_TOO_PRECISE: _PRICE,
     Reason.PRICE_NOT_ON_TICK: _PRICE,
@@ -165,11 +165,11 @@ _FAULTS: Final[Mapping[str, Fault]] = {
     Reason.WOULD_TRIGGER: Fault(400, -2010, "Order would trigger immediately."),
     Reason.ACCOUNT_BLOCKED: Fault(400, -2010, "This action is disabled on this account."),
 }
-"""Binance's errors, by the `code` of an operating failure or by the reason of the exchange's refusal."""
+"""Maps a node's error code (such as "busy") or the matching engine's rejection reason to Binance's error."""
 
 
 _PRECISION: Final = 8
-"""Binance refuses more decimals before it looks at its filters. Here, an instrument can allow more."""
+"""Binance rejects a number with more decimals than this before it checks filters. Our instruments may allow more."""
 _NUMBERS: Final[Mapping[str, Mapping[str, str]]] = {
     Reason.PRICE_TOO_PRECISE: {"price": "price", "stop_price": "stopPrice"},
     Reason.QUANTITY_TOO_PRECISE: {
@@ -179,11 +179,11 @@ _NUMBERS: Final[Mapping[str, Mapping[str, str]]] = {
         "proceeds": "quoteOrderQty",
     },
 }
-"""For each precision refusal, the command fields that can cause it, with Binance's parameter names."""
+"""Maps a "too precise" rejection reason to {command field that can cause it: Binance's parameter name}."""
 
 
 def fault_of_refusal(reason: Reason, detail: str | None, command: Command) -> Fault:
-    """Translates a refusal of the exchange into Binance's error. Without an equivalent, it keeps raftbook's text."""
+    """Translates an engine rejection into Binance's error. If Binance has no equivalent, keeps raftbook's message."""
     if (error := too_precise(reason, command)) is not None:
         return error.fault
     if reason is Reason.NO_LIQUIDITY and (isinstance(command, NewList) or getattr(command, "peg", None) is not None):
@@ -194,7 +194,10 @@ def fault_of_refusal(reason: Reason, detail: str | None, command: Command) -> Fa
 
 
 def too_precise(reason: Reason, command: Command) -> BinanceError | None:
-    """The error, if the refusal is about a number that has too many decimals for Binance. Amounts have no filter."""
+    """Returns Binance's "too much precision" error if it fits the rejection, else None.
+
+    It fits a number with over 8 decimals, and any too precise `quoteOrderQty`, since no filter covers that parameter.
+    """
     for field, parameter in _NUMBERS.get(reason, {}).items():
         number = getattr(command, field, None)
         if number is not None and (parameter == "quoteOrderQty" or number.to_units(_PRECISION) is None):
@@ -208,7 +211,7 @@ def needs_level(what: str, level: int) -> Fault:
 
 
 def fault_of(error: Exception) -> Fault:
-    """Translates an exception into Binance's error. Without an equivalent, it keeps raftbook's text."""
+    """Translates an exception into Binance's error. If Binance has no equivalent, keeps raftbook's message."""
     if isinstance(error, BinanceError):
         return error.fault
     if not isinstance(error, RaftbookError):

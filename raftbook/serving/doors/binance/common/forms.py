@@ -35,7 +35,7 @@ _EXCLUSIVE: Final[Mapping[str, tuple[set[str], set[str]]]] = {
     "myTrades": (_TIMES, {"orderId", "fromId"}),
     "myAllocations": (_TIMES, {"orderId", "fromAllocationId"}),
 }
-"""A request cannot have a parameter of the first set together with one of the second."""
+"""Maps a request name to two sets of parameters that must not be combined with each other."""
 _OF_ONE_DAY: Final = ("allOrders", "allOrderLists", "myTrades", "myAllocations")
 _ORDER_IDS: Final = ("origClientOrderId", "orderId")
 _EITHER: Final = {
@@ -44,7 +44,7 @@ _EITHER: Final = {
     "orderList.status": ("origClientOrderId", "orderListId"),
     "orderList.cancel": ("listClientOrderId", "orderListId"),
 }
-"""A request needs one of the two parameters."""
+"""Maps a request name to two parameters, at least one of which is required."""
 _EITHER_BY_TYPE: Final = {
     "MARKET": ("quantity", "quoteOrderQty"),
     **dict.fromkeys(
@@ -54,7 +54,7 @@ _EITHER_BY_TYPE: Final = {
 
 
 def check_forms(request: Request, given: dict[str, str], rules: Rules, decimals: int) -> None:
-    """Checks the parameters, or raises BinanceError. `decimals` is the precision of a symbol without rules."""
+    """Raises BinanceError if Binance would reject the parameters. `decimals` is the default precision of a symbol."""
     own = rules.of(given.get("symbol"))
     base, quote = (decimals, decimals) if own is None else (own.base_asset_precision, own.quote_asset_precision)
     for name, text in given.items():

@@ -1,8 +1,8 @@
 # Compiled with mypyc.
 """Authenticates signed requests. A request names its API key by id, and signs its parameters with the secret.
 
-A signature covers the parameters alone, so it is valid at every node. A copy of an order is recognized by its client
-order id: an order without one gets an id that is made from the signature, unless the API is strict.
+A signature covers only the parameters, so it is valid at every node. Resent orders are detected by client order id. So
+an order without an id gets one derived from the signature, unless `[binance] strict` is set.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ MOST_AHEAD_NS: Final = 1_000_000_000
 _WINDOW_NS: Final = 5_000_000_000
 _LONGEST_WINDOW_NS: Final = 60_000_000_000
 _MILLISECOND_DECIMALS: Final = 6
-"""Milliseconds with this many decimals are whole ns."""
+"""Scaling milliseconds by 10**6 gives nanoseconds."""
 
 _HMAC: Final = re.compile(r"[0-9A-Fa-f]{64}", re.ASCII)
 _ED25519: Final = re.compile(r"[A-Za-z0-9+/]{86}==", re.ASCII)
@@ -60,10 +60,10 @@ class Signatures:
         role: Role,
         now: int,
     ) -> Signer:
-        """Checks the key, the time, and that `signature` is that of `signed`; then signs the caller in. About 100 µs.
+        """Verifies the API key, the timestamp and the signature over `signed`, and signs the caller in. About 100 µs.
 
-        Without `signed`, the signature covers the parameters `given`, sorted by name. Takes `timestamp`, `recvWindow`,
-        `signature` and `apiKey` out of them. `now` is the node's `log_time_now`.
+        If `signed` is None, the signature covers the parameters in `given`, sorted by name. Removes `timestamp`,
+        `recvWindow`, `signature` and `apiKey` from `given`. `now` is the node's clock in ns (`log_time_now`).
         """
         record = self._find(key, role)
         if not signature:
@@ -74,19 +74,19 @@ class Signatures:
         if signed is None:
             signed = _sorted_parameters(given) if needs_id or record is not None else b""
         times = self._take_times(given, now)
-        # If no keys are required, the signature can be anything, so the parameters must tell two orders apart.
+        # Without API keys, a client may send the same dummy signature every time, so hash the parameters too.
         proof = signed + signature.encode() if record is None else self._checked(record, signed, signature)
         order_id = id_made_of(proof) if needs_id else ""
         return _signed_in(caller, record, key, times, order_id)
 
     def of_session(self, caller: Caller, key: str, given: dict[str, str], role: Role, now: int) -> Signer:
-        """As `signer`, for a request without signature on a connection that has logged on with this key."""
+        """Authenticates an unsigned request on a connection that has logged on with `key`."""
         record = self._find(key, role)
         order_id = random_id() if _has_unnamed_order(given) else ""
         return _signed_in(caller, record, key, self._take_times(given, now), order_id)
 
     def _find(self, key: str, role: Role) -> KeyRecord | None:
-        """The record of the key. None if no keys are required."""
+        """Returns the API key's record, or None if the node requires no keys. Raises if the key is refused."""
         if self._desk.keys is None:
             if not (key.isascii() and IDENTIFIERS.allows(key.encode())):
                 raise BinanceError(BAD_KEY)
@@ -126,7 +126,7 @@ class Signatures:
         return timestamp, timestamp + window_ns
 
     def _read_window(self, text: str) -> int:
-        """`recvWindow` in ns. It is in milliseconds, and Binance reads it to the microsecond."""
+        """Parses `recvWindow`, which is in milliseconds with up to three decimals on Binance, and returns ns."""
         try:
             window_ns = number(text).to_units(_MILLISECOND_DECIMALS)
         except ValueError:
@@ -162,7 +162,7 @@ def id_made_of(data: bytes) -> str:
 
 
 def id_of_cancel(order_id: int) -> str:
-    """Returns the id of a cancel that the client did not name. It derives from the order id, so events can show it."""
+    """Returns the client id for a cancel sent without one. It derives from the order id, so events show the same id."""
     return id_made_of(b"cancel %d" % order_id)
 
 

@@ -31,8 +31,8 @@ def label_of(echo: Echo) -> str:
 
 
 def echo_in(order: OrderState) -> Echo:
-    """Decodes the order's label. Returns NO_ECHO for other labels, as orders from other doors may have."""
-    label: str | None = getattr(order, "label", None)  # Type checkers do not see the tail of an order.
+    """Decodes the order's label. Returns NO_ECHO for any other label, such as one set through another API."""
+    label: str | None = getattr(order, "label", None)  # Type checkers do not see this generated field.
     found = None if label is None else _LABEL.fullmatch(label)
     if found is None:
         return NO_ECHO

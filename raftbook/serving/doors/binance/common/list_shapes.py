@@ -1,4 +1,4 @@
-"""Order lists as Binance shows them. Here, a list is its orders, by rising id."""
+"""Formats order lists (OCO, OTO) as Binance shows them. A list is passed as its orders, sorted by id."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def is_done(orders: Sequence[KnownOrder]) -> bool:
 
 
 def status_time(orders: Sequence[KnownOrder]) -> int:
-    """When the list was accepted, or when its last order ended. In ns."""
+    """Returns when the list's last order ended or, if the list is still open, when it was accepted. In ns."""
     return max(known.changed_at for known in orders) if is_done(orders) else max(known.accepted_at for known in orders)
 
 

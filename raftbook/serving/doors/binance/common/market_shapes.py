@@ -50,7 +50,7 @@ def level_to_json(level: tuple[int, int], instrument: Instrument) -> list[str]:
 def instrument_to_json(
     instrument: Instrument, status: TradingStatus, *, has_permission_sets: bool, has_lists: bool, is_strict: bool
 ) -> Json:
-    """An entry of `exchangeInfo`. The feature level that has lists also has take-profits, trailing stops and pegs."""
+    """Returns a symbol's entry in `exchangeInfo`. `has_lists` also enables take-profits, trailing stops and pegs."""
     order_types = ["LIMIT", "LIMIT_MAKER", "MARKET", "STOP_LOSS", "STOP_LOSS_LIMIT"]
     if has_lists:
         order_types += TAKE_PROFIT_TYPES.values()
@@ -140,14 +140,14 @@ def filters_to_json(instrument: Instrument, *, has_trailing: bool, is_strict: bo
 
 
 def _multipliers(band: int) -> tuple[str, str]:
-    """The upper and the lower end of a price band, as multiples of the last price."""
+    """Returns the upper and lower limit of a price band, as multiples of the last price."""
     decimals = PERCENT_DECIMALS + 2
     whole: int = 10**decimals
     return decimal_text(whole + band, decimals), decimal_text(max(0, whole - band), decimals)
 
 
 def rules_to_json(instrument: Instrument) -> Json:
-    """An entry of `executionRules`."""
+    """Returns a symbol's entry in the answer to `executionRules`."""
     rules: list[Json] = []
     if instrument.price_band is not None:
         up, down = _multipliers(instrument.price_band)
@@ -194,7 +194,7 @@ def flat_candle(start: int, price: int) -> Candle:
 
 
 class Kline(NamedTuple):
-    """A candle, which JSON has as an array. `taker_buy_quote_volume` is None if the history does not know it."""
+    """A candle, sent as a JSON array. `taker_buy_quote_volume` is None if the history database lacks it."""
 
     open_time: int
     open: str

@@ -1,9 +1,9 @@
 # Compiled with mypyc.
 """A fast path that writes the JSON answers to new orders and cancels straight from an order's encoded bytes.
 
-The answers equal those of `shapes.placed_to_json` and `shapes.canceled_to_json`, which take much longer. Only *plain*
-orders are written here: those without a stop price, a display quantity or a later field. An order that has expired, or
-was affected by self-trade prevention, also takes the slow path.
+The output equals that of the much slower `shapes.placed_to_json` and `shapes.canceled_to_json`. It handles only *plain*
+orders: no stop price, no display quantity, and no field from `_FIRST_LATER_FIELD` on (such as a peg or list id). An
+order that has expired, or was affected by self-trade prevention, also takes the slow path.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from raftbook.vocabulary.records import Instrument
 
 
 def _words(name: str, words: Mapping[Any, str]) -> dict[int, bytes]:
-    """Returns a field's JSON fragment for each enum value. It closes the previous string, and leaves its own open."""
+    """Maps each enum value to a JSON fragment such as `","side":"BUY`. The next fragment supplies the last quote."""
     return {int(value): f'","{name}":"{word}'.encode() for value, word in words.items()}
 
 
@@ -62,7 +62,7 @@ def order_id_in(order: bytes) -> i64:
 
 
 def acknowledged_text(order: bytes, time: i64, instrument: Instrument) -> bytes:
-    """The answer that only names a new order. The order may be of any kind, but not of a list."""
+    """Returns the JSON of the ACK response to a new order. Works for any order that is not part of an order list."""
     out, fields = BytesWriter(), _opened(order)
     _write_names(out, fields.integer(_ORDER_ID), fields.text(_CLIENT_ORDER_ID), instrument)
     _write_time(out, time)
@@ -71,7 +71,7 @@ def acknowledged_text(order: bytes, time: i64, instrument: Instrument) -> bytes:
 
 
 def placed_text(order: bytes, time: i64, fills: list[Json] | None, instrument: Instrument) -> bytes | None:
-    """The whole answer to a new order. None if the order is not plain."""
+    """Returns the JSON of the RESULT or FULL response to a new order, or None if the order needs the slow path."""
     out, fields = BytesWriter(), _opened(order)
     _write_names(out, fields.integer(_ORDER_ID), fields.text(_CLIENT_ORDER_ID), instrument)
     if not _write_terms(out, fields, instrument):
@@ -87,7 +87,7 @@ def placed_text(order: bytes, time: i64, fills: list[Json] | None, instrument: I
 
 
 def canceled_text(order: bytes, name: str | None, time: i64, instrument: Instrument) -> bytes | None:
-    """The answer to a cancel. None if the order is not plain, or is of another instrument.
+    """Returns the JSON response to a cancel, or None if the order needs the slow path or has another symbol.
 
     `name` is the client's id for the cancel.
     """
@@ -107,7 +107,7 @@ def canceled_text(order: bytes, name: str | None, time: i64, instrument: Instrum
     return out.getvalue()
 
 
-# Each of these functions but the last leaves a JSON string open, which the next one closes.
+# `_write_names` and `_write_terms` leave their last JSON string open. The next write supplies the closing quote.
 
 
 def _write_names(out: BytesWriter, order_id: i64, name: bytes, instrument: Instrument) -> None:
@@ -120,7 +120,7 @@ def _write_names(out: BytesWriter, order_id: i64, name: bytes, instrument: Instr
 
 
 def _write_terms(out: BytesWriter, order: Cursor, instrument: Instrument) -> bool:
-    """Writes the fields from the side on. Returns whether the order is plain; if not, the text is of no use."""
+    """Writes the order's price, quantities, status and type. Returns False if the order needs the slow path."""
     if order.field_count > _FIRST_LATER_FIELD:
         return False
     prices: i64 = instrument.price_decimals

@@ -14,23 +14,23 @@ _ORDERS_INTERVAL_S: Final = 10
 
 
 class RateLimits(Protocol):
-    """The limits of a node, or Binance's own in a sandbox. The methods that count may raise BinanceError."""
+    """Interface of the rate limits: a node's own, or Binance's in a sandbox. `count_*` may raise BinanceError."""
 
     def count_request(self, caller: Caller, name: str, given: Mapping[str, str], /) -> None:
-        """Counts a request. `name` is its name on /ws-api, or empty. `given` are its unchecked parameters."""
+        """Counts a request. `name` is its /ws-api method, or "". `given` holds its unchecked parameters."""
 
     def count_success(self, name: str, /) -> None:
         """Records that a request of this name has succeeded."""
 
     def count_orders(self, account: str, count: int, /) -> None: ...
     def listed(self, caller: Caller, /) -> list[Json]:
-        """The limits as `exchangeInfo` has them."""
+        """Returns the `rateLimits` field of `exchangeInfo`."""
 
     def of_account(self, caller: Caller, account: str, /) -> list[Json]:
-        """The limits on orders, with their counts."""
+        """Returns the account's order rate limits, with their current counts."""
 
     def in_answer(self, caller: Caller, account: str | None, /) -> list[Json]:
-        """The `rateLimits` of an answer on /ws-api. An answer to a command has an `account`."""
+        """Returns the `rateLimits` field of a /ws-api answer. `account` is set only for trading requests."""
 
     def headers(self, caller: Caller, account: str | None, /) -> dict[str, str]:
         """Returns the rate limit headers of an answer over HTTP."""
@@ -61,9 +61,9 @@ class _Counts:
 
 @final
 class NodeLimits:
-    """Shows the desk's per-second limits, on each address and each key, in Binance's format.
+    """Shows the node's per-second limits for each IP address and API key in Binance's format.
 
-    Each list has that limit first, and then the same rate scaled to the interval that clients look for.
+    Each limit is listed twice: per second, and scaled to the interval that Binance clients expect (10 s or a minute).
     """
 
     def __init__(self, clock: Callable[[], float]) -> None:
@@ -83,7 +83,7 @@ class NodeLimits:
         return without_counts(self.in_answer(caller, None) + self.of_account(caller, ""))
 
     def of_account(self, caller: Caller, account: str, /) -> list[Json]:
-        """Returns the limits on orders, with their counts. A node without keys has none."""
+        """Returns the order rate limits with their counts. Empty if the node uses no API keys or sets no limit."""
         limit = caller.rules.of_keys
         if not limit.is_set or caller.rules.current is None:
             return []

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""Orders, fills and commissions as Binance shows them. Prices and quantities are texts, as /v1 writes them."""
+"""Formats orders, fills and commissions as Binance shows them. Prices and quantities are decimal strings."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ _EXPIRY_REASONS: Final[Mapping[str, str]] = {
     Reason.VOLATILITY: "EXECUTION_RULE_PRICE_RANGE_EXCEEDED",
     Reason.POST_ONLY_WOULD_TRADE: "REJECTED",
     Reason.OCO: "OCO_TRIGGER",
-    Reason.SELF_TRADE: "OCO_TRIGGER",  # Only an order that has ended with its list expires for this reason.
+    Reason.SELF_TRADE: "OCO_TRIGGER",  # Shown when another order of its list hit self-trade prevention.
 }
 NO_TRADE_GROUP: Final = -1
 NO_LIST: Final = -1
@@ -86,7 +86,7 @@ _NO_FEE: Final = "0.000000"
 
 
 def notional(instrument: Instrument, amount: int) -> str:
-    """Price times quantity, or a sum of that."""
+    """Formats a notional amount (price times quantity, in integer units) as a decimal string."""
     return decimal_text(amount, instrument.price_decimals + instrument.quantity_decimals)
 
 
@@ -94,7 +94,7 @@ def notional(instrument: Instrument, amount: int) -> str:
 
 
 def _tail(order: OrderState) -> Any:
-    """Returns the order as Any, since type checkers do not see the fields that it gets from a NewOrder's tail."""
+    """Casts the order to Any, since type checkers cannot see its generated fields, such as `peg` and `trigger`."""
     return order
 
 
@@ -134,12 +134,12 @@ def _expiry_reason(known: KnownOrder) -> str:
         return "EXCHANGE_CANCELED"
     if known.order.list_id is None or is_working(known):
         return word
-    # It has ended with its list, and has the reason of another order.
+    # The order ended together with its order list, so its cancel reason describes another order of that list.
     return "OTO_PHASE_ONE_EXPIRED" if is_exit(known.order) and not known.activated_at else "OCO_TRIGGER"
 
 
 def is_working(known: KnownOrder) -> bool:
-    """Whether the order has arrived at the book. It stays so when the order has ended."""
+    """Whether the order has ever reached the book (Binance's `isWorking`). It stays true after the order ends."""
     order = known.order
     if order.status is OrderStatus.OPEN or order.filled_quantity > 0 or _arrival(known) > 0:
         return True
@@ -151,14 +151,14 @@ def working_time(known: KnownOrder) -> int:
 
 
 def _arrival(known: KnownOrder) -> int:
-    """When the order arrived at the book. 0 if it has not, or if that is not known."""
+    """Returns when the order reached the book, or 0 if it has not or the time is unknown."""
     if row_of(known.order.order_type).is_stop:
         return known.triggered_at
     return known.activated_at if is_exit(known.order) else known.accepted_at
 
 
 def limit_price(order: OrderState, instrument: Instrument) -> str:
-    """The `price` that the client has named, or 0. The exchange gives one to a pegged order and to a stop that buys."""
+    """Returns the `price` that the client sent, or 0. Ignores the price that the engine gives pegs and buy stops."""
     if _tail(order).peg is not None:
         return _amount_text(echo_in(order).amount, instrument.price_decimals)
     return decimal_text(0 if order.order_type is OrderType.STOP else order.price or 0, instrument.price_decimals)
@@ -203,7 +203,7 @@ def conditional_fields(known: KnownOrder, instrument: Instrument) -> Json:
 
 
 def order_to_json(known: KnownOrder, instrument: Instrument) -> Json:
-    """Returns the fields that all answers about an order share. order_text.py writes the same for plain orders."""
+    """Returns the fields that all answers about an order share. Keep in step with the fast path in order_text.py."""
     order, quantities = known.order, instrument.quantity_decimals
     document: Json = {
         "symbol": order.symbol,
@@ -290,7 +290,7 @@ def amendment_to_json(event: OrderEvent, old_quantity: int | None, new_quantity:
 
 
 def match_to_json(match: PreventedMatch, price: int | None, instrument: Instrument) -> Json:
-    """Returns a prevented match as the taker's answer shows it. `price` is the maker's, if it is known."""
+    """Formats a prevented self-trade for the response to the taker's order. `price` is the maker's price, if known."""
     document: Json = {"preventedMatchId": match.ended_order_id, "makerOrderId": match.maker_order_id}
     if price is not None:
         document["price"] = decimal_text(price, instrument.price_decimals)
@@ -314,7 +314,7 @@ def listed_match_to_json(match: PreventedMatch, price: int | None, instrument: I
 
 
 def fills_to_json(events: Iterable[Event], order_id: int, instrument: Instrument) -> list[Json]:
-    """The trades of one order among these events."""
+    """Returns the order's fills among these events, in Binance's format."""
     return [
         fill_to_json(event, instrument, is_maker=event.maker_order_id == order_id)
         for event in events
@@ -323,7 +323,7 @@ def fills_to_json(events: Iterable[Event], order_id: int, instrument: Instrument
 
 
 def fill_to_json(trade: Trade, instrument: Instrument, *, is_maker: bool) -> Json:
-    """One side of a trade. A trade names the assets of its fees only if one is not the quote asset."""
+    """Formats one side of a trade as a fill. If the trade names no fee asset, the fee is in the quote asset."""
     fee = trade.maker_fee if is_maker else trade.taker_fee
     asset = trade.maker_fee_asset if is_maker else trade.taker_fee_asset
     return {
@@ -339,7 +339,7 @@ def fill_to_json(trade: Trade, instrument: Instrument, *, is_maker: bool) -> Jso
 
 
 def rate_text(fee: int) -> str:
-    """A fee as a fraction."""
+    """Formats a fee rate as a fraction, such as "0.001000" for 0.1%."""
     return decimal_text(fee, FEE_DECIMALS + 2)
 
 
@@ -348,7 +348,7 @@ def rates_to_json(fees: FeeRates) -> Json:
 
 
 def commissions_to_json(fees: FeeRates, suffix: str = "") -> Json:
-    """Binance has several commissions and a discount, and raftbook has one. The names may have a suffix."""
+    """Returns the fees as Binance's standard commission, and zero for its other kinds. `suffix` ends each name."""
     rates = rates_to_json(fees)
     no_rates = dict.fromkeys(rates, _NO_FEE)
     return {

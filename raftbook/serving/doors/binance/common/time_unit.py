@@ -1,7 +1,7 @@
-"""Times in microseconds, for clients that ask for them.
+"""Converts times to microseconds, for clients that ask for them.
 
-All answers and events are made with milliseconds. For such a client, `in_microseconds` converts each one as it leaves,
-and finds its times by the names of their fields. So a time has whole milliseconds in both units.
+Answers and events are built with milliseconds. `in_microseconds` converts them just before sending, and finds the times
+by field name. The precision is therefore still one millisecond.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _MILLISECOND: Final = 1_000
 _SHORT_NAMES: Final = frozenset("ETOCWD")
 """The short field names whose integer values are times."""
 _OF_EVENTS: Final[Mapping[str, str]] = {"outboundAccountPosition": "u", "referencePrice": "t"}
-"""For these events, a field that is a time there, but an id in other events."""
+"""Maps an event type to a field that holds a time in that event, although the same name is an id in others."""
 
 
 def wants_microseconds(unit: str | None) -> bool:

@@ -1,4 +1,4 @@
-"""Handlers of the requests that ask what an account has: trades, money, and what it pays."""
+"""Handlers of the requests for an account's trades, balances, fees and limits."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import AccountStatus, Side
 
 _COMMISSIONS_IN_ONE: Final = 100
-"""`makerCommission` is in hundredths of a percent, and fees are in ten-thousandths."""
+"""Divisor from our fee unit (0.0001%) to the unit of `makerCommission` (0.01%)."""
 _PATIENCE_S: Final = 0.5
-"""How long an account request waits for the history to supply `updateTime`."""
+"""How long an account request waits for the history database to supply `updateTime`."""
 _MOST_OPEN_ORDERS: Final = 1_000
 """With more open orders than this, finding an account's last change takes too long, and is skipped."""
 
@@ -84,7 +84,7 @@ async def fills(call: Call, order: OrderState, instrument: Instrument) -> list[J
 
 
 async def account(call: Call) -> Json:
-    """The status and the balances of the account. Its commission is the highest that it pays in a live instrument."""
+    """Returns the account's status and balances. The commission shown is its highest among the live instruments."""
     state, name = call.reads.state, call.known_signer.account
     fees = [signer_fees(call, instruments_of(state)[symbol]) for symbol in live_pairs(state)]
     maker, taker = max((maker for maker, _ in fees), default=0), max((taker for _, taker in fees), default=0)
@@ -120,11 +120,11 @@ async def account(call: Call) -> Json:
 
 
 async def _changed_at(call: Call) -> int:
-    """When the account last changed. If the history cannot tell, it is the time of the last entry of the log."""
+    """Returns when the account last changed, or the last log entry's time if the history database cannot tell."""
     reads, name = call.reads, call.known_signer.account
     now = progress_of(reads.state).time
     if name in fee_accounts_of(reads.state):
-        return now  # The history does not find trades by who gets their fees.
+        return now  # The history database cannot look up trades by the account that receives their fees.
     if reads.feed.open_order_count(name) > _MOST_OPEN_ORDERS:
         return now
     found = await if_answered(reads, lambda: last_change(reads, name), _PATIENCE_S)
@@ -154,7 +154,7 @@ def signer_fees(call: Call, instrument: Instrument) -> FeeRates:
 
 
 async def filters(call: Call) -> Json:
-    """The filters of a symbol. All accounts have the same ones."""
+    """Returns a symbol's filters, which are the same for all accounts."""
     if (own := call.symbol_rules) is not None:
         listed = [one.to_json() for one in own.filters]
     else:
@@ -164,5 +164,5 @@ async def filters(call: Call) -> Json:
 
 
 async def order_counts(call: Call) -> list[Json]:
-    """How many orders the account has sent to this node."""
+    """Returns the order rate limits, with the number of orders that the account has sent to this node."""
     return call.limits.of_account(call.caller, call.known_signer.account)

@@ -1,4 +1,4 @@
-"""Builds the full answers to new orders and cancels from their executions. Plain orders use order_text.py instead."""
+"""Builds the responses to new orders and cancels from the engine's results. order_text.py has a fast path."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from raftbook.vocabulary.types import EventKind
 
 
 def reason_of_end(execution: Execution, order_id: int) -> str | None:
-    """Why the order was canceled, if it was."""
+    """Returns the reason why the execution canceled this order, or None if it did not."""
     return next((event.reason for event in _cancels(execution) if event.order.order_id == order_id), None)
 
 
@@ -32,7 +32,7 @@ def _cancels(execution: Execution) -> list[OrderEvent]:
 
 
 def known_after(execution: Execution, order: OrderState) -> KnownOrder:
-    """An order that the execution has accepted, with its past."""
+    """Returns a new order with the times, cancel reason and prevented self-trades found in the execution's events."""
     known = KnownOrder(order, execution.timestamp, execution.timestamp, reason_of_end(execution, order.order_id))
     for event in execution.events:
         if isinstance(event, OrderEvent) and event.order.order_id == order.order_id:
@@ -61,19 +61,19 @@ def placed_document(
 async def copied_documents(
     call: Call, orders: Sequence[OrderState], instrument: Instrument, *, has_fills: bool
 ) -> tuple[list[KnownOrder], list[Json]]:
-    """Answers a resent request with the orders' current state. Returns them with their past, and their documents."""
+    """Answers a resent request. Returns (the orders in their current state, one JSON response for each order)."""
     try:
         known = await known_orders(call.reads, orders)
         return known, [
             shapes.placed_to_json(one, await fills(call, one.order, instrument) if has_fills else None, instrument)
             for one in known
         ]
-    except NotReadyError as error:  # That would tell the client that the orders were not entered.
+    except NotReadyError as error:  # A "try again" would imply that the orders were not entered.
         raise OutcomeUnknownError("the order was entered before, but the history does not answer") from error
 
 
 def name_of_cancel(call: Call, name: str | None, order_id: int) -> str | None:
-    """The client order id that the answer to a cancel shows. None stands for that of the order."""
+    """Returns the client id to show in a cancel's response. None means: show the order's own client order id."""
     return id_of_cancel(order_id) if name is None and call.rules is not None else name
 
 
@@ -83,7 +83,7 @@ async def canceled_documents(call: Call, execution: Execution, name: str | None)
     groups: dict[int, list[OrderState]] = {}
     for event in _cancels(execution):
         groups.setdefault(event.order.list_id or event.order.order_id, []).append(event.order)
-    # If the terms of an order have changed, only the history knows whether self-trade prevention did that.
+    # For a changed order, only the history database knows whether self-trade prevention caused the change.
     state, firsts = reads.state, [group[0] for group in groups.values()]
     changed = [one for one in firsts if one.list_id is None and entered_terms(state, one.order_id) is not None]
     pasts = {known.order.order_id: known for known in await best_known(reads, changed)}

@@ -1,4 +1,4 @@
-"""The handler of candles. Binance has one for every interval since the first trade, also if nobody traded in it."""
+"""Serves candles (klines). Like Binance, it returns one for every interval since the first trade, even if empty."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from raftbook.serving.doors.binance.common.market_shapes import flat_candle, kli
 from raftbook.serving.server.formats.slices import Items
 
 _ZONE: Final = re.compile(r"([-+ ]?)([0-9]{1,2})(?::([0-5][0-9]))?", re.ASCII)
-"""A plus that was not percent-encoded arrives as a space."""
+"""Matches a UTC offset. The sign may be a space, because a "+" that was not percent-encoded arrives as one."""
 
 
 def read_zone(text: str) -> int:
@@ -34,7 +34,7 @@ TIME_ZONE: Final = Parameter(read_zone, 0)
 
 
 class Chart(NamedTuple):
-    """The candles of a symbol, in one of ALL_INTERVALS and a time zone."""
+    """Identifies a series of candles: a symbol, an interval `name` such as "1m", and a UTC offset."""
 
     symbol: str
     name: str
@@ -45,9 +45,9 @@ class Chart(NamedTuple):
         return interval_in(self.name, self.zone_ns)
 
     async def traded(self, reads: Reads, first: int, last: int, limit: int) -> list[Candle]:
-        """The first `limit` candles with trades that begin from `first` to `last`.
+        """Returns up to `limit` candles that have trades and start between `first` and `last`, oldest first.
 
-        If the first interval has no trades, the last candle before it comes first.
+        If the interval at `first` has no trades, the last earlier candle is prepended, to supply the previous close.
         """
 
         async def find(limit: int, to_time: int, from_time: int | None = None) -> list[Candle]:

@@ -32,11 +32,11 @@ from raftbook.vocabulary.events import OrderState
 from raftbook.vocabulary.types import LIVE_STATUSES, OrderStatus
 
 _GLANCED_AT_ONCE: Final = 20_000
-"""Up to this many open orders are searched without yielding, so that the request keeps its place among orders."""
+"""Search up to this many open orders without awaiting, so that later requests cannot overtake this one."""
 
 
 async def live_list(call: Call, list_id: int | None, name: str | None, symbol: str | None = None) -> list[OrderState]:
-    """The live orders of the signer's latest list that has these ids and this symbol."""
+    """Returns the open orders of the account's newest order list that matches the given id, client id and symbol."""
     account = call.known_signer.account
 
     def latest_id() -> Iterator[bytes]:
@@ -71,7 +71,7 @@ async def order_list(call: Call) -> Json:
     reads, account = call.reads, call.known_signer.account
     found = [*(await best_known_lists(reads, account, [list_id])).values()] if list_id else []
     if list_id and not found:
-        found = await known_lists(reads, account, [list_id])  # Raises if it is the history that has failed.
+        found = await known_lists(reads, account, [list_id])  # Raises if the history database is down.
     if not _listed(call, found) or name not in (None, found[0][0].order.client_list_id):
         raise BinanceError(UNKNOWN_ORDER)
     return list_to_json(found[0])
@@ -86,7 +86,7 @@ async def open_lists(call: Call) -> Items:
 
 
 async def all_lists(call: Call) -> Items:
-    """Returns lists by rising id: from `fromId` or `startTime` on, or else the latest. Times are by `status_time`."""
+    """Returns order lists by rising id: from `fromId` or `startTime` on, or the latest. Filters by `status_time`."""
     values, accounts = call.values, (call.known_signer.account,)
     from_id, limit = values["fromId"], values["limit"]
     if values["startTime"] is None and values["endTime"] is None:
@@ -119,7 +119,7 @@ async def _by_time(call: Call, times: range, limit: int, *, newest_first: bool) 
 
 
 async def _live_ids(call: Call) -> AsyncIterator[list[int]]:
-    """The ids of the signer's live lists, in rising order and some at a time."""
+    """Yields the ids of the account's open order lists, in ascending order and in batches."""
 
     def one_of_each(orders: Iterator[OrderState]) -> Iterable[OrderState]:
         return {order.list_id: order for order in orders if order.list_id is not None}.values()

@@ -66,7 +66,7 @@ async def _fault_of(call: Call, command: NewList, instrument: Instrument) -> Fau
     """Returns the fault if Binance would refuse this list although the exchange would accept it."""
     state = call.reads.state
     if any(_is_in_use(state, order) for order in command.orders):
-        return None  # It may be a resent list, which only the exchange can tell.
+        return None  # The list may be a resend, which only the matching engine can tell.
     if await live_list(call, None, command.client_list_id):
         return DUPLICATE
     if call.is_strict and command.list_type is not ListType.OTO:
@@ -77,13 +77,13 @@ async def _fault_of(call: Call, command: NewList, instrument: Instrument) -> Fau
 
 
 def _is_in_use(state: State, order: NewOrder) -> bool:
-    """Whether this generation of its client order id, or a later one, is known."""
+    """Whether a known order has this client order id with the same or a higher generation (the id's reuse counter)."""
     namesake = remembered_order(state, order.client_order_id, order.account)
     return namesake is not None and (getattr(namesake, "generation", None) or 0) >= (order.generation or 0)
 
 
 def _are_in_sequence(loss: NewOrder, profit: NewOrder, last_price: int | None, decimals: int) -> bool:
-    """Whether a pair's stop and target are in the right order, with `last_price` between them if it is given."""
+    """Whether an OCO's prices satisfy stop < `last_price` < target for a sell, or the reverse for a buy."""
 
     def units(price: Number | None) -> int | None:
         return None if price is None else price.to_units(decimals)
@@ -127,7 +127,7 @@ async def cancel(call: Call) -> object:
     if not (orders := await live_list(call, list_id, name, instrument.symbol)):
         await catch_up(call)
         orders = await live_list(call, list_id, name, instrument.symbol)
-    for order in reversed(orders):  # Exits outlive their entry.
+    for order in reversed(orders):  # An OTO's pending orders come last and stay open longest.
         try:
             execution = await execute(call, CancelOrder(signer.account, order.order_id, None, signer.not_after))
         except BinanceError as error:

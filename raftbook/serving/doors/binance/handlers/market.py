@@ -64,12 +64,12 @@ async def ping(_: Call) -> Json:
 
 
 async def time(call: Call) -> Json:
-    """The clock by which the node judges timestamps."""
+    """Returns the clock against which this node checks request timestamps."""
     return {"serverTime": call.reads.log_time_now // MILLISECOND_NS}
 
 
 async def system_status(_: Call) -> Json:
-    """0 means that the exchange is not under maintenance."""
+    """Always reports status 0, which means "not under maintenance"."""
     return {"status": 0, "msg": "normal"}
 
 
@@ -119,7 +119,7 @@ async def reference_price(call: Call) -> Json:
 
 
 def reference_of(reads: Reads, instrument: Instrument, now: int) -> Json:
-    """Returns the reference price: the last price, on which the band is centered. None without a band or a trade."""
+    """Returns the `referencePrice` answer. The price is the last trade's, or None without a price band or a trade."""
     price = None if instrument.price_band is None else last_price_of(reads.state, instrument.symbol)
     return {
         "symbol": instrument.symbol,
@@ -129,7 +129,7 @@ def reference_of(reads: Reads, instrument: Instrument, now: int) -> Json:
 
 
 async def reference_calculation(call: Call) -> Json:
-    """Always refuses, as Binance does without a reference price. None of its methods means "the last price"."""
+    """Always fails with "no reference price": ours is the last price, and Binance has no calculation type for that."""
     await named_symbols(call)
     raise BinanceError(NO_REFERENCE_PRICE)
 
@@ -243,13 +243,13 @@ async def trades(call: Call) -> Items:
 
 async def _archived_trades(call: Call, symbol: str, limit: int) -> list[Trade]:
     found, complete_from = await latest_trades(call.reads.history, symbol, limit, TIMEOUT_S)
-    if not found or found[-1].log_index < complete_from:  # A gap may have later ones.
+    if not found or found[-1].log_index < complete_from:  # Newer trades may be missing from the history database.
         raise BinanceError(NO_TRADES_KEPT)
     return found
 
 
 async def _check_kept(call: Call, symbol: str) -> None:
-    """Raises if all of a symbol's trades are lost, since Binance's lists cannot say that they are incomplete."""
+    """Raises if an archived symbol's trades are lost, since Binance's format cannot mark a result as incomplete."""
     if has_dropped_trades(call.reads.state, symbol):
         await _archived_trades(call, symbol, 1)
 
@@ -275,7 +275,7 @@ async def aggregate_trades(call: Call) -> Items:
 
 
 def _recent_aggregates(reads: Reads, symbol: str, limit: int) -> list[Aggregate] | None:
-    """Aggregates the trades that the book keeps. None if they are too few, as the first aggregate may be partial."""
+    """Aggregates the trades in memory. Returns None if there are too few; the oldest aggregate may be incomplete."""
     kept, is_all = kept_trades(reads.state, symbol)
     found = aggregates_of([*map(decode_trade, kept)])
     return found[-limit:] if len(found) > limit or is_all else None

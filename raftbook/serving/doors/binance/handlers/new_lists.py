@@ -39,7 +39,7 @@ Names = Mapping[str, str]
 
 
 class Form(NamedTuple):
-    """The shape of a list request: its type, and each order's parameter names. In a pair, the upper order is first."""
+    """Describes a kind of list request: the list type, and each order's parameter names (`above` before `below`)."""
 
     list_type: ListType
     orders: tuple[Names, ...]
@@ -90,14 +90,14 @@ _MISPLACED: Final = {
 
 
 class _Leg(NamedTuple):
-    """An order of a list, with the `values` that a single order would have."""
+    """One order of a list. `values` holds its parameters under their single-order names, such as `price`."""
 
     names: Names
     values: dict[str, Any]
 
 
 def new_list(call: Call, form: Form) -> tuple[NewList, list[Names]]:
-    """The command, and the names of each of its orders. The stop-loss of a pair comes first."""
+    """Returns the command and each order's parameter names. In an OCO pair, the stop-loss order comes first."""
     legs = [_leg(call, names) for names in form.orders]
     if form is OLD_OCO:
         stop, limit = (leg.values for leg in legs)
@@ -143,7 +143,7 @@ def _loss_first(above: _Leg, below: _Leg) -> tuple[_Leg, _Leg]:
 
 
 def _role(kind: Kind) -> str:
-    """Returns an order's role in a pair: "limit", "profit" or "loss"."""
+    """Returns an order's role in an OCO pair: "limit", "profit" (take-profit) or "loss" (stop-loss)."""
     if kind.is_post_only:
         return "limit"
     if "stopPrice" not in kind.needs:
@@ -175,7 +175,7 @@ def _check_terms(leg: _Leg) -> None:
 
 
 def _name_of_list(call: Call, legs: list[_Leg]) -> str:
-    """Returns the list's client id. Without `strict`, a resent list gets the same id as the first time."""
+    """Returns the list's client id, or generates one. Unless `[binance] strict` is set, a resend gets the same id."""
     name: str | None = call.values["listClientOrderId"]
     if name is not None:
         return name

@@ -33,7 +33,7 @@ from raftbook.vocabulary.types import PERCENT_DECIMALS, IfReached, Number, Order
 
 
 class Kind(NamedTuple):
-    """A value of `type`. Of the parameters TERMS, an order of this kind has all of `needs`, and may have `allows`."""
+    """One of Binance's order types. `needs` names its required parameters, and `allows` its optional ones."""
 
     order_type: OrderType
     needs: frozenset[str]
@@ -62,12 +62,12 @@ KINDS: Final[Mapping[str, Kind]] = {
 }
 TERMS: Final = f"timeInForce quantity quoteOrderQty price stopPrice icebergQty trailingDelta {_PEG}".split()
 _INSTEAD: Final = {"quantity": "quoteOrderQty", "price": "pegPriceType", "stopPrice": "trailingDelta"}
-"""Alternatives to required parameters: an order may omit the key if it has the value."""
+"""Maps a required parameter to the parameter that may be sent instead."""
 
 LEVEL: Final = 4
-"""From this feature level on, there are lists and the fields after `spend`, and the history keeps changes of orders."""
+"""The feature level that adds order lists, pegs, trailing stops and take-profits, and records changes of orders."""
 OF_MATCHING: Final = (Reason.POST_ONLY_WOULD_TRADE, Reason.WOULD_TRIGGER, Reason.INSUFFICIENT_FUNDS)
-"""Binance finds these refusals only in its matching engine."""
+"""Rejection reasons that Binance detects only during matching, and not when it validates a request."""
 _MICROSECOND_NS: Final = 1_000
 
 
@@ -104,7 +104,7 @@ def _check_notional(call: Call, state: State, command: NewOrder) -> None:
 
 
 def check_terms(values: dict[str, Any], kind: Kind) -> None:
-    """Raises unless the parameters of an order go together."""
+    """Raises BinanceError if a parameter is missing, not allowed for the order type, or in conflict with another."""
     peg = values["pegPriceType"]
     if peg is not None and kind.order_type is OrderType.MARKET:
         raise BinanceError(NOT_PEGGABLE)
@@ -167,7 +167,7 @@ def order_from(
 
 
 def _what_is_new(values: dict[str, Any]) -> str | None:
-    """Names the feature of this order that needs LEVEL, or returns None."""
+    """Names a feature of this order that needs feature level `LEVEL`, or returns None if it uses none."""
     kind: Kind = values["type"]
     if kind.takes_profit:
         return "A take-profit order"
@@ -186,7 +186,7 @@ def below_level(call: Call, what: str) -> BinanceError:
 
 
 def _made_strict(call: Call, command: NewOrder) -> NewOrder:
-    """Applies `strict`: the order is never treated as a duplicate, and a stop that would trigger at once is refused."""
+    """Applies `[binance] strict`: turns off resend detection, and rejects a stop that would trigger at once."""
     if command.stop_price is not None:
         command = command._replace(if_reached=IfReached.REFUSE)
     if call.values["newClientOrderId"] is None:
@@ -195,12 +195,15 @@ def _made_strict(call: Call, command: NewOrder) -> NewOrder:
 
 
 def generation_of(call: Call) -> int:
-    """Returns the request's timestamp in µs as a generation: higher for a later request, equal for a resent one."""
+    """Returns the request's timestamp in µs as the order's generation.
+
+    A higher generation lets an order reuse an ended order's client order id. A resent request has the same generation.
+    """
     return call.known_signer.sent_at // _MICROSECOND_NS
 
 
 def check_order(state: State, command: NewOrder, passed_over: Collection[Reason]) -> None:
-    """Raises if the exchange would refuse the order now, unless it is for one of the reasons `passed_over`."""
+    """Raises BinanceError if the engine would reject the order now. Ignores the reasons in `passed_over`."""
     refusal = refusal_of(state, command)
     if refusal is not None and refusal[0] not in passed_over:
         raise BinanceError(fault_of_refusal(refusal[0], refusal[1], command))

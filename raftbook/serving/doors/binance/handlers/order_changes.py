@@ -52,7 +52,7 @@ from raftbook.vocabulary.execution import Execution
 from raftbook.vocabulary.types import LIVE_STATUSES, MAX_INTEGER, Number, OrderStatus, Reason
 
 RESTRICTIONS: Final = {"ONLY_NEW": "NEW", "ONLY_PARTIALLY_FILLED": "PARTIALLY_FILLED"}
-"""The status that an order must have, by the value of `cancelRestrictions`."""
+"""Maps a value of `cancelRestrictions` to the status that the order must have."""
 
 # --- Cancels ----------------------------------------------------------------------------------------------------------
 
@@ -63,7 +63,7 @@ async def cancel(call: Call) -> Raw:
 
 
 async def _cancel(cancellation: Cancellation) -> Execution:
-    """Cancels the order if it meets `cancelRestrictions`. It can still trade between the check and the cancel."""
+    """Cancels the order if it meets `cancelRestrictions`. The order can still trade between check and cancel."""
     call, command = cancellation.call, cancellation.command
     status = call.values["cancelRestrictions"]
     if status is not None:
@@ -92,7 +92,7 @@ async def cancel_all(call: Call) -> Items:
 
 
 class _Part(NamedTuple):
-    """What became of the cancel, or of the new order."""
+    """The result of one half of a cancel-replace: the cancel, or the new order."""
 
     result: str
     answer: Json | Raw | None
@@ -103,7 +103,7 @@ _NOT_ATTEMPTED: Final = _Part("NOT_ATTEMPTED", None)
 
 
 async def cancel_replace(call: Call) -> Json:
-    """Checks the new order, cancels the old one, and enters the new one. Until its cancel, the old one can trade."""
+    """Checks the new order, cancels the old order, and then places the new order. These steps are not atomic."""
     instrument, values, state = call.instrument(), call.values, call.reads.state
     order_id, client_order_id = values["cancelOrderId"], values["cancelOrigClientOrderId"]
     if order_id is None and client_order_id is None:
@@ -111,7 +111,7 @@ async def cancel_replace(call: Call) -> Json:
     if (rules := call.symbol_rules) is not None:
         check_replacement(rules)
     command = new_order(call, state)
-    check_order(state, command, (Reason.TOO_MANY_OPEN_ORDERS, *OF_MATCHING))  # The cancel makes room.
+    check_order(state, command, (Reason.TOO_MANY_OPEN_ORDERS, *OF_MATCHING))  # The cancel frees a slot and funds.
     namesake = remembered_order(state, command.client_order_id, command.account)
     _check_name(call, namesake, named_order(call, order_id, client_order_id))
     call.limits.count_orders(command.account, 1)
@@ -119,7 +119,7 @@ async def cancel_replace(call: Call) -> Json:
     try:
         cancellation = cancellation_of(call, state, order_id, client_order_id, values["cancelNewClientOrderId"])
         execution = await _cancel(cancellation)
-    except BinanceError as refusal:  # After any other error, the cancel was not taken, or its outcome is unknown.
+    except BinanceError as refusal:  # Other errors propagate: the cancel did not run, or its outcome is unknown.
         canceled = _Part("FAILURE", refusal.fault.to_json())
         placed = await _place(Placement(call, command, instrument, True)) if may_fail else _NOT_ATTEMPTED
     else:
@@ -147,10 +147,10 @@ async def cancel_replace(call: Call) -> Json:
 
 
 def _check_name(call: Call, namesake: OrderState | None, old: OrderState | None) -> None:
-    """Raises if the old order would be canceled in vain, since `namesake` keeps the new order's client order id."""
+    """Raises before the cancel if the new order would fail because the order `namesake` has its client order id."""
     if namesake is None or old is None or old.status not in LIVE_STATUSES:
         return
-    is_copy = call.values["newClientOrderId"] is None  # The id is made from the signature.
+    is_copy = call.values["newClientOrderId"] is None  # A generated id repeats only if the request was resent.
     ends_too = (namesake.list_id or namesake.order_id) == (old.list_id or old.order_id)
     if is_copy or (namesake.status in LIVE_STATUSES and not ends_too):
         raise BinanceError(DUPLICATE)
@@ -159,7 +159,7 @@ def _check_name(call: Call, namesake: OrderState | None, old: OrderState | None)
 
 
 def _succeeding(command: NewOrder, namesake: OrderState) -> NewOrder:
-    """Raises the order's generation, so that it can reuse the client order id of the ended `namesake`."""
+    """Increases the order's generation, so that it can reuse the client order id of the ended order `namesake`."""
     generation = max(command.generation or 0, (getattr(namesake, "generation", None) or 0) + 1)
     return command._replace(generation=min(generation, MAX_INTEGER))
 
@@ -191,7 +191,7 @@ async def amend(call: Call) -> Json:
         check_amendment(rules, instrument, known.order, quantity, await amendment_count(call, known.order.order_id))
     units = quantity.to_units(instrument.quantity_decimals)
     if units is not None:
-        units -= known.decrement  # Binance counts it as a part of the quantity.
+        units -= known.decrement  # Binance's quantity includes what self-trade prevention removed.
         if units >= known.order.quantity:
             raise BinanceError(NOT_CHANGED if units == known.order.quantity else NOT_LOWERED)
         quantity = Number(max(0, units), instrument.quantity_decimals)
@@ -210,7 +210,7 @@ async def amend(call: Call) -> Json:
 
 
 def _is_in_pending_opo(state: State, order: OrderState) -> bool:
-    """Whether its list has an inactive exit with the quantity of the entry. It would not follow an amended entry."""
+    """Whether the order's list has a pending OPO order, whose quantity would not follow an amended working order."""
     orders = [] if order.list_id is None else remembered_list(state, order.list_id, order.account)
     entered = [entered_terms(state, one.order_id) for one in orders if one.status is OrderStatus.INACTIVE]
     return any(terms is not None and terms.quantity is None for terms in entered)

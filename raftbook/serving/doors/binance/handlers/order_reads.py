@@ -1,4 +1,4 @@
-"""Handlers of the requests that ask for the orders of an account, and for what happened to them."""
+"""Handlers of the requests for an account's orders, amendments and prevented self-trades."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ async def order(call: Call) -> Json:
 
 
 async def find_order(call: Call, if_unknown: Fault = UNKNOWN_ORDER) -> KnownOrder:
-    """The order that the request names."""
+    """Returns the order that the request names, from memory or the history database. Raises `if_unknown` if none."""
     call.instrument()
     order_id, client_order_id = call.values["orderId"], call.values["origClientOrderId"]
     if order_id is None and client_order_id is None:
@@ -73,19 +73,19 @@ async def find_order(call: Call, if_unknown: Fault = UNKNOWN_ORDER) -> KnownOrde
 
 
 def named_order(call: Call, order_id: int | None, client_order_id: str | None) -> OrderState | None:
-    """The signer's order in the request's symbol that has these ids, if the exchange remembers it."""
+    """Returns the account's order with these ids in the request's symbol, or None if it is not in memory."""
     account = call.known_signer.account
     found = remembered_order(call.reads.state, (client_order_id or "") if order_id is None else order_id, account)
     return found if found is not None and is_named(found, call.values["symbol"], account, client_order_id) else None
 
 
 def is_named(order: OrderState, symbol: str, account: str, client_order_id: str | None) -> bool:
-    """Whether a request that names an order means this one."""
+    """Whether the order has this symbol and account, and this client order id if one is given."""
     return order.symbol == symbol and order.account == account and client_order_id in (None, order.client_order_id)
 
 
 async def _forgotten_order(call: Call, order_id: int, client_order_id: str | None = None) -> KnownOrder | None:
-    """As `named_order`, for an order that only the history has."""
+    """Looks up one of the account's orders in the history database, if the engine has dropped it from memory."""
     account = call.known_signer.account
     if not is_forgotten(call.reads.state, order_id):
         return None
@@ -109,7 +109,7 @@ async def open_orders(call: Call) -> Items:
 
 
 async def all_orders(call: Call) -> Items:
-    """Returns orders by rising id: from `orderId` or `startTime` on, or else the latest. Times are last changes."""
+    """Returns orders by rising id: from `orderId` or `startTime` on, or the latest. Time filters use `updateTime`."""
     instrument, values = call.instrument(), call.values
     from_id, from_time, to_time, limit = values["orderId"], values["startTime"], values["endTime"], values["limit"]
     symbol, times = instrument.symbol, range(*call.times())
@@ -132,7 +132,6 @@ async def all_orders(call: Call) -> Items:
 
 
 async def _changed_in(call: Call, orders: Sequence[bytes], times: range) -> list[KnownOrder]:
-    """The orders whose last change is at one of these times."""
     return [one for one in await known_orders(call.reads, [*map(decode_order, orders)]) if one.changed_at in times]
 
 
@@ -160,7 +159,7 @@ async def account_orders(
     choose: Callable[[Iterator[OrderState]], Iterable[OrderState]],
     from_order_id: int = 0,
 ) -> Sequence[bytes]:
-    """Passes the account's orders to `choose` by rising id, and returns its choice, encoded since it may be large."""
+    """Returns the account's orders that `choose` selects from them by rising id. They stay encoded to save memory."""
     conditions = Conditions((call.known_signer.account,), symbol, None, statuses, from_order_id)
 
     def chosen() -> Iterator[bytes]:
@@ -174,7 +173,7 @@ async def account_orders(
 
 
 async def amendments(call: Call) -> list[Json]:
-    """Lists an order's amendments. Every replace counts, including those from other doors."""
+    """Lists an order's amendments. Every replace counts, including those sent through /v1 or FIX."""
     instrument, values = call.instrument(), call.values
     changes = await _changes(call, values["orderId"])
     if changes is None:
@@ -183,7 +182,7 @@ async def amendments(call: Call) -> list[Json]:
         return []
     entered = entered_terms(call.reads.state, values["orderId"])
     if entered is None:
-        raise BinanceError(ARCHIVED)  # The history does not have the quantity that it was entered with.
+        raise BinanceError(ARCHIVED)  # The history database lacks the order's original quantity.
     found, decrement, quantity = [], 0, entered.quantity
     for change in changes:
         if isinstance(change, PreventedMatch):
@@ -202,7 +201,7 @@ async def amendment_count(call: Call, order_id: int) -> int:
 
 
 async def prevented_matches(call: Call) -> list[Json]:
-    """Lists prevented matches by rising id. A match has the id of the order that it ended."""
+    """Lists prevented self-trades by rising id. The id of each is the id of the order that it ended."""
     instrument, values = call.instrument(), call.values
     match_id, order_id, from_id = values["preventedMatchId"], values["orderId"], values["fromPreventedMatchId"]
     if (match_id is None) == (order_id is None) or (match_id is not None and from_id is not None):
@@ -219,7 +218,7 @@ async def prevented_matches(call: Call) -> list[Json]:
 
 
 async def _changes(call: Call, order_id: int) -> list[Change] | None:
-    """Returns the order's changes from the history, or None if the signer has no such order."""
+    """Returns the order's changes from the history database, or None if the account has no such order."""
     if feature_level_of(call.reads.state) < LEVEL:
         raise below_level(call, "This request")
     if named_order(call, order_id, None) is None and await _forgotten_order(call, order_id) is None:
@@ -232,7 +231,7 @@ def _replaces(changes: Sequence[Change]) -> list[OrderEvent]:
 
 
 async def _price_at(call: Call, match: PreventedMatch, makers: dict[int, list[Change]]) -> int | None:
-    """The price that the maker had at the match. None if that is not known any more."""
+    """Returns the maker order's price at the time of the prevented match, or None if it is no longer known."""
     state, maker_id = call.reads.state, match.maker_order_id
     replaces = _replaces(makers[maker_id])
     if earlier := [one for one in replaces if (one.sequence or 0) < match.sequence]:
@@ -240,7 +239,7 @@ async def _price_at(call: Call, match: PreventedMatch, makers: dict[int, list[Ch
     maker = remembered_order(state, maker_id)
     if replaces:
         entered = entered_terms(state, maker_id)
-        is_pegged = getattr(maker, "peg", None) is not None  # Its entered price is only a limit.
+        is_pegged = getattr(maker, "peg", None) is not None  # The price sent with a pegged order is only a limit.
         return entered.price if entered is not None and not is_pegged else None
     if maker is not None:
         return maker.price

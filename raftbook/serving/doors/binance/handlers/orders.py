@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""New orders and plain cancels: how they are entered and answered. /ws-api does these steps without a task."""
+"""Submits new orders and simple cancels, and builds their responses. /ws-api calls these steps without a task."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ class Placement:
         self._refuses_copy = refuses_copy
 
     def answer(self, execution: Execution) -> bytes | None:
-        """The JSON, if the exchange has accepted the order. None for a copy, which needs `answer_from_history`."""
+        """Returns the JSON response to an accepted order, or None for a resend, which needs `answer_from_history`."""
         instrument, time, answer_type = self._instrument, execution.timestamp, self._answer_type
         is_copy = execution.is_duplicate_order
         if is_copy and self._refuses_copy:
@@ -62,9 +62,9 @@ class Placement:
             return None
         order, has_fills = execution.order_bytes(), answer_type == "FULL"
         fills: list[Json] = []
-        if execution.event_count > 1:  # Most orders only rest. Their event need not be decoded.
+        if execution.event_count > 1:  # Most orders just rest, with one event. Skip decoding it.
             fills = shapes.fills_to_json(execution.events, order_id_in(order), instrument)
-        if len(fills) == execution.event_count - 1:  # The order has done nothing but trade.
+        if len(fills) == execution.event_count - 1:  # Every event after the acceptance is a fill.
             text = placed_text(order, time, fills if has_fills else None, instrument)
             if text is not None:
                 return text
@@ -86,7 +86,7 @@ class Placement:
 
 @final
 class Cancellation:
-    """A parsed cancel. `name` is the client's id for it."""
+    """A parsed cancel request. `name` is the client's id for the cancel itself."""
 
     def __init__(self, call: Call, command: CancelOrder, instrument: Instrument, name: str | None) -> None:
         self.call = call
@@ -95,7 +95,7 @@ class Cancellation:
         self._name = name
 
     def answer(self, execution: Execution) -> bytes | None:
-        """The JSON, if the exchange has canceled the order. None if it needs `answer_from_history`."""
+        """Returns the JSON response to a successful cancel, or None if the caller must use `answer_from_history`."""
         order = execution.order_bytes()
         order_id = order_id_in(order)
         if entered_terms(self.call.reads.state, order_id) is not None:
@@ -105,7 +105,7 @@ class Cancellation:
         )
 
     async def answer_from_history(self, execution: Execution) -> bytes:
-        """Answers on the slow path, for an order that is not plain or has changed. A list's order gets the list."""
+        """Builds the response where the fast path cannot. For an order in a list, it describes the whole list."""
         documents = await canceled_documents(self.call, execution, self._name)
         return dumps(documents.write(documents.values[0]))
 
@@ -152,7 +152,7 @@ async def place(call: Call) -> Raw:
 
 
 async def test(call: Call) -> Json:
-    """Checks the order, except for the balance and for whether it would run at once. It enters nothing."""
+    """Validates an order without placing it. Skips the checks of the balance and of an immediate match or trigger."""
     instrument, state = call.instrument(), call.reads.state
     check_order(state, new_order(call, state), OF_MATCHING)
     if call.values["computeCommissionRates"]:
@@ -164,18 +164,17 @@ async def test(call: Call) -> Json:
 
 
 async def submit(call: Call, command: Command) -> Execution:
-    """Submits a command of the signer."""
     if call.submit is None:
         (report,) = await call.desk.submit(call.caller, [command], TIMEOUT_S)
     else:
         report = await call.submit(call.caller, command)
     if report.whole is not None and type(command) is CancelAll:
-        return report.whole  # Binance's answer is a list of the orders. It cannot say that some are missing.
+        return report.whole  # Use the uncut result: Binance's answer lists every canceled order.
     return execution_of(report)
 
 
 async def execute(call: Call, command: Command) -> Execution:
-    """As `submit`. Raises for what the exchange refuses."""
+    """Submits a command and returns its result. Raises BinanceError if the engine rejects it."""
     execution = await submit(call, command)
     if not execution.accepted:
         raise BinanceError(refusal_in(execution))

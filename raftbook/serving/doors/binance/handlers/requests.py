@@ -1,4 +1,4 @@
-"""Every request of this API, declared once: for HTTP, and for /ws-api under its name there."""
+"""Declares every endpoint of the Binance API, with its HTTP route, its /ws-api method name and its parameters."""
 
 from __future__ import annotations
 

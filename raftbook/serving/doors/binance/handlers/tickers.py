@@ -1,6 +1,6 @@
-"""Handlers of the requests that sum up the recent trades of instruments: tickers and the average price.
+"""Handlers of the requests for tickers and the average price. The ticker streams use the same `Source` functions.
 
-Every window begins with a whole minute, since it is made of candles. The streams of these figures use the sources here.
+Every time window starts on a whole minute, since it is computed from candles.
 """
 
 from __future__ import annotations
@@ -41,10 +41,10 @@ MOST_SYMBOLS: Final = 100
 _MINUTE: Final = CANDLE_INTERVALS["1m"]
 _WINDOW: Final = re.compile(r"([1-9][0-9]?)([mhd])", re.ASCII)
 _UNITS: Final = {"m": (MINUTE_NS, 59), "h": (HOUR_NS, 23), "d": (DAY_NS, 7)}
-"""The units of a window size: each one's length, and the largest count."""
+"""Maps a unit of `windowSize` to (its length in ns, the largest count allowed)."""
 
 Source = Callable[[Reads, Sequence[Instrument], int], Awaitable[Write]]
-"""Loads the ticker figures of these instruments at the current log time. Equal sources give equal results."""
+"""Loads ticker data for a given time, and returns a function that formats one instrument's ticker."""
 
 
 def read_window(text: str) -> int:
@@ -62,14 +62,14 @@ WINDOW_SIZE: Final = Parameter(read_window, DAY_NS)
 
 
 class _Window(NamedTuple):
-    """A window's trades as one `candle`, flat if there are none. `price_before` is the previous close, or 0."""
+    """A time window's trades, summed up as one `candle`. `price_before` is the last price before the window, or 0."""
 
     candle: Candle
     price_before: int
 
 
 async def _windows(reads: Reads, instruments: Sequence[Instrument], *times: int) -> Callable[[Instrument], _Window]:
-    """Queries the history for windows, and returns a lookup by instrument. `times` go to FindWindows."""
+    """Loads each instrument's trade summary for the window `times` (start, optional end). Returns a lookup function."""
     question = FindWindows(tuple(instrument.symbol for instrument in instruments), *times)
     windows = (await reads.history.ask(question, Windows, timeout_s=TIMEOUT_S)).windows
 
@@ -90,7 +90,7 @@ async def _windows(reads: Reads, instruments: Sequence[Instrument], *times: int)
 
 @dataclass(frozen=True)
 class LastDay:
-    """The 24 hours that end with the present minute."""
+    """Loads the 24-hour tickers. The window ends with the current minute."""
 
     is_full: bool = True
 
@@ -112,7 +112,7 @@ class LastDay:
 
 @dataclass(frozen=True)
 class Rolling:
-    """A window of at least this length, up to now."""
+    """Loads rolling tickers. The window starts `length` ns ago, rounded down to a minute, and ends now."""
 
     length: int
     is_full: bool = True
@@ -142,7 +142,7 @@ def _ticker_writer(window_of: Callable[[Instrument], _Window], close_time: int, 
 
 
 async def averages(reads: Reads, instruments: Sequence[Instrument], now: int) -> Write:
-    """The average price of the minutes up to the present one, or the last price if nobody traded in them."""
+    """Loads the average price of the last `AVERAGE_MINUTES`, or the last price if nobody traded in that time."""
     window_of = await _windows(reads, instruments, _MINUTE.end_of(now) - AVERAGE_MINUTES * MINUTE_NS)
     archived = {
         one.symbol: (await latest_trades(reads.history, one.symbol, 1, TIMEOUT_S))[0]

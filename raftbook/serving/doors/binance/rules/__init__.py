@@ -1,1 +1,1 @@
-"""The rules of `[binance] exchange_info` for orders. A sandbox has them, so that it refuses what Binance refuses."""
+"""Enforces the rules in `[binance] exchange_info`, so that a sandbox rejects the orders that Binance rejects."""

@@ -1,4 +1,4 @@
-"""Whether orders pass Binance's filters. Pure: it gets the orders, and what the market and the account have."""
+"""Checks orders against Binance's filters. Pure: the caller supplies the orders, the last price and the counts."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from raftbook.vocabulary.types import Side
 
 
 class Terms(NamedTuple):
-    """What filters look at in a new order.
+    """The fields of a new order that filters check.
 
-    `prices` are its limit and its pegged price, if it has them. `amount` is its `quoteOrderQty`. The pending order of
-    an OPO has neither that nor a `quantity`.
+    `prices` holds the limit price and the pegged price, if any. `amount` is the `quoteOrderQty`. The pending order of
+    an OPO list has neither an `amount` nor a `quantity`.
     """
 
     side: Side
@@ -39,7 +39,7 @@ class Counts(NamedTuple):
 
 
 def broken_by_terms(filters: Iterable[Filter], orders: Sequence[Terms], last_price: Fraction | None) -> str | None:
-    """The type of the first filter that one of the orders does not pass."""
+    """Returns the type of the first filter that any of the orders fails, or None."""
     for one in filters:
         passes = _CHECKS.get(one.filter_type)
         if passes is not None and not all(passes(one, order, last_price) for order in orders):

@@ -1,4 +1,4 @@
-"""How `exchangeInfo` and `myFilters` show the rules."""
+"""Formats the configured trading rules for the answers to `exchangeInfo` and `myFilters`."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _NAMES: Final = {field.name: field.encode_name for field in msgspec.structs.fiel
 
 
 def with_rules(entry: Mapping[str, Any], own: SymbolRules) -> Json:
-    """An entry of `symbols` with its rules. It keeps its status, and offers only what the node can do."""
+    """Merges the rules into a symbol's `exchangeInfo` entry. A feature is shown only if the node supports it too."""
     shown = {**entry, "filters": [one.to_json() for one in own.filters]}
     for field, name in _NAMES.items():
         value = getattr(own, field)

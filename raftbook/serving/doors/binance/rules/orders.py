@@ -1,4 +1,4 @@
-"""Checks new orders and amendments against the rules of their symbol, with what this node knows now."""
+"""Checks new orders and amendments against their symbol's Binance rules, using this node's current state."""
 
 from __future__ import annotations
 
@@ -144,7 +144,7 @@ def _terms_of(state: State, instrument: Instrument, order: NewOrder) -> Terms:
 
 
 def _pegged_price(state: State, instrument: Instrument, order: NewOrder) -> Fraction | None:
-    """Returns the price that the peg gives now. None without a peg, or if the book lacks that level."""
+    """Returns the order's pegged price in the current book. None if it has no peg, or that price level is missing."""
     if order.peg is None:
         return None
     side = Side.BUY if (order.side is Side.BUY) == (order.peg is Peg.SAME_SIDE) else Side.SELL
@@ -163,7 +163,7 @@ def _open_counts(orders: Sequence[OrderState]) -> Counts:
 
 
 def _bought(state: State, instrument: Instrument, command: NewOrder | NewList, terms: Sequence[Terms]) -> Fraction:
-    """How much the new orders can buy. Only one order of a pair can trade."""
+    """Returns the most base quantity that the new orders can buy. An OCO pair counts once."""
     has_pair = isinstance(command, NewList) and command.list_type is not ListType.OTO
     last_price, bought = _last_price(state, instrument), Fraction()
     for one in terms[:-1] if has_pair else terms:
@@ -173,7 +173,7 @@ def _bought(state: State, instrument: Instrument, command: NewOrder | NewList, t
 
 
 def _position(state: State, instrument: Instrument, account: str, orders: Sequence[OrderState]) -> Fraction:
-    """What the account has of the base asset, and what its open orders can still buy."""
+    """Returns the account's balance of the base asset, plus the unfilled quantity of its open buy orders."""
     owned = sum(_exact(one.balance) or 0 for one in balances_of(state, account, instrument.base_asset))
     wanted = sum(order.leaves_quantity for order in orders if order.side is Side.BUY)
     return owned + Fraction(wanted, 10**instrument.quantity_decimals)
