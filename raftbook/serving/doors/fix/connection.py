@@ -23,20 +23,20 @@ _log = get_logger()
 
 class OpenService(Protocol):
     def log_on(self, logon: Logon, /) -> None:
-        """Accepts or refuses a Logon of a caller that the door has checked, now or in a later `review`."""
+        """Accepts or refuses an authenticated Logon, either now or in a later call of `review`."""
 
     def review(self) -> float:
-        """Called before each poll of the session, and when the session has ended. Returns when to poll again."""
+        """Catches up with the node's state. Runs before each poll and after the session ends. Returns when to rerun."""
 
     def flush(self) -> None:
-        """Called after each poll of the session."""
+        """Starts the work that the session's last poll has queued. Called after each poll."""
 
     async def close(self) -> None:
         """Called once, when the connection is gone."""
 
 
 class Host(Protocol):
-    """The door, as a connection sees it."""
+    """What a connection needs from the FIX acceptor (`FixDoor`)."""
 
     comp_id: str
 
@@ -49,7 +49,7 @@ class Host(Protocol):
 
 
 class FixConnection(ClientConnection):
-    """One client's socket. `logon` is the latest Logon passed to the host, which sets `service` on admission."""
+    """One client's socket. `logon` is its latest Logon. The acceptor sets `service` after authenticating it."""
 
     def __init__(self, host: Host, state: ServerState, bodies: Share, on_closed: Callable[[], None]) -> None:
         super().__init__(state, bodies, on_closed)
@@ -64,7 +64,7 @@ class FixConnection(ClientConnection):
     def now(self) -> Now:
         return Now(self.loop.time(), time.time_ns(), self._host.rival_clocks_ahead_ns())
 
-    # What the door and the service call.
+    # Called by the acceptor and by the session's service.
 
     def send(self, message: Outgoing | Iterator[Outgoing]) -> None:
         self.session.send(message)
@@ -95,7 +95,7 @@ class FixConnection(ClientConnection):
 
     # What the server calls.
 
-    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]  # Of a stream it is one.
+    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]  # Always TCP.
         super().connection_made(transport)
         self._host.connected(self)
         self.wake()
@@ -126,7 +126,7 @@ class FixConnection(ClientConnection):
         if service is not None:
             service.review()
             self.state.run(service.close())
-        else:  # Two event names, so that a port scan cannot use up the log's rate limit for refused logons.
+        else:  # A separate event name keeps port scans from using up the log's rate limit for refused logons.
             event = "FIX logon refused" if self.session.has_refused_logon else "FIX connection without logon"
             _log.warning(event, reason=self.session.end_reason, **self._names())
 
@@ -176,7 +176,7 @@ class FixConnection(ClientConnection):
             self._host.decide(self, logon)
 
     def _count_held_bytes(self) -> str | None:
-        """Charges the held bytes to the memory limit shared with HTTP bodies. Returns a fault if it is exceeded."""
+        """Counts the session's buffers against the memory limit shared with HTTP bodies. Returns an error or None."""
         more_bytes = self.session.held_bytes - self.bodies.held
         if more_bytes < 0:
             self.bodies.release(-more_bytes)

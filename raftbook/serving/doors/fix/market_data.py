@@ -1,4 +1,4 @@
-"""Serves a market data session through the desk."""
+"""Serves a FIX market data session from the node's subscriptions to books, trades and instrument status."""
 
 from __future__ import annotations
 
@@ -37,11 +37,11 @@ from raftbook.serving.server.formats.frames import Encoding
 from raftbook.serving.server.formats.problems import problem_of, unexpected
 
 _OPTIONS: Final = SubscriptionOptions(Encoding.JSON, None, 0.0, lambda _: None)
-"""The channels make their own bytes, so the encoding is not used."""
+"""Subscription options. The encoding is ignored, since FIX channels encode their own messages."""
 
 
 class DeskSink:
-    """The adapter through which the desk writes to a FIX connection, and ends it."""
+    """Adapter that lets the node's subscription code write to a FIX connection and close it."""
 
     is_busy = False
 
@@ -67,7 +67,7 @@ class DeskSink:
 
 
 def count_request(caller: Caller, connection: FixConnection) -> bool:
-    """Returns whether the caller may send one more message now. If not, the connection is woken when it may."""
+    """Counts a message against the rate limit. Returns False if over it, and wakes the connection when it may retry."""
     try:
         caller.count_request()
     except ProblemError as problem:
@@ -80,13 +80,13 @@ def count_request(caller: Caller, connection: FixConnection) -> bool:
 
 
 def log_out_for(error: Exception, what: str, connection: FixConnection) -> None:
-    """Ends a session whose large read of `what` has failed."""
+    """Logs the client out because reading `what` (such as "the book") failed."""
     problem = problem_of(error) if isinstance(error, RaftbookError) else unexpected(error)
     connection.log_out(f"the node could not read {what} ({problem.code}); try again")
 
 
 class MarketData:
-    """A market data Service (protocol/service.py). Subscriptions are keyed by request type, request id and symbol."""
+    """Answers a session's market data requests. Subscriptions are keyed by (MsgType, request id, symbol)."""
 
     def __init__(self, desk: NodeDesk, caller: Caller, connection: FixConnection) -> None:
         self._reads = desk.reads
@@ -96,7 +96,7 @@ class MarketData:
         self._visit = desk.visit(caller, Client(self._outlet))
         self._slices = desk.slices
         self._wanted: deque[BookChannel] = deque()
-        """The snapshots that the latest request still lacks. The next is made when the last one is written."""
+        """The one-off snapshots still to send for the latest request. Each is built after the previous is sent."""
         self._route = ""
         self._writing: asyncio.Task[None] | None = None
 
@@ -128,7 +128,7 @@ class MarketData:
         self._connection.send(reject.message())
 
     def flush(self) -> None:
-        """Begins the next snapshot that is wanted."""
+        """Starts sending the next requested snapshot, once the connection has no backlog."""
         connection, feed = self._connection, self._reads.feed
         while self._wanted and self._writing is None and not connection.session.backlog_bytes:
             size = self._wanted[0].size(feed)

@@ -1,4 +1,4 @@
-"""Serves a trading or drop copy session through the desk. protocol/logged.py makes all decisions."""
+"""Connects a trading or drop copy session to the node. The logic is in protocol/logged.py."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from raftbook.vocabulary.commands import SessionStep
 
 
 class _DeskLog:
-    """Implements Log (protocol/service.py) through the desk."""
+    """Gives a FIX session access to the node's state and Raft log. Implements `Log` of protocol/service.py."""
 
     def __init__(self, desk: NodeDesk, visit: NodeVisit, connection: FixConnection) -> None:
         self.origin = desk.origin
@@ -52,7 +52,7 @@ class _DeskLog:
         except (BusyError, StorageFullError) as error:
             self._connection.wake_in(error.retry_after_s)
         except ProblemError as problem:
-            self._connection.cut(problem.detail)  # A Logout would wait behind this request for ever.
+            self._connection.cut(problem.detail)  # No Logout: it would be stuck behind this request forever.
         return range(0)
 
     def read(self, size: int, begin: Callable[[], Iterable[bytes]], then: Callable[[Sequence[bytes]], None], /) -> None:
@@ -68,7 +68,7 @@ class _DeskLog:
 
 
 class Trading:
-    """An OpenService (connection.py). When its connection is gone, the door reviews it until it `is_done`."""
+    """Runs a trading or drop copy session. After a disconnect, the acceptor calls `review` until `is_done` is true."""
 
     def __init__(self, desk: NodeDesk, caller: Caller, connection: FixConnection, logon: Logon, ticket: int) -> None:
         self._connection = connection

@@ -1,15 +1,15 @@
-"""FIX sessions. Pure: no clock, socket or desk. formats/fix/ has the messages and their meaning.
+"""FIX session logic. Pure: no clock, socket or direct access to the node. Message formats are in formats/fix/.
 
-logon.py        what a Logon asks for
-service.py      what a session needs from the rest: a service for its requests, and the numbers of its messages
-session.py      the rules of a session
-requests.py     requests about orders -> steps of the session, or refusals
-notes.py        refusals -> the text that the log keeps of them
+logon.py        parses a Logon
+service.py      the interfaces that a session depends on
+session.py      the session layer: sequence numbers, resends and heartbeats
+requests.py     order requests -> commands for the Raft log, or refusals
+notes.py        refusals -> the text that stores them in the Raft log
 executions.py   the bytes of an order's report -> its ExecutionReport
-reports.py      all reports of an outbox -> messages
-status.py       questions about orders -> their answers
-steps.py        the commands that a connection puts into the log
-numbers.py      the outgoing numbers of a session in the log
-logged.py       a trading or drop copy session
+reports.py      the reports that the engine stores for a session -> messages
+status.py       order status requests -> their answers
+steps.py        the queue of commands that a connection submits to the Raft log
+numbers.py      assigns the outgoing MsgSeqNums of a replicated session
+logged.py       a trading or drop copy session, replicated through the Raft log
 market.py       books, trades and instruments -> market data
 """

@@ -1,8 +1,8 @@
 # Compiled with mypyc.
-"""The fast path for ExecutionReports, which are nearly all messages: one pass over an order's bytes.
+"""The fast path for ExecutionReports, which are nearly all messages. It reads each encoded order in one pass.
 
-The engine has written the bytes (vocabulary/events.py: SessionReport, OrderState and Fill). The format strings have the
-tags as literal numbers, since compiled code then joins the pieces in one step.
+The engine encodes the input as SessionReport, OrderState and Fill (vocabulary/events.py). The format strings spell out
+the tag numbers, because compiled code can then join the pieces in one step.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from raftbook.vocabulary.types import PERCENT_DECIMALS, OrderStatus, OrderType, 
 
 STATUS_EXEC_ID: Final = "0"
 OTHER: Final = 99
-"""A value of every tag that gives a reason."""
+"""The value "Other" of the reason tags, such as OrdRejReason (103)."""
 
 # The values of ExecType (150) and OrdStatus (39).
 REJECTED: Final = "8"
@@ -90,7 +90,7 @@ _MOST_TERMS: Final = 10_000
 
 @final
 class _Numbers:
-    """The texts of prices and quantities, for all instruments with the decimals and the floor of this one."""
+    """Caches formatted prices and quantities. Shared by instruments with the same decimals and price floor."""
 
     __slots__ = ("_instrument", "_prices", "_quantities")
 
@@ -138,7 +138,7 @@ def _numbers_of(instrument: Instrument) -> _Numbers:
 
 @final
 class _Terms:
-    """Cached text for an order's fields from `account` to `post_only`. `type_text` is for orders without a tail."""
+    """Cached FIX text for an order's account, symbol, side and time in force. `type_text` is for simple orders."""
 
     __slots__ = ("instrument", "numbers", "side_letter", "symbol", "text", "type_text")
 
@@ -162,7 +162,7 @@ def _plain_type(order_type: int, post_only: bool) -> list[Field]:
 
 
 def _type_of(order: OrderState) -> list[Field]:
-    tail: Any = order  # It has the tail of a NewOrder.
+    tail: Any = order  # Type checkers cannot see generated fields such as `trigger`.
     is_buy = order.side is Side.BUY
     points = None if tail.trailing_percent is None else tail.trailing_percent.to_units(PERCENT_DECIMALS)
     if points is not None:
@@ -186,13 +186,13 @@ def _amount_of(order: OrderState) -> str | None:
 
 
 def route_of(order: OrderState, routes: Routes) -> str:
-    """Returns the routing fields for the headers of this order's reports."""
+    """Returns the third-party routing header fields, such as DeliverToCompID, for this order's reports."""
     tail: Any = order
     return "" if tail.label is None else routes.of_label(tail.label)
 
 
 def is_filled_by_replace(report: SessionReport) -> bool:
-    """Whether a replace lowered the order to its filled quantity or less. The engine cancels it; FIX shows a fill."""
+    """Whether a replace cut the quantity to the filled quantity or less. The engine cancels; FIX shows Filled."""
     has_traded = report.order is not None and report.order.filled_quantity > 0
     return has_traded and report.reason == Reason.REPLACED_TO_ZERO and report.former_name is not None
 
@@ -202,7 +202,7 @@ def as_filled(order: OrderState) -> OrderState:
 
 
 def standing(order: OrderState, taken_back: tuple[int, int], instrument: Instrument) -> OrderState:
-    """Returns the order without its busted trades. It is not reopened, so a filled order counts as canceled."""
+    """Subtracts busted trades, given as (quantity, notional), from the order. A filled order becomes canceled."""
     quantity, notional = taken_back
     if not quantity:
         return order
@@ -230,7 +230,7 @@ def status_of(order: OrderState) -> str:
 
 
 def is_execution(report: bytes) -> bool:
-    """Whether this outbox report is a change or trade of an order. All other reports have more fields."""
+    """Whether an encoded report describes an order's change or fill. All other reports have more fields."""
     cursor = Cursor()
     cursor.open(report, 0)
     return cursor.field_count <= _FILL + 1
@@ -238,7 +238,7 @@ def is_execution(report: bytes) -> bool:
 
 @final
 class ExecutionText:
-    """Writes ExecutionReports without header and trailer. `time_ns` is the time of the last `report`."""
+    """Writes the bodies of ExecutionReports. `time_ns` is the timestamp of the last report written."""
 
     __slots__ = (
         "_fields",
@@ -259,14 +259,13 @@ class ExecutionText:
         self._time_text = b""
         self._report = Cursor()
         self._fields = Cursor()
-        """Reads the order of the report."""
         self._route = b""
         self._status: i64 = 0
         self._order_id: i64 = 0
         """`_route`, `_status` and `_order_id` describe the last order written."""
 
     def report(self, raw: bytes, kept: KeptSession, instruments: Mapping[str, Instrument]) -> bytes:
-        """Returns the message body for a report that `is_execution`."""
+        """Returns the ExecutionReport body for an encoded report. `is_execution(raw)` must be true."""
         report = self._report
         report.open(raw, 0)
         kind, log_index = report.integer(_KIND), report.integer(_LOG_INDEX)
@@ -356,7 +355,7 @@ class ExecutionText:
             numbers.average(notional, filled) if filled else b"0",
         )
         if filled == quantity and status != codes.FILLED:
-            # An order by cash amount has exhausted the book. Omit OrderQty, since it wanted more than this.
+            # A CashOrderQty order emptied the book. Omit OrderQty, since the client asked for more than was filled.
             text = text.replace(b"\x0138=%b\x01" % numbers.quantity(quantity), b"\x01")
         return text, terms
 
@@ -374,7 +373,7 @@ class ExecutionText:
         return terms
 
     def _tail(self, begin: i64) -> bytes:
-        """Returns the type, list and amount fields of the order at `begin`. Few orders have such a tail."""
+        """Returns OrdType, ListID and CashOrderQty for the rare order with extra fields. Also sets `_route`."""
         self._fields.at = begin
         order = decode_order(self._fields.next_values(1))
         self._route = b"" if self._routes is None else encoded(route_of(order, self._routes))

@@ -1,12 +1,12 @@
 # Compiled with mypyc.
-"""A trading or drop copy session. It is in the log, so its client can continue at any node.
+"""A trading or drop copy session. Its state is in the Raft log, so the client can resume it at any node.
 
-    logged.log_on(logon, now)       # for each Logon that the session gives
+    logged.log_on(logon, now)       # for each Logon from `Session.take_logon`
     logged.review(now)              # before each poll of the session, and when the session is closed
     logged.flush()                  # after each poll
 
-Review again at `due_at_s`, and when it `has_news` after an entry. A poll can make a review due at once. After the end,
-review until it `is_done`.
+Also call `review` at `due_at_s` (a poll can set that to "now"), and after a log entry is applied if `has_news` is true.
+After the connection closes, keep calling `review` until `is_done` is true.
 """
 
 from __future__ import annotations
@@ -59,10 +59,10 @@ from raftbook.vocabulary.types import (
 )
 
 LOGOFF_WAIT_S: Final = 0.1
-"""How long a Logon waits for the previous connection's logoff, which has the exact numbers and so leaves no gap."""
+"""How long a Logon waits for the previous connection's logoff, whose exact sequence numbers avoid a gap."""
 
 READ_A_POLL: Final = 500
-"""How many kept reports a poll reads for a resent request."""
+"""The most stored reports that one poll searches to find out whether a resent request was already answered."""
 
 _ANSWERED_BEFORE: Final = "this request is marked as resent, and was answered before; to try again, use a new ClOrdID"
 _MAX_DIGITS: Final = 18
@@ -77,23 +77,23 @@ _AT_ONCE: Final = frozenset(
         kinds.BUSINESS_MESSAGE_REJECT,
     )
 )
-"""Message types handled at once. Others wait for earlier reports, since an own message answers them."""
+"""Message types handled at once. Other types get a direct reply, which must not overtake earlier reports."""
 
 
 class _Answered:
-    """The names of the requests that kept reports answer without changing an order: refusals and mass cancels.
+    """The ClOrdIDs of refused requests and mass cancels, collected from the session's stored reports.
 
-    The exchange does not remember these names. Only a resent request needs them, so they are read on demand.
+    The engine does not remember these ids. They are needed only to detect a resent request, so they are read on demand.
     """
 
     def __init__(self) -> None:
         self.names: dict[str, int] = {}
-        """The names, each with the number of the last report that answers it."""
+        """Maps a ClOrdID to the number of the last report that answers it."""
         self._found: deque[tuple[int, str]] = deque()
         self._next_report = 1
 
     def read_up_to(self, kept: KeptSession, end: int) -> bool:
-        """Reads some more reports. Returns whether it has read all before `end`."""
+        """Reads the next batch of stored reports. Returns whether all reports before number `end` have been read."""
         first = max(self._next_report, kept.first_report)
         self._next_report = max(first, min(end, first + READ_A_POLL))
         for number in range(first, self._next_report):
@@ -123,19 +123,19 @@ def _answered_names(raw: bytes) -> list[str]:
 
 
 def _names_of(command: Command, name: str | None) -> list[str]:
-    """The ClOrdIDs of a request."""
+    """Returns the request's ClOrdIDs: one for each order of a list, otherwise just one."""
     if isinstance(command, NewList):
         return [order.client_order_id for order in command.orders]
     return [command.client_order_id if isinstance(command, NewOrder) else name or ""]
 
 
 def _has_known_names(request: OrderRequest, kept: KeptSession) -> bool:
-    """Whether the session's orders have all ClOrdIDs of the request. The exchange then answers it as a duplicate."""
+    """Whether every ClOrdID of the request belongs to a known order. The engine then handles it as a duplicate."""
     return all(kept.order_id_of(name) is not None for name in _names_of(request.command, request.name))
 
 
 class LoggedSession:
-    """The Service (service.py) of a logged session. `ticket` is unique among the connections of this origin."""
+    """Handles the requests of a trading or drop copy session. `ticket` is this node's unique id for the socket."""
 
     def __init__(self, session: Session, logon: Logon, log: Log, ticket: int, max_resent_age_s: float) -> None:
         self.due_at_s = inf
@@ -150,29 +150,29 @@ class LoggedSession:
         self._completion = Completion()
         self._numbers: LogNumbers | None = None
         self._asks_until_s: float | None = None
-        """Set while a Logon has no answer: the end of its LOGOFF_WAIT_S."""
+        """While a Logon is unanswered: when to stop waiting for the previous connection's logoff."""
         self._seen: int | None = None
-        """The connection number that a logon names, until that is executed."""
+        """While a logon command is in flight: the session's connection counter at the time it was submitted."""
         self._knows_incoming = False
-        """Whether the log has, or will have, every request before the session's `next_incoming`."""
+        """Whether every request below MsgSeqNum `next_incoming` is, or will be, in the Raft log."""
         self._may_be_forgotten = False
-        """Whether the client continues a session of which the log has no message. It may resend executed requests."""
+        """Whether the client resumes a session that the cluster has no record of, and so may resend old requests."""
         self._answers_step: int | None = None
         self._answers_end: int | None = None
-        """The next message waits until `_answers_step` steps are executed, then for the reports before this number."""
+        """The next message waits for `_answers_step` commands to execute, then for the reports below this number."""
         self._answered = _Answered()
         self._has_rejected = False
-        """Whether the last message was rejected. Then any message may cause a report."""
+        """Whether the last message was rejected. A reject is a stored report, so the next message needs room too."""
         self._has_routes = False
-        """Whether a request has had a route."""
+        """Whether any request so far had third-party routing fields, such as OnBehalfOfCompID."""
         self._most_unsent = 1
         self._is_ending = self._has_logged_off = False
 
-    # What the owner calls.
+    # Called by `Trading` (trading.py).
 
     @property
     def has_news(self) -> bool:
-        """Whether the log may have something for the session. O(sessions of the account)."""
+        """Whether applied log entries may have given this session work to do. O(sessions of the account)."""
         kept, numbers = self._held(), self._numbers
         return (
             kept is None or numbers is None or self._steps.outstanding > 0 or kept.end_of_reports > numbers.next_report
@@ -211,7 +211,7 @@ class LoggedSession:
             session.log_out(REPORTS_LOST)
 
     def flush(self) -> None:
-        """Enters the requests of the last poll together."""
+        """Submits the requests from the last poll to the Raft log as one batch."""
         self._steps.flush()
 
     # Logon and logoff.
@@ -221,7 +221,7 @@ class LoggedSession:
         return find_session(self._log.state, account, suffix, session_type)
 
     def _held(self) -> KeptSession | None:
-        """Returns the exchange's record of the session, or None unless this connection holds it."""
+        """Returns the engine's record of the session, or None if this connection does not own the session."""
         kept = self._find()
         return kept if kept is not None and kept.is_held_by(self._log.origin, self._ticket) else None
 
@@ -245,7 +245,7 @@ class LoggedSession:
             self._seen = 0 if kept is None else kept.connection
             resets = logon.number == 1
             is_too_low = not resets and kept is not None and logon.number < kept.next_incoming
-            # While the session is connected, its outgoing number may still rise before this logon is executed.
+            # While an older connection is alive, its outgoing MsgSeqNum may still rise before this logon executes.
             is_too_high = kept is not None and not kept.is_connected and logon.expects_too_much(kept.last_mark[0])
             cancels = logon.cancels_on_disconnect and not (is_too_low or is_too_high)
             next_outgoing = None if numbers is None else numbers.next_outgoing
@@ -257,7 +257,7 @@ class LoggedSession:
         self._session.refuse(f"Logon refused: {reason}", logout_number=logout_number)
 
     def _conclude_logon(self, now: Now) -> None:
-        """Accepts or refuses the executed logon. If it was late, or another came first, the next review retries."""
+        """Answers the Logon once its command has executed. If the command had no effect, the next review retries."""
         kept, seen, self._seen = self._held(), self._seen, None
         if kept is None or kept.connection == seen:
             return
@@ -284,7 +284,7 @@ class LoggedSession:
             self._steps.add(SessionLogoff(kept.session_id, kept.connection, *numbers, session.has_logged_out))
         self._has_logged_off = True
 
-    # What the session calls.
+    # Called by `Session` (session.py).
 
     @property
     def _accepted(self) -> LogNumbers:
@@ -297,7 +297,7 @@ class LoggedSession:
         if steps.is_waiting or numbers.holds_reports:
             return False
         if (is_request or self._has_rejected) and numbers.unsent_count + steps.outstanding >= self._most_unsent:
-            return False  # The client must read first.
+            return False  # Back pressure: the client must read its pending reports first.
         if is_request:
             is_ready = self._knows_names_for(message)
         else:
@@ -309,9 +309,9 @@ class LoggedSession:
         return True
 
     def _end_of_answers(self) -> int:
-        """Returns the report number after the answers to all earlier messages, or MAX_INTEGER until all are executed.
+        """Returns the report number that follows the answers to all earlier messages (MAX_INTEGER until they execute).
 
-        Reports that arise later do not count, so a busy session still gets its answers.
+        The number is then fixed, so a steady flow of new reports cannot delay the next message forever.
         """
         steps = self._steps
         if self._answers_step is None:
@@ -321,10 +321,10 @@ class LoggedSession:
         return MAX_INTEGER if self._answers_end is None else self._answers_end
 
     def _may_be_repeated(self, request: Message) -> bool:
-        """Whether the request may be a repeat that only its ClOrdID can reveal.
+        """Whether the request may be a duplicate that only its ClOrdID can reveal.
 
-        That holds with PossResend, and for a mass cancel with PossDup, which may be from before a reset. But the
-        messages in the gap before a Logon are new for certain, so they may use a ClOrdID again.
+        That is so with PossResend, and for a PossDup mass cancel, which may date from before a sequence reset. A
+        PossDup message numbered below the Logon fills a gap, so it is certainly new and may reuse a ClOrdID.
         """
         if request.unchecked(tags.POSS_RESEND) == "Y":
             return True
@@ -334,7 +334,7 @@ class LoggedSession:
         return not (number.isdecimal() and len(number) <= _MAX_DIGITS and int(number) < self._logon.number)
 
     def _knows_names_for(self, request: Message) -> bool:
-        """Whether `_was_answered` can judge the request."""
+        """Whether enough stored reports have been read to check if this request is a duplicate. Reads more if not."""
         if not self._may_be_repeated(request):
             return True
         end = self._end_of_answers()
@@ -346,9 +346,9 @@ class LoggedSession:
         return True
 
     def _was_answered(self, request: OrderRequest, kept: KeptSession) -> bool:
-        """Whether a kept report answers this request, and the exchange would not notice that.
+        """Whether a stored report already answers this request, although the engine would not see it as a duplicate.
 
-        The exchange knows the names of orders. It does not compare the name of a mass cancel with any.
+        The engine detects duplicates by the ClOrdIDs of orders only. It never checks the ClOrdID of a mass cancel.
         """
         if not isinstance(request.command, CancelAll) and _has_known_names(request, kept):
             return False
@@ -380,7 +380,7 @@ class LoggedSession:
         self._session.send(request.answers(found))
 
     def reject(self, refused: Reject | Refusal, next_incoming: int, /) -> None:
-        """Sends a refusal through the log. Otherwise it could be lost, or the request be resent and executed."""
+        """Sends a refusal through the Raft log. Otherwise it could be lost, or a resend of the request could run."""
         self._has_rejected = True
         kept, log, reports = self._accepted.kept, self._log, self._accepted.reports
         numbers = kept.session_id, kept.connection, next_incoming
@@ -420,4 +420,4 @@ class LoggedSession:
             self.reject(request, next_incoming)
             return
         self._steps.add_request(step_of(request, kept.session_id, kept.connection, next_incoming), request.command)
-        self._accepted.mark(sends_reports=True)  # It travels in the entry of the request, and so adds no delay.
+        self._accepted.mark(sends_reports=True)  # Reserve MsgSeqNums for the answer in the request's own log entry.

@@ -1,4 +1,4 @@
-"""Parses a Logon. Its two CompIDs name the session."""
+"""Parses a Logon. Its SenderCompID and TargetCompID together identify the session."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Purpose(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Logon:
-    """A parsed Logon. `sender` and `target` are as the client writes them. If `number` is 1, both sides reset."""
+    """A parsed Logon, with the CompIDs as the client sent them. `number` is its MsgSeqNum; 1 resets both sides."""
 
     sender: str
     target: str
@@ -42,10 +42,10 @@ class Logon:
     username: str
     password: str = field(repr=False)
     next_expected: int = 0
-    """NextExpectedMsgSeqNum (789): the client waits for a resend from this number on. 0 if it does not."""
+    """NextExpectedMsgSeqNum (789): the client expects a resend from this number on. 0 if not given."""
 
     def expects_too_much(self, next_outgoing: int) -> bool:
-        """Whether `next_expected` is too high. One more is allowed, since QuickFIX/Go counts the answering Logon."""
+        """Whether tag 789 is above our next MsgSeqNum. One extra is allowed: QuickFIX/Go counts our Logon reply."""
         return self.next_expected > next_outgoing + 1
 
 

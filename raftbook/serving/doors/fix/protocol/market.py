@@ -1,6 +1,6 @@
-"""Market data: its requests, and the messages about books, trades and instruments.
+"""Parses FIX market data requests, and builds the messages about books, trades and instruments.
 
-The channels here are those of the desk's delivery. They keep no state: the feed says what each level was before.
+Each subscription is a stateless channel that `Delivery` polls. The node's feed supplies each level's previous quantity.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ ENTRIES_A_MESSAGE: Final = 1_000
 """The most entries in an incremental refresh. A longer one is split."""
 INSTRUMENTS_A_MESSAGE: Final = 100
 MAX_CUT_DEPTH: Final = 5_000
-"""The greatest depth of a subscription to part of the book, since each update scans all its levels."""
+"""The greatest MarketDepth of a depth-limited subscription. Each update scans all levels within that depth."""
 TOO_DEEP: Final = (
     f"the book has more levels than MarketDepth (264); subscribe with at most {MAX_CUT_DEPTH}, or with 0 for all"
 )
@@ -100,8 +100,6 @@ class Obstacle(StrEnum):
 
 
 class NotServedError(Exception):
-    """A request for market data cannot be served."""
-
     def __init__(self, obstacle: Obstacle | None, text: str) -> None:
         super().__init__(text)
         self.obstacle = obstacle
@@ -116,16 +114,16 @@ def request_reject(request_id: str, error: NotServedError) -> Outgoing:
     return outgoing(kinds.MARKET_DATA_REQUEST_REJECT, *fields)
 
 
-# --- Messages as the desk delivers them ------------------------------------------------------------------------------
+# --- Messages as bytes, for the subscription code --------------------------------------------------------------------
 
 
 def _packed(message: Outgoing) -> bytes:
-    """Encodes a message so that the desk can concatenate it. No value is empty, so two SOH in a row end it."""
+    """Encodes a message as MsgType, body and an extra SOH. Values are never empty, so two SOH mark the end."""
     return f"{message.kind}{message.body}{SOH}".encode("latin-1")
 
 
 def unpacked_long(pieces: Sequence[bytes], route: str = "") -> LongMessage:
-    """The one message that is in these pieces. `route` has fields for its header."""
+    """Converts one `_packed` message, given in pieces, to a LongMessage. `route` holds extra header fields."""
     first, *others = filter(None, pieces)
     body = [encoded(route) + first[1:], *others]
     body[-1] = body[-1][:-1]
@@ -133,7 +131,7 @@ def unpacked_long(pieces: Sequence[bytes], route: str = "") -> LongMessage:
 
 
 def unpacked(data: bytes) -> list[Outgoing]:
-    """Splits the channels' concatenated output into messages."""
+    """Splits a concatenation of `_packed` messages."""
     return [Outgoing(text[0], text[1:] + SOH) for text in data.decode("latin-1").split(2 * SOH)[:-1]]
 
 
@@ -141,9 +139,9 @@ def unpacked(data: bytes) -> list[Outgoing]:
 
 
 class ChangedLevels:
-    """The levels that some updates have changed, with their quantities before the first and after the last update.
+    """The price levels that a run of updates changed, with their quantities before (`old`) and after (`new`).
 
-    `old` and `new` have them by MDEntryType and rank. A rank is a price, which is negative for a bid.
+    Both map MDEntryType to {rank: quantity}. The rank is the price, negated for bids so that the best sorts first.
     """
 
     def __init__(self) -> None:
@@ -163,10 +161,10 @@ class ChangedLevels:
 
 @dataclass(frozen=True, slots=True)
 class BookChannel(OwnFormat):
-    """One symbol of a MarketDataRequest. A `depth` of 0 is the whole book.
+    """Builds the messages for one symbol of a MarketDataRequest. A `depth` of 0 means the whole book.
 
-    If the feed no longer has all updates, a new snapshot repairs the book. Nothing repairs missed trades, so their
-    subscriber gets a Logout.
+    If a subscriber misses updates, it gets a new snapshot. Missed trades cannot be repaired that way, so a subscriber
+    to trades gets a Logout.
     """
 
     request_id: str
@@ -181,7 +179,7 @@ class BookChannel(OwnFormat):
 
     @property
     def cut(self) -> int:
-        """How many levels of each side the client gets. 0 stands for all."""
+        """How many price levels per side the client gets. 0 means all."""
         return self.depth
 
     def head(self, feed: Feed) -> int:
@@ -192,11 +190,11 @@ class BookChannel(OwnFormat):
         return sum(min(count, self.cut or count) for count in counts)
 
     def is_too_deep(self, feed: Feed) -> bool:
-        """Whether the depth is above MAX_CUT_DEPTH and still cuts the book. Such a subscription is refused."""
+        """Whether the depth is above MAX_CUT_DEPTH and the book is deeper still. Such a subscription is refused."""
         return any(MAX_CUT_DEPTH < self.depth < level_count_of(feed, self.symbol, side) for _, side in self._sides())
 
     def snapshot(self, feed: Feed) -> Iterator[bytes]:
-        """A full refresh, as `_packed` would make it, in pieces."""
+        """Yields one MarketDataSnapshotFullRefresh in pieces, in the format of `_packed`."""
         instrument = instruments_of(feed)[self.symbol]
         levels = [
             (kind, *level)
@@ -249,9 +247,9 @@ class BookChannel(OwnFormat):
     def _changes(
         self, feed: Feed, side: Side, old: dict[int, int], new: dict[int, int]
     ) -> Iterator[tuple[str, int, int]]:
-        """Action, price and quantity of each level that differs within the `cut`. O(changed levels + cut).
+        """Yields (MDUpdateAction, price, quantity) for each changed level within the depth. O(changed levels + depth).
 
-        `old` and `new` are those of ChangedLevels for this side.
+        `old` and `new` map rank (the price, negated for bids) to quantity.
         """
         depth, sign = self.cut, -1 if side is Side.BUY else 1
         lost = sum(map(bool, old.values())) - sum(map(bool, new.values()))
@@ -284,7 +282,7 @@ class BookChannel(OwnFormat):
 
 
 class UncutChannel(BookChannel):
-    """A subscription to the whole book, or to trades alone. Its messages follow from the updates, without the book."""
+    """A subscription to the whole book, or only to trades. Its messages are built from the updates alone."""
 
     __slots__ = ()
 
@@ -297,9 +295,9 @@ class UncutChannel(BookChannel):
 
 
 class CutChannel(BookChannel):
-    """A subscription to the best levels. Only the present book says which levels these are.
+    """A subscription to the best price levels. Only the current book tells which levels those are.
 
-    So a subscriber that catches up gets the trades of each step, and the changes of all steps with the last one.
+    So a lagging subscriber gets its trades batch by batch, but all level changes together with the last batch.
     """
 
     __slots__ = ()
@@ -369,7 +367,7 @@ class StatusChannel(OwnFormat):
         yield _packed(self.status(feed))
 
     def status(self, feed: Feed) -> Outgoing:
-        """The SecurityStatus of the symbol, which may be unknown."""
+        """Returns the symbol's SecurityStatus message. An unknown symbol gets the status "unknown or invalid"."""
         return self._message(status_of(feed, self.symbol) if self.symbol in instruments_of(feed) else None)
 
     def messages_after(self, feed: Feed, position: int, /) -> list[bytes] | None:
@@ -384,9 +382,9 @@ class StatusChannel(OwnFormat):
 
 
 def security_lists(message: Message, state: State) -> Iterator[Outgoing]:
-    """The answer to a SecurityListRequest, without instruments that have ended.
+    """Returns the SecurityList messages that answer the request, without instruments that have ended.
 
-    Raises FieldError at once, and makes each part when it is asked for.
+    The request is checked at once (FieldError), but the messages are built lazily.
     """
     request_id = message.name(tags.SECURITY_REQ_ID)
     list_type = message.choice(tags.SECURITY_LIST_REQUEST_TYPE, _LIST_TYPES)

@@ -1,7 +1,7 @@
-"""Encodes a node's refusal as a short ASCII note for the log, so that any node can report it. Any node can report it.
+"""Encodes a refused request as a short ASCII string (a "note") for the Raft log, so that any node can report it.
 
-The values are separated by SOH, with backslash escapes for all but printable ASCII. Long ones are cut. From
-NOTE_ROUTE_LEVEL on, a label with the route of the request (echoes.py) can precede them.
+The values are separated by SOH, with backslash escapes for all but printable ASCII. Long values are cut. From the
+feature level NOTE_ROUTE_LEVEL on, the request's routing fields (see echoes.py) may precede them.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from raftbook.serving.doors.fix.protocol.service import Reject
 from raftbook.vocabulary.types import NOTE_PATTERN
 
 _REJECT: Final = "reject"
-"""The first value in the note of a Reject. A Refusal's note begins with its MsgType."""
+"""The first value in the note of a `Reject`. The note of a `Refusal` begins with the request's MsgType instead."""
 _ESCAPES: Final = "unicode_escape"
 
 

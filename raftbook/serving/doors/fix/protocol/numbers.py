@@ -1,5 +1,8 @@
 # Compiled with mypyc.
-"""The outgoing numbers of a session that is in the log. engine/SEMANTICS.md has the rule of marks."""
+"""Assigns the outgoing MsgSeqNums of a replicated session. See "Marks" in engine/SEMANTICS.md.
+
+A mark is a log command that says: from this MsgSeqNum on come reports (or else session messages, such as heartbeats).
+"""
 
 from __future__ import annotations
 
@@ -20,13 +23,13 @@ REPORTS_LOST: Final = (
 )
 
 MARKS_A_WINDOW: Final = 20
-"""A node logs a new mark this many times per window of reports, so that the next mark is executed in time."""
+"""A mark covers a limited number of reports. It is renewed this many times in that range, to avoid stalling."""
 
 
 class LogNumbers:
-    """A Numbering (service.py) for one connection number. It gives out only numbers that an executed mark allows.
+    """Hands out one connection's outgoing MsgSeqNums, but only those that an executed `SessionMark` allows.
 
-    A snapshot replaces all objects of the exchange, so the owner calls `follow` before each poll.
+    Call `follow` before each poll, because installing a snapshot replaces the engine's objects.
     """
 
     def __init__(self, session: Session, kept: KeptSession, log: Log, steps: Steps) -> None:
@@ -34,7 +37,7 @@ class LogNumbers:
         self.next_outgoing, self.next_report = kept.last_mark
         self._marked_from = self.next_outgoing
         self.holds_reports = False
-        """While it is set, new reports wait."""
+        """While true, new reports are held back."""
         self._session = session
         self._log = log
         self._instruments = instruments_of(log.state)
@@ -56,7 +59,7 @@ class LogNumbers:
         self.kept, self._instruments = kept, instruments_of(self._log.state)
 
     def mark(self, *, sends_reports: bool) -> None:
-        """Logs a mark, unless the last one allows the next message."""
+        """Submits a `SessionMark` command, unless the last one already covers the next outgoing message."""
         is_used_up = not sends_reports and self.next_outgoing - self._marked_from >= MOST_OWN_MESSAGES
         if sends_reports != self._sends_reports or is_used_up:
             self._sends_reports = sends_reports
@@ -76,7 +79,7 @@ class LogNumbers:
             return None
         is_due = self._sends_reports and self.next_outgoing - self._marked_from >= self._reports_a_mark
         if is_due and self._progress_step <= self._steps.executed_count:
-            self._progress_step = self._add_mark()  # It tells the exchange that the earlier reports are sent.
+            self._progress_step = self._add_mark()  # Tells the engine that the earlier reports were sent.
         number = self._take(sends_reports=True)
         if number is None:
             return None
@@ -98,5 +101,5 @@ class LogNumbers:
         return self.next_outgoing - 1
 
     def _numbered(self, number: int, report_number: int) -> Numbered:
-        """Builds a report's message. The callers have checked that the report is kept."""
+        """Builds a report's message. The caller has checked that the engine still stores the report."""
         return self.reports.numbered(number, self.kept, report_number, self._instruments)

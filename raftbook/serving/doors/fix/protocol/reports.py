@@ -1,9 +1,9 @@
 # Compiled with mypyc.
-"""Turns the reports of an outbox into messages. They have only tags and values of standard FIX 4.4.
+"""Turns the reports that the engine stores for a session into messages, using only standard FIX 4.4.
 
-A message follows from the outbox, so every node makes the same one, also for a resend. Only a route that the log does
-not have is known to one connection alone.
-A resent reject names its order only while the order's earlier reports are kept.
+Messages depend only on replicated state, so every node builds the same ones, also in a resend. The exception is routing
+fields that are not in the Raft log; only the connection that received them knows them. A resent reject names its order
+only while the order's earlier reports are still stored.
 """
 
 from __future__ import annotations
@@ -52,9 +52,9 @@ from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import EventKind, OrderStatus, Reason, Side
 
 NO_ORDER: Final = "NONE"
-"""The OrderID (37) where there is no order."""
+"""The OrderID (37) in a report that refers to no existing order."""
 LOOK_BACK: Final = 1_000
-"""How many reports are searched for an OrigClOrdID that the engine does not know."""
+"""How many recent reports are searched for an OrigClOrdID that the engine does not know."""
 _LONGEST_CHAIN: Final = 16
 _MOST_REFUSED_NAMES: Final = 2 * LOOK_BACK
 _LABEL_PREFIX: Final = LABEL_PREFIX.encode()
@@ -101,12 +101,12 @@ _ORDER_REJECT_REASONS: Final[dict[str, int]] = {
     **{reason: 13 for reason in Reason if reason.startswith(("quantity_", "display_quantity_"))},
     orders.FORBIDDEN: 15,
 }
-"""OrdRejReason (103)."""
+"""Maps a rejection reason to its OrdRejReason (103)."""
 
 
 @final
 class _RefusedNames:
-    """The ClOrdIDs of all refused cancels and replaces in the reports from `_first` to before `_end`."""
+    """The ClOrdIDs of the refused cancels and replaces among the reports numbered `_first` to `_end - 1`."""
 
     __slots__ = ("_end", "_first", "names")
 
@@ -115,7 +115,7 @@ class _RefusedNames:
         self._first = self._end = 1
 
     def cover(self, report_number: int) -> None:
-        """Adds a report. The caller then adds its name. A gap, or too many names, make it drop the others."""
+        """Extends the covered range to this report. Starts over after a gap, or if there are too many ClOrdIDs."""
         if report_number > self._end or len(self.names) >= _MOST_REFUSED_NAMES:
             self.names.clear()
             self._first = self._end = report_number
@@ -123,13 +123,13 @@ class _RefusedNames:
             self._end += 1
 
     def may_have(self, name: str, oldest: int) -> bool:
-        """False if no report from `oldest` to the one just covered refuses a request with this name."""
+        """Returns False only if it is certain that no report since number `oldest` refused this ClOrdID."""
         return oldest < self._first or name in self.names
 
 
 @final
 class Reports:
-    """Makes the messages of one session's reports. A snapshot replaces the session, so each method takes it."""
+    """Builds a session's messages from its reports. Methods take the session, since a snapshot may replace it."""
 
     __slots__ = ("_account", "_executions", "_filled", "_is_drop_copy", "_refused", "_searched_end", "routes")
 
@@ -139,14 +139,14 @@ class Reports:
         self.routes = Routes()
         self._executions = ExecutionText(self.routes, is_drop_copy=kept.is_drop_copy)
         self._filled: dict[int, int] = {}
-        """The orders that a replace has filled, with that report's number. It is complete up to `_searched_end`."""
+        """Maps the id of an order that a replace cut to its filled quantity to the number of that report."""
         self._searched_end = 0
         self._refused = _RefusedNames()
 
     def numbered(
         self, number: int, kept: KeptSession, report_number: int, instruments: Mapping[str, Instrument]
     ) -> Numbered:
-        """The message of a report, with MsgSeqNum `number`. The session must still keep the report."""
+        """Builds the message for a stored report, with MsgSeqNum `number`. The report must still be stored."""
         raw = kept.report(report_number)
         self._refused.cover(report_number)
         if is_execution(raw):
@@ -163,7 +163,7 @@ class Reports:
         instruments: Mapping[str, Instrument],
         at: SessionReport | None = None,
     ) -> OrderState:
-        """The order as this session knows it now, or knew it `at` a report."""
+        """Returns the order as FIX shows it, without busted trades: now, or as of the report `at`."""
         if at is None:
             taken_back = kept.taken_back(order.order_id)
         else:
@@ -171,7 +171,7 @@ class Reports:
         return standing(self._filled_if_replaced(order, kept), taken_back, instruments[order.symbol])
 
     def _filled_if_replaced(self, order: OrderState, kept: KeptSession) -> OrderState:
-        """The order as filled, if a replace has filled it. It searches each report once."""
+        """Returns a canceled order as Filled if a replace cut it to its filled quantity. Other orders are unchanged."""
         if order.status is not OrderStatus.CANCELED or not order.filled_quantity:
             return order
         end = kept.end_of_reports
@@ -187,7 +187,7 @@ class Reports:
     def _answer_in(
         self, report: SessionReport, kept: KeptSession, report_number: int, instruments: Mapping[str, Instrument]
     ) -> tuple[str, Outgoing]:
-        """The route and the message of a report that is no execution."""
+        """Returns (routing fields, message) for a report such as a reject, a mass cancel or a trade bust."""
         order = None if report.order is None else self.as_reported(report.order, kept, instruments, report)
         if report.kind is EventKind.FILL_CORRECTED:
             route = "" if order is None or self._is_drop_copy else route_of(order, self.routes)
@@ -221,9 +221,9 @@ class Reports:
         return route, message
 
     def _route_of(self, report: SessionReport, request: str | int) -> str:
-        """Returns the route of the answered request: from its note or its new orders, or else from the connection."""
+        """Returns a request's routing fields: from the stored report, or else from this connection's cache."""
         label = None if report.note is None else label_in(report.note)
-        is_copy = report.reason == Reason.DUPLICATE_CLIENT_ORDER_ID  # It has the label of the other order.
+        is_copy = report.reason == Reason.DUPLICATE_CLIENT_ORDER_ID  # A duplicate carries the original order's label.
         if report.command is not None and report.command.find(_LABEL_PREFIX) >= 0 and not is_copy:
             command = decode_command(report.command)
             first = command.orders[0] if isinstance(command, NewList) else command
@@ -233,21 +233,21 @@ class Reports:
 
 
 def messages_of(kept: KeptSession, instruments: Mapping[str, Instrument]) -> list[Outgoing]:
-    """All reports of the session as text."""
+    """Returns the messages for all stored reports of the session."""
     reports = Reports(kept)
     found = [reports.numbered(0, kept, number, instruments) for number in range(kept.first_report, kept.end_of_reports)]
     return [Outgoing(report.kind, report.body.decode("latin-1")) for report in found]
 
 
 def _last_report_of(name: str, kept: KeptSession, report_number: int, seen: _RefusedNames) -> SessionReport | None:
-    """The last execution, before this report, of the order that `name` was meant for.
+    """Returns the last ExecutionReport before `report_number` of the order that the ClOrdID `name` refers to.
 
-    The engine does not find an order by a name that a replace has ended, or by that of a refused replace. The search
-    decodes few of the LOOK_BACK reports: those of one chain of requests.
+    The engine cannot find an order by a superseded ClOrdID, or by the ClOrdID of a refused replace. So this follows the
+    chain of requests back through the last LOOK_BACK reports, and decodes only the reports of that chain.
     """
     oldest, end = max(kept.first_report, report_number - LOOK_BACK), report_number
     if kept.order_id_of(name) is None and not seen.may_have(name, oldest):
-        return None  # A session remembers the names in the executions that it keeps, so the search would find nothing.
+        return None  # The session indexes the ClOrdIDs of its stored executions, so a search would find nothing.
     order: OrderState | None = None
     marks, steps = _marks_of(name), 0
     while order is None:
@@ -260,7 +260,7 @@ def _last_report_of(name: str, kept: KeptSession, report_number: int, seen: _Ref
         if is_execution(raw):
             order = report.order if name in (report.name, report.former_name) else None
         elif report.kind is EventKind.FILL_CORRECTED:
-            steps -= 1  # It is no request.
+            steps -= 1  # A trade bust is not part of the chain of requests.
         elif report.note is not None or (report.command is not None and report.canceled_count is None):
             refused = _refused_in(report)
             if isinstance(refused, Refusal) and refused.kind in _RESPONSE_TO and refused.named[0][0] == name:
@@ -275,7 +275,7 @@ def _last_report_of(name: str, kept: KeptSession, report_number: int, seen: _Ref
 
 
 def _marks_of(name: str) -> list[bytes]:
-    """Returns the byte patterns of this name in a report: as a field, and in a note."""
+    """Returns the byte patterns with which a ClOrdID appears in an encoded report: as a field, or in a refusal."""
     return [encode_plain(name), f"{SOH}{name}{SOH}{SOH}".encode()]
 
 
@@ -369,8 +369,8 @@ def _refused_in(report: SessionReport) -> Refusal | Reject:
 
 
 def _refusal_of(raw: bytes, name: str, reason: str, detail: str | None) -> Refusal:
-    """Returns the refusal of a request that has become this command. `name` is its ClOrdID."""
-    if (changed := changed_order(raw)) is not None:  # Many cancels are refused, since their orders have traded.
+    """Builds the Refusal for an encoded command that the engine rejected. `name` is the request's ClOrdID."""
+    if (changed := changed_order(raw)) is not None:  # Fast path: many cancels arrive after their order has filled.
         is_cancel, original = changed
         kind = kinds.ORDER_CANCEL_REQUEST if is_cancel else kinds.ORDER_CANCEL_REPLACE_REQUEST
         return Refusal(kind, (Named(name),), original, reason, detail)
@@ -398,7 +398,7 @@ def _refusal_report(
     order: OrderState | None,
     instruments: Mapping[str, Instrument],
 ) -> Outgoing:
-    """Returns a refusal's message. `order` is the target of a cancel or replace, or already has the new ClOrdID."""
+    """Returns the reject message. `order` is the order to cancel or replace, or the one whose ClOrdID was reused."""
     detail = refusal.detail or (_NOT_IN_TIME if refusal.reason == Reason.SUBMISSION_EXPIRED else None)
     text = refusal.reason if detail is None else f"{refusal.reason}: {detail}"
     if refusal.kind in _RESPONSE_TO:

@@ -1,9 +1,9 @@
-"""What a session needs from the rest: a service for its requests, the numbers of its messages, and the log.
+"""The interfaces that a FIX session depends on: request handling, outgoing sequence numbers, and the Raft log.
 
-A session sends two kinds of messages. **Reports** are kept somewhere else, and can be resent. **Own messages** are all
-others, and a resend skips them with a gap fill.
+A session sends two kinds of messages. **Reports** are stored in the engine, and can be resent. **Own messages** are all
+others, such as heartbeats, and a resend skips them with a gap fill.
 
-Where a method here makes the session wait, its owner must poll the session again when the wait is over.
+If a method here makes the session wait, the implementation must poll the session again when the wait is over.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ UNSUPPORTED_KIND: Final = 3
 
 
 class Reject(NamedTuple):
-    """The rejection of the message with this `number` and `kind`.
+    """Rejects the incoming message with MsgSeqNum `number` and MsgType `kind`.
 
-    With a `tag`, it gets a Reject, and `reason` is tag 373. Without, it gets a BusinessMessageReject, and that is 380.
+    With a `tag`, this is a Reject and `reason` is tag 373. Otherwise it is a BusinessMessageReject, with tag 380.
     """
 
     number: int
@@ -47,16 +47,16 @@ class Reject(NamedTuple):
 
 
 class Service(Protocol):
-    """Answers the requests of a session. `next_incoming` is the number that the session expects after this message."""
+    """Handles a session's requests. `next_incoming` is the MsgSeqNum expected after the given message."""
 
     def may_take(self, message: Message, /) -> bool:
         """Whether the session may handle this message now. Asked at least once for each message after the Logon."""
 
     def take(self, message: Message, next_incoming: int, /) -> bool:
-        """Gets each application message once, in order. False if its type is not served. May raise FieldError."""
+        """Handles an application message, once and in order. False if its type is unsupported. May raise FieldError."""
 
     def reject(self, reject: Reject, next_incoming: int, /) -> None:
-        """Sends the reject, as a report or as an own message."""
+        """Sends the reject to the client, either through the Raft log or directly."""
 
 
 class ReportsLostError(Exception):
@@ -64,23 +64,23 @@ class ReportsLostError(Exception):
 
 
 class Numbering(Protocol):
-    """Gives out the outgoing numbers. The session writes a message as soon as it has its number."""
+    """Hands out outgoing MsgSeqNums. The session writes a message as soon as it has a number."""
 
     @property
     def next_outgoing(self) -> int: ...
 
     def take_own(self) -> int | None:
-        """The number for an own message, or None if that must wait. Meanwhile the session asks for no report."""
+        """Returns the MsgSeqNum for a non-resendable message, or None to wait. No report is taken during the wait."""
 
     def take_report(self) -> Numbered | None:
-        """The next new report. None if there is none, or if it must wait."""
+        """Returns the next unsent report with its MsgSeqNum, or None if there is none or it must wait."""
 
     def first_report(self, first: int, last: int, /) -> Numbered | None:
-        """For a resend: the first report that had a number from `first` to `last`. Raises ReportsLostError."""
+        """Returns the first report sent with a MsgSeqNum from `first` to `last`, if any. Raises ReportsLostError."""
 
 
 class Log(Protocol):
-    """The node, as a session sees it. If it makes the session wait, it polls the session again later."""
+    """A session's access to the node and its Raft log. If a call makes the session wait, the node polls it later."""
 
     @property
     def origin(self) -> str: ...
@@ -89,20 +89,20 @@ class Log(Protocol):
 
     @property
     def order_refusal(self) -> str:
-        """The message with which the node refuses new orders, or ""."""
+        """The reason why the node currently refuses new orders, or "" if it accepts them."""
 
     def may_ask(self, outstanding: int, /) -> bool:
         """Whether the client may send one more message while `outstanding` commands are not executed yet."""
 
     def enter(self, account: str, steps: Sequence[SessionStep], /) -> range:
-        """Submits a prefix of the steps, and returns their sequences. It submits none if they must wait."""
+        """Submits as many leading commands as fit, possibly none. Returns the sequence numbers that they got."""
 
     def read(self, size: int, begin: Callable[[], Iterable[bytes]], then: Callable[[Sequence[bytes]], None], /) -> None:
-        """Makes a large read (`values` in slices.py), and calls `then` later. If it fails, it ends the session."""
+        """Runs the large read `begin` without blocking, and passes its result to `then`. Failure ends the session."""
 
 
 class OwnNumbers:
-    """The Numbering of a session without reports."""
+    """Counts MsgSeqNums locally, for a session that has no reports to resend, such as market data."""
 
     def __init__(self, first: int = 1) -> None:
         self.next_outgoing = first

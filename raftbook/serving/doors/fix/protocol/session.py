@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""The rules of a FIX session, for one connection. Bytes and time go in, and bytes come out.
+"""The FIX session layer for one connection, without I/O. Bytes and the time go in, and bytes come out.
 
     session.receive(data)
     socket.write(session.poll(now, has_room=True))
@@ -7,7 +7,7 @@
         session.accept(now, service, numbering)        # or `refuse`; now or later
 
 Poll again after every other call, at `due_at_s`, and when the socket has room again. All writing happens in `poll`, so
-nothing overtakes a resend. The next message is handled only when all own messages are written. So answers keep the
+nothing overtakes a resend. The next message is handled only when all queued replies are written. So answers keep the
 order of their requests, and a client that does not read cannot fill the memory.
 """
 
@@ -58,13 +58,13 @@ from raftbook.serving.doors.fix.protocol.service import (
 MAX_CLOCK_DIFFERENCE_S: Final = 120
 MAX_EARLY_MESSAGES: Final = 1_000
 MAX_EARLY_BYTES: Final = 1 << 20
-"""Limits on messages kept after a gap. Further ones are dropped, and the open-ended ResendRequest gets them again."""
+"""Limits on messages buffered after a sequence gap. More are dropped; the open-ended ResendRequest fetches them."""
 TEST_AFTER_HEARTBEATS: Final = 1.5
 """A silent client gets a TestRequest after this many heartbeat intervals, and has one more to answer it."""
 RESEND_WAIT_S: Final = 1.0
-"""How long new reports wait for a ResendRequest. Some engines would pass them on twice: early, and in the resend.
+"""How long new reports are held after a Logon, in case a ResendRequest follows. Some engines would deliver them twice.
 
-The answer to the TestRequest after the Logon ends the wait too: a client with a gap would have asked before it.
+The wait ends early when the client answers our TestRequest, since a client with a gap would have asked before that.
 """
 STEPS_A_POLL: Final = 128
 BYTES_A_POLL: Final = 64 << 10
@@ -72,15 +72,15 @@ BYTES_A_POLL: Final = 64 << 10
 
 _MAX_KIND_CHARACTERS: Final = 8
 _ANSWERED: Final = ""
-"""Stands for an early message that was answered at once."""
+"""Placeholder in the buffer of out-of-sequence messages for a message that was already handled."""
 _LOGOUT: Final = parse("35=5\x01")
-"""Held in place of the next message, so that our Logout waits for the answers before it."""
+"""Sentinel put in place of the next incoming message, so that our Logout follows the pending answers."""
 _MAX_NOTE_CHARACTERS: Final = 200
 _PURPOSES: Final = {
     **dict.fromkeys((*ORDER_KINDS, kinds.ORDER_STATUS_REQUEST, kinds.ORDER_MASS_STATUS_REQUEST), Purpose.TRADING),
     **dict.fromkeys((kinds.MARKET_DATA_REQUEST, kinds.SECURITY_STATUS_REQUEST), Purpose.MARKET_DATA),
 }
-"""The kind of session that takes each message type, for the hint in a reject."""
+"""Maps a MsgType to the kind of session that accepts it, so that a reject can name the right TargetCompID."""
 
 
 class Now(NamedTuple):
@@ -89,16 +89,16 @@ class Now(NamedTuple):
     monotonic_s: float
     wall_ns: int
     rivals_ahead_ns: tuple[int, ...] = ()
-    """How far other clocks are ahead of `wall_ns`, if one of them may be right instead."""
+    """The offsets from `wall_ns` of other nodes' clocks, if it is unclear which clock is right."""
 
 
 # The states of a session. They are ints, since reading an enum member takes five times as long.
 _NEW: Final = 0
 _DECIDING: Final = 1
-"""A Logon waits for `accept` or `refuse`."""
+"""State: a Logon has arrived, and waits for `accept` or `refuse`."""
 _OPEN: Final = 2
 _LEAVING: Final = 3
-"""A Logout waits to be written."""
+"""State: our Logout is queued, but not yet written."""
 _CLOSED: Final = 4
 
 
@@ -108,7 +108,7 @@ def too_low(expected: int, received: int) -> str:
 
 
 def _sending_time(message: Message, since_ns: int, now_ns: int) -> int:
-    """Returns the SendingTime of a message that arrived between these times. Raises FieldError if it is far off."""
+    """Returns the SendingTime. Raises FieldError if it is far outside the arrival window `since_ns` to `now_ns`."""
     sent_ns, allowed_ns = message.time(tags.SENDING_TIME), MAX_CLOCK_DIFFERENCE_S * SECOND_NS
     if not since_ns - allowed_ns <= sent_ns <= now_ns + allowed_ns:
         problem = f"is more than {MAX_CLOCK_DIFFERENCE_S} s from {time_text(now_ns)}; correct the clock, and use UTC"
@@ -133,7 +133,7 @@ def _is_kind(text: str) -> bool:
 
 
 class Session:
-    """The FIX session of one connection. `comp_id` is the cluster's. A Logon is due within `logon_timeout_s`."""
+    """The FIX session of one connection. `comp_id` is our CompID. The client must log on within `logon_timeout_s`."""
 
     def __init__(self, comp_id: str, logon_timeout_s: float, now: Now) -> None:
         self.next_incoming = 1
@@ -141,14 +141,14 @@ class Session:
         """When to poll again if nothing else happens."""
         self.end_reason = ""
         self.has_logged_out = False
-        """Whether it has written a Logout."""
+        """Whether we have sent a Logout."""
         self.has_refused_logon = False
         self.notes: list[str] = []
-        """What the operator should know about the client. The owner empties the list."""
+        """Warnings about the client's behavior. The connection logs them and empties the list."""
         self.backlog_bytes = 0
-        """The size of the own messages that wait to be written."""
+        """The total size of the queued outgoing messages, not counting reports."""
         self.route = ""
-        """While a message is handled: the fields of the header that take its answers back to a third party."""
+        """The routing header fields, such as DeliverToCompID, for answers to the message being handled."""
         self._comp_id = comp_id
         self._logon_timeout_s = logon_timeout_s
         self._now = now
@@ -162,13 +162,13 @@ class Session:
         self._comp_ids = b""
         """SenderCompID and TargetCompID, encoded for outgoing messages."""
         self._time_text = b""
-        """The SendingTime of this poll, once it has written a message."""
+        """The SendingTime shared by all messages of this poll. Empty until the first is written."""
         self._service: Service | None = None
         self._numbering: Numbering = OwnNumbers()
         # Reading.
         self._reader = Reader()
         self._held: Message | None = None
-        """The next message. It waits while reading is paused."""
+        """The next incoming message, parsed but not yet handled."""
         self._is_held_early = False
         self._logout_reason = ""
         self._has_read_all = True
@@ -177,19 +177,19 @@ class Session:
         self._early_bytes = 0
         self._asked_up_to = 0
         self._announced = 0
-        """NextExpectedMsgSeqNum (789) of the answer to the Logon. 0 if it had none, or after a doubtful gap fill."""
+        """The NextExpectedMsgSeqNum (789) in our Logon reply. 0 if we sent none, or after a suspect gap fill."""
         # Writing.
         self._own: deque[Outgoing | LongMessage | Iterator[Outgoing]] = deque()
         self._resend = range(0)
         self._logon_number = 1
         """The MsgSeqNum of our answer to the Logon."""
         self._reports_at_s = -inf
-        # Silence.
+        # Heartbeats and idle detection.
         self._heartbeat_s = inf
         self._sent_at_s = self._heard_at_s = now.monotonic_s
         self._tested_at_s: float | None = None
 
-    # What the owner calls.
+    # Called by the connection and by the session's service.
 
     @property
     def is_closed(self) -> bool:
@@ -198,7 +198,7 @@ class Session:
 
     @property
     def names(self) -> dict[str, str]:
-        """The CompIDs of the Logon, also of a refused one."""
+        """The CompIDs from the client's Logon, even if it was refused."""
         return {"sender": self._sender, "target": self._target} if self._sender else {}
 
     @property
@@ -215,7 +215,7 @@ class Session:
             self._reader.feed(data)
 
     def poll(self, now: Now, *, has_room: bool = True) -> bytes:
-        """Does what can be done now, and returns the bytes to write. Without room, it returns none."""
+        """Handles input and timers, and returns the bytes to send. Returns no bytes unless `has_room`."""
         self._now, self._time_text = now, b""
         if now.rivals_ahead_ns:
             self._choose_clock()
@@ -237,7 +237,7 @@ class Session:
         return b"".join(out)
 
     def take_logon(self) -> Logon | None:
-        """Returns each Logon once. Another one comes if the client resets the numbers within the connection."""
+        """Returns the pending Logon once, else None. A sequence reset during the connection brings another Logon."""
         is_new = self._state == _DECIDING and not self._is_logon_taken
         self._is_logon_taken = True
         return self._logon if is_new else None
@@ -269,37 +269,37 @@ class Session:
         self._put_first(answer)
         self._logon_number = numbering.next_outgoing
         if logon.number > expected and logon.next_expected:
-            # The client must resend unasked. If it does not, its answer to the TestRequest causes a ResendRequest.
+            # With tag 789, the client must resend on its own. If not, its TestRequest reply reveals the gap.
             self._early[logon.number] = _ANSWERED
         elif logon.number > expected:
             self._keep_early(logon.number, _ANSWERED)
-        # This follows our ResendRequest, or the client's gap fill would skip its answer.
+        # Send the TestRequest after our ResendRequest. Otherwise the client's gap fill would skip its own reply.
         if awaits_resend or (logon.number > expected and logon.next_expected > 0):
             self.send(outgoing(kinds.TEST_REQUEST, (tags.TEST_REQ_ID, self._logon_number)))
 
     def refuse(self, reason: str, *, logout_number: int | None = None) -> None:
-        """Refuses the Logon. With `logout_number`, the client always gets a Logout, which has this number.
+        """Refuses the Logon. With `logout_number`, always sends a Logout with that MsgSeqNum.
 
-        Otherwise a client that continues a session gets none: its engine would count it, and skip a report.
+        Without it, a resuming client gets no Logout: that would use up a MsgSeqNum, and the client would miss a report.
         """
         if self._state == _DECIDING and self._logon is not None:
             self._refuse(reason, logout_number or (1 if self._logon.number == 1 else None))
 
     def send(self, message: Outgoing | Iterator[Outgoing]) -> None:
-        """Queues an own message. Those of an iterator are made just before they are sent. A Logout ends the session."""
+        """Queues a message that is never resent. An iterator is consumed lazily. A Logout ends the session."""
         if self._state in (_OPEN, _DECIDING):
             message = _routed(message, self.route) if self.route else message
             self._own.append(message)
             self.backlog_bytes += len(message.body) if isinstance(message, Outgoing) else 0
 
     def send_long(self, message: LongMessage) -> None:
-        """Queues an own message that is written over several polls. It gets no route."""
+        """Queues a large message that is written over several polls. No routing fields are added."""
         if self._state in (_OPEN, _DECIDING):
             self._own.append(message)
             self.backlog_bytes += message.unwritten_bytes
 
     def log_out(self, reason: str) -> None:
-        """Writes the own messages that wait, and a Logout. Then the session ends."""
+        """Queues a Logout after the pending messages. The session ends once it is written."""
         if self._state == _OPEN:
             self._leave(reason, reason)
         elif self._state != _LEAVING:
@@ -395,16 +395,16 @@ class Session:
             made_at_ns, after = self._now.wall_ns, self._end_of_fill(first, stop if report is None else report.number)
             kind, body = kinds.SEQUENCE_RESET, encoded(written([(tags.GAP_FILL_FLAG, "Y"), (tags.NEW_SEQ_NO, after)]))
         self._resend, self._reports_at_s = range(after, stop), -inf
-        # Engines refuse an OrigSendingTime after the SendingTime, and log time may be ahead of this clock.
+        # FIX engines reject an OrigSendingTime after the SendingTime, and the cluster's time may be ahead of ours.
         first_time = time_text(min(made_at_ns, self._now.wall_ns))
         more_header = written([(tags.POSS_DUP_FLAG, "Y"), (tags.ORIG_SENDING_TIME, first_time)])
         return self._framed(first, kind, encoded(more_header) + body)
 
     def _end_of_fill(self, first: int, stop: int) -> int:
-        """Returns where a gap fill ends: at the Logon of a continued session, since a ResendRequest may follow it.
+        """Returns the NewSeqNo of a gap fill. The fill stops after our Logon, since our ResendRequest may follow it.
 
-        QuickFIX counts an early Logon when its number is next, then ignores the gap fill that begins with it. But it
-        does not count an early ResendRequest. It would see a new gap, and the fill of that would skip the next answer.
+        QuickFIX counts a queued Logon when its number comes up, and then ignores a gap fill that starts at that number.
+        It does not count a queued ResendRequest. It would see a new gap, and filling that would skip our next message.
         """
         logon = self._logon_number
         return min(stop, logon + 1) if logon > 1 and first <= logon else stop
@@ -521,7 +521,7 @@ class Session:
             self._refuse(f"Logon refused: {error}", 1 if is_told else None)
 
     def _choose_clock(self) -> None:
-        """Goes by the clock that is nearest to the client's, since each side checks the other's SendingTime."""
+        """Uses the node clock that is closest to the client's, since each side checks the other's SendingTime."""
         now = self._now
         client_ahead_ns = self._client_offset_ns + int(now.monotonic_s * SECOND_NS) - now.wall_ns
         clocks = (0, *now.rivals_ahead_ns)
@@ -563,13 +563,13 @@ class Session:
             kind = message.kind if _is_kind(message.kind) else message.kind[:1]
             reject = Reject(max(number, 0), kind, error.tag, error.reason, str(error))
             if error.reason in (WRONG_COMP_ID, WRONG_TIME) and number == expected:
-                service.reject(reject, self.next_incoming)  # The message has counted, so its Reject must not be lost.
+                service.reject(reject, self.next_incoming)  # Its MsgSeqNum is used up, so the Reject must not be lost.
                 self._held, self._logout_reason = _LOGOUT, reject.text
             elif error.reason in (WRONG_COMP_ID, WRONG_TIME):
                 self.send(reject.message())
                 self.log_out(reject.text)
             elif number > expected and not is_reset:
-                self._ask_for_resend(number)  # It is rejected when it comes again, in sequence.
+                self._ask_for_resend(number)  # Reject the message when it is resent in sequence.
             else:
                 service.reject(reject, self.next_incoming)
 
@@ -617,7 +617,7 @@ class Session:
             service.reject(Reject(number, kind, None, UNSUPPORTED_KIND, text), self.next_incoming)
 
     def _take_gap_fill(self, number: int, new_number: int) -> None:
-        """Skips to `new_number`, except after the wrong gap fills with which two engines answer our 789."""
+        """Applies a gap fill. Works around the wrong gap fills that two engines send in reply to our tag 789."""
         logon = self._logon
         assert logon is not None, "an open session has a Logon"
         if logon.next_expected and new_number == number:
@@ -648,7 +648,7 @@ class Session:
         self._ask_for_resend(number)
 
     def _ask_for_resend(self, number: int) -> None:
-        """Asks once for each gap. `number` is that of the message after it."""
+        """Sends a ResendRequest, once per gap. `number` is the MsgSeqNum that revealed the gap."""
         if self.next_incoming > self._asked_up_to:
             self._asked_up_to = number
             self.send(outgoing(kinds.RESEND_REQUEST, (tags.BEGIN_SEQ_NO, self.next_incoming), (tags.END_SEQ_NO, 0)))

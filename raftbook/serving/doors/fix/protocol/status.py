@@ -1,4 +1,4 @@
-"""Answers status requests about an account's orders. The answers are own messages, so they are never resent."""
+"""Answers order status requests. The answers are not stored, so they are never resent."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _MAX_ID_DIGITS: Final = 18
 
 
 def order_status(message: Message, state: State, kept: KeptSession, reports: Reports) -> Outgoing:
-    """The answer to an OrderStatusRequest. OrderID (37) counts before ClOrdID (11). Raises FieldError."""
+    """Answers an OrderStatusRequest. OrderID (37) takes precedence over ClOrdID (11). Raises FieldError."""
     more = [(tags.ORD_STATUS_REQ_ID, _optional(message, tags.ORD_STATUS_REQ_ID))]
     order_id = _optional(message, tags.ORDER_ID)
     name = message.name(tags.CL_ORD_ID) if order_id is None else _optional(message, tags.CL_ORD_ID)
@@ -54,7 +54,7 @@ def order_status(message: Message, state: State, kept: KeptSession, reports: Rep
 
 
 class MassStatus:
-    """An OrderMassStatusRequest. Its orders are a large read (server/formats/slices.py) of this `size`."""
+    """Answers an OrderMassStatusRequest. `size` estimates the cost of finding its orders."""
 
     def __init__(self, message: Message, log: Log, kept: KeptSession, route: str) -> None:
         """Parses the request. Raises FieldError."""
@@ -75,7 +75,7 @@ class MassStatus:
         self.size = 0 if self._reason else search_size(log.state, self._conditions, MAX_INTEGER)
 
     def read(self) -> Iterator[bytes]:
-        """Returns a lazy iterator over each order's current ClOrdID and bytes."""
+        """Returns a lazy iterator with one item per order: current ClOrdID, SOH, and the encoded order."""
         state = self._log.state
         self._time_ns, self._instruments = progress_of(state).time, instruments_of(state)
         found = () if self._reason else found_orders(state, self._conditions)
@@ -83,7 +83,7 @@ class MassStatus:
         return (b"%b\x01%b" % (current_name_of(state, order).encode(), encode_plain(order)) for order in live)
 
     def answers(self, found: Sequence[bytes]) -> Iterator[Outgoing]:
-        """The reports of what `read` has found. Each is made when it is asked for."""
+        """Yields an ExecutionReport for each item that `read` returned, or a single one if there are no orders."""
         more: list[Field] = [(tags.MASS_STATUS_REQ_ID, self._request_id), (tags.TOT_NUM_REPORTS, len(found))]
         last = [*more, (tags.LAST_RPT_REQUESTED, "Y")]
         if not found:
@@ -100,7 +100,7 @@ class MassStatus:
 
 
 def with_order(refusal: Refusal, state: State, session_id: int, reports: Reports) -> Refusal:
-    """Adds the named order's id and status to a refused cancel or replace, or the order would look rejected."""
+    """Adds OrderID and OrdStatus to a refused cancel or replace. Without them, the order would look rejected."""
     kept, name = session_by_id(state, session_id), refusal.reference or ""
     order = None if kept is None else _own_order(state, kept, name)
     if kept is None or order is None or name not in (order.client_order_id, current_name_of(state, order)):
@@ -109,16 +109,16 @@ def with_order(refusal: Refusal, state: State, session_id: int, reports: Reports
 
 
 COMPLETED_TAGS: Final = [tags.ORDER_ID, tags.CASH_ORDER_QTY, tags.EXPIRE_TIME, tags.STOP_PX, tags.PEG_OFFSET_VALUE]
-"""A request needs `Completion` only if it has one of these, or rare fields."""
+"""Tags that need the checks of `Completion`. A request with none of them and no rare field skips those checks."""
 _MOST_NAMES: Final = 20_000
 
 
 class Completion:
-    """Compares the requests of one connection with their instruments and orders, and adds what reports must repeat."""
+    """Checks a connection's requests against their instruments and orders, and adds the fields that reports echo."""
 
     def __init__(self) -> None:
         self._order_ids: dict[str, int] = {}
-        """Order ids by the ClOrdID of a replace. The next replace may come before that one is executed."""
+        """Maps a replace's ClOrdID to its order id, since the next replace may arrive before it is executed."""
 
     def of(self, request: OrderRequest, message: Message, state: State, kept: KeptSession) -> OrderRequest | Refusal:
         """Returns the completed request, or its refusal. Raises FieldError."""
@@ -152,7 +152,7 @@ class Completion:
 
 
 def _labeled(order: NewOrder, route: str, state: State, kept: KeptSession) -> NewOrder:
-    """Adds the label with route and amount. A duplicate gets the original's label, even by another route."""
+    """Stores the routing fields and CashOrderQty in the order's label. A duplicate gets the original's label."""
     known: Any = _own_order(state, kept, order.client_order_id)
     if known is not None:
         return order._replace(label=known.label)
@@ -164,7 +164,7 @@ def _labeled(order: NewOrder, route: str, state: State, kept: KeptSession) -> Ne
 def _without_repeats(
     request: OrderRequest, command: ReplaceOrder, order: OrderState, instrument: Instrument
 ) -> OrderRequest:
-    """Drops the fields that a replace merely repeats from the order's reports, and that the engine would refuse."""
+    """Drops unchanged fields that the client copied from a report into a replace, which the engine would refuse."""
 
     def is_same(named: Number | None, price: int | None) -> bool:
         units = None if named is None else named.to_units(instrument.price_decimals)
@@ -191,6 +191,6 @@ def _is_for_other(message: Message, kept: KeptSession) -> bool:
 
 
 def _own_order(state: State, kept: KeptSession, name: str) -> OrderState | None:
-    """The order that has or had this ClOrdID in the session."""
+    """Returns the session's order that has, or once had, this ClOrdID."""
     order_id = kept.order_id_of(name)
     return None if order_id is None else remembered_order(state, order_id)

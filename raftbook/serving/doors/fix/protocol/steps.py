@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""The commands that one connection puts into the log. They are executed in their order."""
+"""Queues the commands ("steps") that one FIX connection submits to the Raft log. They are executed in order."""
 
 from __future__ import annotations
 
@@ -11,27 +11,27 @@ from raftbook.serving.doors.fix.protocol.service import Log
 from raftbook.vocabulary.commands import Command, SessionCommand, SessionRequest, SessionStep
 
 LateStep = Callable[[], SessionCommand]
-"""A step that builds its command from the state, once all earlier steps are executed."""
+"""A command that is built lazily from the engine's state, once all earlier commands have executed."""
 
 
 class Steps:
-    """A connection's queue of steps. Requests enter together at `flush`. While a step waits, reading pauses."""
+    """A connection's queue of commands. Requests are submitted together by `flush`. Reading pauses while it blocks."""
 
     def __init__(self, log: Log, account: str) -> None:
         self.is_waiting = False
-        """Whether the next step could not enter."""
+        """Whether the next command could not be submitted yet."""
         self.outstanding = 0
         self.executed_count = 0
-        """How many steps were executed, as of the last `review`."""
+        """How many commands had executed at the last `review`."""
         self._log = log
         self._account = account
         self._waiting: list[tuple[SessionCommand | LateStep, Command | None]] = []
-        """The steps that the node has not taken yet."""
+        """The commands that have not been submitted yet."""
         self._entered: deque[range] = deque()
-        """The sequences of the steps that have entered, but are not executed yet."""
+        """The sequence numbers of the commands that are submitted, but not yet executed."""
 
     def add(self, step: SessionCommand | LateStep) -> int:
-        """Adds a step. Returns the value that `executed_count` reaches when the step is executed."""
+        """Queues a command. Returns the value that `executed_count` will have once it has executed."""
         self._waiting.append((step, None))
         self.outstanding += 1
         self.flush()
@@ -42,7 +42,7 @@ class Steps:
         self.outstanding += 1
 
     def review(self) -> None:
-        """Counts the executed steps, and enters those that wait. It needs no events, so a snapshot does no harm."""
+        """Counts executed commands, and submits waiting ones. Reads only state, so it also works after a snapshot."""
         executed = last_executed_of(self._log.state, self._log.origin)
         while self._entered and self._entered[0].start <= executed:
             sequences = self._entered.popleft()
@@ -54,7 +54,7 @@ class Steps:
         self._enter()
 
     def drop_waiting(self) -> bool:
-        """Drops the steps that the node has not taken. Returns whether there were any."""
+        """Drops the commands that have not been submitted. Returns whether there were any."""
         count = len(self._waiting)
         self.outstanding -= count
         self._waiting.clear()
@@ -66,7 +66,7 @@ class Steps:
             self._enter()
 
     def _enter(self) -> None:
-        """Submits the waiting steps: together, or one by one if the node has no room for all."""
+        """Submits the waiting commands: together, or one by one if the node has no room for all."""
         while self._waiting:
             steps = self._ready(1 if self.is_waiting else len(self._waiting))
             sequences = self._log.enter(self._account, steps) if steps else range(0)
