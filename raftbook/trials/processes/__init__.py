@@ -1,1 +1,1 @@
-"""Trials with real processes: a local cluster, traders at its doors, and a check of its logs."""
+"""Tests with real processes: a local cluster, traders that use its APIs, and a check of its logs."""

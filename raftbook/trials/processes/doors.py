@@ -1,4 +1,4 @@
-"""The adapters with which traders send commands, and write the answers into the ledger."""
+"""API adapters ("doors") that send the test traders' commands and record the results in a `Ledger`."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ NO_ANSWER: Final = (UnreachableError, OutcomeUnknownError, ProblemError)
 
 
 class Door(ABC):
-    """The connections of one trader. Use it in an `async with` block."""
+    """The base class of a test trader's connection to one of the cluster's APIs. Use it in an `async with` block."""
 
     takes_not_after: ClassVar[bool] = True
     chooses_nodes: ClassVar[bool] = False
@@ -36,7 +36,7 @@ class Door(ABC):
         await self.aclose()
 
     async def send(self, node_id: str, records: Sequence[Record], wait_s: float = WAIT_S) -> list[Attempt]:
-        """Makes one attempt for each record. Raises ProblemError for commands that every node would refuse."""
+        """Sends each record's command once. Raises ProblemError for commands that every node would refuse."""
         attempts = [self.ledger.attempt(record, None if self.chooses_nodes else node_id) for record in records]
         await self._send(node_id, [record.command for record in records], attempts, wait_s)
         return attempts
@@ -56,7 +56,7 @@ def note_failure(attempts: Sequence[Attempt], error: Exception) -> None:
 
 
 class HttpDoor(Door):
-    """/v1 over HTTP, with one request for a batch. `options` are those of RaftbookClient.
+    """Sends commands to the /v1 HTTP API, one request per batch. `options` go to RaftbookClient.
 
     With `collects`, it waits for pending commands as long as their node answers, so that they are not sent twice.
     """
@@ -91,7 +91,7 @@ class HttpDoor(Door):
             await self.collect(node_id, attempts)
 
     async def collect(self, node_id: str, attempts: Sequence[Attempt]) -> None:
-        """Asks for the pending reports of one batch, until they are definite or the node fails."""
+        """Polls the node until every command of one batch has its final report, or until the node fails."""
         while pending := [attempt for attempt in attempts if attempt.answer is None]:
             first = pending[0].report
             assert first is not None, "only a pending report says what to ask for"
@@ -108,7 +108,7 @@ class HttpDoor(Door):
 
 
 class InstanceDoor(HttpDoor):
-    """/v1 of a participant's instance at `url`. The instance chooses the nodes."""
+    """Sends commands to the /v1 API of a participant's instance at `url`, which forwards them to a node it chooses."""
 
     chooses_nodes = True
 

@@ -1,4 +1,4 @@
-"""What traders sent, where they sent it, and what they were told. log_check.py compares it with the logs."""
+"""Records which commands the test traders sent to which node, and the responses. log_check.py checks the record."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ Report = Mapping[str, Any]
 
 
 class DefiniteAnswer(NamedTuple):
-    """The parts of a definite answer that the check needs. Fields that a protocol lacks are left out.
+    """The parts of a command's final report that the log check compares. Fields that an API lacks are None.
 
-    `submission` is (origin, sequence). `fingerprint` is a hash of the whole report.
+    `submission` is (origin, sequence), the id that the receiving node assigned. `fingerprint` hashes the whole report.
     """
 
     is_accepted: bool
@@ -33,10 +33,10 @@ class DefiniteAnswer(NamedTuple):
 
 @dataclass(slots=True)
 class Attempt:
-    """One sending of one command. Times are in seconds, monotonic.
+    """One attempt to send one command. Times are monotonic seconds.
 
-    Without a `node_id`, the client library chose the node, and may have sent copies with the same `not_after`.
-    `outcome` is "refused" if the node took nothing, and "unknown" if the answer was lost or pending.
+    If `node_id` is None, the client library chose the node, and may have sent copies with the same `not_after`.
+    `outcome` is "refused" if the node did not take the command, and "unknown" if the response was lost or pending.
     """
 
     node_id: str | None
@@ -49,7 +49,7 @@ class Attempt:
 
 @dataclass(slots=True)
 class Record:
-    """One command of a trader, and its attempts in their order."""
+    """A trader's command, and the attempts to send it, oldest first."""
 
     command: Command
     attempts: list[Attempt] = field(default_factory=list)
@@ -60,10 +60,10 @@ class Record:
 
 
 class Ledger:
-    """The records of all traders of one cluster.
+    """The record of all commands that the test traders sent to one cluster, and of the responses.
 
-    `keeps` says what is stored: only "answers", or also whole "reports". `unknown_field` is a field of orders
-    that some nodes do not tell, because they run an earlier release.
+    With `keeps="reports"`, it stores whole reports, not only a DefiniteAnswer for each. `unknown_field` names an order
+    field that comparisons ignore, because nodes of an earlier release do not send it.
     """
 
     expects_answers = True
@@ -78,13 +78,13 @@ class Ledger:
         self.resubmitted = 0
         self.outcomes: Counter[str] = Counter()
         self.barriers: int | None = None
-        """The number of linearizable reads tried, or None if not counted. Each logs at most one tick."""
+        """The number of linearizable reads tried, or None if not counted. Each adds at most one Tick to the log."""
         self.last_index = 0
-        """The highest log index that a trader was told."""
+        """The highest log index in any response to a trader."""
         self.growth_times: list[float] = []
         """The times at which `last_index` grew, which is when the traders saw a commit."""
         self.fix_reports: dict[str, list[Outgoing]] = {}
-        """What the FIX trading session of each account has received."""
+        """Maps each account to the messages that its FIX trading session has received."""
 
     def add(self, commands: Iterable[Command]) -> list[Record]:
         records = [Record(command) for command in commands]
@@ -114,7 +114,7 @@ class Ledger:
             self.growth_times.append(attempt.answered_at)
 
     def answer_of(self, report: Report) -> DefiniteAnswer:
-        """Extracts the definite answer from a report. For a list, it takes the first order."""
+        """Converts a final report to a DefiniteAnswer. For an order list, it uses the first order."""
         order = report.get("order") or next(iter(report.get("orders", ())), None) or {}
         whole = report if self._unknown_field is None else _without(self._unknown_field, report)
         return DefiniteAnswer(
@@ -127,7 +127,7 @@ class Ledger:
         )
 
     def longest_gap_s(self, start: float, end: float) -> float:
-        """The longest time between two successive commits, if it overlaps the time from `start` to `end`."""
+        """Returns the longest gap between two successive commits, among the gaps that overlap `start` to `end`."""
         gaps = (after - before for before, after in pairwise(self.growth_times) if before < end and after > start)
         return max(gaps, default=0.0)
 

@@ -52,16 +52,16 @@ PROJECT_FOLDER: Final = Path(__file__).resolve().parents[3]
 STOP_TIMEOUT_S: Final = 20.0
 JOIN_DEADLINE_S: Final = 60.0
 LONGEST_ROUND_S: Final = 3.0
-"""If it takes longer to ask all nodes for their status, this process was suspended."""
+"""The most that one polling round counts toward a deadline. A longer round means this process was suspended."""
 LOG_TAIL_LINES: Final = 12
 FOUNDS_AT_ONCE: Final = {"RAFTBOOK_RAFT_FOUNDING_WAIT_S": "0"}
-"""Skips the founders' wait for an existing cluster, since this cluster is new."""
+"""Environment that makes nodes form a new cluster at once, without first waiting to hear from an existing one."""
 
 ACME: Final = AddInstrument("ACME", 2, 0, Number(1, 2), Number(1, 0))
 
 
 def funded_market(accounts: Iterable[str]) -> dict[str, Any]:
-    """Returns the arguments of LocalCluster for ACME in USD, with fees. The accounts get plenty of both."""
+    """Returns LocalCluster arguments for an ACME/USD market with fees. Each account gets plenty of both assets."""
     shares = ACME._replace(base_asset=ACME.symbol, quote_asset="USD", maker_fee=Number(5, 2), taker_fee=Number(1, 1))
     return {
         "assets": [AddAsset(ACME.symbol, 0), AddAsset("USD", 4)],
@@ -83,7 +83,7 @@ class NodeFailedError(RaftbookError):
 def are_free(ports: Iterable[int]) -> bool:
     for port in ports:
         with socket.socket() as probe:
-            prepare_to_bind(probe)  # As nodes do, so that they can start again.
+            prepare_to_bind(probe)  # Use the same socket options as a node, so that the result holds for a node too.
             try:
                 probe.bind(("127.0.0.1", port))
             except OSError:
@@ -95,7 +95,7 @@ class LocalCluster:
     """Starts, stops and polls local nodes. `folder` holds their configurations, data folders and log files."""
 
     module = "cli"
-    """The program of a node's process. A cluster with a PeerNetwork runs peer_routes instead."""
+    """The Python module that a node's process runs. A cluster with a PeerNetwork sets it to peer_routes."""
     poll_interval_s = 0.02
 
     def __init__(
@@ -135,9 +135,9 @@ class LocalCluster:
         )
         self.node_ids = [node.id for node in self.config.nodes]
         self.read_key: str | None = None
-        """The API key of `http_client`, if the nodes require one."""
+        """The API key that `http_client` sends, if the nodes require one."""
         self.node_environments: dict[str, dict[str, str]] = {}
-        """Node id -> environment variables for this node, in addition to ours."""
+        """Maps a node id to extra environment variables for that node's process."""
         self._instance_addresses: dict[str, str] = {}
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
 
@@ -208,9 +208,9 @@ class LocalCluster:
         return f"http://{listen}"
 
     async def join(self, replaced: str | None = None, *, via: str | None = None) -> str:
-        """Runs `raftbook node join` for a new node, or for one that was lost. Returns its id when it has caught up.
+        """Runs `raftbook node join` for a new node, or for the lost node `replaced`. Returns its id once caught up.
 
-        `via` is the node that it asks, by default the first one.
+        `via` is the existing node that the command contacts, by default the first.
         """
         url = self.url(via or self.node_ids[0])
         if replaced is None:
@@ -236,7 +236,7 @@ class LocalCluster:
     def _spawn(self, arguments: list[str], environment: dict[str, str], log_path: Path) -> subprocess.Popen[bytes]:
         """Runs `raftbook ARGUMENTS…` in our folder, and appends its output to the log."""
         with log_path.open("ab") as log:
-            # In its own session, so that Ctrl-C on the terminal reaches only us, and we end the nodes in order.
+            # Use a new session, so that Ctrl-C reaches only this process, which then stops the nodes cleanly.
             return subprocess.Popen(  # noqa: S603  (our own program, no shell)
                 [*module_command(self.module), *arguments],
                 cwd=self.folder,
@@ -307,7 +307,7 @@ class LocalCluster:
             status: dict[str, Any] = response.json()
             return status
 
-        node_ids = tuple(self.node_ids)  # Others may join meanwhile.
+        node_ids = tuple(self.node_ids)  # Copy the list: nodes may join during the await.
         answers = await asyncio.gather(*(ask(node_id) for node_id in node_ids))
         return dict(zip(node_ids, answers, strict=True))
 
@@ -331,7 +331,7 @@ class LocalCluster:
         await self.wait_until(is_ready, deadline_s=deadline_s, awaited=f"{node_id} to catch up")
 
     async def wait_for_instance(self, url: str, *, deadline_s: float) -> dict[str, Any]:
-        """Returns the status of an instance without a key, once the voters have confirmed all that it has."""
+        """Returns the status of the participant's instance at `url` once all its blocks are confirmed. Sends no key."""
         give_up_at, status = time.monotonic() + deadline_s, {}
         async with httpx.AsyncClient(trust_env=False) as client:
             while time.monotonic() < give_up_at:
@@ -359,10 +359,7 @@ class LocalCluster:
     async def wait_until(
         self, condition: Callable[[Statuses], Found | None], *, deadline_s: float, awaited: str
     ) -> Found:
-        """Polls the status of all nodes until `condition` returns a result.
-
-        Time in which this process was suspended does not count.
-        """
+        """Polls the status of all nodes until `condition` returns a result. Time spent suspended does not count."""
         waited_s, asked_at = 0.0, time.monotonic()
         async with self.http_client() as client:
             while True:
@@ -399,12 +396,10 @@ Result = TypeVar("Result")
 
 
 def run_until_ended(work: Coroutine[object, object, Result]) -> Result:
-    """Returns the result of `work`. If a signal comes first, cancels `work` and exits with 128 + the signal's number.
+    """Runs `work` and returns its result. On a signal, cancels `work` and exits with 128 + the signal's number.
 
-    So SIGTERM and SIGHUP end long work as Ctrl-C does, and none of its processes is left behind.
-
-    An exception from a signal handler could come after a process was started and before that was noted. A cancellation
-    comes only where `work` waits.
+    So SIGTERM and SIGHUP act like Ctrl-C, and leave no child process behind. Raising from the signal handler would be
+    unsafe: the exception could arrive between starting a child and recording it. Cancellation arrives only at an await.
     """
     with asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner:  # The same loop on every system.
         return runner.run(_cancelled_by_signals(work))
@@ -412,7 +407,7 @@ def run_until_ended(work: Coroutine[object, object, Result]) -> Result:
 
 @contextlib.contextmanager
 def ended_at_once() -> Iterator[None]:
-    """Lets a signal interrupt the block. Use it in `run_until_ended`, for work that neither awaits nor spawns."""
+    """Makes a signal exit at once. Use it within `run_until_ended`, for code that neither awaits nor spawns."""
     usual = {
         number: signal.signal(number, lambda number, _: sys.exit(128 + number))
         for number in (signal.SIGINT, *END_SIGNALS)

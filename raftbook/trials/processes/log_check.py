@@ -1,7 +1,7 @@
-"""Checks that the logs hold what the traders were told: all of it, once, in its order, and nothing else.
+"""Checks that the Raft logs match the traders' responses: each command is there once, in order, and nothing else is.
 
-One log is replayed from its first entry through the nodes' state machine. All other logs are compared with it, byte by
-byte, and the digest of each node with that of the replay. So the result is true of all logs.
+One log is replayed from its first entry through the nodes' state machine. All other logs are compared with it byte by
+byte, and each node's digest with the replay's digest. So the result holds for all logs.
 """
 
 from __future__ import annotations
@@ -45,14 +45,14 @@ EXAMPLES_SHOWN: Final = 3
 OF_OPERATORS: Final = (AddInstrument, RaiseLevel, AddNode, PromoteNode, RemoveNode, SetAccountLimits)
 """The command types that a log may contain although no trader sent them."""
 _Name = tuple[str, str, int | None]
-"""The account, the client order id and the generation of an order. It is entered at most once."""
+"""An order's identity: (account, client order id, generation). Each identity may be entered at most once."""
 
 
 class LogCheck(NamedTuple):
-    """The check's result. `lost`: accepted orders that the log lacks. `duplicated`: orders in it more than once.
+    """The check's result. `lost` counts accepted orders missing from the log; `duplicated`, orders entered twice.
 
-    `assets` says of each asset how much there was, and where it went (cluster/offline/audit.py). `problems` has a
-    sentence for everything that is wrong, and is empty if all is well.
+    `assets` is the audit of each asset's totals (cluster/offline/audit.py). `problems` has one sentence for each failed
+    check, and is empty if all passed.
     """
 
     orders: int
@@ -74,10 +74,10 @@ def read_log(folder: Path) -> list[LogEntry]:
 
 
 def with_commands(entry: LogEntry, executions: Iterable[Execution]) -> Iterator[tuple[Command, Execution]]:
-    """The executions of an entry that somebody has submitted, each with its command.
+    """Yields (command, execution) for each command in the log entry that a client submitted.
 
-    An executed request of a session stands for the command in it. The other commands of sessions are left out, and so
-    are the stamped commands that the log has skipped.
+    An executed FIX request yields the command that it wraps. Other FIX session commands are left out, and so are
+    commands that the state machine skipped, such as resent duplicates.
     """
     decoded = entry.decode()
     if decoded.kind is EntryKind.UNREADABLE:
@@ -94,7 +94,7 @@ def with_commands(entry: LogEntry, executions: Iterable[Execution]) -> Iterator[
 
 
 def reports_of(exchange: Exchange, account: str, session_type: SessionType) -> list[Outgoing]:
-    """All reports of the account's FIX session, as its client should get them."""
+    """Returns all reports of the account's FIX session, as its client should receive them."""
     session = exchange.sessions.find(account, None, session_type)
     if session is None:
         return []
@@ -106,7 +106,7 @@ def reports_of(exchange: Exchange, account: str, session_type: SessionType) -> l
 def check_logs(
     logs: Mapping[str, Sequence[LogEntry]], digests: Mapping[str, str], index: int, ledger: Ledger
 ) -> LogCheck:
-    """Compares the traders' `ledger` with the nodes' `logs`. `digests` are the nodes' own, at `index`. Pure."""
+    """Compares the traders' `ledger` with the nodes' `logs` and with their state `digests` at `index`. Pure."""
     first, *others = logs
     check = _Check(logs[first][:index], ledger)
     state = check.state
@@ -142,7 +142,7 @@ _DUPLICATED: Final = "orders were entered more than once"
 
 
 class _Copy(NamedTuple):
-    """One execution of a trader's command. `answer` is what the trader should have been told."""
+    """One execution of a trader's command, which may have been resent. `answer` is the response that it implies."""
 
     node_id: str
     log_index: int
@@ -152,13 +152,13 @@ class _Copy(NamedTuple):
 
 
 class _Check:
-    """Replays one log, and compares it with the ledger. `found` has the cases of each kind of fault."""
+    """Replays one log, and compares it with the traders' Ledger. `found` maps each kind of problem to its cases."""
 
     def __init__(self, entries: Sequence[LogEntry], ledger: Ledger) -> None:
         self.found: defaultdict[str, list[object]] = defaultdict(list)
         self.counts: Counter[str] = Counter()
         self.entered: dict[_Name, _Copy] = {}
-        """The copy that entered each order, by the order's `_Name`."""
+        """Maps an order's identity to the execution that entered the order."""
         self._ledger = ledger
         self._attempts: dict[Command, list[Attempt]] = {}
         """The attempts of each command. Equal commands, such as two cancels of one order, share their attempts."""
@@ -199,7 +199,7 @@ class _Check:
         self.counts["trades"] += sum(event["event"] == "trade" for event in cast("list[Json]", report["events"]))
         node_id, answer = execution.origin.partition(".")[0], self._ledger.answer_of(report)
         copy = _Copy(node_id, execution.log_index, execution.timestamp, command.not_after, answer)
-        # A node may only add a `not_after`, and must do so.
+        # A node must add `not_after` to a command that has none, and may change nothing else.
         self._require(command.not_after is not None, "commands in the log never expire", command)
         sent = command if command in self._attempts else command._replace(not_after=None)
         self._require(sent in self._attempts, "commands in the log were never submitted", command)
@@ -213,13 +213,13 @@ class _Check:
             self._require(_were_sent(copies, attempts), "commands were executed more often than sent", command)
         added, instruments = self.counts["instruments"], self.state.exchange.instruments
         self._require(added == len(instruments), "instruments were added twice", list(instruments))
-        # `raftbook cluster remove-node` makes linearizable reads of its own while it waits.
+        # Skip this check after a removal: `raftbook cluster remove-node` makes linearizable reads of its own.
         ticks, reads = self.counts["ticks"], self._ledger.barriers
         if reads is not None and not self.counts["removals"]:
             self._require(ticks <= reads, "excess of ticks", f"{ticks} for {reads} linearizable reads")
 
     def _check_fix_reports(self) -> None:
-        """Checks that each session got its reports once and in order. Those after its last answer may be missing."""
+        """Checks that each FIX session got its reports once and in order. The newest reports may be missing."""
         for account, got in self._ledger.fix_reports.items():
             kept = reports_of(self.state.exchange, account, SessionType.TRADING)
             logged = (report for report in kept if report.kind != kinds.REJECT)
@@ -266,7 +266,10 @@ def _name_of(command: Command) -> _Name | None:
 
 
 def _were_sent(copies: Sequence[_Copy], attempts: Sequence[Attempt]) -> bool:
-    """Whether the attempts explain all copies: one copy each, or without a node id, many with one `not_after`."""
+    """Returns whether the attempts account for all executions of a command.
+
+    An attempt at a known node accounts for one. An attempt without a node id, for any number that share a `not_after`.
+    """
     nodes = [attempt.node_id for attempt in attempts if attempt.outcome != "refused"]
     others = set()
     for copy in copies:
@@ -280,16 +283,16 @@ def _were_sent(copies: Sequence[_Copy], attempts: Sequence[Attempt]) -> bool:
 def _tells_of(attempt: Attempt, answer: DefiniteAnswer, copy: _Copy) -> bool:
     if answer.submission is not None:
         return answer == copy.answer
-    # This protocol reports only the order's outcome.
+    # This API returns no submission id, so compare only the fields that it does return.
     is_same = all(told in (None, logged) for told, logged in zip(answer, copy.answer, strict=True))
     return is_same and attempt.node_id in (None, copy.node_id)
 
 
 def _may_outlive(refused: _Copy, entered: _Copy, record: Record) -> bool:
-    """Whether an order may be entered although one copy of it was refused.
+    """Returns whether it is legitimate that a resent order was entered after an earlier copy was refused.
 
-    An attempt without an answer may wait in a paused node, with a later `not_after`. The engine remembers the refusal
-    only until log time has passed the `not_after` of the refused copy.
+    An unanswered attempt may wait in a paused node, with a later `not_after`. The engine remembers the refusal only
+    until log time has passed the `not_after` of the refused copy.
     """
     return (
         any(one.node_id in (None, entered.node_id) and one.outcome == "unknown" for one in record.attempts)

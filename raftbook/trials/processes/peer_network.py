@@ -12,11 +12,11 @@ from raftbook.trials.processes.tcp_proxy import TcpProxy
 
 
 class PeerNetwork:
-    """A proxy for each link between nodes. A node must start with `environment`, and call `peer_routes.install`."""
+    """A proxy for each link between nodes. Each node must get `environment(id)` and call `peer_routes.install`."""
 
     def __init__(self, nodes: Sequence[NodeConfig], new_proxy: Callable[..., TcpProxy] = TcpProxy) -> None:
         self.proxies: dict[tuple[str, str], TcpProxy] = {}
-        """The proxy of each link, by the node that dials and the node that is dialled."""
+        """Maps (connecting node's id, target node's id) to that link's proxy."""
         pairs = list(itertools.permutations(nodes, 2))
         addresses = (one for node in nodes for one in (node.peer_address, node.api_address, node.fix_address) if one)
         taken = {int(address.rpartition(":")[2]) for address in addresses}

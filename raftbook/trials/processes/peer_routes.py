@@ -1,7 +1,7 @@
-"""Routes the connections of a process through proxies. Its configuration does not change.
+"""Redirects a process's outgoing connections through proxies, without changing its configuration.
 
-As a program, it is `python -m cli` with these routes. The command `raftbook` never installs them.
-This file imports nothing of raftbook, since tests also run earlier releases with it.
+Run as a module, it installs the redirects and then runs `python -m cli`. The `raftbook` command never installs them.
+This file imports nothing from raftbook, since tests also use it with earlier releases.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ def environment_for(routes: Mapping[int, int]) -> dict[str, str]:
 
 
 def install() -> None:
-    """Applies the routes of the environment. Call it in a new process, before it connects."""
+    """Installs the port redirects from the environment variable. Call it before the process opens a connection."""
     if VARIABLE not in os.environ:
         return
     _route(asyncio.SelectorEventLoop)

@@ -1,5 +1,3 @@
-"""Order flow from a file."""
-
 from __future__ import annotations
 
 from collections.abc import Callable
@@ -14,9 +12,9 @@ from raftbook.vocabulary.commands import Command
 
 
 def read_commands(path: Path, *, symbol: str, account: str, tell: Callable[[str], None]) -> list[Command]:
-    """All commands of a file. `symbol` and `account` are for commands that name none.
+    """Returns all commands of an order file, or raises ConfigError. Calls `tell` with a message on skipped input.
 
-    `tell` is called with a note on what was skipped. Raises ConfigError.
+    `symbol` and `account` are the defaults for commands that name none.
     """
     reader = OrderFileReader({"symbol": symbol, "account": account})
     numbers = count(1)

@@ -58,7 +58,6 @@ class TcpProxy:
             raise
 
     def stop(self) -> None:
-        """Ends all connections and the thread."""
         self._run(self._refuse())
         self._stop_thread()
 
@@ -76,13 +75,13 @@ class TcpProxy:
 
     @property
     def connections(self) -> int:
-        """The number of connections, including those that lead nowhere."""
+        """The number of client connections, including those that a cut keeps from reaching the target."""
         return len(self._links)
 
     # From here on everything runs on the proxy's own loop.
 
     def next_delay_s(self) -> float:
-        """Returns the delay of the bytes that have just come. They never overtake earlier ones."""
+        """Returns the delay for the chunk just read. Chunks stay in order even if their delays differ."""
         return self.delay_s
 
     def _run(self, work: Coroutine[None, None, None]) -> None:
@@ -151,7 +150,7 @@ class TcpProxy:
     async def _carry(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, gate: asyncio.Event, way_back: asyncio.Event
     ) -> None:
-        """Forwards one direction until EOF. A broken connection raises OSError once the link is open."""
+        """Forwards one direction until EOF. If the connection breaks, OSError is raised only once the link is uncut."""
         on_the_way: asyncio.Queue[tuple[float, bytes | OSError]] = asyncio.Queue(_CHUNKS_ON_THE_WAY)
 
         async def deliver() -> None:

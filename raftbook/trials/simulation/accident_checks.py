@@ -1,21 +1,20 @@
-"""Invariants under operator mistakes: nothing that was acknowledged is silently lost or forked.
+"""Invariants under operator mistakes ("accidents"): no acknowledged command is silently lost or forked.
 
-After an accident there may be several clusters and several logs, so most checks of invariants.py do not apply.
-These do:
+An accident may leave several clusters and several logs, so most checks of invariants.py do not apply. These do:
 
-- **Kept**: no node cuts off or replaces what it has executed, also after a restart. It has a second to write that down.
-- **Unmixed**: wherever an entry is executed, the same state comes before it. Right after a snapshot, a node has no
-  entry to compare. If it goes wrong there, some node has to say so in the end.
-- **Stored**: an entry is on the disks of a majority when its leader executes it.
-- **Apart**: a command that was entered in one cluster is not executed in another. Nodes of other clusters stop no node
+- No node truncates or replaces entries that it has executed, even after a restart. It has 1 s to store that fact.
+- An entry is executed on the same prior state at every node. Right after a snapshot, a node has no entry to compare.
+  If logs get mixed there, some node must report it by the end.
+- An entry is on the disks of a majority when its leader executes it.
+- A command that was submitted to one cluster is not executed in another. Nodes of other clusters cannot halt a node
   that has a cluster id, unless it is the only voter.
-- **No second founding**: no node founds a cluster while it could reach a member.
-- **No vote from an old copy**: a node does not vote for a peer that has seen it with a longer log.
-- **Loud**: at the end, every cluster that works has all that was acknowledged under its id, or some node has said that
-  the logs differ, or that a node runs twice.
+- No node founds a new cluster while it could reach a member of an existing one.
+- A node started from an old copy of its folder does not vote for a peer that has seen it with a longer log.
+- At the end, every working cluster has all commands acknowledged under its id, or some node has reported that the logs
+  differ or that a node runs twice.
 
-The last check excuses what no node can notice: a command that no remaining disk knew to be committed, after a folder
-was copied or in a cluster without an id. Such lives are counted (docs/promises.md has the cases).
+The last check allows a loss that no node can detect: a command that no remaining disk knew to be committed, after a
+folder was copied or in a cluster without an id. Such runs are counted (docs/promises.md has the cases).
 """
 
 from __future__ import annotations
@@ -65,21 +64,21 @@ class AccidentChecks(Invariants):
         self.has_copies = False
         """Whether some node has run from a copy of its folder, or on two machines."""
         self.beyond_help: set[str] = set()
-        """The causes by which acknowledged commands were lost in a way that no node could notice."""
+        """The causes of the losses of acknowledged commands that no node could have detected."""
         self.acknowledged: list[_Acknowledged] = []
         self._is_loud = False
         self._is_mixed = False
-        """Whether a node has continued its snapshot with the entries of another log."""
+        """Whether a node has applied entries of one log on top of a snapshot from another log."""
         self._machines: dict[tuple[str, str], Machine] = {}
-        """The first machine that had each (cluster id, node id)."""
+        """Maps (cluster id, node id) to the first machine that ran with these ids."""
         self._executed: dict[str, _Known] = {}
         """The last state that each machine's current process has reached."""
         self._known: dict[SimulatedDisk, _Known] = {}
         self._digests_before: dict[bytes, bytes] = {}
-        """The digest of the state before each entry."""
+        """Maps each entry to the digest of the state on which it was first executed."""
         self._entered_in: dict[tuple[str, int], str | None] = {}
         self._within_reach: dict[str, dict[Machine, int]] = {}
-        """By machine that may found a cluster: the members that it could reach since its start, with their `life`."""
+        """Maps a machine that may found a cluster to {member reachable since its start: that member's start count}."""
         self._unreachable_until: dict[str, float] = {}
 
     @property
@@ -93,7 +92,7 @@ class AccidentChecks(Invariants):
         self._known.pop(node.disk, None)
 
     def power_lost(self, node: Machine) -> None:
-        """Notes a power loss. The node's peers need seconds to notice it, and do not redial before then."""
+        """Records a power loss. The node's peers need seconds to notice it, and do not reconnect before then."""
         self.network_changed()
         self._unreachable_until[node.machine] = self._cluster.scheduler.now + IDLE_TIMEOUT_S
 
@@ -124,21 +123,21 @@ class AccidentChecks(Invariants):
         self._is_loud = self._is_loud or bool(node.member.differences)
         cluster_id = node.member.identity.cluster_id
         if cluster_id is not None and self._machines.setdefault((cluster_id, node.node_id), node) is not node:
-            self.has_copies = True  # Two empty machines have taken the same place.
+            self.has_copies = True  # Two machines with empty disks have taken the same node id.
         for known in self._knowledge_of(node):
             lost = f"{node.journal.last_index + 1} to {known.log_index}"
             require(node.journal.last_index >= known.log_index, f"{node.machine} cut off the executed entries {lost}")
         if node.raft.is_trusted and node.journal.last_index == 0:
             for other, life in self._within_reach.pop(node.machine, {}).items():
                 machines = [one for one in self._cluster.nodes.values() if one.node_id in (node.node_id, other.node_id)]
-                is_there = other.is_running and other.life == life and len(machines) == 2  # No twin is in the way.
+                is_there = other.is_running and other.life == life and len(machines) == 2  # No node id runs twice.
                 require(not is_there, f"{node.machine} founds a cluster, though it could reach {other.machine}")
 
     def message_sent(self, node: Machine, peer: str, message: Message) -> None:
         network = self._cluster.network
         if isinstance(message, VoteReply) and message.granted and peer in network.reaching(node.machine):
             heard = self._cluster.nodes[network.machine_of(peer, node.machine)].member.heard.get(node.node_id)
-            # The peer cannot tell it what a twin has said later.
+            # Count only what the peer heard before this connection. Later reports may be from a clone of this node.
             if heard is not None and node.has_kept_its_vote and heard.at < node.connected_at[peer] - CONNECTING_S:
                 had_index = heard.report.commit_index
                 require(node.journal.last_index >= had_index, f"{node.machine} votes, but has forgotten {had_index}")
@@ -198,7 +197,7 @@ class AccidentChecks(Invariants):
     def _knowledge_of(self, node: Machine) -> tuple[_Known, _Known]:
         return self._executed[node.machine], self._known.get(node.disk, _Known())
 
-    # These are about one log, and one machine for each node.
+    # These checks are disabled: they assume a single log, and one machine per node id.
 
     def files_opened(self, node: Machine, before: Journal, now: Journal, all_was_durable: bool) -> None: ...
     def node_ticked(self, node: Machine) -> None: ...
@@ -223,11 +222,11 @@ class AccidentChecks(Invariants):
         # Two machines with one node id never talk to each other.
         others = [node for node in self._cluster.running if node.node_id != leader.node_id]
         knowing = [node for node in others if node.state.watermarks.get(origin, 0) >= sequence]
-        # A cluster that was recovered from this one is another cluster. Its nodes keep this leader out, and say why.
+        # Ignore nodes of a cluster recovered from this one: it has a new id, and they refuse this leader with an error.
         knowing = [node for node in knowing if leader.member.identity.cluster_id not in _earlier_ids(node)]
         has_id = leader.member.identity.cluster_id is not None
         if not has_id and any(node.member.identity.cluster_id for node in knowing):
-            return  # Its cluster has got an id since, and keeps this one out.
+            return  # The other nodes have since got a cluster id, and refuse this leader.
         is_beyond_help = not knowing and (self.has_copies or not has_id)
         require(is_beyond_help, f"{leader.machine} leads without {origin}/{sequence}, and no node says so")
         self.beyond_help.add(ONLY_VOTER if len(leader.raft.voters) == 1 else NOT_KNOWN)

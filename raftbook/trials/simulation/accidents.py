@@ -1,7 +1,7 @@
-"""The life of a cluster whose operator makes mistakes, at any moment. accident_checks.py has the invariants.
+"""Simulates a cluster whose operator makes mistakes ("accidents") at any time. accident_checks.py has the invariants.
 
-Any two machines can meet here, whatever cluster they belong to. So it is worse than a real network, where a node is
-only found at addresses that somebody knows.
+Any two machines can connect here, whatever cluster they belong to. This is harsher than a real network, where a node is
+found only at an address that somebody knows.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ Files = dict[str, bytes]
 
 
 class Operator:
-    """A careless operator. Each seed has some of the accidents, with ordinary work and faults between them."""
+    """A simulated careless operator. The seed picks a few kinds of mistakes, and mixes them with work and faults."""
 
     def __init__(self, cluster: SimulatedCluster, checks: AccidentChecks, only: tuple[str, ...] | None = None) -> None:
         self._cluster = cluster
@@ -171,7 +171,7 @@ class Operator:
         cluster.run_for(cluster.settings.raft.founding_wait_s + 1.0)
 
     def _recover(self, node: SimulatedNode) -> bool:
-        """Recovers a node as `raftbook node recover` does when it reaches no majority, though one may be running."""
+        """Does what `raftbook node recover` does if it reaches no majority, although a majority may be running."""
         self._stop(node)
         if EVIDENCE_NAME in node.disk.names() or CONFLICT_NAME in node.disk.names():
             return False
@@ -204,7 +204,7 @@ class Operator:
 
 
 def draw_settings(seed: int, member_count: int | None) -> ClusterSettings:
-    """Draws a cluster's settings. In two of five lives, it begins at a feature level without cluster ids."""
+    """Draws random cluster settings. Two in five runs begin at a feature level that has no cluster ids."""
     draw = random_of(seed, "settings")
     count = draw.choice((3, 3, 3, 3, 5, 1))
     count = member_count or count
@@ -224,7 +224,7 @@ def draw_settings(seed: int, member_count: int | None) -> ClusterSettings:
 def live_with_accidents(
     seed: int, *, steps: int = DEFAULT_STEPS, focus: Focus = NO_FOCUS, story: list[str] | None = None
 ) -> Outcome:
-    """As `life.live`. The cluster need not work at the end."""
+    """Runs one simulation with operator mistakes, and appends its trace to `story`. The cluster may end up broken."""
     settings = draw_settings(seed, focus.member_count)
     with SimulatedCluster(seed=seed, settings=settings, checks=AccidentChecks) as cluster:
         cluster.story, checks = story, cluster.checks

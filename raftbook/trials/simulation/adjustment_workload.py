@@ -1,4 +1,4 @@
-"""The commands of an operator who runs one question after the other, corrects trades and results, and pays dividends.
+"""Generates operator commands for prediction markets: questions, corrections of trades and results, and dividends.
 
 All clients use the same questions, so their accounts trade with each other, and their commands collide.
 """
@@ -33,7 +33,7 @@ _WHY: Final = "It was a mistake."
 
 
 class AdjustmentFlow:
-    """Generates these commands, from feature level 6 on. It trades for `account`, which also pays the dividends."""
+    """Generates questions, orders, corrections and dividends for `account`. It needs feature level 6."""
 
     def __init__(self, draw: Random, account: str) -> None:
         self._draw, self._account = draw, account
@@ -78,7 +78,7 @@ class AdjustmentFlow:
         return cast("Command", command)
 
     def _worded(self, exchange: Exchange, number: int) -> Command:
-        """Returns a command about a question with rules and a deadline. Every second such question is yes/no."""
+        """Returns a command for a question with a rules text and an end time. Half of these questions are yes/no."""
         draw, name, texts = self._draw, f"POLL{number}", None if number % 2 else ("New York", "東京")
         if name not in exchange.catalog.questions:
             end_time = exchange.writer.time + draw.randint(1, 60) * SECOND_NS
@@ -93,7 +93,7 @@ class AdjustmentFlow:
         return draw.choices(kinds, (3, 3, 1, 1))[0]
 
     def _payment(self, exchange: Exchange) -> commands.CorrectPayment:
-        """Returns a payment of a little more than the account has free, or one that repays the account's debt."""
+        """Returns a payment that slightly overdraws the account or, if it is already in debt, repays the debt."""
         free = sum(one.free.mantissa for one in exchange.balances(self._account, MONEY))
         payer, payee = (self._account, "bank") if free >= 0 else ("bank", self._account)
         amount = Number(abs(free) + (1 if free >= 0 else 100 * 10**MONEY_DECIMALS), MONEY_DECIMALS)

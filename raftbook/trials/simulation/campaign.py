@@ -17,11 +17,11 @@ from raftbook.trials.simulation.life import Figures, Life, Outcome, live
 from raftbook.trials.simulation.mix import Focus
 
 SEEDS_AT_ONCE = 5
-"""The number of seeds per task of a process. It keeps the overhead low, and still shows progress often."""
+"""The seeds that a worker process takes at a time: enough to keep the overhead low, few enough to show progress."""
 
 
 class Violation(NamedTuple):
-    """A life that broke a promise: what went wrong first, in one line and in full."""
+    """A simulation run that failed a check: its seed, and the first failure as one line and in full."""
 
     seed: int
     summary: str
@@ -30,7 +30,7 @@ class Violation(NamedTuple):
 
 @dataclass(slots=True, kw_only=True)
 class Summary(Figures):
-    """The totals of many lives."""
+    """The totals of many simulation runs ("lives")."""
 
     lives: int = 0
     recoveries_s: list[float] = field(default_factory=list)
@@ -51,8 +51,8 @@ class Summary(Figures):
 
 
 def live_or_tell(seed: int, steps: int, focus: Focus, life: Life = live) -> Outcome | Violation:
-    """Like `life`, but returns a broken promise, or a bug of the simulator, instead of raising it."""
-    # The objects of a life refer to each other, so none can be freed before its end.
+    """Runs the simulation `life` for one seed. Returns any exception as a Violation instead of raising it."""
+    # A run's objects refer to each other, so garbage collection would free nothing before the run ends.
     gc.disable()
     try:
         return life(seed, steps=steps, focus=focus)
@@ -75,7 +75,7 @@ def run_campaign(
     life: Life = live,
     on_life: Callable[[Outcome | Violation], None] = lambda _outcome: None,
 ) -> Summary:
-    """Runs all `seeds` in `processes` processes. Calls `on_life` after each life, in the order of the seeds."""
+    """Simulates all `seeds` in `processes` processes. Calls `on_life` with each result, in seed order."""
     summary = Summary()
     run = partial(live_or_tell, steps=steps, focus=focus, life=life)
     # Spawned, since a fork would share the caller's threads and open files.

@@ -1,4 +1,7 @@
-"""Links a client to the nodes: a faulty network, and a simulated door to the real stamping code."""
+"""Connects a simulated client to the nodes, through a faulty network and a stand-in for the /v1 API.
+
+The stand-in calls the production code for stamps, the sequence numbers with which nodes detect resent commands.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +42,7 @@ WATCH_S: Final = 0.25
 
 
 class Copy(NamedTuple):
-    """A command as it was sent. The sender may change its stamp and its time limit afterwards."""
+    """A command as it was at one sending. Before a resend, the sender may change its `stamp` and its time limit."""
 
     of: Traced
     command: Command
@@ -53,7 +56,7 @@ def copy_of(one: Outgoing) -> Copy:
 
 @dataclass(slots=True)
 class Message:
-    """An HTTP request, or one command of a stream. Its fields are those of a PlannedRequest."""
+    """A simulated HTTP request, or one command on a stream. Most fields mirror the client's PlannedRequest."""
 
     copies: list[Copy]
     wait_s: float
@@ -71,13 +74,16 @@ class Message:
 
 
 class ClientLink:
-    """Gives each message one answer or error. A node's URL is the name of its machine, and `name` is the key's id."""
+    """One client's simulated network link. Each message sent gets exactly one response or error.
+
+    A node's URL is its machine name, and `name` is the id of the client's API key.
+    """
 
     def __init__(self, cluster: SimulatedCluster, name: str) -> None:
         self.random = random_of(cluster.seed, f"{name}/link")
         self.after = cluster.scheduler.after
         self.fault_share = 0.0
-        """The probability of each common fault."""
+        """The base probability of a network or API fault. Rarer faults use a fraction of it."""
         self.loses_next_reports = False
         self._cluster = cluster
         self._last_stamped: Message | None = None
@@ -99,7 +105,7 @@ class ClientLink:
     # The network.
 
     def send(self, url: str, messages: Sequence[Message]) -> None:
-        """The messages travel together."""
+        """Sends the messages to a node together: they share one delay or fault on the way there."""
         node = self._cluster.nodes[url]
         if messages and messages[-1].copies and messages[-1].copies[0].stamp and not messages[-1].follows:
             self._last_stamped = messages[-1]
@@ -113,7 +119,7 @@ class ClientLink:
             self._watch(node, node.life, messages, 0.0)
 
     def repeat_last(self, node: SimulatedNode, wait_s: float) -> None:
-        """Delivers the last stamped request again, as a proxy may. The client does not get the answer."""
+        """Replays the last request that had a deduplication stamp, as a proxy may. The client gets no response."""
         if self._last_stamped is not None:
             node.run(partial(self._serve, node, [replace(self._last_stamped, is_answered=True, wait_s=wait_s)]))
 
@@ -125,7 +131,7 @@ class ClientLink:
             self.after(WATCH_S, lambda: self._watch(node, life, messages, waited_s + WATCH_S))
 
     def _go_astray(self, node: SimulatedNode, messages: Sequence[Message]) -> None:
-        """Breaks the connection, so the messages come late or never. A proxy may repeat stamped ones at any node."""
+        """Breaks the connection, so messages arrive late or never. Those with a stamp may also reach another node."""
         for message in messages:
             self.after(self._delay_s, partial(message.answer, _lost(node)))
         strays, targets = [replace(message, is_answered=True) for message in messages], [node]
@@ -157,7 +163,7 @@ class ClientLink:
 
         self.after(self.random.choice(LATE_S) if self.has_fault(0.1) else self._delay_s, arrive)
 
-    # The door. All of this runs in the node's process.
+    # The stand-in for the /v1 API. These methods run in the node's simulated process.
 
     def _serve(self, node: SimulatedNode, messages: Sequence[Message]) -> None:
         for message in messages:
@@ -169,7 +175,7 @@ class ClientLink:
                 asyncio.create_task(self._report(node, message, first, errors))  # noqa: RUF006 (the loop keeps it)
 
     def _enter(self, node: SimulatedNode, message: Message) -> tuple[tuple[str, int], dict[int, RaftbookError]]:
-        """Returns the first submission, and the errors of the commands that were left out. Raises RaftbookError."""
+        """Submits the commands, or raises. Returns ((origin, first sequence), {index: error} of refused commands)."""
         copies, stamp, weight = message.copies, message.copies[0].stamp, 0.2 if message.is_streamed else 1.0
         node.checks.submissions += len(copies)
         check_not_draining(node.service)
@@ -198,7 +204,7 @@ class ClientLink:
         return (origin, first), errors
 
     def _refusal(self, node: SimulatedNode, command: Command) -> RaftbookError | None:
-        """Returns this node's error for the command, if any. Nodes know different levels, keys and orders."""
+        """Returns the error with which this node refuses the command, or None. Another node may accept it."""
         try:
             node.service.submissions.check_level(command)
         except NotEnabledError as error:

@@ -1,4 +1,4 @@
-"""Shells that drive the client's senders in virtual time, as submitting.py and session.py do over sockets."""
+"""Drivers that run the client library's senders in virtual time, as submitting.py and session.py do over sockets."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ if TYPE_CHECKING:
     from raftbook.client.documents import Report
 
 TIMER_S: Final = 0.001
-"""The delay of every timer."""
+"""The time by which every simulated timer fires late."""
 
 
 class BatchShell:
-    """One call or pipeline. It calls `on_idle` whenever no command is open."""
+    """Drives a BatchSender for one call or pipeline. Calls `on_idle` whenever no command is outstanding."""
 
     def __init__(
         self, link: ClientLink, numbering: Numbering | None, terms: Terms, on_idle: Callable[[], None]
@@ -75,7 +75,7 @@ class BatchShell:
 
 
 class SessionShell:
-    """One session, whose caller waits `wait_s` for each command. It calls `on_idle` whenever no command is open."""
+    """Drives a session's Sender, waiting `wait_s` for each command. Calls `on_idle` whenever none is outstanding."""
 
     def __init__(
         self, link: ClientLink, numbering: Numbering | None, wait_s: float, on_idle: Callable[[], None]

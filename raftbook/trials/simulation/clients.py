@@ -43,11 +43,11 @@ from raftbook.vocabulary.commands import (
 from raftbook.vocabulary.types import ADJUSTMENTS_LEVEL, VENUE_LEVEL, Number
 
 BACKED: Final = ("COIN",)
-"""Instruments with money. Clients trade in them as soon as their node has the feature level for that."""
+"""The symbols whose orders need funds. Clients trade them once their node's feature level supports balances."""
 
 
 class _Use(NamedTuple):
-    """The feature level that a feature needs, and its share of the remaining commands."""
+    """The feature level that a simulated feature needs, and the chance that a command is drawn from that feature."""
 
     level: int
     share: float
@@ -65,15 +65,15 @@ _USES: Final = {
 WAIT_S: Final = 6.0
 TIMEOUT_S: Final = 1.5
 MODES: Final = (*(Mode.CALL, Mode.PIPELINE, None) * 3, Mode.ONCE)
-"""The ways of sending, repeated by weight. None stands for a session."""
+"""The client's ways of sending commands, repeated to weight the random choice. None stands for a session."""
 FAULT_SHARES: Final = (0.0, 0.02, 0.1)
 UNSTAMPED_SHARE: Final = 0.2
-"""The share of clients that use no stamps at any level."""
+"""The share of clients that never add deduplication stamps to their commands."""
 MOMENTS_S: Final = (0.0, 0.002, 0.03, 0.3)
 """The delays after which a caller adds the rest of its commands, or cancels."""
 BATCH_SIZES: Final = (1, 1, 2, 5, 20)
 CARELESS_SHARE: Final = 0.03
-"""The share of orders, cancels and replaces that a client sends without a look at the market."""
+"""The share of orders, cancels and replaces that a client sends without checking that they can succeed."""
 ODD_SHARE: Final = 0.03
 """The share of commands from outside the order flow: new instruments, mass cancels and ticks."""
 
@@ -102,7 +102,7 @@ class SimulatedClient:
         self.link = ClientLink(cluster, name)
         self._fault_share = self._random.choice(FAULT_SHARES)
         self._valid_for_s = valid_for_s
-        # All clients choose the same name, so only their keys keep them apart.
+        # All clients use the same sender numbers, so only their API keys tell them apart.
         self._numbering = None if self._random.random() < UNSTAMPED_SHARE else Numbering(count(1).__next__)
         self._numbers = count(1)
         self._calls: list[Call] = []
@@ -113,7 +113,7 @@ class SimulatedClient:
         self.link.after(self._random.uniform(0.0, self._pause_s), self._send_next)
 
     def stop(self) -> None:
-        """Begins no new call, and ends the faults of its link. An open call goes on."""
+        """Stops making new calls, and turns off the faults on this client's link. A call in progress continues."""
         self._is_stopped, self.link.fault_share = True, 0.0
 
     @property
@@ -124,7 +124,7 @@ class SimulatedClient:
         check_calls(self._cluster.checks, self._calls)
 
     def check_progress(self) -> None:
-        """In a healthy cluster, a call gets its reports, whatever was given up before. A lost answer does no harm."""
+        """Checks that calls to a healthy cluster get their reports, despite abandoned calls or a lost response."""
         self.link.context = self.link.context._replace(nodes=Nodes(self._urls))
         for loses_reports in (False, True):
             self.link.loses_next_reports = loses_reports
@@ -204,15 +204,15 @@ class SimulatedClient:
         return _has(self._mix, feature, self._node) and self._random.random() < _USES[feature].share
 
     def _limits(self) -> SetAccountLimits:
-        """Limits for the venue or for this client. Most are so small that orders are refused."""
+        """Returns a command that sets limits for all accounts or this one. Most are low enough to refuse orders."""
         choice = self._random.choice
         return SetAccountLimits(choice((None, self.name)), choice((None, 0, 5, 20)), choice((None, 0, 1, 1, 10)))
 
 
 def careful(commands: Iterable[Command], node: SimulatedNode, draw: Random) -> Iterator[Command]:
-    """Yields the commands, but drops most that the node would refuse now, since a refusal tests little.
+    """Yields the commands, but drops most of those that the node would refuse, since a refusal tests little.
 
-    A cancel of an order that is gone becomes one of an open order, so that the books stay small.
+    A cancel of an order that is gone may be redirected to an open order, so that the books stay small.
     """
     exchange, canceled = node.state.exchange, set[str | None]()
     for command in commands:
@@ -233,7 +233,7 @@ def careful(commands: Iterable[Command], node: SimulatedNode, draw: Random) -> I
 
 
 def hand_in(node: SimulatedNode, commands: list[Command]) -> int | None:
-    """Submits all commands or none, and returns the first sequence. Runs in the node's process."""
+    """Submits all commands, and returns the first sequence number, or None if refused. Runs in the node's process."""
     node.checks.submissions += len(commands)
     try:
         return node.enter(commands)
@@ -242,10 +242,7 @@ def hand_in(node: SimulatedNode, commands: list[Command]) -> int | None:
 
 
 def flood(cluster: SimulatedCluster, node: SimulatedNode, size: int, number: int, mix: Mix) -> None:
-    """Submits `size` commands at once, and ignores the answers. Runs in the node's process.
-
-    `number` keeps the ids of several floods apart.
-    """
+    """Submits `size` commands in the node's process, and ignores the answers. `number` makes their ids unique."""
     name, backed = f"flood-{number}", BACKED if _has(mix, Feature.MONEY, node) else ()
     flow = OrderFlow(
         number,

@@ -1,7 +1,7 @@
-"""The faults of a simulated cluster, and the nemesis that chooses among them.
+"""The faults of a simulated cluster, and the Nemesis, which injects them at random.
 
-Each seed has only some of the faults, with its own weights. Only a minority of the disks may *lose* data (an empty
-disk, flipped bits) until their nodes have caught up: a minority of the founders, and of the voters by each node's log.
+Each seed enables only some faults, with its own weights. Only a minority of disks may lose data (wipe, bit flip) until
+their nodes have caught up. This holds both for the founding nodes and for the voters listed in each node's log.
 """
 
 from __future__ import annotations
@@ -32,14 +32,14 @@ MOST_NODES: Final = 7
 LOOK_AGAIN_S: Final = 1.0
 
 SPARED: Final = (NODES_NAME, SIGNING_KEY_NAME)
-"""No bit flips in these files. The first has no checksum, and the second needs an operator."""
+"""Files that never get bit flips. The node list has no checksum, and a damaged signing key needs an operator."""
 
 SELDOM: Final = frozenset({"create", "rename", "remove", "sync_directory", "truncate"})
-"""Rare crash points: there are a hundred messages for each of them. Some kills choose among these alone."""
+"""Rare operations at which a node can crash. Messages outnumber them 100 to 1, so some crashes target only these."""
 
 
 class Fault(NamedTuple):
-    """A kind of fault. `do` returns False if it did nothing. Every seed has the `always` faults, which end others."""
+    """A kind of fault. `do` returns False if it did nothing. `always` marks repair actions, which every seed has."""
 
     weight: float
     do: Callable[[], bool | None]
@@ -57,7 +57,7 @@ class Nemesis:
         self._removed_at: dict[str, float] = {}
         """When each node's removal was last requested. The command may reach the log some seconds later."""
         self._rotten: set[SimulatedNode] = set()
-        """Members with flipped bits on their disks that have not started since."""
+        """The nodes that have had a bit flipped on disk, and have not restarted since."""
         self._times_healed = 0
         self._floods = 0
         self.wrong_clocks = self._draw_wrong_clocks()
@@ -153,7 +153,7 @@ class Nemesis:
         self._later(LOOK_AGAIN_S, self._mind_members)
 
     def _mind_members(self) -> None:
-        """Periodically restarts members that have halted: a node that was added again, or can be rebuilt now."""
+        """Periodically restarts halted members. A member may have been re-added, or may now be safe to rebuild."""
         for node in self._cluster.members:
             if not node.is_running and node.failure is not None:
                 self.bring_back(node)
@@ -173,9 +173,9 @@ class Nemesis:
             node.start()
 
     def _may_lose_disk(self, node: SimulatedNode) -> bool:
-        """Whether the other nodes with intact disks are a majority, even after all pending removals.
+        """Returns whether this node's disk may be lost: the intact nodes must be a majority, even after removals.
 
-        Most founders must keep a log, since those with empty disks found a cluster.
+        Most founding nodes must also keep a log, since a majority with empty disks would found a new cluster.
         """
         self._note_trusted()
         intact = {other.node_id for other in self._trusted - {node}}
@@ -184,10 +184,10 @@ class Nemesis:
         if name in founders and not is_majority(founders, holders):
             return False
         table = self._cluster.table.values()
-        # Once the log names the nodes, others get no more entries. They have no vote, and their lists stay old.
+        # Ignore nodes outside the log's membership table: they get no entries, so their voter lists are stale.
         strangers = [one for one in others if table and one.node_id not in self._cluster.table]
         lists = {voters for _, voters in self._lists(node, *strangers) if voters is not None} or {founders}
-        # A leader may give it a vote before it learns that the disk is lost.
+        # A leader may promote this node to voter before learning that its disk is lost.
         is_wanted = name in self._recent(self._promoted_at) | {record.node_id for record in table if record.is_voter}
         if is_wanted and (
             node.is_running or any(name in self._cluster.network.connected(one.machine) for one in others)
@@ -216,7 +216,7 @@ class Nemesis:
         return [node for node in self._cluster.running if not node.is_paused]
 
     def _at_process(self, do: Callable[[SimulatedNode], None]) -> Callable[[], bool]:
-        """A fault of one running process. Does nothing if none runs."""
+        """Returns an action that applies `do` to a random running, unpaused node, if there is one."""
 
         def act() -> bool:
             nodes = self._awake()
@@ -227,7 +227,7 @@ class Nemesis:
         return act
 
     def _at_link(self, do: Callable[[str, str], None]) -> Callable[[], bool]:
-        """A fault between two nodes. Does nothing in a cluster of one."""
+        """Returns an action that applies `do` to two random nodes. In a cluster of one node, it does nothing."""
 
         def act() -> bool:
             node_ids = list(self._cluster.nodes)
@@ -290,7 +290,7 @@ class Nemesis:
         return bool(nodes)
 
     def _end_stopping(self, node: SimulatedNode) -> None:
-        if node.is_stopping:  # Otherwise another process runs by now.
+        if node.is_stopping:  # False if the node has been restarted meanwhile.
             self._stop(node, self._random.choice((partial(node.disk.lose_power, self._random), lambda: None)), 0.7)
 
     def _stop_somehow(self, node: SimulatedNode) -> None:
@@ -298,7 +298,7 @@ class Nemesis:
             self._random.choice((node.kill, node.lose_power))()
 
     def _crash_point(self, node: SimulatedNode) -> None:
-        """Has the node killed before one of its next writes, syncs, renames, removals, sends or applied entries."""
+        """Schedules a crash of the node before one of its next disk operations, sends or applied entries."""
         node.crash_loses_power = self._random.random() < 0.5
         node.crash_kinds = self._random.choice((None, SELDOM))
         node.crash_in = int(self._random.expovariate(1 / 30 if node.crash_kinds is None else 1 / 2))
@@ -356,7 +356,7 @@ class Nemesis:
         self._later(self._random.uniform(0.5, 4.0), partial(setattr, node, "fork_fault", None))
 
     def _lose_all_histories(self) -> None:
-        """Destroys all histories, so that they must be rebuilt from the logs."""
+        """Deletes every node's history database, so that each must be rebuilt from the logs."""
         for node in self._cluster.nodes.values():
             node.kill_history(loses_file=True)
 
@@ -410,7 +410,7 @@ class Nemesis:
         sequences: list[int | None] = []
 
         def enter(node: SimulatedNode) -> None:
-            # A blocked node would take it later, when the cluster may no longer survive it.
+            # Skip a blocked node: it would submit the command later, when that may no longer be safe.
             if not node.is_blocked:
                 node.run(lambda: sequences.append(hand_in(node, [command])))
 
@@ -459,7 +459,7 @@ class Nemesis:
         return True
 
     def _upgrade(self) -> bool:
-        """One step of a rolling upgrade: the next node gets this release. After the last, the level is raised."""
+        """Does one step of a rolling upgrade: upgrades the next node or, after the last, raises the feature level."""
         nodes = self._cluster.nodes.values()
         node = next((node for node in nodes if node.newest_level < NEWEST_LEVEL), None)
         if node is None:
@@ -472,7 +472,7 @@ class Nemesis:
     # Clocks and helpers.
 
     def _draw_wrong_clocks(self) -> tuple[str, ...]:
-        """Picks the nodes with wrong clocks: in 3 of 4 lives a minority, which must not move log time; else all."""
+        """Picks the nodes whose clocks may jump: all, or in 3 of 4 runs a minority, which must not move log time."""
         member_ids = self._cluster.member_ids
         if self._random.random() < 0.25:
             return member_ids

@@ -1,4 +1,4 @@
-"""Promises of a healthy cluster. A life tries them after its faults have ended."""
+"""The checks that run at the end of a simulation, once the faults have stopped and the cluster is healthy."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ _AnswerT = TypeVar("_AnswerT")
 
 PROBE: Final = CancelAll("probe")
 PENDING_AT_STOP: Final = 36
-"""The number of commands pending at a clean stop. They fit every intake, but not every leader or entry."""
+"""Commands pending at a clean stop: few enough for any node's queue, but too many for some leaders and entries."""
 GAP_S: Final = 90.0
-"""A history must fill a gap within this time. It pauses for a minute after a failed attempt."""
+"""A history database must fill a gap within this time. It pauses for a minute after a failed attempt."""
 
 
 def check_idle(cluster: SimulatedCluster) -> None:
@@ -50,7 +50,7 @@ def _require_accepted(cluster: SimulatedCluster, dots: list[tuple[str, int]], wh
 
 
 def check_histories(cluster: SimulatedCluster) -> None:
-    """Checks that each history has the log's items, and no lasting gap that some node's replay could fill."""
+    """Checks that each history database matches the log, and has no lasting gap that some node's log could fill."""
     deadline, up_to = cluster.scheduler.now + GAP_S, min(node.state.index for node in cluster.members)
     candles_at: dict[int, Candles] = {}
     for node in cluster.members:
@@ -65,12 +65,12 @@ def check_histories(cluster: SimulatedCluster) -> None:
 
 
 def _replay_begins_at(node: SimulatedNode) -> int:
-    """Returns where a replay of the node's files can begin. A damaged disk is ruled out: old snapshots may be bad."""
+    """Returns the index where the node's replay can begin, or MAX_INTEGER if its disk may have bad snapshots."""
     return MAX_INTEGER if node.disk.is_damaged else node.stored().rebuildable_indexes()[-1][0]
 
 
 def _end_of_gaps(cluster: SimulatedCluster, node: SimulatedNode, up_to: int) -> int:
-    """Reads the history as a peer would, and compares it. Returns the last index that it lacks, or 0."""
+    """Compares the node's history database with the log. Returns the last log index that it lacks, or 0."""
     after = end = 0
     found: list[bytes] = []
     while after < up_to:

@@ -1,7 +1,7 @@
-"""FIX clients of a simulated cluster. They heartbeat, lose what they have not read, and change nodes.
+"""FIX clients of a simulated cluster. They send heartbeats, lose unread messages, and reconnect to other nodes.
 
-The checks: a number never has two meanings, each client gets its outbox once and in order, and each request has
-exactly one answer. A node takes no requests from a client that is far behind, and recognizes a resent mass cancel.
+They check that a MsgSeqNum is never reused, that each report arrives once and in order, and that each request gets one
+answer. They also check that a node stops reading from a client that lags, and recognizes a resent mass cancel.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from raftbook.vocabulary.commands import AddInstrument, NewOrder, SessionLogon, 
 from raftbook.vocabulary.types import MAX_INTEGER, SESSIONS_LEVEL, Number, OrderType, SessionType, Side, TimeInForce
 
 IDLE_SESSIONS: Final = 60
-"""The number of idle sessions in a burst. With them, each session's equal share is 32 reports."""
+"""The idle sessions that a burst adds. They shrink each session's share of the stored reports to 32."""
 BURST: Final = 40
 SOCKET_BYTES: Final = 2_000
 POLL_S: Final = 0.02
@@ -42,7 +42,7 @@ _OF_ORDER: Final = ("37", "39", "41", "58", "102")
 
 
 class _Socket:
-    """A connection with its end in a node's process, and the Log (doors/fix/protocol/service.py) of that end."""
+    """The node's end of a simulated FIX connection. It implements `Log` from doors/fix/protocol/service.py."""
 
     def __init__(
         self, cluster: SimulatedCluster, node: SimulatedNode, ticket: int, meanings: dict[int, object], room_bytes: int
@@ -123,7 +123,7 @@ class _Socket:
         if (logon := session.take_logon()) is not None:
             self._logged = self._logged or LoggedSession(session, logon, self, self._ticket, 30.0)
             self._logged.log_on(logon, now)
-        # A real node closes its connections whenever it is cut off. Only one that the log does not name stays so.
+        # A real node disconnects whenever it is cut off. Here only non-members do, since only they stay cut off.
         is_cut_off = not self.node.member.is_ready and self.node not in self._cluster.members
         if self.is_closed or is_cut_off or self.node.member.storage_full:
             session.close("the connection was lost")
@@ -131,7 +131,7 @@ class _Socket:
             self.node.later(POLL_S, self._poll)
 
     def _check_meanings(self, data: bytes) -> None:
-        """Checks that no sequence number has two meanings, even in unread messages."""
+        """Checks that no MsgSeqNum is used for two different messages, even if the client never reads them."""
         for message in _messages(data):
             first, meaning = message.whole(34), _report_in(message, self._cluster)
             self._unanswered -= meaning is not None
@@ -150,9 +150,9 @@ def _report_in(message: Message, cluster: SimulatedCluster) -> Outgoing | None:
 
 
 def _lasting_part(report: Outgoing, cluster: SimulatedCluster) -> Outgoing:
-    """The fields that a resend must repeat.
+    """Returns the report with only the fields that must be identical in a resend.
 
-    An OrderCancelReject finds its order in earlier reports. In a crowded life, these may be gone by then.
+    An OrderCancelReject takes its order's fields from earlier reports. With CROWDED_FIX, these may be gone by then.
     """
     may_lose_order = report.kind == "9" and cluster.settings.closed_orders_kept == CROWDED_ORDERS_KEPT
     left_out = (*_HEADER, *(_OF_ORDER if may_lose_order else ()))
@@ -161,7 +161,7 @@ def _lasting_part(report: Outgoing, cluster: SimulatedCluster) -> Outgoing:
 
 
 class FixClient:
-    """A FIX client that never resets its numbers. Like a FIX engine, it drops early messages and asks for a resend."""
+    """A FIX client that never resets its sequence numbers. On a gap, it drops the message and asks for a resend."""
 
     def __init__(self, cluster: SimulatedCluster, account: str, session_type: SessionType, *, is_crowded: bool) -> None:
         self._is_crowded = is_crowded
@@ -171,12 +171,12 @@ class FixClient:
         self._tickets = count(1)
         self._meanings: dict[int, object] = {}
         self._requests: dict[int, tuple[str, int]] = {}
-        """Text and SendingTime, by MsgSeqNum."""
+        """Maps the MsgSeqNum of each request sent to (message text, SendingTime)."""
         self._answers: Counter[str] = Counter()
         self._next_outgoing = self._next_incoming = 1
         self._socket: _Socket | None = None
         self._answered_at: dict[str, int] = {}
-        """By the name of a mass cancel: the number of its last answer among all reports."""
+        """Maps a mass cancel's ClOrdID to the position of its latest answer in `reports`, counted from 1."""
         self._heard_at = self._sent_at = self._reads_at = 0.0
         self._is_logged_on = self._has_asked = self._is_stopped = self._is_finished = False
 
@@ -266,7 +266,7 @@ class FixClient:
         return has_pools and self._answers.total() == len(self._requests) and self._random.random() < 0.1
 
     def _burst(self, socket: _Socket) -> None:
-        """Adds idle sessions, and rests many orders. Others take these at once, and the client reads late."""
+        """Adds idle sessions, and enters many orders that one later order fills at once. The client may read late."""
         socket.prepare_burst()
         for _ in range(BURST):
             self._ask(f"35=D|55={_BURST_SYMBOL}|54=2|38=1|40=2|44=100|59=1")
@@ -327,7 +327,7 @@ def fix_clients(cluster: SimulatedCluster, mix: Mix) -> list[FixClient]:
 
 
 def finish(cluster: SimulatedCluster, clients: list[FixClient]) -> None:
-    """Checks the clients. Then no connection may be left in the log."""
+    """Runs each FIX client's final checks, then waits until the replicated state shows no session as connected."""
     for client in clients:
         client.finish()
 

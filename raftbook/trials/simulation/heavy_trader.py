@@ -19,9 +19,9 @@ from raftbook.vocabulary.execution import Execution
 from raftbook.vocabulary.types import MAX_INTEGER, MOST_TIPS, NEWEST_LEVEL, Number, OrderType, Side, TimeInForce
 
 MOST_ENTRIES: Final = 40
-"""The longest wait of an honest order in a healthy cluster. The time for its message to the leader does not count."""
+"""The most log entries that another trader's order may wait in a healthy cluster, after reaching the leader."""
 MEAN_PAUSE_S: Final = 15.0
-"""The mean pause between two rounds, while faults happen."""
+"""The mean pause between two of the heavy trader's batches, during the phase with faults."""
 
 _NAME: Final = "heavy"
 _SYMBOL: Final = "PILE"
@@ -29,12 +29,12 @@ _PRICE: Final = 100
 
 
 class HeavyTrader:
-    """Trades in an instrument of its own. Each round is one batch, which alternates with the node's other commands."""
+    """Loads the engine with costly orders in its own instrument. Each round is one batch of commands."""
 
     def __init__(self, cluster: SimulatedCluster) -> None:
         self._cluster = cluster
         self._random = draw = random_of(cluster.seed, _NAME)
-        # The second allowance makes an entry so long that it is cut. The third is more than feature level 5 allowed.
+        # The allowance of 1,600 makes a log entry so costly that it is cut short. 4,500 exceeds feature level 5's cap.
         self._most_orders, self._allowance = draw.choice(
             ((300, 200), (300, 200), (50, 1_600), (50, 1_600), (100, 4_500))
         )
@@ -80,17 +80,17 @@ class HeavyTrader:
         return [instrument, limits, *low, *icebergs, *stops, *plain, blow, CancelAll(_NAME)]
 
     def contest(self) -> int:
-        """Runs a round in a healthy cluster, while others trade at each node. Returns their longest wait in entries.
+        """Runs one heavy batch while others trade at each node. Returns their longest wait, in log entries.
 
-        The replay of the whole log (world/replay.py) checks that no limit of work has changed their results:
-        from feature level 6 on, the oracle has no such limit for a command.
+        The replay of the whole log (world/replay.py) checks that no work limit has changed their results: from feature
+        level 6 on, the reference engine has no work limit for a command.
         """
         cluster = self._cluster
         leader = cluster.settle()
         if leader.state.exchange.feature_level < NEWEST_LEVEL:
             hand_in(leader, [RaiseLevel(NEWEST_LEVEL)])
             cluster.wait(lambda: all(node.state.exchange.feature_level == NEWEST_LEVEL for node in cluster.members))
-        cluster.wait(lambda: bool(cluster.table))  # Nodes that the log does not name are no members from then on.
+        cluster.wait(lambda: bool(cluster.table))  # Wait for the membership table, which decides who is a member.
         cluster.settle()
         host, commands = self._random.choice(cluster.members), self._round()
         last_sequence = host.enter(commands, host.intake.batch_origin) + len(commands) - 1
@@ -106,7 +106,7 @@ class HeavyTrader:
         return max(waits)
 
     def _trade_honestly(self, node: SimulatedNode, is_over: Callable[[], bool], waits: list[int]) -> None:
-        """Enters one order after the other. They trade with each other, below the heavy trader's stops."""
+        """Enters ordinary orders one by one, below the heavy trader's stops, and appends each wait to `waits`."""
         cluster, last_index = self._cluster, MAX_INTEGER
 
         def count_from_now() -> None:
@@ -115,7 +115,7 @@ class HeavyTrader:
 
         if node.leads:
             count_from_now()
-        else:  # A lone voter with a fast disk commits dozens of entries while a message travels.
+        else:  # Allow for the trip to the leader: a single voter can commit dozens of entries meanwhile.
             cluster.scheduler.after(cluster.settings.delay_s[1], count_from_now)
         side = self._random.choice(tuple(Side))
         order = self._order(f"honest-{side.label}", side, 1, _PRICE - 1)

@@ -1,7 +1,7 @@
-"""The life of one simulated cluster, from a seed: it trades, things go wrong, everything heals, and all is checked.
+"""One simulation run (a "life") of a cluster: clients trade, faults happen, all faults heal, and the checks run.
 
-The seed decides the mix of the life (mix.py), when each fault comes, what the clients want, and every
-delay. The same seed gives the same trace, byte for byte.
+The seed decides the run's features (mix.py), the timing of each fault, the clients' commands, and every delay. The same
+seed gives the same trace, byte for byte.
 """
 
 from __future__ import annotations
@@ -28,9 +28,9 @@ from raftbook.vocabulary.types import DAY_NS
 
 DEFAULT_STEPS: Final = 150
 CONVERGENCE_S: Final = 20.0
-"""Within this time after everything has healed, all nodes must have the same state and empty intakes."""
+"""Within this time after all faults have healed, all nodes must have the same state and no queued commands."""
 COMMIT_AGAIN_S: Final = 5.0
-"""Within this time after everything has healed, whatever came before, some order must be executed."""
+"""Within this time after all faults have healed, the cluster must execute a command again."""
 READ_EVERY_STEPS: Final = 4
 PROBE_AGAIN_S: Final = 0.1
 COMMIT_S: Final = 3.0
@@ -40,7 +40,7 @@ PROBE: Final = CancelAll("client-1")
 
 @dataclass(slots=True, kw_only=True)
 class Figures:
-    """Statistics of one or more lives."""
+    """Statistics of one or more simulation runs."""
 
     virtual_s: float = 0.0
     entries: int = 0
@@ -56,28 +56,28 @@ class Figures:
     halts: Counter[str] = field(default_factory=Counter)
     recoveries: Counter[str] = field(default_factory=Counter)
     beyond_help: Counter[str] = field(default_factory=Counter)
-    """By cause, the lives in which an accident lost a command where no node could notice it (accident_checks.py)."""
+    """Counts by cause the runs in which an operator mistake lost a command undetectably (accident_checks.py)."""
     disk_operations: Counter[str] = field(default_factory=Counter)
     commands: Counter[str] = field(default_factory=Counter)
-    """The executed commands by op. A request of a FIX session counts for its command too."""
+    """Counts executed commands by op. A FIX request is counted both as itself and as the command that it wraps."""
     events: Counter[str] = field(default_factory=Counter)
     """The exchange's events by kind, and by reason where there is one."""
 
 
 @dataclass(slots=True, kw_only=True)
 class Outcome(Figures):
-    """One life, and how it ended."""
+    """The result of one simulation run."""
 
     seed: int
     recovery_s: float = 0.0
     convergence_s: float = 0.0
     honest_wait: int = 0
-    """The longest wait of another trader behind the heavy trader, in entries."""
+    """The most log entries for which another trader's order waited behind the heavy trader's batch."""
     trace_digest: str
 
 
 class Life(Protocol):
-    """`live`, or `accidents.live_with_accidents`."""
+    """A function that runs one simulation: `live` or `accidents.live_with_accidents`."""
 
     def __call__(
         self, seed: int, *, steps: int = ..., focus: Focus = ..., story: list[str] | None = ...
@@ -85,10 +85,9 @@ class Life(Protocol):
 
 
 def live(seed: int, *, steps: int = DEFAULT_STEPS, focus: Focus = NO_FOCUS, story: list[str] | None = None) -> Outcome:
-    """One life of a cluster. What happened, in words, is appended to `story`.
+    """Runs one simulation of a cluster, and appends a readable trace to `story`.
 
-    Raises:
-        AssertionError: a promise was broken (InvariantError), or the code's own assertion failed.
+    Raises AssertionError if an invariant is broken (InvariantError), or if an assertion in the product fails.
     """
     mix = draw_mix(seed, focus)
     with SimulatedCluster(seed=seed, settings=mix.settings) as cluster:
@@ -162,7 +161,7 @@ def live(seed: int, *, steps: int = DEFAULT_STEPS, focus: Focus = NO_FOCUS, stor
 
 
 def _act(cluster: SimulatedCluster, nemesis: Nemesis, steps: int, *, has_pre_vote: bool) -> None:
-    """Runs the faults. Only safety is checked meanwhile. Progress is checked later, and needs pre-vote."""
+    """Injects the faults. Only safety is checked meanwhile. Pre-vote is then restored, since progress needs it."""
     if not has_pre_vote:
         cluster.note("the network grants every pre-vote")
         cluster.checks.recoveries["a life runs without pre-vote"] += 1
@@ -172,7 +171,7 @@ def _act(cluster: SimulatedCluster, nemesis: Nemesis, steps: int, *, has_pre_vot
 
 
 def _live_for_months(cluster: SimulatedCluster, nemesis: Nemesis, clients: list[SimulatedClient], steps: int) -> None:
-    """Skips weeks between periods of trading and faults. Afterwards, no book may be overdue for the archive."""
+    """Skips weeks between periods of trading and faults, then waits until all due instruments are archived."""
     for client in clients:
         client.start()
     for _ in range(3):
@@ -191,7 +190,7 @@ def _live_for_months(cluster: SimulatedCluster, nemesis: Nemesis, clients: list[
 
 
 def _let_stamps_expire(cluster: SimulatedCluster, clients: list[SimulatedClient]) -> None:
-    """A node that is cut off takes copies of requests. Their stamps expire before they reach the leader."""
+    """Resends requests to a cut-off node, and skips days, so their deduplication stamps expire before it rejoins."""
     leader = cluster.settle()
     if len(leader.raft.voters) < 3:
         return
@@ -207,7 +206,7 @@ def _let_stamps_expire(cluster: SimulatedCluster, clients: list[SimulatedClient]
 
 
 def recover(cluster: SimulatedCluster, clients: list[SimulatedClient]) -> tuple[float, float]:
-    """Returns the times until an order is executed again, and until all nodes are idle with the same state."""
+    """Waits for recovery. Returns the seconds until a command executes, and until all nodes are idle and equal."""
     healed_at, executed_before = cluster.scheduler.now, len(cluster.checks.executed)
     for node in cluster.running:
         _probe(cluster, node)
@@ -218,12 +217,12 @@ def recover(cluster: SimulatedCluster, clients: list[SimulatedClient]) -> tuple[
         is_idle = cluster.is_healthy and all(client.is_idle for client in clients)
         return is_idle and not any(_knows_full_disk(cluster, node) or node.has_work_left for node in cluster.members)
 
-    # Some lives give a leader less room than its peers hold, which no configuration can. It takes the rest in rounds.
+    # Allow time for resends: in some runs the leader's queue is smaller than its peers' (impossible in production).
     rounds = sum(len(node.member.intake) for node in cluster.running) // cluster.settings.intake.peer_max_items
     cluster.wait(is_at_rest, timeout_s=CONVERGENCE_S + rounds * (SPREAD_AFTER_S + REPEAT_AFTER_S) + _appends_s(cluster))
     converged_at = cluster.scheduler.now
     for node in cluster.members:
-        # What is entered at this node is executed on all nodes soon.
+        # A command submitted at any member must soon be executed on all members.
         sequence, origin = hand_in(node, [PROBE]), node.member.origin
         assert sequence is not None
         cluster.wait(partial(_have_executed, cluster, origin, sequence), timeout_s=COMMIT_S)
@@ -232,8 +231,8 @@ def recover(cluster: SimulatedCluster, clients: list[SimulatedClient]) -> tuple[
 
 
 def _appends_s(cluster: SimulatedCluster) -> float:
-    """The time that tiny appends need for the node that lags most. An observer gets one append a round trip."""
-    # Not only the members: the command that adds a node may still be under way.
+    """Returns the time that the slowest node needs to catch up at one append per round trip, as an observer does."""
+    # Include non-members: the command that adds a node may still be in flight.
     settings, applied = cluster.settings, min(node.state.index for node in cluster.running)
     lacking_bytes = sum(len(one.entry or b"") for index, one in cluster.checks.decided.items() if index > applied)
     appends = 2 * lacking_bytes // settings.raft.append_limit_bytes  # On average, an append is at least half full.
@@ -257,7 +256,7 @@ def _have_executed(cluster: SimulatedCluster, origin: str, sequence: int) -> boo
 
 
 def _probe(cluster: SimulatedCluster, node: SimulatedNode) -> None:
-    """Enters an order, again and again while it is refused. A node notices late that its disk has room again."""
+    """Submits a probe command, and retries while it is refused. A node notices late that its disk has room again."""
 
     def enter() -> None:
         if hand_in(node, [PROBE]) is None:

@@ -14,11 +14,11 @@ _ONE: Final = Number(1, 0)
 _ODD: Final = commands.AddInstrument("ODD", 2, 1, Number(5, 2), _ONE, max_notional=Number(1_000, 0))
 """An instrument whose tick and lot are larger than one unit of their last decimal place."""
 _CONTRACTS: Final = ("POWER-1", "POWER-2", "POWER-3")
-"""The first contracts of venue_workload.py."""
+"""The first contract symbols that venue_workload.py creates."""
 
 
 def mistake(draw: Random, account: str, name: str) -> Command:
-    """Returns a random command of this kind. `name` is an unused client order id or reference of the account."""
+    """Returns a random command, most often an invalid one. `name` is an unused client order id or reference."""
     order = NewOrder(_ODD.symbol, account, name, draw.choice(tuple(Side)), OrderType.LIMIT, TimeInForce.GTC, _ONE, _ONE)
     key_id = f"key{draw.randrange(2):05}"
     key = commands.CreateKey(key_id, account, Role.ADMIN, ("*",), key_id.rjust(42, "A") + "A")

@@ -1,6 +1,6 @@
-"""Draws the features, faults and sizes of a life from its seed. The number of a seed means nothing.
+"""Draws the features, faults and sizes of one simulation run from its seed. The seed's value has no other meaning.
 
-Each life has only some of them, since one feature or fault can hide a bug that another one shows (Groce and
+Each run gets only some of the features and faults, since one of them can hide a bug that another would show (Groce and
 others, "Swarm testing", 2012).
 """
 
@@ -23,37 +23,37 @@ NEVER: Final = 10**9
 CROWDED_ORDERS_KEPT: Final = 20
 FEW_REPORTS_KEPT: Final = 30
 NO_PRE_VOTE_SHARE: Final = 1 / 3
-"""The share of lives without pre-vote, which keeps most bad candidates from the real vote and so hides its faults."""
+"""The share of runs without pre-vote. Pre-vote stops most bad candidates early, hiding bugs in the real vote."""
 
 
 class Feature(StrEnum):
-    """What the clients of a life do, besides entering, replacing and canceling orders."""
+    """An optional part of a simulation run's workload, on top of entering, replacing and canceling orders."""
 
     MONEY = auto()
     LISTS = auto()
-    """Lists and conditional orders, which bring money too."""
+    """Order lists and conditional orders. These also use instruments with balances."""
     VENUE = auto()
     """Schedules and contracts."""
     ACCOUNT_LIMITS = auto()
     MISTAKES = auto()
-    """Commands that are refused, and rare ones such as those about keys."""
+    """Invalid commands, and rare ones such as creating and revoking API keys."""
     FIX = auto()
     CROWDED_FIX = auto()
-    """With FIX: small limits on reports, many idle sessions, bursts, and late readers."""
+    """FIX under pressure: few stored reports, many idle sessions, bursts, and clients that read late."""
     HEAVY_TRADER = auto()
     INSTANCE = auto()
     ADJUSTMENTS = auto()
     """Questions, corrections, dividends and limits on positions."""
     MONTHS = auto()
-    """The life goes on for some months, so that ended instruments are archived."""
+    """The run skips ahead by some months, so that ended instruments are archived."""
 
 
 SHARES: Final = dict.fromkeys(Feature, 0.5) | {Feature.HEAVY_TRADER: 0.2}
-"""The share of lives that have each feature. A heavy trader takes the most time."""
+"""The share of runs that have each feature. HEAVY_TRADER is rarer because it takes the most time."""
 
 
 class Mix(NamedTuple):
-    """The choices for one life. `exotic_share` is as in OrderFlow. Without `faults`, the seed draws them."""
+    """The choices for one run. `exotic_share` is the share of unusual commands. `faults=None` means random."""
 
     settings: ClusterSettings
     features: frozenset[Feature]
@@ -63,7 +63,7 @@ class Mix(NamedTuple):
 
 
 class Focus(NamedTuple):
-    """Narrows what seeds draw, to reach one thing sooner. None leaves the choice to the seed."""
+    """Fixes some of a run's random choices, to reach a certain case sooner. None leaves a choice to the seed."""
 
     member_count: int | None = None
     features: tuple[Feature, ...] | None = None
@@ -103,7 +103,7 @@ def draw_mix(seed: int, focus: Focus = NO_FOCUS) -> Mix:
 
 
 def _draw_speeds(draw: Random, settings: ClusterSettings) -> ClusterSettings:
-    """Draws delays, from those within a rack to those around the world. Some clusters get slow disks or histories."""
+    """Draws network delays, from in-rack to worldwide. Some clusters also get slow disks or history databases."""
     delay_s = draw.choices(((0.00005, 0.0002), settings.delay_s, (0.01, 0.02), (0.05, 0.07)), (2, 5, 2, 1))[0]
     sync_s = draw.choices((settings.sync_s, (0.01, 0.04)), (5, 1))[0]
     if max(delay_s[0], sync_s[0]) >= 0.01:  # With tiny entries, such a cluster would be too slow for its clients.
@@ -112,7 +112,7 @@ def _draw_speeds(draw: Random, settings: ClusterSettings) -> ClusterSettings:
 
 
 def _draw_cluster(draw: Random, count: int, earlier_level: int) -> ClusterSettings:
-    """Draws the cluster's settings. Some begin with the first release on one or all nodes, some at level 5 or later."""
+    """Draws cluster settings. Some clusters begin with older releases, at feature level 1 or at `earlier_level`."""
     beginnings = ((0, 1), (1, 1), (count, 1), (count, earlier_level))
     earlier_releases, earlier_level = draw.choices(beginnings, (9, 1, 1, 2))[0]
     return ClusterSettings(
@@ -120,7 +120,7 @@ def _draw_cluster(draw: Random, count: int, earlier_level: int) -> ClusterSettin
         raft=RaftSettings(
             append_limit_bytes=draw.choice((600, 1 << 20)),
             window_bytes=draw.choice((2_000, 8 << 20)),
-            # Nothing takes any time here, so a slice is one entry or all of them.
+            # Applying takes no virtual time, so a time slice covers either one entry or all of them.
             apply_slice_s=draw.choice((0.0, 0.005)),
         ),
         snapshot_entries=draw.choice((20, 100, NEVER)),
@@ -148,8 +148,8 @@ def _draw_cluster(draw: Random, count: int, earlier_level: int) -> ClusterSettin
 def draw_writing(draw: Random, settings: ClusterSettings) -> ClusterSettings:
     """Draws the settings with which the nodes write their logs.
 
-    In a third of the lives, they do as earlier releases: they write no zeros, and no commit notice waits. In half of
-    the others, the disks are so fast that a node's loop writes small batches itself.
+    A third of the runs behave like earlier releases: no zero-filled preallocation, and no delay of commit notices. In
+    half of the other runs, the disks are so fast that a node's event loop writes small batches itself.
     """
     if draw.random() < 1 / 3:
         return settings._replace(raft=settings.raft._replace(notice_wait_s=0.0))

@@ -1,4 +1,4 @@
-"""Reports which commands, refusals, events and recoveries a campaign has reached, and which it has missed."""
+"""Reports a simulation campaign's coverage: the commands, refusals, events and recoveries it reached or missed."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _REFUSALS_OF_ORDERS: Final = ("order_rejected", "list_rejected", "cancel_rejecte
 
 
 def never_seen(figures: Figures) -> dict[str, list[str]]:
-    """The commands, reasons, events and recoveries that exist, but that none of these lives had."""
+    """Returns the commands, refusal reasons, events and recoveries that none of these simulation runs produced."""
     told = {word for name in figures.events for word in (name, *name.split(": "))}
     return {
         "commands": [op for op in (*COMMANDS, *SESSION_COMMANDS) if not figures.commands[op]],
@@ -45,7 +45,7 @@ def never_seen(figures: Figures) -> dict[str, list[str]]:
 
 
 def refused_shares(figures: Figures) -> dict[str, float]:
-    """How often each reason has refused an order, list, cancel or replace, per new order or list. The largest first."""
+    """Returns {reason: refusals of orders, lists, cancels and replaces per new order or list}, largest first."""
     refused: Counter[str] = Counter()
     for name, times in figures.events.items():
         kind, _, reason = name.partition(": ")

@@ -1,7 +1,7 @@
-"""A client that makes linearizable reads at any node, also at one that is cut off or has just started.
+"""A simulated client that makes linearizable reads at any node, even one that is cut off or has just started.
 
-A read must show all that any client was told before the read began: each report, and each earlier read. A state is
-known by its log index, since invariants.py checks that all nodes have the same state there.
+A read must reflect every report and read that any client got before the read began. Comparing log indexes is enough,
+since invariants.py checks that all nodes have the same state at the same index.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ class Reader:
         self._random = random_of(cluster.seed, "reader")
         self._is_stopped = False
         self._told_index = 0
-        """The highest log index in a report or a read."""
+        """The highest log index that any client has seen in a report or a read."""
         self._answers_seen = 0
 
     def start(self) -> None:

@@ -1,7 +1,7 @@
-"""Checks that the simulator finds faults: one remedy at a time is switched off, and some seed must then show the fault.
+"""Mutation tests for the simulator: one safeguard (a "remedy") at a time is disabled, and some seed must then fail.
 
-To switch a remedy off, a faulty function takes its place in the objects that production uses. Each remedy names the
-faults and features that show it soonest, and the search finds a seed by itself. DESIGN.md in this folder has the table.
+A remedy is disabled by patching a faulty function into the production code. Each remedy names the faults and features
+that expose it soonest, and the search finds a seed by itself. DESIGN.md in this folder lists the remedies.
 """
 
 from __future__ import annotations
@@ -61,15 +61,18 @@ REMEDY_STEPS: Final = 150
 MAX_SEEDS: Final = 300
 
 PYSYNCOBJ: Final = "PySyncObj"
-"""Marks a remedy for a bug of PySyncObj; replication/PYSYNCOBJ.md lists these bugs."""
+"""Marks a safeguard against a bug of PySyncObj; replication/PYSYNCOBJ.md lists these bugs."""
 OWN: Final = "own"
-"""Marks a remedy for something that raftbook itself must get right."""
+"""Marks a safeguard for raftbook's own logic."""
 ACCIDENT: Final = "accident"
-"""Marks a remedy for an operator's mistake. Only lives with accidents need it."""
+"""Marks a safeguard against an operator's mistake. Only the runs of accidents.py need it."""
 
 
 class Remedy(NamedTuple):
-    """A safeguard. To switch it off, `fault` replaces `owner.attribute`. `besides` would hide that, so it goes too."""
+    """A safeguard in the production code. Setting `owner.attribute` to `fault` disables it.
+
+    `besides` is a second safeguard that would mask the bug, so it is disabled too.
+    """
 
     name: str
     source: str
@@ -84,12 +87,12 @@ class Remedy(NamedTuple):
 
     @property
     def life(self) -> Life:
-        """The kind of life that needs it."""
+        """The simulation function that exercises this safeguard."""
         return live_with_accidents if self.source == ACCIDENT else live
 
 
 class Finding(NamedTuple):
-    """The first seed that shows the fault, and the simulator's message. `seed` is None if none of `tried` did."""
+    """The first seed that fails without a safeguard, and its error. `seed` is None if all `tried` seeds passed."""
 
     remedy: Remedy
     seed: int | None
@@ -99,7 +102,7 @@ class Finding(NamedTuple):
 
 @contextmanager
 def without(remedy: Remedy) -> Iterator[None]:
-    """Switches the remedy off in the whole process, until the block ends."""
+    """Disables the safeguard in the whole process, until the block ends."""
     present = vars(remedy.owner)[remedy.attribute]
     with nullcontext() if remedy.besides is None else without(remedy.besides):
         setattr(remedy.owner, remedy.attribute, remedy.fault)
@@ -110,7 +113,7 @@ def without(remedy: Remedy) -> Iterator[None]:
 
 
 def shows(remedy: Remedy, seed: int) -> str | None:
-    """Returns the failure of this seed without the remedy, or None."""
+    """Runs this seed with the safeguard disabled. Returns the failure's message, or None if the run passes."""
     with without(remedy):
         try:
             remedy.life(seed, steps=REMEDY_STEPS, focus=remedy.focus)
@@ -120,10 +123,9 @@ def shows(remedy: Remedy, seed: int) -> str | None:
 
 
 def find(remedy: Remedy, max_seeds: int = MAX_SEEDS, *, hint: int = 1) -> Finding:
-    """Tries the seed `hint`, and then those from 1 on.
+    """Searches for a seed that fails without the safeguard. Tries `hint` first, then 1 to `max_seeds`.
 
-    Raises:
-        AssertionError: the life that was found also fails with the remedy.
+    Raises AssertionError if that seed also fails with the safeguard enabled.
     """
     for tried, seed in enumerate(dict.fromkeys((hint, *range(1, max_seeds + 1))), 1):
         words = shows(remedy, seed)
@@ -134,9 +136,9 @@ def find(remedy: Remedy, max_seeds: int = MAX_SEEDS, *, hint: int = 1) -> Findin
 
 
 def find_all(processes: int, on_finding: Callable[[Finding], None]) -> list[Finding]:
-    """One finding for each of REMEDIES, in their order; `on_finding` is called with each."""
+    """Runs `find` for each safeguard in REMEDIES. Returns the findings in order, and passes each to `on_finding`."""
     findings: list[Finding] = []
-    # Spawned, so that each process starts with all remedies switched on.
+    # Spawn instead of fork, so that each process starts with all safeguards enabled.
     with spawning() as context, ProcessPoolExecutor(processes, mp_context=context) as pool:
         for remedy, found in zip(REMEDIES, pool.map(_find_numbered, range(len(REMEDIES))), strict=True):
             findings.append(Finding(remedy, *found))
@@ -149,7 +151,7 @@ def _find_numbered(number: int) -> tuple[int | None, int, str]:
 
 
 def as_markdown(findings: Sequence[Finding]) -> str:
-    """Returns the table of DESIGN.md. It names no seeds, since each change of the workload makes them untrue."""
+    """Returns the table of safeguards for DESIGN.md. It omits the seeds, which change whenever the workload does."""
     lines = ["| without this remedy | against |", "|---|---|"]
     for finding in findings:
         remedy = finding.remedy
@@ -158,7 +160,7 @@ def as_markdown(findings: Sequence[Finding]) -> str:
     return "\n".join(lines) + "\n"
 
 
-# The remedies, each with the fault that replaces it.
+# The safeguards. Each function below is a deliberately faulty replacement, and its docstring describes the bug.
 
 REMEDIES: Final[list[Remedy]] = []
 
@@ -166,7 +168,10 @@ REMEDIES: Final[list[Remedy]] = []
 def _remedy(
     name: str, source: str, owner: Any, attribute: str, besides: Remedy | None = None
 ) -> Callable[[Callable[..., Any]], Remedy]:
-    """Makes a Remedy of a faulty function, whose first argument is the original. Only named remedies are listed."""
+    """Returns a decorator that makes a Remedy from a faulty function, which gets the original as its first argument.
+
+    The Remedy is added to REMEDIES unless `name` is empty.
+    """
     present = vars(owner)[attribute]
 
     def register(fault: Callable[..., Any]) -> Remedy:
@@ -184,7 +189,7 @@ def _remedy(
 
 @_remedy("only a conflict truncates", PYSYNCOBJ, Comparison, "review_append")
 def _truncating_review(review_append: Any, comparison: Comparison, *arguments: Any) -> Any:
-    """Passes everything on, so the core cuts the log after `previous` even without a conflict."""
+    """Bug: treats all entries as new, so the log is truncated after `previous` even without a conflict."""
     review = review_append(comparison, *arguments)
     previous, _, entries = arguments
     if not isinstance(review, Verified) or previous[0] < comparison._log.base_index:
@@ -195,7 +200,7 @@ def _truncating_review(review_append: Any, comparison: Comparison, *arguments: A
 
 @_remedy("nothing is committed that was not compared", PYSYNCOBJ, Comparison, "review_append")
 def _committing_review(review_append: Any, comparison: Comparison, *arguments: Any) -> Any:
-    """Accepts the leader's commit index even for entries that were not compared."""
+    """Bug: accepts the leader's commit index even for entries that were not compared with the leader's."""
     review = review_append(comparison, *arguments)
     _, leader_commit_index, _ = arguments
     if not isinstance(review, Verified):
@@ -206,7 +211,7 @@ def _committing_review(review_append: Any, comparison: Comparison, *arguments: A
 
 @_remedy("no more is acknowledged than was compared", PYSYNCOBJ, FollowerSide, "_answer_append")
 def _boastful_answer(answer: Any, node: FollowerSide, peer: str, index: int, next_index: int, *, success: bool) -> None:
-    """Acknowledges the whole log."""
+    """Bug: acknowledges the follower's whole log, not only the entries compared with the leader's."""
     index = max(index, node._journal.last_index) if success else index
     answer(node, peer, index, next_index, success=success)
 
@@ -224,7 +229,7 @@ def _match_without_own_disk(_: Any, replicator: Replicator, peer: str) -> int:
 
 @_remedy("the leader's own disk counts", PYSYNCOBJ, RaftCore, "durable_commit_index", _match_without_own_disk)
 def _commit_in_memory(_: Any, core: RaftCore) -> int:
-    """The leader counts itself among those that have an entry, before its disk has it."""
+    """Bug: the leader counts itself toward an entry's majority before the entry is on its disk."""
     return core.commit_index if core.role == LEADER else min(core.commit_index, core._journal.durable_index)
 
 
@@ -244,7 +249,7 @@ _remedy("damage is no torn tail", PYSYNCOBJ, SegmentReader, "contradiction")(lam
 
 @_remedy("the log is compacted only after a durable snapshot", PYSYNCOBJ, NodeSnapshots, "review")
 def _compact_first(review: Any, snapshots: NodeSnapshots) -> None:
-    """Compacts the log before its snapshot is on disk."""
+    """Bug: compacts the log before the snapshot is on disk."""
     if (child := snapshots.writer._child) is not None:
         snapshots.log_writer.compact(snapshots.member.snapshot_written(child.index))
     review(snapshots)
@@ -252,14 +257,14 @@ def _compact_first(review: Any, snapshots: NodeSnapshots) -> None:
 
 @_remedy("data that no record confirms is written again", PYSYNCOBJ, write_ahead_log, "rewrite_segment")
 def _trusting_rewrite(_: Any, disk: Any, image: LogImage) -> None:
-    """Assumes that all readable data is durable."""
+    """Bug: assumes that all readable log data is durable."""
     disk.truncate(segment_name(image.number), image.size_bytes)
     image.is_vouched_for = True
 
 
 @_remedy("a failed sync ends the process", PYSYNCOBJ, WriteAheadLog, "_sync")
 def _sync_that_forgives(sync: Any, *arguments: Any) -> None:
-    """A failed sync is tried again, and the second time it succeeds."""
+    """Bug: retries a failed sync and carries on, although the data may be lost."""
     try:
         sync(*arguments)
     except StorageError:
@@ -276,19 +281,19 @@ def _campaign_at_once(_: Any, node: VoterSide) -> None:
 
 @_remedy("a cut-off leader steps down", PYSYNCOBJ, RaftCore, "__init__")
 def _stubborn_core(begin: Any, core: RaftCore, **arguments: Any) -> None:
-    """A leader stays the leader, even if nobody answers."""
+    """Bug: a leader never steps down, even if no peer responds."""
     begin(core, **{**arguments, "settings": arguments["settings"]._replace(fallback_timeout_s=1e9)})
 
 
 @_remedy("a vote needs an up-to-date log", OWN, RaftCore, "vote_requested")
 def _vote_for_any_log(vote_requested: Any, core: RaftCore, peer: str, term: int, last_index: int, _: int) -> None:
-    """Uses the candidate's current term as the term of its last entry."""
+    """Bug: uses the candidate's current term as the term of its last entry."""
     vote_requested(core, peer, term, last_index, term)
 
 
 @_remedy("a linearizable read goes through the log", OWN, Submissions, "barrier")
 async def _local_read(barrier: Any, submissions: Submissions, *, timeout_s: float) -> None:
-    """A node that knows a leader answers from its own state."""
+    """Bug: a node that knows a leader serves a linearizable read from its local state."""
     if submissions._member.raft.leader is None:
         await barrier(submissions, timeout_s=timeout_s)
 
@@ -306,20 +311,20 @@ def _always_voter(begin: Any, standing: Standing, founders: Voters, **arguments:
 def _repeated_origin(
     begin: Any, folder: StorageFolder, disk: Any, cluster: str, node_id: str, *rest: Any, **more: Any
 ) -> None:
-    """Every start of a node numbers its submissions from 1 on, under one name."""
+    """Bug: every start of a node reuses the same origin, so submission ids (origin, sequence) repeat."""
     begin(folder, disk, cluster, node_id, *rest, **more)
     folder.origin = f"{node_id}.1"
 
 
 @_remedy("a leader proposes when it has applied what it found", OWN, LeaderSide, "ready_to_propose")
 def _leads_and_means_to_stay(_: Any, node: LeaderSide) -> bool:
-    """Lets a new leader propose at once, before it knows which of its entries have been executed."""
+    """Bug: a new leader proposes at once, before it knows which of its entries have been executed."""
     return node._leads and node._core.noop_index is not None and not node.is_transferring
 
 
 @_remedy("a dot that such a leader repeats is executed once", OWN, Exchange, "execute", _leads_and_means_to_stay)
 def _execute_everything(execute: Any, exchange: Exchange, log_index: int, raw_entry: bytes) -> Any:
-    """Executes every command in the log, including duplicates."""
+    """Bug: executes every command in the log, including duplicates."""
     before = dict(exchange.watermarks)
     _, runs = split_entry(raw_entry) or (0, ())
     for run in runs:
@@ -332,7 +337,7 @@ def _execute_everything(execute: Any, exchange: Exchange, log_index: int, raw_en
 
 @_remedy("a client order id is one order", OWN, order_commands, "_repeated_order")
 def _another_order(_: Any, state: Any, request: EngineRequest, _known: Any) -> Any:
-    """Enters a repeated order as a new one."""
+    """Bug: enters a resent order as a new order."""
     request.client_order_id += b"-again"
     name, registry = request.client_order_id, state.registry
     request.known_order = registry.find(request.account, name.decode()) or registry.closed.find(request.account, name)
@@ -347,7 +352,7 @@ _remedy("what is not executed is sent again", OWN, Gossip, "review")(lambda *_: 
 
 @_remedy("origins alternate", OWN, Sequencer, "pack")
 def _last_origin_first(pack: Any, sequencer: Sequencer, intake: Any, in_flight: int) -> Any:
-    """The origin of a batch comes first in every entry."""
+    """Bug: bulk submissions come first in every log entry, instead of taking turns with other commands."""
     sequencer._next_origin = next((origin for origin in intake.origins() if origin.endswith("-batch")), "")
     return pack(sequencer, intake, in_flight)
 
@@ -363,14 +368,14 @@ def _propose_any(_: Any, node: LeaderSide, voters: Voters) -> int:
 
 @_remedy("the voters change one by one", OWN, proposer, "next_step", _propose_any)
 def _all_at_once(next_step: Any, leader: str, voters: Voters, wanted: Sequence[str], followers: Any) -> VoterStep:
-    """Makes all changes of the voters in one entry."""
+    """Bug: makes all changes to the set of voters in one entry."""
     step: VoterStep = next_step(leader, voters, wanted, followers)
     return step if step.voters is None else VoterStep(tuple(sorted({*wanted, leader})))
 
 
 @_remedy("a node gets its vote last", OWN, proposer, "next_step")
 def _vote_first(next_step: Any, leader: str, voters: Voters, wanted: Sequence[str], _followers: Any) -> Any:
-    """Gives a node its vote at once, however far its log is behind."""
+    """Bug: promotes a node to voter at once, however far its log is behind."""
     able = Follower(answers=True, is_trusted=True, missing_entries=0)
     return next_step(leader, voters, wanted, dict.fromkeys({*voters, *wanted}, able))
 
@@ -389,7 +394,7 @@ def _missed_wake_up(on_received: Any, loop: NodeLoop, message: Any) -> None:
 
 @_remedy("the loop hears of a batch after its sync", OWN, LogWriter, "_write")
 def _told_before_sync(write: Any, writer: LogWriter, batch: Any) -> None:
-    """The sync is the thread's next piece of work, so the node acknowledges the batch before it."""
+    """Bug: defers the sync to the writer thread's next job, so the node acknowledges unsynced entries."""
     writer._calls.append(writer.wal._sync)
     with without(_no_sync):
         write(writer, batch)
@@ -443,7 +448,7 @@ def _greets_only_empty_peers(greeted: Any, standing: Standing, peer: str, *, pee
 
 @_remedy("the commands are compared, not only their terms", ACCIDENT, Comparison, "review_append")
 def _believing_review(review_append: Any, comparison: Comparison, previous: tuple[int, int], *rest: Any) -> Any:
-    """Assumes, as plain Raft does, that two logs with the same term at an index are equal up to there."""
+    """Bug: assumes, as plain Raft does, that two logs with the same term at an index are equal up to there."""
     log = comparison._log
     if log.term_at(previous[0]) == previous[1]:
         comparison.index = max(comparison.index, previous[0])
@@ -453,7 +458,7 @@ def _believing_review(review_append: Any, comparison: Comparison, previous: tupl
 
 @_remedy("a leader has to reach what is committed", ACCIDENT, Comparison, "__init__")
 def _any_length(begin: Any, comparison: Comparison, *arguments: Any) -> None:
-    """Confirms entries that a snapshot covers, even those of another cluster."""
+    """Bug: confirms any entries that a snapshot covers, even those of another cluster."""
     begin(comparison, *arguments)
     comparison._has_seen_end = True
 
@@ -467,7 +472,6 @@ _remedy("an old copy has no vote", ACCIDENT, RaftNode, "reminded")(lambda *_: No
 
 
 def _focus(*faults: str, features: tuple[Feature, ...] = (), member_count: int = 3) -> Focus:
-    """Returns a Focus. If no faults are named, the seed draws them."""
     return Focus(member_count, features, faults or None)
 
 
@@ -512,5 +516,5 @@ _FOCUS: Final = {
     "a snapshot has to continue the state": _focus("found a second cluster"),
     "an old copy has no vote": _focus("start from an old copy"),
 }
-"""The lives that show each remedy's fault soonest, by the name of the remedy."""
+"""Maps a safeguard's name to the faults and features that expose its absence soonest."""
 assert _FOCUS.keys() <= {remedy.name for remedy in REMEDIES}

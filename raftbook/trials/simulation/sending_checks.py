@@ -1,4 +1,4 @@
-"""Compares what a client's sender has told its caller with what the log did to each copy of its commands."""
+"""Checks the results that the client library returned against what the log did with each copy of a command."""
 
 from __future__ import annotations
 
@@ -17,27 +17,27 @@ from raftbook.vocabulary.stamps import Stamp
 
 
 class Traced(Outgoing):
-    """A command, with the facts that its sender cannot know."""
+    """An outgoing command, plus what the simulator saw the nodes do with it. The client cannot see those fields."""
 
     def __init__(self, name: str, command: Command, valid_for_s: float | None = None) -> None:
         is_timed = valid_for_s is not None and command.not_after is None
         super().__init__(command_to_json(command) | ({"valid_for_s": valid_for_s} if is_timed else {}))
         self.name, self.command = name, command
         self.taken: dict[tuple[str, int], Stamp | None] = {}
-        """The stamp of each copy that a node took, by origin and sequence."""
+        """Maps (origin, sequence) of each copy that a node took to that copy's deduplication stamp, if any."""
         self.was_left_out = False
-        """Whether a door has refused a copy without a stamp, and gone on with the rest of its request."""
+        """Whether a node's API refused an unstamped copy of this command, but took the rest of the request."""
 
 
 class Call(NamedTuple):
-    """The commands of one sender, in the caller's order. A session has no `mode`."""
+    """The commands of one client call or session, in the caller's order. `mode` is None for a session."""
 
     mode: Mode | None
     commands: Sequence[Traced]
 
 
 class _Run(NamedTuple):
-    """A copy that was executed, and its place among all commands of the log."""
+    """One execution of a command. `place` is its position in execution order, and `dot` is (origin, sequence)."""
 
     place: int
     dot: tuple[str, int]
@@ -45,7 +45,7 @@ class _Run(NamedTuple):
 
 
 def check_calls(checks: Invariants, calls: Sequence[Call]) -> None:
-    """Checks the calls of one client, which followed each other. Raises InvariantError."""
+    """Checks one client's successive calls for duplicates, wrong results and reordering. Raises InvariantError."""
     places = {dot: place for place, dot in enumerate(checks.executed) if dot not in checks.skipped}
     last_places: dict[int, int] = {}
     for call in calls:
@@ -82,13 +82,13 @@ def _check_answer(one: Traced, dots: list[tuple[str, int]]) -> None:
 
 
 def _has_restarted(earlier: Traced, later: _Run) -> bool:
-    """Whether a node has restarted between two requests. Without stamps, a sender learns that too late."""
+    """Returns whether a node restarted between two requests. Without stamps, the client notices that too late."""
     origin, pending_at = later.dot[0], [origin for origin, _ in earlier.copies]
     return origin not in pending_at and any(one.partition(".")[0] == origin.partition(".")[0] for one in pending_at)
 
 
 def _check_order(checks: Invariants, call: Call, firsts: Mapping[Traced, _Run]) -> None:
-    """Checks that nothing overtakes a command that its caller waits for, and that a stamped batch has no holes."""
+    """Checks that no command overtakes an earlier one that got a report, and that a stamped batch skips none."""
     for earlier, later in combinations(firsts, 2):
         keeps_order = call.mode and not earlier.was_left_out and not _has_restarted(earlier, firsts[later])
         is_promised = firsts[earlier].stamp or firsts[later].stamp or keeps_order

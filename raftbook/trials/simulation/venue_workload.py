@@ -1,4 +1,4 @@
-"""Order flow of a venue that runs itself: schedules whose phases last for seconds, and one contract after the other.
+"""Generates order flow with trading schedules, whose phases last seconds, and contracts that settle one by one.
 
 All flows use the same symbols, so their accounts trade with each other.
 """
@@ -15,12 +15,12 @@ from raftbook.vocabulary.fields import Offset, Phase
 from raftbook.vocabulary.types import DAY_S, SECOND_NS, ListType, Number, Side, TimeInForce, TradingStatus
 
 PLAIN_SYMBOL: Final = "ACME"
-"""An instrument without money. It gets schedules too, but never ends."""
+"""An instrument without balances. Its schedules never have an end time."""
 FLOOR_TICKS: Final = -60
 CAP_TICKS: Final = 40
 """The contracts' cap, in ticks. Orders cluster around the price 0, and a few are beyond the floor or the cap."""
 FIRST_DEPOSIT: Final = Number(600, 0)
-"""Enough for a few orders."""
+"""Each account's initial deposit, which pays for a few orders."""
 
 
 class VenueFlow(OrderFlow):
@@ -93,7 +93,7 @@ class VenueFlow(OrderFlow):
             yield self._schedule(symbol)
 
     def _settle(self, statuses: Mapping[str, TradingStatus]) -> Iterator[Command]:
-        """Settles the contract, and adds the next. Flows may disagree about the result, and some enter it too early."""
+        """Yields commands that settle the contract and add the next. Some come too early or disagree on the price."""
         symbol = self._market.symbol
         if self._random.random() < 0.2:
             yield commands.Settle(symbol, Number(0, 0))
@@ -102,7 +102,7 @@ class VenueFlow(OrderFlow):
         yield from self._add_contract(statuses)
 
     def _schedule(self, symbol: str) -> SetSchedule:
-        """A few short phases from now on, and trading for the rest of the day. Local time jumps meanwhile."""
+        """Returns a schedule with a few short phases from now, then trading. Its UTC offset changes during them."""
         draw, now_s = self._random, self._now() // SECOND_NS
         offset_s = draw.choice((-5, 0, 1)) * 3_600
         offsets = (Offset(0, offset_s), Offset(now_s + draw.randint(1, 4), offset_s + draw.choice((-2, 2, 3_600))))

@@ -1,22 +1,19 @@
-"""Generated order flow: endless, repeatable, and shaped like a real market's.
+"""Generates order flow that is endless, repeatable, and shaped like a real market's.
 
-What it takes from the order flow of real limit order books (Cont, Stoikov and Talreja, "A stochastic model
-for order book dynamics", 2010; Bouchaud, Mézard and Potters, "Statistical properties of stock order
-books", 2002):
+It copies these traits of real limit order books (Cont, Stoikov and Talreja, "A stochastic model for order book
+dynamics", 2010; Bouchaud, Mézard and Potters, "Statistical properties of stock order books", 2002):
 
-- limit orders cluster near the best prices and thin out with the distance from a drifting middle;
-- four commands in ten are cancels, and mostly of young orders;
+- limit orders cluster near the best prices and thin out with the distance from a drifting mid price;
+- four commands in ten are cancels, mostly of recent orders;
 - orders come in bursts: the same symbol, and more often than not the same side;
-- quantities are round hundreds or small odd lots; few orders take, with `ioc`, `fok` or at the market.
+- quantities are round hundreds or small odd lots; few orders take liquidity (`ioc`, `fok` or market orders).
 
-With `exotic_share` that share of the commands is of the other kinds: stops, icebergs, orders that expire, changes of
-these, auctions and halts; every order may then name its self-trade prevention, and the instruments have limits. These
-kinds are more frequent than in a real market, so that a few hundred commands show all of them.
+`exotic_share` is the share of unusual commands: stops, icebergs, expiring orders, replaces of these, auctions and
+halts. If it is above 0, orders may also set self-trade prevention, and the instruments have limits. Unusual commands
+are more frequent than in a real market, so that a few hundred commands include all kinds.
 
-With `backed` there are more instruments, whose orders are backed by money. Some market orders then say what to spend,
-and the other kinds include transfers, fees, credit and blocked accounts.
-
-`linked` draws the commands of feature level 4.
+`backed` adds instruments whose orders need funds. Some market orders then give an amount to spend, and the unusual
+commands include transfers, fees, credit and blocked accounts. `linked` returns order lists and conditional orders.
 
 Pure: the seed (and, for expiry, the clock that is passed in) decides everything. The flow does not see trades, so some
 of its cancels and replaces name orders that are already filled, as in a real market.
@@ -61,7 +58,7 @@ FOK_SHARE: Final = 0.01
 POST_ONLY_SHARE: Final = 0.10
 """The share of post-only orders among limit orders that may rest. The shares above are of all commands."""
 RETURN_SHARE: Final = 0.05
-"""The share of commands that resume trading, in a market that the flow has stopped."""
+"""The chance that the next command resumes trading, while the flow has a market halted, closed or in an auction."""
 
 BURST_GOES_ON: Final = 0.85
 SIDE_PERSISTS: Final = 0.60
@@ -70,24 +67,23 @@ MEAN_DISTANCE_TICKS: Final = 12
 MEAN_AGE_OF_CANCELED: Final = 60
 """The mean age of an order at its cancel, counted in later orders of the same symbol."""
 MEAN_LIFETIME_NS: Final = 1_500_000_000
-"""The mean lifetime of orders with an `expire_time`. Some are so short that the order is never accepted."""
+"""The mean lifetime of orders with an `expire_time`. Some orders expire before they can be accepted."""
 
 START_PRICE_TICKS: Final = 10_000
 LOWEST_MIDDLE_TICKS: Final = 1_000
 
 MONEY: Final = "USD"
 MONEY_DECIMALS: Final = 4
-"""Two more than prices have, so that fees are rounded."""
+"""Money has two more decimals than prices, few enough that fees must be rounded."""
 FIRST_DEPOSIT_ORDERS: Final = 10
-"""The first deposits of an account pay for about so many orders, so some are refused for want of money."""
+"""An account's initial deposits pay for about this many orders, so some orders are refused for lack of funds."""
 
 
 @dataclass(slots=True)
 class Market:
-    """The flow's view of one symbol: its drifting middle price, and the orders placed, oldest first.
+    """The generator's view of one symbol: its drifting mid price, and the orders that may still rest, oldest first.
 
-    `placed` are those that may still rest. `status` is what the flow has made it: others, and volatility, may have
-    changed it.
+    `status` is the last status that this generator set. Other clients or a volatility auction may have changed it.
     """
 
     symbol: str
@@ -99,16 +95,14 @@ class Market:
 
 
 class OrderFlow:
-    """An endless iterator of commands; equal arguments give equal flows.
+    """An endless iterator of commands. Equal arguments give equal commands.
 
-    `client_order_id_prefix` keeps the ids of flows apart that run at the same time for the same accounts.
-    At most `max_placed` orders per symbol are remembered: beyond that, the oldest is canceled next.
-
-    `exotic_share` is 0 for limit and market orders alone, as benchmarks trade. `clock` gives the present (ns since the
-    epoch) from which the lifetimes of `gtd` orders count; without one there are none.
-
-    `backed` are the symbols of more instruments, whose orders are backed by money. The flow begins with adding them and
-    their assets, and with a deposit of each asset to each account.
+    `client_order_id_prefix` keeps ids unique when several flows trade for the same accounts.
+    `max_placed` is the number of orders remembered per symbol. Beyond it, the next command cancels the oldest.
+    `exotic_share` is the share of unusual commands. With 0, as in benchmarks, there are only limit and market orders.
+    `clock` returns the current time in ns since the epoch, for `gtd` orders. Without it, there are no `gtd` orders.
+    `backed` lists extra symbols whose orders need funds. The flow begins by adding them and their assets, and by
+    depositing each asset to each account.
     """
 
     def __init__(
@@ -150,7 +144,7 @@ class OrderFlow:
             self._exotic_weights |= {self._transfer: 14, self._change_account: 10}
 
     def instruments(self) -> list[AddInstrument]:
-        """The instruments without money that the flow trades in, with limits that an exotic flow meets now and then."""
+        """Returns the commands that add the instruments without balances. With `exotic_share`, these have limits."""
         return [self._instrument(market.symbol) for market in self._markets if not market.is_backed]
 
     def _instrument(self, symbol: str) -> AddInstrument:
@@ -249,7 +243,7 @@ class OrderFlow:
         return CancelOrder(placed.account, None, placed.client_order_id)
 
     def _replace(self, market: Market) -> ReplaceOrder:
-        """Returns a replace. Half of them lower the quantity, and half follow the middle to a new price."""
+        """Returns a replace. Half of the replaces lower the quantity, and half move the price near the current mid."""
         position = self._young_position(market)
         placed = market.placed[position]
         if self._random.random() < 0.5:
@@ -264,11 +258,11 @@ class OrderFlow:
         return max(0, len(market.placed) - 1 - age)
 
     def _distance_ticks(self) -> int:
-        """Draws a price's distance from the middle, away from the other side. A few are negative, and so cross it."""
+        """Draws an order's distance from the mid price, on its passive side. A few are negative, and cross the mid."""
         return int(self._random.expovariate(1 / MEAN_DISTANCE_TICKS)) - 1
 
     def _beyond(self, market: Market, side: Side, distance_ticks: int) -> int:
-        """Returns the price that is `distance_ticks` from the middle: above it for a sell, below it for a buy."""
+        """Returns the price that is `distance_ticks` from the mid price: above it for a sell, below it for a buy."""
         return market.middle_ticks + (distance_ticks if side is Side.SELL else -distance_ticks)
 
     def _quantity(self) -> int:
@@ -276,10 +270,10 @@ class OrderFlow:
             return 100 * self._random.randint(1, 5)
         return self._random.randint(1, 99)
 
-    # The other kinds.
+    # The unusual commands, which `exotic_share` enables.
 
     def _stop(self, market: Market) -> NewOrder:
-        """Returns a stop beyond the middle, which a price move triggers. A few are triggered on arrival."""
+        """Returns a stop order whose stop price is near the mid price. A few trigger on arrival."""
         time_in_force = self._random.choice((TimeInForce.GTC, TimeInForce.IOC, TimeInForce.DAY, TimeInForce.GTD))
         order_type = self._random.choice((OrderType.STOP, OrderType.STOP_LIMIT))
         stop_ticks = self._beyond(market, market.side, -self._distance_ticks())
@@ -301,7 +295,7 @@ class OrderFlow:
         return self._place(market, self._timed(self._limit(market, time_in_force)))
 
     def _sweep(self, market: Market) -> NewOrder:
-        """Returns a market order for more than the best levels hold. In an auction, it waits."""
+        """Returns a market order large enough to sweep the best price levels. In an auction, the order waits."""
         order = self._enter(market, OrderType.MARKET, self._random.choice(tuple(TimeInForce)), None)
         if order.spend is None:
             order = order._replace(quantity=Number(100 * self._random.randint(3, 9), 0))
@@ -356,9 +350,9 @@ class OrderFlow:
     # Lists and conditional orders.
 
     def linked(self) -> Command:
-        """A list or a conditional order, mostly with money. It needs `backed`, and feature level 4.
+        """Returns an order list, a conditional order or a sell by amount. It needs `backed`, and feature level 4.
 
-        The first ones add an instrument whose buyers pay their fees from what they receive.
+        The first calls return setup commands, including an instrument whose fees are paid in the asset received.
         """
         first = next(self._opening, None)
         if first is not None:
@@ -381,7 +375,7 @@ class OrderFlow:
         return self._list(market, self._random.choice(tuple(ListType)))
 
     def _conditional(self, market: Market) -> NewOrder:
-        """A stop that trails by a few ticks, a take-profit, or both."""
+        """Returns a stop that trails by a few ticks, a take-profit, or a take-profit that trails."""
         order, share = self._stop(market), self._random.random()
         if share < 0.7:
             order = order._replace(trailing_percent=Number(self._random.randint(1, 5), 2))
@@ -393,7 +387,7 @@ class OrderFlow:
         )
 
     def _list(self, market: Market, list_type: ListType) -> NewList:
-        """Returns an order list. Its entry is close to the middle, so that many exits start."""
+        """Returns an order list. Its entry order is near the mid price, so that it often fills and starts the exits."""
         orders: list[NewOrder] = []
         placed_before = len(market.placed)
         if list_type is not ListType.OCO:
@@ -406,7 +400,7 @@ class OrderFlow:
         orders += [order._replace(quantity=quantity, display_quantity=None) for order in others]
         account = orders[0].account
         orders = [order._replace(account=account) for order in orders]
-        # A cancel or a replace can name any of them.
+        # Remember all orders of the list, so that later cancels and replaces can target them.
         market.placed[placed_before:] = [order._replace(quantity=orders[0].quantity) for order in orders]
         return NewList(market.symbol, account, orders[0].client_order_id, list_type, tuple(orders))
 
@@ -426,7 +420,7 @@ class OrderFlow:
                 yield commands.Deposit(account, asset, amount, f"{self._prefix}first-{asset}")
 
     def _amount(self, asset: str) -> Number:
-        """Returns about the amount of the asset that one order needs."""
+        """Returns roughly the amount of the asset that one order needs."""
         quantity = self._quantity()
         return Number(quantity * START_PRICE_TICKS, PRICE_DECIMALS) if asset == MONEY else Number(quantity, 0)
 

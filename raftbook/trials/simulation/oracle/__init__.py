@@ -1,1 +1,1 @@
-"""The naive exchange: a second, simple engine that the real one is compared with."""
+"""The reference engine ("oracle"): a second, deliberately simple exchange that the real engine is compared with."""

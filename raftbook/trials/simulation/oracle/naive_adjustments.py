@@ -1,6 +1,6 @@
-"""The naive engine's questions, corrections, dividends and refunds (rules 64 to 68, and 71).
+"""The reference engine's questions, corrections, dividends and refunds (engine/SEMANTICS.md, rules 64 to 68 and 71).
 
-An adjustment is tried on the real balances, to see whose debt it raises.
+An adjustment is first applied to the balances as a trial, to see whose debt it would raise.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ class _Movement(NamedTuple):
 
 
 class NaiveAdjustments:
-    """Executes questions and adjustments. `records` has all adjustments."""
+    """Executes question commands and adjustments (corrections, dividends, refunds). `records` lists adjustments."""
 
     def __init__(self, exchange: FundedRecords) -> None:
         self._exchange, self._money = exchange, exchange.money
@@ -79,7 +79,7 @@ class NaiveAdjustments:
         return question in self.questions and self.questions[question].answers is None
 
     def _names(self, command: AddQuestion) -> dict[str, str]:
-        """Returns each answer's name, by its text."""
+        """Maps each answer's text to the short name used in its symbol, such as "New York" to "NEW_YORK"."""
         texts, room = command.answers or (), max(0, 23 - len(command.question))
         names: dict[str, str] = {}
         for place, text in enumerate(texts, 1):
@@ -107,7 +107,7 @@ class NaiveAdjustments:
         self._exchange.tell(QuestionEvent, EventKind.QUESTION_EDITED, new.question, new.title, new.rules)
 
     def _by_names(self, command: Any) -> Any:
-        """Returns the command with the winners' names in place of their texts."""
+        """Returns the command with each winning answer's text replaced by its short name."""
         refuse_unless(command.question in self.questions, Reason.UNKNOWN_QUESTION)
         self.refuse_refunded(next(iter(self.answers(command.question))))
         names = self._names(self.questions[command.question]) or {
@@ -135,7 +135,7 @@ class NaiveAdjustments:
         return instruments
 
     def _named_answers(self, command: SettleQuestion | CorrectQuestion) -> dict[str, int | None]:
-        """Checks the command's winners. Returns each answer's settlement price so far, or None."""
+        """Validates the command's winners. Returns {answer's symbol: settlement price, or None if not settled}."""
         answers = self.answers(command.question)
         if self._is_yes_no(command.question):
             answers = {f"{command.question}-{name}": answers[command.question] for name in ("YES", "NO")}
@@ -188,7 +188,10 @@ class NaiveAdjustments:
         contract: NaiveContract | None = None,
         ending: dict[str, int] | None = None,
     ) -> None:
-        """Checks and applies an adjustment. `contract` replaces its symbol's. `ending` has first results, by symbol."""
+        """Checks and applies an adjustment. `contract` is the changed contract, if any.
+
+        `ending` maps each symbol that this adjustment settles for the first time to its price.
+        """
         money = self._money
         refuse_unless(len(self.records) < 50 * self._exchange.closed_orders_kept, Reason.TOO_MANY_ADJUSTMENTS)
         refuse_unless(all(abs(one.amount) <= LARGEST for one in movements), Reason.OUT_OF_RANGE)
@@ -276,7 +279,7 @@ class NaiveAdjustments:
         self._tell_movements(record, movements)
 
     def _units_of(self, book: NaiveBook, command: CorrectTrade) -> tuple[int, int]:
-        """The price from the floor, and the quantity. It refuses terms that no trade of the instrument can have."""
+        """Returns the trade's (price above the floor, quantity) in units. Refuses terms that no trade could have."""
         instrument, contract = book.instrument, self._money.contracts.get(book.instrument.symbol)
         lacking = {name for name, value in command._asdict().items() if value is None} - {
             "not_after",
@@ -475,7 +478,7 @@ def _winners(command: SettleQuestion | CorrectQuestion) -> list[str]:
 
 
 def _shares(symbols: list[str], command: SettleQuestion | CorrectQuestion) -> dict[str, int]:
-    """Returns each answer's price: 100 ticks are dealt in turn to the winners, or to all if the question is void."""
+    """Returns each answer's price in ticks. The winners split 100 ticks; in a void question, all answers do."""
     takers = [symbol for symbol in symbols if command.void or symbol in _winners(command)]
     dealt = [takers[tick % len(takers)] for tick in range(100)]
     return {symbol: dealt.count(symbol) for symbol in symbols}

@@ -1,4 +1,4 @@
-"""The naive engine's changes to the last price and the stops when a trade is busted (rule 66)."""
+"""How the reference engine changes the last price and the stops when a trade is busted (SEMANTICS.md, rule 66)."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from raftbook.vocabulary.types import EventKind, Reason, TradingStatus
 
 OF_OTHER_TRADES: Final = {"previous_trade_id", "previous_price", "latest_trade_id", "latest_price"}
 _Named = tuple[int, int] | None
-"""The id and price of a trade, if a command names one."""
+"""A trade's (id, price), or None if the command names no such trade."""
 
 
 def other_trades(records: NaiveRecords, book: NaiveBook, command: CorrectTrade) -> list[_Named]:
-    """Returns the previous and the latest trade that the command names. Refuses impossible ones."""
+    """Returns [the trade before the busted one, the latest trade], as the command names them. Validates both."""
     instrument = book.instrument
     prices = range(width_of(instrument) + 1) if instrument.is_contract else range(1, LARGEST + 1)
     found: list[_Named] = []
@@ -38,7 +38,7 @@ def other_trades(records: NaiveRecords, book: NaiveBook, command: CorrectTrade) 
 def break_trade(
     records: NaiveRecords, book: NaiveBook, terms: tuple[int, int, int], latest: _Named, previous: dict[int, _Named]
 ) -> None:
-    """Busts the trade with these `terms`: id, price and quantity. `previous` has an item for each busted trade."""
+    """Busts the trade `terms` = (id, price, quantity). `previous` maps each busted trade's id to the trade before."""
     trade_id, price, _ = terms
     before = book.last_price, [stop.best for stop in book.untriggered]
     known = book.standing[-10:] if book.status is TradingStatus.ENDED else book.standing

@@ -1,4 +1,4 @@
-"""The naive engine's local time. A *local second* counts from 1 January 1970, 00:00, on the clock of a schedule."""
+"""The reference engine's calendar. A "local second" counts from 1970-01-01 00:00 in the schedule's time zone."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ _THURSDAY: Final = 4
 
 
 def _periods(schedule: Schedule) -> list[tuple[int, int, int]]:
-    """Returns the periods of the time zone, each as (first second, end second, offset)."""
+    """Returns the periods with a constant UTC offset, each as (first UTC second, end UTC second, offset)."""
     offsets = schedule.offsets or (Offset(0, 0),)
     changes = [offset.from_s for offset in offsets[1:]]
     return list(zip([-LARGEST, *changes], [*changes, LARGEST], [one.offset_s for one in offsets], strict=True))
 
 
 def reached_at(schedule: Schedule, local_second: int) -> int:
-    """The first log time at which the clock shows this local second, or a later one."""
+    """Returns the first log time (ns) at which the schedule's local clock shows `local_second` or later."""
     periods = [(begin, end, offset) for begin, end, offset in _periods(schedule) if local_second - offset < end]
     return min(max(begin, local_second - offset) for begin, _, offset in periods) * SECOND
 
@@ -36,7 +36,7 @@ def _begin_of(schedule: Schedule, day: int) -> int:
 
 
 def _today(schedule: Schedule, time: int) -> int:
-    """The last trading day that has begun."""
+    """Returns the number of the latest trading day that has begun by `time`, counted from 1 January 1970."""
     in_utc = time // SECOND // DAY
     return max(day for day in range(in_utc - 2, in_utc + 2) if reached_at(schedule, _begin_of(schedule, day)) <= time)
 
@@ -46,7 +46,7 @@ def _day_of(schedule: Schedule, local_second: int) -> int:
 
 
 def seconds_of(phases: Sequence[Phase]) -> list[int]:
-    """When each phase begins, counted from the midnight before the first."""
+    """Returns each phase's start, in seconds since the midnight before the first phase."""
     seconds: list[int] = []
     for phase in phases:
         second = phase.at
@@ -66,7 +66,7 @@ def _phases_of(schedule: Schedule, day: int) -> dict[int, Phase]:
 
 
 def current_phase(schedule: Schedule, time: int) -> int:
-    """The local second at which the phase of this log time began."""
+    """Returns the start, in local seconds, of the phase that is current at `time`."""
     return max(begin for begin in _phases_of(schedule, _today(schedule, time)) if reached_at(schedule, begin) <= time)
 
 
@@ -75,7 +75,7 @@ def phase_at(schedule: Schedule, begin: int) -> Phase:
 
 
 def phase_after(schedule: Schedule, begin: int) -> int:
-    """The local second at which the next phase begins."""
+    """Returns the start of the phase after the one that starts at `begin`. Both are local seconds."""
     day = _day_of(schedule, begin)
     return min((other for other in _phases_of(schedule, day) if other > begin), default=_begin_of(schedule, day + 1))
 
@@ -93,7 +93,7 @@ def batch_after(schedule: Schedule, every_s: int, time: int) -> int:
 
 
 def end_of_day(schedule: Schedule, time: int) -> int:
-    """When a `day` order of this log time expires."""
+    """Returns the expiry time of a `day` order entered at `time`."""
     if schedule.phases is None:
         schedule = Schedule()
     today = _today(schedule, time)

@@ -1,4 +1,4 @@
-"""The naive engine's contracts: what orders cost, what trades move, and what holders are paid."""
+"""The reference engine's prediction-market contracts: order collateral, positions and payouts."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def capped(amount: int) -> int:
 
 
 def _of_one_side(orders: list[NaiveOrder], *, buys: bool) -> list[list[NaiveOrder]]:
-    """Groups the orders of one side: each order alone, or with the other order of its pair."""
+    """Groups one side's orders. The two orders of an OCO pair form one group; any other order is its own group."""
     groups: dict[tuple[int, bool], list[NaiveOrder]] = {}
     for order in orders:
         if order.buys == buys:
@@ -36,17 +36,17 @@ def _of_one_side(orders: list[NaiveOrder], *, buys: bool) -> list[list[NaiveOrde
 
 
 def leaves_of(orders: list[NaiveOrder], *, buys: bool) -> int:
-    """The most that the orders of one side can trade."""
+    """Returns the largest total quantity that one side's orders can still trade. An OCO pair counts once."""
     return sum(max(order.leaves_quantity for order in group) for group in _of_one_side(orders, buys=buys))
 
 
 @dataclass(slots=True, eq=False)
 class NaiveContract:
-    """Amounts are in units of the quote asset, which has `decimals`. Prices count from the floor.
+    """One contract's positions and payments. Amounts are in units of the quote asset. Prices count from the floor.
 
-    `positions` and `paid` have the accounts as they first traded. `last_positions` are those at the settlement, and
-    `settled_since` is its log time if it can be corrected. `fees` is what the fee account has got, and `payouts`
-    what each holder has got.
+    `positions` and `paid` list the accounts in the order of their first trade. `last_positions` is the copy taken at
+    settlement, and `settled_since` the settlement's log time if it can be corrected. `fees` is the total that the fee
+    account has received, and `payouts` the amount that each holder has received.
     """
 
     instrument: Instrument
@@ -90,12 +90,12 @@ class NaiveContract:
         return max(leaves_of(orders, buys=True) + position, leaves_of(orders, buys=False) - position) <= LARGEST
 
     def closed_by(self, order: NaiveOrder, quantity: int) -> int:
-        """How much of its account's position a trade of the order would close."""
+        """Returns how much of the account's existing position a fill of `quantity` on this order would close."""
         position = self.positions.get(order.command.account, 0)
         return min(quantity, max(0, -position if order.buys else position))
 
     def trade(self, order: NaiveOrder, price: int, quantity: int, fee: int) -> int:
-        """Books one side of a trade. Returns what its account pays, less what it gets back."""
+        """Records one side of a trade. Returns the account's net payment, which may be negative."""
         account, direction = order.command.account, 1 if order.buys else -1
         position = self.positions.get(account, 0)
         closed = self.closed_by(order, quantity)

@@ -1,22 +1,22 @@
-"""The naive engine: a slow and simple exchange, written from the matching rules alone (engine/SEMANTICS.md).
+"""The reference ("naive") engine: a slow, simple exchange, written from the rules in engine/SEMANTICS.md alone.
 
 It takes the same commands as `raftbook.engine.Exchange` and returns the same events, but shares no logic with it. It
-keeps everything in lists, which it searches from end to end. It leaves out the text of a refusal (`Rejection.detail`).
+keeps everything in lists, which it searches linearly. It leaves out the text of a refusal (`Rejection.detail`).
 
-    naive_exchange.py    the log, and what each command does
+    naive_exchange.py    applies log entries, and executes each command
     naive_adjustments.py questions, corrections and dividends
-    naive_schedules.py   what the clock does to instruments
-    naive_calendar.py    local time and phases
-    naive_terms.py       what a new or replaced order or a list says, and why it is refused
-    naive_matching.py    how orders trade, which stops and exits follow, auctions
-    naive_records.py     orders, books, the events and the tape
+    naive_schedules.py   scheduled changes of an instrument's status
+    naive_calendar.py    local time and trading phases
+    naive_terms.py       validates new and replaced orders, lists and instruments
+    naive_matching.py    matching, triggered stops and exit orders, auctions
+    naive_records.py     orders, books, events and the public market data records
     naive_money.py       assets, balances, fees and transfers
-    naive_contracts.py   positions, and what orders in a contract hold
-    naive_limits.py      the limits of accounts, and what they have used
+    naive_contracts.py   positions and collateral in contracts
+    naive_limits.py      account limits and their usage
     naive_members.py     API keys and nodes of the cluster
-    naive_sessions.py    sessions, their numbers, names and reports
+    naive_sessions.py    FIX sessions: sequence numbers, ClOrdIDs and reports
 
-Each command costs O(orders known) or more, so this is for logs of some thousand commands.
+Each command costs O(orders known) or more, so this is for logs of a few thousand commands.
 """
 
 from __future__ import annotations
@@ -111,18 +111,18 @@ class NaiveExchange(FundedRecords):
         self.keys = NaiveKeys(self, most_keys)
         self.nodes = NaiveNodes(self)
         self.sessions = NaiveSessions(self)
-        self._stamps: dict[int, list[Stamp]] = {}  # By sender, those that have used a number.
+        self._stamps: dict[int, list[Stamp]] = {}  # Each sender's accepted deduplication stamps.
         self.steps_taken: Counter[StepKind] = Counter()
-        self._executed: set[tuple[str, int]] = set()  # Every (origin, sequence) there was.
+        self._executed: set[tuple[str, int]] = set()  # The (origin, sequence) of every executed command.
         self._refusals: list[tuple[NewOrder | NewList, Reason, int]] = []
-        """Refused orders, why, and until when they are remembered; the oldest first."""
+        """Recently refused orders, oldest first, as (command, reason, time until which it is remembered)."""
 
     # The log.
 
     def apply(self, log_index: int, entry: Entry) -> list[Execution]:
-        """Executes each submission that is the next of its origin. Skips duplicates, and those after a gap.
+        """Applies a log entry. Commands run in sequence per origin; duplicates and those after a gap are skipped.
 
-        Schedule steps and expiries come first. Payouts and the indications of auctions follow.
+        Schedule steps and expiries run before the commands. Payouts and indicative auction prices follow them.
         """
         self.log_index, self.event_count, self.looks = log_index, 0, 0
         self.tape, self.touched = [], set()
@@ -148,13 +148,13 @@ class NaiveExchange(FundedRecords):
         self.sessions.hear(event)
 
     def _of_the_entry(self) -> list[Execution]:
-        """The events that no submission caused, if there are any, as an execution."""
+        """Wraps the pending events that no command caused, such as expiries, in an Execution. Returns [] if none."""
         events, self.events = tuple(self.events), []
         return [Execution(NO_ORIGIN, 0, self.log_index, self.time, True, None, events)] if events else []
 
     @property
     def next_expiry(self) -> int | None:
-        """When the exchange next has something to do without a command."""
+        """The next log time at which the exchange has work to do without a command, or None."""
         times = [order.expire_time for order in self.live()]
         times += [account.cancel_at for account in self.accounts.values()]
         times += self.sessions.forget_times().values()
@@ -171,7 +171,8 @@ class NaiveExchange(FundedRecords):
             note_work(book)
         while (due := next_step(self)) is not None and due[0] <= time:
             self.time, step, book = due
-            if step is not StepKind.PHASE or book.status is not TradingStatus.HALTED:  # That is no step (rule 44).
+            # A phase change during a halt is not a step (SEMANTICS.md, rule 44).
+            if step is not StepKind.PHASE or book.status is not TradingStatus.HALTED:
                 self._expire(self.time - 1)
             take_step(self, book, step)
             self.steps_taken[step] += 1
@@ -184,14 +185,14 @@ class NaiveExchange(FundedRecords):
         self.sessions.forget_idle()
 
     def _catch_up(self) -> None:
-        """Runs the waiting stops of instruments that are behind (A3)."""
+        """Runs the triggered stops that an earlier command's work limit postponed (SEMANTICS.md, A3)."""
         for book in self.books.values():
             if book.is_behind and self.budget > 0:
                 book.is_behind = False
                 run_queue(self, book)
 
     def _end_left_over(self) -> None:
-        """Ends the orders that earlier cancels had no budget for (A2)."""
+        """Cancels the orders that an earlier mass cancel left over at its work limit (SEMANTICS.md, A2)."""
         for order in self.live():
             if order.ends_with is not None and self.budget > 0:
                 self.cancel(order, order.ends_with)
@@ -262,7 +263,7 @@ class NaiveExchange(FundedRecords):
         return order
 
     def _as_meant_by_session(self, command: Command) -> Command:
-        """The command of a request, after the session has checked its names."""
+        """Checks a FIX request's ClOrdIDs, and returns its command. A cancel or replace gets the target's order id."""
         if isinstance(command, NewOrder | NewList):
             self.sessions.refuse_names_in_use(_orders_of(command))
         elif isinstance(command, commands.CancelOrder | commands.ReplaceOrder):
@@ -273,7 +274,7 @@ class NaiveExchange(FundedRecords):
         return command
 
     def _of_this_level(self, command: Command) -> Command:
-        """Returns the command as the current feature level reads it, which may be as unknown or malformed."""
+        """Returns the command, or a malformed-command placeholder if the current feature level cannot decode it."""
         if self.feature_level < commands.FIRST_LEVELS.get(type(command), 1):
             return commands.UNKNOWN_TYPE
         fields_known = commands.field_counts(type(command), self.feature_level)[-1]
@@ -294,8 +295,8 @@ class NaiveExchange(FundedRecords):
         return command
 
     def _carry_out(self, command: Command) -> NaiveOrder | list[NaiveOrder] | None:
-        """Returns the order that the command places or names, or the orders of a list."""
-        # The first five may be copies of what is known, whenever they come.
+        """Executes a command. Returns the order or the list of orders that it places or refers to, if any."""
+        # Orders and transfers check `not_after` later, so that a late duplicate still gets the original answer.
         if not isinstance(
             command, NewOrder | NewList | commands.Deposit | commands.Withdraw | commands.Transfer | commands.Malformed
         ):
@@ -394,7 +395,7 @@ class NaiveExchange(FundedRecords):
                 self.adjustments.pay_dividend(command)
 
     def _reject(self, command: Command, refused: RefusedError) -> NaiveOrder | list[NaiveOrder] | None:
-        """Returns the order that the refused command names."""
+        """Emits the command's Rejection event. Returns the order that the command refers to, if any."""
         order, symbol = refused.order, getattr(command, "symbol", None)
         if isinstance(command, commands.CancelOrder | commands.ReplaceOrder):
             order = self.known(command.account, command.order_id, command.client_order_id)
@@ -415,7 +416,7 @@ class NaiveExchange(FundedRecords):
     # New orders and lists.
 
     def _enter(self, command: NewOrder | NewList) -> list[NaiveOrder]:
-        """The orders that the command places or repeats."""
+        """Places a new order or list, and returns its orders. For a duplicate, it returns the existing orders."""
         entered = _orders_of(command)
         latest = [self.known(command.account, None, order.client_order_id) for order in entered]
         used = {
@@ -454,7 +455,7 @@ class NaiveExchange(FundedRecords):
         return orders
 
     def _repeat(self, command: NewOrder | NewList, used: dict[int, NaiveOrder]) -> list[NaiveOrder]:
-        """Handles a command that reuses client order ids. `used` has their orders, by position in the command."""
+        """Answers a duplicate, or refuses reused client order ids. `used` maps a position to the existing order."""
         entered, first = _orders_of(command), used[min(used)]
         is_copy = all(self._is_same(entered[place], known) for place, known in used.items())
         if isinstance(command, NewList):
@@ -474,13 +475,13 @@ class NaiveExchange(FundedRecords):
         return list(used.values())
 
     def _is_same(self, command: NewOrder, known: NaiveOrder) -> bool:
-        # The same mode of self-trade prevention may be named in one of them, and be the instrument's in the other.
+        # Compare the effective self-trade prevention: one command may name the mode, and the other use the default.
         mode = command.self_trade_prevention or self.book_of(known).instrument.self_trade_prevention
         first, again = (content_of(order._replace(self_trade_prevention=None)) for order in (known.command, command))
         return again == first and mode is known.self_trade_prevention
 
     def _refuse_again(self, command: NewOrder | NewList) -> None:
-        """Refuses a copy of a refused order again, until the latest `not_after` of its answered copies has passed."""
+        """Refuses a resent order that was refused before. This lasts until the latest `not_after` of its copies."""
         for place, (refused, reason, last_moment) in enumerate(self._refusals):
             if _id_of(refused) == _id_of(command) and content_of(refused) == content_of(command):
                 if last_moment < self.time:
@@ -658,7 +659,7 @@ class NaiveExchange(FundedRecords):
             has_own_limits=account in limits.named,
         )
 
-    # What a command names.
+    # Checks and lookups that the commands share.
 
     def _refuse_blocked(self, account: str) -> None:
         refuse_unless(self.account(account).status is not AccountStatus.BLOCKED, Reason.ACCOUNT_BLOCKED)

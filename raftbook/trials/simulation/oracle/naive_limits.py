@@ -1,4 +1,4 @@
-"""The naive engine's limits of accounts, and what each account has used of its allowance (rules 58 to 60)."""
+"""The reference engine's account limits: open orders, and an allowance for costly work (SEMANTICS.md, 58 to 60)."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from raftbook.vocabulary.types import MAX_INTEGER
 
 
 class NaiveLimits:
-    """The limits of accounts. `named` has those that commands have set, by account; the venue's are under None.
+    """Account limits. `named` maps an account to its own limits, and None to the defaults for all accounts.
 
-    `used_until` is the time U of rule 60, by account.
+    `used_until` maps an account to the time at which its used allowance is fully restored (U in rule 60).
     """
 
     def __init__(self) -> None:
@@ -32,11 +32,11 @@ class NaiveLimits:
         return (self.named.get(None, {}) | self.named.get(account, {})).get(name, 0)
 
     def max_open_orders(self, account: str | None) -> int:
-        """0 means no limit."""
+        """Returns the account's limit on open orders. 0 means no limit."""
         return self._limit(account, "max_open_orders")
 
     def allowance(self, account: str | None) -> int:
-        """0 means no limit."""
+        """Returns the account's allowance for costly work, such as iceberg refreshes. 0 means no limit."""
         return self._limit(account, "allowance")
 
     def use(self, account: str, looks: int, time: int) -> None:

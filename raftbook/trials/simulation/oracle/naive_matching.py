@@ -1,4 +1,4 @@
-"""How the naive engine trades: an order that arrives, the stops that follow, and auctions."""
+"""The reference engine's matching: incoming orders, the stops that their trades trigger, and auctions."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from raftbook.vocabulary.types import (
 
 
 def start(records: NaiveRecords, orders: list[NaiveOrder]) -> None:
-    """Starts a new order or pair: stops begin to wait first, and then the other order arrives."""
+    """Activates newly accepted orders. Stops are registered first, and then any other order is matched."""
     for order in sorted(orders, key=lambda order: order.status is OrderStatus.OPEN):
         if order.status is OrderStatus.UNTRIGGERED:
             records.note_arrival(order)
@@ -96,7 +96,7 @@ def _why_it_cannot_stay(order: NaiveOrder) -> Reason:
 
 
 def _why_it_cannot_fill(records: NaiveRecords, order: NaiveOrder) -> Reason | None:
-    """Returns why a `fok` order cannot fill, or None if it can. Counts the looks of its search."""
+    """Returns why a `fok` order cannot fill, or None if it can. Adds the orders that it examines to `looks`."""
     book = records.book_of(order)
     makers, protection = book.makers_for(order), book.instrument.market_protection
     makers = [maker for maker in makers if order.price or is_inside(maker.limit, makers[0].limit, protection)]
@@ -118,7 +118,7 @@ def _why_it_cannot_fill(records: NaiveRecords, order: NaiveOrder) -> Reason | No
 
 
 def _must_search(records: NaiveRecords, order: NaiveOrder, best_price: int) -> bool:
-    """Whether a `fok` order searches even if the book has too little (rule 60)."""
+    """Returns whether a `fok` order scans the book even if the total is too small (SEMANTICS.md, rule 60)."""
     book, account = records.book_of(order), order.command.account
     protection = book.instrument.market_protection
     end_of_reach = order.price or (LARGEST if protection is None else best_price * (10_000 + protection) // 10_000)
@@ -136,7 +136,7 @@ def _skips(taker: NaiveOrder, stopped_by: Reason | None) -> bool:
 
 
 def _play(records: NaiveRecords, order: NaiveOrder, makers: list[NaiveOrder]) -> tuple[Reason | None, list[int]]:
-    """Simulates `_take` on copies. Returns why the order is not filled, and the maker's id for each match."""
+    """Dry-runs matching on copies. Returns (why the order would not fill or None, the ids of the makers met)."""
     book, taker, queue = records.book_of(order), replace(order), [replace(maker) for maker in makers]
     met: list[int] = []
     while queue and taker.leaves_quantity > 0:
@@ -162,7 +162,7 @@ def _play(records: NaiveRecords, order: NaiveOrder, makers: list[NaiveOrder]) ->
 def within_reach(
     records: NaiveRecords, order: NaiveOrder, is_enough: Callable[[list[NaiveOrder]], bool]
 ) -> tuple[list[NaiveOrder], Reason]:
-    """Returns the makers that a market order could trade with, best first, until `is_enough`; and why no more."""
+    """Returns (the makers that a market order can reach, best first, until `is_enough`; why the search ended)."""
     book = records.book_of(order)
     found: list[NaiveOrder] = []
     makers = book.makers_for(order)
@@ -186,7 +186,7 @@ def within_reach(
 def obstacle(
     book: NaiveBook, taker: NaiveOrder, maker: NaiveOrder, best_price: int, last_price: int | None
 ) -> Reason | None:
-    """Returns why the two cannot trade. `best_price` is the taker's first price; `last_price` is from before it."""
+    """Returns why the orders cannot trade, or None. `best_price` and `last_price` are as of the taker's arrival."""
     band, protection = book.instrument.price_band, book.instrument.market_protection
     if taker.price is None and not is_inside(maker.limit, best_price, protection):
         return Reason.MARKET_PROTECTION
@@ -196,9 +196,9 @@ def obstacle(
 
 
 def is_inside(price: int, reference: int | None, band: int | None) -> bool:
-    """Whether `price` is within `band` (hundredths of a percent) of `reference`. True if either is None.
+    """Returns whether `price` is within `band` (hundredths of a percent) of `reference`.
 
-    There is no band around the floor of a contract.
+    Returns True if either is None, or if `reference` is 0, which is the floor of a contract.
     """
     if not reference or band is None:
         return True
@@ -273,9 +273,9 @@ def _rest(records: NaiveRecords, order: NaiveOrder) -> None:
 
 
 def run_queue(records: NaiveRecords, book: NaiveBook) -> None:
-    """Runs after every command. Exits and triggered stops run in order, and those that their trades cause follow.
+    """Runs the triggered stops and the exit orders of filled list entries, including those that their trades trigger.
 
-    A filled entry stands in the queue for its exits.
+    It is called after every command. In the queue, a filled entry order stands for its exit orders.
     """
     if book.is_behind or book.status not in (TradingStatus.TRADING, TradingStatus.AUCTION):
         return
@@ -323,9 +323,9 @@ def _run_due_order(records: NaiveRecords, order: NaiveOrder) -> None:
 
 
 def _triggered(records: NaiveRecords, book: NaiveBook, places: int) -> tuple[list[NaiveOrder], int]:
-    """Removes and returns the stops that the last trade triggers, in the order in which they run.
+    """Removes the stops that the last trade triggers. Returns (those stops in running order, the `places` left).
 
-    Each of them takes one of the places, and so does each that starts to trail. Also returns the places that are left.
+    `places` is a work limit: each stop that is triggered or starts to trail uses up one.
     """
     last = book.last_price
     if last is None:
@@ -379,12 +379,11 @@ def change_status(records: NaiveRecords, book: NaiveBook, status: TradingStatus,
 
 
 def auction_of(book: NaiveBook, feature_level: int) -> Indication:
-    """What an uncross would do now.
+    """Returns the price, quantity and imbalance that an uncross would have now.
 
-    What trades at a price can only change at the orders' own prices. Between two of these, below them all and above
-    them all, every price is as good as its neighbour. So these prices, the ticks on both sides of each, the lowest and
-    the highest price that there are, and the last trade's, are the first and the last of every range of equally good
-    prices, and the one that is nearest.
+    The tradable quantity changes only at the orders' limit prices. So it is enough to try these prices, the ticks on
+    both sides of each, the lowest and highest possible prices, and the last trade's price. These include both ends of
+    every range of equally good prices, and the price in that range that is nearest to the last trade.
     """
     orders, tick = book.resting, book.instrument.tick_size
     lowest, highest = tick, LARGEST - LARGEST % tick
@@ -398,7 +397,7 @@ def auction_of(book: NaiveBook, feature_level: int) -> Indication:
     grades: dict[int, tuple[int, int]] = {}
     for price in prices:
         if lowest <= price <= highest:
-            # The larger the better: first what can trade, then the imbalance that is left, which is better small.
+            # Rank prices by the largest tradable quantity, then by the smallest imbalance.
             demand, supply = _demand_and_supply(orders, price)
             grades[price] = min(demand, supply), -abs(demand - supply)
     best = max(grades.values())
@@ -425,10 +424,10 @@ def _clears(orders: Sequence[NaiveOrder], price: int, quantity: int) -> bool:
 
 
 def _choose(book: NaiveBook, prices: list[int], lowest: int, highest: int, *, has_bounds: bool) -> int | None:
-    """One of the equally good prices of one range, whose first and last are among them.
+    """Picks the auction price from a range of equally good prices. `prices` includes both ends of the range.
 
-    `lowest` and `highest` are the first and the last price there are at all: no end of a range. With `has_bounds`, they
-    are the floor and the cap.
+    `lowest` and `highest` are the extreme possible prices; a range that reaches one counts as open on that side. With
+    `has_bounds`, they are the contract's floor and cap.
     """
     last_price, tick = book.last_price, book.instrument.tick_size
     if last_price is not None:
@@ -446,7 +445,6 @@ def _choose(book: NaiveBook, prices: list[int], lowest: int, highest: int, *, ha
 
 
 def _demand_and_supply(orders: Sequence[NaiveOrder], price: int) -> tuple[int, int]:
-    """Returns the demand and the supply at this price."""
     accepting = [order for order in orders if order.accepts(price)]
     demand = sum(order.leaves_quantity for order in accepting if order.buys)
     return demand, sum(order.leaves_quantity for order in accepting if not order.buys)

@@ -1,4 +1,4 @@
-"""The naive engine's API keys and nodes: lists in the order of their creation, searched from end to end."""
+"""The reference engine's API keys and cluster nodes, each kept in a list in order of creation."""
 
 from __future__ import annotations
 
@@ -14,8 +14,6 @@ NS_PER_DAY: Final = 24 * 60 * 60 * 10**9
 
 
 class NaiveKeys:
-    """The API keys. `keys` has their current records."""
-
     def __init__(self, records: NaiveRecords, most_keys: int) -> None:
         self._records = records
         self._most_keys = most_keys
@@ -48,8 +46,6 @@ class NaiveKeys:
 
 
 class NaiveNodes:
-    """The cluster's nodes. `nodes` has their current records."""
-
     def __init__(self, records: NaiveRecords) -> None:
         self._records = records
         self.nodes: list[NodeRecord] = []

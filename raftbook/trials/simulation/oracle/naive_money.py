@@ -1,4 +1,4 @@
-"""The naive engine's money. What an account holds is added up from its orders each time."""
+"""The reference engine's balances, fees and transfers. Held amounts are recomputed from the orders each time."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ NS_PER_30_DAYS: Final = 30 * 24 * 60 * 60 * 10**9
 
 _TYPES: Final = {Deposit: TransferType.DEPOSIT, Withdraw: TransferType.WITHDRAW, Transfer: TransferType.TRANSFER}
 _Answered = tuple[Deposit | Withdraw | Transfer, int, Reason | None]
-"""A command that was answered, when, and why it was refused, if it was."""
+"""A handled transfer command: (command, log time, reason for its refusal or None)."""
 
 
 class FundedRecords(NaiveRecords):
@@ -45,11 +45,11 @@ class NaiveMoney:
         self.balances: Counter[tuple[str, str]] = Counter()
         self._credit_limits: Counter[tuple[str, str]] = Counter()
         self._came_in: Counter[str] = Counter()  # Deposits minus withdrawals, by asset.
-        self._own_fees: dict[tuple[str, str], tuple[int, int]] = {}  # (maker, taker), by symbol and account.
+        self._own_fees: dict[tuple[str, str], tuple[int, int]] = {}  # (symbol, account) -> (maker fee, taker fee).
         self._transfers: list[_Answered] = []  # The oldest first.
         self.contracts: dict[str, NaiveContract] = {}
-        self.settled: list[NaiveContract] = []  # As they were settled.
-        self.has_adjusted = False  # Before that, nobody has a debt.
+        self.settled: list[NaiveContract] = []  # In order of settlement.
+        self.has_adjusted = False  # No account can be in debt before the first adjustment.
 
     # What an account has.
 
@@ -89,13 +89,13 @@ class NaiveMoney:
         return in_units(Number(units, decimals), self.assets[asset or ""], Reason.INVALID_INSTRUMENT)
 
     def cost(self, book: NaiveBook, price: int, quantity: int) -> int:
-        """Price times quantity, in the quote asset."""
+        """Returns price times quantity, in units of the quote asset."""
         instrument = book.instrument
         decimals = instrument.price_decimals + instrument.quantity_decimals
         return self._exact(price * quantity, decimals, instrument.quote_asset)
 
     def fees_of(self, book: NaiveBook, account: str) -> tuple[int, int] | None:
-        """(maker, taker) as they are for a new order of this account. None if the instrument has no assets."""
+        """Returns the (maker, taker) fee rates for the account's new orders. None if the instrument has no assets."""
         instrument = book.instrument
         if instrument.maker_fee is None or instrument.taker_fee is None:
             return None
@@ -111,7 +111,7 @@ class NaiveMoney:
         )
 
     def _needs(self, order: NaiveOrder) -> int:
-        """What the order would hold alone: of the quote asset if it buys, else of the base asset."""
+        """Returns the funds to hold for this order alone: quote asset for a buy, base asset for a sell."""
         book = self._records.book_of(order)
         if not order.buys:
             return self.in_base(book, order.leaves_quantity)
@@ -121,7 +121,7 @@ class NaiveMoney:
         return cost if book.instrument.fee_asset else cost + highest_fee(order, cost)
 
     def sure_to_bring(self, entry: NaiveOrder) -> int:
-        """Returns the least that an entry order brings after fees: base asset for a buy, quote asset for a sell."""
+        """Returns a list entry's minimum proceeds after fees: base asset for a buy, quote asset for a sell."""
         book = self._records.book_of(entry)
         if entry.buys:
             amount = self.in_base(book, entry.leaves_quantity)
@@ -130,13 +130,13 @@ class NaiveMoney:
         return amount - highest_fee(entry, amount)
 
     def quantity_brought(self, entry: NaiveOrder) -> int:
-        """The whole lots that a buy is sure to bring."""
+        """Returns the minimum quantity that a buy order receives after fees, rounded down to whole lots."""
         book = self._records.book_of(entry)
         lot = book.instrument.lot_size
         return self.sure_to_bring(entry) // self.in_base(book, lot) * lot
 
     def _holds(self, orders: list[NaiveOrder]) -> Counter[str | None]:
-        """What these live orders of one account hold, by asset. They are all that it has."""
+        """Returns the funds held for `orders`, by asset. `orders` must be all live orders of one account."""
         held: Counter[str | None] = Counter()
         for symbol, contract in self.contracts.items():
             if here := [order for order in orders if order.command.symbol == symbol]:
@@ -157,7 +157,7 @@ class NaiveMoney:
         return held
 
     def refuse_without_funds(self, orders: list[NaiveOrder]) -> None:
-        """Refuses orders that the account cannot fund. They are new, or replace the live orders with their ids."""
+        """Refuses `orders` if the account cannot fund them. Each is new, or replaces the live order with its id."""
         if orders[0].fees is None:
             return
         account, ids = orders[0].command.account, [order.order_id for order in orders]
@@ -175,7 +175,7 @@ class NaiveMoney:
             self._refuse_debtor(orders, [order for order in kept + orders if order.command.symbol == symbol])
 
     def _refuse_debtor(self, orders: list[NaiveOrder], after: list[NaiveOrder]) -> None:
-        """Refuses orders that a debtor may not have. `after` are all orders that it would have in the instrument."""
+        """Refuses orders that an account in debt may not place. `after` lists its resulting orders in the symbol."""
         instrument, account = self._records.book_of(orders[0]).instrument, orders[0].command.account
         before = [order for order in self._records.live(account) if order.command.symbol == instrument.symbol]
         for order in orders:
@@ -190,7 +190,7 @@ class NaiveMoney:
                 refuse_unless(leaves_of(after, buys=order.buys) <= most, Reason.INSUFFICIENT_FUNDS)
 
     def refuse_beyond_position(self, orders: list[NaiveOrder]) -> None:
-        """Refuses orders that could exceed `max_position`. They are new, or replace the live orders with their ids."""
+        """Refuses `orders` if they could exceed `max_position`. Each is new, or replaces the order with its id."""
         book, account = self._records.book_of(orders[0]), orders[0].command.account
         instrument, ids = book.instrument, [order.order_id for order in orders]
         if instrument.max_position is None:
@@ -209,7 +209,7 @@ class NaiveMoney:
             refuse_unless(not grows or own + leaves <= instrument.max_position, Reason.POSITION_LIMIT)
 
     def settle(self, maker: NaiveOrder, taker: NaiveOrder, price: int, quantity: int) -> tuple[object, ...]:
-        """Moves the money of a trade. Returns the trade event's fields from the maker's fee on."""
+        """Moves the money of a trade. Returns the last fields of the Trade event, starting with the maker's fee."""
         book = self._records.book_of(taker)
         instrument = book.instrument
         base, quote, fee_account = instrument.base_asset, instrument.quote_asset, instrument.fee_account
@@ -285,7 +285,7 @@ class NaiveMoney:
         return amount
 
     def _refuse_too_much(self, asset: str, more: int) -> None:
-        """Refuses `more` unless the asset's balances, credit limits and debts together still fit 64 bits."""
+        """Refuses to add `more` if the asset's balances, credit limits and debts together would overflow 64 bits."""
         credit = sum(limit for (_, other), limit in self._credit_limits.items() if other == asset)
         owed = sum(debt for (_, other), debt in self.debts().items() if other == asset)
         refuse_unless(self._came_in[asset] + credit + owed + more <= LARGEST, Reason.OUT_OF_RANGE)
@@ -295,7 +295,7 @@ class NaiveMoney:
         self._refuse_too_much(asset, more - self._came_in[asset])
 
     def is_repeated(self, command: Deposit | Withdraw | Transfer) -> bool:
-        """Whether the command is the copy of one that was accepted. A copy of a refused one is refused again."""
+        """Returns whether the command repeats an accepted transfer. A repeat of a refused one is refused again."""
         for known, _, reason in self._known_transfers(command.account):
             if known.reference == command.reference:
                 refuse_unless(content_of(known) == content_of(command), Reason.DUPLICATE_REFERENCE)
@@ -395,7 +395,7 @@ class NaiveMoney:
 
 
 def _fees(maker: NaiveOrder, of_maker: int, taker: NaiveOrder, of_taker: int) -> tuple[int, int]:
-    """What maker and taker pay on these amounts."""
+    """Returns (maker fee, taker fee) on these amounts. A maker's rebate is negative, and at most the taker's fee."""
     assert maker.fees is not None
     assert taker.fees is not None
     taker_fee = of_taker * taker.fees[1] // WHOLE_FEE
@@ -404,7 +404,7 @@ def _fees(maker: NaiveOrder, of_maker: int, taker: NaiveOrder, of_taker: int) ->
 
 
 def judge_fees(fee_asset: FeeAsset | None, *fees: Number | None) -> tuple[int, int]:
-    """(maker, taker) in ten-thousandths of a percent."""
+    """Validates the fee rates, and returns (maker, taker) in ten-thousandths of a percent."""
     maker, taker = (in_units(fee or Number(0, 0), 4, Reason.INVALID_INSTRUMENT) for fee in fees)
     refuse_unless(-WHOLE_FEE <= maker <= WHOLE_FEE and 0 <= taker <= WHOLE_FEE, Reason.INVALID_INSTRUMENT)
     refuse_unless(maker >= 0 or fee_asset is not FeeAsset.RECEIVED, Reason.INVALID_INSTRUMENT)

@@ -1,4 +1,4 @@
-"""The naive engine's state, in lists that are searched from end to end, and its events."""
+"""The reference engine's state (orders and books, in plain lists) and the helpers that emit its events."""
 
 from __future__ import annotations
 
@@ -57,9 +57,9 @@ LASTING: Final = (TimeInForce.GTC, TimeInForce.DAY, TimeInForce.GTD)
 
 
 class RefusedError(Exception):
-    """A command's refusal. `duplicate` is set if it is a copy of a command that was refused before.
+    """Raised to refuse a command. `duplicate` is set if the command repeats one that was refused before.
 
-    `order` is the order that already has its client order id.
+    `order` is the existing order that already has the command's client order id, if any.
     """
 
     def __init__(self, reason: Reason, order: NaiveOrder | None = None, *, duplicate: bool = False) -> None:
@@ -75,19 +75,19 @@ def refuse_unless(condition: bool, reason: Reason) -> None:
 
 
 def in_units(number: Number, decimals: int, too_precise: Reason) -> int:
-    """The number as an integer with these decimals, never rounded."""
+    """Returns the number times 10**decimals. Refuses with `too_precise` if the result is not an integer."""
     units, rest = divmod(number.mantissa * 10**decimals, 10**number.decimals)
     refuse_unless(rest == 0, too_precise)
     return int(units)
 
 
 def value_of(field: object) -> object:
-    """A number without regard to its decimals. Any other field stays as it is."""
+    """Returns a Number as a Fraction, so that 1.0 equals 1.00. Returns any other value unchanged."""
     return Fraction(field.mantissa, 10**field.decimals) if isinstance(field, Number) else field
 
 
 def content_of(command: Any) -> tuple[object, ...]:
-    """Returns the fields that a copy must repeat: all but `not_after`, with numbers compared by value."""
+    """Returns a key for detecting resent commands: all fields except `not_after`, with numbers compared by value."""
     fields = command._replace(not_after=None)
     if isinstance(command, NewList):
         fields = fields._replace(orders=tuple(map(content_of, command.orders)))
@@ -96,13 +96,13 @@ def content_of(command: Any) -> tuple[object, ...]:
 
 @dataclass(slots=True, eq=False)
 class NaiveOrder:
-    """An order that was accepted. `arrival` is its place in the queue of its price, the lowest first.
+    """An accepted order. `arrival` is its time priority, lowest first. `fees` is (maker, taker), if it needs funds.
 
-    `tip` is what the book shows of an iceberg, and None for every other order and while it is in no book. `fees` are
-    (maker, taker) where orders are backed by money. `best` is the best last trade that a trailing stop has seen.
-    `runs_out` is why an order for an amount is canceled when it has traded its quantity. `costs` is what a market buy
-    holds when it arrives. `shown` is what the tape has told of it. `ends_with` is the reason of a mass cancel that had
-    no budget left for it. A stop `trails_from` the id of a trade, and `is_paused` from a correction to the next trade.
+    `tip` is a resting iceberg's visible quantity, otherwise None. `shown` is the quantity last published for the order.
+    `best` is the best price that a trailing stop has seen since the trade with the id `trails_from`.
+    `is_paused` is set on a stop from a trade bust until the next trade. `costs` is the funds held for a market buy.
+    `runs_out` is the cancel reason for an order by amount that exhausts the book before it has used that amount.
+    `ends_with` is the reason of a mass cancel that reached its work limit before canceling this order.
     """
 
     order_id: int
@@ -141,24 +141,24 @@ class NaiveOrder:
 
     @property
     def is_priced_stop(self) -> bool:
-        """Whether it is a `stop` that got a price because it buys with money."""
+        """Whether this is a buy `stop` that was given a limit price, so that funds can be held for it."""
         return self.command.order_type is OrderType.STOP and self.price is not None
 
     @property
     def trailing(self) -> int:
-        """In hundredths of a percent; 0 if it does not trail."""
+        """The trailing distance in hundredths of a percent, or 0 if the order does not trail."""
         percent = self.command.trailing_percent
         return 0 if percent is None else in_units(percent, 2, Reason.INVALID_ORDER)
 
     def is_reached(self, last_price: int | None) -> bool:
-        """Whether the condition of its stop price holds."""
+        """Returns whether `last_price` has reached the order's stop price."""
         if last_price is None or self.stop_price is None:
             return False
         return last_price >= self.stop_price if self.waits_above else last_price <= self.stop_price
 
     @property
     def waits_above(self) -> bool:
-        """A stop without a stop price waits for any last trade, as if above the price 0."""
+        """Whether the stop triggers at or above its stop price. A missing stop price counts as "above 0"."""
         trigger = self.command.trigger or (Trigger.ABOVE if self.buys else Trigger.BELOW)
         return self.stop_price is None or trigger is Trigger.ABOVE
 
@@ -168,7 +168,7 @@ class NaiveOrder:
 
     @property
     def visible_quantity(self) -> int:
-        """The quantity that the order offers at its place in the queue. One trade takes no more."""
+        """The quantity that the order shows in the book, which is the most that one trade can take."""
         return self.leaves_quantity if self.tip is None else self.tip
 
     @property
@@ -177,12 +177,12 @@ class NaiveOrder:
 
     @property
     def allowance_held(self) -> int:
-        """What a live iceberg holds of its account's allowance (rule 60)."""
+        """The iceberg's number of refreshes, which counts against its account's allowance (SEMANTICS.md, rule 60)."""
         return 0 if self.display_quantity is None else (self.quantity - 1) // self.display_quantity
 
     @property
     def limit(self) -> int:
-        """The price of an order that has one, as every order has that rests while the instrument is trading."""
+        """The order's price, which must not be None. Outside auctions, every resting order has a price."""
         assert self.price is not None
         return self.price
 
@@ -203,11 +203,11 @@ class NaiveOrder:
         return self.command.order_type in WITH_PRICE and self.command.time_in_force in LASTING
 
     def accepts(self, price: int) -> bool:
-        """Whether it would trade at this price; one without a price trades at any."""
+        """Returns whether the order would trade at this price. An order without a price accepts any price."""
         return self.price is None or (self.price >= price if self.buys else self.price <= price)
 
     def largest_notional(self) -> int:
-        """What the order comes to if all that is left of it trades at its own price, where it has one."""
+        """Returns the notional already filled, plus that of the remainder at the order's limit price, if any."""
         return self.notional + (self.price or 0) * self.leaves_quantity
 
     def take(self, quantity: int, price: int) -> None:
@@ -242,12 +242,12 @@ _FIELDS_OF_STATE: Final = attrgetter(
 
 @dataclass(slots=True, eq=False)
 class NaiveBook:
-    """`resting` holds the orders that wait for others, `untriggered` the stops, both in no particular order.
+    """One instrument's state. `resting` has the book's orders, and `untriggered` the stops, both unsorted.
 
-    `filled_entries` are the entries of lists whose exits have not joined the queue yet, in the order of their filling.
-    `sequence` is the symbol's last event's, `told` what was told last in the auction that is under way.
-    `phase` is the local second at which the current phase began. No batch is left up to the log time `stepped_until`.
-    `had_work`: while steps run, whether an uncross had something to do after the last entry, or after its own step.
+    `filled_entries` has the filled entry orders of lists whose exit orders have not started, oldest fill first.
+    `sequence` is the symbol's last event number. `told` is the last indication published in the current auction.
+    `phase` is the current phase's start, in local seconds. Batch auctions have run up to the log time `stepped_until`.
+    `had_work` is whether an uncross had anything to do after the last log entry or the last schedule step.
     """
 
     instrument: Instrument
@@ -256,7 +256,7 @@ class NaiveBook:
     last_price: int | None = None
     has_traded: bool = False
     standing: list[tuple[int, int]] = field(default_factory=list)
-    """The id and price of the standing trades that it knows."""
+    """The (id, price) of recent trades that were not busted, oldest first."""
     told: Indication = NO_INDICATION
     resting: list[NaiveOrder] = field(default_factory=list)
     untriggered: list[NaiveOrder] = field(default_factory=list)
@@ -283,7 +283,6 @@ class NaiveBook:
         return not order.may_rest or (self.instrument.is_contract and order.price in (0, self.instrument.width))
 
     def trigger_price(self, stop: NaiveOrder) -> int:
-        """Returns the trigger price of a trailing stop."""
         tick = self.instrument.tick_size
         if stop.best == 0:
             return tick if stop.buys else -tick
@@ -297,17 +296,17 @@ class NaiveBook:
         return sorted(makers, key=attrgetter("priority"))
 
     def level_quantity(self, order: NaiveOrder) -> int:
-        """What waits at the order's price on its side, hidden or not, the order itself included."""
+        """Returns the total open quantity at the order's price and side, including hidden quantity and this order."""
         level = [other for other in self.resting if other.buys == order.buys and other.price == order.price]
         return sum(other.leaves_quantity for other in level if other.order_id != order.order_id) + order.leaves_quantity
 
     def level3(self) -> tuple[list[OrderState], list[OrderState]]:
-        """(bids, asks), every order that has a price, in its priority."""
+        """Returns (bids, asks): all resting orders that have a price, in price-time priority."""
         orders = sorted((order for order in self.resting if order.price is not None), key=attrgetter("priority"))
         return [order.state() for order in orders if order.buys], [order.state() for order in orders if not order.buys]
 
     def depth(self) -> tuple[list[tuple[int | None, int]], ...]:
-        """(bids, asks), each as (price, displayed quantity)."""
+        """Returns (bids, asks), each a list of (price, displayed quantity) with the best price first."""
         levels: tuple[Counter[int | None], ...] = (Counter(), Counter())
         for side, states in zip(levels, self.level3(), strict=True):
             for state in states:
@@ -316,11 +315,11 @@ class NaiveBook:
 
 
 class NaiveRecords(ABC):
-    """`orders` are all known, in order-id order, and `closed` those that are closed, in the order of their closing.
+    """The reference engine's state. `orders` has all known orders by id, and `closed` the closed ones, oldest first.
 
-    `events` are those of the execution under way. `event_count` counts those of the entry.
-    `tape` has the records of the entry, and `touched` the symbols whose sequence it has raised.
-    `looks` counts the orders at which it has looked ahead. Expiries apply up to `expired_until`.
+    `events` has the current command's events. Orders count as expired up to the log time `expired_until`.
+    These are reset for each log entry: `event_count`, `tape` (public market data records), `touched` (symbols with
+    events), and `looks` (resting orders examined ahead of matching).
     """
 
     def __init__(self, closed_orders_kept: int, feature_level: int) -> None:
@@ -339,29 +338,29 @@ class NaiveRecords(ABC):
         self.event_count = 0
         self.tape: list[Record] = []
         self.touched: set[str] = set()
-        self.accounts: dict[str, AccountRecord] = {}  # Those that are blocked, or have a `cancel_at`.
+        self.accounts: dict[str, AccountRecord] = {}  # Only accounts that are blocked or have a `cancel_at`.
         self.work_limits = WorkLimits()
         self.account_limits = NaiveLimits()
         self.looks = 0
         self.expired_until = 0
         self.correction: CorrectTrade | None = None
-        """The last command that took a trade back."""
+        """The last command that busted a trade."""
 
     @property
     def limits(self) -> WorkLimits:
-        """Those of this feature level. Only level 5 limits the matches and the events of a command."""
+        """The work limits at the current feature level. Only level 5 limits a command's matches and events."""
         if self.feature_level >= 6:
             return self.work_limits._replace(matches=LARGEST, command_events=LARGEST)
         return self.work_limits if self.feature_level == 5 else NO_WORK_LIMITS
 
     @property
     def budget(self) -> int:
-        """For events of the command under way, or of the start of the entry."""
+        """The number of events that the current command, or the work at the start of a log entry, may still emit."""
         return self.limits.command_events - len(self.events)
 
     @abstractmethod
     def settle(self, maker: NaiveOrder, taker: NaiveOrder, price: int, quantity: int) -> tuple[object, ...]:
-        """Moves the money of a trade. Returns what the trade tells of the fees."""
+        """Moves the money of a trade. Returns the fee fields for the Trade event."""
 
     def account(self, name: str) -> AccountRecord:
         return self.accounts.get(name, AccountRecord(name))
@@ -369,7 +368,7 @@ class NaiveRecords(ABC):
     # Orders.
 
     def known(self, account: str, order_id: int | None, client_order_id: str | None) -> NaiveOrder | None:
-        """Returns the account's order with this id, or its latest with this client order id. Exactly one is given."""
+        """Finds the account's order by `order_id`, or its latest with `client_order_id`. Pass exactly one of them."""
         for order in reversed(self.orders):
             is_named = order.order_id == order_id or order.command.client_order_id == client_order_id
             if order.command.account == account and is_named:
@@ -377,18 +376,17 @@ class NaiveRecords(ABC):
         return None
 
     def live(self, account: str | None = None) -> list[NaiveOrder]:
-        """Returns the live orders of this account, or of all accounts."""
         live = [order for order in self.orders if order.status in LIVE_STATUSES]
         return [order for order in live if account in (None, order.command.account)]
 
     def others(self, order: NaiveOrder) -> list[NaiveOrder]:
-        """The other orders of its list that are live."""
+        """Returns the other live orders in the order's list."""
         if order.list_id is None:
             return []
         return [other for other in self.live() if other.list_id == order.list_id and other.order_id != order.order_id]
 
     def other_of_pair(self, order: NaiveOrder) -> list[NaiveOrder]:
-        """Returns the other order of the pair in a list, which is empty if there is no pair or that order has ended."""
+        """Returns [the order's live OCO partner], or [] if it has none."""
         return [] if order.is_entry else [other for other in self.others(order) if not other.is_entry]
 
     def book_of(self, order: NaiveOrder) -> NaiveBook:
@@ -433,7 +431,7 @@ class NaiveRecords(ABC):
         return self.cancel_many([order for order in self.live() if self.book_of(order) is book], reason)
 
     def cancel_many(self, orders: list[NaiveOrder], reason: Reason) -> int:
-        """Cancels orders within the budget, and marks the rest to end later. Returns how many have ended, or will."""
+        """Cancels orders up to the work limit, and marks the rest for later. Returns the count of both together."""
         before = sum(order.ends_with is None for order in self.live())
         for order in [order for order in orders if order.ends_with is None]:
             if self.budget > 0:
@@ -443,7 +441,7 @@ class NaiveRecords(ABC):
         return before - sum(order.ends_with is None for order in self.live())
 
     def why_ending(self, order: NaiveOrder) -> Reason | None:
-        """Returns why a live order is due to end, or None. The first order of its list that has a reason decides."""
+        """Returns why a live order is due to expire or be canceled, or None. Any order in its list can cause that."""
         for one in sorted([order, *self.others(order)], key=attrgetter("order_id")):
             if one.expire_time is not None and one.expire_time <= self.expired_until:
                 return Reason.EXPIRED
@@ -488,14 +486,14 @@ class NaiveRecords(ABC):
         self.tell_of(taker.command.symbol, Trade, EventKind.TRADE, *terms)
         self.end(self.other_of_pair(maker) + self.other_of_pair(taker), Reason.OCO)
 
-    # The tape.
+    # The tape: the public market data records of a log entry.
 
     def add_record(self, record: Record) -> None:
         if self.feature_level >= 5:
             self.tape.append(record)
 
     def show(self, order: NaiveOrder) -> None:
-        """Adds a record to the tape if the order's displayed quantity has changed."""
+        """Adds a market data record to `tape` if the order's displayed quantity has changed."""
         book = self.book_of(order)
         shown = order.visible_quantity if order.price is not None and order in book.resting else 0
         if shown != order.shown:
@@ -507,7 +505,7 @@ class NaiveRecords(ABC):
             order.shown = shown
 
     def tape_bytes(self) -> bytes:
-        """The tape of the last entry."""
+        """Returns the encoded public market data records of the last log entry."""
         books = enumerate(self.books.items())
         ends = [Sequence(place, book.sequence) for place, (symbol, book) in books if symbol in self.touched]
         return encode_plain([*self.tape, *ends]) if ends and self.feature_level >= 5 else b""

@@ -1,4 +1,4 @@
-"""The naive engine's schedules. The next step of each instrument is worked out anew each time."""
+"""The reference engine's trading schedules. Each instrument's next scheduled step is recomputed every time."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from raftbook.vocabulary.types import EventKind, Reason, TradingStatus
 
 
 class StepKind(IntEnum):
-    """The kinds of steps, in the order in which simultaneous steps run."""
+    """The kinds of scheduled steps. Steps that are due at the same time run in this order."""
 
     PHASE = auto()
     BATCH = auto()
@@ -91,7 +91,7 @@ def _end_of_volatility_auction(book: NaiveBook) -> int | None:
 
 
 def take_step(records: NaiveRecords, book: NaiveBook, step: StepKind) -> None:
-    """Runs a step. Log time must already be the time of the step."""
+    """Runs one scheduled step. `records.time` must already be set to the step's time."""
     book.stepped_until = records.time
     match step:
         case StepKind.PHASE:
@@ -110,7 +110,7 @@ def take_step(records: NaiveRecords, book: NaiveBook, step: StepKind) -> None:
 
 
 def note_work(book: NaiveBook) -> None:
-    """Notes whether an uncross has work. The next batch then runs even if these orders expire first (rule 45)."""
+    """Records whether an uncross has work. If so, the next batch auction runs even if these orders expire first."""
     book.had_work = book.status is TradingStatus.AUCTION and has_work(book)
 
 

@@ -1,4 +1,4 @@
-"""The naive engine's sessions. Each keeps all reports and names that it ever had, and works out what it still knows."""
+"""The reference engine's FIX sessions. Each stores all reports and ClOrdIDs, and computes which are still kept."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ TEN_MINUTES_NS: Final = 10 * 60 * 10**9
 
 @dataclass(slots=True, eq=False)
 class NaiveName:
-    """`until` is the report with which the name is forgotten, once that is known."""
+    """A ClOrdID of an order. Once `until` is set, the ClOrdID is forgotten when that report number is dropped."""
 
     name: str
     order: NaiveOrder
@@ -55,7 +55,7 @@ class NaiveName:
 
 @dataclass(slots=True, eq=False)
 class NaiveSession:
-    """The first `dropped` of the `reports` are no longer kept. `numbered` has the report of each outgoing number."""
+    """A FIX session. Its first `dropped` reports count as deleted. `numbered` maps MsgSeqNum to report number."""
 
     record: SessionRecord
     reports: list[SessionReport] = field(default_factory=list)
@@ -69,7 +69,7 @@ class NaiveSession:
 
     @property
     def names(self) -> list[NaiveName]:
-        """The names that the session still remembers."""
+        """The ClOrdIDs that the session still remembers."""
         return [one for one in self.all_names if one.until is None or one.until > self.dropped]
 
     def current_name(self, order_id: int) -> str | None:
@@ -77,13 +77,13 @@ class NaiveSession:
 
     @property
     def limit(self) -> int:
-        """The highest `next_outgoing` that the last mark allows."""
+        """The highest outgoing MsgSeqNum that the session may have reached since its last SessionMark command."""
         record = self.record
         without_number = len(self.reports) + 1 - record.mark_report
         return record.mark_number + (min(without_number, self.most_numbered) if record.sends_reports else 1_000)
 
     def count(self, kind: str) -> int:
-        """How many of its kept reports are `unsent`, `waiting` or `spare`."""
+        """Counts kept reports. Unnumbered ones are "unsent" if connected, else "waiting". The rest are "spare"."""
         record = self.record
         after_mark = 0 if record.mark_report <= self.dropped else len(self.reports) + 1 - record.mark_report
         if kind == "spare":
@@ -116,7 +116,7 @@ class NaiveSession:
 
 
 class NaiveSessions:
-    """All sessions. `sessions` is in the order of their ids. `asked` is the request under way, with its session."""
+    """All FIX sessions, in order of their ids. `asked` is (session, request) while a FIX request is executing."""
 
     def __init__(self, records: NaiveRecords) -> None:
         self._records = records
@@ -128,7 +128,7 @@ class NaiveSessions:
     # Commands.
 
     def carry_out(self, command: commands.SessionCommand) -> None:
-        """Executes a session's command. The command inside a request is not executed here, but stored in `asked`."""
+        """Executes a session command. For a SessionRequest, it sets `asked`, and the caller runs the request."""
         not_after = getattr(command, "not_after", None)
         refuse_unless(not_after is None or self._records.time <= not_after, Reason.SUBMISSION_EXPIRED)
         if isinstance(command, commands.SessionLogon):
@@ -252,7 +252,7 @@ class NaiveSessions:
     def _of(self, account: str) -> list[NaiveSession]:
         return [session for session in self.sessions if session.record.account == account]
 
-    # The command of a request.
+    # Checks of the trading command inside a FIX request.
 
     def allows(self, command: Command) -> bool:
         assert self.asked is not None
@@ -282,7 +282,7 @@ class NaiveSessions:
         return order if order in self._records.orders else None
 
     def check_change(self, order: NaiveOrder | None) -> None:
-        """What a session checks before a cancel or a replace."""
+        """Refuses a FIX cancel or replace that reuses a ClOrdID, names no known order, or misstates its terms."""
         assert self.asked is not None
         session, request = self.asked
         refuse_unless(all(one.name != request.name for one in session.names), Reason.DUPLICATE_CLIENT_ORDER_ID)
@@ -373,7 +373,7 @@ class NaiveSessions:
         return next((order for order in reversed(self._records.orders) if order.order_id == order_id), None)
 
     def _give_name(self, event: OrderEvent, order: NaiveOrder | None) -> str | None:
-        """Records the name that the current request gives an order. Returns the order's former name, if it lost one."""
+        """Records the ClOrdID that the current request gives an order. Returns the ClOrdID it replaces, if any."""
         if self.asked is None or order is None:
             return None
         session, request = self.asked

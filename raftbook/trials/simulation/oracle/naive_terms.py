@@ -1,4 +1,4 @@
-"""The naive engine's validation of new and replaced orders, lists and instruments."""
+"""The reference engine's validation of new and replaced orders, lists and instruments."""
 
 from __future__ import annotations
 
@@ -51,9 +51,9 @@ def judge_new_order(
     *,
     is_exit: bool = False,
 ) -> NaiveOrder:
-    """The order that the command places, or RefusedError with the first reason against it but money.
+    """Validates a new order, except for its funds, and returns it. Raises RefusedError for the first failed check.
 
-    In a list, `earlier` are the orders before it.
+    If the order is part of a list, `earlier` has the orders before it.
     """
     _refuse_unless_open(book)
     is_stop, money = command.order_type in STOPS, records.money
@@ -109,9 +109,9 @@ def judge_new_order(
 
 
 def judge_replaced_order(records: FundedRecords, order: NaiveOrder, command: ReplaceOrder) -> NaiveOrder:
-    """A copy of the order as it would be, in no book, or RefusedError for any reason but money.
+    """Validates a replace, except for its funds, and returns a changed copy of the order. Raises RefusedError.
 
-    The copy may have nothing left to trade.
+    The copy is in no book, and may have nothing left to trade.
     """
     book = records.book_of(order)
     _refuse_unless_open(book)
@@ -129,7 +129,7 @@ def judge_replaced_order(records: FundedRecords, order: NaiveOrder, command: Rep
 
 
 def judge_list(records: FundedRecords, book: NaiveBook, command: NewList) -> list[NaiveOrder]:
-    """The orders that the list places, or RefusedError with the first reason against them but money."""
+    """Validates an order list, except for its funds, and returns its orders. Raises RefusedError."""
     kind, entered = command.list_type, command.orders
     refuse_unless(
         len({order.client_order_id for order in entered}) == len(entered) == SIZES[kind], Reason.INVALID_ORDER
@@ -172,7 +172,7 @@ def _refuse_unless_open(book: NaiveBook) -> None:
     refuse_unless(book.status is not TradingStatus.ENDED, Reason.INSTRUMENT_ENDED)
 
 
-# What goes together.
+# Valid combinations of fields.
 
 
 def _may_be_price(instrument: Instrument, number: Number | None) -> bool:
@@ -270,7 +270,7 @@ def _quantity(instrument: Instrument, number: Number) -> int:
 def _refuse_bad_terms(
     records: FundedRecords, order: NaiveOrder, before: NaiveOrder | None, earlier: Sequence[NaiveOrder] | None
 ) -> None:
-    """Checks an order's terms. `before` is the order that it replaces, `earlier` those before it in a new list."""
+    """Checks an order against limits. `before` is the order it replaces; `earlier` precede it in a new list."""
     book, price, quantity = records.book_of(order), order.price, order.quantity
     instrument, is_trading = book.instrument, book.status is TradingStatus.TRADING
     arrives_later = order.status is not OrderStatus.OPEN
@@ -304,7 +304,7 @@ def _could_wait(book: NaiveBook, order: NaiveOrder) -> bool:
 
 
 def refuse_beyond_limits(records: FundedRecords, orders: list[NaiveOrder]) -> None:
-    """Checks a new order or list against the limits of its account (rules 59 and 60)."""
+    """Checks a new order or list against the limits of its account (engine/SEMANTICS.md, rules 59 and 60)."""
     account = orders[0].command.account
     most = records.account_limits.max_open_orders(account)
     if most and (len(orders) > 1 or _could_wait(records.book_of(orders[0]), orders[0])):
@@ -314,7 +314,7 @@ def refuse_beyond_limits(records: FundedRecords, orders: list[NaiveOrder]) -> No
 
 
 def refuse_more_tips(records: FundedRecords, changes: Mapping[NaiveOrder, NaiveOrder]) -> None:
-    """Checks a replace against the allowance. `changes` has each order as it is, and as it would be."""
+    """Checks a replace against the account's allowance of iceberg refreshes. `changes` maps old order to new."""
     for order, wanted in changes.items():
         has_smaller_tip = (wanted.display_quantity or LARGEST) < (order.display_quantity or LARGEST)
         if wanted.allowance_held > 0 and (wanted.quantity > order.quantity or has_smaller_tip):
@@ -322,7 +322,7 @@ def refuse_more_tips(records: FundedRecords, changes: Mapping[NaiveOrder, NaiveO
 
 
 def _refuse_beyond_allowance(records: FundedRecords, orders: list[NaiveOrder]) -> None:
-    """Refuses orders beyond the account's allowance. They are new, or replace the live orders with their ids."""
+    """Refuses icebergs beyond the account's allowance. Each order is new, or replaces the live order with its id."""
     limits, account = records.account_limits, orders[0].command.account
     by_id = {order.order_id: order for order in records.live(account) + orders}
     needed = sum(order.allowance_held for order in by_id.values()) + limits.used(account, records.time)
@@ -330,7 +330,7 @@ def _refuse_beyond_allowance(records: FundedRecords, orders: list[NaiveOrder]) -
 
 
 def _price_of_stop(book: NaiveBook, order: NaiveOrder) -> int:
-    """Returns the limit price of a buy `stop` that is backed by money."""
+    """Returns the limit price for a buy `stop` that needs funds: its stop price plus a protection margin."""
     start, tick = order.stop_price or book.last_price or 0, book.instrument.tick_size
     price = start * (10_000 + (book.instrument.market_protection or 500) + order.trailing) // (10_000 * tick) * tick
     refuse_unless(price <= LARGEST, Reason.OUT_OF_RANGE)
@@ -338,7 +338,7 @@ def _price_of_stop(book: NaiveBook, order: NaiveOrder) -> int:
 
 
 def _set_quantity_for(records: FundedRecords, order: NaiveOrder, amount: int) -> None:
-    """Sets the largest quantity that costs or brings at most this amount, found by bisection."""
+    """Sets the order's quantity to the most that costs (buy) or earns (sell) at most `amount`. Uses bisection."""
     book = records.book_of(order)
     lot = book.instrument.lot_size
 
@@ -370,7 +370,7 @@ def _set_quantity_for(records: FundedRecords, order: NaiveOrder, amount: int) ->
 
 
 def refuse_without_funds(records: FundedRecords, orders: list[NaiveOrder]) -> None:
-    """Checks the funds for a new order or list. A market buy looks ahead only until it lacks money."""
+    """Checks the funds for a new order or list. For a market buy, it scans the book only until the funds run out."""
     first = orders[0]
     is_spot = records.book_of(first).instrument.base_asset is not None
     if is_spot and first.buys and first.command.order_type is OrderType.MARKET and first.command.spend is None:
@@ -393,7 +393,7 @@ def _leaves_of(orders: list[NaiveOrder]) -> int:
 def _amount_of(
     records: FundedRecords, order: NaiveOrder, makers: list[NaiveOrder], quantity: int = 2**64, more: int = 0
 ) -> int:
-    """What a market order for this quantity would cost or bring now, and `more`; with the fee that a buy adds to it."""
+    """Returns the value of trading `quantity` with `makers`, plus `more`. A buy adds any fee in the quote asset."""
     book, amount, left = records.book_of(order), more, quantity
     for maker in makers:
         taken = min(left, maker.leaves_quantity)
@@ -407,7 +407,7 @@ def _amount_of(
 
 
 def judge_instrument(command: AddInstrument, assets: Mapping[str, int]) -> Instrument:
-    """The instrument that the command adds, or RefusedError."""
+    """Validates an AddInstrument command, and returns the instrument. Raises RefusedError."""
     of_price, of_quantity = command.price_decimals, command.quantity_decimals
     refuse_unless(0 <= of_price <= 18 and 0 <= of_quantity <= 18, Reason.INVALID_INSTRUMENT)
     mode = command.self_trade_prevention or SelfTradePrevention.NONE
@@ -423,7 +423,7 @@ def judge_instrument(command: AddInstrument, assets: Mapping[str, int]) -> Instr
 
 
 def judge_limits(instrument: Instrument, command: SetLimits) -> Instrument:
-    """The instrument with its new limits, or RefusedError."""
+    """Validates a SetLimits command, and returns the instrument with its new limits. Raises RefusedError."""
     named = {
         name: value_of(getattr(command, name)) for name in SetLimits._fields if name not in ("symbol", "not_after")
     }
@@ -434,7 +434,7 @@ def judge_limits(instrument: Instrument, command: SetLimits) -> Instrument:
 
 
 def _with_sizes(instrument: Instrument, command: AddInstrument | SetLimits) -> Instrument:
-    """With the tick, the lot and the limits that the command names."""
+    """Returns the instrument with the tick size, lot size and limits that the command sets, after checking them."""
     of_price, of_quantity = instrument.price_decimals, instrument.quantity_decimals
     numbers: dict[str, Any] = {}
     for decimals, largest, *names in (

@@ -72,14 +72,14 @@ class SimulatedCluster(Surroundings[SimulatedNode]):
         structlog.configure(**self._logs_before)
 
     def _log(self, _logger: object, _level: str, line: EventDict) -> NoReturn:
-        """Adds a node's log line to the story. Real processor time is left out, so that the story is repeatable."""
+        """Adds a node's log line to `story`, the run's trace. Real CPU time is left out, to keep it repeatable."""
         if self.story is not None and self.entered is not None:
             line.pop("fork_cpu_ms", None)
             self.story.append(f"{self.scheduler.now:.4f} {self.entered.machine} logs {line.pop('event')!r} {line}")
         raise structlog.DropEvent
 
     def _clock(self) -> float:
-        """PySyncObj has one clock for all nodes here, so it shows the time of the node that runs now."""
+        """Returns the clock of the node that is running now. All nodes share PySyncObj's one clock function."""
         return self.scheduler.now if self.entered is None else self.entered.clock()
 
     # Time.
@@ -103,7 +103,6 @@ class SimulatedCluster(Surroundings[SimulatedNode]):
         return max(ready(), key=lambda node: node.raft.term)
 
     def wait_applied(self, index: int, *node_ids: str, timeout_s: float = 10.0) -> None:
-        """Waits until these nodes, by default all running ones, have applied `index`."""
         nodes = [self.nodes[node_id] for node_id in node_ids] or self.running
         self.wait(lambda: all(node.raft.applied_index >= index for node in nodes), timeout_s=timeout_s)
 
@@ -116,7 +115,7 @@ class SimulatedCluster(Surroundings[SimulatedNode]):
     def is_healthy(self) -> bool:
         """Whether all members run, are connected and have applied the same whole log, and no voter is recovering.
 
-        If the log names the nodes, exactly its voters must vote, and removed nodes must have stopped.
+        If the log has a membership table, Raft's voters must match it, and removed nodes must have stopped.
         """
         nodes, table = self.members, self.table
         if not all(node.is_running for node in nodes) or not self.network.is_whole:

@@ -1,16 +1,16 @@
 """A disk in memory that separates synced from unsynced data, and fails as real disks do.
 
-Everything is decided by switches, or by the `Random` that is handed in, so one seed gives one disk:
+Only its settings and the `Random` that is passed in decide what happens, so a seed reproduces every fault:
 
-| what happens | how |
+| fault | how to cause it |
 |---|---|
-| the power goes; unsynced work is lost, whole or in parts, torn at any byte | `fail_after`, then `lose_power` |
-| the process is killed before a certain operation; nothing is lost | `on_operation` raises |
-| the disk is full: a write is cut short | `capacity_bytes` |
+| power loss: unsynced writes are lost, whole or in part, and torn at any byte | `fail_after`, then `lose_power` |
+| the process is killed before a certain operation; no data is lost | raise from `on_operation` |
+| the disk is full, so a write is cut short | `capacity_bytes` |
 | an operation fails with an I/O error | `error_after` |
-| after a failed sync, what it should have written is gone, though the next sync succeeds | the same, `drop_caches` |
-| a bit flips at rest | `rot` |
-| files are replaced, or vanish | `put`, `vanish` |
+| a failed sync loses its data, although the next sync succeeds | `error_after`, then `drop_caches` |
+| a stored bit flips | `rot` |
+| a file is replaced or deleted | `put`, `vanish` |
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _BOUNDLESS_BYTES: Final = 1 << 40
 
 
 class PowerLossError(Exception):
-    """The power went in the middle of an operation; only `lose_power` brings the disk back."""
+    """Raised when the power fails during an operation. Call `lose_power` to bring the disk back."""
 
 
 _Write = tuple[int, bytes | None]
@@ -45,8 +45,8 @@ _Write = tuple[int, bytes | None]
 class _File:
     """A file. `current` is what a reader sees, `durable` is on the disk, and `unsynced` has the pending writes.
 
-    As a rule `current` is `durable` with `unsynced` written over it. After a failed sync it is not: Linux counts the
-    pages as clean, though they never reached the disk, and no later sync brings them there.
+    Normally `current` is `durable` with `unsynced` applied. A failed sync breaks that: Linux marks the pages as clean
+    although they never reached the disk, and no later sync writes them.
     """
 
     durable: bytearray = field(default_factory=bytearray)
@@ -89,7 +89,7 @@ def _replay(data: bytearray, writes: Iterable[_Write]) -> None:
         if written is None:
             del data[offset:]
             continue
-        # Space that was taken and never written reads as zeros.
+        # A hole before the write reads as zeros.
         data += bytes(max(0, offset - len(data)))
         data[offset : offset + len(written)] = written
 
@@ -115,15 +115,14 @@ class SimulatedDisk:
         self._name_changes: list[_NameChange] = []
         self._reserve_bytes = 0
         self.fail_after: int | None = None
-        """After this many more changing operations, the next raises PowerLossError. It may still take effect."""
+        """How many more modifying operations succeed. The next raises PowerLossError, but may still take effect."""
         self.capacity_bytes: int | None = None
         """The space for all files and the reserve; None for no limit. It may change at any time."""
         self.error_after: dict[Operation, int] = {}
-        """How many more operations of a kind succeed before one fails with an I/O error, once."""
+        """Maps a kind of operation to how many more succeed before one fails with an I/O error. It fails only once."""
         self.on_operation: Callable[[Operation, str], None] | None = None
-        """Called before each operation that changes something, with its file's name; "" for sync_directory.
-
-        What it raises passes through, and the operation is not done: this is how a process is killed here.
+        """Called before each modifying operation, with the operation and the file's name ("" for sync_directory). If it
+        raises, the operation is not done. This is how the simulator kills a process.
         """
         self.operation_counts: Counter[str] = Counter()
         """The number of operations begun, by kind, including failed ones."""
@@ -153,9 +152,9 @@ class SimulatedDisk:
     def rot(
         self, random: Random, names: Iterable[str], extent: Callable[[str, bytes], int] = lambda _name, data: len(data)
     ) -> str | None:
-        """Flips one bit at rest in one of these files, and returns its name; None if none has a durable byte.
+        """Flips one stored bit in one of these files. Returns a description, or None if no file has a durable byte.
 
-        `extent` says how many of the durable bytes of a file, from its beginning, may be hit.
+        `extent` returns how many of a file's leading durable bytes may be hit.
         """
         sizes = {name: extent(name, bytes(self._files[name].durable)) for name in sorted(names) if name in self._files}
         candidates = [name for name, size in sizes.items() if size]
@@ -184,7 +183,7 @@ class SimulatedDisk:
     # Inspection.
 
     def clone(self) -> SimulatedDisk:
-        """Returns a copy with the same state and switches, but without `on_operation`. O(bytes)."""
+        """Returns a copy with the same state and fault settings, but without `on_operation`. O(bytes)."""
         watcher, self.on_operation = self.on_operation, None
         try:
             return copy.deepcopy(self)
@@ -192,7 +191,7 @@ class SimulatedDisk:
             self.on_operation = watcher
 
     def contents(self) -> dict[str, bytes]:
-        """Every file as a reader sees it."""
+        """Returns {file name: content}, including unsynced writes."""
         return {name: bytes(file.current) for name, file in self._files.items()}
 
     def is_unsynced(self, part: bytes) -> bool:
@@ -202,7 +201,7 @@ class SimulatedDisk:
     def used_bytes(self) -> int:
         return self._reserve_bytes + sum(len(file.current) for file in self._files.values())
 
-    # raftbook.cluster.replication.storage.disk.Disk
+    # The methods of raftbook.cluster.replication.storage.disk.Disk.
 
     def path(self, name: str) -> str:
         return f"/simulated/{name}"
@@ -270,7 +269,7 @@ class SimulatedDisk:
         self._change_name(name, None, None)
 
     def sync_directory(self) -> None:
-        # Unlike file contents, names are journaled: they reach the disk later, or nothing does.
+        # Name changes are journaled: unlike file contents, they stay pending after a failed sync.
         self._begin("sync_directory", "", "sync the folder")
         self._spend()
         for change in self._name_changes:
@@ -302,7 +301,7 @@ class SimulatedDisk:
         action: str | None = None,
         if_it_fails: Callable[[], None] = lambda: None,
     ) -> None:
-        """Raises if the operation is due to fail. `if_it_fails` is the effect that it may still have."""
+        """Starts an operation, and raises if it is due to fail. On an I/O error, it first calls `if_it_fails`."""
         self.operation_counts[operation] += 1
         if self.on_operation is not None:
             self.on_operation(operation, name)

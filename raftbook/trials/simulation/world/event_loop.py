@@ -10,7 +10,7 @@ Later = Callable[[float, Callable[[], object]], None]
 
 
 class ProcessLoop(asyncio.BaseEventLoop):
-    """A loop with tasks, futures and timers, but no I/O. `true_delay_s` says how long a timer really takes."""
+    """An asyncio loop in virtual time, without I/O. `true_delay_s` maps a timer's requested delay to its real one."""
 
     def __init__(self, later: Later, clock: Callable[[], float], true_delay_s: Callable[[float], float]) -> None:
         super().__init__()
@@ -44,10 +44,10 @@ class ProcessLoop(asyncio.BaseEventLoop):
         return task
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:
-        """Only the tasks of a process that has ended come here."""
+        """Ignores the error. Only the abandoned tasks of a process that has ended get here."""
 
     def discard_tasks(self) -> None:
-        """Unwinds the tasks of a closed loop. The garbage collector would do so at a moment that no seed decides."""
+        """Unwinds the tasks of a closed loop. The garbage collector would do it at an unrepeatable moment."""
         while self._tasks:
             coroutine: Any = self._tasks.pop().get_coro()
             coroutine.close()

@@ -1,4 +1,4 @@
-"""Runs the two processes of a node's history inside the simulated node. The database is a real, temporary file."""
+"""Runs a node's history database and log replay, normally child processes, inside it. The database file is real."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from raftbook.trials.simulation.world.machine import Machine
 
 
 class SimulatedHistory(HistoryKeeper):
-    """The production HistoryKeeper, which here also acts as the socket and the handle of its process."""
+    """The production HistoryKeeper, extended to stand in for the history database's child process and its socket."""
 
     def __init__(self, node: Machine, folder: Callable[[], str], pause_s: float, *parts: Any) -> None:
         super().__init__(*parts)
@@ -61,7 +61,7 @@ class SimulatedHistory(HistoryKeeper):
         return self._reader is None
 
     def kill(self) -> None:
-        """Kills the history's process, which loses everything that is not in its file."""
+        """Kills the history database's simulated process, which loses everything that is not in its file."""
         if self._history is not None:
             self._history.close()
         if self._reader is not None:
@@ -99,7 +99,7 @@ class SimulatedHistory(HistoryKeeper):
 
 
 class StoredMachine(StoredNode):
-    """The files of a simulated node, as they are now."""
+    """A read-only copy of a simulated node's current files, for the log replay."""
 
     def __init__(self, node: Machine, closed_orders_kept: int) -> None:
         disk = node.disk.clone()

@@ -1,30 +1,30 @@
-"""The invariants of a simulated cluster, checked at every step of its life and at its end.
+"""The invariants of a simulated cluster, checked at every step of a run and at its end.
 
-An order that is reported as accepted is final, wherever and how often it is entered:
+Together they ensure that an order reported as accepted is final, wherever and however often it is submitted:
 
-- **Durability**: when a leader says for the first time that an entry is committed, or applies it, the entry is on the
-  disks of a majority of its voters. What a process knew to be on its disk, entries, term and vote, the next one finds.
+- **Durability**: an entry is on the disks of a majority of voters when a leader first announces or applies it as
+  committed. A restarted node finds the entries, term and vote that it knew to be on its disk.
   No crash and no failed write leaves a log that counts as damaged.
-  No node acknowledges an entry before its disk has synced it, or one that its leader does not have.
+  No node acknowledges an entry before its disk has synced it, or an entry that its leader does not have.
   A node that has lost its disk does not vote until it has its committed entries again.
-- **No missed wake-up**: a node that could commit, apply or write something has a step to come.
-  Each step flushes the transport. A leader does so before its loop waits for the disk.
-- **One log**: an index is applied with one entry, by whichever nodes and processes, and in order.
-- **Exactly once**: a submission is executed at one index, with the bytes that a node took.
-- **Real time**: no submission is in the log before a node took it. So what is sent after an answer has a higher index.
+- **No missed wake-up**: a node that could commit, apply or write something has a step scheduled.
+  Each step flushes the transport. A leader does so before its event loop waits for the disk.
+- **One log**: all nodes and processes apply the same entry at each index, in order.
+- **Exactly once**: a submitted command is executed at one index, with the bytes that the node received.
+- **Real time**: no command is in the log before a node received it. So one sent after an answer has a higher index.
 - **One state**: two nodes that have applied the same index have the same digest chain.
 - **Money**: on each node and after every entry, the balances and the collateral of an asset add up to its deposits
-  minus its withdrawals. Nobody has less than nothing free. What waiting orders hold pays for them.
-- **A minority of wrong clocks** never carries log time ahead.
+  minus its withdrawals. No free balance is negative. The funds held for open orders cover those orders.
+- **A minority of wrong clocks** never moves log time ahead.
 
 raft_rules.py checks each vote, append, truncation and commit. These rules of Raft are checked here:
 
-- **One leader**: a term has at most one. One that has heard from no majority for longer than it may does not lead.
-- **Monotony**: a process' term and commit index never fall. A member that reaches no majority does not raise its term.
-- **Voters change step by step**: a leader proposes a list that differs by one node, after it has committed the list
-  before and an entry of its own term. Nodes without a vote get committed entries only.
+- **One leader**: a term has at most one leader. A leader steps down if it hears from no majority within its timeout.
+- **Monotonicity**: a process's term and commit index never fall. A member that reaches no majority keeps its term.
+- **Voters change step by step**: a leader proposes a voter list that differs by one node, and only after committing the
+  previous list and an entry of its own term. Non-voters get committed entries only.
 
-An InvariantError ends the life at the moment of the fault, when its cause can still be seen. At the end, replay.py
+An InvariantError ends the run at the moment of the fault, when its cause can still be seen. At the end, replay.py
 executes the whole log again.
 """
 
@@ -61,9 +61,9 @@ from raftbook.vocabulary.execution import EntryResult, Execution
 from raftbook.vocabulary.types import NEWEST_LEVEL, NO_ORIGIN
 
 UNIQUE_BYTES: Final = 32
-"""An entry longer than this does not occur in other records by chance."""
+"""An entry longer than this is unlikely to match other bytes on the disk by chance."""
 STEP_DOWN_SLACK_S: Final = 0.6
-"""How long a leader without a majority may outlast its fallback timeout, since it checks only at each tick."""
+"""The extra time that a leader without a majority gets to step down, since it checks its timeout only at each tick."""
 
 
 @dataclass(slots=True)
@@ -71,11 +71,11 @@ class _Seen:
     """The state of a process at the last check."""
 
     heard: dict[str, float]
-    """When the node last heard from each member, or was sure to be able to."""
+    """Maps each peer to the last time that this node heard from it, or was known to be connected to it."""
     durable_ballot: tuple[int, str | None]
     """The term and vote at the last moment when the node's whole log was on disk."""
     voters: ListedVoters
-    """The newest list of voters in its log."""
+    """The newest list of voters in the node's log."""
     progress: tuple[int, int] = (0, 0)
     """Term and commit index."""
     applied_index: int = 0
@@ -88,40 +88,40 @@ class Invariants:
         self._cluster = cluster
         self._seen: dict[str, _Seen] = {}
         self._taken: dict[tuple[str, int], bytes] = {}
-        """By (origin, sequence), each command that an intake took."""
+        """Maps (origin, sequence) to the encoded command, for every command that a node has queued for the log."""
         founding, founders = cluster.settings.founding_commands, cluster.settings.founders
         raises = [encode_command(RaiseLevel(level)) for level in (cluster.settings.earlier_level, NEWEST_LEVEL)]
         after_raise = (*founders, *founding, *cluster.settings.founding_limits)
         self._configurations = [*((raised, *after_raise) for raised in raises), (*founding, *founders)]
-        """What leaders may enter, as far as is known. An early release leaves the nodes to a later one."""
+        """The sequences of founding commands that the log may still match. They differ by the leader's release."""
         self._lost_up_to: Counter[str] = Counter()
-        """By node, the index of the last committed entry on the disk that the node lost."""
+        """Maps a node that lost its disk to the index of the last committed entry that was on that disk."""
         self._highest_term = 0
         self._transfers: set[tuple[str, int]] = set()
-        """(node, term): a leader has asked the node to begin this term."""
+        """The leadership transfers seen, as (node asked to take over, the term that it was asked to start)."""
         self._committed_index = 0
         """The highest index that a leader has announced as committed."""
         self._clocks_are_outvoted = False
-        """Whether `wrong_clocks` ever made up half of the voters. It stays set, since log time never goes back."""
+        """Whether half of the voters ever had wrong clocks. It stays set, since log time never goes back."""
         self.history: dict[int, list[bytes]] = {}
-        """By index, the items that every history must have."""
+        """Maps a log index to the records that every node's history database must have for it."""
         self.is_unscripted = False
         """True if no test forges messages or bypasses a node's loop. Some checks hold only then."""
         self.rules: RaftRules | None = None
-        """None until `check_each_step`."""
+        """The per-step checks of Raft's rules. None until `check_each_step` enables them."""
         self.needs_pre_vote = True
         """Whether a node that reaches no majority must keep its term."""
         self.leaders: dict[int, str] = {}
         """The leader of each term."""
         self.decided: dict[int, Decided] = {}
-        """By index, everything that was ever applied anywhere."""
+        """Maps each index that any node has applied to the entry applied there."""
         self.digests: dict[int, bytes] = {}
         """The chain digest at each index, from the first node that applied it."""
         self.executed: dict[tuple[str, int], int] = {}
-        """By (origin, sequence), the index at which the submission was executed."""
+        """Maps a command's (origin, sequence) to the log index at which it was executed."""
         self.refused: set[tuple[str, int]] = set()
         self.skipped: dict[tuple[str, int], str] = {}
-        """The stamped copies in `executed` that did nothing, each with the reason."""
+        """Maps (origin, sequence) to the reason, for commands that were skipped, such as resent duplicates."""
         self.answers: list[Execution] = []
         """The executions that were reported to clients."""
         self.events: Counter[str] = Counter()
@@ -133,12 +133,12 @@ class Invariants:
         self.halts: Counter[str] = Counter()
         """How often a process halted or failed to start, by error code."""
         self.submissions = 0
-        """How many commands clients have sent to nodes that ran, taken or not."""
+        """The number of commands that clients have sent to running nodes, including refused ones."""
         self.checks_made = 0
         self.needs_durability = True
         """Whether durability is checked. A test whose cluster is meant to lose data switches it off."""
         self.wrong_clocks: Sequence[str] | None = None
-        """Nodes whose wall clocks may be wrong by any amount; None where nothing is known of the clocks."""
+        """The nodes whose wall clocks may be wrong by any amount. None turns off the check of log time."""
         self.tainted: set[str] = set()
         """Nodes whose memory was damaged on purpose; their states are not compared until they start again."""
 
@@ -148,7 +148,7 @@ class Invariants:
         for node in self._cluster.running:
             self.rules.started(node)
 
-    # Events.
+    # Hooks that the simulated nodes call.
 
     def node_started(self, node: Machine) -> None:
         journal = node.journal
@@ -276,7 +276,7 @@ class Invariants:
             require(is_new, f"{node.node_id} has heard from no majority for long and still leads")
 
     def node_sleeps(self, node: Machine) -> None:
-        """Checks a node that only a timer or a message will wake."""
+        """Checks that a node with no step scheduled has nothing left to commit, apply or write."""
         if self.is_unscripted and not node.is_stopping and not node.service.loop.writer.is_busy:
             raft = node.raft
             can_commit = raft.leads and raft.awaits_tick and len(raft.voters) > 1 and not raft.is_transferring
@@ -284,10 +284,10 @@ class Invariants:
                 raise InvariantError(f"{node.node_id} sleeps, though it has work: {node.status}")
 
     def _is_alone(self, node: Machine) -> bool:
-        """Whether the node has heard from no majority for longer than a leader may."""
+        """Returns whether the node has heard from no majority for longer than the leader's step-down timeout."""
         now = self._cluster.scheduler.now
         heard, voters = self._seen[node.node_id].heard, node.raft.voters
-        # A newly promoted voter has answered recently.
+        # A voter not yet in `heard` was just promoted, so it has answered recently.
         times = sorted([now if voter == node.node_id else heard.setdefault(voter, now) for voter in voters])
         return self._is_long_ago(node, times[(len(voters) - 1) // 2])
 
@@ -299,7 +299,7 @@ class Invariants:
         self._seen[node.node_id].heard[peer] = self._cluster.scheduler.now
 
     def node_resumed(self, node: Machine) -> None:
-        """Notes that a node was resumed. The time for which it was paused does not count against it."""
+        """Restarts the node's timers for hearing from peers, so that time spent paused does not count as silence."""
         self._seen[node.node_id].heard = self._all_now(node)
 
     def _all_now(self, node: Machine) -> dict[str, float]:
@@ -307,7 +307,7 @@ class Invariants:
         return dict.fromkeys(peers, self._cluster.scheduler.now)
 
     def taken(self, origin: str, first_sequence: int, raw_commands: Sequence[bytes]) -> None:
-        """Records the commands that a node's intake has taken."""
+        """Records the commands that a node has queued for the log, and checks that no sequence number repeats."""
         for sequence, raw in enumerate(raw_commands, first_sequence):
             require((origin, sequence) not in self._taken, f"{origin} gave the number {sequence} twice")
             self._taken[origin, sequence] = raw
@@ -379,7 +379,7 @@ class Invariants:
         if wrong is None or 2 * len(wrong) >= len(self._cluster.member_ids) or self._clocks_are_outvoted:
             return
         cluster = self._cluster
-        # The estimate of a silent peer's clock advances with the monotonic clock of the node that last heard it.
+        # Allow for drift: a node extrapolates a silent peer's wall clock with its own monotonic clock.
         drift_ns = int(cluster.settings.clock_drift * (cluster.scheduler.now - cluster.started_at) * 1e9)
         latest_ns = cluster.scheduler.time_ns + MAX_CLOCK_ERROR_NS + drift_ns
         ahead_ns = node.state.exchange.time - latest_ns

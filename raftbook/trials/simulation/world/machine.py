@@ -27,29 +27,29 @@ from raftbook.vocabulary.types import NEWEST_LEVEL
 
 CLUSTER_NAME: Final = "simulated"
 MAX_CLOCK_ERROR_NS: Final = 50_000_000
-"""A wall clock counts as right if its error is smaller."""
+"""The largest error of a wall clock that still counts as correct."""
 
 
 class Machine(ABC):
-    """A member's machine: a disk, and at most one running process. `life` numbers its processes."""
+    """A simulated machine: a disk, and at most one running node process. `life` counts the process starts."""
 
     def __init__(self, machine: str, seed: int, settings: ClusterSettings, scheduler: Scheduler) -> None:
-        """`machine` is the id of the node, or that and a suffix such as `@2` if another machine has the same."""
+        """`machine` is the node id, with a suffix (`n1@4`) if another machine already has that node id."""
         self.machine = machine
         self.node_id = node_id = machine.partition("@")[0]
         self.protocol_version = PROTOCOL_VERSION
         """The newest version of the peer protocol that the node speaks."""
         is_early = int(node_id.removeprefix("n")) <= settings.earlier_releases
         self.newest_level = settings.earlier_level if is_early else NEWEST_LEVEL
-        """The newest feature level that its program knows."""
+        """The newest feature level that the node's installed release supports."""
         self.is_running = False
         self.life = 0
         self.sync_s = settings.sync_s
         self.is_disk_stalled = False
         self.journals: dict[SimulatedDisk, Journal] = {}
-        """For each disk that it had, the journal of the current process, or as the last one left it."""
+        """Maps each disk that the machine has had to the Raft log of the current or last process on that disk."""
         self.crash_in: int | None = None
-        """The number of crash points until the process is killed. Only `crash_kinds` count, unless it is None."""
+        """How many more disk operations, sends or applies (of `crash_kinds`, if set) happen before a crash."""
         self.crash_kinds: frozenset[str] | None = None
         self.crash_loses_power = False
         self.fork_fault: Literal["refused", "killed", "hangs"] | None = None
@@ -74,9 +74,9 @@ class Machine(ABC):
         self.is_paused = self.is_stopping = self.owes_flush = False
         self.has_open_doors = True
         self.is_blocked = False
-        """Whether the loop is blocked until a batch that it writes is on disk."""
+        """Whether the event loop is blocked in a synchronous log write."""
         self.applied: list[tuple[int, bytes]] = []
-        """Entries that the current process applied itself. Earlier ones came with its files or a snapshot."""
+        """The (index, entry) pairs that this process applied, excluding those loaded from files or a snapshot."""
         self.restored_at: list[int] = []
         """Indexes of the snapshots that the present process took from a peer."""
         self.failure: RaftbookError | None = None
@@ -87,7 +87,7 @@ class Machine(ABC):
         self.connected_at: dict[str, float] = {}
         """When the newest connection to each peer was opened."""
         self.foreign: dict[str, tuple[float, str]] = {}
-        """By peer: when and why the handshake last refused it."""
+        """Maps a peer of another cluster to (time, reason) of the last refused handshake."""
         self._is_open = False
 
     def _renew_disk(self) -> None:
@@ -128,7 +128,7 @@ class Machine(ABC):
 
     @property
     def has_kept_its_vote(self) -> bool:
-        """Whether the process began with a vote, and has never had to recover it."""
+        """Whether the node started as a voter, and has not been found to run from an old copy of its data."""
         return self._folder.is_voter and not self.raft.is_old_copy
 
     @property
@@ -139,9 +139,9 @@ class Machine(ABC):
 
     @property
     def has_work_left(self) -> bool:
-        """Whether one of its own submissions has not been executed, or another could be the next of its origin.
+        """Whether a command submitted here is unexecuted, or a queued command is next in its origin's sequence.
 
-        If a submission was lost with its node, later ones of the same origin are never executed. They were `pending`.
+        Commands after a gap do not count: if one was lost with its node, later ones of that origin never run.
         """
         own = self.intake.last_sequences
         if any(self.state.exchange.watermarks.get(origin, 0) != last for origin, last in own.items()):
@@ -155,13 +155,13 @@ class Machine(ABC):
         return Hello(version, CLUSTER_NAME, self.node_id, self._start_ns, self.member.identity.is_fresh, 1)
 
     def clock(self) -> float:
-        """Its monotonic clock, which may run too fast or too slow."""
+        """Returns the node's monotonic clock, which may run too fast or too slow."""
         return self._scheduler.now * self.clock_rate
 
     def wall_clock_ns(self) -> int:
         return self._scheduler.time_ns + self.wall_clock_ahead_ns
 
-    # Events. node.py implements them.
+    # Running actions in the process. node.py implements the abstract methods.
 
     def run(self, action: Callable[[], object]) -> None:
         """Runs `action` in the process: now, or when the process is resumed."""
@@ -183,7 +183,7 @@ class Machine(ABC):
         self._scheduler.after(delay_s, act)
 
     def replica_apply(self, replica: StateReplica, index: int, entry: bytes) -> None:
-        """Tests replace this to make applying fail, or slow."""
+        """Applies an entry to the replica. Tests override this method to make it fail or run slowly."""
         replica.apply(index, entry)
 
     @abstractmethod

@@ -1,13 +1,12 @@
-"""A network in virtual time that delays, stalls, breaks and loses as TCP does.
+"""A network in virtual time that delays, stalls, breaks and loses messages as TCP does.
 
-A link of two nodes carries one connection at a time. Messages of one direction arrive in order. A *cut* direction
-stalls: what is under way waits and arrives after the heal, unless the connection breaks before, which it does when an
-end has heard nothing for `IDLE_TIMEOUT_S`. A *broken* connection loses what is under way; each end learns of it in its
-own time, and may send into the void until then. Afterwards the nodes connect again, with new greetings. A direction on
-which too many messages wait breaks the connection: the receiver reads too slowly.
+Two nodes have one connection at a time, and messages arrive in order in each direction. A *cut* direction stalls:
+messages in flight wait, and arrive once it heals. The connection breaks if an end hears nothing for `IDLE_TIMEOUT_S`,
+or if too many messages wait in one direction. A *broken* connection loses the messages in flight. Each end notices at
+its own time, and may keep sending until then. Afterwards the nodes reconnect, with a new handshake.
 
-Links are between machines. A machine has the name of its node, unless an accident has left two with one node id. Then a
-peer talks to the process that started last, as the transport does.
+Links are between machines. A machine is named after its node, unless an operator mistake has left two machines with one
+node id. A peer then talks to the process that started last, as the real transport does.
 """
 
 from __future__ import annotations
@@ -34,7 +33,7 @@ class _Connection:
 
     ends: tuple[str, str]
     waiting: dict[str, deque[tuple[float, Message]]]
-    """By receiver: (arrival, message), in the order of sending."""
+    """Maps each receiver to its messages in flight, as (arrival time, message), in the order of sending."""
     up: set[str] = field(default_factory=set)
     is_broken: bool = False
 
@@ -49,7 +48,7 @@ class SimulatedNetwork:
         self.messages_sent = 0
         self.twins_refused = 0
         self.message_filter: Callable[[str, str, Message], bool] | None = None
-        """(sender, receiver, message) -> whether to let it pass; for tests that lose single messages."""
+        """Called with (sender, receiver, message); if it returns False, the message is lost. For tests."""
         self.grants_pre_votes = False
         """Whether the network itself grants every pre-vote. Nodes then campaign as in Raft without pre-vote."""
         self._scheduler = scheduler
@@ -57,7 +56,7 @@ class SimulatedNetwork:
         self._nodes: dict[str, Machine] = {}
         self._connections: dict[tuple[str, str], _Connection] = {}
         self._links: dict[str, dict[str, _Connection]] = {}
-        """By machine and id of the peer, the connections that are up at that end."""
+        """Maps a machine to {peer id: connection}, for the connections that this machine considers open."""
         self._cut: set[tuple[str, str]] = set()
 
     def add(self, node: Machine) -> None:
@@ -110,14 +109,14 @@ class SimulatedNetwork:
         return [peer for peer, connection in links if len(connection.up) == 2 and self.may_hear(*connection.ends)]
 
     def may_hear(self, one: str, other: str) -> bool:
-        """Both processes run, and no direction between them is cut."""
+        """Returns whether both processes are running and responsive, and neither direction between them is cut."""
         are_awake = all(self._nodes[end].is_running and not self._nodes[end].is_silent for end in (one, other))
         return are_awake and (one, other) not in self._cut and (other, one) not in self._cut
 
     # Calls from tests.
 
     def cut(self, sender: str, receiver: str) -> None:
-        """Nothing passes from `sender` to `receiver`, until `heal`."""
+        """Blocks all messages from `sender` to `receiver`, until `heal`."""
         if (sender, receiver) not in self._cut:
             self._cut.add((sender, receiver))
             connection = self._connections.get(_pair(sender, receiver))
@@ -157,7 +156,7 @@ class SimulatedNetwork:
             self._break(connection, within_s)
 
     def node_died(self, node_id: str, *, silently: bool) -> None:
-        """Peers notice a dead process at once, and a dead machine only by its silence."""
+        """Breaks a dead node's connections. Peers notice at once or, with `silently`, after the idle timeout."""
         self._links[node_id].clear()
         for connection in self._connections.values():
             if node_id in connection.ends:
@@ -165,7 +164,7 @@ class SimulatedNetwork:
                 self._break(connection, 0.02, after_s=IDLE_TIMEOUT_S if silently else 0.0)
 
     def silence(self, node_id: str) -> None:
-        """Times out the connections to a silent node."""
+        """Breaks the connections of a paused or hung node, as its peers' idle timeouts would."""
         for connection in self._connections.values():
             if node_id in connection.ends:
                 self._break(connection, 0.1)
@@ -187,7 +186,7 @@ class SimulatedNetwork:
             self._later(node, self.delay_s, partial(self._connect, connection, node, other.hello(node)))
 
     def _runs_twice(self, node: Machine, peer: Machine) -> bool:
-        """Whether `peer` is connected to a process with the id of `node` that has started later."""
+        """Returns whether `peer` is already connected to a newer process that has the same node id as `node`."""
         if node.node_id not in self._links[peer.machine]:
             return False
         is_older = node.hello(peer).start < self._nodes[self.machine_of(node.node_id, peer.machine)].hello(peer).start
@@ -248,7 +247,7 @@ class SimulatedNetwork:
 
 
 def _are_apart(one: Machine, other: Machine) -> bool:
-    """Whether the handshake shows that they belong to two clusters. Both are told so."""
+    """Returns whether the handshake shows that two nodes belong to different clusters. If so, notifies both."""
     has_ids = min(one.protocol_version, other.protocol_version) >= CLUSTER_ID_VERSION
     for node, peer in ((one, other), (other, one)):
         notice = peer.member.identity.notice if has_ids else None

@@ -1,7 +1,6 @@
-"""A node in virtual time: the NodeService of production, on a simulated disk, transport, event loop and host.
+"""A node in virtual time: the production NodeService, on a simulated disk, transport, event loop and host.
 
-A process can be killed at every *crash point*: before each operation of its disk, each message that it sends and each
-entry that it applies.
+Its process can be killed at any *crash point*: before a disk operation, a message send, or applying an entry.
 """
 
 from __future__ import annotations
@@ -61,7 +60,7 @@ class SimulatedNode(Machine):
         self._loops: list[ProcessLoop] = []
         self._history_folder: TemporaryDirectory[str] | None = None
 
-    # Its process.
+    # The node's process.
 
     def start(self) -> bool:
         """Starts a process from the disk. Returns False if it fails to start; `failure` then says why."""
@@ -75,7 +74,7 @@ class SimulatedNode(Machine):
 
     def _open(self) -> None:
         cluster = self._cluster
-        # A start takes a moment, so no two have the same time.
+        # Add the start count, so that two starts in the same virtual instant get different times.
         self._start_ns = self.wall_clock_ns() + self.life
         size_bytes = cluster.settings.segment_size_bytes
         self._folder = StorageFolder(
@@ -125,8 +124,10 @@ class SimulatedNode(Machine):
             NodeConfig(id=name, peer_address=peer, api_address=api, joins=name not in founders)
             for name, peer, api, *_ in map(add_node, dict.fromkeys((*founders, self.node_id)))
         )
-        cluster = ClusterConfig(name=CLUSTER_NAME, durability=Durability.OS)  # Only the history's real file obeys it.
-        kept = self._cluster.settings.reports_kept  # A node would keep more if a request could be larger.
+        # `durability` affects only the history database here, which is a real file.
+        cluster = ClusterConfig(name=CLUSTER_NAME, durability=Durability.OS)
+        # A node keeps more reports if requests can be large, so `max_commands_per_request` is 1.
+        kept = self._cluster.settings.reports_kept
         limits = LimitsConfig(feed_events_kept=FEED_EVENTS, reports_kept=kept, max_commands_per_request=1)
         return Config(cluster=cluster, nodes=nodes, limits=limits)
 
@@ -180,7 +181,7 @@ class SimulatedNode(Machine):
         raise ProcessEnded
 
     def _halt(self, error: BaseException) -> NoReturn:
-        """An operating failure ends the process. Anything else is a bug, and is raised."""
+        """Ends the process after an operational error. Any other exception is a bug, and is re-raised."""
         if isinstance(error, PowerLossError):
             self._crash()
         if not isinstance(error, RaftbookError):
@@ -200,7 +201,6 @@ class SimulatedNode(Machine):
         self.kill_history(loses_file=True)
 
     def restart(self) -> None:
-        """Kills the process, and starts a new one at once."""
         self.kill()
         self.start()
 
@@ -227,7 +227,7 @@ class SimulatedNode(Machine):
         self._work_off_backlog()
 
     def block(self, duration_s: float, then: Callable[[], None]) -> None:
-        """Blocks the loop on the disk for `duration_s`, or until `resume_disk`. Then calls `then` first of all."""
+        """Blocks the event loop for `duration_s`, or until a stalled disk resumes. `then` runs first afterwards."""
         self.is_blocked = True
         self._backlog.appendleft(then)
         life = self.life
@@ -253,7 +253,7 @@ class SimulatedNode(Machine):
             self._guard(self._backlog.popleft())
 
     def _guard(self, action: Callable[[], object]) -> None:
-        """Runs `action` in the process, and then the checks."""
+        """Runs `action` as this node's process, and then checks the invariants. Handles crashes and halts."""
         outer, self._cluster.entered = self._cluster.entered, self
         outer_loop = asyncio._get_running_loop()  # noqa: SLF001 (asyncio has these for other loops)
         asyncio._set_running_loop(self._loops[-1])  # noqa: SLF001
@@ -274,7 +274,7 @@ class SimulatedNode(Machine):
 
     def _check(self) -> None:
         if self.intake.last_sequence > self._noted_sequence:
-            # The node's own commands: its addresses, its key, and logoffs of lost FIX connections.
+            # Record the commands that the node submitted by itself: its addresses, its key, and FIX logoffs.
             first = self._noted_sequence + 1
             self._taken(first, self.intake.run(self.member.origin, first, MAX_INTEGER, MAX_INTEGER))
         if self.service.has_stepped:
@@ -312,11 +312,11 @@ class SimulatedNode(Machine):
     def enter(
         self, commands: Sequence[Command | DoorRefusal], origin: str | None = None, stamps: Sequence[bytes] = ()
     ) -> int:
-        """Submits a client's commands, and returns the first sequence. `origin` may be the origin for batches."""
+        """Submits a client's commands, and returns the first sequence number. Pass `origin` for a bulk submission."""
         if not self.has_open_doors:
             raise BusyError("the node stops")
         encoded = self.member.encoded(commands)
-        # The log must have what the client sent. The member may only add a `not_after`.
+        # Record what the client sent, for comparison with the log. The node may only add a `not_after`.
         sent = [
             raw if isinstance(one, DoorRefusal) else encode_command(one, decode_command(raw).not_after)
             for one, (_, raw) in zip(commands, encoded, strict=True)
@@ -330,7 +330,7 @@ class SimulatedNode(Machine):
         return self._taken(self.service.submissions.take((), encoded), [raw for _, raw in encoded])
 
     def submit(self, raw_commands: Sequence[bytes]) -> tuple[str, int]:
-        """Adds encoded commands straight to the intake. Returns the (origin, sequence) of the first."""
+        """Queues encoded commands for the log, without the usual checks. Returns the first's (origin, sequence)."""
         first_sequence = self.intake.submit([("account", raw) for raw in raw_commands])
         self.service.loop.on_taken()
         return self.member.origin, self._taken(first_sequence, raw_commands)
@@ -341,7 +341,7 @@ class SimulatedNode(Machine):
         return first_sequence
 
     def propose(self, entry: bytes) -> int:
-        """Appends an entry straight to the log, bypassing the intake and the sequencer."""
+        """Appends an entry directly to the Raft log, bypassing the node's command queue and batching."""
         index = self.raft.propose(entry)
         self.service.loop.schedule_step()
         return index

@@ -38,7 +38,7 @@ class ProcessEnded(BaseException):
 
 @dataclass(slots=True, eq=False)
 class SimulatedTransport:
-    """A node's PeerNetwork."""
+    """The simulated transport between a node and its peers. It implements the PeerNetwork interface."""
 
     _network: SimulatedNetwork
     _node: Machine
@@ -72,7 +72,7 @@ class SimulatedTransport:
     def flush(self) -> None:
         self._node.owes_flush = False
 
-    # The network connects all machines that run.
+    # These do nothing: the simulated network connects all running machines by itself.
 
     def set_peers(self, peers: object) -> None: ...
     async def start(self) -> None: ...
@@ -100,7 +100,7 @@ class WatchedService(NodeService):
 
 @dataclass(slots=True, eq=False)
 class WatchedReplica:
-    """Stands between the log and the member's replica. Tells the checks and the waiting clients what was executed."""
+    """Wraps a node's state machine replica, to tell the invariant checks and waiting clients what was executed."""
 
     _node: Machine
     _checks: Invariants
@@ -156,7 +156,7 @@ def _raises_level(entry: bytes) -> bool:
 
 
 def check_level(node: Machine, state: StateMachine) -> None:
-    """Fails as the engine of the node's release would, if the state has a feature level that it does not know."""
+    """Raises LevelUnknownError, as an older release would, if the state's feature level is too new for the node."""
     if state.exchange.feature_level > node.newest_level:
         raise LevelUnknownError(f"{node.node_id} knows only the levels up to {node.newest_level}")
 
@@ -180,7 +180,7 @@ class SimulatedWorker:
         self._node.later(self._sync_s() if self._wal.is_writing else 0.0, self._finish)
 
     def tell(self, call: Callable[[], None]) -> None:
-        """Other work than a batch takes its time afterwards, and only if it has synced."""
+        """Runs a job's callback on the event loop. If the job synced outside a log batch, it adds a sync's delay."""
         is_slow = not self._wal.is_writing and self._node.disk.sync_count > self._sync_count
         self._node.later(self._sync_s() if is_slow else 0.0, call)
 
@@ -191,7 +191,7 @@ class SimulatedWorker:
 
     def block(self, work: Callable[[], None], then: Callable[[float], None]) -> None:
         self._work, self._began_at = work, self._node.clock()
-        # In production, this runs within the guard of the step.
+        # Use `run_guarded`, since in production this call runs inside the loop step's error handling.
         self._node.block(self._sync_s(), partial(self._node.service.loop.run_guarded, lambda: then(self.timed(work))))
 
     def _sync_s(self) -> float:
@@ -216,7 +216,7 @@ class SimulatedWorker:
 
 
 class SimulatedChild:
-    """A forked child. It reads the state at once, and writes a little later."""
+    """Simulates a forked child that writes a snapshot. It encodes the state at once, and writes a little later."""
 
     def __init__(self, node: Machine, files: Iterable[Encode]) -> None:
         if node.fork_fault == "refused":
@@ -234,7 +234,7 @@ class SimulatedChild:
         if self._code is None:
             self._code = CHILD_FAILED
             with contextlib.suppress(StorageError):
-                # Unlike real children, these share a process id. So a failed one's file could have the same name.
+                # Remove a failed child's temporary files: simulated children share a process id, so names collide.
                 for name in [name for name in self._disk.names() if name.endswith(f".{self.process_id}.tmp")]:
                     self._disk.remove(name)
                 for write in writes:

@@ -1,13 +1,13 @@
 """Checks each step of a node against the rules of Raft (Ongaro and Ousterhout, 2014, figures 2 and 3).
 
-A wrong step is a fault even if luck or another safeguard prevents its harm. The checks read the logs and the messages,
-and call none of the code that decides. They take O(1) for each message and each entry.
+A wrong step is an error even if luck or another safeguard prevents any harm. The checks read the logs and the messages,
+and call none of the code under test. They take O(1) for each message and each entry.
 
-- **Terms**: a node enters a term as its candidate, or because a message has named it.
+- **Terms**: a node enters a term only as its candidate, or because a message has named that term.
 - **Votes**: a node votes once in a term, for a candidate that has asked, and whose log is at least as up to date as its
-  own. A candidate describes its log truly.
+  own. A candidate reports its last entry correctly.
 - **Elections**: a leader has the votes of a majority, and all entries that were committed in earlier terms.
-- **Appends**: a leader adds entries of its own term, and a follower those that the leader of its term has just sent.
+- **Appends**: a leader adds only entries of its own term. A follower adds only entries that its leader has just sent.
   Entries with the same index and term have the same command, and follow the same entry.
 - **Truncations**: a follower removes entries only from the first conflict on, and none that it knows to be committed.
   A leader removes none.
@@ -36,7 +36,7 @@ from raftbook.trials.simulation.world.replay import require
 
 
 class _End(NamedTuple):
-    """The last entry of a log. Of two logs, the one with the greater end is more up to date."""
+    """The term and index of a log's last entry. The log with the greater `_End` is more up to date."""
 
     term: int
     log_index: int
@@ -53,15 +53,15 @@ class _Process:
     """The term of each entry in its log, by index."""
     led_term: int | None = None
     handling: tuple[str, Message] | None = None
-    """The message that it handles right now, and its sender."""
+    """The (sender, message) that the node is handling right now, if any."""
     heard_term: int = 0
     heard_commit_index: int = 0
     campaigns: dict[int, _End] = field(default_factory=dict)
-    """The end of its log in each term in which it was a candidate."""
+    """Maps each term in which the node was a candidate to its last log entry at that time."""
     given_votes: set[tuple[int, str | None]] = field(default_factory=set)
     supporters: set[str] = field(default_factory=set)
     acknowledged: dict[str, int] = field(default_factory=dict)
-    """The highest index that each voter has acknowledged. Like `supporters`, it holds for the current term."""
+    """Maps each voter to the highest index that it has acknowledged in the current term."""
 
 
 class RaftRules:
@@ -71,7 +71,7 @@ class RaftRules:
         self._leaders: dict[int, str] = {}
         self._sent_votes: dict[tuple[SimulatedDisk, int], str] = {}
         self._entries: dict[tuple[int, int | None], tuple[int | None, bytes]] = {}
-        """The previous entry's term and the command, by index and term."""
+        """Maps each entry's (index, term) to (the previous entry's term, the entry's command)."""
         self._committed: dict[int, int | None] = {}
         """The term of each committed entry, by index."""
         self._committed_in: dict[int, int] = {}
@@ -82,7 +82,7 @@ class RaftRules:
         self.log_replaced(node)
 
     def log_replaced(self, node: Machine) -> None:
-        """Notes a log that comes from the disk, or begins at a peer's snapshot."""
+        """Resets the tracked log after the node has loaded it from disk or installed a peer's snapshot."""
         process, journal = self._processes[node], node.journal
         process.terms = {journal.base_index: journal.term_at(journal.base_index)}
         self._note_entries(node, process, journal.base_index)
@@ -153,7 +153,8 @@ class RaftRules:
         if vote == name:
             process.campaigns[term] = process.end
             process.supporters.add(name)
-        elif vote is not None and vote != self._leaders.get(term):  # A recovered node notes a vote for its leader.
+        # A node that has recovered records a vote for the current leader without being asked.
+        elif vote is not None and vote != self._leaders.get(term):
             _check_candidate(name, process, term, vote)
         process.given_votes.add(process.ballot)
 
@@ -202,7 +203,7 @@ class RaftRules:
         else:
             holders = [name, *(peer for peer, last in process.acknowledged.items() if last >= index)]
             require(self._is_majority(node, holders), f"{name} commits entry {index}, which only {holders} have")
-            # No other node can be elected without a lone voter, so it may commit an entry of an earlier term.
+            # A sole voter may commit an entry of an earlier term, since no other node can be elected without it.
             is_own = node.journal.term_at(index) == term or self._is_majority(node, [name])
             require(is_own, f"{name} commits entry {index} of an earlier term by counting its copies")
             self._committed_in[term] = index

@@ -1,9 +1,8 @@
-"""Executes the whole log of a cluster again, and compares the result with the nodes' states and answers.
+"""Executes a cluster's whole log again, and compares the result with the nodes' states and responses.
 
-The log goes through the engine, which must give the digests and states of the nodes again, and the answers of their
-clients. One command after the other, it also goes through the naive engine, which follows the matching rules alone.
-Both must tell the same events, and end with the same books, orders, balances and positions. Both must
-write the same tape, and a mirror must follow it.
+The real engine must reproduce the nodes' digests and states, and the responses that clients got. The reference engine
+(`NaiveExchange`) must emit the same events, and end with the same books, orders, balances and positions. Both must
+write the same public market data (the tape), and a `Mirror` must be able to rebuild the books from it.
 """
 
 from __future__ import annotations
@@ -43,7 +42,7 @@ def require(holds: object, message: str) -> None:
 
 
 class Decided(NamedTuple):
-    """An entry that was applied. `entry` is None for a leader's no-op, a list of `voters` and a `cluster_id`."""
+    """A log entry that was applied. `entry` is None for a leader's no-op, a voter list or a cluster id."""
 
     term: int
     entry: bytes | None
@@ -58,11 +57,10 @@ def replay(
     states: Mapping[str, StateMachine],
     settings: ClusterSettings,
 ) -> tuple[Counter[str], Counter[str]]:
-    """Replays and checks the log. Returns the counts of commands, and those of events and schedule steps.
+    """Replays and checks the log. Returns (counts of commands, counts of events and schedule steps).
 
-    `digests` are by index; `states` are those of the nodes at the end of the log.
-
-    O(log x orders known), because of the naive engine.
+    `digests` maps a log index to the nodes' digest there. `states` has each node's final state. The reference engine
+    makes this O(log length x orders known).
     """
     state, naive = StateMachine(), NaiveExchange(settings.closed_orders_kept)
     state.exchange = Exchange(closed_orders_kept=settings.closed_orders_kept)
@@ -125,7 +123,7 @@ def _ops_of(logged: LoggedCommand) -> list[str]:
 
 
 def followed(mirror: Mirror | None, exchange: Exchange, result: EntryResult) -> Mirror | None:
-    """Returns the mirror, updated with the exchange's latest entry. It is created once the exchange has a tape."""
+    """Feeds an entry's market data to `mirror`, a replica of the books, and returns it. Creates it at TAPE_LEVEL."""
     try:
         if mirror is None and exchange.feature_level >= TAPE_LEVEL:
             return Mirror(encode_books(exchange), exchange.log_index, exchange.time)
@@ -137,7 +135,7 @@ def followed(mirror: Mirror | None, exchange: Exchange, result: EntryResult) -> 
 
 
 def _without_words(execution: Execution) -> Execution:
-    """Removes the explanatory texts, since the naive engine writes none."""
+    """Returns the execution without the `detail` text of refusals, since the reference engine writes none."""
     events = (replace(event, detail=None) if isinstance(event, Rejection) else event for event in execution.events)
     return execution.replaced(events=tuple(events))
 

@@ -8,12 +8,12 @@ from itertools import count
 from typing import Final
 
 START_TIME_NS: Final = 1_700_005_385_000_000_000
-"""The time of day at virtual time 0. Virtual time begins at 1,000 s, then 15 s before a midnight of UTC: most lives see
-`day` orders expire."""
+"""The wall-clock time at virtual time 0. Runs begin at 1,000 s, which is 15 s before midnight UTC, so that most runs
+see `day` orders expire."""
 
 
 class Scheduler:
-    """Actions at virtual times (seconds); those of one moment run in the order in which they were scheduled."""
+    """A queue of actions at virtual times, in seconds. Actions due at the same time run in the order scheduled."""
 
     def __init__(self) -> None:
         self.now = 1000.0

@@ -14,7 +14,7 @@ from raftbook.vocabulary.commands import AddNode
 from raftbook.vocabulary.types import CLOSED_ORDERS_KEPT, NEWEST_LEVEL
 
 FAST_SYNCS_S: Final = (0.0001, 0.001)
-"""A `sync_s` with which a node's loop writes small batches itself. With the default, it never does."""
+"""A range of sync times so short that a node's event loop writes small batches itself, without the writer thread."""
 
 
 class ClusterSettings(NamedTuple):
@@ -32,7 +32,7 @@ class ClusterSettings(NamedTuple):
     stop_snapshot_log_bytes: int = 0
     retain_log_bytes: int = 1 << 50
     timers_late_s: float = 0.01
-    """The longest delay of a timer."""
+    """The most that a timer fires late."""
     sequencer: SequencerLimits = SequencerLimits()
     intake: IntakeLimits = IntakeLimits()
     founding_commands: tuple[bytes, ...] = ()
@@ -54,11 +54,11 @@ class ClusterSettings(NamedTuple):
     """Monotonic clocks run too fast or too slow by up to this share."""
     reports_kept: int = 50_000
     history_pause_s: float = 60.0
-    """The pause between two steps of a history's process, unless the node waits for that process."""
+    """How long the history database's process may leave new events unprocessed, unless the node is waiting for it."""
 
 
 def add_node(node_id: str, port: int = 0, *, is_voter: bool = False) -> AddNode:
-    """Returns an AddNode. `port` offsets its ports."""
+    """Returns an AddNode command with made-up addresses, on the ports 7000 + `port` and 8000 + `port`."""
     return AddNode(node_id, f"{node_id}:{7000 + port}", f"{node_id}:{8000 + port}", is_voter=is_voter)
 
 

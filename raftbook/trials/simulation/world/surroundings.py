@@ -24,7 +24,7 @@ class Surroundings(Generic[Node_co]):
         self.scheduler = Scheduler()
         self.started_at = self.scheduler.now
         self.member_ids = tuple(f"n{number}" for number in range(1, self.settings.member_count + 1))
-        """The ids of the founders."""
+        """The ids of the nodes that found the cluster."""
         self.random = random.Random(f"{seed}/cluster")  # noqa: S311 (repeatable numbers are wanted, not secret ones)
         network_random = random.Random(f"{seed}/network")  # noqa: S311
         self.network = SimulatedNetwork(self.scheduler, network_random, self.settings.delay_s)
@@ -33,7 +33,7 @@ class Surroundings(Generic[Node_co]):
         self.protocol_errors = 0
         self.refused_handshakes = 0
         self.entered: Node_co | None = None
-        """The node whose process is running now."""
+        """The node whose code is executing right now, if any."""
         self.nodes: dict[str, Node_co] = {}
         """The nodes by the name of their machine."""
         self._trace = hashlib.blake2b(digest_size=16)
@@ -52,20 +52,20 @@ class Surroundings(Generic[Node_co]):
 
     @property
     def members(self) -> list[Node_co]:
-        """The nodes that belong to the cluster, by the newest state that any of them has."""
+        """The nodes that are members according to the newest state of any node. All nodes if the table is empty."""
         table = self.table
         belonging = {record.node_id for record in table.values() if record.removed_at is None}
         return [node for node in self.nodes.values() if not table or node.node_id in belonging]
 
     @property
     def table(self) -> dict[str, NodeRecord]:
-        """Returns the nodes that the log names, in the newest state that any node has."""
+        """The membership table (node id -> record), from whichever node has applied the most entries."""
         return max((node.state for node in self.nodes.values()), key=lambda state: state.index).exchange.nodes
 
     def others(self, *nodes: Machine) -> list[Node_co]:
         return [node for node in self.nodes.values() if node not in nodes]
 
-    # What happened.
+    # The trace of the run.
 
     def note(self, line: str) -> None:
         self._trace.update(f"{self.scheduler.now:.9f} {line}\n".encode())
