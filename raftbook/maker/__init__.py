@@ -1,6 +1,6 @@
-"""`raftbook maker`: an ordinary client that quotes questions and contracts, and loses at most a subsidy in each.
+"""`raftbook maker`: a market maker for prediction markets. It is an ordinary client, with a loss limit per market.
 
-rule.py     the prices and quantities, and why the loss is bounded
+rule.py     the prices and quantities, and why the loss stays within the limit (the subsidy)
 lease.py    keeps other makers and delayed commands away from the account
-maker.py    cancels, reads and quotes whenever something has changed
+maker.py    cancels its quotes, reads its positions and quotes again whenever something has changed
 """

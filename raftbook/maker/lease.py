@@ -1,7 +1,7 @@
-"""A lease on an account, kept in the time of its `cancel_after`. It is Fischer's mutual exclusion.
+"""A lease that gives one maker exclusive use of an account, by Fischer's mutual exclusion algorithm.
 
-Every command of a maker expires with its lease. So a maker that was killed, paused or cut off cannot enter an order
-after the next one has taken over.
+The shared variable is the deadline of the account's `cancel_after` timer. Every command of a maker expires with its
+lease, so a maker that was killed, paused or cut off cannot enter an order after the next maker has taken over.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ if TYPE_CHECKING:
 RENEW_S: Final = 2
 LEASE_S: Final = 8
 GUARD_S: Final = 30
-"""The exchange cancels the quotes of a silent maker after this time. Until then, they bridge a restart."""
+"""The `cancel_after` timeout: a silent maker's quotes are canceled after this time. A quicker restart leaves no gap."""
 _CLAIM_S: Final = 1
 _SECOND: Final = 10**9
 
 
 class Lease:
-    """A maker's exclusive use of its account. `renewed_at` and `until` are log times."""
+    """A maker's exclusive use of its account. `renewed_at` and `until` are nanoseconds on the cluster's clock."""
 
     def __init__(self, client: RaftbookClient, account: str, tell: Callable[[str], None]) -> None:
         self._client, self._account, self._tell = client, account, tell
@@ -46,7 +46,7 @@ class Lease:
         return self._client.log_time_now < self.renewed_at + GUARD_S * _SECOND
 
     async def acquire(self) -> None:
-        """Claims the account once it is free. Of several claims, the last one wins."""
+        """Waits until the account is free, and takes the lease. If several makers claim it, the last claim wins."""
         while True:
             free_at = await self._wait_until_free()
             timeout_s = GUARD_S + random.randrange(3_000)  # noqa: S311 (it tells claims in one log entry apart)
@@ -61,7 +61,7 @@ class Lease:
             self.renewed_at = await self._guard(GUARD_S, self.until)
 
     async def release(self) -> None:
-        """Lets the next maker start at once. No order may be live or under way."""
+        """Gives up the lease, so that the next maker can start at once. No order may be open or in flight."""
         await self._guard(0, self.until)
         self.renewed_at = 0
 
@@ -70,7 +70,7 @@ class Lease:
         return await self._client.submit_many([{**command, **fence} for command in commands], wait_s=LEASE_S)
 
     async def _wait_until_free(self) -> int:
-        """Returns a time at which nobody had the lease. A holder that has just died may still renew it once."""
+        """Waits until nobody holds the lease, and returns that time. Allows for one late renewal by a dead holder."""
         seen = await self._cancel_at()
         for _ in range(2):
             if seen is not None:
@@ -83,7 +83,7 @@ class Lease:
         raise ProblemError(409, "account_in_use", detail)
 
     async def _sleep_until(self, log_time: int) -> None:
-        """Sleeps until a log time. Commands expire by the cluster's clock, which may differ from this machine's."""
+        """Sleeps until the cluster's clock reaches `log_time`. Commands expire by that clock, not by this machine's."""
         while (left := log_time - await self._client.log_time()) > 0:  # noqa: ASYNC110 (no event tells it)
             await asyncio.sleep(max(0.01, left / _SECOND))
 

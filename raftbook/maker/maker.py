@@ -1,7 +1,7 @@
-"""Keeps the rule's orders in the books. For each change in a market, it cancels all, reads its positions, and quotes.
+"""Keeps the quotes from rule.py in the books. When a market changes, it cancels, reads its positions and quotes again.
 
-No order of the market is live or under way during that reading. The limit on the loss depends only on this. The maker's
-remembered state merely saves work.
+The maker has no order open or in flight in a market while it reads the positions. The loss limit depends only on this
+ordering. The state that the maker remembers merely saves work.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ _SECOND_MAKER: Final = (
 
 @dataclass
 class _Market:
-    """A question, or a single contract. `left` are the symbols that are not ruled out."""
+    """A question with one symbol per answer, or a single contract. `left` lists the symbols not yet ruled out."""
 
     name: str
     asset: str
@@ -50,14 +50,14 @@ class _Market:
     quoted_for: object = None
     open_orders: int = 0
     in_doubt_until: int = 0
-    """An order with an unknown outcome can arrive until this log time."""
+    """An order with an unknown outcome can still be executed until this time on the cluster's clock."""
     troubles: dict[str, str] = field(default_factory=dict)
 
 
 class Maker:
-    """Quotes the markets in `names`. Without `names`, it quotes all questions and contracts, also new ones.
+    """Quotes the markets in `names`. If `names` is empty, it quotes all questions and contracts, including new ones.
 
-    `on_quote` gets a name and its prices whenever it has quoted them. `tell` gets sentences for the operator.
+    It calls `on_quote(market name, prices by symbol)` after quoting, and `tell` with messages for the operator.
     """
 
     def __init__(
@@ -82,7 +82,7 @@ class Maker:
         self._other_orders = self._spare_orders = 0
 
     async def check(self) -> None:
-        """Checks the names and the money, and enters nothing. Raises a RaftbookError."""
+        """Checks the market names and the account's funds, and raises a RaftbookError if they fail. Enters no order."""
         await self._look()
         markets = self._markets.values()
         for name in sorted({*self._names} - {market.name for market in markets}):
@@ -104,7 +104,7 @@ class Maker:
             self._tell(f"{market.name}: {market.troubles['money']}")
 
     async def _listing(self, symbol: str) -> Mapping[str, object]:
-        """The instrument, also if it has ended. Empty if there is none."""
+        """Returns the instrument with this symbol, even if it has ended. Returns {} for an unknown symbol."""
         try:
             found = await self._read(self._client.instruments, symbol=symbol)
         except ProblemError as problem:
@@ -164,7 +164,7 @@ class Maker:
                     async for _ in feed:
                         filled.set()
                         failures = 0
-            except RaftbookError as error:  # The steps go on without this feed, and report what fails.
+            except RaftbookError as error:  # `step` still polls without this feed, and reports any failure.
                 failures = failures_after(error, failures)
             await asyncio.sleep(backoff_s(failures, _LOOK_S) if failures else _LOOK_S)
 
@@ -197,7 +197,7 @@ class Maker:
         await self._fund()
 
     async def _fund(self) -> None:
-        """Admits markets while the money lasts. Those with trades come first, so that a restart keeps them."""
+        """Marks markets as funded while the money lasts. Markets already traded go first, so a restart keeps them."""
         balances = await self._read(self._client.balances, account=self._account)
         spare = {one["asset"]: Decimal(one["free"]) + Decimal(one["held"]) for one in balances}
         before, self._free = self._free, {one["asset"]: Decimal(one["free"]) for one in balances}
@@ -213,7 +213,7 @@ class Maker:
             lacking[asset] = lacking.get(asset, 0) + need
             deposit = f"raftbook deposit {lacking[asset] - spare[asset]:f} {asset} --account {self._account}"
             trouble = {"money": f"{self._account} has too little money to quote; lower the subsidy, or run `{deposit}`"}
-            if self._lease.is_held:  # At the start, `check` reports it.
+            if self._lease.is_held:  # Before the lease is taken, `check` reports the lack of money.
                 self._report(market, trouble)
             market.troubles = trouble
 
@@ -253,7 +253,7 @@ class Maker:
             return
         market.open_orders = 0
         await self._read_positions()
-        if len(market.symbols) > 1:  # Read after the positions: an answer that is ruled out loses its position.
+        if len(market.symbols) > 1:  # Read the answers after the positions: ruling out an answer removes its position.
             questions = await self._read(self._client.questions, ended=0)
             market.left = next((_market_of(one).left for one in questions if one["question"] == market.name), [])
         orders, prices, troubles = self._plan(market, await self._profit_of_ruled_out(market))
@@ -278,7 +278,7 @@ class Maker:
     def _plan(
         self, market: _Market, profit: Decimal | None
     ) -> tuple[list[dict[str, object]], dict[str, str], dict[str, str]]:
-        """Returns the orders, the prices by symbol, and the troubles by cause. The best orders come first."""
+        """Returns (orders with the best prices first, price by symbol, message for the operator by cause)."""
         if len(market.left) < min(2, len(market.symbols)):
             return [], {}, {"decided": "the result is known, so the maker stops"}
         if profit is None:
@@ -313,7 +313,7 @@ class Maker:
         return [order for level in levels for order in level], prices, troubles
 
     async def _profit_of_ruled_out(self, market: _Market) -> Decimal | None:
-        """The profit in answers that have been paid out. None if the history cannot tell."""
+        """Returns the total profit in answers that were ruled out and paid out, or None if it is not known."""
         paid_out = [symbol for symbol in market.symbols if symbol not in market.left and symbol not in self._positions]
         for symbol in paid_out:
             if symbol not in self._profits:
@@ -323,17 +323,20 @@ class Maker:
         return sum((self._profits[symbol] for symbol in paid_out), Decimal(0))
 
     async def _final_profit(self, symbol: str) -> Decimal | None:
-        """Reads the profit from the state. For an answer ruled out before feature level 8, it asks the history."""
+        """Returns the profit in one ruled-out answer, or None if it is not known.
+
+        It queries the history database if the answer was ruled out before feature level 8.
+        """
         client = self._client
         try:
             if known := await self._read(client.positions, account=self._account, symbol=symbol, ruled_out=True):
                 return Decimal(known[0]["profit"])
         except ProblemError as problem:
-            if problem.members.get("field") != "ruled_out":  # An earlier release does not know it.
+            if problem.members.get("field") != "ruled_out":  # Earlier releases reject the `ruled_out` parameter.
                 raise
         events = await self._read(client.settlements, account=self._account, symbol=symbol)
         if not events and events.complete_from:
-            # Payouts follow the last trade. If the history has that trade, it lacks no payout.
+            # Payouts come after the last trade. If the history database has that trade, it has all payouts.
             trades = await self._read(client.trades, symbol=symbol, limit=1)
             if all(one["log_index"] < events.complete_from for one in trades):
                 return None
@@ -352,7 +355,7 @@ class Maker:
         self._tell(f"some quotes may be left; the exchange cancels them within {GUARD_S} s")
 
     async def _read(self, read: Callable[..., Awaitable[_Answer]], **filters: object) -> _Answer:
-        """Calls `read` for a state no older than the last answer, even at a lagging node. Waits out a rate limit."""
+        """Calls `read`, asking for a state at least as new as the client's last response. Retries if rate-limited."""
         while True:
             try:
                 return await read(**filters, at_least=self._client.log_index)
@@ -367,7 +370,7 @@ class Maker:
         }
 
     def _held(self, market: _Market) -> dict[str, tuple[Decimal, Decimal]]:
-        """The quantity and the amount paid, for each symbol that the account has traded."""
+        """Returns {symbol: (position quantity, amount paid)} for the market's symbols that the account has traded."""
         positions = filter(None, map(self._positions.get, market.symbols))
         return {one["symbol"]: (Decimal(one["quantity"]), Decimal(one["paid"])) for one in positions}
 

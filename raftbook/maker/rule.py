@@ -1,12 +1,12 @@
 """Hanson's logarithmic market scoring rule, written as limit orders. Pure.
 
-A sale counts as the money that it pays out at the cap, and a price as a probability. Each answer has the cost curve
-`f(x) = b ln(1 + exp(x / b))`, whose slope is its price; b is the liquidity. A question has the cost
-`sum(f(sold + shift)) - shift`, with the shift that makes it least. The prices then add up to 1.
+A quantity sold is measured as the money that it pays out at the cap price, and a price as a probability. Each answer
+has the cost curve `f(x) = b ln(1 + exp(x / b))`, where b is the liquidity and the slope is the price. A question's cost
+is the minimum of `sum(f(sold + shift)) - shift` over all shifts. At that minimum, the prices add up to 1.
 
-The maker keeps `subsidy + cash >= cost`. No result pays out more than the cost, so it loses at most the subsidy.
-Each order brings at least what it adds to its curve. So any of the orders of one reading may fill, in any sequence,
-and the next reading's shift only lowers the cost. Orders of two readings must never be live together.
+The maker keeps `subsidy + cash >= cost`. No result pays out more than the cost, so it loses at most the subsidy. Each
+order earns at least the cost that it adds. So orders computed from the same positions may fill in any sequence, and
+recomputing the shift only lowers the cost. Orders computed from different positions must never be open together.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ if TYPE_CHECKING:
     from raftbook.client.documents import Instrument
 
 LEVELS: Final = 12
-"""The most orders on one side of a book."""
+"""The maximum number of the maker's orders on one side of a book."""
 _ROUNDING: Final = 1e-12
 _UNLIMITED: Final = 2**62
 
 
 class Terms(NamedTuple):
-    """A contract and its limits, in ticks above the floor and in lots. `fee` is a share of the smaller stake."""
+    """A contract's range and limits, counted in ticks and lots. `fee` is a fraction of the smaller side's stake."""
 
     floor: Decimal
     tick: Decimal
@@ -68,19 +68,19 @@ def terms_of(contract: Instrument, fee_percent: float, levels: int) -> Terms:
 
 
 def full_liquidity(subsidy: float, answers: int) -> float:
-    """The liquidity at which the cost before any trade is the subsidy. A single contract is one answer."""
+    """Returns the liquidity b at which the initial cost equals the subsidy. For a single contract, `answers` is 1."""
     first = 1 / max(answers, 2)
     return subsidy / (-math.log(first) - (answers - 1) * math.log(1 - first))
 
 
 def money_needed(subsidy: float, answers: int, left: int) -> float:
-    """The stakes and holds when one answer was bought up to 99 %. `left` answers are not ruled out."""
+    """Returns the collateral needed if traders buy one answer up to 99 %. `left` counts the answers not ruled out."""
     others = left - 1
     return subsidy + others * full_liquidity(subsidy, answers) * math.log(100 * max(1, others))
 
 
 def covered_liquidity(sold: Sequence[float], funds: float, full: float) -> float:
-    """Returns the largest liquidity, up to `full`, whose cost `funds` (subsidy + cash) cover, or 0."""
+    """Returns the largest liquidity, up to `full`, whose cost is at most `funds` (subsidy + cash). It may be 0."""
     if _cost(sold, full) <= funds + _ROUNDING * (full + sum(map(abs, sold))):
         return full
     return _last_true(lambda liquidity: _cost(sold, liquidity) <= funds, 0, full)
@@ -91,7 +91,7 @@ def log_odds(sold: Sequence[float], liquidity: float) -> list[float]:
     if len(sold) == 1:
         return [sold[0] / liquidity]
     second, first = sorted(sold)[-2:]
-    places = [(one - (first + second) / 2) / liquidity for one in sold]  # The top two prices then add up to 1.
+    places = [(one - (first + second) / 2) / liquidity for one in sold]  # Centered, so the top two prices add up to 1.
     shift = _last_true(lambda by: sum(probability(one + by) for one in places) <= 1, -math.log(len(sold)), 0)
     return [one + shift for one in places]
 
@@ -103,9 +103,10 @@ def probability(odds: float) -> float:
 def ladder(
     terms: Terms, odds: float, liquidity: float, position: Decimal, side: str
 ) -> Iterator[tuple[Decimal, Decimal]]:
-    """The prices and quantities of one side, best first. The steps widen with their distance from the price.
+    """Yields (price, quantity) of one side's orders, best first. The price gaps widen away from the best price.
 
-    An order has the lots that move the curve up to its price less the fee, rounded down. A bid is an offer of No.
+    An order's size is the lots that move the cost curve's price to the order's price less the fee, rounded down. A bid
+    is computed as an offer of the opposite outcome.
     """
     sign, ticks = (1 if side == "sell" else -1), terms.ticks
     lots_per_odds = liquidity / float(terms.width * terms.lot)
