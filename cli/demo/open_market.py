@@ -1,4 +1,4 @@
-"""`raftbook demo --keep`: a sandbox of three nodes, which also has the instrument of the demo."""
+"""`raftbook demo --keep`: a three-node sandbox with the demo's instrument in addition to the usual ones."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def _markets() -> Markets:
 
 
 async def run_open_market(kill_every_s: float | None, seed: int, rate: int, output: OutputFormat | None) -> None:
-    """Runs until it is cancelled."""
+    """Runs the sandbox until the task is cancelled. With `kill_every_s`, it kills the leader at that interval."""
     options = Options(port=USUAL_PORTS[0] if are_free(USUAL_PORTS) else 0, seed=seed, nodes=len(USUAL_PORTS))
     async with running(options, _markets(), rate) as director:
         pages = {node_id: f"{url}/" for node_id, url in director.urls.items()}

@@ -19,21 +19,21 @@ DEADLINE_S: Final = 60.0
 PENDING_S: Final = 1.0
 """How long the order stays pending before the partition heals, so that a viewer sees it."""
 LIFETIME_NS: Final = 86_400 * 10**9
-"""The orders stay valid even if the demo is suspended."""
+"""Orders expire only after a day, so that they stay valid even if the demo's process is suspended."""
 
 
 class Partition(NamedTuple):
-    """The observations of one partition. The check of the logs proves that the order ran only once."""
+    """What the demo observed during one partition. `check_logs` later proves that the pending order ran only once."""
 
     cut_off: str
     successor: str
     seconds: float
     answer: str
-    """The status with which the lone node answered the order."""
+    """The status that the cut-off leader returned for the order. It should be "pending"."""
     trades: int
-    """The trades of the other nodes between two reads: after their election, and before the healing."""
+    """The number of trades that the other nodes made after electing a new leader and before the partition healed."""
     healed_at_index: int
-    """The successor had applied this index just before the healing."""
+    """The new leader's applied index just before the partition healed."""
     accepted_at_index: int | None
 
     @property
@@ -71,7 +71,7 @@ async def cut_and_heal(network: PeerNetwork, door: HttpDoor, symbol: str, say: C
     (attempt,) = await door.send(lone, door.ledger.add([order(alice, Side.BUY)]))
     answer = attempt.report["status"] if attempt.report else attempt.outcome
     say(f"{lone} is cut off, Alice's order there is {answer}")
-    # At a low --rate, the other traders may all pause now.
+    # Force one trade: at a low --rate, the other traders may all be idle during the partition.
     crossing = iter([order(bob, Side.SELL), order(carol, Side.BUY)])
     await Trader(door, successor, crossing, math.inf).run(asyncio.Event())
     await asyncio.sleep(PENDING_S)

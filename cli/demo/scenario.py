@@ -36,9 +36,9 @@ from raftbook.vocabulary.types import Number
 NODES: Final = 3
 TRADERS_PER_NODE: Final = 2
 INSTANCE: Final = "instance"
-"""The name of the instance's process and folder."""
+"""The process name and folder name of the participant's instance, a replica that the demo runs beside the nodes."""
 AT_INSTANCE: Final = NODES * TRADERS_PER_NODE
-"""The number of the trader who uses the instance."""
+"""The index of the trader who sends orders through the participant's instance instead of a node."""
 START_DEADLINE_S: Final = 60.0
 RETURN_DEADLINE_S: Final = 60.0
 DOWN_S: Final = 1.0
@@ -56,7 +56,6 @@ def money_market() -> dict[str, Any]:
 
 
 def accounts_of(trader: int) -> list[str]:
-    """The accounts of the trader with this number."""
     return [f"trader-{trader}-{name}" for name in "abcd"]
 
 
@@ -88,14 +87,14 @@ class Run:
 
     @property
     def symbol(self) -> str:
-        """The market that is shown."""
+        """The symbol whose book the demo displays."""
         return self.cluster.config.instruments[0].symbol
 
     def door(self) -> HttpDoor:
         return HttpDoor(self.cluster, self.ledger, collects=True, timeout_s=ANSWER_S)
 
     def add_traders(self, at_nodes: HttpDoor, at_instance: HttpDoor, seed: int, commands_per_s: float) -> None:
-        """Adds traders at each node and one at the instance. Together they submit up to `commands_per_s`."""
+        """Adds traders for each node, and one for the participant's instance. They share the rate `commands_per_s`."""
         homes = [(at_nodes, node_id) for node_id in self.cluster.node_ids for _ in range(TRADERS_PER_NODE)]
         homes.append((at_instance, INSTANCE))
         for number, (door, home) in enumerate(homes):
@@ -152,7 +151,7 @@ class Run:
                 alive = [node_id for node_id, status in self.statuses.items() if status is not None]
                 if alive:
                     url = f"{self.cluster.url(alive[round_number % len(alive)])}/v1/book/{self.symbol}"
-                    with contextlib.suppress(httpx.HTTPError):  # Killed just now; the next round asks another.
+                    with contextlib.suppress(httpx.HTTPError):  # The node was just killed. The next round asks another.
                         response = await http.get(url, params={"depth": BOOK_DEPTH}, timeout=1.0)
                         self.book = response.json() if response.is_success else self.book
                 now = time.monotonic()
@@ -167,11 +166,11 @@ MINIMUM_FAILOVERS: Final = 2
 MAX_COMMANDS: Final = 500_000
 """Keeps the logs small. They are never truncated, since the check at the end needs all entries."""
 SNAPSHOT_ENTRIES: Final = 100
-"""Log entries between snapshots. They are few, so that a killed node is back soon. The log is still kept whole."""
+"""Log entries between snapshots. The number is small, so that a killed node restarts quickly."""
 KEPT_ENTRIES: Final = 1 << 40
 QUIESCE_DEADLINE_S: Final = 60.0
 RECORDED_LIFETIME_NS: Final = 600 * 10**9
-"""Recorded commands stay valid during any failover, since later ones depend on them."""
+"""How long a replayed command stays valid. It must outlast any failover, since later commands depend on it."""
 
 
 class Plan(NamedTuple):
@@ -182,16 +181,16 @@ class Plan(NamedTuple):
     seed: int
     data: Path | None
     commands_per_s: float
-    """The rate of all clients together. It does not limit `data`."""
+    """The command rate of all generated traders together. The replay of `data` has no rate limit."""
 
 
 class OwnCheck(NamedTuple):
-    """A participant's own checks: the blocks that its instance has confirmed, and the receipt of a fill."""
+    """What a participant verified with its own instance (a replica): confirmed blocks, the book, a fill's receipt."""
 
     confirmed_blocks: int
     has_same_book: bool
     trade_id: int | None
-    """None if nothing has traded."""
+    """The trade whose receipt was checked, or None if nothing has traded."""
     signed_by: tuple[str, ...]
 
 
@@ -204,9 +203,9 @@ class Outcome(NamedTuple):
     check: LogCheck
     own_check: OwnCheck
     partition: Partition | None
-    """None with recorded order flow."""
+    """None if the demo replayed recorded order flow, which runs without a partition."""
     books: Mapping[str, Mapping[str, Any]]
-    """The best levels at each node and at the instance."""
+    """Maps the name of each node, and of the participant's instance, to its best bids and asks."""
 
     @property
     def longest_gap_s(self) -> float:
@@ -232,7 +231,7 @@ async def run_scenario(plan: Plan, folder: Path, show: Callable[[Run], None]) ->
     """Runs the demonstration in `folder`. Calls `show` about twice a second."""
     recorded = []
     if plan.data is not None:
-        # A file without symbols is named after its symbol, such as AMZN_flow_5.csv.gz.
+        # If the file names no symbol, take it from the file name: AMZN_flow_5.csv.gz gives AMZN.
         symbol = re.sub(r"[^A-Za-z0-9-]", "", plan.data.name.split("_")[0].split(".")[0])[:24] or "ACME"
         recorded = read_commands(plan.data, symbol=symbol, account="recorded", tell=tell)
     # Recorded order flow has no balances, so its market has no money.
@@ -305,7 +304,7 @@ async def _books(run: Run, instance_url: str, **options: Any) -> dict[str, Mappi
 
 
 async def _check_as_participant(run: Run, instance_url: str) -> OwnCheck:
-    """Waits until the instance has all its blocks confirmed. Then gets the receipt of the last trade, and checks it."""
+    """Waits until the voters have confirmed the instance's blocks, then verifies the receipt of the last trade."""
     cluster = run.cluster
     books = await _books(run, instance_url, level=3, depth="all")
     async with RaftbookClient(instance_url) as own:
@@ -342,7 +341,7 @@ async def _fail_leaders(plan: Plan, run: Run, trading: asyncio.Future[Any]) -> N
 
 
 def _instruments_of(commands: Iterable[Command]) -> list[AddInstrument]:
-    """The instruments of the orders, the busiest first, with as many decimals as the orders use."""
+    """Returns an AddInstrument for each symbol in the orders, busiest first, with the decimals that the orders need."""
     orders = [command for command in commands if isinstance(command, NewOrder)]
     decimals = {symbol: [0, 0] for symbol, _ in Counter(order.symbol for order in orders).most_common()}
     for order in orders:

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 LINE_INTERVAL_S: Final = 2.0
 WHY_REFUSED: Final = ", as expected: the traders are random, and also cancel filled orders"
-"""Explains the refusals. It is true only of generated orders, so only runs with a partition show it."""
+"""The explanation printed after the count of refusals. It is shown only for generated orders, not recorded ones."""
 NODES: Final = (
     Column("node", "node"),
     Column("role", lambda node: node["role"] or ("down", "bold red")),
@@ -48,7 +48,7 @@ def progress_view() -> Iterator[Callable[[Run], None]]:
         try:
             yield lambda run: live.update(picture(run), refresh=True)
         finally:
-            live.update(Group())  # Live draws its last picture uncropped, and cannot erase what scrolls away.
+            live.update(Group())  # Clear the view: Live draws its last frame uncropped, and cannot erase what scrolls.
 
 
 def _line_writer() -> Callable[[Run], None]:
@@ -77,7 +77,7 @@ def progress_line(run: Run, now: float) -> str:
 
 
 def picture(run: Run) -> Group:
-    """The run at a glance: counts, nodes, top of the book."""
+    """Returns one frame of the live view: counters, a table of the nodes, and the top of the book."""
     headline = Text.assemble(
         (f"{time.monotonic() - run.started_at:5.1f} s  {run.phase}", "bold"),
         f"\n{'':9}{run.recent_rate:,.0f} commands/s   {run.ledger.outcomes.total():,} answered, "
@@ -94,7 +94,7 @@ def closing_view(outcome: Outcome) -> Group:
 
 
 def verdict(outcome: Outcome) -> Text:
-    """The result in one line. It comes last, since the tables are higher than most terminals."""
+    """Returns the result in one line. It is printed last, since the tables are taller than most terminals."""
     check = outcome.check
     return Text.assemble(
         ("FAILED", "bold red") if outcome.problems else ("All checks passed", "bold green"),
@@ -118,7 +118,7 @@ def _partition_table(partition: Partition, outcome: Outcome) -> Table:
 
 
 def _books_table(outcome: Outcome) -> FittingTable:
-    """The best levels of all books side by side, the highest price first."""
+    """Returns a table with the best price levels of all books side by side, highest price first."""
     rows: dict[tuple[Decimal, str], dict[str, Cell]] = {}
     for name, book in outcome.books.items():
         for side, style in (("ask", "red"), ("bid", "green")):
@@ -160,7 +160,7 @@ def _money_words(asset: Json) -> Cell:
 
 def closing_json(outcome: Outcome) -> dict[str, Any]:
     check, ledger = outcome.check._asdict(), outcome.ledger
-    del check["problems"]  # There may be more.
+    del check["problems"]  # `outcome.problems`, added below, includes these and others.
     return {
         "ok": not outcome.problems,
         **check,

@@ -1,4 +1,4 @@
-"""Copies the history, one range of log entries at a time. After a failure, it resumes at the stored position."""
+"""Copies the history database, one range of log entries at a time. After a failure, it resumes where it stopped."""
 
 from __future__ import annotations
 
@@ -29,15 +29,18 @@ from raftbook.errors import (
 from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER, LOG_TIME_HEADER
 
 RETRY_S: Final = 1.0
-"""The pause after a failure. It backs off to twice this time at most, since nothing tells when the trouble is over."""
+"""The pause before a retry. Backoff at most doubles it, since only a retry shows that the failure is over."""
 PATIENCE_S: Final = 60.0
-"""The copier gives up if the database refuses it for so long. With `--once`, this holds for all failures."""
+"""The copier gives up if the database refuses it for this long. With `--once`, the limit applies to any failure."""
 _WAIT_S: Final = 5.0
 _MOST_BALANCES: Final = 200_000
 
 
 class Copier:
-    """Copies the history, and passes trade counts to `on_trades`. With `is_once`, it ends after catching up."""
+    """Copies rows from the cluster's history database into `database`. With `is_once`, it stops when caught up.
+
+    It calls `on_trades` with the number of trades in each batch.
+    """
 
     def __init__(
         self,
@@ -85,7 +88,7 @@ class Copier:
         await asyncio.sleep(backoff_s(self._failures, RETRY_S, 2 * RETRY_S) if self._failures else RETRY_S)
 
     def _has_lasted(self, error: RaftbookError) -> bool:
-        """Records a failure, and returns whether to give up. The time of a refusal excludes an outage before it."""
+        """Records a failure, and returns whether to give up. Without `--once`, only consecutive refusals count."""
         now = time.monotonic()
         if self._failing_since is None:
             self._failing_since, self._refused_since = now, None
@@ -98,7 +101,7 @@ class Copier:
         position = await self._begin()
         assert self._committed_index is not None
         if position.log_index > self._committed_index:
-            await self._next(position)  # There may be nothing to copy, but the node must accept the cursor.
+            await self._next(position)  # Nothing may be left to copy, but check that the node accepts our cursor.
         while not self._is_once or position.log_index <= self._committed_index:
             answer = await self._next(position)
             stretch = cast("Json", answer.document)
@@ -109,7 +112,7 @@ class Copier:
                 rows = {GAPS: [[position.log_index, after.log_index - 1]]}
                 after = after._replace(has_gaps=True, balance_count=0)
             if after != position and not self._database.write(position, after, rows, stretch):
-                await self._back_off(None)  # Another copier has written first. It may go on for a while.
+                await self._back_off(None)  # Another copier wrote these rows first, and may keep writing for a while.
                 self._balances.clear()
                 position = self._database.position() or await self._begin()
                 continue
@@ -132,7 +135,7 @@ class Copier:
         return position
 
     async def _begin(self) -> Position:
-        """Checks that the copy and the cluster belong together. Makes the tables and views, or converts them."""
+        """Checks that the copy belongs to this cluster, creates or upgrades its tables, and returns its position."""
         position = self._database.position()
         answer = await self._ask_first()
         if not _origin_of(answer)[1]:
@@ -143,11 +146,11 @@ class Copier:
         if position is None:
             first = Position(VERSION, *_origin_of(answer))
             if resumes_at(answer):
-                await self._next(first)  # Without the beginning of the history, no table is made.
+                await self._next(first)  # Raises before any table is created if the oldest rows are missing.
             position = self._database.create(first)
         self._check_origin(position, answer)
         self._database.settle_in()
-        # The position is read first, since another copier may go on meanwhile.
+        # Read the commit index after the position, since another copier may advance the position meanwhile.
         committed = await self._client.get("/v1/assets", {"consistency": "linearizable"}, wait_s=_WAIT_S)
         if committed.log_index < position.log_index - 1:
             raise self._restored()
@@ -159,7 +162,7 @@ class Copier:
             )
             return await self._begin()
         self._database.restore_views()
-        # The copier of an earlier release does not mark corrected rows. This answer lists all corrections.
+        # An earlier release's copier did not mark corrected rows. Mark them now: this response lists all corrections.
         first_stretch = cast("Json", answer.document)
         if "corrected_trades" in first_stretch or "corrected_prices" in first_stretch:
             self._database.write(position, position, {}, first_stretch)
@@ -201,7 +204,7 @@ class Copier:
 
     def _check_origin(self, position: Position, answer: Answer) -> None:
         (cluster, accounts), name = _origin_of(answer), self._database.name
-        # A cluster gets its id with a feature level, so the copy may know only its name.
+        # A cluster has an id only from a certain feature level on, so the copy may have stored only its name.
         if position.cluster not in (cluster, answer.headers[CLUSTER_HEADER]):
             raise WrongHistoryError(
                 f"{name} is a copy of the cluster {position.cluster}, and this one is {cluster}: another one, or "
@@ -214,7 +217,7 @@ class Copier:
             )
 
     async def _next(self, position: Position) -> Answer:
-        """Returns the next range of rows. If no node has it, returns the answer of the node whose gap ends first."""
+        """Fetches the next range of rows. If no node has them, returns the response whose gap ends first."""
         answer = await next_stretch(self._client, position.cursor)
         self._check_origin(position, answer)
         if resumes_at(answer) and not self._accepts_gaps:
@@ -225,7 +228,7 @@ class Copier:
         return answer
 
     async def _learn_balances(self, answer: Answer, position: Position) -> int:
-        """Loads the balances from before these rows. Returns how many of them the copy does not have yet."""
+        """Caches the opening balance of each (account, asset) in the response. Returns how many are new to the copy."""
         first_lines = holdings_in(cast("Json", answer.document))
         if len(self._balances) > _MOST_BALANCES:
             self._balances.clear()
@@ -237,7 +240,7 @@ class Copier:
         return len(new)
 
     async def _before(self, line: Json, url: str) -> Decimal | None:
-        """The balance before the first line after a gap. A node counts it back from today's balance, if it can."""
+        """Asks a node for the balance before `line`, the first ledger line after a gap. Returns None if unknown."""
         names = {"account": line["account"], "asset": line["asset"], "sort": "oldest", "limit": "1"}
         parameters = {**names, "cursor": f"{line['log_index']}-0"}
         answer = await self._client.at(url).get("/v1/ledger", parameters, wait_s=_WAIT_S)
@@ -248,7 +251,7 @@ class Copier:
 
 
 def _origin_of(answer: Answer) -> tuple[str, str]:
-    """The cluster and the accounts, as a Position has them."""
+    """Returns the `cluster` and `accounts` fields of a Position, taken from a response."""
     cluster = " ".join(filter(None, (answer.headers[CLUSTER_HEADER], answer.headers.get(CLUSTER_ID_HEADER))))
     return cluster, ",".join(sorted(cast("Json", answer.document).get("accounts", "*")))
 

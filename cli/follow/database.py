@@ -1,4 +1,4 @@
-"""The copy in a database. One transaction writes rows and position, if the stored position has not changed."""
+"""Reads and writes the copy's tables. Rows and the copy's log position are always written in one transaction."""
 
 # ruff: noqa: S608 (the names in its SQL are those of TABLES)
 from __future__ import annotations
@@ -28,7 +28,7 @@ class Database:
         self.name, self.elsewhere = driver.name, driver.elsewhere
 
     def position(self) -> Position | None:
-        """Returns the stored position, or None without a copy. Raises DatabaseError for foreign tables."""
+        """Returns the stored position, or None if there is no copy yet. Raises DatabaseError for unexpected tables."""
         with self._driver.transaction():
             return self._position()
 
@@ -70,7 +70,7 @@ class Database:
             )
 
     def create(self, position: Position) -> Position:
-        """Makes the tables, unless another follower has just done so. Returns the stored position."""
+        """Creates the tables, unless another copier has just done so. Returns the stored position."""
         driver = self._driver
         with driver.transaction():
             driver.begin_creation()
@@ -87,9 +87,9 @@ class Database:
         return position
 
     def upgrade(self, version: int) -> None:
-        """Converts the tables of that version, unless another follower has just done so. It marks past refunds."""
+        """Upgrades the tables from `version` and marks past refunds, unless another copier has just done so."""
         with self._driver.transaction():
-            # Update the version first: that waits for an older follower's write, and makes its next one fail.
+            # Update the version first: this waits for an older copier's current write, and makes its next write fail.
             if self._driver.update(f"UPDATE {POSITION} SET version = {VERSION} WHERE version = ?", [version]):
                 self._driver.begin_change()
                 self._add_to_version(version)
@@ -105,16 +105,15 @@ class Database:
         self._driver.add_views(are_new=version == 1)
 
     def restore_views(self) -> None:
-        """Recreates any dropped views."""
         with self._driver.transaction():
             self._driver.add_views(are_new=False)
 
     def settle_in(self) -> None:
-        """Applies lasting database settings. Call it once the tables are known to be ours."""
+        """Applies persistent settings, such as SQLite's WAL mode. Call it only after checking the tables are ours."""
         self._driver.settle_in()
 
     def balances(self, holdings: Collection[Holding]) -> dict[Holding, Decimal | None]:
-        """Returns the stored balances. They are newer than the follower's position if another follower has gone on."""
+        """Returns the stored balances. They may be ahead of this copier's position if another copier has written."""
         sql = (
             "SELECT balance, (SELECT line.balance FROM ledger AS line WHERE (line.account, line.asset) = "
             f"(held.account, held.asset) ORDER BY id DESC LIMIT 1) FROM {BALANCES} AS held "
@@ -135,7 +134,7 @@ class Database:
         return found
 
     def write(self, before: Position, after: Position, rows: Mapping[str, list[Row]], stretch: Json) -> bool:
-        """Adds the rows, and marks what `stretch` corrects. Returns False if the copy is not at `before` any more."""
+        """Inserts `rows`, marks corrected rows, and moves the position. Returns False if it is no longer `before`."""
         driver = self._driver
         assignments = ", ".join(f'"{name}" = ?' for name in Position._fields)
         condition = " AND ".join(f'"{name}" = ?' for name in Position._fields)
@@ -143,7 +142,7 @@ class Database:
             if not driver.update(f"UPDATE {POSITION} SET {assignments} WHERE {condition}", [*after, *before]):
                 return False
             if GAPS in rows:
-                driver.execute(f"DELETE FROM {BALANCES}")  # Anything may have happened to them in the gap.
+                driver.execute(f"DELETE FROM {BALANCES}")  # The balances may have changed in any way during the gap.
             for name, added in rows.items():
                 if name == BALANCES and added:
                     driver.execute_many(
@@ -170,7 +169,7 @@ class Database:
         self._mark_refunded({line["symbol"] for line in stretch["ledger"] if line["cause"] == "refund"})
 
     def _mark_refunded(self, symbols: Iterable[str]) -> None:
-        """Marks the rows of these contracts. Fills have no index by symbol, so they are found through their trades."""
+        """Sets `refunded` on these contracts' fills and settlements. Fills have no symbol index, so it uses trades."""
         conditions = {
             "fills": "trade_id IN (SELECT trade_id FROM trades WHERE symbol = ?)",
             "settlements": "symbol = ?",

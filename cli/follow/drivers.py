@@ -35,13 +35,13 @@ _SQLITE_ADVICE: Final = {
 }
 _IN_VIEWS: Final[Mapping[Kind, str]] = {
     "decimal": 'CAST("{}" AS REAL)',  # With NUMERIC, 10.00 / 4 would be 2.
-    # The form of datetime(). It is cut to milliseconds, since SQLite's functions would round up, even to the next day.
+    # Matches the format of datetime(). Truncates to milliseconds, since SQLite could round up into the next day.
     "time": """replace(replace(substr("{}", 1, 23), 'T', ' '), '.000', '')""",
 }
 
 _READ_ONLY: Final = "25006"
 _OF_A_POOLER: Final = "08P01"
-"""PgBouncer has this SQLSTATE for all its errors, also if the server refuses its login."""
+"""The SQLSTATE that PgBouncer gives all its errors, including a login that the server refused."""
 _AWAY: Final = ("08", "25P03", "40", "53", "55006", "55P03", "57P")
 """SQLSTATE prefixes of transient errors: lost connections, deadlocks, lack of room, locks and shutdowns."""
 _REFUSALS: Final = {
@@ -74,21 +74,21 @@ class Driver(Protocol):
 
     name: str
     elsewhere: str
-    """Tells a user how to get a new copy."""
+    """Advice for error messages on how to start a new copy, such as "name another file"."""
 
     @property
     def types(self) -> Mapping[Kind, str]: ...
     def transaction(self) -> contextlib.AbstractContextManager[None]:
-        """Connects if necessary. Raises DatabaseAwayError if waiting may help, and otherwise DatabaseError."""
+        """Opens a transaction, connecting first if needed. Raises DatabaseAwayError if transient, or DatabaseError."""
 
     def execute(self, sql: str, parameters: Sequence[object] = ()) -> list[Row]: ...
     def update(self, sql: str, parameters: Sequence[object] = ()) -> int:
-        """Returns the number of changed rows."""
+        """Executes a statement, and returns the number of changed rows."""
 
     def execute_many(self, sql: str, rows: Sequence[Row]) -> None: ...
     def insert(self, table: str, columns: str, rows: Sequence[Row]) -> None: ...
     def columns_of(self, table: str) -> list[str]:
-        """Returns the table's columns, or none if it does not exist."""
+        """Returns the table's column names, or [] if the table does not exist."""
 
     def begin_creation(self) -> None:
         """Takes a lock until the transaction ends, so that only one process creates the tables."""
@@ -97,10 +97,10 @@ class Driver(Protocol):
         """Limits this transaction's wait for locks. New readers of a table queue behind a waiting ALTER TABLE."""
 
     def add_views(self, *, are_new: bool) -> None:
-        """Makes the missing views, once the tables have all their columns. If they `are_new`, none may exist."""
+        """Creates the missing views; call it after adding columns. With `are_new`, an existing view is an error."""
 
     def settle_in(self) -> None:
-        """Applies lasting database settings. Called outside a transaction, once the tables are known to be ours."""
+        """Applies persistent database settings. Called outside a transaction, after checking the tables are ours."""
 
     def close(self) -> None: ...
 
@@ -138,7 +138,7 @@ class Sqlite:
         self._connection: Any = None
 
     def _check_rights(self) -> None:
-        """Refuses read-only files. SQLite would open them, and leave read-only side files that stop the next start."""
+        """Raises if a database file is read-only. SQLite would leave read-only side files that block the next start."""
         files = (f"{os.path.realpath(self.name)}{ending}" for ending in ("", "-wal", "-shm"))
         if closed := [file for file in files if os.access(file, os.F_OK) and not os.access(file, os.W_OK)]:
             raise DatabaseError(f"this user must be able to write {' and '.join(closed)}; use chmod or chown")
@@ -153,7 +153,7 @@ class Sqlite:
                 self._connection.execute("BEGIN IMMEDIATE")
                 yield
         except sqlite3.Error as error:
-            # Errors of Python's own module have no name.
+            # Errors from Python's sqlite3 module itself have no `sqlite_errorname`.
             kind, told = getattr(error, "sqlite_errorname", "_").split("_")[1], f"{self.name}: {error}"
             if kind in _SQLITE_AWAY:
                 raise DatabaseAwayError(told) from error
@@ -192,13 +192,13 @@ class Sqlite:
                     raise DatabaseError(f"this release adds the view {view} to {self.name}; rename yours first")
                 if [*found, "refunded"] != names:
                     continue
-                self.execute(f"DROP VIEW {view}")  # It is the view of version 2.
+                self.execute(f"DROP VIEW {view}")  # This view is from schema version 2, which had no `refunded`.
             columns = ", ".join((_IN_VIEWS.get(kinds[name], '"{}"') + ' AS "{}"').format(name, name) for name in names)
             self.execute(f"CREATE VIEW {view} AS SELECT {columns} FROM {table}")  # noqa: S608
 
     def settle_in(self) -> None:
-        """Turns on the write-ahead log, so that readers and the follower do not wait for each other."""
-        with contextlib.suppress(sqlite3.OperationalError):  # Another program has the file. The next start tries again.
+        """Turns on the write-ahead log, so that readers and the copier do not block each other."""
+        with contextlib.suppress(sqlite3.OperationalError):  # The file is in use. The next start tries again.
             self.execute("PRAGMA journal_mode = WAL")
 
     def close(self) -> None:
@@ -227,7 +227,7 @@ class Postgres:
             settings = psycopg.conninfo.conninfo_to_dict(url)
         except psycopg.Error:
             settings = None
-        # With a raw @ or / in a password, libpq takes a part of it for the host or the database, and would print it.
+        # Refuse an unescaped @ or / in a password: libpq would take part of it as the host or database, and print it.
         address = url.partition("://")[2]
         if (
             settings is None
@@ -254,12 +254,12 @@ class Postgres:
 
     def _connect(self) -> None:
         given = self._psycopg.conninfo.conninfo_to_dict(self._url)
-        # With these times, the follower notices that its server has vanished.
+        # These TCP timeouts let the copier notice a server that has vanished.
         settings: dict[str, Any] = {"keepalives_idle": 10, "tcp_user_timeout": _LOCK_S * 1_000}
         settings["connect_timeout"] = os.environ.get("PGCONNECT_TIMEOUT", "10")
         if "," in str(given.get("host", os.environ.get("PGHOST"))):
             settings["target_session_attrs"] = os.environ.get("PGTARGETSESSIONATTRS", "read-write")
-        # Without an encoding, psycopg returns the text of a database in SQL_ASCII as bytes.
+        # Force UTF8. Otherwise, psycopg returns text as bytes if the database's encoding is SQL_ASCII.
         settings |= {**given, "client_encoding": "UTF8"}
         self._connection = self._psycopg.connect(**settings, autocommit=True, prepare_threshold=None)
         self._connection.isolation_level = self._psycopg.IsolationLevel.READ_COMMITTED
@@ -267,7 +267,7 @@ class Postgres:
         self._has_connected = True
 
     def _set_up_transaction(self) -> None:
-        """Sets a timeout, so that a hung copier loses its locks. A read-only database stays read-only."""
+        """Applies this transaction's settings. The idle timeout makes a hung copier lose its locks."""
         defaults = "".join(f"SET LOCAL {name} TO DEFAULT; " for name in _OF_THE_USER)
         # Set the name only for this transaction: a pooler would pass it on to other programs.
         name = "" if self._is_named else "SET LOCAL application_name = raftbook; "
@@ -324,7 +324,7 @@ class Postgres:
                 copy.write_row(row)
 
     def columns_of(self, table: str) -> list[str]:
-        """Returns the table's columns. Fails if the user may not use the schema, which the search path would skip."""
+        """Returns the table's columns. It names the schema, so that missing rights raise instead of hiding tables."""
         sql = (
             "SELECT attname FROM pg_attribute WHERE attrelid = to_regclass(quote_ident(?) || '.' || ?) "
             "AND attnum > 0 AND NOT attisdropped"
@@ -341,10 +341,10 @@ class Postgres:
         self.execute("SET LOCAL lock_timeout = '1s'")
 
     def add_views(self, *, are_new: bool) -> None:
-        """The tables have real numbers and times, so they need no views."""
+        """Does nothing: PostgreSQL has native number and time types, so it needs no views."""
 
     def settle_in(self) -> None:
-        """There is nothing to set."""
+        """Does nothing: PostgreSQL needs no persistent settings."""
 
     def close(self) -> None:
         connection, self._connection = self._connection, None

@@ -1,4 +1,4 @@
-"""How far the copy is behind the cluster, for people and for Prometheus."""
+"""Reports how far the copy is behind the cluster, in messages and as Prometheus metrics."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ _TELL_S: Final = 10.0
 
 
 class Lag:
-    """Reports the copy's lag: every ten seconds with `tells_progress`, and on catching up with `tells_end`."""
+    """Tracks the copy's lag. `tells_progress` prints it every 10 s while behind; `tells_end` prints when caught up."""
 
     def __init__(self, *, tells_progress: bool, tells_end: bool) -> None:
         self._tells_progress, self._tells_end = tells_progress, tells_end
         self._complete_at = math.nan
-        """The copy has all that had happened at this monotonic time."""
+        """The copy has everything that happened up to this monotonic time."""
         self._told_at = time.monotonic()
         self._was_behind = True
         self._registry = registry = CollectorRegistry()
@@ -31,7 +31,7 @@ class Lag:
         self._index = Gauge("raftbook_follower_log_index", "The copy has the log up to here.", registry=registry)
 
     def serve(self, address: str) -> None:
-        """Serves GET /metrics at `address`, in a thread. The lag keeps growing while the follower is stalled."""
+        """Serves GET /metrics at `address`, in a thread. The reported lag keeps growing while the copier is stalled."""
         host, port = parse_address(address)
         try:
             start_http_server(port, host, self._registry)

@@ -1,6 +1,6 @@
-"""The tables of a copy, and the rows that a stretch of the log adds to them. Pure.
+"""The schema of the copy, and the rows to insert for a stretch (a node's response for a range of log entries). Pure.
 
-The columns are those of the exports. A time has a second column, with `_ns`, since databases keep only microseconds.
+The columns match the exports. Each time also has a `_ns` column, since databases keep only microseconds.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ from cli.display.spreadsheet import COLUMNS, Kind, kinds_of_columns
 from cli.display.tables import Json
 
 VERSION: Final = 3
-"""The schema version. A release that changes the tables raises it, and converts those of earlier versions."""
+"""The schema version. A release that changes the tables increases it, and upgrades older tables."""
 ADDED: Final = {
     "trades": {"corrected": 2},
     "fills": {"corrected": 2, "refunded": 3},
     "settlements": {"corrected_price": 2, "refunded": 3},
     "ledger": {"adjustment_id": 2, "explanation": 2, "dividend_asset": 2},
 }
-"""The last columns of each table, with the version that added them. Version 2 also added the views of SQLite."""
+"""Columns added after version 1, as {table: {column: schema version}}. Version 2 also added SQLite's views."""
 POSITION: Final = "raftbook_position"
 GAPS: Final = "raftbook_gaps"
 BALANCES: Final = "balances"
@@ -45,10 +45,10 @@ class Table(NamedTuple):
 
 
 class Position(NamedTuple):
-    """The one row of POSITION. The copy has all entries before `log_index`. The `cursor` asks for the next rows.
+    """How far the copy has got: the only row of the POSITION table. It has all log entries before `log_index`.
 
-    `accounts` are those of the key, or `*`. The `_id` fields are the highest `id` of their tables. `balance_count`
-    shows whether somebody has deleted rows of BALANCES.
+    `cursor` requests the next rows. `accounts` lists the API key's accounts, or is `*`. Each `_id` field is its table's
+    highest `id`. `balance_count` is the expected number of rows in BALANCES, to detect deletions.
     """
 
     version: int
@@ -115,9 +115,9 @@ def holdings_in(stretch: Json) -> dict[Holding, Json]:
 def rows_of(
     stretch: Json, position: Position, balances: MutableMapping[Holding, Decimal | None]
 ) -> tuple[dict[str, list[Row]], Position]:
-    """The new rows of each table, and the position after them.
+    """Returns the new rows of each table, and the position after them.
 
-    It updates `balances`, which must have every holding in `holdings_in(stretch)`. None is an unknown balance.
+    It updates `balances`, which must have every key of `holdings_in(stretch)`. None means an unknown balance.
     """
     position = position._replace(cursor=stretch["cursor"], log_index=int(stretch["cursor"].partition("-")[0]))
     changed: dict[Holding, str | None] = {}

@@ -45,9 +45,9 @@ WidgetT = TypeVar("WidgetT", bound=Widget)
 
 RATES: Final = (("submissions", "commands/s"), ("orders", "orders/s"), ("trades", "trades/s"))
 NODE_TABLE_FRAME: Final = 3
-"""Rows of the table of nodes besides the nodes: headers and border."""
+"""The screen rows that the node table needs for its header and border."""
 BOOK_DEPTH: Final = 50
-"""Levels of each side, where the terminal is high enough."""
+"""The most price levels shown per side, if the terminal is tall enough."""
 HELP: Final = """\
 [b]raftbook top[/b] shows the cluster and its markets, as one node sees them.
 If that node fails, it continues at another one.
@@ -131,7 +131,7 @@ class RatePanel(Vertical):
 
 
 class TopApp(App[None]):
-    """Reads new data every `interval_s` and shows it."""
+    """The `raftbook top` application. It reads new data every `interval_s` and shows it."""
 
     CSS_PATH = "top.tcss"
     TITLE = "raftbook top"
@@ -197,7 +197,7 @@ class TopApp(App[None]):
 
     def show(self) -> None:
         if not (self._is_composed and self.is_running):
-            return  # An answer may come while the screen is being taken down.
+            return  # A response may arrive while the screen is closing.
         with self.batch_update():
             self._widget("#head", Static).update(self._head())
             overview = self._latest
@@ -254,7 +254,7 @@ class TopApp(App[None]):
         return Text("; ".join(sentences), style="yellow")
 
     def _fill(self, selector: str, all_columns: Sequence[Column], rows: Sequence[Json], sorted_by: str = "") -> None:
-        """Puts the rows into the table, and the cursor back to where it was."""
+        """Replaces the table's rows, and keeps its cursor and scroll position."""
         table: DataTable[Text] = self._widget(selector, DataTable)
         columns = fitting(all_columns, rows, self.size.width)
         wanted = []
@@ -300,7 +300,7 @@ class TopApp(App[None]):
 
 
 LARGE_LAG: Final = 1_000
-"""A larger lag is marked. Healthy nodes have one only for a moment."""
+"""A node's lag is highlighted above this many log entries. A healthy node exceeds it only briefly."""
 RATE_SHOWN: Final = 0.05
 _PADDING: Final = 2
 _FRAME: Final = 3
@@ -319,7 +319,7 @@ def _number(value: int | None) -> str:
 
 
 def rate_text(per_s: float) -> str:
-    """`1,234`, `12.3`, or `·` if almost nothing happens."""
+    """Formats a rate as `1,234` or `12.3`, or as `·` if it is almost zero."""
     if per_s < RATE_SHOWN:
         return "·"
     return f"{per_s:,.0f}" if per_s >= 100 else f"{per_s:.1f}"
@@ -380,7 +380,7 @@ def _spread(market: Json) -> Cell:
 
 
 def _change(market: Json) -> Cell:
-    """The price change of the day, in percent. From a price of zero or less, it is the difference."""
+    """Returns the day's price change in percent, or as a difference if the opening price is zero or negative."""
     if "day" not in market:
         return ""
     opened = Decimal(market["day"]["open"])

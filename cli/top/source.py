@@ -15,9 +15,9 @@ if TYPE_CHECKING:
     from raftbook.client import RaftbookClient
 
 ENDED_SHOWN: Final = 20
-"""How many ended markets the screen shows: those that were added last."""
+"""The screen shows at most this many ended markets: the most recently added ones."""
 TOTALS: Final = {"orders": "orders_accepted", "trades": "trades_executed", "submissions": "submissions_executed"}
-"""The counter from which each rate is computed, by the rate's name."""
+"""Maps a rate's name to the counter in the tickers response from which the rate is computed."""
 
 
 class Source:
@@ -26,25 +26,25 @@ class Source:
     def __init__(self, client: RaftbookClient) -> None:
         self.client = client
         self.rates: defaultdict[str, Rate] = defaultdict(Rate)
-        """The rates of TOTALS, and a trade rate and an event rate for each symbol."""
+        """The rates by name: one for each key of TOTALS, plus a trade rate and an event rate for each symbol."""
 
     async def read(self) -> dict[str, Any]:
-        """The current data. Raises UnreachableError or ProblemError if no node returns it."""
+        """Returns the data for one refresh of the screen. Raises UnreachableError or ProblemError if no node has it."""
         tickers = await self.client.tickers(ended=ENDED_SHOWN)
         stale_since = self.client.stale_since
-        # Read this second: by now the client has left any node that is cut off from the majority.
+        # Read the cluster status after the tickers: that request moves the client off a node without a majority.
         cluster = await self.client.cluster()
         overview = self.overview(self.client.url, cluster, tickers, time.monotonic())
         return overview if stale_since is None else {**overview, "stale_since": stale_since}
 
     async def read_with_rates(self, interval_s: float) -> dict[str, Any]:
-        """Like `read`, with rates measured over `interval_s`."""
+        """Reads the data twice, `interval_s` apart, and returns the second result, which includes rates."""
         await self.read()
         await asyncio.sleep(interval_s)
         return await self.read()
 
     def overview(self, url: str, cluster: Json, tickers: Json, at_s: float) -> dict[str, Any]:
-        """Combines the answers of the node at `url` and adds rates. `at_s` is their time on a monotonic clock."""
+        """Combines two responses of the node at `url`, and adds rates. `at_s` is their time on a monotonic clock."""
 
         def per_s(name: str, counter: int) -> float:
             self.rates[name].read(counter, at_s)
