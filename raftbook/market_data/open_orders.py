@@ -1,7 +1,7 @@
-"""Follows the open orders of one symbol through its events, by the rules of engine/SEMANTICS.md.
+"""Tracks the open orders of one symbol from its events, by the rules of engine/SEMANTICS.md.
 
-An order joins the back of its price as soon as it is open, even if it trades first. No other order joins that price
-meanwhile, so at the end of the command it stands where the engine put it.
+An order is queued at its price level as soon as it is open, even if it trades first. No other order joins that level
+meanwhile, so at the end of the command the order has the same queue position as in the engine.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from raftbook.vocabulary.types import EventKind, OrderStatus, Reason, Side
 
 
 class OpenOrder(NamedTuple):
-    """The terms that decide an order's place, and the quantity that it shows."""
+    """The fields of an order that decide its queue position and its visible quantity."""
 
     order_id: Positive
     quantity: Positive
@@ -36,7 +36,7 @@ class OpenOrder(NamedTuple):
 
 
 class OpenOrders:
-    """The orders by id, and how the current batch of events has changed them."""
+    """The open orders by id, and the changes that the current batch of events has made to them."""
 
     __slots__ = ("_before", "_joined", "by_id", "unpriced")
 
@@ -45,7 +45,7 @@ class OpenOrders:
         self.unpriced = NO_UNPRICED_INTEREST
         self._before: dict[int, OpenOrder | None] = {}
         self._joined: dict[int, None] = {}
-        """The ids of the orders that have joined the back of a price, in the order of their arrival."""
+        """An ordered set: the ids of the orders that this batch has put at the back of a price level's queue."""
 
     def join(self, order: OpenOrder) -> None:
         self._put(order.order_id, order)
@@ -69,7 +69,7 @@ class OpenOrders:
             self._put(order_id, order if order.leaves_quantity else None)
 
     def take_changes(self) -> tuple[OrderChange, ...]:
-        """Ends the batch, and returns its net changes. The orders that have joined a price come last."""
+        """Ends the batch and returns its net changes to the book. Orders that moved to a queue's back come last."""
         changes = []
         for order_id, old in self._before.items():
             new = self.by_id.get(order_id)
