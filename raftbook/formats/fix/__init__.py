@@ -1,9 +1,9 @@
-"""FIX 4.4 as a format. The door and the reader of FIX logs both use it.
+"""Parses and writes FIX 4.4 messages, for both the FIX acceptor and the reader of FIX log files.
 
 tags.py     the names of tags
 kinds.py    the names of message types
 codec.py    bytes -> messages, and back
 orders.py   requests about orders -> commands
-fields.py   what becomes of each field of a request about orders
-echoes.py   what answers repeat of a request, and an order does not have
+fields.py   which fields of an order request are used, ignored or refused
+echoes.py   stores request fields that reports echo, but that orders have no field for
 """

@@ -30,7 +30,7 @@ SECOND_NS: Final = 1_000_000_000
 MAX_MESSAGE_BYTES: Final = 64 << 10
 """The largest message, and also the most bytes that may be skipped between two valid messages."""
 MAX_NAME_CHARACTERS: Final = 256
-"""The longest value that an answer repeats."""
+"""The maximum length of a value, such as a ClOrdID, that we echo back to the client."""
 _MAX_DIGITS: Final = 64
 _WHOLE_DIGITS: Final = 18
 _MOST_KEPT: Final = 16_384
@@ -52,22 +52,22 @@ DATA_TAGS: Final = {
     "93": "89",
     **{str(tag): str(tag + 1) for tag in (90, 95, 212, 348, 350, 352, 354, 356, 358, 360, 362, 364, 445, 618, 621)},
 }
-"""The fields that may contain SOH, by the tag of their length."""
+"""Maps the length tag of each raw data field to the tag of that field. Raw data may contain SOH."""
 _TAGS: Final[list[int]] = [tag for name, tag in vars(tags).items() if name.isupper()]
 _SLOTS_BY_TEXT: Final = {str(tag): slot for slot, tag in enumerate(_TAGS, 1)}
 _SLOTS: Final = bytes([_SLOTS_BY_TEXT.get(str(tag), 0) for tag in range(10_000)])
-"""Each tag's slot in a message's table of values. Tags that tags.py does not name get slot 0, which stays empty."""
+"""Maps a tag number to its index in `Message._values`. Tags not in tags.py map to index 0, which stays empty."""
 _TAG_TEXTS: Final = {tag: str(tag) for tag in _TAGS}
 _RARE_TAGS: Final[frozenset[str]] = frozenset((*CHECKED, *ROUTES))
 _NAMED_RARE_TAGS: Final[list[int]] = [tag for tag in _TAGS if str(tag) in _RARE_TAGS]
 _RARE_SLOT: Final = 1 + len(_TAGS)
-"""The slot that is set if the message has a rare tag that tags.py does not name."""
+"""The index that flags a routing or specially checked tag that has no index of its own."""
 _SLOT_COUNT: Final = 1 + _RARE_SLOT
 _OF_DATA: Final = 255
 _HIGH_TAG: Final[i64] = 10_000
 _OTHER_SLOTS: Final = {**dict.fromkeys(_RARE_TAGS, _RARE_SLOT), **dict.fromkeys(DATA_TAGS, _OF_DATA)}
 _READ_SLOTS: Final = bytes([slot or _OTHER_SLOTS.get(str(tag), 0) for tag, slot in enumerate(_SLOTS)]) + b"\0"
-"""Like _SLOTS, but it also marks rare tags and the length tags of data fields. _HIGH_TAG stands for higher tags."""
+"""Maps a tag to its index in `Message._values`, or to _RARE_SLOT or _OF_DATA. The last entry covers high tags."""
 
 _START: Final = b"8=FIX"
 _FIRST_FIELD: Final = f"{tags.MSG_TYPE}="
@@ -114,9 +114,9 @@ class FieldError(Exception):
 @final
 @mypyc_attr(acyclic=True)
 class Message:
-    """A message that has arrived, or one entry of its group. Its methods take tags of tags.py, and raise FieldError.
+    """An incoming message, or one entry of a repeating group. Getters take tags from tags.py, and raise FieldError.
 
-    `body` is the text from MsgType to before CheckSum.
+    `body` is the text from MsgType up to, but not including, CheckSum.
     """
 
     __slots__ = ("_known_parts", "_values", "body", "kind", "version")
@@ -152,7 +152,7 @@ class Message:
         return value
 
     def unchecked(self, tag: int) -> str | None:
-        """As `get`, but it never raises. A field that appears more than once is empty."""
+        """Returns the field's value, None if it is missing, or "" if it is empty or repeated. Never raises."""
         return self._values[_SLOTS[tag]]
 
     def _fault_of(self, tag: int) -> FieldError:
@@ -179,23 +179,23 @@ class Message:
         return 0
 
     def has_rare_fields(self) -> bool:
-        """Whether it has a route, or a field that fields.py checks. Then the caller reads all `fields`."""
+        """Whether the message has routing fields or a field that fields.py checks. If not, skip the slow `fields`."""
         return self._values[_RARE_SLOT] is not None or self.first_of(_NAMED_RARE_TAGS) != 0
 
     def fields(self) -> list[tuple[str, str]]:
-        """All tags and values, in their order."""
+        """Returns all (tag, value) pairs in message order."""
         pairs = [part.partition("=") for part in self._parts()]
         return [(pair[0], pair[2]) for pair in pairs]
 
     def name(self, tag: int) -> str:
-        """Returns a text value that is short enough for an answer to repeat."""
+        """Returns a required text field, after checking that it is short enough to echo back."""
         value = self.text(tag)
         if len(value) > MAX_NAME_CHARACTERS:
             raise FieldError(tag, WRONG_VALUE, f"has more than {MAX_NAME_CHARACTERS} characters")
         return value
 
     def choice(self, tag: int, allowed: str) -> str:
-        """One of the characters in `allowed`."""
+        """Returns a required one-character field, which must be one of the characters in `allowed`."""
         value = self.text(tag)
         if len(value) != 1 or value not in allowed:
             raise FieldError(tag, WRONG_VALUE, f"must be one of {' '.join(allowed)}")
@@ -240,7 +240,7 @@ class Message:
         return second_ns + (fraction * _POWERS[9 - digits] if digits <= 9 else fraction // _POWERS[digits - 9])
 
     def day(self, tag: int) -> int:
-        """The start of the day in UTC, in nanoseconds since the epoch."""
+        """Returns a YYYYMMDD field as midnight UTC, in nanoseconds since the epoch."""
         value = self.text(tag)
         day_ns = None if _DATE.fullmatch(value) is None else _start_of_day(value)
         if day_ns is None:
@@ -248,7 +248,7 @@ class Message:
         return day_ns
 
     def group(self, count_tag: int, first_tag: int) -> list[Message]:
-        """The entries of a repeating group. The last one also has the fields that follow the group."""
+        """Returns the entries of a repeating group. The last entry also has the fields that follow the group."""
         count, parts, starts = self.whole(count_tag), self._parts(), self._places_of(first_tag)
         if len(starts) != count:
             problem = f"is {count}, but tag {first_tag} appears {len(starts)} times"
@@ -270,7 +270,7 @@ def parse(body: str, version: str = VERSION) -> Message:
 
 
 def _table_of(parts: list[str]) -> list[str | None]:
-    """Returns the values by slot; a repeated tag's is empty. Joins the parts of each data field in `parts`."""
+    """Builds the table of values by tag index. A repeated tag gets "". Rejoins split raw data fields in `parts`."""
     values: list[str | None] = [None] * _SLOT_COUNT
     for at, part in enumerate(parts):
         tag, equals, value = part.partition("=")
@@ -283,7 +283,7 @@ def _table_of(parts: list[str]) -> list[str | None]:
 
 
 def _table_of_plain(body: str) -> list[str | None] | None:
-    """Returns the values by slot, like `_table_of`, without splitting the body first. This is faster when compiled.
+    """Builds the table of values by tag index in one pass over the body. When compiled, this beats splitting it.
 
     Returns None if the message has a raw data field, or a tag that is malformed or has a leading zero.
     """
@@ -312,7 +312,7 @@ def _table_of_plain(body: str) -> list[str | None] | None:
 
 
 def _other_tag(parts: list[str], at: int) -> str:
-    """Checks a field whose tag has no slot, and returns the tag."""
+    """Validates a field whose tag is not in tags.py, and returns the tag."""
     tag, equals, value = parts[at].partition("=")
     if not equals or not tag.isdecimal():
         raise GarbledError("a field is not TAG=VALUE")
@@ -365,7 +365,7 @@ class _Head:
 
 
 _HEADS: Final[dict[bytes, _Head]] = {}
-"""A cache of parsed heads, by the first bytes of a message."""
+"""Caches the parsed BeginString and BodyLength, keyed by a message's first bytes."""
 _NUMBERS: Final[dict[str, Number]] = {}
 _SECONDS: Final[dict[str, int]] = {}
 
@@ -439,7 +439,7 @@ class Reader:
         return message
 
     def _next_start(self) -> int:
-        """Where the next message may begin. The last bytes may be the first of `8=FIX`."""
+        """Returns the offset of the next `8=FIX`, or of a partial one at the end of the buffer."""
         data = self._data
         found = data.find(_START, self._at + 1)
         if found >= 0:
@@ -517,9 +517,9 @@ class Outgoing(NamedTuple):
 
 @final
 class LongMessage:
-    """A message without header and trailer, kept in pieces, since copying or summing it whole would block the loop.
+    """A large message body, kept in pieces because copying or checksumming it at once would block the event loop.
 
-    `begin` returns its first bytes, and `next_bytes` the others, until it `is_written`.
+    Call `begin` for the header, and then `next_bytes` until `is_written` is true.
     """
 
     __slots__ = ("_pieces", "_sum", "has_begun", "kind", "unwritten_bytes")
@@ -554,7 +554,7 @@ class LongMessage:
 @final
 @mypyc_attr(acyclic=True)
 class Numbered:
-    """A report with its MsgSeqNum, without header and trailer. A resend has `made_at_ns` as its OrigSendingTime."""
+    """A report's body with its MsgSeqNum. `made_at_ns` becomes the OrigSendingTime if it is resent."""
 
     __slots__ = ("body", "kind", "made_at_ns", "number")
 

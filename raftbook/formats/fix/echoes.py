@@ -1,7 +1,8 @@
-"""Stores what answers echo from a request, but orders have no field for: the route, and the amount of a buy.
+"""Stores request fields that reports must echo but orders lack: a buy's CashOrderQty, and the "route".
 
-An order keeps them in its `label`, such as `fix:152=1000,115=FIRM`. So every node can write its reports. If a route is
-too long for that, the label has its hash and its CompIDs, such as `fix:#=0123456789ab,115=FIRM`.
+The route is the third-party routing fields, such as OnBehalfOfCompID. Both go into the order's `label`, such as
+`fix:152=1000,115=FIRM`, so that any node can write its reports. A route that is too long is stored as its hash and its
+CompIDs, such as `fix:#=0123456789ab,115=FIRM`.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from raftbook.vocabulary.types import CLIENT_ORDER_ID_PATTERN
 
 _PAIRS: Final = {"115": "128", "116": "129", "144": "145"}
 ROUTES: Final = {**_PAIRS, **{to: origin for origin, to in _PAIRS.items()}}
-"""The tag that an answer has for each tag of a request. OnBehalfOfCompID and the like become DeliverToCompID."""
+"""Maps a request's routing tag to the tag in the answer, such as OnBehalfOfCompID (115) to DeliverToCompID (128)."""
 _COMP_IDS: Final = ("115", "128")
 _MAX_ROUTE_CHARACTERS: Final = 256
 _MOST_ROUTES: Final = 20_000
@@ -34,13 +35,13 @@ def route_back(fields: Fields) -> str:
 
 
 def label_of(fields: Fields) -> str | None:
-    """Encodes the fields as a label. It may be too long for an order."""
+    """Encodes the fields as a label such as `fix:152=1000`. It may exceed the length limit of an order's label."""
     texts = [f"{tag}={_TO_ESCAPE.sub(lambda found: f'%{ord(found[0]):02X}', value)}" for tag, value in fields]
     return LABEL_PREFIX + ",".join(texts) if texts else None
 
 
 def short_label(route: str, first: Fields = ()) -> str | None:
-    """A label that an order can have, with the fields `first` and a route from `route_back`."""
+    """Encodes the fields `first` and the routing fields as an order's label. Hashes the route if it does not fit."""
     pairs = [text.partition("=") for text in route.split("\x01")[:-1]]
     asked = [(ROUTES[tag], value) for tag, _, value in pairs]
     label = label_of([*first, *asked])
@@ -56,7 +57,7 @@ def _hash_of(route: str) -> str:
 
 
 def fields_in(label: str | None) -> list[tuple[str, str]]:
-    """The reverse of `label_of`. An order that came through another door can have any label."""
+    """Decodes a label into (tag, value) pairs. Returns [] for other labels, such as those set through another API."""
     if label is None or not label.startswith(LABEL_PREFIX):
         return []
     pairs = [text.partition("=") for text in label.removeprefix(LABEL_PREFIX).split(",")]
@@ -71,7 +72,7 @@ def amount_in(label: str | None) -> str | None:
 
 @final
 class Routes:
-    """The latest routes that one connection has seen. They are used if the log has no route, or only its hash."""
+    """Caches a connection's recent routing fields, for reports where the Raft log has none or only their hash."""
 
     def __init__(self) -> None:
         self.by_request: dict[str | int, str] = {}

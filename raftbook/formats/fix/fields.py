@@ -14,7 +14,7 @@ Fields = Sequence[tuple[str, str]]
 
 
 class Only(NamedTuple):
-    """A field that is accepted only with `values`, which describe every raftbook order anyway."""
+    """A field that is accepted only with certain values: those that are true of every raftbook order anyway."""
 
     name: str
     values: str
@@ -35,7 +35,7 @@ USED: Final = _tags(
 """The tags from which the command is built."""
 
 COMPARED: Final = ("15", "120", "22", "48", "79")
-"""Currencies, the id of a security, and the account of an allocation. They must agree with the order."""
+"""Tags that must match the order: Currency, SettlCurrency, SecurityIDSource, SecurityID and AllocAccount."""
 
 ONLY: Final = {
     "167": Only("SecurityType", r"CS|FOR|FXSPOT|SPOT|FUT|NONE|\?", "CS, FOR, FUT or NONE"),
@@ -64,10 +64,10 @@ HARMLESS: Final = _tags(
     "58 354 355 352 353 60 75 229 586 140",  # Texts, times, and the last close.
     "526 583 376 513 494",  # The client's own references.
     "453 448 447 452 802 523 803 539 524 525 538 804 545 805",  # Parties.
-    "660 581 528 529 582 377 480 481 497 203 77",  # What the client is. Positions are netted.
+    "660 581 528 529 582 377 480 481 497 203 77",  # The client's type and capacity. Positions are netted.
     "70 78 80 467 661 736 589 590 591 427 81 160 635 13 479",  # How the client books its trades.
-    "21 100 207 386 394 854",  # There is one venue, it is automatic, and a contract counts one unit.
-    "454 455 456 106 348 349 107 350 351 255 470 471 472 543",  # They describe what Symbol (55) names.
+    "21 100 207 386 394 854",  # Irrelevant with one automated venue and a multiplier of 1.
+    "454 455 456 106 348 349 107 350 351 255 470 471 472 543",  # Descriptions of the instrument.
 )
 """The tags that are ignored: whatever their values, the order trades in the same way."""
 
@@ -91,7 +91,7 @@ REFUSED: Final = {
         "64 193 233 234 913 914 915 918 788 916 917 919 898"
     ),
 }
-"""The refused tags, by the reason that the client is given."""
+"""Maps the reason that the client is given to the tags that are refused for it."""
 
 OF_OTHER_VERSIONS: Final = _tags(
     "205 1079",  # The day and the time of maturity.
@@ -107,11 +107,11 @@ _REASONS: Final = {
 }
 _PATTERNS: Final = {tag: re.compile(only.values) for tag, only in ONLY.items()}
 CHECKED: Final = frozenset((*COMPARED, *ONLY, *_REASONS))
-"""The tags that can make a request fail one of the two checks below."""
+"""The tags that can make `problem_in` or `problem_with_assets` refuse a request."""
 
 
 def problem_in(fields: Fields, account: str) -> str | None:
-    """Returns why a request is refused whatever its instrument, or None. An empty field counts as missing."""
+    """Returns why the request's fields are refused for any instrument, or None. Empty fields are ignored."""
     values = dict(fields)
     for tag, value in fields:
         if not value or tag not in CHECKED:
@@ -128,13 +128,13 @@ def problem_in(fields: Fields, account: str) -> str | None:
 
 
 OF_ASSETS: Final = frozenset(("15", "120", "167", "461"))
-"""Only a request with one of these tags can have a `problem_with_assets`."""
+"""The tags that `problem_with_assets` checks: Currency, SettlCurrency, SecurityType and CFICode."""
 
 
 def problem_with_assets(fields: Fields, base_asset: str | None, quote_asset: str | None) -> str | None:
-    """Why a request does not fit an instrument with these assets. An instrument without assets has no currency.
+    """Returns why the request's currency or security type does not fit the instrument's assets, or None.
 
-    In foreign exchange, Currency (15) names what OrderQty (38) counts. So the base asset fits too, but not an amount.
+    In FX, Currency (15) is the unit of OrderQty (38). So the base asset is accepted too, except with CashOrderQty.
     """
     has_amount = any(tag == "152" for tag, _ in fields)
     assets = [asset.upper() for asset in (quote_asset, None if has_amount else base_asset) if asset]
