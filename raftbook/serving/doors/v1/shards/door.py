@@ -1,4 +1,4 @@
-"""The routes of /v1 at a shard gateway. They have their own module, since a node needs none of their imports."""
+"""Builds the /v1 API of a shard gateway. It is a separate module so that nodes need not import the gateway code."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def door_of_gateway(desk: ShardDesk, tls: NodeTls | None, *sources: Metrics) -> 
     )
 
     def tell_log_time(_: Scope) -> list[tuple[bytes, bytes]]:
-        """Returns the header with the latest log time of all shards, so that no shard finds a timely command late."""
+        """Returns a header with the latest clock of all shards, so that deadlines based on it hold in every shard."""
         log_time = max(upstream.client.log_time_now for upstream in desk.shards.upstreams.values())
         return [(LOG_TIME_HEADER.lower().encode(), b"%d" % log_time)]
 
