@@ -4,12 +4,12 @@
     name = "two-shards"
     [[shards]]
     name = "shard-1"
-    nodes = ["http://127.0.0.1:8101", "http://127.0.0.1:8102"]     # some; the others are learned from them
+    nodes = ["http://127.0.0.1:8101", "http://127.0.0.1:8102"]     # the other nodes are discovered
     symbols = ["ACME"]
 
 The tables [limits] and [security] are as in a cluster's configuration, for the gateway's own clients; it has no keys.
 
-Every fault is a ConfigError of one sentence: which file, which key, what is wrong, and what to write.
+Each mistake raises a one-sentence ConfigError: which file, which key, what is wrong, and what to write.
 """
 
 from __future__ import annotations
