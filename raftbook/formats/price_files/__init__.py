@@ -3,9 +3,9 @@
     recording = read_recording(Path("BTCUSDT-1m-2021-05-19.zip"), spool)
     for seconds, price in recording.points(): ...
 
-The form is recognised by the content, never by the file's name:
+The format is recognised by the content, never by the file's name:
 
-| form | |
+| format | |
 |---|---|
 | Binance | klines, trades and aggTrades, with or without column names |
 | freqtrade | candles and trades, as JSON, Feather or Parquet |
@@ -14,7 +14,7 @@ The form is recognised by the content, never by the file's name:
 | any table | a time and open, high, low, close; or a time and a price |
 
 A file may be packed with zip or gzip, or saved by a spreadsheet. It is read as a stream, except for a workbook.
-Odd rows are skipped or mended, and `Recording.notes` counts them.
+Irregular rows are skipped or repaired, and `Recording.notes` counts them.
 """
 
 from raftbook.formats.price_files.recording import Recording, is_price_file, read_recording

@@ -9,9 +9,9 @@ _MOST_SHOWN: Final = 40
 
 
 class Batch(NamedTuple):
-    """Rows with their `numbers`: line numbers in a text file, else row numbers. Only text has a `delimiter`.
+    """Raw rows, with their line or row `numbers`. `delimiter` is empty unless they come from delimited text.
 
-    A cell is text, or a value of JSON, Arrow or a workbook. `may_be_cut`: no line feed ends the last row.
+    A cell is text, or a value from JSON, Arrow or a workbook. `may_be_cut` is true if the file lacks a final newline.
     """
 
     numbers: Sequence[int]
@@ -30,7 +30,7 @@ class Batch(NamedTuple):
 
 
 class FaultError(Exception):
-    """What is wrong with a file. `place` is a line or a row, or empty for the whole file."""
+    """An error in a price file. `place` is such as "line 5", or empty if the error concerns the whole file."""
 
     def __init__(self, sentence: str, place: str = "") -> None:
         super().__init__(sentence)
@@ -38,7 +38,7 @@ class FaultError(Exception):
         self.advice = ""
 
     def advising(self, advice: str) -> FaultError:
-        """Adds a sentence with options in backticks. The user sees it only if these options read the file."""
+        """Attaches advice that suggests `--column` options. It is shown only if a trial with them succeeds."""
         self.advice = advice
         return self
 
@@ -51,7 +51,7 @@ def unknown_form() -> FaultError:
 
 
 def text_of(cell: object) -> str:
-    # An apostrophe in front keeps spreadsheets from taking text for a number.
+    # Spreadsheets use a leading apostrophe to mark a number as text.
     return "" if cell is None else str(cell).strip().removeprefix("'")
 
 

@@ -11,7 +11,7 @@ from raftbook.formats.price_files.batches import Batch, FaultError
 _MOST_NAMED: Final = 3
 _FEWEST_ROWS: Final = 2
 _IDLE_CANDLE_S: Final = 60
-"""In candles up to this length, a row of NaN is a time without trades. Such rows may fill most of a sound file."""
+"""For candles up to this length, a row of NaN just means no trades. A valid file may consist mostly of such rows."""
 
 
 class Blemish(Enum):
@@ -29,8 +29,6 @@ _DAMAGE: Final = frozenset(Blemish) - {Blemish.COPY, Blemish.DIVIDEND}
 
 
 class Blemishes:
-    """The odd rows of one file."""
-
     def __init__(self) -> None:
         self._counts: Counter[Blemish] = Counter()
         self._first: dict[Blemish, list[FaultError]] = {}
@@ -42,19 +40,19 @@ class Blemishes:
             self._first.setdefault(kind, []).append(batch.fault(index, sentence))
 
     def check(self, kept: int, candle_s: float) -> None:
-        """Raises FaultError if most rows are damaged, or if too few are left. `kept` includes the mended rows."""
+        """Raises FaultError if most rows are damaged, or too few are left. `kept` includes the repaired rows."""
         counts = self._counts.copy()
         if 0 < candle_s <= _IDLE_CANDLE_S and kept >= _FEWEST_ROWS:
             del counts[Blemish.NO_TRADES]
         damage = Counter({kind: count for kind, count in counts.items() if kind in _DAMAGE})
         rows = kept + damage.total() - damage[Blemish.WIDENED]
-        # One candle and its total are still one candle.
+        # A totals row below a single candle is no reason to refuse the file.
         if 2 * damage.total() > rows or (kept < _FEWEST_ROWS and damage.keys() - {Blemish.NO_TIME}):
             first = self._first[damage.most_common(1)[0][0]][0]
             raise FaultError(f"{first}; too many rows are damaged ({damage.total():,} of {rows:,})", first.place)
 
     def notes(self) -> list[str]:
-        """A sentence for each kind, such as `2 rows skipped: the same candle again (line 5, line 9)`."""
+        """Returns a summary per kind, such as `2 rows skipped: the same candle again (line 5, line 9)`."""
         notes = []
         for kind, count in self._counts.items():
             places = ", ".join(fault.place for fault in self._first[kind]) + ", …" * (count > _MOST_NAMED)

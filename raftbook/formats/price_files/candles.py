@@ -1,4 +1,4 @@
-"""Checks candles one after the other, and skips or mends the odd ones."""
+"""Checks candles in file order, and skips or repairs the irregular ones."""
 
 from __future__ import annotations
 
@@ -12,25 +12,23 @@ from raftbook.formats.price_files.blemishes import Blemish, Blemishes
 
 OUT_OF_ORDER: Final = "is out of order; sort the rows by time"
 _NEAR: Final = 1.05
-"""Two sources of one price differ by less than this factor."""
+"""Two prices within this factor may be the same price from different sources. Beyond it, the data is wrong."""
 _REMEMBERED: Final = 1024
 """A repeated candle is recognised if the original is among this many before it."""
 
 
 class Candles:
-    """The candles of one file."""
-
     def __init__(self, blemishes: Blemishes, repeated_hour: Callable[[float], str]) -> None:
         self._blemishes, self._repeated_hour = blemishes, repeated_hour
         self._recent: dict[float, Sequence[float]] = {}
-        """The prices of the latest candles as the file has them, by time."""
+        """Maps the time of each recent candle to its prices before any repair."""
 
     def sound(
         self, batch: Batch, columns: list[list[float]], direction: int, time_at: Callable[[int], str]
     ) -> list[list[float]]:
-        """Returns the columns of times and prices, with only the candles to play. `time_at` formats a row's time.
+        """Returns the columns of times and prices without the skipped candles. `time_at` formats a row's time.
 
-        Raises FaultError if the rows are not sorted, or are those of several markets.
+        Raises FaultError if the rows are not sorted, or come from several markets.
         """
         recent, direction = self._recent, direction or 1
         latest = next(reversed(recent), -direction * inf)

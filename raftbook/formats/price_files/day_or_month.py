@@ -11,7 +11,7 @@ _MONTHS: Final = 12
 _FRIDAY: Final = 4
 _WEEKEND_STEP_DAYS: Final = 3
 _SHORTER: Final = 10
-"""If days are taken for years, a file seems at least this many times longer."""
+"""Reading the day as the year stretches a file's time span by at least this factor."""
 
 
 def full_year(year: int) -> int:
@@ -19,7 +19,7 @@ def full_year(year: int) -> int:
 
 
 def has_year_first(dates: Iterable[tuple[int, ...]]) -> bool | None:
-    """Whether dates such as 24-03-12, given as three numbers, begin with the year. None if either end fits."""
+    """Whether dates such as 24-03-12, given as three numbers, begin with the year. None if it is ambiguous."""
     counts = [(one, sum(1 for _ in rows)) for one, rows in groupby(dates)]
     numbers = [one for one, _ in counts]
     first = _sorted_days(numbers)
@@ -29,7 +29,7 @@ def has_year_first(dates: Iterable[tuple[int, ...]]) -> bool | None:
         return bool(first)
     if any(_SHORTER * (first[-1] - first[0]) >= days[-1] - days[0] for days in last):
         return False
-    # With the year last, there is a row only every year. Such files have the last day of a month, or the first one.
+    # Read with the year last, the rows are a year apart. Believe that only for month ends or 1 January.
     if any(all((day + timedelta(1)).day == 1 or day.day == day.month == 1 for day in days) for days in last):
         return False
     is_intraday = any(count > 2 for _, count in counts)  # A row may be there twice.
@@ -49,7 +49,7 @@ def _sorted_days(dates: Sequence[tuple[int, ...]]) -> list[date]:
 
 
 def has_day_first(dates: Iterable[tuple[int, int, int]]) -> bool | None:
-    """Whether the day precedes the month. Takes (year, first, second) of each row. None if both or neither fit."""
+    """Whether the day precedes the month, given (year, first number, second number) per row. None if ambiguous."""
     days, is_intraday = [], False
     for (year, one, other), rows in groupby(dates):
         if max(one, other) > _MONTHS:
@@ -58,7 +58,7 @@ def has_day_first(dates: Iterable[tuple[int, int, int]]) -> bool | None:
             days.append((year, one, other))
             is_intraday |= sum(1 for _ in rows) > 2  # A row may be there twice.
     if len(days) == 1:
-        return True  # Only the time between rows matters.
+        return True  # With one date, either reading works: only the time between rows matters.
     readings = {
         True: [date(year, other, one) for year, one, other in days],
         False: [date(year, one, other) for year, one, other in days],
@@ -69,7 +69,7 @@ def has_day_first(dates: Iterable[tuple[int, int, int]]) -> bool | None:
 
 
 def _is_gapless(days: Sequence[date], *, is_intraday: bool) -> bool:
-    """Whether these are all trading days, weeks or months of their period."""
+    """Whether the dates are consecutive trading days, weeks, months, quarters or years."""
     steps = {
         1 if one.weekday() == _FRIDAY and (other - one).days <= _WEEKEND_STEP_DAYS else (other - one).days
         for one, other in pairwise(days)

@@ -12,17 +12,17 @@ from raftbook.formats.price_files.columns import CANDLE, Columns
 _LEAN_ROW: Final = re.compile(r"[0-9]{8} [0-9]{2}:00(,[0-9]+){5}")
 _FEWEST_DIGITS: Final = 5
 _FEWEST_OF_DATABENTO: Final = 7
-"""With fewer digits, the cell is an ordinary price whose zeros after the point a spreadsheet has cut."""
+"""Fewer digits than this mean an ordinary price whose ".00" a spreadsheet removed, and not Databento's units."""
 
 
 def scale_of(head: Batch, columns: Columns, named: Named) -> int:
-    """Returns the divisor of the prices. Raises FaultError if the layout leaves it in doubt."""
+    """Returns the number by which to divide the file's prices. Raises FaultError if the scale is unclear."""
     place = columns.prices[0]
     cells = [text for row in head.rows if place < len(row) and (text := text_of(row[place]))[:1].isdigit()]
     digits = max(map(len, cells), default=0) if all(map(str.isdecimal, cells)) else 0
     names = set(map(plain_name, columns.names))
     is_named = bool(dict(named).keys() & {"price", *CANDLE})
-    # Others use the name ts_event too. Without Databento's own columns, only a price of 1 or more shows its layout.
+    # Other sources have a ts_event column too. Without Databento's other columns, require at least 10 digits.
     is_databento = not names.isdisjoint(("rtype", "publisherid")) or (digits > 9 and not is_named)
     if "tsevent" in names and digits >= _FEWEST_OF_DATABENTO and is_databento:
         return 10**9

@@ -1,4 +1,4 @@
-"""Checks the columns that are not read. One of them may separate several markets, or hold the time of day."""
+"""Checks the unused columns of a price file. One may show that the file mixes markets, or hold the time of day."""
 
 from __future__ import annotations
 
@@ -21,20 +21,20 @@ _MOST_HOURS: Final = 25
 _LEAST_JUMP: Final = 0.05
 """The smallest relative price jump between two markets. A smaller one may be the spread of one market."""
 _LEAST_SINGLE_JUMP: Final = log(2)
-"""A smaller jump that happens once may be the gap between two sessions or contracts."""
+"""The smallest one-time log price jump that suggests another market. Less may be a gap between sessions."""
 _CLOCK_UNIT: Final = re.compile("(hour|minute|second|ms)s?(ofday)?")
 _CONTRACT: Final = re.compile("(instrument|security|symbol|con)id|contract(id|month)?|(raw|local)symbol|expir(y|ation)")
 _JUMP_RATIO: Final = 5
-"""Prices jump at least this many times further between markets than within one."""
+"""A label column separates markets if prices jump this many times more between labels than within one label."""
 _FEWEST_RETURNS: Final = 2
 _FEWEST_RETURNS_OF_NUMBERS: Final = 8
-"""Numeric labels must recur more often, since a number such as a size may recur by chance."""
+"""How often numeric labels must recur to count as markets. It is higher, since a trade size may recur by chance."""
 
 
 def check_left_out(
     batch: Batch, columns: Columns, places: Sequence[int], times: list[float], prices: list[float]
 ) -> None:
-    """Raises FaultError if the rows would be misread without the column at one of the `places`."""
+    """Raises FaultError if ignoring one of the columns at `places` would make the rows be misread."""
     lacks_clock = not any(time % _DAY_S for time in times) and 3 * len({*times}) <= 2 * len(times)
     has_jumps = max(prices) > min(prices) * (1 + _LEAST_JUMP)
     for place in places:
@@ -65,7 +65,7 @@ def several_markets(fault: FaultError, place: int, first: str) -> FaultError:
 
 
 def _alternate(contracts: list[str], times: list[float]) -> bool:
-    """Whether a contract returns within a day, or in many rows. A roll by volume may go back, but only after a day."""
+    """Whether rows of different contracts are interleaved. A futures roll may switch back, but only after a day."""
     latest: dict[str, float] = {}
     pauses = []
     for (before, then), (contract, now) in pairwise(row for row in zip(contracts, times, strict=True) if row[0]):
@@ -76,7 +76,7 @@ def _alternate(contracts: list[str], times: list[float]) -> bool:
 
 
 def _separates(labels: list[str], prices: list[float], *, is_symbol: bool) -> bool:
-    """Whether the price jumps with the label, and back each time that one returns. Bids and asks are one market."""
+    """Whether the labels name different markets: the price jumps when the label changes. Sides do not count."""
     kinds = {*labels} - {""}
     if not 1 < len(kinds) < len(labels) or all(one.casefold() in BOOLEANS or is_word_of("side", one) for one in kinds):
         return False
@@ -94,12 +94,12 @@ def _separates(labels: list[str], prices: list[float], *, is_symbol: bool) -> bo
         return False
     if not all(map(is_number, kinds)):
         return True
-    # A number that fixes the price is another form of that price.
+    # If the number determines the price (`within` is 0), it is just the same price in another form.
     return is_apart and within > 0 and returns >= _FEWEST_RETURNS_OF_NUMBERS and all(map(str.isdecimal, kinds))
 
 
 def _follow_each_other(labels: list[str], prices: list[float]) -> bool:
-    """Whether the price leaps where the rows of one name end, and those of the next begin."""
+    """Whether the file has one market after another: the price jumps where one label's rows end."""
     steps = list(zip(pairwise(labels), (abs(log(new) - log(old)) for old, new in pairwise(prices)), strict=True))
     within = [(one, step) for (one, other), step in steps if one == other]
     names = {one for one, _ in within if one[:1].isalpha()}
@@ -108,7 +108,7 @@ def _follow_each_other(labels: list[str], prices: list[float]) -> bool:
 
 
 def _time_fields(columns: Columns, place: int, cells: list[str], days: list[float]) -> dict[int, str]:
-    """The fields that read the time of day from this column. Empty if it holds none."""
+    """Returns {column: field} to use this column as the time of day, or {} if it does not look like one."""
     steps = [(one, other) for (day, one), (then, other) in pairwise(zip(days, cells, strict=True)) if day == then]
     if all(one == other for one, other in steps):
         return {}

@@ -1,4 +1,4 @@
-"""Prices as files write them: with a decimal point or comma, and with the noise of floats."""
+"""Parses prices, with a decimal point or comma, and removes floating-point noise."""
 
 from __future__ import annotations
 
@@ -34,19 +34,19 @@ def exact(price: float) -> Decimal:
 
 
 class PriceReader:
-    """Reads the prices of one file. `decimals` is the most that one of them needs."""
+    """Parses the prices of one file. `decimals` is the most decimal places that any of them needs."""
 
     def __init__(self, columns: Columns, scale: int) -> None:
         self.scale = scale
-        """The divisor of the file's numbers."""
+        """The file's numbers are divided by this to get prices."""
         self.decimals = 0
         self.currencies = {unit for name in columns.units if is_currency(unit := name.partition("/")[0])}
-        """The signs and codes with which the file writes its prices."""
+        """The currency signs and codes found in the prices and their column names."""
         self._places = columns.prices
         self._is_of_metatrader = "<DATE>" in columns.names
         """MetaTrader writes a decimal point in every country, even between tabs."""
         self._mark = ""
-        """The decimal mark, once the file has shown it."""
+        """The decimal mark, "." or ",". Empty until a cell reveals it."""
 
     def column(self, batch: Batch, place: int, name: str) -> list[float]:
         """Parses a price column. A missing or non-positive price becomes 0. Raises FaultError for other cells."""
@@ -72,7 +72,7 @@ class PriceReader:
         return list(map(cleaned.get, prices, prices)) if cleaned else prices
 
     def _find_mark(self, batch: Batch, cells: list[Any]) -> str:
-        """Returns the decimal mark, or "" if no cell needs one. The prices count first, then the other columns."""
+        """Returns the decimal mark, or "" if no cell has one. Looks at the prices first, then at other columns."""
         marked = [cell for cell in cells if isinstance(cell, str) and ("." in cell or "," in cell)]
         if not marked:
             return ""

@@ -1,4 +1,4 @@
-"""Reads a file of prices into a spool, and tells what it holds."""
+"""Reads a price file into a temporary binary file (the spool), and summarises its content."""
 
 from __future__ import annotations
 
@@ -21,35 +21,35 @@ from raftbook.formats.price_files.table import Table
 
 
 class Recording(NamedTuple):
-    """The path of one price. It starts at the file's first price, reaches every high and low, and ends at the last."""
+    """A price series from a file. It runs from the first price through every high and low to the last price."""
 
     symbol: str | None
     """The symbol, from a column or else from the file's name. In upper case, without separators."""
     assets: tuple[str, str] | None
-    """The base and the quote asset, if the symbol tells them."""
+    """(base asset, quote asset), if they can be derived from the symbol."""
     first_price: Decimal
     decimals: int
     """The most decimals that a price needs."""
     spool: Path
     currencies: frozenset[str] = frozenset()
-    """The signs and codes with which the file writes its prices."""
+    """The currency signs and codes found in the prices and their column names."""
     notes: tuple[str, ...] = ()
-    """What was skipped or mended. Each begins with the name of the file."""
+    """Messages for the user about skipped or repaired data. Each begins with the file's name."""
 
     def points(self) -> Iterator[tuple[float, float]]:
-        """The seconds since the first point, and the price. Each point is later than the one before it."""
+        """Yields (seconds since the start, price), with strictly increasing times."""
         return (point[:2] for point in self.path())
 
     def path(self) -> Iterator[tuple[float, float, bool]]:
-        """The `points`, each with whether it follows a gap, as a candle's open does. Nothing has traded in a gap."""
+        """Yields (seconds since the start, price, is_gap). `is_gap` marks a jump without trades, as at an open."""
         return read_points(self.spool)
 
 
 def read_recording(path: Path, spool: Path, columns: Sequence[str] = ()) -> Recording:
-    """Reads and checks the whole file, and writes its path to `spool`. Raises PriceFileError.
+    """Reads and checks the whole file, and writes its prices to the temporary file `spool`. Raises PriceFileError.
 
     A candle gives its open, its extremes and its close, spread over its length. Trades give the first, lowest, highest
-    and last of each second. `columns` are texts such as price=Bid.
+    and last of each second. `columns` are the `--column` options, such as price=Bid.
     """
     try:
         table = _spooled(path, spool, columns)
@@ -76,7 +76,7 @@ def read_recording(path: Path, spool: Path, columns: Sequence[str] = ()) -> Reco
 
 
 def _tried(advice: str, path: Path, spool: Path, columns: Sequence[str]) -> str:
-    """Tries the advised options. Returns all advice needed to read the file, or else the remaining error."""
+    """Retries with the `--column` options in `advice`. Returns the advice if it works, or the remaining error."""
     sentences = ""
     while (more := re.search("`(--column .*?)`", advice)) and more[1] not in columns:
         sentences, columns = f"{sentences}; {advice}", [*columns, more[1]]
@@ -93,7 +93,7 @@ def _tried(advice: str, path: Path, spool: Path, columns: Sequence[str]) -> str:
 
 
 def _spooled(path: Path, spool: Path, columns: Sequence[str]) -> Table:
-    """Spools the file, and returns its table. Falls back to a spare time column if the first one was rounded."""
+    """Writes the prices to `spool`, and returns the table. On an error, retries with a second time column, if any."""
     named = named_columns(columns, lambda name: name.lower() * (name.lower() in FIELDS), ", ".join(FIELDS))
     table = _table_of(path, named)
     try:
@@ -109,7 +109,7 @@ def _spooled(path: Path, spool: Path, columns: Sequence[str]) -> Table:
 
 
 def is_price_file(path: Path) -> bool:
-    """Whether the first rows look like prices. A table with sides counts only with a column typical of market data."""
+    """Whether the first rows look like prices. A table with a side column must also have a market data column."""
     try:
         names = _table_of(path).columns.names
     except (FaultError, OSError, ValueError):

@@ -1,4 +1,4 @@
-"""From a file to its rows: archives, text with a delimiter, JSON, workbooks, Feather and Parquet."""
+"""Reads the raw rows of a file: zip, gzip, delimited text, JSON, workbook, Feather or Parquet."""
 
 from __future__ import annotations
 
@@ -35,14 +35,14 @@ _AGAIN: Final = "fetch or copy it again"
 
 
 class Source(NamedTuple):
-    """A table. Each call of `batches` begins at its first row. `name` is that of a sheet, or of a file in a zip."""
+    """A table to read. `batches()` starts from the first row. `name` is its sheet name, or file name in a zip."""
 
     batches: Callable[[], Batches]
     name: str = ""
 
 
 def sources_of(path: Path) -> list[Source]:
-    """One table, or each visible sheet of a workbook. This and `batches` raise FaultError and OSError."""
+    """Returns the file's table, or one per visible sheet. Both this and reading raise FaultError and OSError."""
     if path.exists() and not path.is_file():
         raise FaultError("this is a folder or a pipe; name a file")
     with path.open("rb") as file:
@@ -82,7 +82,7 @@ def _of_archive(path: Path, name: str) -> Batches:
 
 def _of_stream(file: IO[bytes]) -> Batches:
     chunks = _unpacked(file)
-    head = b"".join(islice(chunks, 2))  # The second one tells if a short file is incomplete.
+    head = b"".join(islice(chunks, 2))  # Read two chunks, so that a short truncated file fails here.
     if start := _JSON.match(head):
         yield from _of_json(chain([head[max(start.end("array"), 0) :]], chunks), is_array=bool(start["array"]))
     else:
@@ -157,7 +157,7 @@ def _of_json(chunks: Iterator[bytes], *, is_array: bool) -> Batches:
 
 
 def _json_values(chunks: Iterator[bytes], *, is_array: bool) -> Iterator[list[Any]]:
-    """The arrays and objects that follow each other, up to the bracket that closes the array around them."""
+    """Yields the rows (JSON arrays or objects) in batches, up to the end of the enclosing array or the file."""
     decode = json.JSONDecoder().raw_decode
     count, rest = 0, ""
     for chunk in chunks:

@@ -1,7 +1,7 @@
-"""The spool: a temporary file that holds a price's path, so that memory stays bounded.
+"""The spool: a temporary file that holds a price series, so that memory use stays bounded.
 
-A spool has a header, and then records of floats in the order of the rows: a time and a price, or a time and a candle.
-Only the end of a file tells the length of its candles. So they become points when the spool is read.
+It has a header, and then records of floats in file order: a time and a price, or a time and a candle. The candles'
+length is known only at the end of the input. So candles are expanded to single prices when the spool is read.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from typing import IO, Final
 from raftbook.formats.price_files.table import Table
 
 _HEADER: Final = struct.Struct("=??d")
-"""Whether the newest record is first, whether the candles have opens, and the length of a candle or 0."""
+"""The spool's header: (newest record is first, candles have opens, candle length in seconds or 0 for trades)."""
 _TRADE: Final = struct.Struct("=2d")
 _CANDLE: Final = struct.Struct("=5d")
 _BLOCK_RECORDS: Final = 1024
@@ -56,7 +56,7 @@ def _records(columns: list[list[float]]) -> bytes:
 
 
 def _reduced(times: list[float], prices: list[float], *, is_newest_first: bool) -> tuple[list[float], list[float]]:
-    """The first, lowest, highest and last trade of each second."""
+    """Keeps only the first, lowest, highest and last trade of each second."""
     if is_newest_first:
         times, prices = _reduced(times[::-1], prices[::-1], is_newest_first=False)
         return times[::-1], prices[::-1]
@@ -71,7 +71,7 @@ def _reduced(times: list[float], prices: list[float], *, is_newest_first: bool) 
 
 
 def read_points(spool: Path) -> Generator[tuple[float, float, bool], None, None]:
-    """The seconds since the first point, the price, and whether nothing has traded on the way to it."""
+    """Yields (seconds since the start, price, whether the price jumped there without trades), oldest first."""
     with spool.open("rb") as file:
         is_newest_first, has_open, candle_s = _HEADER.unpack(file.read(_HEADER.size))
         record = _CANDLE if candle_s else _TRADE

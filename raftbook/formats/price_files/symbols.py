@@ -1,4 +1,4 @@
-"""Symbols as exchanges and the names of files write them."""
+"""Parses symbols as they appear in exchange data and in file names."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _KNOWN_ASSETS: Final = _QUOTES.union(
     _WORD.findall("SUI TON TRX UNI VET WBTC XLM XMR XRP ZEC"),
 )
 _USUAL_WORDS: Final = re.compile(r"(AGG)?TRADES|CANDLES|CSV|DAILY|DATA|EXPORT|HISTORY|IN|KLINES|OHLCV?T?|PRICES?|TICKS")
-"""Words in the names of files that are no symbols."""
+"""Words that are common in file names, but are not symbols."""
 _ASSET: Final = re.compile(r"[0-9]*[A-Z]{2}[A-Z0-9]*|[A-Z][A-Z0-9]*")
 
 
@@ -23,7 +23,7 @@ def plain_symbol(symbol: str) -> str:
 
 
 def assets_of(symbol: str) -> tuple[str, str] | None:
-    """The base and the quote asset, if a separator or a well-known quote asset at the end tells them."""
+    """Splits a symbol into (base, quote) at a separator or a well-known quote asset. Returns None if unclear."""
     parts = _parts(symbol)
     if len(parts) != 1:
         return (parts[0], parts[1]) if len(parts) == 2 else None
@@ -44,7 +44,7 @@ def _parts(symbol: str) -> list[str]:
 
 
 def symbol_in_name(file_name: str) -> str | None:
-    """The symbol in a name such as `XRP_ETH-1m.json` or `bitmex_trades_XBTUSD.csv`. Two parts get a slash."""
+    """Finds the symbol in a file name: `XRP_ETH-1m.json` gives `XRP/ETH`, and `trades_XBTUSD.csv` gives `XBTUSD`."""
     words: list[str] = _WORD.findall(re.sub(r"(\.[A-Za-z]+)+$", "", file_name))
     names = [word.upper() for word in words] + ["", ""]
     others = []
@@ -55,7 +55,7 @@ def symbol_in_name(file_name: str) -> str | None:
         if following in _QUOTES and (third not in _QUOTES or third == following):
             if word.isupper() or name in _KNOWN_ASSETS:
                 return f"{name}/{following}"
-        # In lower case, `industry` is not a symbol.
+        # Lower-case words need a major quote asset, or `industry` would be read as INDUS/TRY.
         elif (assets := assets_of(name)) and (word.isupper() or assets[1] in _MAIN_QUOTES):
             return name
         if word.isupper():

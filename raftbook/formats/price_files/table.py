@@ -26,12 +26,12 @@ from raftbook.formats.price_files.symbols import plain_symbol
 from raftbook.formats.price_files.times import EXPECTED_TIME, ROUNDED, TimeReader, joined, looks_like_time, plain_times
 
 _JITTER_S: Final = 1
-"""A trade less than this far out of order keeps its place, since exchanges stamp trades on several machines."""
+"""Trades may be out of order by less than this, since exchanges timestamp them on several machines."""
 _ROUNDED_S: Final = 10_000
 """Times that are all multiples of this were rounded: a spreadsheet keeps six digits of a long number."""
 _TAIL_ROWS: Final = 64
 _CUT_RATIO: Final = 5
-"""A price that has lost a digit before its decimal mark is at least this many times too small."""
+"""A last price this many times below the previous one suggests that the file was cut off in mid-number."""
 _LABEL: Final = re.compile(r"[^0-9]*|(total|sum|average|highest|lowest|source)\b.*|[^0-9]+:.*", re.IGNORECASE)
 """Matches a label such as `Total` in the time column, below the last price."""
 _DIVIDEND: Final = re.compile(r"[0-9.,:/ ]+(dividend|stock split)s?", re.IGNORECASE)
@@ -42,7 +42,7 @@ class Table:
     """A table of prices. Its methods can raise FaultError. Attributes except `columns` are complete after `read`."""
 
     def __init__(self, source: Source, named: Named = (), *, takes_spare_time: bool = False) -> None:
-        """Reads only the first rows."""
+        """Reads only the first rows, to find the columns."""
         self.source = source
         with closing(source.batches()) as batches:
             head = _head(batches)
@@ -50,7 +50,7 @@ class Table:
         named = [one for one in named if one[0] != ONLY]
         self.columns, self._first = find_columns(head, named)
         self._guessed_from = None if named or self.columns.names else head
-        """The first rows, if only their shape has told the columns."""
+        """The first rows if the file has no header and the columns were guessed from the values, else None."""
         head = head.part(self._first)
         if takes_spare_time and self.columns.spare_time is not None:
             self.columns = self.columns._replace(time=(self.columns.spare_time,))
@@ -60,9 +60,9 @@ class Table:
         used.update(places_named(names, [one for one in named if one[0] == SKIP]))
         self._left_out = {at: name or at + 1 for at, name in enumerate(names) if at not in used}
         self.notes: list[str] = []
-        """What was skipped or mended."""
+        """Messages for the user about skipped or repaired data."""
         self.symbol = ""
-        """The symbol as its column writes it."""
+        """The symbol as it appears in the symbol column, or ""."""
         self.prices = PriceReader(self.columns, scale_of(head, self.columns, named))
         self.direction = 0
         """1 if the oldest row is first, -1 if the newest is, and 0 while all have the same time."""
@@ -77,12 +77,12 @@ class Table:
         self._candles = Candles(self._blemishes, self._times.repeated_hour)
         self._last_time: list[float] = []
         self._reached: list[float] = []
-        """The time of the last trade, without its jitter."""
+        """The time of the last trade, after correcting slight disorder. Empty before the first trade."""
         self._last_price: list[float] = []
         self._tail: tuple[Batch, list[float], list[float]] = Batch([], []), [], []
 
     def read(self) -> Iterator[list[list[float]]]:
-        """For each batch the times in seconds, and then each column of prices. Rows keep the order of the file."""
+        """Yields the columns of each batch, in file order: [times in seconds, prices] or [times, O, H, L, C]."""
         count, is_round, last = 0, True, None
         seen: set[float] = set()
         for whole in self._batches(self._blemishes):
@@ -123,13 +123,13 @@ class Table:
             self._blemishes.check(count, self.candle_s)
         except FaultError as error:
             if self._guessed_from and self._is_candles:
-                find_columns(self._guessed_from, by_shape=False)  # Its refusal proposes another order.
+                find_columns(self._guessed_from, by_shape=False)  # May raise an error that suggests another order.
             if str(error).startswith("the open is"):
                 error.advising("to play the candles without their opens, add `--column open=`")
             raise
 
     def _batches(self, blemishes: Blemishes) -> Iterator[Batch]:
-        """The rows with values. Each is as wide as the first."""
+        """Yields the data rows in batches. Raises FaultError if a row has too few or too many cells."""
         least = most = 0
         with closing(self.source.batches()) as batches:
             for whole in chain([_head(batches).part(self._first)], batches):
@@ -140,7 +140,7 @@ class Table:
                     most = len(self.columns.names or batch.rows[0])
                     used = (*self.columns.time, *self.columns.prices, self.columns.symbol or 0, self._only_at or 0)
                     least = max(min(_filled_width(batch.rows[0]), most), max(used) + 1)
-                    if batch.delimiter == " ":  # Blanks do not show which cell is missing.
+                    if batch.delimiter == " ":  # With spaces as delimiters, a missing cell shifts all others.
                         least = max(least, most)
                 if not all(least <= width <= most for width in set(map(len, batch.rows))):
                     _check_widths(batch, least, most)
@@ -152,7 +152,7 @@ class Table:
                     yield batch
 
     def _without_gaps(self, batch: Batch, blemishes: Blemishes) -> Batch:
-        """Leaves out empty rows, comments, the column names where files were joined, totals and remarks."""
+        """Drops empty rows, comments, repeated header rows, dividends, totals and remarks."""
         names, place = list(self.columns.names), self.columns.time[0]
         try:  # The usual case: every time begins with a digit.
             times = [row[place] for row in batch.rows]
@@ -208,7 +208,7 @@ class Table:
             self.candle_s = min(*map(abs, steps), self.candle_s or inf)
 
     def _with_prices(self, batch: Batch, times: list[float]) -> tuple[Batch, list[list[float]]]:
-        """The rows that have all their prices, and their columns of times and prices."""
+        """Drops the rows with a missing price. Returns the remaining rows, and their columns of times and prices."""
         places = self.columns.prices
         names = [dict(zip(places, CANDLE, strict=True))[at] for at in places] if self._is_candles else ["price"]
         prices = [self.prices.column(batch, *column) for column in zip(places, names, strict=True)]
@@ -226,7 +226,7 @@ class Table:
         return batch.only(kept), [[column[index] for index in kept] for column in (times, *prices)]
 
     def _without_jitter(self, batch: Batch, own: list[float]) -> list[float]:
-        """The times of trades, in order."""
+        """Returns the trade times with slight disorder clamped away. Raises FaultError for a second or more."""
         times, before = self._reached + own, len(self._reached)
         is_falling = self.direction < 0
         if times != sorted(times, reverse=is_falling):
@@ -252,7 +252,7 @@ class Table:
                     raise several_markets(fault, self.columns.symbol, text_of(self.symbol))
 
     def _check_left_out(self, batch: Batch, times: list[float], prices: list[float]) -> None:
-        """Checks the unread columns. It includes the previous batch's end, since another market may begin here."""
+        """Checks the unused columns, including the previous batch's last rows: a new market may start in between."""
         tail, old_times, old_prices = self._tail
         batch = batch._replace(numbers=[*tail.numbers, *batch.numbers], rows=[*tail.rows, *batch.rows])
         times, prices = old_times + times, old_prices + prices
@@ -260,7 +260,7 @@ class Table:
         self._tail = batch.part(-_TAIL_ROWS), times[-_TAIL_ROWS:], prices[-_TAIL_ROWS:]
 
     def _check_end(self, batch: Batch, prices: list[float]) -> None:
-        """Refuses a last price that a broken download seems to have cut off."""
+        """Raises FaultError if the last price looks cut off by an incomplete download."""
         *before, price = self._last_price + prices[-2:]
         self._last_price = [price]
         ends_with_price = self.columns.prices[-1] == len(batch.rows[-1]) - 1
@@ -278,7 +278,7 @@ class Table:
 
 
 def _head(batches: Iterator[Batch]) -> Batch:
-    """The first batches as one, so that it has the column names and a row below them."""
+    """Joins the first batches into one that is long enough to hold the header and some data rows."""
     head = Batch([], [])
     for batch in batches:
         head = batch._replace(numbers=[*head.numbers, *batch.numbers], rows=[*head.rows, *batch.rows])

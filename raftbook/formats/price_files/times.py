@@ -1,6 +1,6 @@
-"""Times as files of prices write them: numbers since 1970 in any unit, dates, and the serial numbers of spreadsheets.
+"""Parses the times in price files: Unix times in any unit, dates, and the serial dates of spreadsheets.
 
-Without a zone, a time is in UTC.
+A time without a zone is in UTC.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from raftbook.formats.price_files.batches import shown, text_of
 from raftbook.formats.price_files.day_or_month import full_year, has_day_first, has_year_first
 
 _EARLIEST_S: Final = 3e8
-"""The earliest accepted Unix time, in 1979. With an earlier one, 202105191200 could be milliseconds."""
+"""The earliest accepted Unix time, in 1979. A lower bound would let the date 202105191200 pass as milliseconds."""
 _LATEST_S: Final = 1e10
 _UNITS: Final = (1, 1e3, 1e6, 1e9)
 _DIGITS_OF_SECONDS: Final = 10
@@ -77,7 +77,7 @@ _REWRITES: Final = [
 ]
 _SIX_DIGITS: Final = re.compile(r"^([0-9]{2})([0-9]{2})([0-9]{2})(?= [0-9]|$)")
 _SHORT_CLOCK: Final = re.compile(r"(.{5,}) ([0-9]{3,4})")
-"""A date, and a time of day such as 0930 from a column of its own."""
+"""Matches a date followed by a time of day such as 0930, after joining two separate columns."""
 _ZONES: Final = {
     name: timezone(timedelta(hours=hours))
     for hours, names in {
@@ -97,7 +97,7 @@ _ZONES: Final = {
     }.items()
     for name in names.split()
 }
-"""Fixed zones by name. Only the time between rows matters, so China's CST may count as Chicago's."""
+"""Maps a zone abbreviation to a fixed offset. Only time differences matter, so ambiguous ones (CST) are harmless."""
 _PLACES: Final = {"ET": "America/New_York", "CT": "America/Chicago", "PT": "America/Los_Angeles"}
 _DOUBTS: Final = {
     r"[0-9]{1,2}:[0-9]{2}[.,][0-9]": "has only minutes and seconds, since a spreadsheet has cut it; use the file as it "
@@ -107,7 +107,7 @@ _DOUBTS: Final = {
 }
 _MIDNIGHT: Final = re.compile(r"[ T](0?0:00(:00)?|12:00(:00)? AM)$")
 _DAY_ZERO: Final = re.compile(r"^1899-12-3[01] ")
-"""Some workbooks give this date to a time of day."""
+"""Matches the dummy date that some workbooks put before a time of day."""
 _TIME_OF_DAY: Final = re.compile(r"[0-9]{1,2}:[0-9]{2}.*")
 _PART_OF_DAY: Final = re.compile(r"0(?:[.,][0-9]+)?|[0-9][.,][0-9]+[eE]-[0-9]+")
 EXPECTED_TIME: Final = "expected one such as 2021-05-19 13:00:00, or seconds, milliseconds or microseconds since 1970"
@@ -124,7 +124,7 @@ def looks_like_time(text: str) -> bool:
 
 
 def _rewritten(text: str) -> str:
-    """Rewrites a time as a number, or in a form of `_DATES`."""
+    """Rewrites an unusual time format as a plain number, or in a format that `_DATES` matches."""
     for form, usual in _REWRITES:
         if form.match(text):
             return form.sub(usual, text)
@@ -132,7 +132,7 @@ def _rewritten(text: str) -> str:
 
 
 def is_time_of_day(text: str) -> bool:
-    """Whether the text is a time of day, also as a spreadsheet changes it: 93000, 930, or 0.5 for 12:00."""
+    """Whether the text is a time of day, including what spreadsheets make of one: 93000, 930, or 0.5 for 12:00."""
     return bool(_TIME_OF_DAY.fullmatch(_clock(text)) or re.fullmatch("[0-9]{3,4}", text))
 
 
@@ -155,7 +155,7 @@ def _bare_number(text: str, mark: str = "") -> str:
 
 
 def serial_number(text: str) -> str:
-    """Returns the number if it can be a spreadsheet's date, else "". Only one reading of 45,292 can."""
+    """Returns the number if it can be a spreadsheet's serial date, else "". Tries both decimal marks."""
     numbers = (_bare_number(text, mark) for mark in ".,")
     return next((one for one in numbers if _NUMBER.fullmatch(one) and _SERIALS[0] <= float(one) < _SERIALS[1]), "")
 
@@ -173,7 +173,7 @@ def _unit(number: float) -> float:
 
 
 def plain_times(cells: Sequence[Any]) -> list[float] | None:
-    """The seconds since 1970, if all cells are plain numbers in one unit. This is the fast way."""
+    """The fast path: returns seconds since 1970 if all cells are Unix times in the same unit, else None."""
     try:
         numbers = list(map(float, cells))
         if str in set(map(type, cells)) and "e" in "".join(cells).lower():
@@ -187,12 +187,10 @@ def plain_times(cells: Sequence[Any]) -> list[float] | None:
 
 
 class TimeReader:
-    """Reads the times of one file."""
-
     def __init__(self, all_cells: Callable[[], Iterable[Any]], *, takes_serials: bool) -> None:
-        """`all_cells` reads the column from its beginning. It is called only for a date such as 01/02/2024.
+        """`all_cells` rereads the whole time column. It is called only to resolve ambiguities such as 01/02/2024.
 
-        Without `takes_serials`, 45292 is refused, since it may as well count the seconds of a day.
+        Without `takes_serials`, 45292 is refused: it could be a spreadsheet's date or the seconds since midnight.
         """
         self.has_serials = False
         self._all_cells = all_cells
@@ -201,10 +199,10 @@ class TimeReader:
         self._is_year_first: bool | None = None
         self._has_seconds: bool | None = None
         self._zone: tzinfo = UTC
-        """The latest zone of a place, such as US/Eastern, that a date has named."""
+        """The last named time zone seen in the file, such as US/Eastern."""
 
     def repeated_hour(self, seconds: float) -> str:
-        """Returns the end of an error message if the zone's clocks show this time twice, else ""."""
+        """Returns an explanation if this local time occurs twice when daylight saving ends, else ""."""
         first = datetime.fromtimestamp(seconds, self._zone)
         second = first.replace(fold=1)
         if first.utcoffset() == second.utcoffset():
@@ -277,7 +275,7 @@ class TimeReader:
         return f"{'00:' * self._has_seconds}{digits[:-2]:0>2}:{digits[-2:]}"
 
     def _matches(self) -> Iterator[re.Match[str]]:
-        """The dates of the column that begin with two small numbers."""
+        """Yields a match for each date in the column whose order is ambiguous, such as 01/02/2024."""
         texts = (self._with_marks(text_of(cell)) for cell in self._all_cells())
         dates = (_EITHER_ORDER.fullmatch(text) or _EITHER_ORDER.fullmatch(text.partition(" ")[0]) for text in texts)
         return filter(None, dates)
@@ -306,9 +304,9 @@ class TimeReader:
         return self._is_day_first
 
     def _dates(self) -> Iterator[tuple[int, int, int]]:
-        """Yields each date's year and two other numbers. If all dates have points, the day counts as first.
+        """Yields (year, first number, second number) per date. If all dates use dots, adds one that forces day-first.
 
-        A German spreadsheet turns the American 04/05/2024 into 04.05.2024, and leaves 04/13/2024 as it is.
+        All must use dots, since a German spreadsheet turns the US date 04/05/2024 into 04.05.2024 but keeps 04/13/2024.
         """
         is_dotted = True
         for match in self._matches():
