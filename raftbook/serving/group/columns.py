@@ -1,4 +1,4 @@
-"""Chooses the columns of a roster that say who a person is: by their names, and by what they hold."""
+"""Finds the roster columns that identify a person (name, e-mail address, id), by their headers and values."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ _SPELLINGS: Final = {
     "id": "id idnumber studentid studentnumber sisuserid matrikelnummer",
     "account": "account accountname konto",
 }
-"""The usual column names of each field. Add no word: `usual_places` must find the columns of earlier imports."""
+"""The standard column names of each field. Do not add any: `usual_places` must match what earlier imports read."""
 _FIELDS: Final = {word: field for field, words in _SPELLINGS.items() for word in words.split()}
 _LATER_FIELDS: Final = {"lastfirst": "name"}
 """Column names that releases up to 0.4 did not read. PowerSchool has `LastFirst`."""
@@ -61,13 +61,13 @@ _FILLERS: Final = re.compile(
     r"\((as|e\.?g|optional|required)\b.*\)|[0-9]+|\b(school|university)\b(?=.*(mail|\bid\b))|"
     r"\b(please|enter|what|is|your|s|student|full|legal|preferred|deine?|ihre?|votre|tu)\b"
 )
-"""The words that a form puts around the name of a field. `School name` and `Email (parent)` are not the person's."""
+"""Filler words in a form's question, such as "please enter your". `School name` and `Email (parent)` keep theirs."""
 _ROLES: Final = frozenset({"student", "students", "participant", "person", "player", "member", "teilnehmer"})
-"""Usual column names that also occur in titles, and as values in a column of roles."""
+"""Role words. They can name the column of people, but also occur in titles and as values of a role column."""
 _LOGINS: Final = ("identifier", "username", "login", "userid", "netid", "githubusername")
 """Names of login columns, best first. Such a column may hold names, e-mail addresses or ids."""
 _FEWEST_ALIKE: Final = 3
-"""A value in at least this many rows counts as shared. If all rows have it, it is a placeholder."""
+"""A value in this many rows or more is shared (such as a teacher's name), and so identifies nobody."""
 _LABEL_CELLS: Final = 3
 _MOST_TELLING: Final = 6
 
@@ -83,18 +83,18 @@ def _field_asked_for(name: str) -> str | None:
 
 
 def why_skipped(names: Sequence[str], place: int) -> str:
-    """Explains a skipped column. A guessed field is only proposed: using it would change earlier accounts."""
+    """Says why a column was skipped. A guessed field is only suggested, as using it would change account names."""
     field = _WORDS.field_of(names[place])
     return f"to read it, add {options(names, {place: field})}" if field else "it is no name and no asset"
 
 
 def usual_names(cells: Iterable[str]) -> int:
-    """How many fields the cells name by their usual names."""
+    """Returns how many different fields the cells name with a standard column name."""
     return len({*map(usual_field, cells)} - {None})
 
 
 def known_names(cells: Sequence[str], named: Named) -> int:
-    """How well the cells fit as the column names. Those that the user has `named` count most."""
+    """Scores how much the cells look like a header row. Columns that the user has `named` count most."""
     plain = {*map(plain_name, cells)} - {""}
     fields = {*map(_field_asked_for, cells)} - {None}
     given = plain.intersection(plain_name(column) for _, column in named)
@@ -102,13 +102,13 @@ def known_names(cells: Sequence[str], named: Named) -> int:
 
 
 def usual_header(rows: Sequence[Row]) -> Row | None:
-    """The row with the most usual names. Releases up to 0.4 have read it as the column names."""
+    """Returns the row with the most standard column names. Releases up to 0.4 always used it as the header."""
     best = max(rows, key=lambda row: usual_names(row.cells), default=None)
     return best if best is not None and usual_names(best.cells) else None
 
 
 def header(rows: Sequence[Row], named: Named) -> Row | None:
-    """The row with the column names. That is the usual one, unless it is a title or a person."""
+    """Returns the header row: the row with the most standard column names, unless that is a title or a person."""
     best, usual = max(rows, key=lambda row: known_names(row.cells, named), default=None), usual_header(rows)
     if best is None or not (fit := known_names(best.cells, named)):
         return None
@@ -126,7 +126,7 @@ def _may_be_title(row: Row) -> bool:
 
 
 def _is_name(rows: Sequence[Row], field: str, number: str) -> bool:
-    """Whether the number is the name of a column, as pandas writes them, and not a value."""
+    """Whether a number given in `--column` is a header cell (pandas writes 0, 1, 2), and not a value in the data."""
     row = next((row for row in rows if number in row.cells), None)
     below = [one.cell(row.cells.index(number)) for one in rows if one.number > row.number] if row else []
     if field not in (*_OF_NAMES, "email"):
@@ -135,7 +135,7 @@ def _is_name(rows: Sequence[Row], field: str, number: str) -> bool:
 
 
 def _stands_out(first: Row, below: Sequence[Row]) -> bool:
-    """Whether `first` looks like column names: it has only words, above a column of addresses or numbers."""
+    """Whether `first` looks like a header: it has only words, above a column of e-mail addresses or numbers."""
 
     def is_value(cell: str) -> bool:
         return "@" in cell or is_number(cell)
@@ -146,7 +146,7 @@ def _stands_out(first: Row, below: Sequence[Row]) -> bool:
 
 
 def _is_person(row: Row, rows: Sequence[Row]) -> bool:
-    """Whether the row has an address, and a role such as Student that other rows repeat."""
+    """Whether the row is a person: it has an e-mail address, and a role such as Student that other rows repeat."""
     roles = [(at, cell) for at, cell in enumerate(row.cells) if plain_name(cell) in _ROLES]
     return "@" in "".join(row.cells) and any(sum(one.cell(at) == cell for one in rows) > 1 for at, cell in roles)
 
@@ -202,7 +202,7 @@ def find_header(rows: Sequence[Row], named: Named, notes: list[str]) -> tuple[Ro
 
 
 def usual_places(names: Sequence[str], rows: Sequence[Row]) -> dict[str, int]:
-    """The columns by their usual names alone, whatever they hold. Releases up to 0.4 have read these."""
+    """Maps each field to its column by the standard names alone, ignoring values, as releases up to 0.4 did."""
     places: dict[str, int] = {}
     ids = [place for place, name in enumerate(names) if usual_field(name) == "id"]
     for place, name in enumerate(names):
@@ -212,7 +212,7 @@ def usual_places(names: Sequence[str], rows: Sequence[Row]) -> dict[str, int]:
 
 
 def _best_id(places: Sequence[int], names: Sequence[str], rows: Sequence[Row]) -> int:
-    """Chooses among id columns (Canvas has two). Their order must not matter, since accounts derive from the id."""
+    """Picks one of several id columns, regardless of their order, since account names derive from the id."""
 
     def rank(place: int) -> tuple[bool, int]:
         only_numbers_rows = all(ROW_NUMBER.fullmatch(row.cell(place) or "0") for row in rows)
@@ -226,7 +226,7 @@ def _has_label(row: Row) -> bool:
 
 
 class Columns:
-    """Assigns a roster's columns to fields, in `places`. Raises InvalidCommandError if the choice is ambiguous."""
+    """Maps each field to a column index, in `places`. Raises InvalidCommandError if the choice is ambiguous."""
 
     def __init__(self, names: Sequence[str], rows: Sequence[Row], named: Named) -> None:
         self._names, self._all_rows, self._named = names, rows, dict(named)
@@ -236,9 +236,9 @@ class Columns:
         given = [(field, place_named(names, field, column, self._tells)) for field, column in named if column]
         self.places = {field: place for field, place in given if field in _SPELLINGS}
         self.others = {place: field for field, place in given if field not in _SPELLINGS}
-        """The columns that the user has skipped, or named for an asset."""
+        """Maps the index of each column that the user skipped or assigned to an asset to SKIP or that asset."""
         self._closed = set(self._named)
-        """The fields that get no column by its name or its values."""
+        """The fields that must not be detected automatically, because the user has chosen their columns."""
         if "name" in self.places or self.places.keys() >= {"first", "last"}:
             self._closed.update(_OF_NAMES)
         for field in ("account", "first", "last", "name"):
@@ -251,7 +251,7 @@ class Columns:
         self._take_login()
 
     def notes(self) -> list[str]:
-        """Names each column that is not read as its name says."""
+        """Returns a message for each column that was guessed, or skipped although it has a standard name."""
         own = {at: field for field, at in self.places.items() if field not in self._named}
         notes = read_as(self._names, {at: field for at, field in own.items() if usual_field(self._names[at]) != field})
         for place, name in enumerate(self._names):
@@ -262,7 +262,7 @@ class Columns:
         return notes
 
     def telling(self) -> list[int]:
-        """The first columns that differ in most rows, and so could say who a person is."""
+        """Returns the first few columns whose values are mostly distinct, and so could identify a person."""
         found = (
             place
             for place in range(len(self._names))
@@ -272,7 +272,7 @@ class Columns:
         return list(islice(found, _MOST_TELLING))
 
     def is_shared(self, row: Row, place: int) -> bool:
-        """Whether several rows have this cell, such as the name of their teacher."""
+        """Whether several rows have this row's value in the column, such as the name of their teacher."""
         if place not in self._counts:
             self._counts[place] = Counter(self._values(place).values())
         return self._counts[place][row.cell(place)] >= _FEWEST_ALIKE
@@ -301,7 +301,7 @@ class Columns:
         return [at for at in range(len(self._names)) if at not in self.places.values() and at not in self.others]
 
     def _only(self, field: str, places: Sequence[int]) -> int:
-        if field in _OF_NAMES:  # Beside names, a column `Student` may have numbers.
+        if field in _OF_NAMES:  # Prefer columns with letters: one called `Student` may hold id numbers.
             places = [at for at in places if any(map(str.isalpha, "".join(self._values(at).values())))] or places
         if len(places) > 1:
             one, other = (self._names[place] for place in places[:2])
@@ -328,7 +328,7 @@ class Columns:
         return [] if field in self._closed else [place for place in found if self._tells(place)]
 
     def _take_better_names(self) -> None:
-        """Prefers a form's name question if more rows answer it. Without a login, the form's own column is empty."""
+        """Prefers a form's "Your name?" column if it is fuller. The built-in Name column is empty without a login."""
         asked = {field: found for field in _OF_NAMES if (found := self._asked_for(field))}
         lines = self._lines(place for found in asked.values() for place in found)
         if self._closed.isdisjoint(_OF_NAMES) and len(lines) > len(self._lines(map(self.places.get, _OF_NAMES))):
@@ -346,12 +346,12 @@ class Columns:
         self.places = {field: place for field, place in self.places.items() if field not in _OF_NAMES} | dict(places)
 
     def logins(self) -> list[int]:
-        """The columns such as `username` that are not read as a field."""
+        """Returns the login columns, such as `username`, that are not yet assigned to a field."""
         by_name = {plain_name(self._names[place]): place for place in self._free()}
         return [by_name[name] for name in _LOGINS if name in by_name and self._tells(by_name[name])]
 
     def _has_emails(self, place: int) -> bool:
-        """Whether the column has personal e-mail addresses. One that different names share is a family's address."""
+        """Whether the column holds personal e-mail addresses. It does not if different people share an address."""
         values = self._values(place)
         names = [at for field, at in self.places.items() if field in _OF_NAMES and usual_field(self._names[at])]
         people = {(cell.casefold(), *(self._values(at).get(line) for at in names)) for line, cell in values.items()}

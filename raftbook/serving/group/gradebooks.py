@@ -10,7 +10,7 @@ from anyascii import anyascii
 POINTS: Final = "the points or dates of assignments"
 TOTAL: Final = "a total"
 ASSIGNMENT: Final = re.compile(r".* \([0-9]+\)|.*\[Total Pts.*")
-"""How Canvas and Blackboard name a column of grades."""
+"""Matches the name of a grade column as Canvas or Blackboard exports it."""
 
 _TEST_STUDENT: Final = "a test student"
 _LABELS: Final = {
@@ -32,9 +32,9 @@ def _kind(text: str) -> str:
 
 
 def why_no_person(name: str, detail: str) -> str:
-    """Returns what the row holds instead of a person, or "" for a person. `detail` is its e-mail address or its id.
+    """Returns what the row is (such as "a total"), or "" for a person. `detail` is the row's e-mail address or id.
 
-    A test student has an id. A label such as a total has none, so somebody who is called Sum still counts.
+    A row named like a total is a person if it has a real address or id. Test students are skipped even with an id.
     """
     kind = "" if "@" in (name or detail) else _kind(name or detail)
     return kind if kind == _TEST_STUDENT or not detail or _kind(detail) else ""

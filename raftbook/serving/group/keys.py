@@ -1,7 +1,7 @@
-"""The keys of a group. The page does the same in web/group/keys.js.
+"""Derives the API keys of the people in a roster. The web UI does the same in web/group/keys.js.
 
 The id of a key is random. Its secret is the HMAC of that id with the administrator's secret. So nothing needs to be
-stored: the same administrator gets the same secrets again, also after an import that was interrupted.
+stored: the same administrator gets the same secrets again, even after an interrupted import.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ class PersonalKey(NamedTuple):
 
 
 def keys_of(accounts: Iterable[str], admin: ApiKey, listed: Iterable[Mapping[str, Any]]) -> dict[str, PersonalKey]:
-    """A key for each account. `listed` are the keys of the exchange. An account whose key is revoked gets a new one."""
+    """Returns each account's key: its unrevoked roster key among the exchange's `listed` keys, or else a new one."""
     found: dict[str, PersonalKey] = {}
     for one in listed:
         account = "".join(one["accounts"][:1])
@@ -42,7 +42,7 @@ def keys_of(accounts: Iterable[str], admin: ApiKey, listed: Iterable[Mapping[str
 
 
 def creation_of(key: ApiKey, account: str, name: str) -> dict[str, object]:
-    """The command that creates the key. It has only the public half."""
+    """Returns the `create_key` command for this key. It contains the public key, and not the secret."""
     return {
         "op": "create_key",
         "key_id": key.key_id,
