@@ -55,15 +55,15 @@ if TYPE_CHECKING:
 
 STDIN: Final = "-"
 SYMBOLS_NAMED: Final = 3
-"""How many unknown symbols are explained."""
+"""The summary of a run explains at most this many unknown symbols."""
 RANGES_NAMED: Final = 20
-"""How many ranges of repeated lines are named."""
+"""The warning about duplicate orders lists at most this many ranges of line numbers."""
 MEMORY_BYTES: Final = 1 << 24
 """Up to this size, the commands of a file wait in memory until they are sent; above it, in a temporary file."""
 ROW_VALID_FOR_S: Final = 60
-"""The default time limit of a regular file's rows, which outlasts a short outage. A pipe may carry live quotes."""
+"""The default time limit of a file's commands; it outlasts a short outage. Not for pipes, which may carry quotes."""
 ACCOUNT_RETRY_S: Final = 60.0
-"""How long a pipe keeps asking for the account of its key. The pipeline retries its orders as long."""
+"""How long to retry the lookup of the API key's account when reading a pipe. Orders are retried for just as long."""
 _DONE_ONCE: Final = ("correct_trade", "correct_payment", "pay_dividend", "refund_question")
 
 
@@ -77,7 +77,7 @@ def submit_file(
     sheet: str | None = None,
     columns: Sequence[str] = (),
 ) -> None:
-    """Submits the commands in `file` ("-" is standard input) from a line on. Exits with 1 if one was refused.
+    """Submits the commands in `file` ("-" is standard input) from `from_line` on. Exits with 1 on any refusal.
 
     If the connection breaks, prints the reports that have arrived, then raises OutcomeUnknownError or another error.
     """
@@ -119,7 +119,7 @@ def submit_file(
 
 
 async def _until_sigterm(work: Awaitable[None]) -> None:
-    """Runs `work`. SIGTERM cancels it, as Ctrl-C does; a second one ends the process, even if the loop is blocked."""
+    """Runs `work`, and cancels it on SIGTERM. A second SIGTERM ends the process, even if the loop is blocked."""
     task, usual = asyncio.ensure_future(work), signal.getsignal(signal.SIGTERM)
 
     def cancel(*_: object) -> None:
@@ -144,7 +144,7 @@ def commands_of(
     columns: Sequence[str] = (),
     retry_s: float = 0,
 ) -> Iterator[tuple[AsyncIterator[FileCommand | Json], int | None]]:
-    """Yields the commands as they are sent, and their number unless it is a pipe. A dry run reads them here too.
+    """Opens `file` and yields (its commands, ready to send; their count, or None for a pipe). Dry runs use this too.
 
     Raises WrongUsageError if the file is refused as a whole.
     """
@@ -170,7 +170,7 @@ def _name_of(file: str) -> str:
 class BulkSubmission:
     """Submits commands through the client's pipeline, and writes their reports.
 
-    `commands` also yields the rejections of lines that are not commands. They are written in their place.
+    `commands` also yields the rejections of lines that are not commands. These are written in line order too.
     """
 
     def __init__(
@@ -182,20 +182,19 @@ class BulkSubmission:
         is_pipe: bool,
     ) -> None:
         self.counts: Counter[str] = Counter()
-        """Reports by status."""
         self._repeated = 0
-        """New orders that had been entered before."""
+        """The number of new orders that were duplicates of orders entered earlier."""
         self._repeated_lines: list[range] = []
         self._has_entered = False
         """Whether this run entered an order. Resending the whole file under new ids would enter that order twice."""
         self._batch_helps = False
         """Whether a repeated order has an id derived from the file. Another --batch would change that id."""
         self._unknown_symbols: dict[str, str | None] = {}
-        """Symbol -> a sentence that explains it, if there is one."""
+        """Maps each unknown symbol to a hint for the user, or to None."""
         self._refused_again = 0
-        """New orders that got the remembered refusal of an earlier try."""
+        """The number of resent orders for which the exchange repeated its earlier rejection."""
         self._own_copies = 0
-        """Duplicates that this run may have entered itself."""
+        """The number of orders reported as duplicates that this run's own retries may have caused."""
         self._is_pipe = is_pipe
         self._commands = commands
         self._write = write
@@ -203,7 +202,7 @@ class BulkSubmission:
         self._unanswered: deque[FileCommand | Json] = deque()
         """Unanswered commands, and the rejections to print after them, in line order."""
         self._line = 0
-        """The last line that was read."""
+        """The number of the last line read."""
         self._started_at = time.monotonic()
 
     async def run(self, client: RaftbookClient, advance: Callable[[], None]) -> None:
@@ -281,7 +280,7 @@ class BulkSubmission:
         )
 
     def broken_off(self, sent: int) -> OutcomeUnknownError:
-        """Notes the first `sent` unanswered commands as lost. Returns the error that says how to continue."""
+        """Records the first `sent` unanswered commands as lost. Returns an error that tells the user how to resume."""
         from raftbook.client.outgoing import LIFETIME_S, may_be_repeated
 
         lost = self.under_way[:sent]
@@ -321,7 +320,7 @@ class BulkSubmission:
                     self._answer_refused()  # No report is outstanding, so write the rejection now.
 
     def _answer_refused(self) -> None:
-        """Writes the rejections that no longer wait for an earlier command."""
+        """Writes the rejections of unreadable lines at the front of the queue. All earlier lines have their reports."""
         while self._unanswered and not isinstance(entry := self._unanswered[0], FileCommand):
             self._unanswered.popleft()
             self._answer(entry)
@@ -343,7 +342,7 @@ class BulkSubmission:
         if command.order_key is not None:
             self._lost_answers.answer(command.client_id)
         if command.document["op"] in ("new_list", "replace") and report["status"] == "accepted":
-            tell_warning(report, command.line)  # Neither the summary nor the exit code would show it.
+            tell_warning(report, command.line)  # The summary and the exit code do not show this warning.
         if report.get("reason") == Reason.UNKNOWN_SYMBOL.value:
             self._unknown_symbols.setdefault(str(report["events"][0]["symbol"]))
 
@@ -382,7 +381,7 @@ async def _from_file(commands: Iterator[FileCommand], decimals: NodeDecimals) ->
 async def _from_pipe(
     lines: AsyncIterator[Line], from_line: int, lost_answers: LostAnswers, decimals: NodeDecimals, retry_s: float = 0
 ) -> AsyncIterator[FileCommand | Json]:
-    """The commands from a pipe or terminal, as their lines arrive."""
+    """Yields the command of each line from a pipe or terminal as it arrives, or a rejection if it is unreadable."""
     from raftbook.client.pipelining import retried
 
     ids: dict[int, str] = {}
@@ -401,7 +400,7 @@ async def _from_pipe(
 
 
 def refusal(line: int, error: InvalidCommandError) -> Json:
-    """The rejection of a line that is not a command, in the form of a node's report."""
+    """Returns a rejection for a line that is not a command, in the format of a node's report."""
     return {
         "status": "rejected",
         "reason": error.code,
@@ -447,7 +446,7 @@ def _writer(output: OutputFormat | None) -> Callable[[Json], None]:
 
 
 KEPT_S: Final = 12 * 3600
-"""How long a lost order is remembered: until the next trading day, when an equal order is a new one."""
+"""How long an unanswered order is remembered. By the next trading day, an equal order counts as a new order."""
 LOCK_WAIT_S: Final = 30.0
 
 
@@ -477,10 +476,10 @@ class LostAnswers:
         for client_order_id, order in self._known.items():
             self._waiting.setdefault(order.key, deque()).append(client_order_id)
         self._changes: dict[str, LostOrder | None] = {}
-        """Unsaved changes by client order id. None means that the order was answered."""
+        """Unsaved changes: maps a client order id to its lost order, or to None once the order is answered."""
 
     def take(self, key: int) -> str | None:
-        """The id of an equal order whose answer was lost. Returns each id once."""
+        """Returns the client order id of an unanswered order with this key, or None. Returns each id only once."""
         waiting = self._waiting.get(key)
         return waiting.popleft() if waiting else None
 
@@ -506,7 +505,7 @@ class LostAnswers:
 
 @contextlib.contextmanager
 def _locked(path: Path) -> Iterator[None]:
-    """Keeps other processes out of the block. SQLite can lock a file on every system. Raises OSError."""
+    """Holds an exclusive file lock. It uses SQLite, whose locks work on every operating system. Raises OSError."""
     import sqlite3
 
     try:
@@ -518,7 +517,7 @@ def _locked(path: Path) -> Iterator[None]:
 
 
 def _read(path: Path) -> dict[str, LostOrder]:
-    """The orders in the file that are not too old. Empty if the file cannot be read."""
+    """Returns the saved orders younger than KEPT_S, by client order id. Empty if the file cannot be read."""
     try:
         orders = msgspec.json.decode(path.read_bytes(), type=dict[str, LostOrder])
     except (OSError, msgspec.DecodeError):

@@ -1,4 +1,4 @@
-"""The market as a node shows it, and a local exchange that starts with it. A dry run works with both."""
+"""Fetches the market from a node, and builds a local exchange from that data. Dry runs execute on this exchange."""
 
 from __future__ import annotations
 
@@ -60,14 +60,14 @@ _ACCOUNTS_LEVEL: Final = 3
 
 
 class MarketView(NamedTuple):
-    """The market as nodes show it, in the documents of the HTTP interface.
+    """The market data that a dry run needs, as JSON documents of the HTTP API.
 
-    `books` holds level 3 books by symbol. `last_prices` holds the symbols that have traded. `orders` holds the orders,
-    in every status, of the accounts that the commands name. `accounts` are these accounts. If money is concerned,
-    `balances` and `positions` are theirs. `limits` has the fields of `set_account_limits` for the venue and for them.
+    `books` maps a symbol to its order-by-order (L3) book, and `last_prices` to its last trade price. `accounts` are the
+    accounts that the commands name, and `orders` are their orders in every status. `balances` and `positions` are also
+    theirs, and are filled only if assets are involved. `limits` has `set_account_limits` fields for the venue and them.
 
-    No document shows whether an exit was entered without a quantity. So it counts as such if the commands enter it so.
-    `unsized_exits` has the accounts and client order ids of these.
+    `unsized_exits` has (account, client order id) of the exit orders of lists that are entered without a quantity. It
+    is taken from the commands, because the API does not show this.
     """
 
     instruments: Sequence[Mapping[str, Any]]
@@ -91,7 +91,7 @@ class MarketView(NamedTuple):
 def _of_one_shard(
     gateway: Mapping[str, Any], instruments: Sequence[Mapping[str, Any]], commands: Sequence[Command]
 ) -> tuple[Mapping[str, Any], list[Mapping[str, Any]]]:
-    """The cluster and the instruments of the shard that the commands name. Each shard has its own order ids."""
+    """Returns (cluster status, instruments) of the one shard that the commands use. Order ids are per shard."""
     symbols = {getattr(command, "symbol", None) for command in commands}
     shards = [shard for shard in gateway["shards"] if symbols.intersection(shard["symbols"])]
     own = [instrument for instrument in instruments for shard in shards if instrument["shard"] == shard["shard"]]
@@ -105,7 +105,7 @@ def _of_one_shard(
 
 
 def _named_symbols(commands: Sequence[Command], orders: Iterable[Mapping[str, Any]]) -> set[str]:
-    """The symbols that the commands name, and those of the orders and lists that they may name or repeat."""
+    """Returns the symbols that the commands name, plus those of existing orders whose ids the commands mention."""
     parts = [part for command in commands for part in (command, *getattr(command, "orders", ()))]
     names = {getattr(part, field, None) for part in parts for field in _NAMES_OF_ORDERS} - {None}
     symbols = {symbol for part in parts if (symbol := getattr(part, "symbol", None))}
@@ -114,7 +114,7 @@ def _named_symbols(commands: Sequence[Command], orders: Iterable[Mapping[str, An
 
 
 async def view_for(client: RaftbookClient, commands: Sequence[Command]) -> MarketView:
-    """The part of the market that these commands concern."""
+    """Fetches the part of the market that these commands can affect."""
     cluster: Mapping[str, Any] = await client.cluster()
     accounts = {str(account) for command in commands if (account := getattr(command, "account", None)) is not None}
     orders: list[Any] = []
@@ -126,7 +126,7 @@ async def view_for(client: RaftbookClient, commands: Sequence[Command]) -> Marke
     instruments = [*instruments, *ended]
     if is_gateway := "shards" in cluster:
         cluster, instruments = _of_one_shard(cluster, instruments, commands)
-    # An account's orders may be anywhere, and a command may name one of them by its number alone.
+    # Also fetch every book in which the accounts have orders: a command may give only an order id, and no symbol.
     concerned = {getattr(command, "symbol", None) for command in commands} | {order["symbol"] for order in orders}
     books: dict[str, Mapping[str, Any]] = {}
     last_prices: dict[str, str] = {}
@@ -178,7 +178,7 @@ async def _limits_of(
 
 
 def exchange_of(view: MarketView, now: int = 0) -> Exchange:
-    """An exchange with the books in `view`: the accounts' own orders as a whole, and the visible part of all others."""
+    """Builds a local exchange from `view`. Own orders are complete; other accounts' have only their visible part."""
     exchange = Exchange(feature_level=view.feature_level)
     additions = (
         *(command_from_fields("add_asset", asset) for asset in view.assets),
@@ -200,7 +200,7 @@ def exchange_of(view: MarketView, now: int = 0) -> Exchange:
     execute(exchange, *(SetStatus(one["symbol"], TradingStatus[one["status"].upper()]) for one in others))
     settled = [one for one in view.instruments if "settlement_price" in one]
     execute(exchange, *(Settle(one["symbol"], _number(one["settlement_price"])) for one in settled))
-    for balance in view.balances:  # Use the node's holds: before 0.7.0, it does not show the fees that orders kept.
+    for balance in view.balances:  # Copy the node's holds: before 0.7.0, it does not show each order's fee rates.
         held = _units(balance["held"], exchange.assets[balance["asset"]].decimals)
         exchange.registry.account(balance["account"]).balance(balance["asset"]).held = held
     return exchange
@@ -214,14 +214,14 @@ def _add_orders(exchange: Exchange, view: MarketView) -> None:
         for row in rows  # By priority.
     }
     own = {one["order_id"]: one for one in view.orders}
-    # The books were read later. An order that has left or joined one since counts as the book shows it.
+    # The books were fetched after the orders. If an order has joined or left a book in between, the book wins.
     orders = {
         order_id: _order(one, exchange, is_unsized=(one["account"], one["client_order_id"]) in view.unsized_exits)
         for order_id, one in own.items()
         if (one["status"] == OrderStatus.OPEN.label and "price" in one) == (order_id in shown)
     }
     _link(exchange, orders.values())
-    others = "-".join(["others", *sorted({one["account"] for one in view.orders})])  # Unlike any own account.
+    others = "-".join(["others", *sorted({one["account"] for one in view.orders})])  # Differs from own accounts.
     for order_id, row in shown.items():
         if order_id not in orders:
             names = {"client_order_id": str(order_id), "account": others}
@@ -247,19 +247,19 @@ def _add_orders(exchange: Exchange, view: MarketView) -> None:
     for one in view.instruments:
         book = exchange.books[one["symbol"]]
         if book.has_stops and view.feature_level >= BROKEN_TRADES_LEVEL and one["status"] in ("trading", "auction"):
-            # The stops have seen the last price, or a correction has paused them. So they wait for the next trade.
+            # Do not trigger stops before the next trade: they have seen the last price, or a correction paused them.
             book.has_broken_trades, book.new_stops = True, {}
 
 
 def _link(exchange: Exchange, orders: Iterable[Order]) -> None:
-    """Links the live orders of each list, and places the list's hold on the money."""
+    """Groups the live orders into their order lists, and reserves the funds that each list needs."""
     lists: dict[int, OrderList] = {}
     for order in orders:
         if order.is_live and (list_id := number_in(order.tail, "list_id")) != NONE:
             lists.setdefault(list_id, OrderList(order)).add(order)
     for list_id, order_list in lists.items():
         order_list.hold()
-        if order_list.orders[0].status == OrderStatus.INACTIVE:  # Its entry is filled.
+        if order_list.orders[0].status == OrderStatus.INACTIVE:  # The list's entry order is filled.
             exchange.books[order_list.listing.symbol].due_lists[list_id] = order_list
 
 
@@ -267,13 +267,13 @@ def _let_wait(order: Order, json: Mapping[str, Any], book: OrderBook) -> None:
     """Adds a live order that the book does not show: an inactive exit, an unpriced order or a stop."""
     if order.status == OrderStatus.INACTIVE:
         book.inactive[order.order_id] = order
-    elif order.status == OrderStatus.OPEN:  # It waits for an auction.
+    elif order.status == OrderStatus.OPEN:  # An order without a price waits for an auction.
         book.side_of(order.side).unpriced.append(order)
     elif "trailing_since" in json:
         is_buy = order.side == Side.BUY
-        best = MAX_INTEGER if is_buy else 0  # It has no best price if its trades were busted.
+        best = MAX_INTEGER if is_buy else 0  # A trailing stop has no best price if its trades were busted.
         if "trigger_price" in json:
-            # All best prices that give this trigger price act alike. This is the one nearest to it.
+            # Derive the best price from the trigger price. All that fit behave alike, so take the nearest.
             scaled = _price(json["trigger_price"], book.instrument) * HUNDRED_PERCENT
             percent = _units(json["trailing_percent"], PERCENT_DECIMALS)
             best = scaled // (HUNDRED_PERCENT + percent) if is_buy else -(scaled // (percent - HUNDRED_PERCENT))
@@ -321,7 +321,7 @@ _NOT_SHOWN: Final = {
     "notional": "0",
     "self_trade_prevention": SelfTradePrevention.NONE.label,
 }
-"""The fields of an order that its document may leave out."""
+"""Defaults for the fields that an order's JSON may omit."""
 _WORDS: Final[Mapping[str, Any]] = {
     "side": Side,
     "order_type": OrderType,
@@ -336,7 +336,7 @@ _NUMBERS: Final = [field.name for field in TAIL if isinstance(field.kind, Amount
 
 
 def _order(json: Mapping[str, Any], exchange: Exchange, *, is_unsized: bool = False) -> Order:
-    """The engine's order for a document. With `is_unsized`, it got its quantity from its entry."""
+    """Builds the engine's `Order` from its JSON. `is_unsized` marks an exit that took its entry order's quantity."""
     listing = exchange.books[json["symbol"]].listing
     prices, quantities = listing.price_decimals, listing.quantity_decimals
     row: dict[str, Any] = {**_NOT_SHOWN, **json}
@@ -357,7 +357,7 @@ def _order(json: Mapping[str, Any], exchange: Exchange, *, is_unsized: bool = Fa
     fields = {name: row[name] for name in OrderRow.__struct_fields__ if name in row}
     order = order_of(OrderRow(**fields), OrderRequest(), listing, exchange.registry.account(row["account"]))
     entered = order.terms()
-    # The exchange computed these values. The document does not show whether a pegged order was entered with a limit.
+    # Mark the values that the exchange computed as not entered. The JSON does not show if a peg had a limit price.
     if "peg" in json or (order.order_type == OrderType.STOP and order.price != NONE):
         entered.price = NONE
         order.entered = entered

@@ -38,7 +38,7 @@ ORIGIN: Final = "local"
 _SYMBOL: Final = msgspec.json.Decoder(str)
 _NAME: Final = msgspec.json.Decoder(str | None)
 _READS: Final = {"book": ("symbol", "depth"), "positions": ("account", "symbol"), "balances": ("account", "asset")}
-"""The read operations that a line can name, with their fields."""
+"""Maps each read operation that an input line can request to its allowed fields."""
 _NULL: Final = msgspec.Raw(b"null")
 _TIMESTAMP: Final = msgspec.json.Decoder(Annotated[int, msgspec.Meta(ge=0, le=MAX_INTEGER)] | None)
 _DEPTH: Final = msgspec.json.Decoder(Annotated[int, msgspec.Meta(ge=1, le=MAX_INTEGER)] | None)
@@ -62,11 +62,11 @@ class Matcher:
         self.refused: list[int] = []
         """The numbers of the lines that could not be read."""
         self._order_ids: dict[int, object] = {}
-        """The exchange's ids of the orders that a table has numbered, by line."""
+        """Maps a line number to the exchange's order id, for orders to which the input table gave its own id."""
         self.instrument_events = [event for command in instruments for event in self.execute(command)]
 
     def answer(self, line: Line) -> list[Json]:
-        """Executes one line of input. Returns its events, what it asks for, or a rejection if it cannot be read."""
+        """Executes one line. Returns its events, the data that it queries, or a rejection if it is unreadable."""
         try:
             return self._answer(line)
         except InvalidCommandError as error:
@@ -118,7 +118,7 @@ class Matcher:
         return events
 
     def _answer_read(self, line: Line, op: str, fields: dict[str, msgspec.Raw], log_time: int) -> list[Json]:
-        """Answers a read operation. If the line moves the clock, the events up to then come first."""
+        """Answers a read operation. If `log_time` advances the clock, the events up to that time come first."""
         exchange = self.exchange
         for name in fields:
             if name not in _READS[op]:

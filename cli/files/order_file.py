@@ -3,9 +3,9 @@
 Lines from a pipe are read as they arrive, so that each gets its answer at once. A file is read and checked before the
 first command is sent.
 
-In a file, an order without a `client_order_id` gets one made from its fields, the number of equal orders after it, and
-the name of the batch. So an order keeps its id when other lines of its file are corrected, added or removed. An equal
-order of another file gets the same id, since nothing tells that file from a corrected one. A list gets its
+In a file, an order without a `client_order_id` gets a hash of its fields, the count of equal orders after it, and the
+batch name. So an order keeps its id when other lines are corrected, added or removed. An equal order in another file
+gets the same id, because a new file cannot be distinguished from a corrected file. An order list gets its
 `client_list_id` in the same way.
 """
 
@@ -39,7 +39,7 @@ LINES_NAMED: Final = 5
 """How many further unreadable lines an error message names after the first."""
 
 MADE_ID_PREFIX: Final = "file-"
-"""The beginning of the ids that are made from a file."""
+"""The prefix of the client order ids that are generated for a file's orders."""
 
 _UNNAMED: Final = "unnamed"
 _encoder: Final = msgspec.json.Encoder(order="sorted")
@@ -49,7 +49,7 @@ _row_decoder: Final = msgspec.json.Decoder(tuple[int, int | None, bool, msgspec.
 
 
 class FileCommand(NamedTuple):
-    """A command as it is sent. Equal orders have the same `order_key`; None if the command needs no id from us."""
+    """A command ready to send. `order_key` is a hash of its fields, or None if no client id must be generated."""
 
     line: int
     document: Json
@@ -73,7 +73,7 @@ def _id_field(document: Json) -> str:
 async def lines_of_pipe(
     name: str, descriptor: int, decimals: Decimals, sheet: str | None = None, columns: Sequence[str] = ()
 ) -> AsyncIterator[Line]:
-    """Like `lines_of_file`, but yields each line as it arrives. Other tasks run while it waits."""
+    """Yields each command line of a pipe as it arrives. Other tasks run while it waits for input."""
     reader = OrderFileReader(is_live=True, sheet=sheet, columns=columns, today=datetime.now(UTC).date())
     while True:
         chunk = await read_when_ready(descriptor, CHUNK_BYTES)
@@ -90,7 +90,7 @@ async def lines_of_pipe(
 
 
 def read_command(line: Line, decimals: Decimals | None = None) -> FileCommand:
-    """The command on a line. A missing client order id is not added yet. Raises InvalidCommandError."""
+    """Parses the command on a line, without generating a missing client order id. Raises InvalidCommandError."""
     is_unnamed = False
 
     def name() -> str:
@@ -105,15 +105,16 @@ def read_command(line: Line, decimals: Decimals | None = None) -> FileCommand:
     document = _document_of(line.text or b"")
     if not is_unnamed:
         return FileCommand(line.number, document, None, line.has_empty_account)
-    document.pop(_id_field(document), None)  # It may be there as null.
+    document.pop(_id_field(document), None)  # The id field may be present, with the value null.
     key = int.from_bytes(blake2b(_encoder.encode(document), digest_size=8).digest())
     return FileCommand(line.number, document, key, line.has_empty_account)
 
 
 def share_id(command: FileCommand, order_line: int, ids: dict[int, str]) -> None:
-    """Keeps the id of a numbered order in `ids`, or gives it to a later line about that order. See `Line.order_line`.
+    """Copies an order's client order id to the later lines that cancel or replace the order.
 
-    Raises InvalidCommandError if the order has got no id.
+    `order_line` is the line that enters the order, or 0. `ids` maps such lines to ids, and is updated here.
+    Raises InvalidCommandError if this run has not sent that order.
     """
     if order_line == command.line:
         ids[order_line] = command.client_id
@@ -125,7 +126,7 @@ def share_id(command: FileCommand, order_line: int, ids: dict[int, str]) -> None
 
 
 def _document_of(text: bytes | msgspec.Raw) -> Json:
-    """The fields of a JSON object. Values that we do not use stay as written, so that numbers are exact."""
+    """Returns the fields of a JSON object. Most values stay raw JSON, so that numbers keep their exact digits."""
     values = respelled(_document_decoder.decode(text))
     document: Json = {**values}
     for name in ("op", *ID_FIELDS.values()):
@@ -139,7 +140,7 @@ def _document_of(text: bytes | msgspec.Raw) -> Json:
 def lines_of_file(
     name: str, descriptor: int, decimals: Decimals, sheet: str | None = None, columns: Sequence[str] = ()
 ) -> Iterator[Line]:
-    """The commands of a file in any format that OrderFileReader knows. At the end, tells the user what was skipped.
+    """Yields the commands of a file in any format that OrderFileReader knows. Then tells the user what was skipped.
 
     Raises WrongUsageError if the file as a whole has no orders.
     """
@@ -159,7 +160,7 @@ def _tell_notes(name: str, reader: OrderFileReader) -> None:
 
 
 class UnreadableLinesError(WrongUsageError):
-    """A file is refused as a whole. `faults` has the number and the error of each line that is not a command."""
+    """Raised when a file is refused as a whole. `faults` has (line number, error) for each unreadable line."""
 
     def __init__(self, name: str, faults: list[tuple[int, InvalidCommandError]]) -> None:
         super().__init__(_explained(name, faults))
@@ -167,7 +168,7 @@ class UnreadableLinesError(WrongUsageError):
 
 
 class OrderFile:
-    """The commands of a file in order, each with its id. They can be read once."""
+    """The checked commands of a file, in order and with their client ids. Call `commands` only once."""
 
     def __init__(
         self, name: str, lines: Iterable[Line], rows: IO[bytes], *, batch: str = "", decimals: Decimals | None = None
@@ -200,7 +201,6 @@ class OrderFile:
         self._equal_after = Counter(key for key, following in pairwise(sorted(keys)) if key == following)
 
     def commands(self, first_line: int = 1) -> Iterator[FileCommand]:
-        """The commands from `first_line` on."""
         self._rows.seek(0)
         ids: dict[int, str] = {}
         for row in self._rows:
