@@ -14,7 +14,7 @@ reader recognises the format by the content, never by the file's name:
 | FIX logs | messages D, F and G |
 | recorded order flow | LOBSTER, Databento MBO, raftbook's own |
 
-A number such as `1,500` keeps its comma if the file does not show what it means. `with_decided_numbers` then asks the
+A number such as `1,500` keeps its comma if the file does not show what it means. `with_decided_numbers` then uses the
 decimals of the instrument. Market data is refused.
 
 Pure: bytes in, values out.

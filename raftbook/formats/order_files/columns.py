@@ -1,7 +1,7 @@
-"""Recognises the columns of orders, prices and rosters, and reads and writes the option `--column`.
+"""Recognises the columns of tables (orders, prices, participants), and parses and writes the `--column` option.
 
-The user's choice counts first, then the usual names of each kind of file, and then the words in a name. Words count
-only where the usual names are not enough, so a new word never changes how a readable file is read.
+A column's field comes from the user's `--column` first, then from the standard column names, and last from keywords in
+the name. Keywords apply only if the standard names are not enough, so a new keyword cannot affect a readable file.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from raftbook.formats.json.typed.units import split_name
 SKIP: Final = "skip"
 NOT_ENOUGH: Final = "a try with --column also failed"
 Named = Sequence[tuple[str, str]]
-"""Fields, each with the name or the number of its column. An empty name means no column."""
+"""The user's `--column` choices, as (field, column name or number). An empty name means "no column"."""
 ID_NAME: Final = re.compile(
     r"(?i:(\b|_|order|trade)(id|uid|ref(?![ ._-]*(price|px))|seq|sequence)|order[ _]?(no|number))\b|[a-z]I[dD]$"
 )
-"""A column with such a name holds no amounts."""
+"""Matches the names of id columns, such as `OrderID` or `ref`. Their numbers are never prices or quantities."""
 _LONGEST_NAME: Final = 60
 _WITH_UNITS: Final = ("quantity", "price", "stop_price", "time", "open", "high", "low", "close")
 
@@ -30,14 +30,14 @@ def plain_name(name: str) -> str:
 
 
 def look_like_ids(cells: Sequence[str]) -> bool:
-    """Whether the cells count the rows, or are different long numbers of one length that are not all round."""
+    """Whether the cells look like ids: 1, 2, 3, …, or distinct long numbers of equal length, not all ending in 0."""
     are_long = all(re.fullmatch("[A-Za-z]*[0-9]{4,}", cell) and len(cell) == len(cells[0]) for cell in cells)
     are_codes = are_long and len({*cells}) == len(cells) and not all(cell.endswith("0") for cell in cells)
     return len(cells) > 1 and (are_codes or all(cell == str(number) for number, cell in enumerate(cells, 1)))
 
 
 class Words:
-    """Guesses a column's field from its name. Each field lists its key words, and after a plus its optional words.
+    """Guesses a column's field from its name. Each field is given as "keywords + optional extra words".
 
     Any other word may change the meaning: `Order Price` is a price, but `Average Price` is unknown.
     """
@@ -54,20 +54,20 @@ class Words:
             return None
         whole, bare = plain_name(name), plain_name(split_name(name)[0])
         for field, pattern in self._patterns.items():
-            # Only numbers have units. `Side (counterparty)` has a remark.
+            # Ignore text in brackets only if it can be a unit, as in `Price (USD)`, but not `Side (counterparty)`.
             if re.fullmatch(pattern, whole) or (field in _WITH_UNITS and re.fullmatch(pattern, bare)):
                 return field
         return None
 
     def recognise(self, names: Mapping[int, str], holds: Callable[[int, str], bool]) -> dict[int, str]:
-        """Returns the guessed fields by column index. A column must hold its field's values, and be the only one."""
+        """Returns {column index: guessed field}. Drops a guess if the values do not fit, or two columns share it."""
         found = {at: field for at, name in names.items() if (field := self.field_of(name)) and holds(at, field)}
         fields = list(found.values())
         return {at: field for at, field in found.items() if fields.count(field) == 1}
 
 
 def named_columns(texts: Sequence[str], field_of: Callable[[str], str | None], fields: str) -> Named:
-    """Reads texts such as `name=Your name`. One text may also be all that `options` wrote, pasted into a page."""
+    """Parses `--column` values such as `name=Your name`. A text may also be several pasted `--column` options."""
     named: list[tuple[str, str]] = []
     for text in (part for one in texts for part in re.findall(r'--column "?((?<=")[^"]+|\S+)', one) or [one]):
         name, equals, column = map(str.strip, text.partition("="))
@@ -82,13 +82,13 @@ def named_columns(texts: Sequence[str], field_of: Callable[[str], str | None], f
 
 
 def given_names(cells: Iterable[str], named: Named) -> int:
-    """How many of the cells the user has named. A number may be a value, so it does not count."""
+    """Counts the cells that the user has named with `--column`. Column numbers do not count: they may be values."""
     given = {plain_name(column) for _, column in named if not column.isdecimal()} - {""}
     return len(given.intersection(map(plain_name, cells))) if given else 0
 
 
 def place_named(names: Sequence[str], field: str, column: str, counts: Callable[[int], bool] = lambda _: True) -> int:
-    """Returns the index of the column with this name, or else this number. `counts` chooses among equal names."""
+    """Returns the index of the column whose name or number is `column`. `counts` filters columns of equal name."""
     wanted = plain_name(column) or column
     found = [at for at, name in enumerate(names) if name and (plain_name(name) or name) == wanted]
     found = list(filter(counts, found)) or found[:1] or [at for at in range(len(names)) if column == str(at + 1)]
@@ -130,13 +130,13 @@ def examples(cells: Iterable[str]) -> str:
 
 
 def proposal(names: Sequence[str], fields: Mapping[int, str], values: Mapping[int, Sequence[str]]) -> str:
-    """Returns advice with the options, and what they make of each column's values, for the user to confirm."""
+    """Returns advice such as "if '5' or '7' is the quantity, add `--column quantity=Lots`"."""
     means = (f"{examples(values[at])} is {'not needed' if to == SKIP else 'the ' + to}" for at, to in fields.items())
     return f"if {' and '.join(means)}, add {options(names, fields)}"
 
 
 def left_out(names: Sequence[str | int]) -> list[str]:
-    """The note about the columns that are not read, if there are any."""
+    """Returns a message that lists the ignored columns, as a list of one. Empty if there are no `names`."""
     return [f"column{'s' * (len(names) > 1)} left out: {', '.join(map(repr, names))}"] if names else []
 
 

@@ -1,4 +1,4 @@
-"""Databento's market by order (MBO), as commands that make the same book.
+"""Databento's market by order (MBO), converted to commands that rebuild the same book.
 
 | action | in the file | command |
 |---|---|---|
@@ -6,7 +6,7 @@
 | M | gives an order a price and the size that is left | replace; new if the order is not known |
 | C | takes a size off an order | replace or cancel |
 | R | clears the book of an instrument; a snapshot may follow | a cancel for each order |
-| F | an order traded; a C or an M follows, which takes that off | an `ioc` order that trades with it |
+| F | an order traded; a C or an M row follows and reduces its size | an `ioc` order that trades with it |
 | T, N | change no order | none: the F rows of a trade say which visible orders it took |
 
 O(orders) memory.
@@ -29,11 +29,11 @@ _NANO_DECIMALS: Final = 9
 """The decimals of raw prices."""
 _SIDES: Final = {"B": "buy", "A": "sell"}
 _TOP_OF_BOOK: Final = 64
-"""The flag of a row that holds a quote instead of an order."""
+"""The bit in `flags` that marks a top-of-book quote, which is not an order."""
 
 
 class _Order(msgspec.Struct):
-    """An order. `shown` is its size in the file's book. `left` and `filled` are the engine's, ahead after an F."""
+    """An order's size in the file's book (`shown`) and in the engine (`left`). An F row reduces `left` first."""
 
     name: str
     side: str
@@ -44,7 +44,7 @@ class _Order(msgspec.Struct):
 
 
 def row_of_json(line: bytes) -> dict[str, str]:
-    """Returns the cells that this record has in CSV. Empty if the line is not a record of MBO."""
+    """Converts a JSON record of Databento MBO to a CSV-style row, {column: text}. Empty for any other line."""
     try:
         record = msgspec.json.decode(line, type=dict)
         record |= record.pop("hd")
@@ -57,9 +57,9 @@ def row_of_json(line: bytes) -> dict[str, str]:
 class Databento:
     def __init__(self) -> None:
         self._books: dict[tuple[str, str], dict[str, _Order]] = {}
-        """The orders by their ids, for each publisher and instrument."""
+        """Maps (publisher, instrument) to {order id: order}."""
         self._uses: Counter[str] = Counter()
-        """How often an id was entered. A snapshot repeats ids, but the engine takes each one once."""
+        """Counts the uses of each order id. A snapshot repeats ids, but the engine needs a new id each time."""
         self._unnamed: str | None = None
         """The instrument of the rows without a symbol."""
 
@@ -76,7 +76,7 @@ class Databento:
             raise InvalidCommandError(f"action is {action!r}; expected A, C, M, R, T, F or N")
         order = book.get(order_id)
         if order is None and action in ("C", "F"):
-            return []  # It was entered before the file began.
+            return []  # The order was entered before the file began.
         size = 0 if row["size"] == "0" else whole_number("size", row["size"])
         if order is None or action == "A":
             return self._enter(book, row, size)
@@ -115,7 +115,7 @@ class Databento:
 
 def _fill(order: _Order, row: Mapping[str, str], size: int) -> list[Fields]:
     size = min(size, order.left)
-    # At another price, the order was moved and took liquidity. The F rows of its makers tell that trade.
+    # A fill at another price means that the order was repriced and was the taker. The makers' F rows replay the trade.
     if not size or _price(row) != order.price:
         return []
     order.left -= size

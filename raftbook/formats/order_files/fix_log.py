@@ -1,7 +1,7 @@
-"""Logs of FIX 4.2 to 4.4 and 5.0, with one message a line. formats/fix/orders.py says what a message means.
+"""Reads logs of FIX 4.2 to 4.4 and 5.0, with one message per line. formats/fix/orders.py interprets the messages.
 
-A log may be written more loosely than a session: with any separator, wrong checksums, words such as BUY, and without
-the ids and the symbol that the user of the file fills in. This module makes a proper message of such a line.
+A log may be looser than a FIX session allows. It may have any separator, wrong checksums, words such as BUY, and no
+ClOrdID or symbol. This module turns such a line into a valid message.
 """
 
 from __future__ import annotations
@@ -43,9 +43,9 @@ _WORDS: Final = {
         ("59", "time_in_force", TIMES_IN_FORCE),
     )
 }
-"""For each tag that a log may fill with a word: the field whose spellings apply, and the value of each word."""
+"""Maps each tag that may hold a word such as BUY to (raftbook's field name, {word: FIX value})."""
 _NUMBERS: Final = {**dict.fromkeys(("38", "111", "1138"), "quantity"), **dict.fromkeys(("44", "99", "152"), "price")}
-"""For each tag with an amount: a field whose spellings apply."""
+"""Maps each numeric tag to the raftbook field whose number formats it accepts."""
 _FIRST_STAND_IN: Final = 987_654_321_000_000_001
 _MOST_ORDERS: Final = 200_000
 
@@ -56,12 +56,12 @@ def is_fix(line: bytes) -> bool:
 
 
 def _fields_in(text: bytes) -> list[tuple[str, str]]:
-    """The tags and values of the line's message. Empty fields and other text are left out."""
+    """Returns the (tag, value) pairs of the line's FIX message. Skips empty fields and other text."""
     message = text.partition(_BEGIN)[2].decode("latin-1").rstrip()
-    separator = _SEPARATOR.search(message)  # A message has one separator. The others may be part of values.
+    separator = _SEPARATOR.search(message)  # Use the first separator found. Other kinds may occur inside values.
     parts = [part for part in message.split(separator[0] if separator else SOH) if part]
     try:
-        fields = Message(parts[1:] or ["35="], "", "").fields()  # Only this finds the end of a data field.
+        fields = Message(parts[1:] or ["35="], "", "").fields()  # Only the real parser finds where a data field ends.
     except GarbledError:
         pairs = [part.partition("=") for part in parts if _FIELD.fullmatch(part)]
         return [(tag, value) for tag, _, value in pairs if tag not in DATA_TAGS]
@@ -69,7 +69,7 @@ def _fields_in(text: bytes) -> list[tuple[str, str]]:
 
 
 class _LooseMessage:
-    """The fields of one log line. Placeholders replace values that only the reader of commands can supply."""
+    """The fields of one log line. Missing or non-FIX values get placeholders, so that the FIX parser accepts them."""
 
     def __init__(self, kind: str, fields: Sequence[tuple[str, str]]) -> None:
         self.kind = kind
@@ -82,7 +82,7 @@ class _LooseMessage:
             lacking |= {"40": "1"} if "152" in self.values else {}
             self.fields += [field for field in lacking.items() if field[0] not in self.values]
         elif kind != kinds.NEW_ORDER_LIST:
-            self.replace("11", self._stand_in(None))  # Its command has no name.
+            self.replace("11", self._stand_in(None))  # A cancel or replace command has no id of its own.
 
     def _spelled(self, tag: str, value: str) -> str:
         if tag in _WORDS:
@@ -117,7 +117,7 @@ class _LooseMessage:
 
 
 class FixLog(LineFormat):
-    """Reads the messages of a log in order, and remembers what a session would: the names and the terms of orders.
+    """Reads the messages of a log in order. Like a FIX session, it remembers the ClOrdIDs and the terms of orders.
 
     In FIX, a replace gives an order a new ClOrdID. In raftbook, the order keeps its first one.
     """
@@ -127,13 +127,13 @@ class FixLog(LineFormat):
     def __init__(self, notes: list[str], defaults: Mapping[str, str]) -> None:
         super().__init__(notes, defaults)
         self._first_ids: dict[str, dict[str, str]] = {}
-        """First ClOrdIDs, by the ClOrdID of a replace and by its account, which is "" if the message names none."""
+        """Maps a replace's ClOrdID to {account: the order's first ClOrdID}. The account is "" if none was given."""
         self._terms: dict[tuple[str, str], Terms] = {}
         """The terms of the latest orders, by account and first ClOrdID."""
         self._mass_cancels: set[tuple[str, str, str | None]] = set()
-        """The mass cancels seen, as (account, ClOrdID, MsgSeqNum), and again with None for the number."""
+        """The mass cancels seen. Each is stored as (account, ClOrdID, MsgSeqNum) and as (account, ClOrdID, None)."""
         self._to_compare: tuple[tuple[str, str], ...] = ()
-        """The `fix_fields` of the current line."""
+        """The current message's fields, if they must be checked against the instrument's assets. Otherwise empty."""
 
     def take(self, line: Line) -> Sequence[Line]:
         self._to_compare = ()
@@ -164,7 +164,7 @@ class FixLog(LineFormat):
         return [message.json_of(request)]
 
     def _first_id(self, account: str, name: str) -> str:
-        """The first ClOrdID of the order that has this one. A message without an account may be of any account."""
+        """Returns the first ClOrdID of the order now called `name`. An empty `account` matches any account."""
         known = self._first_ids.get(name, {})
         return known.get(account) or known.get("") or (name if account else next(reversed(known.values()), name))
 
@@ -190,7 +190,7 @@ class FixLog(LineFormat):
 
 
 def _check_terms(asked: Terms, known: Terms) -> None:
-    """Raises InvalidCommandError if a replace would change what it cannot change."""
+    """Raises InvalidCommandError if a replace tries to change a fixed term of the order, such as its side."""
     for name, wanted, actual in zip(Terms._fields, asked, known, strict=True):
         if wanted is not None and actual is not None and wanted != actual:
             raise InvalidCommandError(f"a replace cannot change {name}; cancel the order, and enter a new one")

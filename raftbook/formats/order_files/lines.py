@@ -20,20 +20,19 @@ from raftbook.formats.order_files.lookalikes import lookalike_in
 from raftbook.vocabulary.commands import COMMANDS, OF_TRADERS
 
 Fields: TypeAlias = Mapping[str, object]
-"""The fields of one command."""
 
 MAX_LINE_BYTES: Final = 1 << 16
-"""The longest line, far above any command. A longer one counts as unreadable, so that memory stays bounded."""
+"""The maximum line length, far above any real command. Longer lines count as unreadable, which bounds memory."""
 
 
 class Line(NamedTuple):
     """A line of a file that holds one command, as a JSON object. `number` counts from 1.
 
-    `text` is None if the line cannot be read; `fault` then says why. `fix_fields` are the fields of a FIX message, if
-    it must be compared with the assets of its instrument.
+    `text` is None if the line cannot be read; `fault` then says why. `fix_fields` are the fields of a FIX message that
+    must still be checked against the instrument's assets.
 
-    `order_line` is set if a table gives an order a number of its own. It is the line that enters the order. Later
-    lines name the order by its client order id, by default `id_of_line`. A sender that makes ids must replace it.
+    `order_line` is set if a table has its own order ids: it is the number of the line that enters the order. Later
+    lines use that order's client order id, by default `id_of_line`. A caller that generates ids must substitute them.
     """
 
     number: int
@@ -42,10 +41,10 @@ class Line(NamedTuple):
     fix_fields: tuple[tuple[str, str], ...] = ()
     order_line: int = 0
     has_empty_account: bool = False
-    """Whether its table has a column for the account, and this row names none."""
+    """Whether the table has an account column, but this row leaves it empty."""
 
     def explained(self, error: InvalidCommandError) -> InvalidCommandError:
-        """Returns the error for this line. It points out lookalike characters, and lists only traders' operations."""
+        """Returns `error` reworded for users: it points out lookalike characters, and lists no admin operations."""
         of_traders = ", ".join(op for op, kind in COMMANDS.items() if kind in OF_TRADERS)
         text = str(error).replace(", ".join(COMMANDS), of_traders)
         cause = lookalike_in(str(error) if error.field or not self.text else self.text.decode(errors="replace"))
@@ -64,11 +63,11 @@ def command_line(number: int, fields: Fields, defaults: Mapping[str, str]) -> Li
 
 
 _MAY_BE_IN_DOUBT: Final = re.compile(rb"[0-9](?:,[0-9]{3}| [A-Za-z])|[$\\\x80-\xff]")
-"""A comma between digits, or what may be a unit or a currency sign."""
+"""Matches text that may hold an ambiguous number: a comma between digits, a unit, or a currency sign."""
 
 
 def with_checked_assets(line: Line, decimals: Decimals) -> Line:
-    """The line, or a fault if its FIX message names another currency or another kind of instrument."""
+    """Returns the line, marked unreadable if its FIX currency or security type does not match the instrument."""
     if line.text is None or not line.fix_fields:
         return line
     command = {"symbol": dict(line.fix_fields).get("55"), **msgspec.json.decode(line.text)}
@@ -77,14 +76,14 @@ def with_checked_assets(line: Line, decimals: Decimals) -> Line:
 
 
 def with_decided_numbers(line: Line, decimals: Decimals) -> Line:
-    """Resolves ambiguous numbers in the line, such as `1,500`, as far as the instrument's `decimals` decide them."""
+    """Resolves ambiguous numbers such as `1,500`, where the instrument's `decimals` allow only one reading."""
     line = with_checked_assets(line, decimals)
     if line.text is None or _MAY_BE_IN_DOUBT.search(line.text) is None:
         return line
     try:
         fields = fields_from_json(line.text)
     except InvalidCommandError:
-        return line  # The reader of its command reports this.
+        return line  # The command parser reports this error later.
     try:
         decided = decided_fields(fields, decimals)
     except InvalidCommandError as error:
@@ -100,7 +99,7 @@ def whole_number(column: str, text: str) -> int:
 
 
 def price_text(units: str, decimals: int) -> str:
-    """The price of recorded order flow that has this many units of 10**-`decimals`."""
+    """Converts an integer price to decimal text: "12345" with 4 `decimals` gives "1.2345"."""
     return decimal_text(whole_number("price", units), decimals)
 
 
@@ -110,23 +109,23 @@ def _without_repeats(line: Line) -> Line:
 
 
 class JsonLines:
-    """One JSON object per line, unchanged. Empty lines are skipped."""
+    """The format with one JSON object per line. It passes lines through, and skips empty lines."""
 
     def take(self, line: Line) -> Sequence[Line]:
         return (_without_repeats(line),) if line.text is None or line.text.strip() else ()
 
     def finish(self) -> None:
-        """Does nothing here. A subclass raises InvalidCommandError if there was no command at all."""
+        """Called at the end of the input. A subclass may raise InvalidCommandError if there was no command at all."""
 
 
 class LineFormat(JsonLines, ABC):
-    """The base of the other line-based formats. Each line becomes commands, usually one."""
+    """The base class of line-based formats other than JSON. Each line becomes commands, usually one."""
 
     _skipped: str
-    """The note about lines without a command."""
+    """The message for the user about skipped lines. Their count is appended."""
 
     def __init__(self, notes: list[str], defaults: Mapping[str, str]) -> None:
-        """`notes` gets a sentence about skipped lines. `defaults` are those of `command_line`."""
+        """A message about skipped lines is appended to `notes`. `defaults` fill in a missing symbol or account."""
         self._notes = notes
         self._defaults = defaults
         self._others = 0
@@ -159,7 +158,7 @@ class LineSplitter:
         self._is_overlong = False
 
     def feed(self, chunk: bytes) -> list[Line]:
-        """The lines that `chunk` completes. O(length of the chunk and of the unfinished line)."""
+        """Returns the lines that `chunk` completes. O(length of the chunk and of the unfinished line)."""
         *complete, self._rest = (self._rest + chunk).split(b"\n")
         lines = [self._line(text) for text in complete]
         if len(self._rest) > MAX_LINE_BYTES:
@@ -168,7 +167,7 @@ class LineSplitter:
         return lines
 
     def finish(self) -> list[Line]:
-        """The last line, if no line feed ends it."""
+        """Returns the last line, if no line feed ends it."""
         rest, self._rest = self._rest, b""
         return [self._line(rest)] if rest or self._is_overlong else []
 
@@ -187,9 +186,9 @@ _BETWEEN: Final = re.compile(rb"[\s,\[\]]*")
 
 
 def objects_of(text: bytes) -> Iterator[Line]:
-    """Every object in `text`, which may have several lines, or in its array; with the number of its line. O(size).
+    """Yields each top-level JSON object in `text` with its line number. Objects may span lines or be in an array.
 
-    Raises InvalidCommandError for anything else there, or if the last object is not closed.
+    Raises InvalidCommandError for other text between the objects, or if the last object is not closed. O(size).
     """
     depth, start, end, number, counted = 0, 0, 0, 1, 0
     for token in _TOKENS.finditer(text):

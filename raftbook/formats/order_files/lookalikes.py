@@ -1,4 +1,4 @@
-"""Names no-break spaces and full-width characters in refusals, since they look like the plain ones."""
+"""Points out no-break spaces and full-width characters in error messages, because they look like plain characters."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from unicodedata import normalize
 
 
 def lookalike_in(text: str) -> str:
-    """Returns a hint to append to a refusal if `text` has such a character, else "". `text` may quote a value."""
+    """Returns a hint for an error message if `text` has a lookalike character, even in escaped form. Else ""."""
     text = re.sub(r"\\[xu](a0|00a0|202f|3000)", lambda escape: chr(int(escape[1], 16)), text)
     for character in re.findall("[\xa0\u202f\u3000\uff01-\uff5e]", text):
         kind = "no-break space" if character < "\u3000" else f"full-width {normalize('NFKC', character)!r}"
@@ -18,7 +18,7 @@ def lookalike_in(text: str) -> str:
 
 
 def lookalike_in_names(rows: Sequence[Sequence[str]], fit: Callable[[Sequence[str]], Any]) -> str:
-    """Like `lookalike_in`, for the first row that would `fit` best as the column names with plain characters."""
+    """Returns a hint if lookalike characters hide the header row, else "". `fit` scores a row as a header."""
     best = max(map(fit, rows), default=None)
     for cells in rows:
         text = ",".join(cells)

@@ -1,6 +1,6 @@
 """Recognises files of market data: candles, trades and quotes.
 
-People take them for order files. Advice on columns would turn past trades into new orders, so they get none.
+Users mistake them for order files. No `--column` advice is given, since it would turn past trades into orders.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ _KINDS_BY_BEGINNING: Final = {
     b"DBN\x03": "a DBN file",
 }
 _PLAYED: Final = ("candles", "a list of trades", "prices", "a Feather file", "a Parquet file")
-"""Prefixes of the kinds of data that the sandbox can play."""
+"""The kinds of data that `raftbook sandbox --prices` can replay. Matched as prefixes of a kind's name."""
 _BETWEEN_CELLS: Final = re.compile(f"[{DELIMITERS}]")
 _NUMBER: Final = re.compile(r"-?[0-9]+(\.[0-9]*)?([eE][+-]?[0-9]+)?")
 _EPOCH_TIME: Final = re.compile(r"1[0-9]{9}([0-9]{3}){0,3}(\.[0-9]+)?")
@@ -62,7 +62,7 @@ def has_sides(names: Iterable[str]) -> bool:
 
 
 def may_be_trades(names: Iterable[str]) -> bool:
-    """Whether these names fit a list of trades as well as one of orders. Both have sides."""
+    """Whether these column names could belong to a list of trades as well as to a list of orders."""
     return {*map(plain_name, names)} >= {"timestamp", "id", "price"}
 
 
@@ -97,7 +97,7 @@ def refuse_by_names(names: Iterable[str], *, may_have_sides: bool = False) -> No
 
 
 def refuse_by_cells(cells: Sequence[str], *, may_have_sides: bool = False) -> None:
-    """Like `refuse_by_names`, for a row that names no columns of orders. It may name others, or hold values."""
+    """Raises InvalidCommandError if a row looks like market data. The row may be a header or hold values."""
     refuse_by_names(cells, may_have_sides=may_have_sides)
     numbers = [cell for cell in cells if _NUMBER.fullmatch(cell)]
     has_time = any(map(_EPOCH_TIME.fullmatch, numbers))
@@ -119,7 +119,7 @@ def refuse_by_cells(cells: Sequence[str], *, may_have_sides: bool = False) -> No
 
 
 def refuse_by_line(line: bytes, *, may_have_sides: bool = False) -> None:
-    """Like `refuse_by_cells`, for a line of text, or for the first row in a JSON array of arrays."""
+    """Raises InvalidCommandError if a line of text, or the first row of a JSON array, looks like market data."""
     row = line.decode(errors="replace").partition("]")[0]
     refuse_by_cells([cell.strip(' "[\n') for cell in _BETWEEN_CELLS.split(row)], may_have_sides=may_have_sides)
 

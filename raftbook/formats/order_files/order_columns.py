@@ -41,9 +41,9 @@ _OF_WORDS: Final = ("side", "order_type", "op", "time_in_force")
 _TRUTHS: Final = {"true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}
 _FEWEST_NAMES: Final = 2
 _SUM: Final = re.compile("budget|notional|cash|money|cost|value|worth|total(price|amount|$)")
-"""A column with such a word may hold the money for the whole order."""
+"""Matches the names of columns that may hold the order's total value, not its unit price."""
 _PARTY: Final = re.compile("^(client|firm|agent|member|team|player|bidder|broker|who)(id|name|no|number|code)?$")
-"""A column with such a name probably holds the accounts."""
+"""Matches the names of columns that probably hold accounts."""
 _ROLE: Final = re.compile("(?i)customer|tenant|actor|owner")
 _TERMS: Final = Words(
     "order is has flag type price px qty quantity size time date at only",
@@ -52,10 +52,10 @@ _TERMS: Final = Words(
     "trail(ing)? peg(ged)? oco stp selftrade execinst (is|at)(market|limit) marketorder limitorder tif passive "
     "goodtill?cancel(l?ed)? cancel(l?ed)? delete visible post alo flags",
 )
-"""A column with such a name, or with such a value, may change how an order trades."""
+"""Matches column names and cell values that may change how an order trades, such as `IOC` or `post only`."""
 _LABELS: Final = (None, "account", "symbol", "order_id", "client_order_id")
 Obstacle = Callable[[Mapping[int, str]], str]
-"""Tries to read a table with these fields by column index. Returns the first error, or ""."""
+"""A function that tries to read the table with {column index: field}. It returns the first error, or ""."""
 
 
 def usual_names(cells: Sequence[str]) -> int:
@@ -65,7 +65,7 @@ def usual_names(cells: Sequence[str]) -> int:
 
 
 def fit(cells: Sequence[str], named: Named = ()) -> tuple[int, ...]:
-    """How well the cells fit as the column names. Empty if they do not."""
+    """Scores the cells as a header row; a greater tuple is a better fit. Empty if they cannot be a header."""
     given, usual = given_names(cells, named), usual_names(cells)
     if given or usual:
         return given, usual
@@ -74,9 +74,9 @@ def fit(cells: Sequence[str], named: Named = ()) -> tuple[int, ...]:
 
 
 def side_in(name: str, cell: str) -> str:
-    """Returns the side that a cell names, or "". True and 1 say it only under a name such as `is_buy`.
+    """Returns the side that a cell gives, or "". True and false count only in a column named like `is_buy`.
 
-    Under a bare `Buy`, a no may mean to do nothing.
+    In a column named just `Buy`, false gives no side, because it may mean "do nothing" and not "sell".
     """
     asks = re.fullmatch("(?P<is>is)?((?P<buy>buy|bid)|sell|ask)((?P<ing>ing|side)|order|flag)?", plain_name(name))
     is_true = _TRUTHS.get(cell.casefold())
@@ -102,7 +102,7 @@ def _holds_ids(name: str, cells: Sequence[str]) -> bool:
 
 
 def _may_hold_accounts(name: str, cells: Sequence[str]) -> bool:
-    """Whether the cells are names, codes that repeat, or the ids of something other than the orders."""
+    """Whether a column may hold accounts: it has names, repeating codes, or ids that are not order ids."""
     if ID_NAME.search(name):
         return not ID_NAME.match(name) and "order" not in name.casefold()
     are_names = all(cell[:1].isalpha() and (" " not in cell or cell.istitle()) for cell in cells)
@@ -122,7 +122,7 @@ def _is_term(name: str, cells: Sequence[str]) -> bool:
 
 
 def is_doubtful_account(name: str, names: Iterable[str]) -> bool:
-    """Whether a column such as `Customer` stands beside a clearer one such as `Trader`."""
+    """Whether `name` is a vague account column such as `Customer`, and `names` has a clearer one such as `Trader`."""
     has_clearer = any(WORDS.field_of(one) == "account" and not _ROLE.search(one) for one in names)
     return WORDS.field_of(name) == "account" and bool(_ROLE.search(name)) and has_clearer
 
@@ -150,7 +150,7 @@ def advice(
         )
 
     ties: dict[str, list[int]] = {}
-    amounts = ("quantity", "price") if sums else ("price", "quantity")  # A sum may still turn out to be the price.
+    amounts = ("quantity", "price") if sums else ("price", "quantity")  # A "total" may be the price.
     for field in (*_OF_WORDS, *amounts, "spend", *shapes):
         fitting = [
             at
@@ -177,15 +177,15 @@ def advice(
             return f"no column holds the {needed[0]}; add one{how}"
     has_ops = "op" in (*taken, *fields.values())
     ids = [at for at in unknown if has_ops and "client_order_id" not in taken and plain_name(names[at]) == "id"]
-    if ids and "order_id" in taken:  # Without that column, the cancels would hit the exchange's numbers.
+    if ids and "order_id" in taken:  # If `id` were skipped, the cancels would hit the exchange's own order ids.
         return f"if the cancels mean the numbers in {names[ids[0]]!r}, move these into order_id; else delete the column"
     fields |= dict.fromkeys(ids, "order_id")
     if not sums and {*taken, *fields.values()}.isdisjoint(("price", "spend", "stop_price", "order_type", "op")):
         return "no column holds the price; add one, with MKT for a market order, or name it with --column"
     for field, places in ties.items():
-        if places[1:] and not fields.keys() >= {*places}:  # Only its position speaks for the chosen column.
+        if places[1:] and not fields.keys() >= {*places}:  # Several columns fit equally well.
             choices = " or ".join(_with_values(names[at], unknown[at]) for at in places)
-            are_terms = all(_TERMS.field_of(names[at]) for at in places)  # The one that is not chosen would be refused.
+            are_terms = all(_TERMS.field_of(names[at]) for at in places)  # The other column would be refused.
             how = f"join them into one column {field}" if are_terms else f"choose one with --column {field}=NAME"
             return f"the {field} may be in {choices}; {how}"
     others = [(at, cells) for at, cells in unknown.items() if at not in fields]
@@ -218,8 +218,8 @@ def _tried(
     sums: list[int],
     obstacle: Obstacle,
 ) -> str:
-    """Proposes the `fields` if they read every row. One of the `sums` may be the missing price."""
-    if sums and {*fields.values()}.isdisjoint(("price", "spend")):  # To skip it would leave no limit.
+    """Returns advice to use `fields`, if every row can be read that way. `sums` are columns that look like totals."""
+    if sums and {*fields.values()}.isdisjoint(("price", "spend")):  # A total may be the only limit price.
         priced = {at: fields.get(at, SKIP) for at in unknown} | {sums[0]: "price"}
         if fault := obstacle(priced):
             return f"{NOT_ENOUGH}: {fault}"

@@ -1,4 +1,4 @@
-"""Recorded order flow: every message of a real market's book, as commands that make the same book.
+"""Converts recorded order flow (every message of a real market's book) to commands that rebuild the same book.
 
 | source | how it is known |
 |---|---|
@@ -25,7 +25,7 @@ from raftbook.formats.order_files.lines import Fields, Line, LineFormat, price_t
 OWN_COLUMNS: Final = ("row", "op", "id", "side", "price", "qty", "maker", "kind")
 _LOBSTER_COLUMNS: Final = ("time", "type", "id", "size", "price", "direction")
 _LOBSTER_ROW: Final = re.compile(r"[0-9]{1,5}(\.[0-9]*)?,[1-7](,-?[0-9]+){3},-?1")
-"""Its time is in seconds after midnight."""
+"""Matches a row of a LOBSTER message file. The first column is the time in seconds after midnight."""
 
 PRICE_DECIMALS: Final = 4
 """The price decimals in LOBSTER's and raftbook's own files, whose prices are whole numbers of 1/10000."""
@@ -36,7 +36,7 @@ _LOBSTER_OTHERS: Final = ("5", "6", "7")
 
 
 def flow_of(first: bytes, notes: list[str], defaults: Mapping[str, str]) -> OrderFlow | None:
-    """The format of a file with this first line; None if it is not recorded order flow."""
+    """Returns a reader for a file with this first line, or None if the file is not recorded order flow."""
     names = tuple(databento.row_of_json(first) if first.startswith(b"{") else _cells(first))
     if names == OWN_COLUMNS:
         return OrderFlow(OWN_COLUMNS, partial(_own_row, _Orders()), notes, defaults)
@@ -97,13 +97,13 @@ def _cells(line: bytes) -> list[str]:
 
 
 class _Orders:
-    """Makes commands of messages. Remembers the quantity of each order: what was entered, less what was taken off."""
+    """Converts order flow messages to commands. Tracks each order's quantity: the entered size minus reductions."""
 
     def __init__(self) -> None:
         self._entered: dict[str, int] = {}
 
     def commands(self, op: str, order_id: str, side: str, price: str, size: int) -> list[Fields]:
-        """`op` is new, ioc, reduce or cancel. Empty if the message changes no order of the file."""
+        """Returns the commands for one message; none if its order is unknown. `op` is new, ioc, reduce or cancel."""
         if op == "reduce":
             return self._reduce(order_id, size)
         if op == "cancel":
@@ -115,9 +115,9 @@ class _Orders:
         return [{**order, "time_in_force": "ioc" if op == "ioc" else "gtc"}]
 
     def _reduce(self, order_id: str, size: int) -> list[Fields]:
-        """Takes `size` off an order, which keeps its place.
+        """Reduces an order by `size`. The order keeps its queue position.
 
-        The quantity of a replace includes what has traded, so the engine cancels an order of which nothing is left.
+        A replace's quantity includes what has traded, so the engine itself cancels an order that has nothing left.
         """
         if order_id not in self._entered:
             return []
@@ -134,7 +134,7 @@ def _own_row(orders: _Orders, row: Mapping[str, str]) -> list[Fields]:
         raise InvalidCommandError(f"side is {row['side']!r}; expected buy or sell")
     if row["op"] not in ("new", "ioc", "reduce", "cancel"):
         raise InvalidCommandError(f"op is {row['op']!r}; expected new, ioc, reduce or cancel")
-    # A tilde marks an order that came back. At feature level 1, client order ids cannot contain one.
+    # In the file, `~` marks the id of a re-entered order. Feature level 1 forbids `~` in client order ids.
     return orders.commands(row["op"], row["id"].replace("~", ":"), row["side"], price, size)
 
 
@@ -144,7 +144,7 @@ def _lobster_row(orders: _Orders, row: Mapping[str, str]) -> list[Fields]:
         return []
     if op is None or row["direction"] not in ("1", "-1"):
         raise InvalidCommandError("this is no message of LOBSTER; expected a type of 1 to 7 and a direction of 1 or -1")
-    if op == "ioc":  # The direction is the resting order's, and the size is what an order of the other side took of it.
+    if op == "ioc":  # The row describes the resting order that was hit, so the incoming order has the opposite side.
         order_id, is_buy = f"{order_id}.{row['time']}", not is_buy
     price, size = price_text(row["price"], PRICE_DECIMALS), whole_number("size", row["size"])
     return orders.commands(op, order_id, "buy" if is_buy else "sell", price, size)

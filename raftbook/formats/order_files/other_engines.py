@@ -1,4 +1,4 @@
-"""Reads the conventions of other matching engines' tables. Only a replay accepts them."""
+"""Supports the conventions of other matching engines' input tables. They apply only in a replay, never on a venue."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from raftbook.formats.order_files.rows import ERROR_TEXT, Row
 _NO_FREE_TEXT: Final = NUMBERS.union(
     ("op", "symbol", "account", "side", "order_type", "time_in_force"), ("timestamp", "ts", "time", "date")
 )
-"""No value in these columns begins with #."""
+"""Columns whose values never begin with #. If such a column comes first, a leading # marks a comment."""
 _ZERO: Final = re.compile(r"0(\.0*)?")
 
 
@@ -36,7 +36,7 @@ def is_comment(row: Row, first_column: str, delimiter: str) -> bool:
 def read_type(fields: dict[str, object], op: str) -> None:
     """Moves a type such as CANCEL or IOC to its own field, and drops the price 0 of a market order.
 
-    `op` is that of the row. Raises InvalidCommandError if the type contradicts another cell.
+    `op` is the row's operation. Raises InvalidCommandError if the type contradicts another cell.
     """
     kind, price = str(fields.get("order_type", "")), str(fields.get("price", ""))
     if (change := value_of("op", kind)) in CHANGES:

@@ -15,7 +15,7 @@ COLUMNS_OF_RECORDS: Final = re.compile(
     r"timestamp|ts|(accepted|ended|created|updated|closed|executed|filled)(at|time)"
     r"|(trade|fill|exec|execution|transact)(date|time)|(avg|average)(fill)?(price|px)|filled|(filled|executed|cum)qty"
 )
-"""Matches the normalized names of columns that record what has happened."""
+"""Matches the normalized names of columns that record past events, such as `filled_at` or `avg_price`."""
 ENDED: Final = re.compile(
     r"(fully)?(filled|executed)|.*cancell?ed|rejected|expired|closed|done|doneforday|completed?|deleted|replaced"
 )
@@ -50,7 +50,7 @@ def nanoseconds(text: str) -> int:
 
 @lru_cache(4096)
 def is_old(text: str, today: date) -> bool:
-    """Whether the text begins with a date before yesterday, in each of its readings."""
+    """Whether the text begins with a date before yesterday. An ambiguous date (03/04) must be old both ways."""
     days = []
     if match := _EPOCH_TIME.fullmatch(text):
         days.append(datetime.fromtimestamp(int(match[1]), UTC).date())

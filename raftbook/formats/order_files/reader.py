@@ -47,9 +47,9 @@ _fields_decoder: Final = msgspec.json.Decoder(dict[str, msgspec.Raw])
 class OrderFileReader:
     """Takes chunks of bytes as they come, and returns the commands that are complete.
 
-    JSON lines, FIX and recorded flow are read line by line; an array or a table is read at its end. Both methods raise
-    InvalidCommandError if the file as a whole has none of these formats. A single line that cannot be read is a Line
-    with a fault.
+    JSON lines, FIX logs and recorded order flow are read line by line; an array or a table is read once it is complete.
+    `feed` and `finish` raise InvalidCommandError if the file has none of these formats. A single unreadable line is
+    returned as a Line with a `fault`.
     """
 
     def __init__(
@@ -62,7 +62,7 @@ class OrderFileReader:
         today: date | None = None,
         columns: Sequence[str] = (),
     ) -> None:
-        """`defaults`: fields that the file may not hold, such as the symbol of recorded order flow.
+        """`defaults`: values for fields that the file lacks, such as the symbol of recorded order flow.
 
         `is_live`: somebody may wait for the answer to each line. So input of no known format counts as lines of wrong
         JSON unless it looks like a table, and empty input is no error.
@@ -73,7 +73,7 @@ class OrderFileReader:
         `columns`: texts such as quantity=Lots, which name the columns of a table, or the keys of flat JSON objects.
         """
         self.notes: list[str] = []
-        """Sentences about what was skipped or is in doubt; complete after `finish`."""
+        """Messages for the user about skipped or doubtful input. Complete after `finish`."""
         self._defaults = defaults or {}
         self._is_live = is_live
         self._is_replay = is_replay
@@ -85,7 +85,7 @@ class OrderFileReader:
         self._begun = b""
         """The bytes that came before the format was known."""
         self._whole: list[bytes] | None = None
-        """The text of a format that is read at its end."""
+        """The chunks so far, if the format can only be parsed as a whole. Otherwise None."""
         self._format: JsonLines | None = None
 
     def feed(self, chunk: bytes) -> list[Line]:
@@ -116,7 +116,7 @@ class OrderFileReader:
         return self._begin()
 
     def _begin(self, *, is_all: bool = False) -> list[Line]:
-        """Reads what has come, as soon as a line shows the format. Lines before that one may be titles."""
+        """Parses the buffered input once a line reveals the format. Earlier lines may be titles."""
         refuse_binary(self._begun)
         if may_be_workbook(self._begun):
             self._whole = []
@@ -165,12 +165,12 @@ class OrderFileReader:
         return True
 
     def _begins_document(self, first: bytes) -> bool:
-        """Whether this is the beginning of JSON over several lines, or of an array."""
+        """Whether the first line begins a JSON array or a JSON object that spans several lines."""
         if not first.startswith(b"{"):
             return _ARRAY.match(first) is not None and not (self._is_live and first == b"[]")
         if self._named:
             return flow_of(first, [], self._defaults) is None
-        # On a pipe, a line that merely breaks off is answered at once.
+        # On a pipe, report a truncated line as an error at once. Wait only if the line clearly continues.
         return first.endswith((b"{", b"[", b",", b":")) if self._is_live else not _is_whole_object(first)
 
     def _read_whole(self, text: bytes) -> list[Line]:
@@ -189,7 +189,7 @@ class OrderFileReader:
         return list(self._table(text, self.notes).lines())
 
     def _check_objects(self, objects: list[Line]) -> None:
-        """Refuses market data. If most of the first objects are not commands, proposes options that read them."""
+        """Refuses market data. If most of the first objects are not commands, suggests `--column` options."""
         top, advice, is_foreign = objects[:MOST_ROWS_BEFORE_NAMES], "", False
         try:
             if is_foreign := 2 * sum(map(bool, map(_fault_of, top))) > len(top):
@@ -233,7 +233,7 @@ class OrderFileReader:
 
 
 def _fault_of(line: Line) -> str:
-    """Returns the line's error, or "" for a valid command. Any number passes: only its instrument can judge it."""
+    """Returns the line's error, or "" for a valid command. Numbers are not checked, as that needs the instrument."""
     if line.text is None:
         return f"line {line.number}: {line.fault}"
     fields = msgspec.json.decode(line.text, type=dict)
@@ -250,13 +250,13 @@ def _refuse_market_data(first_object: bytes) -> None:
     try:
         fields = _fields_decoder.decode(first_object)
     except (msgspec.DecodeError, UnicodeError, RecursionError):
-        return  # The reader of its command reports this.
+        return  # The command parser reports this error later.
     if "op" not in fields:
         refuse_by_names(fields)
 
 
 def _is_whole_object(line: bytes) -> bool:
-    """Whether this line is meant to be a command by itself, well-formed or not."""
+    """Whether the line is a complete JSON value, or at least ends with `}`."""
     try:
         msgspec.json.decode(line)
     except (msgspec.DecodeError, UnicodeError, RecursionError):

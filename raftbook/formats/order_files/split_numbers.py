@@ -1,7 +1,7 @@
-"""Finds numbers that a comma without quotes has split into two cells, as in `ACME,Buy,1,500,9.50`.
+"""Finds numbers that an unquoted comma has split into two cells, as in `ACME,Buy,1,500,9.50`.
 
-The later cells of such a row move one column to the right. That shows if a number lands in a column of text, or if the
-row gets too long. It shows nothing if rows that cannot be split look the same, as with accounts that are numbers.
+The later cells of such a row shift one column to the right. The evidence is a number in a text column, or a row that is
+too long. Evidence is ignored if rows that cannot be split show it too, for example when accounts are numbers.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ class _Sign(NamedTuple):
 
 
 class Split(NamedTuple):
-    """Two cells that may be the one number `text`. Unless `is_likely`, two cells may well be meant."""
+    """Two adjacent cells that may really be the one number `text`. `is_likely` is set if the evidence is strong."""
 
     text: str
     is_likely: bool

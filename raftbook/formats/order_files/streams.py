@@ -27,7 +27,7 @@ def read_batches(stream: BufferedReader, reader: OrderFileReader) -> Iterator[li
 
 
 def command_of(line: Line, name_it: Callable[[], str], admit: Admit, decimals: Decimals | None = None) -> Command:
-    """The command on a line. `name_it` makes a missing client order id. Raises InvalidCommandError."""
+    """Parses the command on a line. `name_it` generates a missing client order id. Raises InvalidCommandError."""
     if line.text is None:
         raise line.explained(InvalidCommandError(line.fault))
     try:

@@ -1,4 +1,4 @@
-"""Tables with a row of column names: baskets from a broker, a spreadsheet saved as CSV, or copied with tabs.
+"""Reads tables with a header row: a broker's basket file, or a spreadsheet saved as CSV or pasted with tabs.
 
 Columns may stand in any order. An unknown column with values is refused, because it could change what the order means.
 """
@@ -65,7 +65,7 @@ _OF_LISTS: Final = frozenset({"listid", "clientlistid", "listtype"})
 _NO_NAMES: Final = "there is no row with the column names"
 _TOTALS: Final = ("total", "sum", "subtotal", "grand total")
 _LOST_NAME: Final = re.compile(r"nan|null|none|n/a|[0-9][.,][0-9]+e\+[0-9]+", re.IGNORECASE)
-"""What programs write for a missing value, and for a long number that they have rounded."""
+"""Matches what programs write for a missing value (`NaN`) or a rounded long number (`1.2E+15`)."""
 
 
 class Table:
@@ -85,10 +85,10 @@ class Table:
         is_replay: bool = False,
         obstacle: Obstacle = lambda _: "",
     ) -> None:
-        """`defaults` are fields that no column gives. `notes` gets a sentence for what is skipped or in doubt.
+        """`defaults` fill in fields that no column gives. Messages about skipped or doubtful input go to `notes`.
 
-        `is_replay` is that of OrderFileReader. `obstacle` tries options before a refusal advises them.
-        Raises InvalidCommandError if the table as a whole has no orders.
+        With `is_replay`, the commands reach no real venue, so the table may hold past orders. `obstacle` tests
+        `--column` options before an error suggests them. Raises InvalidCommandError if the table has no orders.
         """
         self._sheet = sheet
         self._notes = notes
@@ -98,11 +98,11 @@ class Table:
         self._is_replay = is_replay
         self._own = OwnOrders(self._warn, is_replay=is_replay)
         self._warnings: dict[str, tuple[str, list[int]]] = {}
-        """The warnings by kind: the sentence about the first line, and all line numbers."""
+        """Maps a kind of warning to (its text for the first affected line, all affected line numbers)."""
         self._names_at, self._names = self._find_names(named)
         self._given = places_named(self._names, named)
         self._types_with_ops: list[int] = []
-        """The places of columns that hold cancels or replaces among the types of orders."""
+        """The indexes of order type columns that also hold values such as CANCEL or REPLACE."""
         if is_replay:
             self._find_ops(dict(named))
         self._columns = self._usual_columns(dict(named))
@@ -133,12 +133,12 @@ class Table:
         self._notes += [f"{lines_named(numbers)}: warning: {text}" for text, numbers in self._warnings.values()]
 
     def option(self) -> str:
-        """Returns a `--column` option that merely confirms the columns of sides and ops."""
+        """Returns `--column` options that only restate which columns hold the side and the operation."""
         return options(self._names, {at: self._columns[at] for at in self._sides})
 
     def _line(self, row: Row) -> Line:
         fields, order_line = self._fields(row), 0
-        if row.has_hash and is_comment(row, self._meaning(0), self._sheet.delimiter):  # A replay has skipped it.
+        if row.has_hash and is_comment(row, self._meaning(0), self._sheet.delimiter):  # Never true in a replay.
             raise InvalidCommandError("the row begins with #, so it may be a comment; delete the row, or its #")
         if fields["op"] in CHANGES:
             order_line = self._own.link(row, fields)
@@ -146,7 +146,7 @@ class Table:
             order_line = self._own.add(row, fields)
         if fields["op"] == "new":
             self._warn_of_order(row, str(fields.get("account", "")))
-            fields.pop("order_id", None)  # The exchange gives each order a number of its own.
+            fields.pop("order_id", None)  # The exchange assigns the order id.
             if self._is_list_of_orders:
                 self._drop_results(row, fields)
         if self._clock is not None:
@@ -157,19 +157,19 @@ class Table:
         return line._replace(order_line=order_line) if order_line else line
 
     def _op(self, row: Row) -> str:
-        """Returns what the row does. The column `op` counts first, then the type."""
+        """Returns the row's operation: from the `op` column, else from the order type column, else "new"."""
         ops = [value_of("op", row.cell(at)) for at, field in self._columns.items() if field == "op"]
         ops += [op for at in self._types_with_ops if (op := value_of("op", row.cell(at))) in CHANGES]
         return next(filter(None, ops), "new")
 
     def _ids(self, row: Row) -> dict[str, object]:
-        """The fields that tell which order a row is about."""
+        """Returns the row's order id, account and symbol, which together identify its order."""
         cells = {field: row.cell(at) for at, field in self._columns.items()}
         wanted = ("order_id", "account", "symbol")
         return {field: _typed(field, value_of(field, cells[field])) for field in wanted if cells.get(field)}
 
     def _find_ops(self, closed: Collection[str]) -> None:
-        """Finds ops in a column such as `Action`, `Event` or `Type`. Beside ops or accounts, `id` names an order."""
+        """Finds operations in a column such as `Action` or `Type`. With operations or accounts, `id` is an order id."""
 
         def cells(place: int) -> Iterator[str]:
             rows = (row for row in self._sheet.rows() if row.number > self._names_at and not self._is_comment(row))
@@ -192,14 +192,14 @@ class Table:
         self._notes += read_as(self._names, found)
 
     def _meaning(self, place: int) -> str:
-        """Returns the field that the user or the name gives to a column, or else its plain name."""
+        """Returns a column's field, from `--column` or from its name. Falls back to the normalized name."""
         name = self._names[place]
         if self._given.get(place, SKIP) != SKIP:
             return self._given[place]
         return (place not in self._given and (column_named(name)[0] or WORDS.field_of(name))) or plain_name(name)
 
     def _find_clock(self) -> int | None:
-        """Returns the index of the timestamp column, or None. Without ops or ids, notes that rows may be trades."""
+        """Returns the index of the timestamp column, or None. Warns if the rows may be trades and not orders."""
         places = self._places(*_CLOCKS)
         if not places or not any(row.cell(places[0]) for row in self._orders()):
             return None
@@ -278,12 +278,12 @@ class Table:
         return self._is_replay and row.has_hash and is_comment(row, self._meaning(0), self._sheet.delimiter)
 
     def _is_blank(self, row: Row) -> bool:
-        """Whether the row only continues merged cells, or has failed lookups and no side."""
+        """Whether the row holds no order: it has only merged cells from above, or formula errors and no side."""
         own = self._columns.keys() - row.merged
         return not any(row.cell(place) or (place in row.faults and place in self._sides) for place in own)
 
     def _is_total(self, row: Row) -> bool:
-        """Whether the row is a total. With a side, even the symbol SUM is an order."""
+        """Whether the row is a total, such as `Sum`. A row with a side is an order, even if its symbol is SUM."""
         first = next((cell for cell in row.cells if cell), "")
         is_named = first.casefold().rstrip(":") in _TOTALS
         return is_named and all(row.cell(place) in ("", first) for place in self._sides)
@@ -307,7 +307,7 @@ class Table:
         return names.number, names.cells
 
     def _usual_columns(self, closed: Collection[str]) -> dict[int, str]:
-        """The fields of the columns that the user has named, and of those with the usual names."""
+        """Returns {column index: field} for the columns given with `--column` and those with standard names."""
         names = {place: name for place, name in enumerate(self._names) if place not in self._given}
         refuse_by_names(names.values(), may_have_sides=True)
         columns = {place: field for place, field in self._given.items() if field != SKIP}
@@ -325,7 +325,7 @@ class Table:
     def _add_other_columns(self, closed: Collection[str]) -> None:
         """Recognises, skips or refuses each other column that has values."""
         names, columns = self._names, self._columns
-        # In a table without sides, `Type` may have them.
+        # If there is no side column, the column `Type` may hold buy and sell.
         types = [at for at in self._places("type", "ordertype") if not self._sides and "side" not in closed]
         others = [at for at in range(len(names)) if at in types or not (at in columns or at in self._given)]
         values: dict[int, list[str]] = {}
@@ -349,7 +349,7 @@ class Table:
             if name in _WITHOUT_MEANING or is_index:
                 self._notes.append(f"column {names[at] or 1!r} skipped: a command has no such field")
                 del values[at]
-            # In exercises, a timestamp only counts the steps.
+            # A `timestamp` column that starts at 0 or 1 is just a step counter, as in coding exercises.
             elif COLUMNS_OF_RECORDS.fullmatch(name) and (
                 is_in_doubt or name != "timestamp" or cells[0] not in ("0", "1")
             ):
@@ -379,7 +379,7 @@ class Table:
             raise InvalidCommandError(advice(names, {}, (), self._obstacle))
 
     def _find_units(self) -> dict[int, str]:
-        """The units in the names of the columns. Each number gets that of its column, and the instrument checks it."""
+        """Returns {column index: unit} for names like `Price (USD)`. Units are later checked against the instrument."""
         units = {place: unit for place in self._columns if (unit := _unit(self._names[place], self._columns[place]))}
         for place, unit in units.items():
             name = self._names[place]
@@ -428,7 +428,7 @@ class Table:
             if row.text:
                 self._splits.learn(row)
             for place, field in self._columns.items():
-                # A number of a workbook does not show how its author writes numbers.
+                # A numeric workbook cell does not reveal the author's decimal mark.
                 if field in marks and place not in row.numbers:
                     marks[field].add(shown_mark(row.cell(place)))
         if not count:
@@ -437,7 +437,7 @@ class Table:
         return {field: frozenset(of_column - {""}) for field, of_column in marks.items()}
 
     def _refuse_records(self) -> None:
-        """Refuses a table of past orders. Advice on its columns could get them entered again."""
+        """Refuses a table of past orders. Suggesting `--column` options could lead the user to enter them again."""
         for row in self._orders():
             if sign := self._ended_status(row) or self._old_date(row):
                 evidence = f"line {row.number} has {sign!r}, and some columns are not those of orders"
@@ -514,14 +514,14 @@ class Table:
         if mark and own:
             return value_of(field, text, mark)
         if mark == "." and split_units(text)[1].endswith(".000"):
-            mark = ""  # Every instrument would accept 1 where 1000 was meant, so other columns are not enough.
-        # The instrument's decimals can only decide for thousands. That is too risky where decimals are the usual
-        # reading: after a point, and after a comma in a file with semicolons or before a unit.
+            mark = ""  # 1.000 may mean 1000, and no instrument would reject 1. So do not trust the other columns.
+        # The instrument's decimals can only show that a mark separates thousands. Do not rely on that where the mark is
+        # usually decimal: a point, or a comma in a semicolon-separated file or in a number with a unit.
         is_usually_decimal = "." in text or delimiter == ";" or not text.removesuffix(")")[-1].isdecimal()
         if not mark and (is_usually_decimal or marks):
             raise InvalidCommandError(f"column {self._names[place]!r}: {doubt}", field)
         if mark == "." and "," in text and is_usually_decimal:
-            mark = ""  # The other columns speak against the usual reading, so the instrument's decimals must agree.
+            mark = ""  # The other columns suggest thousands, which is unusual here. Let the instrument decide.
         is_thousands = (mark or ".") not in text
         if is_thousands and not field.endswith("quantity") and not _is_plainly_thousands(text, delimiter):
             taken = "the first reading counts" + ("" if mark else " if the instrument has fewer than three decimals")
@@ -557,7 +557,7 @@ def _fault(row: Row, place: int, field: str) -> str | None:
 
 
 def _typed(field: str, text: str) -> object:
-    """The value as JSON has it: some fields are numbers, true or false. Raises InvalidCommandError."""
+    """Converts a cell's text to the field's JSON type: text, integer or boolean. Raises InvalidCommandError."""
     if field in FLAGS:
         return {"true": True, "false": False}.get(text.casefold(), text)
     if field in INTEGERS and text.isdecimal():

@@ -1,4 +1,4 @@
-"""The first step: unpacks gzip, and turns UTF-16 into UTF-8 without a byte-order mark.
+"""Prepares raw input: unpacks gzip, and turns UTF-16 into UTF-8 without a byte-order mark.
 
 Every line then ends with a line feed, whether the file has CR, CRLF or LF. The bytes of a workbook stay as they are.
 """
@@ -14,7 +14,7 @@ from raftbook.errors import InvalidCommandError
 
 if TYPE_CHECKING:
     Step = Callable[[bytes, bool], bytes]
-    """Takes the next bytes, and whether they are the last; returns what they become."""
+    """A decoding stage: takes (the next bytes, whether they are the last), and returns the converted bytes."""
 
 _GZIP: Final = b"\x1f\x8b"
 _ZSTANDARD: Final = b"\x28\xb5\x2f\xfd"
@@ -38,10 +38,10 @@ class Unpacker:
         self._steps: list[Step] | None = None
 
     def feed(self, data: bytes, is_last: bool = False) -> bytes:
-        """The text that `data` adds. Raises InvalidCommandError if the file is damaged or incomplete."""
+        """Returns the decoded bytes for this chunk. Raises InvalidCommandError if the file is damaged or incomplete."""
         if self._steps is None:
             data = self._head = self._head + data
-            # A short line that arrived alone is complete.
+            # Wait for enough bytes to detect the encoding, unless they already form a whole line.
             if len(data) < _LONGEST_MARK and not data.endswith(b"\n") and not is_last:
                 return b""
             self._steps = _steps_for(data)
@@ -70,7 +70,7 @@ def _gunzip() -> Step:
         parts = []
         try:
             while data:
-                if gunzip.eof:  # Several gzip files one after the other are a gzip file as well. Zeros may follow.
+                if gunzip.eof:  # A gzip file may have several members, and zero padding at the end.
                     data = data.lstrip(b"\0")
                     if not data:
                         break
@@ -114,7 +114,7 @@ def _line_feeds() -> Step:
 
 
 def _utf16(head: bytes) -> str | None:
-    """The UTF-16 encoding that `head` shows, by a byte-order mark or the zero bytes of ASCII characters."""
+    """Returns the UTF-16 variant that `head` reveals by a byte-order mark or by zero bytes, or None."""
     if head.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
         return "utf-16"
     if len(head) >= _LONGEST_MARK:

@@ -1,7 +1,7 @@
-"""Reads what calamine does not report about a sheet: hidden rows, cells without a value, merged cells and formats.
+"""Reads what the calamine library omits from a sheet: hidden rows, cells without a value, merged cells and formats.
 
-Each kind of workbook has one function for that, and one for the name of its active sheet. expat limits the growth of
-XML entities, and ElementTree loads no external ones.
+Each workbook format has `in_<format>` for these, and `active_in_<format>` for the active sheet's name. XML parsing is
+safe here: expat limits entity expansion, and ElementTree loads no external entities.
 """
 
 # ruff: noqa: S314
@@ -35,19 +35,19 @@ _ERRORS: Final = {0: "#NULL!", 7: "#DIV/0!", 15: "#VALUE!", 23: "#REF!", 29: "#N
 _FORMAT_OF_NAMES: Final = re.compile(r'(?!0$)(?:"[^"]*"|\\.|[- ])*0(?:"[^"]*"|\\.|[-0 ])*')
 """A format that adds zeros or text to a whole number, such as `00000` or `"A-"000`."""
 _MOST_REPEATS: Final = 1024
-"""The limit on repeated rows and columns that are recorded. In .ods, a few bytes can repeat an error endlessly."""
+"""The most repeats of a row or column that are recorded. In .ods, a few bytes can repeat an error cell endlessly."""
 _MOST_CELLS: Final = 100_000_000
 _MOST_COLUMNS: Final = 16_384
 _ROW_OR_CELL: Final = re.compile(
     rb"<(?:\w+:)?(?:(row)|c)(?=[\s/>])"
-    rb"""(?:[^<>]*?\sr\s*=\s*["']([A-Za-z]*)(\d+)["'])?[^<>]*>"""  # Its place, which is optional.
+    rb"""(?:[^<>]*?\sr\s*=\s*["']([A-Za-z]*)(\d+)["'])?[^<>]*>"""  # The cell's position, which is optional.
     rb"(\s*(?:<(?:\w+:)?f\b[^<>]*>[^<]*(?:</(?:\w+:)?f>\s*)?)?"  # Its formula.
     rb"<(?:\w+:)?(?:is\b|v\b[^<>/]*>[^<]))?"  # Its value.
 )
 
 
 class Unseen:
-    """What calamine misses in a sheet. Rows count from 1, columns from 0. `merged` is set only if calamine lacks it."""
+    """Sheet details that calamine (the workbook parser) does not report. Rows count from 1, columns from 0."""
 
     def __init__(self) -> None:
         self.hidden_rows: list[range] = []
@@ -72,7 +72,7 @@ class Unseen:
 
 
 class Package:
-    """The parts of a zipped workbook. Some programs write their names in another case, or with backslashes."""
+    """The files ("parts") in a zipped workbook. Their names match in any case, and with either kind of slash."""
 
     def __init__(self, archive: ZipFile) -> None:
         self._archive = archive
@@ -86,7 +86,7 @@ class Package:
             return file.read()
 
     def workbook(self) -> str:
-        """The name of the part that lists the sheets. Empty if the archive is no workbook."""
+        """Returns the name of the part that lists the sheets, or "" if the archive is not a workbook."""
         if "content.xml" in self._names:
             return "content.xml"
         links = self._links("") if "_rels/.rels" in self._names else []
@@ -99,7 +99,7 @@ class Package:
         return self.read(names[0]) if names and self.has(names[0]) else b""
 
     def sheets(self) -> list[str]:
-        """The names of the parts with cells, in .xlsx and .xlsb."""
+        """Returns the names of the worksheet parts of an .xlsx or .xlsb file."""
         links = self._links(self.workbook())
         return [name for link, name in links if link.get("Type", "").endswith("/worksheet") and self.has(name)]
 
@@ -110,7 +110,7 @@ class Package:
         return self.open({link.get("Id"): name for link, name in self._links(self.workbook())}[link_id])
 
     def _links(self, part: str) -> list[tuple[Element, str]]:
-        """The links of a part, and the names of the parts to which they lead."""
+        """Returns (relationship element, name of its target part) for each relationship of a part."""
         folder, _, name = part.rpartition("/")
         links = fromstring(self.read(_part_name(f"_rels/{name}.rels", folder)))
         return [(link, _part_name(link.get("Target", ""), folder)) for link in links]
@@ -119,8 +119,8 @@ class Package:
 def refuse_vast_sheets(package: Package) -> None:
     """Raises InvalidCommandError if the values of a sheet span too many cells.
 
-    calamine keeps the empty cells between them too, and aborts the process if memory is short. The sheets of .xls are
-    small, and calamine limits those of .ods itself.
+    calamine also allocates the empty cells in between, and aborts the process if memory is short. The sheets of .xls
+    are small, and calamine limits those of .ods itself.
     """
     if package.workbook() in ("", "content.xml"):
         return
@@ -136,7 +136,7 @@ def refuse_vast_sheets(package: Package) -> None:
 
 
 def _span_of_xlsx(sheet: bytes) -> tuple[int, int]:
-    """Returns the rows and columns up to the last values. A row or cell without a position follows the one before."""
+    """Returns the last (row, column) numbers with a value. A row or cell without a position follows the previous."""
     rows = columns = row = column = 0
     column_of = cache(lambda letters: place_of(letters.decode()) + 1)
     for found in _ROW_OR_CELL.finditer(sheet):
@@ -265,7 +265,7 @@ def _fault_of_ods_cell(cell: Element) -> str:
 
 
 def _xls(data: bytes, sheet_name: str | None = None) -> tuple[Book, list[Sheet]]:
-    """The workbook and the sheet with this name, or all its sheets."""
+    """Opens an .xls file. Returns (workbook, [the named sheet]), or all sheets if no name is given."""
     import xlrd  # noqa: PLC0415 (only this format needs it)
 
     try:
@@ -284,7 +284,7 @@ def _xls(data: bytes, sheet_name: str | None = None) -> tuple[Book, list[Sheet]]
 
 def active_in_xls(data: bytes) -> str:
     _, sheets = _xls(data)
-    return next((str(sheet.name) for sheet in sheets if sheet.sheet_visible), "")  # xlrd's word for active.
+    return next((str(sheet.name) for sheet in sheets if sheet.sheet_visible), "")  # In xlrd, visible = active.
 
 
 def in_xls(data: bytes, sheet_name: str) -> Unseen:
@@ -390,5 +390,5 @@ def _records(data: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 def _wide_text(stream: BytesIO) -> str:
-    (length,) = struct.unpack("<i", stream.read(4))  # It is -1 if there is no text.
+    (length,) = struct.unpack("<i", stream.read(4))  # -1 means no text.
     return stream.read(2 * max(length, 0)).decode("utf-16-le")

@@ -1,4 +1,4 @@
-"""Finds the sheet with the orders in a workbook. calamine reads the values, and unseen.py the rest."""
+"""Finds the sheet with the orders in a workbook. The calamine library reads values; unseen.py reads the rest."""
 
 from __future__ import annotations
 
@@ -54,8 +54,6 @@ _Choice = str | Callable[[dict[str, Sheet]], str] | None
 
 
 class _Cells(NamedTuple):
-    """The values of a sheet, loaded once."""
-
     name: str
     table: list[list[object]]
     merged: list[Range] | None
@@ -68,9 +66,9 @@ def load_sheet(book: CalamineWorkbook, name: str, *, with_merged: bool = False) 
 
 
 def sheet_of_workbook(data: bytes, notes: list[str], name: _Choice = None, named: Named = ()) -> Sheet:
-    """The sheet with this name, or else the first visible one that has the column names of orders.
+    """Returns the sheet with this name, or else the first visible sheet with a header row of orders.
 
-    Raises InvalidCommandError if there is none, or if the workbook was saved with another sheet of orders open.
+    Raises InvalidCommandError if there is no such sheet, or if a different order sheet was active when it was saved.
     """
     try:
         cells, unseen = _read(data, notes, name)
@@ -84,7 +82,7 @@ def sheet_of_workbook(data: bytes, notes: list[str], name: _Choice = None, named
     hidden = {number for rows in unseen.hidden_rows for number in range(rows.start, min(rows.stop, end))}
     if (names := sheet.names(named)) and (usual_names(names.cells) or not callable(name)):
         hidden.discard(names.number)  # The column names count even if they are hidden.
-        if names.number not in unseen.without_height:  # Otherwise the program writes all rows so.
+        if names.number not in unseen.without_height:  # Else the writing program simply omits all heights.
             for number in unseen.without_height.intersection(range(names.number, len(cells.table) + 1)):
                 for place, value in enumerate(cells.table[number - 1]):
                     if value != "":
@@ -123,7 +121,7 @@ def _refusal_of_archive(archive: ZipFile) -> InvalidCommandError:
 
 
 def _choose_sheet(data: bytes, notes: list[str], name: _Choice, active: Callable[[], str], with_merged: bool) -> _Cells:
-    """Loads the chosen sheet. `with_merged` says that every calamine version knows this format's merged cells."""
+    """Loads the chosen sheet. Set `with_merged` if all calamine versions can read this format's merged cells."""
     book = CalamineWorkbook.from_filelike(BytesIO(data))
     filled: dict[str, _Cells] = {}
     visible: dict[str, Sheet] = {}
@@ -156,7 +154,7 @@ def _choose_sheet(data: bytes, notes: list[str], name: _Choice, active: Callable
 def _sheet_with_orders(visible: dict[str, Sheet], active: Callable[[], str], all_sheets: str) -> str:
     with_orders = [name for name, sheet in visible.items() if _has_orders(sheet)]
     if not with_orders and len(visible) == 1:
-        return next(iter(visible))  # Its table says what is missing.
+        return next(iter(visible))  # Parsing this sheet will report what is missing.
     if not with_orders:
         for sheet in visible.values():
             refuse_by_cells((sheet.names() or next(sheet.rows())).cells)
@@ -222,6 +220,6 @@ def _text(value: object) -> str:
         if value.is_integer():
             return str(int(value))
         text = repr(value)
-        # With a fourth decimal, the point cannot be taken for a mark of thousands.
+        # Pad 1.234 to 1.2340, so that the point cannot be mistaken for a thousands separator.
         return f"{text}0" if text[-4:-3] == "." else text
     return str(value).strip()
